@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -84,7 +85,7 @@ func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
 
 // A truncation gives the chunk the next epoch, in which the other member was never in sync.
 func TestAReturningMemberRestoresAChunkThatWasTruncatedBeforeTheShutdown(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = 2 * time.Second })
 		c.makeGroup(1, 0, 1)
 		want := pattern(512<<10, 1)
@@ -135,7 +136,7 @@ func TestAReturningMemberRestoresAChunkThatWasMergedBeforeTheShutdown(t *testing
 
 // The member left before the last step of a merge. Its upper chunk has holes where the primary's had data.
 func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond })
 		c.makeGroup(1, 0, 1)
 		want := pattern(8192, 1)
@@ -161,7 +162,7 @@ func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
 
 // A chunk that is lost on every replica must not keep the rest of its group at one replica.
 func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 1, 0, pattern(4096, 1))
@@ -230,7 +231,7 @@ func wholeFile(t *testing.T, fsys vfs.FS, name string) []byte {
 
 // A member that comes back without a file gets it with its catch-up, and needs no scrub.
 func TestACatchupRestoresAVanishedFile(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(8192, 1)
@@ -308,7 +309,7 @@ func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
 // An in-sync member has data of which the primary has no record. A scrub copies the data, and
 // not the primary's hole. I-11.
 func TestAScrubNeverCopiesAnUnprovenHole(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -333,7 +334,7 @@ func TestAScrubNeverCopiesAnUnprovenHole(t *testing.T) {
 // A disk is restored from a snapshot that was taken a moment ago, in the same epoch and
 // registration. It is sent the writes that it lacks. I-11.
 func TestADiskRolledBackByOneWriteGetsThatWrite(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(512<<10, 1)

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -50,7 +51,7 @@ func TestDeletedChunkFilesAreRestoredWithoutAScrub(t *testing.T) {
 }
 
 func TestAnIdleDiskThatWasEmptiedFails(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		want := pattern(4096, 1)
 		c := auditedPair(t, want)
 		n := c.nodes[1]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -38,7 +39,7 @@ func TestWhoAsksWhereAGroupWasIsSentOn(t *testing.T) {
 // A node that has lost its session registers again, and one that is stopped ends, without
 // waiting for requests that wait for a group.
 func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -62,7 +63,7 @@ func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
 
 // Nor does it wait for a merge that may go on only after a while.
 func TestASlowMergeHoldsUpNoNewLife(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

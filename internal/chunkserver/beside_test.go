@@ -25,7 +25,6 @@ import (
 // lease against the kernel's clock.
 func onFiles(t *testing.T, n int, tune func(*node)) *testbed {
 	t.Helper()
-	t.Cleanup(emptyPools)
 	dir, env := t.TempDir(), simulated()
 	env.clk = clock.Real
 	return newTestbedIn(t, env, n, func(nd *node) {

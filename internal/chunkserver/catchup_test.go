@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -203,7 +204,7 @@ func (p *countedPair) countChunksListed() (count func() int) {
 }
 
 func TestTheWorkOfACatchUpFollowsTheChangesAndNotTheSizeOfTheGroup(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		measure := func(files, changes int) work {
 			p := newCountedPair(t)
 			p.fill(files, 0, 1)
@@ -233,7 +234,7 @@ func TestTheWorkOfACatchUpFollowsTheChangesAndNotTheSizeOfTheGroup(t *testing.T)
 }
 
 func TestARestartOpensNoChunkThatDidNotChange(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.fill(300, 0, 1)
 		for _, n := range p.nodes {
@@ -258,7 +259,7 @@ func TestARestartOpensNoChunkThatDidNotChange(t *testing.T) {
 }
 
 func TestAFullCopySendsAndSyncsSmallChunksInBatches(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const files = 4 * backlogChunks
 		p := newCountedPair(t)
 		p.leave()
@@ -277,7 +278,7 @@ func TestAFullCopySendsAndSyncsSmallChunksInBatches(t *testing.T) {
 
 // The member has an earlier chunk of the same name, with data where the primary's has none.
 func TestAWholeCopyLeavesOutRegionsThatNeitherReplicaHasWritten(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const stale = 40 << 20
 		p, k := newCountedPair(t), chunkstore.Key{Group: 1, Layer: 5}
 		write := func(node int, off uint32, seed byte) {
@@ -302,7 +303,7 @@ func TestAWholeCopyLeavesOutRegionsThatNeitherReplicaHasWritten(t *testing.T) {
 }
 
 func TestALargeChunkArrivesWholeInGrowingUnits(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.leave()
 		k, epoch := chunkstore.Key{Group: 1, Layer: 5}, p.groupNow(1).Epoch
@@ -324,7 +325,7 @@ func TestALargeChunkArrivesWholeInGrowingUnits(t *testing.T) {
 
 // I-11: the list of changes knows nothing of these two chunks.
 func TestADigestMismatchRunsTheFullComparison(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.fill(20, 0, 1)
 		p.put(7, 1)
@@ -339,7 +340,7 @@ func TestADigestMismatchRunsTheFullComparison(t *testing.T) {
 
 // A client creates a chunk again of which the member has an old version, so the names are the same.
 func TestAWriteDuringACatchUpDoesNotHideAnOldChunk(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.put(7, 1)
 		p.leave()
@@ -356,7 +357,7 @@ func TestAWriteDuringACatchUpDoesNotHideAnOldChunk(t *testing.T) {
 }
 
 func TestAnInterruptedCopyOfAnOldChunkIsCompleted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.mustWrite(1, 5, 0, 0, pattern(testChunk, 1))
 		p.awaitCommits()
@@ -376,7 +377,7 @@ func TestAnInterruptedCopyOfAnOldChunkIsCompleted(t *testing.T) {
 }
 
 func TestAMemberOfAnOlderReleaseIsComparedInFull(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.setIntercept(func(m wire.Message) error {
 			if m.Kind() >= (*wire.SyncCopies)(nil).Kind() && m.Kind() <= (*wire.RenewEpoch)(nil).Kind() {
@@ -395,7 +396,7 @@ func TestAMemberOfAnOlderReleaseIsComparedInFull(t *testing.T) {
 }
 
 func TestAMissedSnapshotSendsNoData(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
 		p.awaitCommits()
@@ -408,7 +409,7 @@ func TestAMissedSnapshotSendsNoData(t *testing.T) {
 }
 
 func TestAMemberThatTookPartInAMergeIsNotSentItAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.leader.mu.Lock()
 		p.leader.renews = true
@@ -430,7 +431,7 @@ func TestAMemberThatTookPartInAMergeIsNotSentItAgain(t *testing.T) {
 // The member misses a step that is labelled with the next epoch, is in sync in that epoch, and fails
 // before the merge is repeated. I-5
 func TestAMemberThatMissedAFillBeforeANewEpochIsSentIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
 		p.freeze(5, 10)

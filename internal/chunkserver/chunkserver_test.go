@@ -2,12 +2,13 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 )
 
 func TestWhatIsWrittenIsRead(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -24,7 +25,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 }
 
 func TestWritesGoOnWhenAMemberDiesAndItCatchesUp(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		c.mustWrite(1, 5, 0, 0, pattern(256<<10, 1))
@@ -51,7 +52,7 @@ func TestWritesGoOnWhenAMemberDiesAndItCatchesUp(t *testing.T) {
 }
 
 func TestANewPrimaryServesWhatWasAcknowledged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		for i := range uint32(16) {

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -43,7 +44,7 @@ func (c *testbed) wantEqual(t *testing.T) {
 // The primary has made a cut when the other member dies, which was in-sync in
 // that epoch. What it missed is what it has to be sent. I-5, I-10
 func TestAMemberThatMissedACutIsSentIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, retried := range []bool{true, false} { // before it is back
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
@@ -71,7 +72,7 @@ func TestAMemberThatMissedACutIsSentIt(t *testing.T) {
 // A member has made a cut when its primary is replaced by one that has not;
 // until the masters ask again, writes of the older generation go on. I-10
 func TestAMemberCutsAgainWhatWasWrittenSince(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(128<<10, 1))
@@ -90,7 +91,7 @@ func TestAMemberCutsAgainWhatWasWrittenSince(t *testing.T) {
 // A durable write is applied by one member when its primary dies, and made
 // equal on the other. Its retry is answered when it is durable there too.
 func TestARetryOfADurableWriteThatTookEffectIsDurableEverywhere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		c.mustWrite(1, 6, 0, 0, pattern(4096, 1))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,7 +30,7 @@ func ticket(sid ashlar.SessionID) []byte {
 
 // What is answered without a socket is checked as what comes through one.
 func TestADirectReadIsCheckedAsAnyOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, cli := besides(t, simulated())
 		cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 			return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)
@@ -82,7 +83,7 @@ func TestADirectReadIsCheckedAsAnyOther(t *testing.T) {
 // As much as one read may be is put where the caller wants it, unless a block of it
 // is damaged.
 func TestADirectReadIsOfUpToIOMax(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, cli := besides(t, simulated())
 		cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 			return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)
@@ -113,7 +114,7 @@ func TestADirectReadIsOfUpToIOMax(t *testing.T) {
 
 // A write is done by who asks, checked as any other and done once.
 func TestADirectWriteIsCheckedAsAnyOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, cli := besides(t, simulated())
 		cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 			return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)

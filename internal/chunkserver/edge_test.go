@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -12,7 +13,7 @@ import (
 // A block is rotten on every member. Who changes a part of it is told so, and
 // nothing else of the group is touched by it.
 func TestAWriteIntoABlockWithoutAGoodCopyFailsAlone(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -41,7 +42,7 @@ func TestAWriteIntoABlockWithoutAGoodCopyFailsAlone(t *testing.T) {
 
 // A member's disk is full. What takes no room is written all the same.
 func TestAFullMemberRefusesOnlyWhatTakesRoom(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -66,7 +67,7 @@ func TestAFullMemberRefusesOnlyWhatTakesRoom(t *testing.T) {
 // Small files in large chunks, all of them changed while a member was away: the
 // holes of the chunks count for nothing.
 func TestTheBudgetOfACatchUpCountsWhatIsSent(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.budget = 1 << 20 })
 		c.makeGroup(1, 0, 1)
 		const chunks = 32 // of 1 MiB: by their size half a minute
@@ -87,7 +88,7 @@ func TestTheBudgetOfACatchUpCountsWhatIsSent(t *testing.T) {
 // A write that its client gave up on comes after the layer was deleted: it must
 // not make a chunk that nobody ever deletes.
 func TestAStrayWriteDoesNotBringADeletedLayerBack(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(8192, 1))

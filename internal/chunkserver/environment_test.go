@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"net"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,25 +13,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 )
 
-// inBubble runs a test in a synctest bubble. The test must not be parallel (see emptyPools).
-//
-// The bubble's clock stops while any goroutine runs or waits for a mutex. A background loop must
-// therefore pause, and a hook that runs under a contended mutex must not wait for a timer.
-func inBubble(t *testing.T, test func(*testing.T)) {
-	t.Cleanup(emptyPools)
-	synctest.Test(t, test)
-}
-
 // runInBubble runs a subtest in its own bubble.
 func runInBubble(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { inBubble(t, test) })
-}
-
-// emptyPools empties every sync.Pool, which takes two collections. Package rpc keeps channels in a
-// global pool, and a channel must neither enter nor leave a bubble.
-func emptyPools() {
-	runtime.GC()
-	runtime.GC()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 type dialFunc = func(ctx context.Context, addr string) (net.Conn, error)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -70,7 +71,7 @@ func (n *node) spoil(blocks ...int64) {
 }
 
 func TestADamagedBlockIsAnsweredFromAnotherMemberAndMended(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -86,7 +87,7 @@ func TestADamagedBlockIsAnsweredFromAnotherMemberAndMended(t *testing.T) {
 }
 
 func TestAWriteIntoADamagedBlockMendsIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		for i := range 2 {
@@ -131,7 +132,7 @@ func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
 // A damaged block counts once, on the disk that has it, and as mended when it is: else
 // status calls the disk damaged for good.
 func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		c.makeGroup(2, 1, 2, 0)
@@ -165,7 +166,7 @@ func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
 // A member that differs and can not be made equal now, here for want of room, is
 // no damage of the primary's disk: nobody could ever mend that.
 func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -196,7 +197,7 @@ func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
 }
 
 func TestSyncedDataSurvivesThatEveryMachineLosesPower(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		for i := range uint32(8) {
@@ -235,7 +236,7 @@ func TestSyncedDataSurvivesThatEveryMachineLosesPower(t *testing.T) {
 }
 
 func TestEveryProcessKilledLosesNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		for i := range uint32(8) {
@@ -258,7 +259,7 @@ func TestEveryProcessKilledLosesNothing(t *testing.T) {
 }
 
 func TestANewMemberGetsEverything(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1)
 		for i := range uint32(5) {
@@ -283,7 +284,7 @@ func TestANewMemberGetsEverything(t *testing.T) {
 }
 
 func TestDeletedChunksGoFromAMemberThatWasAway(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		for l := range ashlar.LayerID(3) {
@@ -315,7 +316,7 @@ func TestDeletedChunksGoFromAMemberThatWasAway(t *testing.T) {
 // TestRandomKillsLoseNothing writes from several sessions at once while nodes
 // are killed and started, one at a time, and then compares every block.
 func TestRandomKillsLoseNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		// Latency lets the clock advance, and makes the kills and catch-ups overlap with writes.
 		c := newTestbedIn(t, simulated().withLatency(4*time.Millisecond), 3, func(*node) {})
 		c.makeGroup(1, 0, 1, 2)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -65,7 +66,7 @@ func (c *testbed) wantBlock(t *testing.T, cli *rpc.Client, sid ashlar.SessionID,
 // A client is paused with a write in flight. Its session is lost, another
 // client writes the same block, the first wakes. I-7
 func TestAWriteOfAPausedClientNeverLandsOnceItsSessionIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		var r relay
@@ -92,7 +93,7 @@ func TestAWriteOfAPausedClientNeverLandsOnceItsSessionIsFenced(t *testing.T) {
 // A read waits for a write of the same block. Meanwhile its session is lost: what it would be
 // told may have been changed by others, or deleted, since. I-7
 func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r relay
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n1" {
@@ -125,7 +126,7 @@ func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
 
 // A client is killed, and what it had sent is in its socket still. I-7
 func TestBytesLeftInAKilledWritersSocketAreHarmless(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		var r relay
@@ -155,7 +156,7 @@ func TestBytesLeftInAKilledWritersSocketAreHarmless(t *testing.T) {
 // primary and takes a write of the same block, the first wakes: the members
 // refuse what it had sent, and it answers nobody. I-4, I-6, I-7
 func TestAPausedPrimaryNeitherAnswersNorReplicatesWhenItWakes(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r relay
 		c := newTestbedWith(t, 3, func(n *node) {
 			if n.name == "n1" {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -42,7 +43,7 @@ func (n *node) spoilFiles(t *testing.T, zeroed bool) {
 // A process is killed, and its disk has lost the headers of chunks when the next one begins: that
 // can not tell them from chunks whose first write was cut short, and is sent them.
 func TestChunksWithoutAHeaderAreSentToWhoWasKilled(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -151,7 +152,7 @@ func TestADamagedHeaderOfAChunkIsMended(t *testing.T) {
 // afterwards, by a fault of the disk that goes away: on the last member, what it
 // holds was perhaps synced, and there is no other copy.
 func TestAChunkWhoseHeaderCanNotBeReadForAWhileIsKept(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		n := c.nodes[0]
@@ -197,7 +198,7 @@ func TestAChunkWhoseHeaderCanNotBeReadForAWhileIsKept(t *testing.T) {
 // A disk whose identity can not be read at the start is left out; the node
 // registers without it, and with it once it can be.
 func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)

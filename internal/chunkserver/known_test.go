@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -20,7 +21,7 @@ import (
 // A node that starts before its disk is mounted leaves it out: an empty
 // directory in which it had one is not made a new disk, until it is told so.
 func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(5000, 1))
@@ -70,7 +71,7 @@ func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
 // A disk that failed a sync may lack what the kernel had taken and then gave up, though
 // its machine went on. Its node is started again: it is sent that, and not believed. I-8
 func TestADiskThatFailedIsSentWhatItHadNotSynced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n2" {
@@ -161,7 +162,7 @@ func FuzzKnownDisks(f *testing.F) {
 // ext4 is made read-only when its journal fails: no lock file can be opened there any more,
 // though nobody has the disk. The node goes on with its other disks, its master included.
 func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "failed"}} })
 		n := c.nodes[0]
 		n.stop()
@@ -180,7 +181,7 @@ func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
 }
 
 func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, name := range []string{"node/chunkserver", "node/disks"} {
 			c := newTestbed(t, 1)
 			n := c.nodes[0]
@@ -201,7 +202,7 @@ func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
 
 // The damaged line may be that of a disk which is not mounted.
 func TestNoDiskIsFormattedWhileTheListOfDisksIsDamaged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
 		n := c.nodes[0]
 		n.stop()

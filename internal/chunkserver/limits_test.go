@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -9,7 +10,7 @@ import (
 )
 
 func TestFullTablesRefuseInsteadOfForgetting(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 1, func(n *node) { n.limits = Limits{TombstonesKept: 1, TombstonesMax: 2, DeletedMax: 5} })
 		c.makeGroup(1, 0)
 		data := pattern(4096, 1)
@@ -35,7 +36,7 @@ func TestFullTablesRefuseInsteadOfForgetting(t *testing.T) {
 }
 
 func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 1, func(n *node) {
 			n.limits = Limits{TombstonesKept: 1, TombstonesMax: 2, TombstoneAge: time.Nanosecond, DeletedMax: 2, DeletedAge: time.Nanosecond}
 		})
@@ -57,7 +58,7 @@ func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
 // A request for a cut that arrives again must not cut newer data, however many other
 // objects were used in between.
 func TestACutIsRememberedAmongManyOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,7 @@ import (
 
 // What differs or is damaged beside a block that nobody has is mended by a scrub.
 func TestAScrubMendsWhatIsBesideABlockThatNobodyHas(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -37,7 +38,7 @@ func TestAScrubMendsWhatIsBesideABlockThatNobodyHas(t *testing.T) {
 
 // The epoch changes while a group is scrubbed. What comes after is compared all the same.
 func TestAScrubGoesOnInTheNextEpoch(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var armed, interrupted atomic.Bool
 		resume := make(chan struct{}) // waiting in a sync.Once would stop the clock
 		c := &testbed{}
@@ -89,7 +90,7 @@ func (n *node) damageHeader(t *testing.T) {
 // A sector of the last copy can not be read any more, as is found when a disk is
 // replaced. That is one block: all others are copied, and the group has its copies again.
 func TestABlockThatNobodyHasKeepsNothingElseFromBeingCopied(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 		c.makeGroup(1, 0)
 		const chunks = 4
@@ -144,7 +145,7 @@ func TestABlockThatNobodyHasKeepsNothingElseFromBeingCopied(t *testing.T) {
 // The member that returns has whole what is damaged on the last one, in a region that
 // changed meanwhile: its block is the one that was noted, and not overwritten.
 func TestABlockThatOnlyOneWhoReturnsHasIsTakenFromThere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -203,7 +204,7 @@ func TestAChunkThatNobodyCanReadKeepsNothingElseFromBeingCopied(t *testing.T) {
 // The file of a chunk is gone from the last disk, and one that returns has it, perhaps as
 // it was long ago. That is not served, nor destroyed, and everything else is copied.
 func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 		c.makeGroup(1, 0, 1)
 		old := pattern(4096, 1)
@@ -243,7 +244,7 @@ func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
 // The header is damaged on the last disk, and one that returns has the chunk as it was:
 // its header will do, its data not.
 func TestAHeaderComesFromOneWhoReturns(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))

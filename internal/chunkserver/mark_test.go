@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -103,7 +104,7 @@ func (c *testbed) sent(node int) uint64 { return c.nodes[node].cs.synced.Load() 
 // What was received in an earlier epoch is not sent again; what changed while
 // the member was not attached is.
 func TestACatchUpGoesOnInTheNextEpoch(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := held(t, 2)
 		c.state(1, 1, ashlar.Offline)
 		c.mustWrite(1, 5, 0, 4096, pattern(4096, 50))
@@ -129,7 +130,7 @@ func TestACatchUpGoesOnInTheNextEpoch(t *testing.T) {
 // Nodes that come and go change the epoch: a large member is filled only if its catch-up
 // does not begin anew each time.
 func TestACatchUpGoesOnUnderTheNextPrimary(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := held(t, 3)
 		c.first(1, 1)
 		c.mustWrite(1, 5, 2, 64<<10, pattern(4096, 60))
@@ -148,7 +149,7 @@ func TestACatchUpGoesOnUnderTheNextPrimary(t *testing.T) {
 // A member that does not answer is left out and taken in again within one
 // epoch, the one of the mark: what it missed is sent.
 func TestWhatAMemberMissedWithinAnEpochIsSent(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		out := new(relay)
 		c := heldTuned(t, 2, func(n *node) {
 			if n.name == "n1" {
@@ -174,7 +175,7 @@ func TestWhatAMemberMissedWithinAnEpochIsSent(t *testing.T) {
 // A file that is deleted and one that is emptied and written anew between two
 // epochs are as the primary has them; so are they in the epoch after. I-10
 func TestWhatWasDeletedOrCutBetweenTwoEpochsIsNotKept(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := heldTuned(t, 2, func(*node) {}, func(c *testbed) {
 			for i := range uint32(2) {
 				c.mustWrite(1, 3, i, 0, pattern(heldBytes, 70))
@@ -220,7 +221,7 @@ func TestWhatWasDeletedOrCutBetweenTwoEpochsIsNotKept(t *testing.T) {
 // A member that was restarted, or dropped and taken back, has no mark: what it
 // holds is what its disk says.
 func TestAMemberThatWasDroppedGetsEverythingAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := held(t, 2)
 		d := c.nodes[1].cs.disks[0].number()
 		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
@@ -243,7 +244,7 @@ func TestAMemberThatWasDroppedGetsEverythingAgain(t *testing.T) {
 // Whatever comes between - other epochs, another primary, writes that the
 // member gets and writes that it misses - it ends up with what was written.
 func TestAMemberFilledAcrossManyEpochsHoldsWhatWasWritten(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		rng := rand.New(rand.NewPCG(seed, 0))

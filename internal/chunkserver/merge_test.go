@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -33,7 +34,7 @@ func (c *testbed) mustReadEverywhere(t *testing.T, want []byte) {
 }
 
 func TestAMergeIsChargedForTheDataThatItCopies(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, x := range []struct{ before, changed, want int }{{testChunk, 4096, 4096}, {8192, 4096, 4096}, {testChunk, testChunk - 8192, 8192}} {
 			c := newTestbed(t, 1)
 			c.makeGroup(1, 0)
@@ -81,7 +82,7 @@ func TestAMergeEndsOnAFullDisk(t *testing.T) {
 
 // Neither half of the chunk fits on the disk a second time.
 func TestAMergeNeedsSpaceForOnlyOneUnit(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const lowerUnits, units = 4, 7
 		for full := range 2 { // the primary, the other
 			c := newTestbed(t, 2)
@@ -118,7 +119,7 @@ func TestAMergeNeedsSpaceForOnlyOneUnit(t *testing.T) {
 }
 
 func TestAScrubDoesNotBlameADiskForAnInterruptedMerge(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		want := p.snapshotAndChange(64<<10, 5000, 3000)
 		g := p.groupNow(1)
@@ -135,7 +136,7 @@ func TestAScrubDoesNotBlameADiskForAnInterruptedMerge(t *testing.T) {
 
 // A replica of an older release ignores wire.MergeSynced, and fills the chunk that the others fold.
 func TestReplicasAgreeIfOneFillsAndAnotherFolds(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := c.snapshotAndChange(256<<10, 5000, 3000)
@@ -149,7 +150,7 @@ func TestReplicasAgreeIfOneFillsAndAnotherFolds(t *testing.T) {
 
 // A replica may change its lower chunk only when no other replica can lose the covering write. I-8.
 func TestAWriteIsDurableEverywhereBeforeAnyReplicaDiscardsWhatItCovers(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := c.snapshotAndChange(256<<10, 4096, 4096)
@@ -174,7 +175,7 @@ func TestAWriteIsDurableEverywhereBeforeAnyReplicaDiscardsWhatItCovers(t *testin
 
 // The primary has folded a chunk with a damaged block, and the other replica has not merged it yet.
 func TestAFoldedBlockIsRepairedFromALowerChunk(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := c.snapshotAndChange(64<<10, 8192, 4096)

@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -10,7 +11,7 @@ import (
 
 // A scrub has the chunks on every member note what their files are called now.
 func TestAScrubRefreshesTheNamesOnAllMembers(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		origin := wire.Origin{Owner: 77, Hint: "main:/old"}

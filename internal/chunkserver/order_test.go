@@ -35,7 +35,7 @@ func wantKind(t *testing.T, err error, k ashlar.Kind) {
 
 // I-4
 func TestAStaleEpochIsRefused(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -59,7 +59,7 @@ func TestAStaleEpochIsRefused(t *testing.T) {
 
 // I-7
 func TestALateWriteIsNotApplied(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1)) // sequence 1
@@ -83,7 +83,7 @@ func TestALateWriteIsNotApplied(t *testing.T) {
 
 // I-7
 func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -125,7 +125,7 @@ func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
 
 // I-10
 func TestACutRaisesTheGenerationEverywhere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		for i := range uint32(3) {
@@ -200,7 +200,7 @@ func TestACutRaisesTheGenerationEverywhere(t *testing.T) {
 }
 
 func TestAPrimaryYieldsAndResumes(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -220,7 +220,7 @@ func TestAPrimaryYieldsAndResumes(t *testing.T) {
 // A write is under way when the primary is asked to yield: it consents as soon as that is
 // over, not when the masters give up waiting.
 func TestAPrimaryYieldsWhenWhatItAdmittedIsDone(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -248,7 +248,7 @@ func TestAPrimaryYieldsWhenWhatItAdmittedIsDone(t *testing.T) {
 
 // I-6
 func TestWithoutALeaseNothingIsAnswered(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -270,7 +270,7 @@ func TestWithoutALeaseNothingIsAnswered(t *testing.T) {
 }
 
 func TestALostSessionIsFollowedByANewIncarnation(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -288,7 +288,7 @@ func TestALostSessionIsFollowedByANewIncarnation(t *testing.T) {
 }
 
 func TestAGroupThatIsNotListedIsDeleted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.makeGroup(2, 0, 1)

@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -10,7 +11,7 @@ import (
 // The repair of one pool is paused. Other pools are made redundant again meanwhile, and that one
 // when it goes on.
 func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		const paused = 3 * catchupParallel // groups; one more is in another pool
 		for id := ashlar.PGID(1); id <= paused+1; id++ {

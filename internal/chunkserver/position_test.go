@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -37,7 +38,7 @@ func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error
 }
 
 func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		n, h := c.nodes[0], &c.leader.history
 		recorded := func() uint64 {
@@ -71,7 +72,7 @@ func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
 }
 
 func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		n, h := c.nodes[0], &c.leader.history
 		n.stop()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -12,7 +13,7 @@ import (
 // Each registration of a disk has a higher number than the last, be it by one process or by
 // the next. A disk that is put back to what it had been comes with one that was used.
 func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		n, f := c.nodes[0], c.leader
 		registered := func(times int) wire.Life {
@@ -103,7 +104,7 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 // The last in-sync member takes a write that no other member has. A snapshot of its disk from
 // before that must be recognized, however new it is.
 func TestTheNumberOfADiskRisesWhenItIsWrittenAlone(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

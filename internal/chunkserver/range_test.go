@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -42,7 +43,7 @@ func (c *testbed) zero(id ashlar.PGID, layer ashlar.LayerID, chunk, off, n uint3
 }
 
 func TestAPrimaryTellsWhereDataIs(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := func(chunk uint32, s string) {
@@ -74,7 +75,7 @@ func TestAPrimaryTellsWhereDataIs(t *testing.T) {
 // A copy is a write like any other: it takes effect once, on every member,
 // whether the source is the primary's own or another server's. I-7
 func TestARangeIsCopiedBetweenGroups(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1)
 		c.makeGroup(2, 1, 2) // another primary

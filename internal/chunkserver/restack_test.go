@@ -3,13 +3,14 @@ package chunkserver
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestACatchUpRemovesTheRecordOfALayerThatWasDeletedMeanwhile(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(4096, 1)
@@ -30,7 +31,7 @@ func TestACatchUpRemovesTheRecordOfALayerThatWasDeletedMeanwhile(t *testing.T) {
 
 // I-10: the layer that is frozen afterwards takes no late write.
 func TestRestoringStacksCanBeRepeatedButNotInALaterEpoch(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		want := pattern(4096, 1)

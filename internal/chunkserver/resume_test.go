@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -12,7 +13,7 @@ import (
 
 // One block that can not be copied must not have all others copied again and again.
 func TestACatchUpThatFailedGoesOnWhereItWas(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Hour })
 		c.makeGroup(1, 0, 1)
 		c.nodes[1].kill()
@@ -52,7 +53,7 @@ func TestACatchUpThatFailedGoesOnWhereItWas(t *testing.T) {
 // A member that receives much syncs it while more comes: what it would leave for its end
 // holds up the group then.
 func TestWhatACatchUpBringsIsSyncedMeanwhile(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const n, most = 32, syncEvery + syncEvery/2 // MiB, and bytes: a sync takes its time to begin
 		var mu sync.Mutex
 		written, synced := 0, 0

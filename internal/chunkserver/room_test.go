@@ -37,7 +37,7 @@ func (c *testbed) order(id ashlar.PGID, chunk uint32, data []byte) error {
 // made there. The primary asks to be replaced, again if nobody hears it, and
 // the other member goes on with the write.
 func TestAPrimaryWithoutAnyRoomIsReplaced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -75,7 +75,7 @@ func TestAPrimaryWithoutAnyRoomIsReplaced(t *testing.T) {
 // The last in-sync disk is as full. What was ordered waits for room; what comes
 // later and needs room is refused at once, and what needs none is done.
 func TestOnTheLastFullDiskAnOrderedWriteWaitsForRoom(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -106,7 +106,7 @@ func TestOnTheLastFullDiskAnOrderedWriteWaitsForRoom(t *testing.T) {
 // A client is lost whose write waits for room. What it had elsewhere is free for others all the
 // same, and so is what any later one had that is lost: their fences are not held up. I-7
 func TestAFenceDoesNotWaitForRoom(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -150,7 +150,7 @@ func (n *node) reserveOnly(t *testing.T) {
 // it reached at a member, and takes nothing of it by trying again. What room was set
 // aside for is taken.
 func TestTheReserveIsForWhatRoomWasSetAsideFor(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, full := range []int{0, 1} { // the primary, the other
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -10,7 +11,7 @@ import (
 )
 
 func TestTheAutomaticScrubBeginsAtItsCursorAndKeepsToItsBandwidth(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		const chunks, verified, perSecond = 12, 4, 8

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -84,14 +85,14 @@ func (c *interruptedScrub) wantComplete(t *testing.T, rep wire.ScrubReply, verif
 }
 
 func TestAManualScrubContinuesOnTheNewPrimary(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		c.wantComplete(t, c.run(t, func() { c.first(1, 1) }, accept), 1, 2, 3)
 	})
 }
 
 func TestAManualScrubContinuesAfterItsReplicaWasDrained(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		drain := func() { c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] }) }
 		c.wantComplete(t, c.run(t, drain, accept), 2, 3)
@@ -99,7 +100,7 @@ func TestAManualScrubContinuesAfterItsReplicaWasDrained(t *testing.T) {
 }
 
 func TestAManualScrubReturnsToAGroupThatWasUnavailable(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		var available atomic.Bool
 		renew := func() { c.change(1, func(*ashlar.Group) {}) }
@@ -121,7 +122,7 @@ func TestAManualScrubReturnsToAGroupThatWasUnavailable(t *testing.T) {
 }
 
 func TestAManualScrubCountsTheChunksThatAnOlderPrimaryCannotScrub(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		rep := c.run(t, func() { c.first(1, 1) }, func(m wire.Message) error {
 			if _, ok := m.(*wire.ContinueScrub); ok {
@@ -141,7 +142,7 @@ func TestAManualScrubCountsTheChunksThatAnOlderPrimaryCannotScrub(t *testing.T) 
 }
 
 func TestAManualScrubSkipsNothingOfADeletedGroup(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		remove := func() {
 			c.leader.locked(func() {
@@ -156,7 +157,7 @@ func TestAManualScrubSkipsNothingOfADeletedGroup(t *testing.T) {
 }
 
 func TestAManualScrubIncludesAGroupThatWasJustHandedOver(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
 		if err := c.fromLeader(1, &wire.Yield{Group: 1, Epoch: c.groupNow(1).Epoch, Term: 1}); err != nil {
 			t.Fatal(err)

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -10,7 +11,7 @@ import (
 )
 
 func TestSyncedReplicasKeepWritesThroughAPowerLossThatThePrimaryReports(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		n, data := c.nodes[0], pattern(4096, 1)
@@ -44,7 +45,7 @@ func TestSyncedReplicasKeepWritesThroughAPowerLossThatThePrimaryReports(t *testi
 }
 
 func TestASealMakesAPrimaryAskAgainBeforeAKeyWrites(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

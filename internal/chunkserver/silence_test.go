@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -9,7 +10,7 @@ import (
 // Two nodes do not reach each other, and both reach the masters: they are told so by
 // the primary, for as long as it lasts.
 func TestThePrimaryTellsOfAMemberThatDoesNotAnswer(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r relay
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n1" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -71,7 +72,7 @@ func (c *testbed) remove(layers ...ashlar.LayerID) {
 // I-10: nobody writes to a frozen layer, and both that lie over it have all that
 // was acknowledged.
 func TestAFrozenLayerShowsUnderTwo(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		want := pattern(100<<10, 1)
@@ -97,7 +98,7 @@ func TestAFrozenLayerShowsUnderTwo(t *testing.T) {
 // I-10: who has not heard that a file's layer was merged into another is not told that the
 // file has no data, whatever has become of the group since.
 func TestAMergedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		want := pattern(4096, 1)
@@ -125,7 +126,7 @@ func TestAMergedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 // Who names the layer of a file that was made empty since, or is no more, is not told that it
 // has no data; nor is one whose read had to wait until a damaged block was mended.
 func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -142,7 +143,7 @@ func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 // The primary is lost when another member has made a step of a merge and a third one has not.
 // The next one, which has, sees to it that all have.
 func TestAMemberThatMissedAStepOfAMergeMakesIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(4096, 1)
@@ -173,7 +174,7 @@ func TestAMemberThatMissedAStepOfAMergeMakesIt(t *testing.T) {
 // something left in the lower layer, a scrub would take the upper ones to differ, and give the
 // first what the second has there: nothing.
 func TestAMergeEndsWhenAllMembersHaveEverything(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -192,7 +193,7 @@ func TestAMergeEndsWhenAllMembersHaveEverything(t *testing.T) {
 // Another member has made a step of a merge that this one has not, where a block is damaged: that
 // the other does not have the chunk in the lower layer does not mean that there was nothing in it.
 func TestABlockIsMendedByWhatWasMerged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -218,7 +219,7 @@ func TestABlockIsMendedByWhatWasMerged(t *testing.T) {
 // A chunk is made the same on all members while one of them has merged what shows in it, and its
 // primary has not: that is no difference.
 func TestWhatAMemberHasMergedIsLeftThere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)
@@ -245,7 +246,7 @@ func TestWhatAMemberHasMergedIsLeftThere(t *testing.T) {
 // The primary is lost when another member has made a step of a merge and a third one has not, soon
 // after a write to the layer that is merged: the next one has noted it as in flight still.
 func TestAWriteBeforeAMergeIsNotMadeEqualAfterIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		want := pattern(4096, 1)
@@ -271,7 +272,7 @@ func TestAWriteBeforeAMergeIsNotMadeEqualAfterIt(t *testing.T) {
 // A member has made a step of a merge, and then a write that the next primary has not: that it is
 // undone there leaves what was merged.
 func TestUndoingAWriteLeavesWhatWasMerged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 3)
 		c.makeGroup(1, 0, 1, 2)
 		want := pattern(64<<10, 1)
@@ -301,7 +302,7 @@ func TestUndoingAWriteLeavesWhatWasMerged(t *testing.T) {
 // Snapshots of a file are removed one after the other. The master's request to merge the lowest
 // layer into the next comes once more, late: when that has been merged itself.
 func TestNothingIsMergedIntoALayerThatWasMerged(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(4096, 1)
@@ -331,7 +332,7 @@ func TestNothingIsMergedIntoALayerThatWasMerged(t *testing.T) {
 // A layer is merged into the one over it while it is looked for the next chunk with data: the
 // upper one was looked through, and the lower one not yet.
 func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const base, lower, upper = 4, 5, 256 // their chunks are in two directories, 00 and 01
 		var c *testbed
 		var armed atomic.Bool
@@ -383,7 +384,7 @@ func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
 // Power fails on all members during the first writes to parts of blocks since their layer
 // was frozen: each block is wholly as it was before, or after. I-8
 func TestPowerLossUndoesATornFirstWriteOverALayer(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for seed := range crashtest.Seeds(t, 3) {
 			rng := rand.New(rand.NewPCG(seed, 7))
 			c := newTestbed(t, 2)
@@ -436,7 +437,7 @@ func TestPowerLossUndoesATornFirstWriteOverALayer(t *testing.T) {
 // A file with a snapshot is cut just when a member begins to be brought up to date that knows
 // nothing of the snapshot: it does not show what was cut off either, when it serves.
 func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var armed atomic.Bool
 		var member atomic.Pointer[seat]
 		var c *testbed
@@ -499,7 +500,7 @@ func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
 
 // What is damaged lies below the layer that is read, or written in part.
 func TestDamageInALayerBelowIsMended(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(64<<10, 1)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -130,7 +131,7 @@ func TestADiskThatStallsIsLeftOutUntilItAnswers(t *testing.T) {
 // What a lost session had is not kept from others until a disk answers on which a write
 // of it hangs.
 func TestAFenceWaitsForNoDiskThatStalls(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s *stuckFS
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n1" {
@@ -156,7 +157,7 @@ func TestAFenceWaitsForNoDiskThatStalls(t *testing.T) {
 // A sync that fails in the end is what a failed disk looks like: nobody knows what it
 // lost (I-8).
 func TestADiskThatFailsAfterItStalledStaysOut(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s *stuckFS
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n2" {
@@ -194,7 +195,7 @@ func TestADiskThatFailsAfterItStalledStaysOut(t *testing.T) {
 // A node whose session is lost while one of its disks stalls serves with the others,
 // and a stop of it closes them.
 func TestADiskThatStallsHoldsUpNoOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s *stuckFS
 		c := newTestbedWith(t, 2, func(n *node) {
 			if n.name == "n1" {

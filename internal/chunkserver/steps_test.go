@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -64,7 +65,7 @@ func (c *testbed) finishSteps(t *testing.T, m wire.Message, left int) {
 }
 
 func TestADeletionOnSlowDisksRunsInSteps(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, chunks := newSlowRemovals(t)
 		m := &wire.DeleteLayers{Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []ashlar.LayerID{5}, Term: 1}
 		wantKind(t, c.fromLeader(1, m), ashlar.Busy)
@@ -77,7 +78,7 @@ func TestADeletionOnSlowDisksRunsInSteps(t *testing.T) {
 
 // I-10
 func TestBetweenTheStepsOfATruncationOnlyTheRemainingDataIsServed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, chunks := newSlowRemovals(t)
 		m := &wire.Cut{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Gen: 2, Truncate: true, From: 1, Term: 1}
 		wantKind(t, c.fromLeader(1, m), ashlar.Busy)

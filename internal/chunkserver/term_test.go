@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -12,7 +13,7 @@ import (
 // the same, or undoes it; the first wakes. The epoch is the same all the while.
 // I-6, I-10
 func TestWhatADeposedLeaderStillAsksForIsRefused(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -96,7 +97,7 @@ func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
 // the in-sync set for it. Blocks that are torn there are whole on another, which
 // had the same writes: those are served, and nothing is taken as it was read.
 func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(6) {
 			rng := rand.New(rand.NewPCG(seed, 6))
 			c := newTestbed(t, 2)
@@ -165,7 +166,7 @@ func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
 
 // Such a member still repairs a block if it has the checksum that the primary recorded.
 func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(4096, 1)
@@ -188,7 +189,7 @@ func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
 
 // Damage that a power loss brought back would be accepted as a torn write.
 func TestARepairSurvivesAPowerLoss(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for victim := range 2 {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
@@ -222,7 +223,7 @@ func (c *testbed) mustSync(layer ashlar.LayerID) {
 // power and with it what was not synced there. Whatever of that is served is
 // what both have in the end, although nothing was written since they were equal.
 func TestWhatTheLastMemberLostGoesFromTheOthersToo(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		const chunks = 3
@@ -306,7 +307,7 @@ func (c *testbed) equalMembers(t *testing.T, chunks uint32) {
 // has the file and nothing in it. It cannot tell whether that write was synced, so it takes
 // the data that reached the other disk. I-5, I-11
 func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))

@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -9,7 +10,7 @@ import (
 // A member leaves a group and is taken back, by the primary first. What the
 // masters answered in between does not make it delete what it was just sent.
 func TestAnOldAnswerDoesNotDeleteAMemberThatWasTakenBack(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -63,7 +64,7 @@ func (c *testbed) awaitCommits() {
 }
 
 func TestAnIdleGroupReportsNoChange(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for i := range 2 {
 			c := oneStopped(t, i)
 			c.nodes[i].start()
@@ -123,7 +124,7 @@ func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
 // A leader of an earlier release cannot log the report. The primary registers again, which
 // raises the epoch, and only then acknowledges the write.
 func TestAPromiseEndsWithTheLifeUnderAnOlderLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := oneStopped(t, 1)
 		before := c.groupNow(1)
 		c.leader.locked(func() { c.leader.released = true })
@@ -145,7 +146,7 @@ func (c *testbed) checkReplica() error {
 
 // A gateway syncs its images when it stops, so a shutdown has syncs that some members miss.
 func TestAReplicaThatMissedOnlyASyncSyncsAndIsUpToDate(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -202,7 +203,7 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 // One member has made a step of a merge and the other has not. The catch-up deletes the chunk
 // under its old name before it copies it, so the member is not up to date meanwhile.
 func TestACatchupReportsBeforeItModifiesAReplica(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -80,7 +81,7 @@ func TestAChunkWhoseFileIsGoneComesFromAnotherMember(t *testing.T) {
 // Of a chunk whose file is gone on the last in-sync member, the one that returns keeps
 // what it has: it is not told that there was never any.
 func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -98,7 +99,7 @@ func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
 }
 
 func TestAScrubDoesNotBlameADiskForAnInterruptedDeletion(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)
 		p.put(5, 0)
 		p.put(6, 1)
@@ -117,7 +118,7 @@ func TestAScrubDoesNotBlameADiskForAnInterruptedDeletion(t *testing.T) {
 // A power loss leaves the file of a new chunk without a header. Its layer is then frozen, and the
 // file is removed from the primary's disk.
 func TestTheLossOfAFileThatNeverHeldDataIsNoDamage(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -11,7 +12,7 @@ import (
 // A pool's write-min is a promise about every write, also one that is under way when a
 // copy is lost.
 func TestNothingIsAcknowledgedOnFewerCopiesThanWriteMin(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.leader.mu.Lock()
 		c.leader.rules = []wire.PoolRule{{Pool: 0, Copies: 2}}

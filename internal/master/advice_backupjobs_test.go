@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,7 +17,7 @@ import (
 
 // The masters of these tests run no backup jobs, so a backup is taken only when the test says so.
 func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
 		a, conn, backups := c.administrator(), c.adminConn(), new(store.Memory)
 		public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")

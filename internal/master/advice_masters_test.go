@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,7 +17,7 @@ import (
 )
 
 func TestAdviceAtAFirstStartLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedRoles(t, 3, nil)
 		c.up("m1", "m2")
 		a := c.administrator()
@@ -29,7 +30,7 @@ func TestAdviceAtAFirstStartLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAnUnreachableLeaderLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 200 * time.Millisecond }) // the leader must stay
 		leader := c.leaderFirst()[0]
 		c.running[leader].firewall.rejects.Store(true)
@@ -41,7 +42,7 @@ func TestAdviceForAnUnreachableLeaderLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAMajorityOfStoppedMastersLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var full atomic.Bool
 		c := newRoles(t, 3, func(cfg *Config) {
 			cfg.FS = errfs.Wrap(cfg.FS, func(op errfs.Op) error {
@@ -63,7 +64,7 @@ func TestAdviceForAMajorityOfStoppedMastersLeadsToAHealthyCluster(t *testing.T) 
 }
 
 func TestAdviceForOneDamagedMasterOfThreeLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		c.ok(c.running["m1"].Scrub()) // it flushes the store
 		c.down(c.names()...)
@@ -82,7 +83,7 @@ func TestAdviceForOneDamagedMasterOfThreeLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAMasterThatWaitsForTheDisksLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 6*time.Second })
 		d1, d2 := c.diskNode("d1", 1), c.diskNode("d2", 2)
 		c.down("m1")
@@ -107,7 +108,7 @@ func (c *roles) logReader(name string) *advice.Administrator {
 }
 
 func TestAdviceForANewAndForAMovedMasterLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 2, func(cfg *Config) { cfg.Masters = cfg.Masters[:2] })
 		a, log := c.administrator(), c.logReader("m3")
 		c.down("m1", "m2")
@@ -132,7 +133,7 @@ func TestAdviceForANewAndForAMovedMasterLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForALostMasterWithoutDisksLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 4, nil)
 		c.down("m4")
 		a, conn := c.administrator(), c.adminConn()
@@ -149,7 +150,7 @@ func TestAdviceForALostMasterWithoutDisksLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAMasterWhoseDisksAreOpeningLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var opened atomic.Bool
 		c := newStoppedRoles(t, 1, func(cfg *Config) {
 			cfg.Chunkserver = true
@@ -169,7 +170,7 @@ func TestAdviceForAMasterWhoseDisksAreOpeningLeadsToAHealthyCluster(t *testing.T
 }
 
 func TestAdviceForANewMasterThatCannotReachTheLeaderLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 2, func(cfg *Config) { cfg.Masters, cfg.ConsensusTick = cfg.Masters[:2], 200*time.Millisecond }) // the leader must stay
 		wall := c.running[c.leaderFirst()[0]].firewall
 		wall.rejects.Store(true)
@@ -185,7 +186,7 @@ func TestAdviceForANewMasterThatCannotReachTheLeaderLeadsToAHealthyCluster(t *te
 }
 
 func TestAdviceForAMasterThatIsNewerThanARestoredMajorityLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 200 * time.Millisecond }) // the leader must stay
 		names := c.leaderFirst()
 		newer, older := names[0], names[1:]
@@ -218,7 +219,7 @@ func TestAdviceForAMasterThatIsNewerThanARestoredMajorityLeadsToAHealthyCluster(
 }
 
 func TestAdviceForAMasterWithAnIncompleteLogLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		c.down(c.names()...)
 		c.tune = func(cfg *Config) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -55,7 +56,7 @@ func TestAdviceForAPoolWithOneReplicaLeadsToAHealthyCluster(t *testing.T) {
 		{ashlar.DomainRack, 2, 1, "--replicas 2 --domain node"},
 	} {
 		t.Run(x.flags, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: 1, Domain: x.domain}, x.nodes, x.disks)
 				a := c.administrator()
 				a.Follow(a.Problem(wire.RiskPoolOneReplica, "to keep two replicas( on different disks)?: .*"+x.flags+"$").Next)
@@ -76,7 +77,7 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 		{3, 3, 2, "--replicas 2 --write-min 2"},
 	} {
 		t.Run(x.flags, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: x.replicas, WriteMin: x.writeMin, Domain: ashlar.DomainDisk}, x.nodes, 2)
 				c.setPool(wire.SetPool{Domain: ashlar.DomainNode})
 				a := c.administrator()
@@ -88,7 +89,7 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAFullFailureDomainLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, servers := newPool(t, wire.SetPool{Replicas: 2, Domain: ashlar.DomainDisk}, 1, 2)
 		a := c.administrator()
 		c.setPool(wire.SetPool{Pause: true})
@@ -109,7 +110,7 @@ func TestAdviceForAFullFailureDomainLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForFailingDrivesLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 3, 1)
 		a, conn, disk := c.administrator(), c.adminConn(), c.status().Disks[2]
 		record := func(drives ...ashlar.Drive) {
@@ -145,7 +146,7 @@ func TestAdviceForFailingDrivesLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForASlowNodeThatCannotBeDrainedLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, servers := newPool(t, wire.SetPool{Replicas: 3}, 3, 1)
 		for _, f := range servers {
 			f.reportSlowLink("s2")
@@ -159,7 +160,7 @@ func TestAdviceForASlowNodeThatCannotBeDrainedLeadsToAHealthyCluster(t *testing.
 }
 
 func TestAdviceForASlowLeaderLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) {
 			cfg.Replicas, cfg.Lease, cfg.Dead, cfg.ConsensusTick = 2, time.Minute, 2*time.Minute, 200*time.Millisecond // the leader must stay
 		})
@@ -178,7 +179,7 @@ func TestAdviceForASlowLeaderLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForASlowLinkBetweenTwoNodesLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, servers := newPool(t, wire.SetPool{Replicas: 2}, 4, 1)
 		var repaired atomic.Bool
 		for _, f := range servers {
@@ -194,7 +195,7 @@ func TestAdviceForASlowLinkBetweenTwoNodesLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForDisksOnOneDriveLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, servers := newPool(t, wire.SetPool{Replicas: 2, Domain: ashlar.DomainDisk}, 1, 2)
 		a := c.administrator()
 		share := func(s *fakeServer) {

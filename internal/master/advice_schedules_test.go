@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,7 @@ import (
 
 // The masters of these tests run no schedules, so a snapshot is taken only when the test says so.
 func TestAdviceForLateAndCorruptSchedulesLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
 		a, conn := c.administrator(), c.adminConn()
 		add := func(every int64, replace bool) {

@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,7 @@ import (
 // commands.
 
 func TestAdviceForASilentNodeAndALostClientNeedsNoAction(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 6*time.Second })
 		c.startAll()
 		admin := c.administrator()
@@ -37,7 +38,7 @@ func TestAdviceForASilentNodeAndALostClientNeedsNoAction(t *testing.T) {
 }
 
 func TestAdviceForARebuiltMasterEndsTheWarning(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 		admin := c.administrator()
 		victim := c.leaderFirst()[1]

@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -11,7 +12,7 @@ import (
 )
 
 func TestAdviceToWaitForARepairLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, servers := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
 		a, s1 := c.administrator(), servers[0]
 		s1.snapshot(func() { s1.autoAck = false }) // The replicas on s2 stay incomplete.
@@ -28,7 +29,7 @@ func TestAdviceToWaitForARepairLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceForAFailedLeaderLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 200 * time.Millisecond }) // the leader must stay
 		leader := c.leaderFirst()[0]
 		c.running[leader].firewall.rejects.Store(true) // It fails for clients first, so that the problem lasts.
@@ -42,7 +43,7 @@ func TestAdviceForAFailedLeaderLeadsToAHealthyCluster(t *testing.T) {
 }
 
 func TestAdviceToStartTheMasterWithTheCurrentMetadataLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 		disk := c.diskNode("d1", 1)
 		c.diskNode("d2", 2)
@@ -77,7 +78,7 @@ func (c *cluster) behindOldLeader(old func(*wire.Status)) *advice.Administrator 
 }
 
 func TestAdviceFromALeaderWithoutKindsLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
 		a := c.behindOldLeader(func(st *wire.Status) {
 			for i, p := range st.Problems {
@@ -94,7 +95,7 @@ func TestAdviceFromALeaderWithoutKindsLeadsToAHealthyCluster(t *testing.T) {
 
 // The master counts as an old one until it is restarted, which stands for its upgrade.
 func TestAdviceForTimestampsInTheFutureLeadsToAHealthyCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
 		before := c.status()
 		a := c.behindOldLeader(func(st *wire.Status) {

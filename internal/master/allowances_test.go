@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -39,7 +40,7 @@ func TestAllowancesTogetherAreNoMoreThanDisksKeep(t *testing.T) {
 
 // Clients are allowed nothing in a pool before every disk has told that it keeps something.
 func TestAnAllowanceIsOfWhatEveryDiskKeeps(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		servers := []*fakeServer{c.fakeServer("n1", 1, 1), c.fakeServer("n2", 1, 2)}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -89,7 +90,7 @@ func (h *holder) tryRaise(ino ashlar.Inode) bool {
 }
 
 func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		h, file := g.c.holder("mount"), g.put("d/f", wire.ObjectLock{})
 		var dir wire.Entry
@@ -119,7 +120,7 @@ func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
 
 // A listing shows an unchanged file from its summary, and does not read its inode.
 func TestAListingFromSummariesRecallsLeases(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		h, file := g.c.holder("mount"), g.put("f", wire.ObjectLock{})
 		if !h.tryRaise(file.Inode) {
@@ -139,7 +140,7 @@ func TestAListingFromSummariesRecallsLeases(t *testing.T) {
 
 // A refusal must not rest on a directory that a mount may have changed.
 func TestAConditionIsEvaluatedAfterTheChangesOfAMount(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		h := g.c.holder("mount")
 		g.put("f", wire.ObjectLock{})
@@ -158,7 +159,7 @@ func TestAConditionIsEvaluatedAfterTheChangesOfAMount(t *testing.T) {
 }
 
 func TestStagedFilesOutliveALeaderAndEndWithTheirSession(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 3, nil)
 		published, abandoned := g.stage(), g.stage()
 		var upload wire.Upload
@@ -185,7 +186,7 @@ func TestStagedFilesOutliveALeaderAndEndWithTheirSession(t *testing.T) {
 
 // I-13
 func TestRootOnAMountCannotChangeALockedObject(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		h, was, other := g.c.holder("mount"), g.put("d/f", wire.ObjectLock{}), g.put("other", wire.ObjectLock{})
 		ino := was.Inode
@@ -241,7 +242,7 @@ func TestRootOnAMountCannotChangeALockedObject(t *testing.T) {
 
 // I-3, I-13: the freeze and the lock end in one commit, whichever leader began them.
 func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		was := g.put("f", wire.ObjectLock{})
 		set := &wire.SetObject{BucketRef: testBucket, Key: "f", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}}
@@ -260,7 +261,7 @@ func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
 
 // I-13
 func TestRetentionOutlastsAJumpOfTheClockAndEndsWithTheUptime(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
 		g := newS3Gateway(t, 1, func(cfg *Config) { cfg.Clock = clk })
 		o := g.put("f", wire.ObjectLock{Mode: wire.Compliance, Until: clk.Wall() + int64(time.Hour)})
@@ -294,7 +295,7 @@ func TestRetentionOutlastsAJumpOfTheClockAndEndsWithTheUptime(t *testing.T) {
 }
 
 func TestTheLeaderStoresItsUptimeOnceAnObjectWasLocked(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		l := g.lead()
 		l.storeUptime()

@@ -4,6 +4,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -19,7 +20,7 @@ func capacityAdministrator(t *testing.T, c *cluster) *advice.Administrator {
 func (f *fakeServer) setFree(bytes uint64) { f.snapshot(func() { f.disks[0].Free = bytes }) }
 
 func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(c *Config) { c.Replicas = 2 })
 		c.startAll()
 		servers := []*fakeServer{c.fakeServer("n1", 1, 1), c.fakeServer("n2", 1, 2), c.fakeServer("n3", 1, 3)}
@@ -65,7 +66,7 @@ func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
 }
 
 func TestTheForecastSurvivesAChangeOfLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(c *Config) { c.Replicas = 2 })
 		c.startAll()
 		for i, name := range []string{"n1", "n2"} {

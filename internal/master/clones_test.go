@@ -3,6 +3,7 @@ package master
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -14,7 +15,7 @@ import (
 // I-10: a clone is answered when every group has frozen the layer. What somebody
 // has buffered of its source comes before.
 func TestACloneWaitsForWhoWritesItsSource(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -47,7 +48,7 @@ func TestACloneWaitsForWhoWritesItsSource(t *testing.T) {
 // and with it the clone, once whoever has a lease on the directory has given it back.
 // When the clone is removed the layers are merged.
 func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -92,7 +93,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 // A file that somebody has only looked at is not open: it can be replaced. One that
 // is open can not.
 func TestAFileThatIsOnlyCachedCanBeReplaced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -34,17 +33,6 @@ var (
 func TestMain(m *testing.M) {
 	clock.Real = clocktest.Bubble // every component defaults to this clock
 	m.Run()
-}
-
-// inBubble runs a test in virtual time. The test must not be parallel: package rpc keeps channels
-// in a global sync.Pool, and only the bubble that created a channel may use it.
-func inBubble(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	t.Cleanup(func() { // two collections empty every sync.Pool
-		runtime.GC()
-		runtime.GC()
-	})
-	synctest.Test(t, test)
 }
 
 // cluster is masters in this process.
@@ -343,7 +331,7 @@ func (c *cluster) makeVolume(conn *masterconn.Conn) ashlar.Inode {
 }
 
 func TestThreeMastersElectServeAndSurviveTheLossOfTheirLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,7 +17,7 @@ import (
 const year = 365 * 24 * time.Hour
 
 func TestTheClusterTimeIsTheTimeOfMostMasters(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			own    time.Duration
 			others []time.Duration
@@ -73,7 +74,7 @@ func (c *cluster) mkdir(conn *masterconn.Conn, parent ashlar.Inode, name string)
 }
 
 func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, clocks := shiftedCluster(t)
 		conn, leader := c.dial("desk:1"), c.leader()
 		clocks[leader.name].Shift(year)
@@ -94,7 +95,7 @@ func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
 
 // I-7
 func TestTimestampsAreRightAgainAfterAllClocksWereAhead(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, clocks := shiftedCluster(t)
 		conn := c.dial("desk:1")
 		root := c.makeVolume(conn)

@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -29,7 +30,7 @@ func (h *holder) returnLocks(ino ashlar.Inode) {
 // Whoever asks for a lock of a file of which another session grants them finds what is held
 // there, and nothing else in the way.
 func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, _, file := leased(t)
 		ino := file.Attr.Inode
 		asks := func(what string, m, reply wire.Message) {
@@ -84,7 +85,7 @@ func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
 // I-7: locks that a session grants outlive the leader, and go when it is lost and fenced. A
 // list does not wait for that.
 func TestLocksThatALostSessionGrantedGoOnceItIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, _, file := leased(t)
 		ino := file.Attr.Inode
 		h.delegate(ino)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -41,7 +42,7 @@ func (c *cluster) delegatedFile() (h *hosted, dir, ino ashlar.Inode) {
 }
 
 func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		h, dir, ino := c.delegatedFile()
@@ -70,7 +71,7 @@ func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
 }
 
 func TestAnOlderGatewayStopsDelegationsAndDoesNotInheritThemSilently(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		h, dir, _ := c.delegatedFile()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
@@ -17,7 +18,7 @@ import (
 )
 
 func TestLayersOfAGroupThatIsAwayDoNotHoldUpTheDeletionOfOthers(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		away, here := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -64,7 +65,7 @@ func anyGroup(f *fakeServer) ashlar.PGID {
 // A change that reads what it wrote, and then fails, is answered although no
 // batch comes of it.
 func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		l := c.leader().master.lead.Load()
@@ -86,7 +87,7 @@ func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
 // I-10: a cut whose beginning came to be logged when its proposer did not know
 // is driven although nobody asks for it any more.
 func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -110,7 +111,7 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 // I-3: the operation that a cut was made for is done in the batch that ends
 // the cut, not after it.
 func TestATruncateIsDoneWithItsCut(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -140,7 +141,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 // for writing. What he writes could not be stored any more, nor could he give his lease back,
 // which the end of the cut would wait for.
 func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -176,7 +177,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 // cut, and with it the truncate: were its client's retry the first to do so,
 // others could have made the file longer, and it would be cut a second time.
 func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -206,7 +207,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 // I-3: a truncate whose session is lost while its cut is made is not refused
 // as if nothing had been done: it would be done again under another session.
 func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -237,7 +238,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 // A proposal loses its place, as when leadership was to be handed on and stayed: what was
 // proposed before it is in the log and is applied, though its evaluator has forgotten it.
 func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		s := c.fakeServer("s1", 1, 1)

@@ -3,6 +3,7 @@ package master
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -15,7 +16,7 @@ func put(name string, version uint64) *wire.PutDocuments {
 
 // A watcher is told of changes under its prefix only, whoever leads.
 func TestDocumentsAreWatchedOverAChangeOfLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		a, b := c.dial("a"), c.dial("b")

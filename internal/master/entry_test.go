@@ -3,6 +3,7 @@ package master
 import (
 	"reflect"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
@@ -36,7 +37,7 @@ func TestABatchSurvivesItsEncoding(t *testing.T) {
 
 // I-3: a batch changes nothing in any place but its own.
 func TestABatchIsAppliedOnlyInItsPlace(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		m := c.leader().master

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -37,7 +38,7 @@ func eventsOf(ask func(q, reply wire.Message), kind string) []wire.Event {
 
 // I-3
 func TestAChangeThatIsSentAgainToTheNextLeaderIsOneEvent(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, lasting)
 		c.startAll()
 		ask, raw := c.asker(), c.clientRPC("desk:1")
@@ -70,7 +71,7 @@ type hasty struct{ wallClock }
 func (c *hasty) Now() clock.Time { return c.Clock.Now().Add(time.Duration(c.at.Load())) }
 
 func TestEventsAgeByHoursThatPassAndNotByTheTimeOfDay(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		clk := &hasty{wallClock{Clock: clock.Real}}
 		c := newCluster(t, 1, func(cfg *Config) { lasting(cfg); cfg.Clock = clk })
 		c.startAll()
@@ -100,7 +101,7 @@ func TestEventsAgeByHoursThatPassAndNotByTheTimeOfDay(t *testing.T) {
 }
 
 func TestTheLargestCommitOfDocumentsHasRoomForItsEvents(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		c.startAll()
 		m := new(wire.PutDocuments)
@@ -116,7 +117,7 @@ func TestTheLargestCommitOfDocumentsHasRoomForItsEvents(t *testing.T) {
 }
 
 func TestSigningInTakesNoRoomOfAdministrators(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		c.startAll()
 		node := rpc.NewClient(rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n9", Incarnation: 7, Secret: testSecret}, rpc.ClientOptions{Dial: c.net.Dial})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -64,7 +65,7 @@ func (f *fakeServer) report(fn func(*wire.DiskInfo)) {
 }
 
 func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -123,7 +124,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 
 // Two nodes do not reach each other, and both reach the masters.
 func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1 := c.fakeServer("s1", 1, 1)
@@ -141,7 +142,7 @@ func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
 
 // A master that can not write its log ends, and all fill up at the same pace.
 func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -158,7 +159,7 @@ func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
 // A clock that is wrong harms no data, but times of new files are wrong with it, and only
 // status shows why.
 func TestStatusTellsOfClocks(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		wall := &wallClock{Clock: clock.Real}
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Clock = 2, wall })
 		c.startAll()
@@ -181,7 +182,7 @@ func TestStatusTellsOfClocks(t *testing.T) {
 }
 
 func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -205,7 +206,7 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 }
 
 func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 2*time.Second })
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -218,7 +219,7 @@ func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
 }
 
 func TestExplanationsArePagedAndRefuseWhatIsNotThere(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		c.fakeServer("s1", 1, 1)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -20,7 +21,7 @@ import (
 // I-1, I-3: while leaders are killed, every exclusive create takes effect
 // exactly once: none is answered EEXIST by its own retry, none is lost.
 func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		admin := c.dial("admin")
@@ -69,7 +70,7 @@ func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
 // I-2: a leader that is cut off does not answer from its old state once
 // another has acknowledged a change.
 func TestALeaderThatIsCutOffDoesNotAnswer(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -105,7 +106,7 @@ func TestALeaderThatIsCutOffDoesNotAnswer(t *testing.T) {
 }
 
 func TestAStoppedMasterCatchesUpFromACheckpoint(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.SnapshotThresholdBytes = 64 << 10 })
 		c.startAll()
 		conn := c.dial("client")
@@ -136,7 +137,7 @@ func TestAStoppedMasterCatchesUpFromACheckpoint(t *testing.T) {
 }
 
 func TestAClusterThatWasStoppedStartsAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -152,7 +153,7 @@ func TestAClusterThatWasStoppedStartsAgain(t *testing.T) {
 }
 
 func TestAMasterThatLostItsDataIsNotLetInUnderItsOldID(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -211,7 +212,7 @@ func TestAMasterThatLostItsDataIsNotLetInUnderItsOldID(t *testing.T) {
 // All masters were killed, and one lost its disk. The others hold the log and know
 // of no leader yet: it must not vote with an empty log under its old id. I-1
 func TestAMasterThatLostItsDataDoesNotVoteWhenAllWereRestarted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -245,7 +246,7 @@ func TestAMasterThatLostItsDataDoesNotVoteWhenAllWereRestarted(t *testing.T) {
 }
 
 func TestMastersAreAddedAndRemovedOnline(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		removed := make(chan struct{})
 		c := newCluster(t, 1, func(cfg *Config) {
 			if cfg.Name == "m1" {
@@ -293,7 +294,7 @@ func TestMastersAreAddedAndRemovedOnline(t *testing.T) {
 // I-6: a primary that consented to yield, and whose leader died before it
 // said what came of that, is told to go on by the next one.
 func TestANewLeaderLetsPrimariesThatYieldedGoOn(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		f := c.fakeServer("s1", 1, 1)
@@ -331,7 +332,7 @@ func TestANewLeaderLetsPrimariesThatYieldedGoOn(t *testing.T) {
 // A new leader fences a lost session although a primary does not say whether it goes on:
 // an image whose gateway was stopped together with the leader waits for that.
 func TestANewLeaderDoesNotWaitForASilentPrimary(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		f := c.fakeServer("s1", 1, 1)
@@ -364,7 +365,7 @@ func TestANewLeaderDoesNotWaitForASilentPrimary(t *testing.T) {
 // Who lost the leader asks the others, and hears of the next one when there is
 // one, not before.
 func TestAQuestionForAnotherLeaderIsHeldUntilThereIsOne(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		lead := c.leader().name

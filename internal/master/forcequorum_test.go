@@ -4,12 +4,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 func TestAForcedQuorumReportsTheStepThatItIsAt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		reported := make(chan struct{})
 		c := newRoles(t, 3, func(cfg *Config) {
 			cfg.FS = errfs.Wrap(cfg.FS, func(op errfs.Op) error {

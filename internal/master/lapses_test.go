@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -41,7 +42,7 @@ func (c *cluster) sweepLapsed() {
 
 // T-4.
 func TestALapsedTenantGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		host, mount := c.dial("host"), c.dial("mount")
@@ -90,7 +91,7 @@ func TestALapsedTenantGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
 }
 
 func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("host")
@@ -105,7 +106,7 @@ func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
 }
 
 func TestOldAndInvalidLapsesAreSwept(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("host")

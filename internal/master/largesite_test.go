@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -17,7 +18,7 @@ import (
 )
 
 func TestUpgradedMastersCreateManyGroupsAndListThemInPages(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const nodes, disks, groups = 5, 26, 5 * 26 * placement.GroupsPerLargeDisk / 2
 		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
 		c.startAll()

@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -12,7 +13,7 @@ import (
 // good, though nothing of its sequence was ever evaluated: it was overtaken, and
 // must not take effect after what was asked for later.
 func TestARequestThatItsSessionGaveUpDoesNotComeLate(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)

@@ -3,6 +3,7 @@ package master
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -114,7 +115,7 @@ func leased(t *testing.T) (c *cluster, h *holder, other *masterconn.Conn, dir as
 // What a holder may have written is with the leader before others are told of
 // the file, and the holder may go on reading.
 func TestALookAtAFileWaitsForItsWriter(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, file := leased(t)
 		var seen wire.Entry
 		looking := c.begin(other, &wire.Lookup{Parent: dir, Name: "f"}, &seen)
@@ -143,7 +144,7 @@ func (h *holder) asked() map[ashlar.Inode]ashlar.LeaseMode {
 
 // A name is in nobody's cache when it is changed, nor is what it led to.
 func TestAChangeWaitsForWhoMayHaveItCached(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
 		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755})
 		if h.held[dir] != ashlar.LeaseShared {
@@ -161,7 +162,7 @@ func TestAChangeWaitsForWhoMayHaveItCached(t *testing.T) {
 
 // I-7: a lost session's lease goes when it is fenced.
 func TestALostSessionsLeaseGoesOnceItIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, file := leased(t)
 		var e wire.Entry
 		changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
@@ -182,7 +183,7 @@ func (h *holder) vanish() { h.rpc.Close() }
 // A new leader does nothing that an unknown lease might stand against before
 // every session has said what it holds; and what was said is recalled.
 func TestLeasesOutliveALeaderChange(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, _, file := leased(t)
 		c.kill(c.leader().name)
 		var e wire.Entry
@@ -197,7 +198,7 @@ func TestLeasesOutliveALeaderChange(t *testing.T) {
 
 // A lease that is asked for waits for others', and for changes under way.
 func TestALeaseIsWaitedFor(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, _, _, file := leased(t)
 		second := c.holder("second")
 		var e wire.Entry
@@ -213,7 +214,7 @@ func TestALeaseIsWaitedFor(t *testing.T) {
 // Who has a file open that has lost its name may get leases on it, although the
 // leader may not know that it is open.
 func TestALeaseOnAFileWithoutANameIsGiven(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, _, dir, file := leased(t)
 		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
 		second := c.holder("second")
@@ -231,7 +232,7 @@ func TestALeaseOnAFileWithoutANameIsGiven(t *testing.T) {
 
 // A file without a name stays for who may have it open under a lease.
 func TestAFileStaysForItsLeaseholder(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, file := leased(t)
 		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
 		var e wire.Entry
@@ -251,7 +252,7 @@ func TestAFileStaysForItsLeaseholder(t *testing.T) {
 // newer connection may be held and open again since: what was sent through the
 // older one comes too late, wherever in this leader it was held up.
 func TestWhatWasReturnedThroughAnOldConnectionStays(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, _, _, file := leased(t)
 		l := c.leader().master.lead.Load()
 		l.sessMu.Lock()
@@ -286,7 +287,7 @@ func (h *holder) raise(ino ashlar.Inode) {
 
 // A file may be made, opened and unlinked before the leader hears of any of that.
 func TestAFileThatWasUnlinkedWhileOpenComesWithItsJournal(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, _, dir, _ := leased(t)
 		var numbers wire.ReserveInodesReply
 		c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
@@ -309,7 +310,7 @@ func TestAFileThatWasUnlinkedWhileOpenComesWithItsJournal(t *testing.T) {
 // Names that a client has changed under its lease on their directory are known to
 // the leader before it answers anybody about them, that there is none included.
 func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
 		var numbers wire.ReserveInodesReply
 		c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
@@ -349,7 +350,7 @@ func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
 
 // The leader must not refuse a directory as not empty whose last name a client has just removed.
 func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
 		mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
 			return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
@@ -382,7 +383,7 @@ func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
 // Its times and links are told with the name of a directory, too, by whoever asks for
 // that: a name that is looked up, listed, or renamed to itself.
 func TestWhatLeadsToADirectoryWaitsForWhoChangesIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, other, dir, _ := leased(t)
 		dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "parent", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode

@@ -69,7 +69,7 @@ func ended(t *testing.T, what string, ch <-chan error) {
 // A lock held before a change of leader is held after it, who waited waits
 // again, and it passes to one of them only when it is given up.
 func TestLocksOutliveALeaderChange(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		a, b, third := c.dial("a"), c.dial("b"), c.dial("third")
@@ -103,7 +103,7 @@ func TestLocksOutliveALeaderChange(t *testing.T) {
 // A lost session's locks are released when it is fenced, and not before: what
 // it has under way must not be applied under another's lock. I-7
 func TestALostSessionsLocksGoOnceItIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -144,7 +144,7 @@ func TestALostSessionsLocksGoOnceItIsFenced(t *testing.T) {
 
 // The locks of ended sessions are released by a later leader too.
 func TestANewLeaderReleasesWhatEndedSessionsHeld(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -158,7 +158,7 @@ func TestANewLeaderReleasesWhatEndedSessionsHeld(t *testing.T) {
 
 // What is closed in order holds nothing when that is answered.
 func TestAClosedSessionHoldsNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		a, b := c.dial("a"), c.dial("b")
@@ -179,7 +179,7 @@ func TestAClosedSessionHoldsNothing(t *testing.T) {
 // Who has gone is granted nothing: not one whose connection is lost, not one
 // that has withdrawn.
 func TestAWaiterThatIsGoneIsGrantedNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		a, b, third := c.dial("a"), c.dial("b"), c.dial("third")
@@ -220,7 +220,7 @@ func TestAWaiterThatIsGoneIsGrantedNothing(t *testing.T) {
 
 // Two that wait for each other: the second is refused, across sessions.
 func TestADeadlockAcrossSessionsIsRefused(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		a, b := c.dial("a"), c.dial("b")
@@ -242,7 +242,7 @@ func TestADeadlockAcrossSessionsIsRefused(t *testing.T) {
 // A holder hears that its lock is in the way, and a conversion lets the waiter
 // in.
 func TestAHolderHearsThatItsLockIsWanted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		a, b := c.dial("a"), c.dial("b")
@@ -282,7 +282,7 @@ func TestAHolderHearsThatItsLockIsWanted(t *testing.T) {
 // Several sessions pass one lock around while leaders die: never do two have it
 // at once, and none is forgotten. I-3
 func TestALockIsNeverHeldTwiceThroughLeaderChanges(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		ino := c.makeVolume(c.dial("maker"))
@@ -335,7 +335,7 @@ func TestALockIsNeverHeldTwiceThroughLeaderChanges(t *testing.T) {
 }
 
 func TestLocksOfALostSessionAreReclaimedFromTheNextLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn, other := c.dial("client"), c.dial("other")

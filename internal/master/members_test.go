@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -10,7 +11,7 @@ import (
 // With one of three dead no live one is given up, the dead one is, and another
 // takes its name at an address that the others' configuration does not know.
 func TestADeadMasterIsReplacedAtAnotherAddress(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")

@@ -56,7 +56,7 @@ func allocatedIn(stack []uintptr, pkg string) bool {
 // A master keeps nothing in memory for files that were created and removed.
 // Its heap grows until the log is truncated, and then returns to its old size.
 func TestMemoryDoesNotGrowWithWhatWasDone(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const (
 			files  = 1024    // at once
 			rounds = 8       // for one minimum; the log is truncated several times in them

@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -38,7 +39,7 @@ func (c *cluster) orphansLeft() int {
 }
 
 func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, orphans := pausedWithOrphans(t, time.Hour)
 		c.kill("m1")
 		c.start(c.peers[0])
@@ -61,7 +62,7 @@ func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
 }
 
 func TestOrphansOfALostSessionAreRemovedAfterTheGraceTime(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := pausedWithOrphans(t, 100*time.Millisecond)
 		eventually(t, "the orphans are removed", func() bool { return c.orphansLeft() == 0 })
 	})

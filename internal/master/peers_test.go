@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -34,7 +35,7 @@ func (c *roles) awaitVoters(names ...string) {
 
 // The masters that were added later know only the first master's new address, and that knows no other.
 func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		c.tune = func(cfg *Config) { cfg.Masters = cfg.Masters[:1] }
 		for _, name := range []string{"m2", "m3"} {
@@ -55,7 +56,7 @@ func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
 }
 
 func TestAMasterThatWasRemovedWhileDownSetsItsFilesAsideAndRejoins(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		c.down("m3")
 		c.ask(&wire.RemoveMaster{Name: "m3"})
@@ -70,7 +71,7 @@ func TestAMasterThatWasRemovedWhileDownSetsItsFilesAsideAndRejoins(t *testing.T)
 }
 
 func TestAnEmptyMasterAtAnotherAddressDoesNotTakeOverAMember(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		c.down("m3")
 		c.wipe("m3")
@@ -84,7 +85,7 @@ func TestAnEmptyMasterAtAnotherAddressDoesNotTakeOverAMember(t *testing.T) {
 }
 
 func TestAnIdleSessionLearnsOfNewMasters(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		var known atomic.Pointer[[]string]
 		conn := c.dialConfig(masterconn.Config{

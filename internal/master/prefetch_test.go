@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -15,7 +16,7 @@ import (
 )
 
 func TestTheEvaluatorReadsNoColdKeysOfAStoreThatExceedsItsCache(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var byEvaluator, byPrefetch atomic.Int64
 		var flushed atomic.Bool
 		ended := make(chan struct{})

@@ -4,12 +4,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestEveryWayToLoseAQuotaIsAnEvent(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		c.startAll()
 		conn := c.dial("desk:1")

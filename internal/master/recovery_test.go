@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,7 @@ import (
 )
 
 func TestADamagedMasterRebuildsItself(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		remove := func(name, pattern string) { c.ok(c.fs.RemoveAll(c.file(name, pattern))) }
 		for _, damage := range []struct {
@@ -56,7 +57,7 @@ func TestADamagedMasterRebuildsItself(t *testing.T) {
 // One store is damaged while its master is stopped, and the leader's while it
 // runs. The logs are intact, so no vote is lost.
 func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		names := c.leaderFirst()
 		leader, stopped := names[0], names[1]
@@ -87,7 +88,7 @@ func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
 }
 
 func TestADamagedOnlyMasterKeepsItsFiles(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		c.ok(c.running["m1"].Scrub())
 		c.down("m1")
@@ -107,7 +108,7 @@ func TestADamagedOnlyMasterKeepsItsFiles(t *testing.T) {
 
 // The leader still counts the entries that the restored master had acknowledged.
 func TestARestoredFollowerRebuildsItself(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 50 * time.Millisecond })
 		names := c.leaderFirst()
 		restored, other := names[1], names[2]
@@ -132,7 +133,7 @@ func TestARestoredFollowerRebuildsItself(t *testing.T) {
 // An entry is on the leader and on one follower. That follower is restored from
 // a backup, and starts together with the follower that never had the entry. I-1
 func TestARestoredMasterElectsNoLeaderThatLacksCommittedEntries(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		disk := c.diskNode("d1", 1)
 		names := c.leaderFirst()
@@ -155,7 +156,7 @@ func TestARestoredMasterElectsNoLeaderThatLacksCommittedEntries(t *testing.T) {
 }
 
 func TestRestoredMastersWaitForTheDisksAndRefuseToServe(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		down, late := c.diskNode("d1", 1), c.diskNode("d2", 2)
 		c.down("m1")
@@ -178,7 +179,7 @@ func TestRestoredMastersWaitForTheDisksAndRefuseToServe(t *testing.T) {
 
 // The only disk that has seen the lost entries returns after the restored master has begun to serve.
 func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		c.diskNode("d1", 1)
 		late := c.diskNode("d2", 2)
@@ -210,7 +211,7 @@ func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
 
 // A restore goes unnoticed if no disk has recorded the lost entries. I-12
 func TestANewTermSkipsSessionsAndFenceRevisions(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		issue := func() (id, fence uint64) {
 			l := c.leader().master.lead.Load()
@@ -240,7 +241,7 @@ func TestANewTermSkipsSessionsAndFenceRevisions(t *testing.T) {
 }
 
 func TestEmptyMastersFoundNoSecondCluster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
 		c.down(c.names()...)
 		restore2 := c.backup("m2")
@@ -262,7 +263,7 @@ func TestEmptyMastersFoundNoSecondCluster(t *testing.T) {
 }
 
 func TestAnEmptyMasterFoundsNoClusterOverUsedDisks(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 1, nil)
 		disk := c.diskNode("d1", 1)
 		c.down("m1")

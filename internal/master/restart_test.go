@@ -3,6 +3,7 @@ package master
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -43,7 +44,7 @@ func inSync(f *fakeServer) (n int) {
 // is on the other, which must not leave the in-sync sets for the sake of one
 // that merely was not missed yet. I-5
 func TestTheLastCopyStaysWhenAllWereKilledAndOneIsLost(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, addrs := killedTogether(t, 800*time.Millisecond)
 		s1 := c.fakeServerAt("s1", addrs[0], 2, 1)
 		eventually(t, "it serves every group", func() bool { return inSync(s1) == 16 })
@@ -51,7 +52,7 @@ func TestTheLastCopyStaysWhenAllWereKilledAndOneIsLost(t *testing.T) {
 }
 
 func TestNodesThatWereKilledTogetherDoNotWaitForEachOther(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, addrs := killedTogether(t, time.Hour)
 		done := make(chan *fakeServer, 2)
 		go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()
@@ -65,7 +66,7 @@ func TestNodesThatWereKilledTogetherDoNotWaitForEachOther(t *testing.T) {
 // A member beside which another serves leaves the in-sync set at its restart,
 // as ever, and does not wait.
 func TestARestartBesideALiveMemberIsNotDelayed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -82,7 +83,7 @@ func TestARestartBesideALiveMemberIsNotDelayed(t *testing.T) {
 // What was served by processes that ended together, as a gateway's images, goes to the next at
 // once, too: their successors have their directories.
 func TestSessionsOfProcessesThatWereKilledTogetherAreLostAtOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, addrs := killedTogether(t, time.Hour)
 		lost := make(chan struct{})
 		c.dialConfig(masterconn.Config{
@@ -107,7 +108,7 @@ func TestSessionsOfProcessesThatWereKilledTogetherAreLostAtOnce(t *testing.T) {
 // A disk is numbered anew while its node goes on. When it is put back to what it had been
 // in between it is told which number it had reached.
 func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1 := c.fakeServer("s1", 1, 1)

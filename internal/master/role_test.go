@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
@@ -55,7 +56,7 @@ func keptMaster(t *testing.T, broken *atomic.Int32) (*cluster, *Role) {
 // A sync of its log fails, and later ones would not: the master believes none of them and
 // begins anew, in the same process, with what its disk has.
 func TestAMasterWhoseLogCanNotSyncBeginsAnew(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Int32
 		c, r := keptMaster(t, &broken)
 		conn := c.dial("client")
@@ -72,7 +73,7 @@ func TestAMasterWhoseLogCanNotSyncBeginsAnew(t *testing.T) {
 }
 
 func TestANodeSaysWhyItIsNoMaster(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Int32
 		broken.Store(1 << 30)
 		c, _ := keptMaster(t, &broken)

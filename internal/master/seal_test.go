@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -37,7 +38,7 @@ func lastLosses(q *wire.SealGroups, loss ashlar.Epoch) *wire.SealGroupsReply {
 }
 
 func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -35,7 +36,7 @@ func keepsPlaces(l, old *ashlar.Layout, size uint64) bool {
 }
 
 func TestAFileGetsSegmentsAsItGrows(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, conn, dir := newSegmentCluster(t)
 		e := c.makeFile(conn, dir, "f")
 		for segments := 2; segments < 5; segments++ {
@@ -53,7 +54,7 @@ func TestAFileGetsSegmentsAsItGrows(t *testing.T) {
 
 // I-10
 func TestAFileOfAnOlderReleaseGetsALimitAfterItsWriterHasCommitted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, conn, dir := newSegmentCluster(t)
 		e := c.makeFile(conn, dir, "f")
 		ino := e.Attr.Inode
@@ -93,7 +94,7 @@ func TestAFileOfAnOlderReleaseGetsALimitAfterItsWriterHasCommitted(t *testing.T)
 
 // I-10. Released clients cannot write to an image whose layout has a limit.
 func TestAnEnlargedImageGetsSegmentsThatAgreeWithItsSnapshots(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, conn, _ := newSegmentCluster(t)
 		var v wire.VolumeReply
 		c.do(conn, &wire.SetVolume{Name: ashlar.ImageVolume("default"), Policy: ashlar.ImagePolicy}, &v)
@@ -129,7 +130,7 @@ func TestAnEnlargedImageGetsSegmentsThatAgreeWithItsSnapshots(t *testing.T) {
 }
 
 func TestUploadsGetSegmentsForTheDataThatTheyAnnounce(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, conn, _ := newSegmentCluster(t)
 		c.do(conn, &wire.SetVolume{Name: "objects"}, new(wire.VolumeReply))
 		b := wire.BucketRef{Name: "bucket", ID: 1}
@@ -152,7 +153,7 @@ func TestUploadsGetSegmentsForTheDataThatTheyAnnounce(t *testing.T) {
 
 // The cut would block all I/O to the image until the group is back.
 func TestEnlargingAnImageBeginsNoCutWhileAGroupIsUnavailable(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		s := c.fakeServer("s1", 1, 1)

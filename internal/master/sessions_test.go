@@ -28,7 +28,7 @@ func (c *cluster) abandoned(name string, first func(*masterconn.Conn)) ashlar.Se
 // I-7: what a lost session had open is kept until its fence is acknowledged,
 // and then released: its orphan's chunks are deleted.
 func TestALostSessionIsFencedBeforeItsFilesAreReleased(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -74,7 +74,7 @@ func TestALostSessionIsFencedBeforeItsFilesAreReleased(t *testing.T) {
 
 // I-7: a client that leaves in order, but may have a write on its way, is fenced as well.
 func TestWhoLeavesWithAWriteOnItsWayIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -101,7 +101,7 @@ func TestWhoLeavesWithAWriteOnItsWayIsFenced(t *testing.T) {
 
 // A new leader keeps an unlinked file that is open, because the hello says so.
 func TestOpenFilesOutliveALeaderChange(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -132,7 +132,7 @@ func TestOpenFilesOutliveALeaderChange(t *testing.T) {
 
 // I-10: a truncate is answered only after the group's primary has cut.
 func TestATruncateIsCutInEveryGroupFirst(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -153,7 +153,7 @@ func TestATruncateIsCutInEveryGroupFirst(t *testing.T) {
 }
 
 func TestAChunkserverThatFallsSilentLosesItsSeats(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -197,7 +197,7 @@ func TestAChunkserverThatFallsSilentLosesItsSeats(t *testing.T) {
 }
 
 func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -219,7 +219,7 @@ func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
 }
 
 func TestDrainingMovesPrimariesByConsent(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		s1 := c.fakeServer("s1", 1, 1)
@@ -245,7 +245,7 @@ func TestDrainingMovesPrimariesByConsent(t *testing.T) {
 }
 
 func TestStatusNamesWhatHelps(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.dial("client")
@@ -257,7 +257,7 @@ func TestStatusNamesWhatHelps(t *testing.T) {
 }
 
 func TestAClientMayNotSpeakAsANode(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.leader()
@@ -276,7 +276,7 @@ func TestAClientMayNotSpeakAsANode(t *testing.T) {
 // I-3: the leader serves a session only through its newest connection, and only after its hello.
 // It does not serve a session that is unknown, closed or lost.
 func TestOnlyTheNewestConnectionOfALiveSessionIsServed(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, patient)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -357,7 +357,7 @@ func TestOnlyTheNewestConnectionOfALiveSessionIsServed(t *testing.T) {
 // More sessions are lost than the list of fences holds: the rest waits, is not
 // served and keeps what it had, and nothing breaks. I-7
 func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		l := c.leader().master.lead.Load()
@@ -409,7 +409,7 @@ func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
 // I-3: a file without a name (O_TMPFILE) is made, and the leader is lost before it has said so.
 // Its maker does not know that it has it open when it greets the next one, and asks again.
 func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("client")
@@ -451,7 +451,7 @@ func (o *stalledOpens) IsOpen(ino ashlar.Inode) bool {
 // To remove what nobody has open any more may take long, as when a session ended that had tens
 // of thousands of such files. No fence waits for it.
 func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1)
@@ -478,7 +478,7 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 
 // The number of a session whose batch lost its place is given to the next.
 func TestASessionThatWasNeverMadeIsNotTakenForTheNext(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		next := c.dial("client").Session() + 1

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -37,7 +38,7 @@ func (f *fakeServer) reportLinks(slow func(peer string) bool) {
 }
 
 func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Lease, cfg.Dead = 2, time.Minute, 2*time.Minute })
 		c.startAll()
 		for i, name := range []string{"s1", "s2", "s3"} {

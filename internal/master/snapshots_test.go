@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -30,7 +31,7 @@ func (h *holder) makeWritten(dir ashlar.Inode, name string) *wire.Entry {
 
 // I-14: a snapshot has what a writer had buffered, and the writer's next lease is on another layer.
 func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, admin, v := snapshotCluster(t)
 		writer, reader := c.holder("writer"), c.holder("reader")
 		f := writer.makeWritten(v.Root, "f")
@@ -67,7 +68,7 @@ func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
 
 // A client with a lease would read deleted data as zeros.
 func TestADeletedSnapshotIsFreedAfterItsLeasesAreReturned(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, admin, v := snapshotCluster(t)
 		c.makeFile(admin, v.Root, "f")
 		var s wire.VolumeSnapshot
@@ -97,7 +98,7 @@ func (c *cluster) awaitNoSnapshots(volume ashlar.VolumeID) {
 }
 
 func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _, v := snapshotCluster(t)
 		copier := c.dial("copier")
 		c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})

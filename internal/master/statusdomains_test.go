@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -9,7 +10,7 @@ import (
 )
 
 func TestMastersWithoutDisksThatShareARackAreReportedUntilOneMoves(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		racks := map[string]string{"m1": "r1", "m2": "r1", "m3": "r2"}
 		c := newCluster(t, 3, func(cfg *Config) {
 			cfg.Replicas, cfg.Rack, cfg.Lease, cfg.Dead = 2, racks[cfg.Name], time.Minute, 2*time.Minute

@@ -2,13 +2,14 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 )
 
 // The dead threshold is hours away, so it cannot end the wait. I-1
 func TestAVoterThatFailsAfterItHasRespondedDelaysNoElection(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, lasting)
 		c.startAll()
 		m, failed := c.nodes["m1"].master, c.peer("m3")

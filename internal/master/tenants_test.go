@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -61,7 +62,7 @@ func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error 
 
 // I-7, T-1.
 func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		server := c.fakeServer("s1", 1, 1)
@@ -96,7 +97,7 @@ func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
 
 // T-1, T-3.
 func TestAHostIsAskedForItsTenant(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		a, b := c.dial("a"), c.dial("b")
@@ -124,7 +125,7 @@ func TestAHostIsAskedForItsTenant(t *testing.T) {
 }
 
 func TestTenantsThatNobodyTakesGo(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		conn := c.dial("host")

@@ -2,6 +2,7 @@ package master
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -16,7 +17,7 @@ func (s *lockTerms) Fields(c *wire.Codec) {
 }
 
 func TestLocksStayReclaimableAcrossARestart(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		run := func() (span lockTerms) {
 			c.startAll()

@@ -3,6 +3,7 @@ package master
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -27,7 +28,7 @@ func (c *wallClock) Now() clock.Time {
 }
 
 func TestOperationTimeNeverGoesBackAndTimestampsDoAfterALargeCorrection(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			lead, passes time.Duration
 			split        bool
@@ -53,7 +54,7 @@ func TestOperationTimeNeverGoesBackAndTimestampsDoAfterALargeCorrection(t *testi
 // A session gets a fresh ticket at its next renewal when the time of day
 // jumps past the expiry of the one it has.
 func TestAJumpOfTheClockRenewsTickets(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
 		l := &lead{m: &Master{clk: clk, store: memoryStore(t)}}
 		l.m.cfg.Secret = testSecret
@@ -85,7 +86,7 @@ func memoryStore(t *testing.T) *kv.Store {
 // at their last renewal, so a fence may not be dropped by the new time at once.
 // I-7
 func TestWhatIsDroppedByTimeIsDroppedAfterEverybodyKnowsTheTime(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
 		clk.at.Store(1)
 		l := &lead{m: &Master{clk: clk}}

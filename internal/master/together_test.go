@@ -3,6 +3,7 @@ package master
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -11,7 +12,7 @@ import (
 )
 
 func TestFilesOfWhoWritesSmallOnesLieTogether(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		c.fakeServer("s1", 1, 1, 2, 3, 4)

@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -30,7 +31,7 @@ func TestHeadroomIsCountedSeldomAndComesBack(t *testing.T) {
 }
 
 func TestTheLocksOfAllSessionsOfAKeyCountTogether(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &lead{m: &Master{clk: clock.Real}, sessions: map[ashlar.SessionID]*clientSession{1: {key: 7}, 2: {key: 7}, 3: {key: 8}}}
 		tx := new(metatest.Mem)
 		for n := range uint64(keyLocksMax) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
@@ -12,7 +13,7 @@ import (
 )
 
 func TestTheTimeToVerifyACheckpointGrowsWithItsSize(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, nil)
 		c.startAll()
 		receiver := c.fakeServer("s1", 1, 1)

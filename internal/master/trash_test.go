@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -57,7 +58,7 @@ func (c *trashCluster) wantEvent(cause string) {
 }
 
 func TestTheTrashCountsAsFreeSpaceAndGivesWayToAFillingPool(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrashCluster(t, TrashConfig{})
 		c.server.setFree(30 << 30)
 		c.deleteFiles(4, 10<<30)
@@ -75,7 +76,7 @@ func TestTheTrashCountsAsFreeSpaceAndGivesWayToAFillingPool(t *testing.T) {
 }
 
 func TestTheOldestEntriesGiveWayBeyondTheLimit(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrashCluster(t, TrashConfig{Entries: 2})
 		c.deleteFiles(5, 0)
 		eventually(t, "the newest entries remain", func() bool { return slices.Equal(c.paths(), []string{"/4", "/3"}) })
@@ -84,7 +85,7 @@ func TestTheOldestEntriesGiveWayBeyondTheLimit(t *testing.T) {
 }
 
 func TestRetentionEndsByTheTrashClockAlone(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrashCluster(t, TrashConfig{})
 		l := c.leader().master.lead.Load()
 		change := func(f func(meta.Tx) error) {

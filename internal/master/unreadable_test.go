@@ -3,6 +3,7 @@ package master
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -17,7 +18,7 @@ func (unreadable) Get([]byte) ([]byte, bool, error) {
 
 // What the leader can not read is no answer: another has it.
 func TestALeaderThatCanNotReadHandsLeadershipOn(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, nil)
 		c.startAll()
 		conn := c.dial("client")

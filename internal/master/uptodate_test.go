@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -22,7 +23,7 @@ func (c *cluster) track(name string, inc ashlar.Incarnation, unclean ...wire.UUI
 }
 
 func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 		c.startAll()
 		must := func(err error) {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -107,7 +108,7 @@ func (c *cluster) up(node ashlar.NodeID) bool {
 }
 
 func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, patient)
 		c.startAll()
 		c.leader()
@@ -152,7 +153,7 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 		"nobody listening":                   func(_ *testing.T, s *witnessed) { s.server.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1, patient)
 				c.startAll()
 				c.leader()
@@ -173,7 +174,7 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 }
 
 func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, patient)
 		c.startAll()
 		c.leader()
@@ -198,7 +199,7 @@ func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
 }
 
 func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
 		c.startAll()
 		c.leader()
@@ -220,7 +221,7 @@ func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
 }
 
 func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, patient)
 		c.startAll()
 		c.leader()
@@ -237,7 +238,7 @@ func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
 }
 
 func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.ElectionTicks, cfg.Dead = 1000, time.Hour }) // 20 seconds
 		c.startAll()
 		c.leader()

@@ -36,6 +36,9 @@ type Client struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	// callPool is not global, because a call has a channel, which must stay in its synctest bubble.
+	callPool sync.Pool
+
 	life  sync.Mutex // a leaf: guards ended, and tasks against being added to at the end
 	ended bool
 	tasks sync.WaitGroup
@@ -66,6 +69,7 @@ func NewClient(id Identity, o ClientOptions) *Client {
 		}
 	}
 	c := &Client{id: id.withRing(), o: o, log: socket.NewLog(o.Logger), targets: map[string]*target{}, locals: map[localKey]*ServerConn{}}
+	c.callPool.New = func() any { return &call{done: make(chan error, 1)} }
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.tasks.Go(c.watch)
 	return c

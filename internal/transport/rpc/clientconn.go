@@ -55,8 +55,6 @@ type call struct {
 	abandoned atomic.Bool
 }
 
-var callPool = sync.Pool{New: func() any { return &call{done: make(chan error, 1)} }}
-
 func newClientConn(c *Client, addr string, p *Peer, l *link) *clientConn {
 	conn := &clientConn{
 		client: c, addr: addr, peer: p, conn: l.conn, link: l, made: c.o.Clock.Now(),

@@ -74,7 +74,7 @@ func (c *clientConn) begin(h header, req, reply wire.Message, then func(error)) 
 		<-c.slots
 		return Pending{}, err
 	}
-	k := callPool.Get().(*call)
+	k := c.client.callPool.Get().(*call)
 	k.reply, k.then = reply, then
 	c.mu.Lock()
 	if c.err != nil {
@@ -108,7 +108,7 @@ func (p *Pending) wait(ctx context.Context) error {
 		}
 		k.reply = nil
 		k.abandoned.Store(false)
-		callPool.Put(k)
+		c.client.callPool.Put(k)
 		return err
 	case <-ctx.Done():
 		if p.lent {

@@ -81,7 +81,7 @@ func (c *clientConn) end(k *call, err error) {
 // release gives back what a call took for which nobody waits.
 func (c *clientConn) release(k *call) {
 	k.reply, k.then = nil, nil
-	callPool.Put(k)
+	c.client.callPool.Put(k)
 	c.waiting.Add(-1)
 	<-c.slots
 }
