@@ -5,7 +5,6 @@
 //
 //	scripts/sim.sh -seed 7            one run
 //	scripts/sim.sh -from 1 -runs 100  seeds 1 to 100
-//	make sim SEED=1 RUNS=100
 //
 // # How it is made to repeat
 //
