@@ -49,6 +49,7 @@ lint: ## run golangci-lint, which is built on first use
 deps: ## install the system packages that most tests need
 	scripts/deps.sh
 
+check: export GOGC = 400
 check: ## check formatting, vet, other platforms and the repository's rules
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { echo "not formatted:"; gofmt -l $$(git ls-files '*.go'); exit 1; }
 	$(GO) mod tidy -diff

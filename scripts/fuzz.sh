@@ -4,9 +4,17 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 time=${1:-10s}
-for file in $(git ls-files '*_test.go' | xargs grep -l '^func Fuzz'); do
-	for target in $(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$file"); do
-		echo "=== $target in ./$(dirname "$file")"
-		go test "./$(dirname "$file")" -run '^$' -fuzz "^$target\$" -fuzztime "$time"
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+status=0
+for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs dirname | sort -u); do
+	# One binary serves all targets of a package. They use the same corpus as go test -fuzz.
+	go test -c -vet=off -ldflags=-w -fuzz . -o "$tmp/fuzz.test" "./$dir"
+	corpus=$(go env GOCACHE)/fuzz/$(go list -find "./$dir")
+	for target in $("$tmp/fuzz.test" -test.list '^Fuzz'); do
+		echo "=== $target in ./$dir"
+		(cd "$dir" && "$tmp/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$time" -test.fuzzcachedir "$corpus") >"$tmp/log" 2>&1 ||
+			{ status=1 && cat "$tmp/log"; }
 	done
 done
+exit $status

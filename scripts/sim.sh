@@ -51,7 +51,8 @@ overlay=$(CGO_ENABLED=0 go run -trimpath ./test/sim/runtime -o "$out/_runtime")
 # With cgo a thread has things in the heap that only the thread leads to, and this runtime
 # keeps those where the garbage collector does not look. With -trimpath a seed gives the same
 # run in every clone.
-CGO_ENABLED=0 go test -c -vet=off -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
+# The overlay recompiles every package, and GOGC makes that faster.
+CGO_ENABLED=0 GOGC=400 go test -c -vet=off -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
 # The next build may replace the file, so run the binary through a descriptor.
 exec 8<"$out/sim.test" 9>&-
 sim=/proc/self/fd/8

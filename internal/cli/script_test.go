@@ -217,9 +217,8 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 	re, err := regexp.Compile(args[0])
 	ts.Check(err)
 	deadline := time.Now().Add(awaitMax)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	// Each attempt starts a process, so frequent attempts would occupy a processor.
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 400*time.Millisecond) {
 		out, errs, _ := command(ts, args[1:])
 		if re.MatchString(out) {
 			return
@@ -227,7 +226,7 @@ func cmdAwait(ts *testscript.TestScript, neg bool, args []string) {
 		if time.Now().After(deadline) {
 			ts.Fatalf("after %v there is no match for %s in\n%s%s", awaitMax, re, out, errs)
 		}
-		<-tick.C
+		<-time.After(pause)
 	}
 }
 

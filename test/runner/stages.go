@@ -33,7 +33,7 @@ var quickStages = []stage{
 	},
 	{
 		name: "sim", subject: "8 simulated clusters under faults, one of them twice", budget: 5 * time.Minute,
-		flags: "-from=1 -runs=8 -shorten=false",
+		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
@@ -187,7 +187,7 @@ var longStages = []stage{
 	},
 	{
 		name: "fuzz", subject: "every fuzz target", budget: 15 * time.Minute,
-		program: "scripts/fuzz.sh", short: "1000x", long: "1m",
+		program: "scripts/fuzz.sh", short: "1s", long: "1m", env: fewerCollections,
 	},
 	{
 		name: "placement-sites", subject: "placement at 144 and 1,000 disks, with random growth and losses", budget: 3 * time.Minute,
