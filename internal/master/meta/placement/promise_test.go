@@ -279,7 +279,11 @@ func (h *hardware) exposed(want int) (id ashlar.PGID, domains []string, found bo
 func TestWhileAllGroupsAreOKNoFailureDomainHasTheOnlyReplica(t *testing.T) {
 	t.Parallel()
 	promises, steps := 0, 0
-	for seed := range *promiseSeeds {
+	seeds := *promiseSeeds
+	if testing.Short() {
+		seeds /= 5
+	}
+	for seed := range seeds {
 		h := newHardware(seed)
 		for range 40 {
 			if steps++; h.rng.IntN(5) < 2 {
