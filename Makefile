@@ -11,7 +11,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 
 # Without cgo and with -trimpath, every target shares one build cache.
 BUILD  := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
-RUNNER := $(BUILD) run ./test/runner
+RUNNER := $(BUILD) run ./test/runner $(if $(AREA),-area '$(AREA)') $(if $(FOR),-for $(FOR))
 
 .PHONY: help build run test test-full test-long stress stages bench lint deps check man dist clean
 
@@ -29,13 +29,13 @@ test: ## run the package tests, 8 simulations and a mounted cluster
 	$(RUNNER) $(STAGE) -- $(ARGS)
 
 test-full: ## run all other stages, as root (some: STAGE=e2e, AREA=nfs or FOR=45m)
-	$(RUNNER) -tier full $(if $(FOR),-clone -for $(FOR)) $(STAGE) $(AREA) -- $(ARGS)
+	$(RUNNER) -tier full $(if $(FOR),-clone) $(STAGE) -- $(ARGS)
 
 test-long: ## run a stage at its full size (STAGE=chaos ARGS="-for 5m")
 	$(RUNNER) -long $(or $(STAGE),$(error name a stage, as in `make test-long STAGE=chaos`. `make stages` lists them)) -- $(ARGS)
 
 stress: ## repeat new and changed tests under CPU load (FOR=5m BASE=main)
-	$(RUNNER) -stress $(if $(FOR),-for $(FOR)) $(if $(BASE),-base $(BASE))
+	$(RUNNER) -stress $(if $(BASE),-base $(BASE))
 
 stages: ## list the test stages and their last results
 	@$(RUNNER) -list

@@ -257,7 +257,7 @@ func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
 		least := max(acked.Load(), last)
 		k, err := read(t.Context())
 		if err != nil || k < least {
-			t.Fatalf("read %d, %d was there before: %v", k, least, err)
+			t.Fatalf("wrong data: read %d, %d was there before: %v", k, least, err)
 		}
 		last = k
 		select {

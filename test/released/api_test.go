@@ -22,18 +22,24 @@ var publicPackages = []string{".", "client", "admin"}
 
 // TestProgramsStillCompile compares the public packages with those of each stored commit.
 func TestProgramsStillCompile(t *testing.T) {
+	var paths []string
+	for _, p := range publicPackages {
+		paths = append(paths, path.Join(module, p))
+	}
+	all := load(t, ".", paths)
 	eachStored(t, func(t *testing.T, commit string) {
 		dir := t.TempDir()
 		if err := Source(t.Context(), commit, dir); err != nil {
 			withoutHistory(t, err)
 		}
 		var released []string
-		for _, p := range publicPackages {
+		var present []*types.Package
+		for i, p := range publicPackages {
 			if _, err := os.Stat(filepath.Join(dir, p)); err == nil {
-				released = append(released, path.Join(module, p))
+				released, present = append(released, paths[i]), append(present, all[i])
 			}
 		}
-		for _, b := range apiBreaks(load(t, dir, released), load(t, ".", released)) {
+		for _, b := range apiBreaks(load(t, dir, released), present) {
 			t.Error(b)
 		}
 	})

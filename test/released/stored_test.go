@@ -105,12 +105,12 @@ func same(t *testing.T, before, now string) {
 	had, has := strings.Split(before, "\n"), strings.Split(now, "\n")
 	for _, line := range had {
 		if !slices.Contains(has, line) {
-			t.Errorf("gone: %s", line)
+			t.Errorf("wrong data: gone: %s", line)
 		}
 	}
 	for _, line := range has {
 		if !slices.Contains(had, line) && !strings.HasPrefix(line, "ashlar ") {
-			t.Errorf("new: %s", line)
+			t.Errorf("wrong data: new: %s", line)
 		}
 	}
 }

@@ -127,6 +127,9 @@ func (l *eventLog) addFailure(f failure) {
 	for i := range l.result.failed {
 		if sub := &l.result.failed[i]; f.id.includes(sub.id) {
 			sub.output, sub.reason, merged = sub.output+f.output, cmp.Or(sub.reason, f.reason), true
+			if f.id.test != "" && messageRE.MatchString(f.output) {
+				sub.parent = f.id
+			}
 		}
 	}
 	if !merged {

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -25,7 +25,7 @@ var seriousOutput = []struct {
 	{"a data race", regexp.MustCompile(`DATA RACE|race detected`)},
 	{"a panic", regexp.MustCompile(`\bpanic(: | serving)|fatal error: `)},
 	{"a non-linearizable history", regexp.MustCompile(`(?i)(not |non-)linearizable`)},
-	{"wrong data", regexp.MustCompile(`(?i)wrong (data|byte|content)|mismatch|\bdiffers?\b|\bcorrupt|data (loss|(is|was) (lost|gone))|cmp: EOF|did NOT match|verification failed|verify(:| failed)`)},
+	{"wrong data", regexp.MustCompile(`(?i)wrong (data|byte|content)|mismatch|\bdiffers?\b|\bcorrupt|\btorn\b|stale (read|data)|lost write|data (loss|(is|was) (lost|gone))|cmp: EOF|did NOT match|verification failed|verify(:| failed)`)},
 	{"wrong data", regexp.MustCompile(`> .*\bcat [^>]*> (! )?stdout .*\s+FAIL`)}, // in a command script
 	{"a counterexample of a property test", regexp.MustCompile(`\[rapid\]`)},
 }
@@ -69,10 +69,8 @@ func seriousKind(s stage, f failure) string {
 	if err != nil {
 		return err.Error()
 	}
-	for _, m := range messageRE.FindAllStringSubmatch(f.output, -1) {
-		if line, err := strconv.Atoi(m[2]); err == nil && source.comparesDataAt(m[1], line) {
-			return fmt.Sprintf("wrong data, because the check at %s:%d compares data", m[1], line)
-		}
+	if check := source.dataCheckOf(f.output); check != "" {
+		return "wrong data, because the check at " + check + " compares data"
 	}
 	top, _, _ := strings.Cut(f.id.test, "/")
 	if invariant := source.invariantOf(top); invariant != "" {
@@ -87,7 +85,7 @@ func repeatFailures(ctx context.Context, r *result, out io.Writer) {
 	var failed []failure
 	for _, f := range r.failed {
 		if f.reason == "" {
-			f.reason = repeat(ctx, r.stage, f.id, out)
+			f.reason = repeat(ctx, r.stage, cmp.Or(f.parent, f.id), out)
 		}
 		if f.reason == "" {
 			r.flaky = append(r.flaky, f)

@@ -51,7 +51,7 @@ func openHistory() (*history, error) {
 	return h, errors.Join(os.MkdirAll(h.dir, 0o755), os.Setenv(cache.Env, dir))
 }
 
-// record saves the flaky tests of a stage. It saves the result only if the whole stage ran on a commit.
+// record saves the flaky tests of a stage. It saves the result only if the whole short form ran on a commit.
 func (h *history) record(r *result) error {
 	for _, f := range r.flaky {
 		source, err := loadPackage(f.id.pkg)
@@ -63,7 +63,7 @@ func (h *history) record(r *result) error {
 			return err
 		}
 	}
-	if h.commit == "" || len(r.stage.extra) > 0 {
+	if h.commit == "" || len(r.stage.extra) > 0 || r.stage.fullSize {
 		return nil
 	}
 	return h.write("stage-"+r.stage.name+".json", stageRecord{h.commit, time.Now(), r.verdict()})

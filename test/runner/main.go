@@ -1,7 +1,7 @@
 // Command runner runs the stages of `make test`, `make test-full`, `make test-long` and
 // `make stress`. It ends with a summary of all failed, flaky and skipped tests.
 //
-//	go run ./test/runner [FLAG...] [STAGE, AREA or TIER...] [-- FLAG OF THE STAGE...]
+//	go run ./test/runner [FLAG...] [STAGE or TIER...] [-- FLAG OF THE STAGE...]
 //
 // Run it at the top of the repository. docs/internals/testing.md describes its rules.
 package main
@@ -16,12 +16,14 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
 
 var (
 	tierFlag   = flag.String("tier", tierQuick, "the stages to run if none is named: quick, ci or full")
+	areaFlag   = flag.String("area", "", "run the tests of these areas, separated by spaces")
 	longFlag   = flag.Bool("long", false, "run the stages at their full size, and print all their output")
 	forFlag    = flag.Duration("for", 0, "start only the stages that fit in this time: failed stages first, then those that ran longest ago")
 	cloneFlag  = flag.Bool("clone", false, "test a clean clone of HEAD instead of the working tree")
@@ -29,7 +31,7 @@ var (
 	listFlag   = flag.Bool("list", false, "list the stages and their last results")
 	namesFlag  = flag.Bool("names", false, "print the names of the selected stages")
 	stressFlag = flag.Bool("stress", false, "repeat new and changed tests under CPU load, for the time of -for")
-	baseFlag   = flag.String("base", "", "the commit that -stress compares with (default: the upstream branch, or else HEAD)")
+	baseFlag   = flag.String("base", "", "the commit that -stress compares with (default: the upstream branch, or else main)")
 )
 
 // errFailed means that the summary has reported a failure.
@@ -42,7 +44,7 @@ func main() {
 		own, extra = own[:i], own[i+1:]
 	}
 	_ = flag.CommandLine.Parse(own) // It exits on an error.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, flag.Args(), extra)
 	stop()
 	if errors.Is(err, errFailed) {
@@ -57,10 +59,14 @@ func run(ctx context.Context, names, extra []string) error {
 	if *jobsFlag < 1 || *forFlag < 0 {
 		return errors.New("-jobs and -for must be positive")
 	}
-	if len(names) == 0 {
+	if *longFlag && *forFlag > 0 {
+		return errors.New(`cannot use FOR at full size: pass a flag of the stage instead, as in ARGS="-for 5m"`)
+	}
+	areas := strings.Fields(*areaFlag)
+	if len(names)+len(areas) == 0 {
 		names = []string{*tierFlag}
 	}
-	selected, err := selectStages(allStages(), names)
+	selected, err := selectStages(allStages(), names, areas)
 	if err != nil {
 		return err
 	}

@@ -20,10 +20,10 @@ func TestMain(m *testing.M) {
 
 // sampleHeader starts a file of sample tests. In these tests, run(t) counts how often t has run.
 const sampleHeader = `package sample
-import ("bytes"; "os"; "path"; "testing")
+import ("bytes"; "fmt"; "os"; "path"; "testing")
 func run(t *testing.T) int {
 	runs, _ := os.ReadFile(path.Base(t.Name()))
-	os.WriteFile(path.Base(t.Name()), append(runs, 'x'), 0o644)
+	os.WriteFile(path.Base(t.Name()), fmt.Append(runs, "x"), 0o644)
 	return len(runs) + 1
 }
 func expect(t *testing.T, a, b []byte) {
@@ -97,6 +97,14 @@ func TestSummary(t *testing.T) {
 		{name: "a failed setup fails", stage: stage{program: "true", setup: []string{"exit 3"}}, want: []string{"exit 3 failed"}},
 		{name: "a leaked daemon fails", stage: stage{program: "setsid -f tail -f /dev/null"}, want: []string{"leaked the process", "tail -f /dev/null"}},
 		{
+			name: "a flaky subtest does not hide its parent's failure",
+			tests: `func TestAll(t *testing.T) {
+				t.Run("a", func(t *testing.T) { if run(t) == 1 { t.Error("late") } })
+				t.Run("b", func(*testing.T) { t.Cleanup(func() { t.Error("left over") }) })
+			}`,
+			want: []string{"passed 0 of 3 repeats"},
+		},
+		{
 			name: "one failed repeat fails", tests: `func TestOften(t *testing.T) { if run(t) <= 2 { t.Error("late") } }`,
 			want: []string{"failed: sample TestOften: passed 2 of 3 repeats"},
 		},
@@ -127,6 +135,9 @@ func TestSelectStages(t *testing.T) {
 		{name: "posix", tier: tierFull, areas: map[string]string{"files": ""}},
 		{name: "guests", tier: tierFull, areas: map[string]string{"nfs": "NFS", "iscsi": "SCSI"}},
 	}
+	if got, err := selectStages(allStages(), []string{"smb"}, nil); len(got) != 1 {
+		t.Errorf("the name of a stage selects %d stages: %v", len(got), err)
+	}
 	for names, want := range map[string]string{
 		"quick":      "unit:",
 		"ci":         "unit: released:",
@@ -137,7 +148,7 @@ func TestSelectStages(t *testing.T) {
 		"files":      "posix:",
 		"nsf":        `unknown stage or area "nsf"; choose from ci, files, full, guests, iscsi, nfs, posix, quick, released, unit`,
 	} {
-		selected, err := selectStages(tier, strings.Fields(names))
+		selected, err := selectStages(tier, nil, strings.Fields(names))
 		var got []string
 		for _, s := range selected {
 			got = append(got, s.name+":"+strings.Join(s.extra, " "))
@@ -197,6 +208,8 @@ func TestSeriousFailuresAreNeverRepeated(t *testing.T) {
 		{"", `t.Error("race detected during execution of test")`, "a data race"},
 		{"I-7", `t.Error("late")`, "the test checks invariant I-7"},
 		{"", `if _, err := os.ReadFile("absent"); err != nil { t.Error(err) }`, "more than 3 tests failed"},
+		{"", `if got := len("a"); got != 2 { t.Error("oops") }`, "wrong data"},
+		{"", "err := func() error { if !bytes.Equal(nil, []byte{1}) { return fmt.Errorf(\"%d has other bytes\", 1) }; return nil }()\nt.Error(err)", "wrong data"},
 	}
 	var tests string
 	for i, c := range cases {

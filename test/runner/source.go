@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -93,7 +94,12 @@ var (
 	// match only prevents a repeat, so the pattern is generous.
 	comparisonRE = regexp.MustCompile(`bytes\.(Equal|Compare|Count|HasPrefix|HasSuffix)\(|\.Sum\w*\(|` +
 		`(\bstring\(|[rR]ead(File|All|At|Back)?\(|\b(content|data|block|buf)s?\b|\b(got|b|p)\[).*!= ([^n]|n[^i])|!= string\(|Equal\(.*\b(content|data|block|buf)s?\b`)
-	callRE = regexp.MustCompile(`(\w+)\(`)
+	// In a function that handles data, any unexpected value can be wrong data.
+	handlesDataRE = regexp.MustCompile(`[rR]ead(\b|[A-Z])|[wW]rite|[mM]map|\[\]byte|\b(got|content|data|block)s?\b`)
+	unexpectedRE  = regexp.MustCompile(`!= ([^n]|n[^i])|Equal\w*\(|Diff\(|!(strings|bytes|slices)\.|\bgot\b`)
+	// errorTextRE matches the first fixed words of a new error.
+	errorTextRE = regexp.MustCompile(`(?:fmt\.Errorf|errors\.New)\("(?:[^"]*?%\w)??([^"%\\]{8,})`)
+	callRE      = regexp.MustCompile(`(\w+)\(`)
 )
 
 // invariantOf returns the first invariant that a test cites, or "".
@@ -104,10 +110,30 @@ func (s source) invariantOf(test string) string {
 	return ""
 }
 
+// dataCheckOf returns the position of a check that compares data and has contributed to the output
+// of a failed test, or else "". The check may have logged a message or returned an error.
+func (s source) dataCheckOf(output string) string {
+	for _, m := range messageRE.FindAllStringSubmatch(output, -1) {
+		if line, err := strconv.Atoi(m[2]); err == nil && s.comparesDataAt(m[1], line) {
+			return m[1] + ":" + m[2]
+		}
+	}
+	for _, f := range s {
+		for i, line := range strings.Split(f.between(f.decl.Pos(), f.decl.End()), "\n") {
+			number := f.positions.Line(f.decl.Pos()) + i
+			if m := errorTextRE.FindStringSubmatch(line); m != nil && strings.Contains(output, m[1]) && s.comparesDataAt(f.file, number) {
+				return fmt.Sprint(f.file, ":", number)
+			}
+		}
+	}
+	return ""
+}
+
 // comparesDataAt reports whether a message from a line of a file can result from a comparison of data.
 // It examines the statement on that line and the conditions around it.
 func (s source) comparesDataAt(file string, line int) bool {
 	var code []string
+	unexpected := false
 	for _, f := range s {
 		if f.file != file {
 			continue
@@ -116,20 +142,23 @@ func (s source) comparesDataAt(file string, line int) bool {
 			if n == nil || line < f.positions.Line(n.Pos()) || line > f.positions.Line(n.End()) {
 				return false
 			}
+			condition := ""
 			switch n := n.(type) {
 			case *ast.IfStmt:
-				code = append(code, f.between(n.Pos(), n.Body.Pos()))
+				condition = f.between(n.Pos(), n.Body.Pos())
 			case *ast.CaseClause:
-				code = append(code, f.between(n.Pos(), n.Colon))
+				condition = f.between(n.Pos(), n.Colon)
 			case *ast.CallExpr:
 				if f.positions.Line(n.Lparen) == line {
 					code = append(code, f.between(n.Pos(), n.End()))
 				}
 			}
+			code = append(code, condition)
+			unexpected = unexpected || unexpectedRE.MatchString(condition) && handlesDataRE.MatchString(f.text)
 			return true
 		})
 	}
-	return s.comparesData(strings.Join(code, "\n"), map[string]bool{})
+	return unexpected || s.comparesData(strings.Join(code, "\n"), map[string]bool{})
 }
 
 // comparesData reports whether code compares data, either itself or in a test helper that it calls.

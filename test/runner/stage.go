@@ -91,10 +91,12 @@ func (s stage) commandLine() []string {
 	return append(args, s.extra...)
 }
 
-// selectStages returns the stages whose name, area or tier is among the names.
-func selectStages(stages []stage, names []string) ([]stage, error) {
+// selectStages returns the stages whose name or tier is among the names, and the tests of the areas.
+// An area includes the stage of the same name.
+func selectStages(stages []stage, names, areas []string) ([]stage, error) {
+	names = slices.Concat(names, areas)
 	if slices.Contains(names, tierCI) {
-		names = append(slices.Clone(names), tierQuick)
+		names = append(names, tierQuick)
 	}
 	known := map[string]bool{}
 	var selected []stage
@@ -102,7 +104,10 @@ func selectStages(stages []stage, names []string) ([]stage, error) {
 		known[s.name], known[s.tier] = true, true
 		var patterns []string
 		for area, pattern := range s.areas {
-			if known[area] = true; slices.Contains(names, area) {
+			if len(areas) > 0 {
+				known[area] = true
+			}
+			if slices.Contains(areas, area) {
 				patterns = append(patterns, pattern)
 			}
 		}

@@ -37,7 +37,7 @@ var quickStages = []stage{
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
-		packages: "./test/integration/e2e", flags: integration + " -run=" + mountedTests, unavailable: cannotMount,
+		packages: "./test/integration/e2e", flags: integration + " -run=" + mountedTests, unavailable: cannotMount, noRepeat: true,
 	},
 }
 

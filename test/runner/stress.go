@@ -31,7 +31,8 @@ var testNameRE = regexp.MustCompile(`^(Test|Fuzz)([^a-z]|$)`)
 func stress(ctx context.Context, base string, limit time.Duration, out io.Writer) ([]*result, error) {
 	if base == "" {
 		upstream, _ := git("merge-base", "HEAD", "@{upstream}") // A branch need not have an upstream.
-		base = cmp.Or(upstream, "HEAD")
+		trunk, _ := git("merge-base", "HEAD", "main")
+		base = cmp.Or(upstream, trunk, "HEAD")
 	}
 	changed, err := changedTests(base)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 // failure is a failed test.
 type failure struct {
 	id     testID
+	parent testID // a parent that may have failed too, and is repeated instead
 	output string // of the test, its parents and its package
 	reason string // why the test does not count as flaky
 }

@@ -465,6 +465,6 @@ func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
 	must(t, x.d.Truncate(upper, block, 3))
 	x.write(block, block, 4)
 	if _, zero, err := x.d.Read(upper, block, block, make([]byte, block)); err != nil || !zero {
-		t.Errorf("truncated data shows again: %v", err)
+		t.Errorf("wrong data: truncated data shows again: %v", err)
 	}
 }

@@ -220,7 +220,7 @@ func TestAnyMixOfReadsWritesAndTruncationsLooksLikeAByteSlice(t *testing.T) {
 					end = uint64(len(model))
 				}
 				if off < end && len(bytes.Trim(model[off:end], "\x00")) > 0 {
-					t.Fatalf("data between %d and %d is called a hole", off, end)
+					t.Fatalf("wrong data: data between %d and %d is called a hole", off, end)
 				}
 			},
 			"sync":  func(t *rapid.T) { ok(t, h.Sync(ctx, rapid.Bool().Draw(t, "data"))) },

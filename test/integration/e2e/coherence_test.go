@@ -232,7 +232,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 			last = n == 0 && ended.Load()
 		}
 		if err := inOrder(string(seen), writers, lines); err != nil {
-			c.T.Errorf("as followed on %s: %v", dir, err)
+			c.T.Errorf("wrong data: as followed on %s: %v", dir, err)
 		}
 	}
 	var following sync.WaitGroup
@@ -265,7 +265,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 			err = inOrder(string(b), writers, lines)
 		}
 		if err != nil {
-			c.T.Errorf("%s: %v", d, err)
+			c.T.Errorf("wrong data: %s: %v", d, err)
 		}
 	}
 }
@@ -310,7 +310,7 @@ func (c *cluster) shells(dirs [2]string) {
 				seen.WriteString(line)
 			}
 			if err := inOrder(seen.String(), len(dirs), lines); err != nil {
-				c.T.Errorf("tail -f on %s: %v", d, err)
+				c.T.Errorf("wrong data: tail -f on %s: %v", d, err)
 			}
 			_ = tail.Process.Kill()
 			_ = tail.Wait()
@@ -323,7 +323,7 @@ func (c *cluster) shells(dirs [2]string) {
 			err = inOrder(string(b), len(dirs), lines)
 		}
 		if err != nil {
-			c.T.Errorf("%s: %v", d, err)
+			c.T.Errorf("wrong data: %s: %v", d, err)
 		}
 	}
 }
