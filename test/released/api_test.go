@@ -22,6 +22,7 @@ var publicPackages = []string{".", "client", "admin"}
 
 // TestProgramsStillCompile compares the public packages with those of each stored commit.
 func TestProgramsStillCompile(t *testing.T) {
+	t.Parallel()
 	var paths []string
 	for _, p := range publicPackages {
 		paths = append(paths, path.Join(module, p))

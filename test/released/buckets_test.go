@@ -85,6 +85,7 @@ func cannotChange(t *testing.T, mount string, s3 *s3test.Client) {
 
 // TestOldReleaseBesideBuckets runs a mount, and then a leader, of a release that does not know buckets.
 func TestOldReleaseBesideBuckets(t *testing.T) {
+	t.Parallel()
 	old, err := Binary(t.Context(), lastWithoutS3)
 	if err != nil {
 		withoutHistory(t, err)

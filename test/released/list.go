@@ -6,11 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -95,7 +99,7 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 		if _, err := c.Run(ctx, "image", "export", image, file); err != nil {
 			return nil, err
 		}
-		data, err := contents(file)
+		data, err := exportedContents(file)
 		if err = errors.Join(err, os.Remove(file)); err != nil {
 			return nil, err
 		}
@@ -109,6 +113,33 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 		lines = append(lines, fmt.Sprintf("file %s sha256=%x", file, sha256.Sum256([]byte(out))))
 	}
 	return lines, nil
+}
+
+// emptyContents has the contents of files without data, by size. Hashing their zeros takes seconds.
+var emptyContents sync.Map
+
+// exportedContents is contents for a file on the local file system, whose holes are known to read as zeros.
+func exportedContents(name string) (string, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	if _, err := f.Seek(0, unix.SEEK_DATA); !errors.Is(err, unix.ENXIO) {
+		return contents(name)
+	}
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return "", err
+	}
+	if text, ok := emptyContents.Load(size); ok {
+		return text.(string), nil
+	}
+	text, err := contents(name)
+	if err == nil {
+		emptyContents.Store(size, text)
+	}
+	return text, err
 }
 
 // answers has a line for each value in the JSON of commands, or for its kind.

@@ -20,6 +20,7 @@ import (
 // left, killed in the middle of writes, and compares everything in them with what those
 // commits showed themselves.
 func TestWhatWasStoredOpensWhole(t *testing.T) {
+	t.Parallel()
 	harness.Require(t, harness.FUSE)
 	if !harness.IsolateTest(t) {
 		return

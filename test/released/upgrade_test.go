@@ -24,6 +24,7 @@ import (
 // certificates, and forward again to retire the secret. A program reads and writes meanwhile, through a
 // mount of the released ashlar as long as that is let in, and everything else stays as it was.
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
+	t.Parallel()
 	old, present := first(t), harness.Binary()
 	harness.Require(t, harness.FUSE)
 	if !harness.IsolateTest(t) {

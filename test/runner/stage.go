@@ -73,7 +73,10 @@ func (s stage) hangTimeout() time.Duration {
 	if s.fullSize {
 		return 330 * time.Minute // GitHub ends a job after six hours.
 	}
-	return max(10*time.Minute, 3*s.budget)
+	if s.tier == tierFull { // These stages often run beside other work.
+		return max(15*time.Minute, 5*s.budget)
+	}
+	return 15 * time.Minute
 }
 
 // commandLine returns the command of a stage. Unless it is a program, it prints the events of go test -json.

@@ -45,7 +45,7 @@ var quickStages = []stage{
 var ciStages = []stage{
 	{
 		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
-		packages: "./test/released", flags: integration, setup: systemPackages,
+		packages: "./test/released", flags: integration + " -parallel=3", setup: systemPackages,
 	},
 	{
 		name: "protocols", subject: "writes through FUSE, NFS, SMB, S3, iSCSI and NBD while the leader is killed", budget: 3 * time.Minute,
