@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -37,4 +38,30 @@ func TestAnEarlyExitEndsTheWaitAndShowsTheLog(t *testing.T) {
 	if status, _ := ExitStatus(err); status != 3 || !strings.Contains(err.Error(), "42 problems") {
 		t.Errorf("got %v, want status 3 and the output", err)
 	}
+}
+
+func TestAMountDoesNotOutliveATestThatCrashes(t *testing.T) {
+	const dirEnv = "ASHLAR_TEST_ORPHAN"
+	read := func(name string) string {
+		text, _ := os.ReadFile(name)
+		return strings.TrimSpace(string(text))
+	}
+	if dir := os.Getenv(dirEnv); dir != "" {
+		m, err := (&Cluster{Binary: dir + "/ashlar"}).StartMount("main", dir+"/mnt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		Eventually(t, "the mount has started", func() bool { return read(m.Log) != "" })
+		os.Exit(3)
+	}
+	// Like a mount with unsynced data and no cluster, this program survives SIGTERM.
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/ashlar", []byte("#!/bin/sh\ntrap '' TERM; echo $$; exec tail -f /dev/null\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(dirEnv, dir)
+	if status, err := ExitStatus(exec.Command(os.Args[0], "-test.run="+t.Name()).Run()); status != 3 {
+		t.Fatalf("the crashing test has exit status %d: %v", status, err)
+	}
+	Eventually(t, "the mount has exited", func() bool { return read("/proc/"+read(dir+"/mnt.log")+"/cmdline") == "" })
 }

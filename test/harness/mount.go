@@ -33,7 +33,9 @@ func (c *Cluster) StartMount(volume, dir string, flags ...string) (*Mount, error
 		return nil, err
 	}
 	args := append(append([]string{"mount", "--foreground"}, flags...), c.ClientFile()+":"+volume, dir)
-	p, err := startProcess(c.Command(context.Background(), args...), dir+".log", syscall.SIGTERM)
+	// If this program dies, the cluster stops too. The mount must then get SIGKILL, because after
+	// SIGTERM it would wait forever to sync its data.
+	p, err := StartProcess(c.Command(context.Background(), args...), dir+".log")
 	if err != nil {
 		return nil, err
 	}
