@@ -64,6 +64,12 @@ func newMastering(t *testing.T) *mastering {
 	return m
 }
 
+func (m *mastering) enableSnapshots() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.snapshots = true
+}
+
 // client returns a client and its session.
 func (m *mastering) client() (*Client, *fakeConn) {
 	c := m.locks.client()

@@ -164,6 +164,7 @@ func (x *scheduling) breakOff(how string, n int) (hit bool) {
 	x.runAfter(0, time.Hour)
 	<-time.After(time.Hour)
 	c, conn := x.another()
+	x.mu.Lock() // The clients ask for the time in the background.
 	x.left, x.last = n, how == "after"
 	if how == "paused" {
 		x.meanwhile = func() {
@@ -173,8 +174,12 @@ func (x *scheduling) breakOff(how string, n int) (hit bool) {
 			_ = x.c.RunSchedule(x.t.Context(), "hourly")
 		}
 	}
-	hit = c.RunSchedule(x.t.Context(), "hourly") != nil && x.left <= 0 || hit
+	x.mu.Unlock()
+	err := c.RunSchedule(x.t.Context(), "hourly")
+	x.mu.Lock()
+	hit = err != nil && x.left <= 0 || hit
 	x.meanwhile = nil
+	x.mu.Unlock()
 	x.gone(false)
 	x.allWhole("@*")
 	x.runAfter(5 * time.Second)
@@ -224,7 +229,7 @@ func TestAScheduleRemovesOnlyItsOwnSnapshotsOfAnImage(t *testing.T) {
 
 func TestAScheduleThatFailsSaysWhyAndLosesNothing(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.snapshots = true
+		x.enableSnapshots()
 		x.runAfter(0, time.Hour)
 		ok(t, x.v.Rename("a", "b"))
 		for range 5 {

@@ -24,7 +24,7 @@ func TestAfterAnUpgradeAScheduleTakesVolumeSnapshotsAndItsTreesExpire(t *testing
 		if s := x.has("00:00 01:00"); !strings.Contains(s.Error, "only a clone") || !strings.Contains(s.Error, "not supported") {
 			t.Errorf("the schedule reports %q", s.Error)
 		}
-		x.snapshots = true
+		x.enableSnapshots()
 		x.runAfter(59*time.Minute, 0)
 		if s := x.has("01:00 02:00"); s.Error != "" {
 			t.Errorf("after the upgrade, the schedule reports %q", s.Error)
@@ -54,7 +54,7 @@ func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
 	for _, how := range []string{"before", "after", "paused"} {
 		for n, hit := 1, true; hit && !t.Failed(); n++ {
 			withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-				x.snapshots = true
+				x.enableSnapshots()
 				x.runAfter(0)
 				<-time.After(time.Hour)
 				c, conn := x.another()
@@ -89,7 +89,7 @@ func (x *scheduling) requests(f func()) int {
 func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
 	cost := func(files, changed int) (n int) {
 		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-			x.snapshots = true
+			x.enableSnapshots()
 			for k := range files {
 				ok(t, x.v.make("create", fmt.Sprint("a/tree/", k), &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
 			}
@@ -114,7 +114,7 @@ func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
 func TestARestoreFailsIfItsSnapshotIsDeletedAtAnyStep(t *testing.T) {
 	for n, hit := 1, true; hit && !t.Failed(); n++ {
 		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-			x.snapshots = true
+			x.enableSnapshots()
 			s, err := x.v.CreateSnapshot(SnapshotOptions{})
 			ok(t, err)
 			x.left, hit = n, false
