@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [packages, race, vulnerabilities]
+        stage: [packages, race-client, race-chunkserver, race-master, race-gateway, race-other, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -172,6 +172,20 @@ func TestEveryStageHasItsOwnNameAndAShortForm(t *testing.T) {
 	}
 }
 
+func TestTheRaceStagesCoverEveryInternalPackage(t *testing.T) {
+	stages, err := selectStages(allStages(), nil, []string{"race"})
+	dirs, _ := filepath.Glob("../../internal/*")
+	if err != nil || len(dirs) == 0 {
+		t.Fatal(dirs, err)
+	}
+	for _, dir := range dirs {
+		pattern := "./internal/" + filepath.Base(dir) + "/..."
+		if !slices.ContainsFunc(stages, func(s stage) bool { return strings.Contains(s.packages, pattern) }) {
+			t.Errorf("no race stage has %s", pattern)
+		}
+	}
+}
+
 func TestAFlakyTestIsRepeatedAloneThreeTimesAndRemembered(t *testing.T) {
 	output, passed := runSample(t, stage{}, `func TestAll(t *testing.T) {
 		t.Run("a+b", func(t *testing.T) { if run(t) == 1 { t.Error("too late") } })

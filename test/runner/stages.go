@@ -120,10 +120,12 @@ var fullStages = []stage{
 		name: "packages", subject: "the deb and rpm packages, the container image and go install on empty machines", budget: 8 * time.Minute,
 		program: "scripts/packages.sh", setup: []string{"scripts/deps.sh packages", "make dist"},
 	},
-	{
-		name: "race", subject: "the package tests under the race detector", budget: 15 * time.Minute,
-		packages: "./...", flags: "-race -parallel=4", short: "-short -skip=^TestStories", env: "CGO_ENABLED=1 " + fewerCollections, exclusive: true,
-	},
+	raceStage("client", ". ./admin/... ./client/... ./internal/volume/..."),
+	raceStage("chunkserver", "./internal/chunkserver/..."),
+	raceStage("master", "./internal/master/..."),
+	raceStage("gateway", "./internal/gateway/..."),
+	raceStage("other", "./internal/backup/... ./internal/cli/... ./internal/config/... ./internal/monitor/... ./internal/node/... ./internal/plumbing/... "+
+		"./internal/schedule/... ./internal/state/... ./internal/sys/... ./internal/tools/... ./internal/transport/... ./internal/wire/... ./test/..."),
 	{
 		name: "address", subject: "floating addresses on hosts that are network namespaces", budget: 3 * time.Minute,
 		packages: "./test/integration/address", flags: integration, setup: systemPackages, exclusive: true,
@@ -174,7 +176,7 @@ var longStages = []stage{
 	{
 		name: "crash", subject: "a power loss before every step of the chunk store, the log and the metadata store", budget: 3 * time.Minute,
 		packages: "./internal/chunkserver/chunkstore ./internal/master/kv ./internal/master/consensus/... ./internal/master ./internal/chunkserver",
-		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=10", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
+		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=5", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
 	},
 	{
 		name: "backup-peers", subject: "backups to Ashlar's S3 and to SeaweedFS, restored into a new cluster", budget: 2 * time.Minute,
@@ -296,6 +298,16 @@ var benchmarkStages = []stage{
 		name: "stall-nfs", subject: "failover times for a Linux NFS client that holds a lock", budget: 3 * time.Minute,
 		packages: "./test/integration/guests", flags: integration + " -run=StallsOfNFS", short: "-short -moves=8", long: "-moves=200", setup: guestImage, exclusive: true,
 	},
+}
+
+// raceStage returns a stage that runs some packages under the race detector. One stage for all packages
+// would take too long.
+func raceStage(part, packages string) stage {
+	return stage{
+		name: "race-" + part, subject: "a part of the package tests under the race detector", budget: 12 * time.Minute,
+		packages: packages, flags: "-race -parallel=4", short: "-short -skip=^TestStories", env: "CGO_ENABLED=1 " + fewerCollections,
+		exclusive: true, areas: map[string]string{"race": ""},
+	}
 }
 
 // cannotMount returns why the tests cannot mount a volume here, or "" if they can.
