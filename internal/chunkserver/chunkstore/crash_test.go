@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -445,10 +446,9 @@ func TestAnyWriteOrSyncErrorLosesTheDisk(t *testing.T) {
 	k := chunkstore.Key{Group: 1, Layer: 9}
 	for _, kinds := range []errfs.Kind{errfs.Sync, errfs.SyncDir, errfs.Write} {
 		m := vfs.NewMem()
-		fails := false
+		var fails atomic.Bool
 		p := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(m, func(op errfs.Op) error {
-			if fails && op.Kind&kinds != 0 {
-				fails = false // once: a retried fsync would succeed, and must not be tried
+			if op.Kind&kinds != 0 && fails.Swap(false) { // once: a retried fsync would succeed, and must not be tried
 				return errors.New("injected")
 			}
 			return nil
@@ -463,7 +463,7 @@ func TestAnyWriteOrSyncErrorLosesTheDisk(t *testing.T) {
 		if err := chunkstoretest.Write(d, k, 0, []byte("x"), 1); err != nil {
 			t.Fatal(err)
 		}
-		fails = true
+		fails.Store(true)
 		err := chunkstoretest.Write(d, k, 4096, []byte("x"), 1)
 		if err == nil {
 			err = d.SyncLayer(1, 9)
