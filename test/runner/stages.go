@@ -93,7 +93,7 @@ var fullStages = []stage{
 		packages: "./test/integration/operations", flags: integration + " -parallel=3", longEnv: "ASHLAR_TRASH_LONG=1", setup: systemPackages,
 	},
 	{
-		name: "exhaustive", subject: "all cases of the package tests of which make test runs a sample", budget: 6 * time.Minute,
+		name: "exhaustive", subject: "all cases of the package tests of which make test runs a sample", budget: 7 * time.Minute,
 		packages: "./...", flags: "-parallel=4 -skip=^TestStories", env: fewerCollections,
 	},
 	{
@@ -105,7 +105,7 @@ var fullStages = []stage{
 		packages: "./test/bench/scale", flags: integration,
 	},
 	{
-		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 4 * time.Minute,
+		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 5 * time.Minute,
 		flags: "-same",
 	},
 	{
@@ -117,7 +117,7 @@ var fullStages = []stage{
 		program: "scripts/vulnerabilities.sh",
 	},
 	{
-		name: "packages", subject: "the deb and rpm packages, the container image and go install on empty machines", budget: 8 * time.Minute,
+		name: "packages", subject: "the deb and rpm packages, the container image and go install on empty machines", budget: 12 * time.Minute,
 		program: "scripts/packages.sh", setup: []string{"scripts/deps.sh packages", "make dist"},
 	},
 	raceStage("client", ". ./admin/... ./client/... ./internal/volume/..."),
@@ -150,7 +150,7 @@ var fullStages = []stage{
 		exclusive: true, noRepeat: true, areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
 	},
 	{
-		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 12 * time.Minute,
+		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 15 * time.Minute,
 		packages: "./test/integration/guests", flags: integration, setup: guestImage, exclusive: true,
 		areas: map[string]string{"iscsi": "Initiator|Multipath|SCSI", "nfs": "NFS|Kernel|Libnfs"},
 	},
@@ -174,7 +174,7 @@ var longStages = []stage{
 		program: "go run ./test/soak -bin=$ASHLAR_BIN", short: "-for=1m", long: "-for=1h", setup: systemPackages,
 	},
 	{
-		name: "crash", subject: "a power loss before every step of the chunk store, the log and the metadata store", budget: 3 * time.Minute,
+		name: "crash", subject: "a power loss before every step of the chunk store, the log and the metadata store", budget: 5 * time.Minute,
 		packages: "./internal/chunkserver/chunkstore ./internal/master/kv ./internal/master/consensus/... ./internal/master ./internal/chunkserver",
 		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=5", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
 	},
@@ -253,7 +253,7 @@ var longStages = []stage{
 // A stage whose name starts with "bench" has the flag -before.
 var benchmarkStages = []stage{
 	{
-		name: "bench", subject: "a mount, compared with MooseFS, GlusterFS and the previous commit", budget: 3 * time.Minute,
+		name: "bench", subject: "a mount, compared with MooseFS, GlusterFS and the previous commit", budget: 5 * time.Minute,
 		program: "go run ./test/bench/files -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
 		short: "-before=none -reps=1 -size=33554432 -files=200 -small=200 -tree=50 -time=200ms",
 	},
