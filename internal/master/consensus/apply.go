@@ -28,9 +28,9 @@ type confResult struct {
 // queueApply passes committed entries to the apply goroutine. Nobody waits for a follower to apply
 // them. So while more entries keep arriving, a follower collects them and applies them as one batch.
 func (n *Node) queueApply(m *raftpb.Message, more bool) {
-	n.applyq.putQuietly(applyJob{msg: m})
 	n.deferred += entriesSize(m.Entries)
 	changesMembers := slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
+	n.applyq.putQuietly(applyJob{msg: m}) // From here on, the apply goroutine can change m.
 	if n.lead.Self || !more || changesMembers || n.deferred > untoldMax {
 		n.wakeApply()
 	}
