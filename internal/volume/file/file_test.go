@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -538,24 +539,49 @@ func TestAnUnlinkedOpenFileLivesUntilItIsClosedAndReleasesAreBatched(t *testing.
 	}
 }
 
-func TestReopeningRacesWithReleasingAndStaysRegistered(t *testing.T) {
-	c := filetest.New()
-	fs, _ := newFS(c)
-	h := create(t, fs, "f")
-	ino := h.Inode()
-	for range 300 {
-		ok(t, h.Close(ctx))
-		if n := len(fs.Opens()); n > 1 {
-			t.Fatalf("%d opens", n)
-		}
-		h = open(t, fs, "f", rw)
-		if c.Open(ino) != 1 {
-			t.Fatal("open here but not registered")
+// The release of a closed file is sent later. It must not close the file if that is open again.
+func TestAReopenedFileSurvivesItsEarlierRelease(t *testing.T) {
+	const travel = time.Second // of the release to the leader
+	for when, pause := range map[string]time.Duration{"before": 0, "during": travel / 2, "after": 2 * travel} {
+		for where, cred := range map[string]ashlar.Cred{"under a lease": root, "at the leader": {}} {
+			t.Run(when+" the release, "+where, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := filetest.New()
+					fs, cl := newFS(c)
+					other, _ := newFS(c)
+					defer other.Close(ctx)
+					defer fs.Close(ctx)
+					h := create(t, fs, "f")
+					onceAt(cl, "Release", func() { <-time.After(travel) })
+					ok(t, h.Close(ctx))
+					<-time.After(pause)
+					h, err := fs.Open(ctx, cred, h.Inode(), rw)
+					ok(t, err)
+					_, err = other.Remove(ctx, root, other.Root(), "f", false)
+					ok(t, err)
+					<-time.After(2 * travel)
+					if !c.Exists(h.Inode()) || c.Open(h.Inode()) != 1 {
+						t.Error("the leader lost an open file")
+					}
+					ok(t, h.Close(ctx))
+					<-time.After(2 * travel)
+					if c.Open(h.Inode()) != 0 {
+						t.Error("the closed file is still registered")
+					}
+				})
+			})
 		}
 	}
+}
+
+func TestClosingAVolumeReleasesItsOpenFiles(t *testing.T) {
+	c := filetest.New()
+	fs, _ := newFS(c)
+	ino := create(t, fs, "f").Inode()
+	before := c.Open(ino)
 	ok(t, fs.Close(ctx))
-	if c.Open(ino) != 0 {
-		t.Fatal("still registered after the FS was closed")
+	if after := c.Open(ino); before != 1 || after != 0 {
+		t.Fatalf("the file is open in %d sessions before Close and %d after, want 1 and 0", before, after)
 	}
 }
 
