@@ -102,6 +102,20 @@ func (m *mastering) request(f func() error) error {
 	return err
 }
 
+// interrupt runs f, and returns how many requests were left. At request n it calls meanwhile, or cuts
+// the client off if that is nil. The lock is for clients that send requests in the background.
+func (m *mastering) interrupt(n int, last bool, meanwhile, f func()) (left int) {
+	m.mu.Lock()
+	m.left, m.last, m.meanwhile = n, last, meanwhile
+	m.mu.Unlock()
+	f()
+	defer m.gone(false)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.meanwhile = nil
+	return m.left
+}
+
 // gone is the end of a client that was cut off, and of the power with it.
 func (m *mastering) gone(power bool) {
 	m.mu.Lock()

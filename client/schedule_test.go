@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -159,28 +160,30 @@ func TestAScheduleThatIsBrokenOffAnywhereTakesOneWholeSnapshot(t *testing.T) {
 	}
 }
 
+// interruptRun has another client run the schedule. That client fails "before" or "after" its request n,
+// or is "paused" there while x takes over. interruptRun reports whether the run reached that request.
+func (x *scheduling) interruptRun(how string, n int) bool {
+	c, conn := x.another()
+	var paused atomic.Bool
+	var takeOver func()
+	if how == "paused" {
+		takeOver = func() {
+			paused.Store(true)
+			conn.lose()
+			// Requests of the paused client can make this run fail. The caller runs the schedule again.
+			_ = x.c.RunSchedule(x.t.Context(), "hourly")
+		}
+	}
+	var err error
+	left := x.interrupt(n, how == "after", takeOver, func() { err = c.RunSchedule(x.t.Context(), "hourly") })
+	return err != nil && left <= 0 || paused.Load()
+}
+
 // breakOff tells whether a run that takes one snapshot and removes one got to its nth request.
 func (x *scheduling) breakOff(how string, n int) (hit bool) {
 	x.runAfter(0, time.Hour)
 	<-time.After(time.Hour)
-	c, conn := x.another()
-	x.mu.Lock() // The clients ask for the time in the background.
-	x.left, x.last = n, how == "after"
-	if how == "paused" {
-		x.meanwhile = func() {
-			hit = true
-			conn.lose()
-			// It may trip over requests of the other that are under way, and is tried again below.
-			_ = x.c.RunSchedule(x.t.Context(), "hourly")
-		}
-	}
-	x.mu.Unlock()
-	err := c.RunSchedule(x.t.Context(), "hourly")
-	x.mu.Lock()
-	hit = err != nil && x.left <= 0 || hit
-	x.meanwhile = nil
-	x.mu.Unlock()
-	x.gone(false)
+	hit = x.interruptRun(how, n)
 	x.allWhole("@*")
 	x.runAfter(5 * time.Second)
 	x.allWhole("*")

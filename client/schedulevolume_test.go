@@ -53,22 +53,11 @@ func TestAfterAnUpgradeAScheduleTakesVolumeSnapshotsAndItsTreesExpire(t *testing
 func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
 	for _, how := range []string{"before", "after", "paused"} {
 		for n, hit := 1, true; hit && !t.Failed(); n++ {
-			withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+			withSchedule(t, hourlyTree, func(_ *testing.T, x *scheduling) {
 				x.enableSnapshots()
 				x.runAfter(0)
 				<-time.After(time.Hour)
-				c, conn := x.another()
-				x.left, x.last, hit = n, how == "after", false
-				if how == "paused" {
-					x.meanwhile = func() {
-						hit = true
-						conn.lose()
-						_ = x.c.RunSchedule(t.Context(), "hourly") // it is tried again below
-					}
-				}
-				hit = c.RunSchedule(t.Context(), "hourly") != nil && x.left <= 0 || hit
-				x.meanwhile = nil
-				x.gone(false)
+				hit = x.interruptRun(how, n)
 				x.runAfter(5 * time.Second)
 				x.has("00:00 01:00")
 				x.hasVolumeSnapshots(2)
@@ -80,10 +69,7 @@ func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
 // requests counts the requests that f sends to the masters.
 func (x *scheduling) requests(f func()) int {
 	const many = 1 << 30
-	x.left = many
-	f()
-	defer x.gone(false)
-	return many - x.left
+	return many - x.interrupt(many, false, nil, f)
 }
 
 func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
@@ -117,14 +103,8 @@ func TestARestoreFailsIfItsSnapshotIsDeletedAtAnyStep(t *testing.T) {
 			x.enableSnapshots()
 			s, err := x.v.CreateSnapshot(SnapshotOptions{})
 			ok(t, err)
-			x.left, hit = n, false
-			x.meanwhile = func() {
-				hit = true
-				ok(t, x.v.DeleteSnapshot(s))
-			}
-			err = x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "copy"})
-			x.meanwhile = nil
-			x.gone(false)
+			deleteSnapshot := func() { ok(t, x.v.DeleteSnapshot(s)) }
+			hit = x.interrupt(n, false, deleteSnapshot, func() { err = x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "copy"}) }) < 0
 			_, top := x.v.Stat("copy")
 			_, one := x.v.Stat("copy/one")
 			_, two := x.v.Stat("copy/deep/two")

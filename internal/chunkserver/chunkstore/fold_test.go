@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -66,6 +67,11 @@ func mergeByFolding(d *chunkstore.Disk) error {
 // I-8.
 func TestAFoldSurvivesACrashBeforeEveryStep(t *testing.T) {
 	t.Parallel()
+	// In real time, a periodic sync would copy the table of in-flight writes while the fold changes it.
+	synctest.Test(t, crashBeforeEveryStepOfAFold)
+}
+
+func crashBeforeEveryStepOfAFold(t *testing.T) {
 	for name, crashes := range map[string]func(*vfs.Mem, uint64, func(*vfs.Mem, string)) *crashtest.FS{"power": crashtest.New, "kill": crashtest.NewKill} {
 		for seed := range crashtest.Seeds(t, 1) {
 			var want [4][]byte
