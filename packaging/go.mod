@@ -2,7 +2,7 @@ module github.com/ashlarfs/ashlar/packaging
 
 go 1.26.4
 
-toolchain go1.26.8
+toolchain go1.26.10
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 
