@@ -47,12 +47,17 @@ out=bin/sim # copies of the runtime are in a folder that go ./... leaves out
 mkdir -p "$out"
 exec 9>"$out/lock" # one build at a time
 flock 9
+# Go refuses an overlay in the module cache, where it keeps a toolchain that it has downloaded.
+if [[ $(go env GOROOT) == "$(go env GOMODCACHE)"/* ]]; then
+	ln -sfn "$(go env GOROOT)" "$out/_go"
+	export GOROOT=$PWD/$out/_go PATH=$PWD/$out/_go/bin:$PATH GOTOOLCHAIN=local
+fi
 overlay=$(CGO_ENABLED=0 go run -trimpath ./test/sim/runtime -o "$out/_runtime")
 # With cgo a thread has things in the heap that only the thread leads to, and this runtime
 # keeps those where the garbage collector does not look. With -trimpath a seed gives the same
 # run in every clone.
-# The overlay recompiles every package, and GOGC makes that faster.
-CGO_ENABLED=0 GOGC=400 go test -c -vet=off -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
+# The overlay recompiles every package, which is faster with GOGC and without debugging information.
+CGO_ENABLED=0 GOGC=400 go test -c -vet=off -gcflags=all=-dwarf=false -ldflags=-w -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
 # The next build may replace the file, so run the binary through a descriptor.
 exec 8<"$out/sim.test" 9>&-
 sim=/proc/self/fd/8
