@@ -4,6 +4,9 @@ package released
 
 import (
 	"context"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"go/types"
 	"os"
 	"path"
@@ -50,13 +53,24 @@ func TestProgramsStillCompile(t *testing.T) {
 func load(t *testing.T, dir string, paths []string) []*types.Package {
 	t.Helper()
 	conf := &packages.Config{Context: t.Context(), Dir: dir, Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps}
+	// The API does not depend on function bodies, and checking them takes most of the time.
+	conf.ParseFile = func(fset *token.FileSet, name string, src []byte) (*ast.File, error) {
+		file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
+		for _, d := range file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok {
+				f.Body = nil
+			}
+		}
+		return file, err
+	}
 	found, err := packages.Load(conf, paths...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	loaded := make([]*types.Package, len(paths))
 	for _, p := range found {
-		if len(p.Errors) > 0 {
+		// Missing bodies and unused imports are soft errors.
+		if len(p.Errors) > len(p.TypeErrors) || slices.ContainsFunc(p.TypeErrors, func(e types.Error) bool { return !e.Soft }) {
 			t.Fatalf("%s: %v", p.PkgPath, p.Errors)
 		}
 		loaded[slices.Index(paths, p.PkgPath)] = p.Types
