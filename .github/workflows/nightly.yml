@@ -1,5 +1,5 @@
 # Every stage of `make test-full`, at its full size. The list is in test/runner/stages.go. The timeout
-# of each job is longer than that of its stage, so that a test that hangs prints its stacks.
+# of each job exceeds its stage's limit, so that a test that hangs prints its stacks.
 name: nightly
 
 on:

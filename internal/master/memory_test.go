@@ -15,7 +15,7 @@ import (
 
 // sampleHeap starts to sample allocations. It returns a function that estimates
 // the live heap without Pebble's memtables and block cache. Those have their own
-// limits, and a memtable doubles for good whenever a flush is late. The estimate
+// limits, and a memtable doubles permanently whenever a flush is late. The estimate
 // also omits the in-memory disk.
 func sampleHeap(t *testing.T) (inUse func() uint64) {
 	const rate = 4096 // the mean number of bytes between two samples

@@ -63,6 +63,9 @@ func (l *eventLog) Write(p []byte) (int, error) {
 		var e event
 		if json.Unmarshal(line, &e) != nil || e.Action == "" {
 			fmt.Fprintf(l.out, "%s\n", line) // from the go command, or from a stage that is a program
+			if text, ok := bytes.CutPrefix(line, []byte("warning: ")); ok {
+				l.result.remarks = append(l.result.remarks, fmt.Sprintf("warning: stage %s: %s", l.result.stage.name, text))
+			}
 			continue
 		}
 		l.handle(e)
@@ -109,7 +112,7 @@ func (l *eventLog) testEnded(id testID, e event) {
 	case "skip":
 		reason := "no reason given"
 		for _, m := range messages(output) {
-			if !strings.HasPrefix(m, "WORK=") { // A command script prints its log after the reason.
+			if m != "" && !strings.HasPrefix(m, "WORK=") { // A command script prints its log after the reason.
 				reason = m
 			}
 		}

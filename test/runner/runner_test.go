@@ -74,7 +74,7 @@ func TestSummary(t *testing.T) {
 	}{
 		{
 			name: "skips and budgets do not fail", passes: true,
-			tests: good + `func TestRoot(t *testing.T) { t.Skip("needs root") }; func TestMount(t *testing.T) { TestRoot(t) }
+			tests: good + `func TestRoot(t *testing.T) { t.Skip("needs root") }; func TestMount(t *testing.T) { defer t.Log(""); TestRoot(t) }
 				 func TestSlow(t *testing.T) { t.Log("warning: took long") }`,
 			want: []string{"\nskipped 2: needs root (TestRoot, TestMount)\n", "warning: stage sample took", "warning: sample TestSlow: took long", "\n2 passed, 0 failed, 2 skipped\n"},
 		},
@@ -92,7 +92,7 @@ func TestSummary(t *testing.T) {
 		},
 		{name: "a compile error fails", tests: `func TestBad(t *testing.T) { missing() }`, want: []string{"undefined: missing"}},
 		{name: "a stage without tests fails", stage: stage{flags: "-run=Other"}, tests: good, want: []string{"stage sample ran no test"}},
-		{name: "a program passes", passes: true, stage: stage{program: "true"}, want: []string{"1 passed, 0 failed"}},
+		{name: "a program passes", passes: true, stage: stage{program: "echo warning: old"}, want: []string{"warning: stage sample: old", "1 passed, 0 failed"}},
 		{name: "a program fails", stage: stage{program: "false"}, want: []string{"stage sample: exit status 1", "0 passed, 1 failed"}},
 		{name: "a failed setup fails", stage: stage{program: "true", setup: []string{"exit 3"}}, want: []string{"exit 3 failed"}},
 		{name: "a leaked daemon fails", stage: stage{program: "setsid -f tail -f /dev/null"}, want: []string{"leaked the process", "tail -f /dev/null"}},

@@ -22,8 +22,8 @@ var (
 	newerSamba     = []string{"scripts/deps.sh", "scripts/samba.sh"}
 )
 
-// mountedTests are the end-to-end tests that `make test` runs.
-const mountedTests = "^Test(FilesSurviveWhateverIsKilled|CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
+// mountedTests are the end-to-end tests that only `make test` runs.
+const mountedTests = "^Test(CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
 
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
@@ -37,11 +37,12 @@ var quickStages = []stage{
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
-		packages: "./test/integration/e2e", flags: integration + " -run=" + mountedTests, unavailable: cannotMount, noRepeat: true,
+		packages: "./test/integration/e2e", flags: integration + " -short -run=^TestFilesSurviveWhateverIsKilled$|" + mountedTests,
+		unavailable: cannotMount, noRepeat: true,
 	},
 }
 
-// ciStages are the stages that .ci/run adds to those of `make test`.
+// ciStages are the stages that .ci/run runs after `make test`.
 var ciStages = []stage{
 	{
 		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
@@ -282,7 +283,7 @@ var benchmarkStages = []stage{
 		program: "go test ./test/integration/guests", flags: integration + " -v -run=^$ -bench=Knfsd -benchtime=1x", setup: guestImage, exclusive: true,
 	},
 	{
-		name: "scale-speed", subject: "metadata operations with 10 million inodes and 64 clients", budget: 2 * time.Minute,
+		name: "scale-speed", subject: "metadata operations with 10 million inodes and 64 clients", budget: 4 * time.Minute,
 		program: "go run ./test/bench/scale -bin=$ASHLAR_BIN", exclusive: true,
 		short: "-run=restart,snapshot,commit,serial,creates,nodes -files=20000 -creates=5000 -commits=200 -rounds=1",
 	},

@@ -93,7 +93,7 @@ var (
 		"The first fault waits until the old chunks have lost their dirty marks.",
 		"A dirty mark outlives its sync, so a power loss disqualifies the intact copy.")
 	exDecayInodeGap = knownFault("decay-inode-gap",
-		"Later files get inode numbers far from those of the old chunks.",
+		"Later files get inode numbers far from the old chunks' numbers.",
 		"A new chunk sets the dirty marks of all files with nearby inode numbers.")
 	exDecayWithoutRebuild = knownFault("decay-without-rebuild",
 		"A run with damage during other faults never rebuilds the replicas of an absent node.",

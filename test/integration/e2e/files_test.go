@@ -19,19 +19,18 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// sources are the trees that are copied: a thousand files before anything
-// happens, and more than ten thousand while nodes die; or both what
-// ASHLAR_E2E_TREE names, for trying the test out on a smaller one.
+// sources returns the trees that are copied: a thousand files before any failure, and more than ten
+// thousand while nodes are killed. With -short they have about 400 and 4,000 files.
 func sources(t *testing.T) (before, during string) {
 	t.Helper()
-	if dir := os.Getenv("ASHLAR_E2E_TREE"); dir != "" {
-		return dir, dir
-	}
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	during = filepath.Join(strings.TrimSpace(string(out)), "src")
+	if testing.Short() {
+		return filepath.Join(during, "net"), filepath.Join(during, "cmd")
+	}
 	return filepath.Join(during, "internal"), during
 }
 
