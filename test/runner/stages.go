@@ -25,6 +25,9 @@ var (
 // mountedTests are the end-to-end tests that only `make test` runs.
 const mountedTests = "^Test(CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
 
+// initiatorTests are the tests of iSCSI in virtual machines.
+const initiatorTests = "Initiator|Multipath|SCSI"
+
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
@@ -114,7 +117,7 @@ var fullStages = []stage{
 		short: "-scale small", long: "-scale large -jobs 1",
 	},
 	{
-		name: "vulnerabilities", subject: "known vulnerabilities of the dependencies", budget: 2 * time.Minute,
+		name: "vulnerabilities", subject: "known vulnerabilities of the dependencies", budget: 3 * time.Minute,
 		program: "scripts/vulnerabilities.sh",
 	},
 	{
@@ -151,9 +154,19 @@ var fullStages = []stage{
 		exclusive: true, noRepeat: true, areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
 	},
 	{
-		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 15 * time.Minute,
-		packages: "./test/integration/guests", flags: integration, setup: guestImage, exclusive: true,
-		areas: map[string]string{"iscsi": "Initiator|Multipath|SCSI", "nfs": "NFS|Kernel|Libnfs"},
+		name: "guests-iscsi", subject: "Linux as an iSCSI initiator, in virtual machines", budget: 8 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -run=" + initiatorTests, setup: guestImage, exclusive: true,
+		areas: map[string]string{"guests": "", "iscsi": ""},
+	},
+	{
+		name: "guests-knfsd", subject: "the behavior of NFS, compared with knfsd in a virtual machine", budget: 10 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -run=LikeKnfsd", setup: guestImage, exclusive: true,
+		areas: map[string]string{"guests": "", "nfs": ""},
+	},
+	{
+		name: "guests", subject: "Linux as an NFS client, and the remaining tests in virtual machines", budget: 12 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -skip=LikeKnfsd|" + initiatorTests, setup: guestImage, exclusive: true,
+		areas: map[string]string{"nfs": ""},
 	},
 	{
 		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 4 * time.Minute,
@@ -306,7 +319,7 @@ var benchmarkStages = []stage{
 func raceStage(part, packages string) stage {
 	return stage{
 		name: "race-" + part, subject: "a part of the package tests under the race detector", budget: 12 * time.Minute,
-		packages: packages, flags: "-race -parallel=4", short: "-short -skip=^TestStories", env: "CGO_ENABLED=1 " + fewerCollections,
+		packages: packages, flags: "-race -parallel=4", short: "-short -skip=^TestStories|^TestMemoryDoesNotGrow", env: "CGO_ENABLED=1 " + fewerCollections,
 		exclusive: true, areas: map[string]string{"race": ""},
 	}
 }
