@@ -236,7 +236,13 @@ func TestFileIDsOfAnOlderVolumeChangeOnlyWithIno32(t *testing.T) {
 		values := xdr.NewReader(r.Opaque(8))
 		return values.Uint64()
 	}
-	predate := func() { s.server.exports.Load().find("main:/").numbering.Compact = false }
+	predate := func() { // The server reads the table without a lock, so replace it.
+		table := s.server.exports.Load()
+		x := table.find("main:/")
+		older := &export{Export: x.Export, fs: x.fs, volume: x.volume, root: x.root, gen: x.gen, numbering: x.numbering}
+		older.numbering.Compact = false
+		s.server.exports.Store(newExports(table.revision, []*export{older}))
+	}
 	compact := fileID()
 	if compact > math.MaxUint32 {
 		t.Errorf("a file of a new volume has the number %d", compact)
