@@ -337,7 +337,7 @@ func TestManyCallsWaitTheirTurn(t *testing.T) {
 // every byte that arrives anywhere.
 func TestNoCallSeesAnothersMemory(t *testing.T) {
 	both(t, func(t *testing.T, f *fixture) {
-		f.srv.handlers[kind[*wire.Write]()] = func(_ context.Context, r *Request) (wire.Message, error) {
+		f.setHandler(kind[*wire.Write](), func(_ context.Context, r *Request) (wire.Message, error) {
 			w := r.Msg.(*wire.Write)
 			if want := byte(w.Off); len(w.Data) != int(w.Len) || !bytes.Equal(w.Data, bytes.Repeat([]byte{want}, len(w.Data))) {
 				t.Errorf("a write of %d arrives damaged", w.Len)
@@ -345,7 +345,7 @@ func TestNoCallSeesAnothersMemory(t *testing.T) {
 			b := r.Buffer(len(w.Data))
 			copy(b, w.Data)
 			return &wire.ReadReply{Sums: []uint32{w.Off}, Data: b}, nil
-		}
+		})
 		var wg sync.WaitGroup
 		for g := range 8 {
 			wg.Go(func() {
@@ -394,19 +394,19 @@ func TestSendIsNotAnswered(t *testing.T) {
 
 func TestDataConnectionsShowTheirTicket(t *testing.T) {
 	both(t, func(t *testing.T, f *fixture) {
-		f.srv.handlers[kind[*wire.Attach]()] = func(_ context.Context, r *Request) (wire.Message, error) {
+		f.setHandler(kind[*wire.Attach](), func(_ context.Context, r *Request) (wire.Message, error) {
 			v := string(r.Msg.(*wire.Attach).Ticket)
 			if v == "bad" {
 				return nil, ashlar.Auth
 			}
 			r.Conn.SetValue(v)
 			return nil, nil
-		}
+		})
 		var seen atomic.Value
-		f.srv.handlers[kind[*wire.Sync]()] = func(_ context.Context, r *Request) (wire.Message, error) {
+		f.setHandler(kind[*wire.Sync](), func(_ context.Context, r *Request) (wire.Message, error) {
 			seen.Store(r.Conn.Value())
 			return nil, nil
-		}
+		})
 		var ticket atomic.Value
 		ticket.Store("one")
 		f.cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
@@ -439,12 +439,12 @@ func TestDataConnectionsShowTheirTicket(t *testing.T) {
 func TestARenewedTicketIsShownAtOnce(t *testing.T) {
 	f := newFixture(t, false)
 	var good atomic.Bool
-	f.srv.handlers[kind[*wire.Attach]()] = func(context.Context, *Request) (wire.Message, error) {
+	f.setHandler(kind[*wire.Attach](), func(context.Context, *Request) (wire.Message, error) {
 		if !good.Load() {
 			return nil, ashlar.NoSession
 		}
 		return nil, nil
-	}
+	})
 	f.cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(new(wire.Attach), nil)
 	})
@@ -486,13 +486,13 @@ func TestALocalCallSharesNoMemory(t *testing.T) {
 	hold := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	f.srv.handlers[kind[*wire.Copy]()] = func(_ context.Context, r *Request) (wire.Message, error) {
+	f.setHandler(kind[*wire.Copy](), func(_ context.Context, r *Request) (wire.Message, error) {
 		m := r.Msg.(*wire.Copy)
 		cancel()
 		<-hold
 		kept <- bytes.Clone(m.Data)
 		return nil, nil
-	}
+	})
 	m := &wire.Copy{Data: bytes.Repeat([]byte{5}, 5000)}
 	if err := f.cli.Call(ctx, f.addr, m, nil); !errors.Is(err, ashlar.Canceled) {
 		t.Errorf("%v", err)
@@ -580,9 +580,13 @@ func TestAServerThatReadsNothingForAWhileKeepsItsConnections(t *testing.T) {
 		go func() { done <- cli.Call(t.Context(), addr, &wire.Write{Len: 1 << 20, Data: make([]byte, 1<<20)}, nil) }()
 	}
 	<-conns
+	to, err := cli.target(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var conn *clientConn
 	waitFor(t, func() bool { // the calls spread over several connections, and the first may get few of them
-		for _, conn = range cli.targets[addr].live(classData) {
+		for _, conn = range to.live(classData) {
 			if _, busy := conn.w.queued(); busy {
 				return true
 			}

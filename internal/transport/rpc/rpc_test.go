@@ -101,6 +101,13 @@ func (f *fixture) handle() {
 	})
 }
 
+// setHandler sets or replaces a handler. Call it before the first connection, which takes the same lock.
+func (f *fixture) setHandler(k wire.Kind, h Handler) {
+	f.srv.mu.Lock()
+	defer f.srv.mu.Unlock()
+	f.srv.handlers[k] = h
+}
+
 func (f *fixture) listen(t testing.TB, addr string) {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
