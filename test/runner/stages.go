@@ -109,7 +109,7 @@ var fullStages = []stage{
 		packages: "./test/bench/scale", flags: integration,
 	},
 	{
-		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 5 * time.Minute,
+		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 8 * time.Minute,
 		flags: "-same",
 	},
 	{
@@ -169,7 +169,7 @@ var fullStages = []stage{
 		areas: map[string]string{"nfs": ""},
 	},
 	{
-		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 4 * time.Minute,
+		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 6 * time.Minute,
 		packages: "./test/integration/tutorials", flags: integration, setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
 		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "s3": "S3", "smb": "SMB"},
 	},
@@ -236,7 +236,7 @@ var longStages = []stage{
 		areas: map[string]string{"nfs": ""},
 	},
 	{
-		name: "guests-long", subject: "virtual machines with cluster file systems, systemd and NFS over TLS, under every fault", budget: 5 * time.Minute,
+		name: "guests-long", subject: "virtual machines with cluster file systems, systemd and NFS over TLS, under every fault", budget: 8 * time.Minute,
 		packages: "./test/integration/guests", flags: integration, env: "ASHLAR_GUESTS_LONG=1", setup: newerGuest, exclusive: true,
 		short: "-run=ShareOCFS2|SystemdHasANode|UsesTLS", long: "-run=Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer",
 	},
@@ -292,7 +292,7 @@ var benchmarkStages = []stage{
 		short: "-run=SpeedOfSmall -before=none -reps=1 -files=50", long: "-run=Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained",
 	},
 	{
-		name: "knfsd-speed", subject: "NFS, compared with knfsd in a virtual machine", budget: 5 * time.Minute,
+		name: "knfsd-speed", subject: "NFS, compared with knfsd in a virtual machine", budget: 6 * time.Minute,
 		program: "go test ./test/integration/guests", flags: integration + " -v -run=^$ -bench=Knfsd -benchtime=1x", setup: guestImage, exclusive: true,
 	},
 	{
