@@ -73,8 +73,9 @@ func (r *run) restoreBackup() error {
 	if err := r.restoreMasters(r.c.masters(), make([]*vfs.Mem, r.c.conf.Masters)); err != nil {
 		return err
 	}
-	startAll(r.c.machines)
-	time.Sleep(noticeTime)
+	if err := startAndWait(r.c.machines, noticeTime); err != nil {
+		return err
+	}
 	// Most backups are from the idle end of the run, so prefer the older ones.
 	oldest := len(backups) - 1 - r.admin.rng.IntN(min(len(backups), int(faultsFor/backupInterval)))
 	for i := oldest; ; i-- {

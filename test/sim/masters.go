@@ -126,8 +126,9 @@ func (r *run) restoreAllMasters(f Fault) error {
 	exOldMasterImages.count()
 	time.Sleep(backupAge)
 	return r.withWrongMasters(r.c.masters(), backup, func() (wrong error) {
-		startAll(r.c.machines)
-		time.Sleep(noticeTime)
+		if err := startAndWait(r.c.machines, noticeTime); err != nil {
+			return err
+		}
 		err := r.command(f.For, func(_ context.Context, _ *sdk.Client, v *sdk.Volume) error {
 			for i := range filesAfterBackup {
 				hole, err := readHole(v, fmt.Sprintf("after-restore%d", i))
@@ -169,8 +170,9 @@ func (r *run) emptyMostMasters(f Fault) error {
 	ms := r.c.masters()[r.c.conf.Masters/2:]
 	exRefoundOnlyChunkservers.count()
 	return r.withWrongMasters(ms, make([]*vfs.Mem, len(ms)), func() (wrong error) {
-		startAll(ms)
-		time.Sleep(f.For)
+		if err := startAndWait(ms, f.For); err != nil {
+			return err
+		}
 		// The position check at start-up (I-12) keeps a new cluster from serving. So look for the
 		// identity file, which a master writes when it founds or joins a cluster.
 		for _, m := range ms {

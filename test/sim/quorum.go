@@ -45,8 +45,9 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 	if err = errors.Join(err, r.restoreMasters(others, make([]*vfs.Mem, len(others)))); err != nil {
 		return err
 	}
-	startAll(r.c.machines)
-	time.Sleep(noticeTime)
+	if err := startAndWait(r.c.machines, noticeTime); err != nil {
+		return err
+	}
 	if err := r.askToForce(survivor); err != nil {
 		return fmt.Errorf("force quorum: %w", err)
 	}
@@ -65,15 +66,9 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 }
 
 // askToForce sends the request from the survivor's own machine, because the administrator's client is paused.
-// A node accepts requests only after it has opened its disks, which can take long on hard disks.
 func (r *run) askToForce(survivor *Machine) error {
 	defer setNode(setNode(survivor.proc.node))
 	ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 	defer cancel()
-	select {
-	case <-survivor.proc.ready:
-	case <-ctx.Done():
-		return fmt.Errorf("%s has not started after %v", survivor.name, repairTimeout)
-	}
 	return survivor.proc.client.Call(ctx, survivor.addr, &wire.ForceQuorum{Name: survivor.name}, &wire.ForcedQuorum{})
 }

@@ -85,6 +85,26 @@ func startAll(ms []*Machine) {
 	}
 }
 
+// startAndWait starts the machines, and waits for at least the given time. It then waits until none is
+// still starting. A node accepts requests only after it has opened its disks, which takes long on hard disks.
+func startAndWait(ms []*Machine, least time.Duration) error {
+	startAll(ms)
+	time.Sleep(least)
+	return eventually(repairTimeout, func() error {
+		for _, m := range ms {
+			if m.proc == nil {
+				continue
+			}
+			select {
+			case <-m.proc.ready:
+			default:
+				return fmt.Errorf("%s has not started after %v", m.name, repairTimeout)
+			}
+		}
+		return nil
+	})
+}
+
 // withoutOne shuts the idle cluster down and starts all machines but one. All data must be
 // readable without that machine. Only then does it return, for the remaining checks.
 func (r *run) withoutOne(f Fault, gone *Machine) error {
