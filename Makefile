@@ -25,7 +25,7 @@ run: build ## start three nodes in ./run, mounted at ./run/mnt, with iSCSI and S
 	@echo "Starting $(NODES) nodes in ./$(RUN). Ctrl-C stops them and keeps the data. For things to try, see docs/start/quick-start.md."
 	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --s3 --console 127.0.0.1:9425
 
-test: ## run the package tests, 8 simulations and a mounted cluster
+test: ## run the package tests and a mounted cluster (all tests of CI: STAGE=ci)
 	$(RUNNER) $(STAGE) -- $(ARGS)
 
 test-full: ## run all other stages, as root (some: STAGE=e2e, AREA=nfs or FOR=45m)

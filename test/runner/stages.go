@@ -35,10 +35,6 @@ var quickStages = []stage{
 		packages: "./internal/cli ./...", flags: "-short -parallel=4", env: fewerCollections, // The scripts start first, because they mostly wait.
 	},
 	{
-		name: "sim", subject: "8 simulated clusters under faults, one of them twice", budget: 5 * time.Minute,
-		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
-	},
-	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
 		packages: "./test/integration/e2e", flags: integration + " -short -run=^TestFilesSurviveWhateverIsKilled$|" + mountedTests,
 		unavailable: cannotMount, noRepeat: true,
@@ -47,6 +43,11 @@ var quickStages = []stage{
 
 // ciStages are the stages that .ci/run runs after `make test`.
 var ciStages = []stage{
+	// The simulation has its own Go runtime, so its first run compiles every package again.
+	{
+		name: "sim", subject: "8 simulated clusters under faults, one of them twice", budget: 5 * time.Minute,
+		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
+	},
 	{
 		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
 		packages: "./test/released", flags: integration + " -parallel=3", setup: systemPackages,
