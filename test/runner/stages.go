@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"time"
 )
 
@@ -32,7 +33,8 @@ const initiatorTests = "Initiator|Multipath|SCSI"
 var quickStages = []stage{
 	{
 		name: "unit", subject: "all packages, the command scripts and the repository's rules", budget: 9 * time.Minute,
-		packages: "./internal/cli ./...", flags: "-short -parallel=4", env: fewerCollections, // The scripts start first, because they mostly wait.
+		// The scripts take longest, so they start first. One extra package uses the time in which others wait.
+		packages: "./internal/cli ./...", flags: fmt.Sprintf("-short -parallel=4 -p=%d", runtime.GOMAXPROCS(0)+1), env: fewerCollections,
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
