@@ -113,3 +113,21 @@ func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
 		c.awaitNoSnapshots(v.ID)
 	})
 }
+
+// I-14: the cleanup finds a pending snapshot, which is completed before the cleanup reads its record or acts.
+func TestTheCleanupKeepsASnapshotThatWasCompletedMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, admin, v := snapshotCluster(t)
+		var s wire.VolumeSnapshot
+		c.do(admin, &wire.CreateSnapshot{Volume: v.ID}, &s)
+		for _, seen := range []namespace.SnapshotPhase{namespace.SnapshotPending, namespace.SnapshotReady} {
+			if err := c.leader().master.lead.Load().abandonIfUnused(&namespace.Snapshot{Volume: v.ID, VolumeSnapshot: s, Phase: seen}); err != nil {
+				t.Fatal(err)
+			}
+			var list wire.SnapshotList
+			if c.do(admin, &wire.ListSnapshots{Volume: v.ID}, &list); len(list.List) != 1 {
+				t.Fatalf("the cleanup saw phase %v and deleted an acknowledged snapshot", seen)
+			}
+		}
+	})
+}

@@ -52,6 +52,9 @@ func (s *Snapshot) Fields(c *wire.Codec) {
 // Slot returns the partition number of the snapshot's inodes.
 func (s *Snapshot) Slot() ashlar.Partition { return ashlar.PartitionOf(s.Root) }
 
+// permanent reports whether the snapshot is complete, and exists until a request deletes it.
+func (s *Snapshot) permanent() bool { return s.Phase == SnapshotReady && s.Session == 0 }
+
 // inode returns the number that an inode of the live volume has in the snapshot.
 func (s *Snapshot) inode(live ashlar.Inode) ashlar.Inode {
 	return ashlar.InPartition[ashlar.Inode](s.Slot(), uint64(live))
@@ -155,7 +158,7 @@ func (o *op) findSnapshot(all []*Snapshot, id uint64, phase SnapshotPhase) (*Sna
 // storeSnapshot writes the record of a snapshot.
 func (o *op) storeSnapshot(s *Snapshot) {
 	key.Store(o.tx, key.Snapshot(s.Volume, s.Slot()), s)
-	if work := key.SnapshotWork(s.Volume, s.Slot()); s.Phase != SnapshotReady || s.Session != 0 {
+	if work := key.SnapshotWork(s.Volume, s.Slot()); !s.permanent() {
 		key.StoreMark(o.tx, work)
 	} else {
 		o.tx.Delete(work)
@@ -174,7 +177,7 @@ func (o *op) storeSnapshotState(volume ashlar.VolumeID, all []*Snapshot, dir ash
 		if s.Session == 0 {
 			state.Dir = dir
 		}
-		if s.Session == 0 && s.Phase == SnapshotReady {
+		if s.permanent() {
 			state.Subdirs++
 			state.Entries += uint32(len(s.entries()))
 		}

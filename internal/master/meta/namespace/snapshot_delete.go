@@ -34,7 +34,7 @@ func (o *op) retire(volume ashlar.VolumeID, all []*Snapshot, gone ...*Snapshot) 
 	ino := o.snapshotsOf(volume).state.Dir
 	var dir *Inode
 	for _, s := range gone {
-		if s.Phase == SnapshotReady && s.Session == 0 {
+		if s.permanent() {
 			if dir == nil {
 				var err error
 				if dir, err = o.inode(ino); err != nil {
@@ -66,11 +66,12 @@ func (o *op) retireAll(volume ashlar.VolumeID) error {
 }
 
 // AbandonSnapshot begins the deletion of a snapshot that is still in a phase, and cancels a rollback that
-// was waiting for it. It does nothing while another rollback is in progress.
+// was waiting for it. It does nothing while another rollback is in progress. It never deletes a permanent
+// snapshot, because the caller's information may be out of date.
 func AbandonSnapshot(tx key.Tx, now int64, volume ashlar.VolumeID, id uint64, phase SnapshotPhase) error {
 	o := &op{tx: tx, env: &Env{Now: now}, name: "delete snapshot"}
 	all, err := Snapshots(tx, volume)
-	n := slices.IndexFunc(all, func(s *Snapshot) bool { return s.ID == id && s.Phase == phase })
+	n := slices.IndexFunc(all, func(s *Snapshot) bool { return s.ID == id && s.Phase == phase && !s.permanent() })
 	if err != nil || n < 0 {
 		return err
 	}
@@ -97,7 +98,7 @@ func SnapshotWork(tx key.Tx) ([]*Snapshot, error) {
 		if err != nil {
 			return nil, err
 		}
-		if ok {
+		if ok && !s.permanent() { // It may have been completed since the scan.
 			list = append(list, s)
 		}
 	}
