@@ -353,7 +353,7 @@ empty, shortening it therefore requires --force.
 
 func parseTrashRetention(text string) (time.Duration, error) {
 	const secondsMax = 100 * 365 * 24 * 60 * 60
-	switch text = strings.ToLower(strings.TrimSpace(text)); text {
+	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "":
 		return 0, usagef(`--keep is required: give a duration such as 12h or 7d, or "off"`)
 	case "off", "0":

@@ -20,15 +20,18 @@ var longUnits = []struct {
 // splitNumberRE matches a space between two numbers.
 var splitNumberRE = regexp.MustCompile(`[0-9.]\s+[0-9.]`)
 
+// monthsRE matches a unit "M" that no weeks, days or hours precede.
+var monthsRE = regexp.MustCompile(`^[^wdhWDH]*M($|[^S])`)
+
 // ParseDuration reads a duration such as "500ms", "1h30m", "7d" or "1d 12h". It accepts what
-// time.ParseDuration accepts, and also days (d), weeks (w) and years of 365 days (y). Units are
-// lowercase, because "6M" often means months.
+// time.ParseDuration accepts, and also days (d), weeks (w) and years of 365 days (y). Units may be
+// uppercase, but "6M" is refused because it often means months.
 func ParseDuration(text string) (time.Duration, error) {
 	invalid := fmt.Errorf("%q is not a valid duration: use a number with the unit ms, s, m (minutes), h, d, w or y, such as 30s or 7d", text)
-	if splitNumberRE.MatchString(text) {
+	if splitNumberRE.MatchString(text) || monthsRE.MatchString(text) {
 		return 0, invalid
 	}
-	rest := strings.Join(strings.Fields(text), "")
+	rest := strings.Join(strings.Fields(strings.ToLower(text)), "")
 	if d, err := time.ParseDuration(rest); err == nil {
 		return d, nil
 	} else if rest == "" || strings.ContainsAny(rest, "+-") {
