@@ -12,7 +12,7 @@ import (
 
 // releaseNumber is the release that this source tree belongs to. scripts/version.sh reads this
 // line. CONTRIBUTING.md says when to raise the number.
-const releaseNumber = "0.11.0"
+const releaseNumber = "0.12.0"
 
 // version is the version that the build set with -ldflags, or empty.
 var version = ""
