@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -359,14 +360,14 @@ func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
 func TestChunksCanBeDeletedWithoutSpaceForTheCatalog(t *testing.T) {
 	x := newCataloged(t)
 	must(t, x.d.Close())
-	full := false
+	var full atomic.Bool
 	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
-		if full && op.Kind == errfs.Write && strings.Contains(op.Path, catalogLogName) {
+		if full.Load() && op.Kind == errfs.Write && strings.Contains(op.Path, catalogLogName) {
 			return syscall.ENOSPC
 		}
 		return nil
 	}), "/disk")
-	full = true
+	full.Store(true)
 	must(t, x.d.DeleteLayer(1, 5))
 	x.fs = x.fs.CrashClone(nil)
 	must(t, x.d.Abandon())

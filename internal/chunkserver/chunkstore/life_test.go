@@ -2,6 +2,7 @@ package chunkstore_test
 
 import (
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -64,9 +65,9 @@ func TestARegistrationKeepsItsNumberUntilItIsAnswered(t *testing.T) {
 // A disk that is full for everybody else's files can not be given a number. It keeps the
 // last, and goes on.
 func TestAFullDiskKeepsItsNumber(t *testing.T) {
-	full := false
+	var full atomic.Bool
 	place := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
-		if full && strings.HasSuffix(op.Path, "disk.tmp") {
+		if full.Load() && strings.HasSuffix(op.Path, "disk.tmp") {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -79,7 +80,7 @@ func TestAFullDiskKeepsItsNumber(t *testing.T) {
 		}
 	}
 	before := d.Life()
-	full = true
+	full.Store(true)
 	if err := d.BeginLife(); err == nil || d.Failed() != nil || d.Life() != before {
 		t.Errorf("error %v, disk %v, %+v after %+v", err, d.Failed(), d.Life(), before)
 	}

@@ -2,6 +2,7 @@ package chunkstore_test
 
 import (
 	"bytes"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -72,15 +73,15 @@ func TestAFailedWriteBackThatOneOpeningWasToldOfIsKnownToAll(t *testing.T) {
 		killedIn(t, m, dir)
 	}
 	m.FailWriteback()
-	told := false
+	var told atomic.Bool
 	c := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(m, func(op errfs.Op) error {
-		if told && op.Kind&errfs.Mutation != 0 {
+		if told.Load() && op.Kind&errfs.Mutation != 0 {
 			return syscall.EIO
 		}
-		told = told || op.Kind&errfs.SyncAll != 0
+		told.CompareAndSwap(false, op.Kind&errfs.SyncAll != 0)
 		return nil
 	})}.Config()
-	if _, err := chunkstore.Open(c); err == nil || !told {
+	if _, err := chunkstore.Open(c); err == nil || !told.Load() {
 		t.Fatalf("it opened (%v), and was told: %v", err, told)
 	}
 	for _, dir := range []string{"/disk", "/other"} {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -150,16 +151,16 @@ func TestADamagedTableIsAsALossOfPower(t *testing.T) {
 func TestADiskThatFailedIsNotBelievedByTheNextProcess(t *testing.T) {
 	m := vfs.NewMem()
 	must(t, Format(m, "/d", testCluster))
-	down := false
+	var down atomic.Bool
 	d := openIn(t, errfs.Wrap(m, func(op errfs.Op) error {
-		if down && op.Kind&errfs.Mutation != 0 {
+		if down.Load() && op.Kind&errfs.Mutation != 0 {
 			return errors.New("the file system was shut down")
 		}
 		return nil
 	}), "/d")
 	k := Key{1, 5, 0}
 	put(t, d, k, "x")
-	down = true
+	down.Store(true)
 	if err := d.SyncLayer(1, 5); ashlar.KindOf(err) != ashlar.IO {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -199,9 +200,9 @@ func TestWhatWasReadAtOpeningIsDurable(t *testing.T) {
 	l, _ := open(t, m)
 	ok(t, l.Append(Batch{Hard: &Hard{Term: 1}, Entries: []*raftpb.Entry{entry(1, 1, 100)}}))
 	ok(t, l.Close())
-	killed := false
+	var killed atomic.Bool
 	fsys := errfs.Wrap(m, func(op errfs.Op) error {
-		if killed && op.Kind == errfs.Sync {
+		if killed.Load() && op.Kind == errfs.Sync {
 			return syscall.EIO // it did not get that far
 		}
 		return nil
@@ -209,7 +210,7 @@ func TestWhatWasReadAtOpeningIsDurable(t *testing.T) {
 	l, _, err := Open(Options{Dir: "/log", FS: fsys, Cluster: cluster, SegmentBytes: 8 << 10})
 	ok(t, err)
 	ok(t, l.Append(Batch{Entries: []*raftpb.Entry{entry(2, 1, 100)}}))
-	killed = true
+	killed.Store(true)
 	if err := l.Append(Batch{Entries: []*raftpb.Entry{entry(3, 1, 100)}}); err == nil {
 		t.Fatal("appended without a sync")
 	}
@@ -291,11 +292,18 @@ func TestACheckpointMarkReplacesTheLog(t *testing.T) {
 }
 
 func TestAFailedSyncIsFinal(t *testing.T) {
-	fsys := errfs.Wrap(newDisk(t), errfs.ErrnoAt(errfs.Sync, "/log/next.tmp", 3, syscall.EIO))
+	var failOnce atomic.Bool
+	fsys := errfs.Wrap(newDisk(t), func(op errfs.Op) error {
+		if op.Kind == errfs.Sync && failOnce.Swap(false) {
+			return syscall.EIO
+		}
+		return nil
+	})
 	l, _, err := Open(Options{Dir: "/log", FS: fsys, Cluster: cluster, SegmentBytes: 8 << 10})
 	ok(t, err)
-	// The file keeps the name it was made under: its syncs are preparation,
-	// header, then appends.
+	ok(t, l.Append(Batch{Hard: &Hard{Term: 1}}))
+	l.next <- <-l.next // Wait until the next segment is prepared, because that syncs too.
+	failOnce.Store(true)
 	b := Batch{Entries: []*raftpb.Entry{entry(1, 1, 10)}}
 	if err := l.Append(b); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("append: %v", err)
