@@ -140,7 +140,7 @@ func TestACanceledCallDoesNotTouchItsReplyAnyMore(t *testing.T) {
 	sealed := bytes.Join(bufs, nil)
 	half := len(sealed) / 2
 	calls := func() int {
-		cc := cli.targets[addr].first(classData)
+		cc := cli.existingTarget(addr).first(classData)
 		if cc == nil { // its handshake has not ended here
 			return 0
 		}
@@ -237,7 +237,7 @@ func TestAConnectionThatFallsSilentIsClosed(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- cli.Call(t.Context(), addr, &wire.GetAttr{}, nil) }()
 	c := <-conns
-	target := cli.targets[addr]
+	target := cli.existingTarget(addr)
 	waitFor(t, func() bool {
 		l := target.live(classControl)
 		return len(l) == 1 && l[0].waiting.Load() == 1
@@ -273,7 +273,7 @@ func TestAWorkingServerSaysThatItIsAlive(t *testing.T) {
 		sc = c
 	}
 	f.srv.mu.Unlock()
-	cc := f.cli.targets[f.addr].live(classData)[0]
+	cc := f.cli.existingTarget(f.addr).live(classData)[0]
 	before := cc.link.received.Load()
 	sc.alive()
 	waitFor(t, func() bool { return cc.link.received.Load() > before })
@@ -452,7 +452,7 @@ func TestARenewedTicketIsShownAtOnce(t *testing.T) {
 	if err := call(); !errors.Is(err, ashlar.NoSession) {
 		t.Fatal(err)
 	}
-	to := f.cli.targets[f.addr]
+	to := f.cli.existingTarget(f.addr)
 	to.mu.Lock()
 	to.trouble[classData].until = f.cli.o.Clock.Now().Add(time.Hour)
 	to.mu.Unlock()

@@ -254,3 +254,10 @@ func BenchmarkCall(b *testing.B) {
 	run("read1m/1", false, 1, 1<<20, read)
 	run("read1m/4", false, 4, 1<<20, read)
 }
+
+// existingTarget returns the state of an address that the client has called. Calls may be in progress.
+func (c *Client) existingTarget(addr string) *target {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.targets[addr]
+}

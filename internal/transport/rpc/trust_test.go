@@ -235,7 +235,7 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	ahead := s.Node("a")
 	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
 	check("a node that has heard it first", s.client(holding(ahead)), false)
-	conn := cli.targets[s.addr].first(classData)
+	conn := cli.existingTarget(s.addr).first(classData)
 	for _, on := range []bool{true, false} {
 		s.Change(func(t *wire.Trust) { t.EncryptData = on })
 		waitFor(t, func() bool { return conn.link.privacy.asked.Load() == on })
