@@ -82,7 +82,7 @@ func TestAFailedWriteBackThatOneOpeningWasToldOfIsKnownToAll(t *testing.T) {
 		return nil
 	})}.Config()
 	if _, err := chunkstore.Open(c); err == nil || !told.Load() {
-		t.Fatalf("it opened (%v), and was told: %v", err, told)
+		t.Fatalf("it opened (%v), and was told: %v", err, told.Load())
 	}
 	for _, dir := range []string{"/disk", "/other"} {
 		d := chunkstoretest.Open(t, chunkstoretest.Place{FS: m, Dir: dir}.Config())
