@@ -79,6 +79,20 @@ func (f function) between(from, to token.Pos) string {
 	return f.fileText[f.positions.Offset(from):f.positions.Offset(to)]
 }
 
+// closures returns the name and text of each function literal that f assigns to a variable.
+func (f function) closures() (s source) {
+	for n := range ast.Preorder(f.decl) {
+		if a, ok := n.(*ast.AssignStmt); ok {
+			for i, value := range a.Rhs {
+				if _, ok := value.(*ast.FuncLit); ok {
+					s = append(s, function{file: f.file, name: f.between(a.Lhs[i].Pos(), a.Lhs[i].End()), text: f.between(value.Pos(), value.End())})
+				}
+			}
+		}
+	}
+	return s
+}
+
 // digest changes when a function changes.
 func (s source) digest() string {
 	h := sha256.New()
@@ -133,6 +147,7 @@ func (s source) dataCheckOf(output string) string {
 // It examines the statement on that line and the conditions around it.
 func (s source) comparesDataAt(file string, line int) bool {
 	var code []string
+	var local source
 	unexpected := false
 	for _, f := range s {
 		if f.file != file {
@@ -144,6 +159,8 @@ func (s source) comparesDataAt(file string, line int) bool {
 			}
 			condition := ""
 			switch n := n.(type) {
+			case *ast.FuncDecl:
+				local = f.closures()
 			case *ast.IfStmt:
 				condition = f.between(n.Pos(), n.Body.Pos())
 			case *ast.CaseClause:
@@ -158,7 +175,7 @@ func (s source) comparesDataAt(file string, line int) bool {
 			return true
 		})
 	}
-	return unexpected || s.comparesData(strings.Join(code, "\n"), map[string]bool{})
+	return unexpected || slices.Concat(s, local).comparesData(strings.Join(code, "\n"), map[string]bool{})
 }
 
 // comparesData reports whether code compares data, either itself or in a test helper that it calls.
