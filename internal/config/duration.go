@@ -20,8 +20,8 @@ var longUnits = []struct {
 // splitNumberRE matches a space between two numbers.
 var splitNumberRE = regexp.MustCompile(`[0-9.]\s+[0-9.]`)
 
-// monthsRE matches a unit "M" that no weeks, days or hours precede.
-var monthsRE = regexp.MustCompile(`^[^wdhWDH]*M($|[^S])`)
+// monthsRE matches a unit "M" that does not follow hours, as it does in "1H30M".
+var monthsRE = regexp.MustCompile(`^[^hH]*M($|[^S])`)
 
 // ParseDuration reads a duration such as "500ms", "1h30m", "7d" or "1d 12h". It accepts what
 // time.ParseDuration accepts, and also days (d), weeks (w) and years of 365 days (y). Units may be

@@ -16,7 +16,7 @@ func TestDurationsMayHaveDaysWeeksAndYears(t *testing.T) {
 			t.Errorf("%q is %v (%v), want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "7", "d", "6M", "1Y6M", "1M 2d", "2Ms", "1d1w", "1h1d", "1d-1h", "-1d", "1e3d", "1d1", "7days", "300y", "1 5m", "1 0d"} {
+	for _, text := range []string{"", "7", "d", "6M", "1Y6M", "1M 2d", "2Ms", "2w6M", "7D 1M", "1d1w", "1h1d", "1d-1h", "-1d", "1e3d", "1d1", "7days", "300y", "1 5m", "1 0d"} {
 		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), "duration") {
 			t.Errorf("%q is %v (%v), want an error", text, got, err)
 		}
