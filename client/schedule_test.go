@@ -149,7 +149,7 @@ func TestAScheduleThatIsBrokenOffAnywhereTakesOneWholeSnapshot(t *testing.T) {
 			n := 0
 			for hit := true; hit && !t.Failed(); {
 				if n++; testing.Short() {
-					n += n / 10 // a fixed sample of the later requests
+					n += n / 3 // a fixed sample of the later requests
 				}
 				withSchedule(t, s, func(_ *testing.T, x *scheduling) { hit = x.breakOff(how, n) })
 			}

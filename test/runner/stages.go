@@ -26,15 +26,18 @@ var (
 // mountedTests are the end-to-end tests that only `make test` runs.
 const mountedTests = "^Test(CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
 
+// clusterScripts is the test that runs the command scripts against real clusters.
+const clusterScripts = "^TestStoriesOfACluster$"
+
 // initiatorTests are the tests of iSCSI in virtual machines.
 const initiatorTests = "Initiator|Multipath|SCSI"
 
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
-		name: "unit", subject: "all packages, the command scripts and the repository's rules", budget: 9 * time.Minute,
-		// The scripts take longest, so they start first. One extra package uses the time in which others wait.
-		packages: "./internal/cli ./...", flags: fmt.Sprintf("-short -parallel=4 -p=%d", runtime.GOMAXPROCS(0)+1), env: fewerCollections,
+		name: "unit", subject: "all packages and the repository's rules", budget: 8 * time.Minute,
+		// One extra package uses the time in which others wait.
+		packages: "./...", flags: fmt.Sprintf("-short -parallel=4 -p=%d -skip=%s", runtime.GOMAXPROCS(0)+1, clusterScripts), env: fewerCollections,
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
@@ -53,6 +56,10 @@ var ciStages = []stage{
 	{
 		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
 		packages: "./test/released", flags: integration + " -parallel=3", setup: systemPackages,
+	},
+	{
+		name: "commands", subject: "the command scripts that need a cluster", budget: 4 * time.Minute,
+		packages: "./internal/cli", flags: "-short -parallel=4 -run=" + clusterScripts, env: fewerCollections,
 	},
 	{
 		name: "protocols", subject: "writes through FUSE, NFS, SMB, S3, iSCSI and NBD while the leader is killed", budget: 3 * time.Minute,
