@@ -165,9 +165,8 @@ func (l *lead) driveBackups() {
 		case <-l.backupWanted:
 		case <-ticker.C():
 		}
-		tx := &plain{store: l.m.store}
-		rec, err := loadBackupRecord(tx)
-		if err != nil || tx.err != nil || !l.m.initialised.Load() {
+		rec, err := query(l, loadBackupRecord)
+		if err != nil || !l.m.initialised.Load() {
 			continue // status reports unreadable metadata
 		}
 		began := l.m.clk.Now()
@@ -255,10 +254,10 @@ func (l *lead) setMetadataBackup(ctx context.Context, r *rpc.Request) (wire.Mess
 }
 
 // metadataBackups adds the state of the backups to a status.
-func (r *report) metadataBackups() error {
-	l, tx := r.l, &plain{store: r.l.m.store}
+func (r *report) metadataBackups(tx meta.Tx) error {
+	l := r.l
 	rec, err := loadBackupRecord(tx)
-	if err = cmp.Or(tx.err, err); err != nil {
+	if err != nil {
 		return err
 	}
 	s := &ashlar.MetadataBackupStatus{

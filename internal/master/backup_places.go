@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -89,19 +90,21 @@ func catalog(places []*backupPlace) []*ashlar.MetadataBackup {
 
 // listMetadataBackups serves wire.ListMetadataBackups. It needs no leader.
 func (m *Master) listMetadataBackups(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
-	tx := &plain{store: m.store}
-	places := m.cfg.backupPlaces(ctx, m.cfg.nodeAddrs(tx))
+	addrs, err := query(m, func(tx meta.Tx) ([]string, error) { return m.cfg.nodeAddrs(tx), nil })
+	if err != nil { // an administrator needs this list most when the store is damaged
+		addrs = m.cfg.nodeAddrs(nil)
+	}
+	places := m.cfg.backupPlaces(ctx, addrs)
 	out := &wire.MetadataBackups{Cluster: m.cfg.Cluster}
 	if len(places) > 0 {
 		p := slices.MaxFunc(places, func(a, b *backupPlace) int { return cmp.Compare(a.Free, b.Free) })
 		out.Addr, out.Disk = p.addr, p.UUID
 	}
-	if rec, err := loadBackupRecord(tx); err == nil && rec.Directory != "" {
+	if rec, err := query(m, loadBackupRecord); err == nil && rec.Directory != "" {
 		if dir, err := m.directoryPlace(ctx, rec.Directory); err == nil { // status reports a directory that fails
 			places = append(places, dir)
 		}
 	}
-	var err error
 	out.JSON, err = json.Marshal(catalog(places))
 	return out, err
 }

@@ -102,7 +102,7 @@ func countNodes(places []*backupPlace) int {
 
 // beginBackup takes a snapshot that has every acknowledged change (I-2).
 func (l *lead) beginBackup(j *job, lastSize uint64) (*backupRun, error) {
-	b := &backupRun{l: l, job: j, size: lastSize, info: wire.BackupInfo{Cluster: l.m.cfg.Cluster, History: l.m.history(), Time: l.m.clusterTime()}}
+	b := &backupRun{l: l, job: j, size: lastSize, info: wire.BackupInfo{Cluster: l.m.cfg.Cluster, History: l.history, Time: l.m.clusterTime()}}
 	err := l.confirm(l.ctx)
 	if err != nil {
 		return nil, err

@@ -45,19 +45,24 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 
 // lowerWriteOnce lowers the exclusive leases on write-once files that a hello claims. No leader has
 // granted such a lease.
-func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) {
+func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) error {
 	var exclusive []ashlar.Inode
 	for _, h := range claimed {
 		if h.Mode == ashlar.LeaseExclusive {
 			exclusive = append(exclusive, h.Inode)
 		}
 	}
-	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, exclusive)
+	writeOnce, err := l.writeOnceAmong(exclusive)
 	for n := range claimed {
 		if h := &claimed[n]; writeOnce[h.Inode] {
 			h.Mode = min(h.Mode, ashlar.LeaseShared)
 		}
 	}
+	return err
+}
+
+func (l *lead) writeOnceAmong(inos []ashlar.Inode) (map[ashlar.Inode]bool, error) {
+	return query(l, func(tx meta.Tx) (map[ashlar.Inode]bool, error) { return namespace.WriteOnceAmong(tx, inos), nil })
 }
 
 // uptime returns the clock that bounds retention periods. It counts monotonic time while the
@@ -66,8 +71,11 @@ func (l *lead) uptime() int64 { return l.uptimeBefore + int64(l.m.clk.Now().Sub(
 
 // storeUptime stores the uptime when that is due. A cluster without locked objects stores none.
 func (l *lead) storeUptime() {
-	stored, used, err := meta.Uptime(&plain{store: l.m.store})
-	if err == nil && used && l.uptime()-stored >= int64(uptimeInterval) {
+	due, err := query(l, func(tx meta.Tx) (bool, error) {
+		stored, used, err := meta.Uptime(tx)
+		return used && l.uptime()-stored >= int64(uptimeInterval), err
+	})
+	if err == nil && due {
 		err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 			meta.SetUptime(tx, l.uptime())
 			return "", nil
@@ -79,11 +87,12 @@ func (l *lead) storeUptime() {
 // reapUploads deletes the parts that did not fit into the commit that ended their upload.
 func (l *lead) reapUploads() {
 	for l.ctx.Err() == nil {
-		id := namespace.EndedUpload(&plain{store: l.m.store})
-		if id == 0 {
+		id, err := query(l, func(tx meta.Tx) (ashlar.Inode, error) { return namespace.EndedUpload(tx), nil })
+		if err != nil || id == 0 {
+			l.logged("cannot list the ended uploads", err)
 			return
 		}
-		err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 			return "parts of an ended upload deleted", namespace.ReapUpload(tx, l.timestamp(), l.leasing.OpenFiles(), id)
 		})
 		if err != nil {

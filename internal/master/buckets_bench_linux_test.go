@@ -22,7 +22,7 @@ import (
 
 // collected is a transaction that reads a store and collects its writes.
 type collected struct {
-	plain
+	readTx
 	ops []kv.Op
 }
 
@@ -39,7 +39,7 @@ func fillBucket(b *testing.B, store *kv.Store, order []int, writer string) ashla
 			b.Fatal(err)
 		}
 	}
-	under := &collected{plain: plain{store: store}}
+	under := &collected{readTx: readTx{store: store}}
 	tx := key.NewBuffer(under)
 	env := &namespace.Env{Opens: metatest.Opens{}, Placer: metatest.Groups(64)}
 	do := func(body wire.Message) wire.Message {

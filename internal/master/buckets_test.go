@@ -251,7 +251,7 @@ func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
 		if err := g.lead().change(g.c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", namespace.BeginCut(tx, need) }); err != nil {
 			t.Fatal(err)
 		}
-		tx := &plain{store: g.lead().m.store}
+		tx := &readTx{store: g.lead().m.store}
 		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.Cut(need.Layer)); return !pending })
 		if got := g.object(&wire.GetObject{BucketRef: testBucket, Key: "f"}); got.Lock != set.Lock || got.Data.Layer == need.Layer {
 			t.Errorf("%+v", got)
@@ -299,7 +299,7 @@ func TestTheLeaderStoresItsUptimeOnceAnObjectWasLocked(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		l := g.lead()
 		l.storeUptime()
-		if _, used, _ := meta.Uptime(&plain{store: l.m.store}); used {
+		if _, used, _ := meta.Uptime(&readTx{store: l.m.store}); used {
 			t.Fatal("the uptime is stored without a lock")
 		}
 		err := l.change(g.c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
@@ -309,6 +309,6 @@ func TestTheLeaderStoresItsUptimeOnceAnObjectWasLocked(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the uptime advances", func() bool { stored, _, _ := meta.Uptime(&plain{store: l.m.store}); return stored > 0 })
+		eventually(t, "the uptime advances", func() bool { stored, _, _ := meta.Uptime(&readTx{store: l.m.store}); return stored > 0 })
 	})
 }

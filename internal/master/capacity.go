@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -36,7 +37,13 @@ func (g *growth) of(pool uint32) placement.Growth {
 
 // trackGrowth is the goroutine that records the growth of the pools.
 func (l *lead) trackGrowth() {
-	history, err := placement.LoadGrowth(&plain{store: l.m.store})
+	history, err := query(l.m, placement.LoadGrowth)
+	for errors.As(err, new(readError)) { // a new history must not replace an intact record
+		if l.logged("cannot read the growth history of the pools", l.checkRead(err)); l.await(l.ctx, nil, growthEvery) != nil {
+			return
+		}
+		history, err = query(l.m, placement.LoadGrowth)
+	}
 	l.logged("cannot read the growth history of the pools; the forecast starts again", err)
 	l.growth.Store(&history)
 	for stored := l.m.clk.Now(); l.await(l.ctx, nil, growthEvery) == nil; {
@@ -54,7 +61,7 @@ func (l *lead) observeGrowth() (list []placement.Growth) {
 	if err != nil {
 		return nil
 	}
-	f := l.facts()
+	f := l.factsOf(v)
 	capacities, next := v.Capacities(f), map[uint32]placement.Growth{}
 	for _, p := range v.Pools {
 		next[p.ID] = l.growth.of(p.ID).Observe(f.Now, capacities[p.ID])
@@ -94,7 +101,7 @@ func (s spaceOf) capacity(pool uint32) placement.Capacity {
 	if err != nil {
 		return placement.Capacity{}
 	}
-	return v.Capacities(s.l.facts())[pool]
+	return v.Capacities(s.l.factsOf(v))[pool]
 }
 
 // Space implements meta.Space. The files in the trash count as free space, because they give way.

@@ -69,7 +69,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tx := &plain{store: l.m.store}
+		tx := &readTx{store: l.m.store}
 		h.give(dir, ashlar.LeaseNone, false)
 		eventually(t, "the freeze is over", func() bool { _, pending := tx.Get(key.Cut(e.Object.Layer)); return !pending })
 		if _, kept := tx.Get(key.Result(o.Session, o.Seq)); !kept {

@@ -73,7 +73,8 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		// It may have ended, and another begun, since that was read; now only
 		// this goroutine can end it.
 		var err error
-		if need, err = pendingCut(&plain{store: l.m.store}, need.Layer); err != nil || need == nil {
+		need, err = query(l, func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
+		if err != nil || need == nil {
 			l.logged("cannot look up a pending truncation or snapshot of a file", err)
 			return
 		}
@@ -203,8 +204,7 @@ func (l *lead) sendCut(c *wire.Cut) {
 // leader began, and those whose beginning was logged when it was not known to
 // be. Its caller repeats it.
 func (l *lead) driveCuts() {
-	tx := &plain{store: l.m.store}
-	pending, err := namespace.Cuts(tx, key.VolumePartition)
+	pending, err := query(l, func(tx meta.Tx) ([]*meta.NeedCut, error) { return namespace.Cuts(tx, key.VolumePartition) })
 	if err != nil {
 		l.logged("cannot list pending truncations and snapshots", err)
 		return

@@ -54,7 +54,7 @@ func (l *lead) awaitDelegations(ctx context.Context, inos []ashlar.Inode) error 
 type leaderState struct{ l *lead }
 
 // Read implements delegation.State.
-func (s leaderState) Read(f func(meta.Tx) error) error { return s.l.onSnapshot(f) }
+func (s leaderState) Read(f func(meta.Tx) error) error { return s.l.view(f) }
 
 // Change implements delegation.State.
 func (s leaderState) Change(ctx context.Context, f func(meta.Tx) (string, error)) error {
@@ -77,7 +77,7 @@ func (l *lead) watchDelegations(ctx context.Context, o *wire.Operation, m *wire.
 
 // countDelegations serves wire.CountDelegations.
 func (l *lead) countDelegations(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "count delegations", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		return meta.CountDelegations(tx, r.Msg.(*wire.CountDelegations))
 	})
 }
@@ -113,27 +113,35 @@ func (l *lead) gatewaysRecall(prefix string) bool {
 // probeMasters finds out whether all masters support delegations. The result is stored, so that a
 // master that is down later does not stop delegations.
 func (l *lead) probeMasters() {
-	d := &l.delegations
 	for {
-		_, stored := (&plain{store: l.m.store}).Get(key.Delegating())
-		old, unknown := l.askMasters(&wire.CountDelegations{}, &wire.DelegationCounts{})
-		support := !old && (stored || !unknown)
-		d.oldMaster.Store(old)
-		d.mastersSupport.Store(support)
-		if support != stored {
-			l.logged("cannot record whether all masters support NFS delegations", l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
-				if support {
-					key.StoreMark(tx, key.Delegating())
-					return "all masters support NFS delegations", nil
-				}
-				tx.Delete(key.Delegating())
-				return "a master does not support NFS delegations", nil
-			}))
-		}
+		l.logged("cannot record whether all masters support NFS delegations", l.probeMastersOnce())
 		if l.await(l.ctx, nil, masterProbeEvery) != nil {
 			return
 		}
 	}
+}
+
+func (l *lead) probeMastersOnce() error {
+	stored, err := exists(l, key.Delegating())
+	if err != nil {
+		return err
+	}
+	d := &l.delegations
+	old, unknown := l.askMasters(&wire.CountDelegations{}, &wire.DelegationCounts{})
+	support := !old && (stored || !unknown)
+	d.oldMaster.Store(old)
+	d.mastersSupport.Store(support)
+	if support == stored {
+		return nil
+	}
+	return l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		if support {
+			key.StoreMark(tx, key.Delegating())
+			return "all masters support NFS delegations", nil
+		}
+		tx.Delete(key.Delegating())
+		return "a master does not support NFS delegations", nil
+	})
 }
 
 // askMasters reports whether another master is too old to know a request, and whether one did not answer.

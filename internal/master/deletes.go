@@ -88,11 +88,7 @@ func (l *lead) driveDeletes() {
 func (l *lead) deleteAll() bool {
 	failed := map[ashlar.PGID]bool{}
 	for from := ashlar.LayerID(0); l.ctx.Err() == nil; {
-		tx := &plain{store: l.m.store}
-		list, err := namespace.Deletions(tx, from, deletesMax)
-		if err == nil {
-			err = tx.err
-		}
+		list, err := query(l, func(tx meta.Tx) ([]namespace.Deletion, error) { return namespace.Deletions(tx, from, deletesMax) })
 		if err != nil {
 			l.logged("cannot list the deleted data that chunkservers must remove", err)
 			return false
@@ -110,21 +106,20 @@ func (l *lead) deleteAll() bool {
 func (l *lead) deleteThese(layers []ashlar.LayerID) bool {
 	failed := map[ashlar.PGID]bool{}
 	for page := range slices.Chunk(layers, deletesMax) {
-		tx := &plain{store: l.m.store}
-		var list []namespace.Deletion
-		for _, id := range page {
-			d := namespace.Deletion{Layer: id}
-			ok, err := key.Load(tx, key.Deletion(id), &d)
-			if err == nil {
-				err = tx.err
+		list, err := query(l, func(tx meta.Tx) (list []namespace.Deletion, err error) {
+			for _, id := range page {
+				d := namespace.Deletion{Layer: id}
+				if ok, err := key.Load(tx, key.Deletion(id), &d); err != nil {
+					return nil, err
+				} else if ok {
+					list = append(list, d)
+				}
 			}
-			if err != nil {
-				l.logged("cannot read the records of deleted data", err)
-				return false
-			}
-			if ok {
-				list = append(list, d)
-			}
+			return list, nil
+		})
+		if err != nil {
+			l.logged("cannot read the records of deleted data", err)
+			return false
 		}
 		l.deletePage(list, failed)
 	}

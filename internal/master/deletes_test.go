@@ -124,7 +124,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 			Session: id, Seq: 500, Lowest: 400, Cred: root,
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
-		tx := &plain{store: l.m.store}
+		tx := &readTx{store: l.m.store}
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
 		l.makeCut(need, o)
 		if _, kept := tx.Get(key.Result(id, o.Seq)); !kept {
@@ -164,7 +164,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 				return len(h.asked()) > 0
 			}
 		})
-		if _, begun := (&plain{store: l.m.store}).Get(key.Cut(e.Object.Layer)); begun {
+		if _, begun := (&readTx{store: l.m.store}).Get(key.Cut(e.Object.Layer)); begun {
 			t.Error("it was begun")
 		}
 		cutting := c.begin(conn, cut, e)
@@ -196,7 +196,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tx := &plain{store: l.m.store}
+		tx := &readTx{store: l.m.store}
 		eventually(t, "the cut is over", func() bool { _, pending := tx.Get(key.Cut(e.Object.Layer)); return !pending })
 		if _, kept := tx.Get(key.Result(o.Session, o.Seq)); !kept {
 			t.Fatal("the cut is done and its operation is not: a retry would cut again")
@@ -222,7 +222,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 			return &wire.Empty{}, nil
 		})
 		answer := c.begin(conn, &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}, &wire.Entry{})
-		tx := &plain{store: l.m.store}
+		tx := &readTx{store: l.m.store}
 		eventually(t, "a cut", func() bool { _, ok := tx.Get(key.Cut(e.Object.Layer)); return ok })
 		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", session.Close(tx, conn.Session()) })
 		if err != nil {
@@ -257,7 +257,7 @@ func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
 			return "", nil
 		})
 		queued := func() bool {
-			_, ok := (&plain{store: l.m.store}).Get(key.Deletion(layer))
+			_, ok := (&readTx{store: l.m.store}).Get(key.Deletion(layer))
 			return ok
 		}
 		l.documents.mu.Unlock()

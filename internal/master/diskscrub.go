@@ -2,7 +2,6 @@ package master
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -42,9 +41,8 @@ func (l *lead) scheduleScrubs() {
 	if set == l.scrubsScheduled {
 		return
 	}
-	tx := &plain{store: l.m.store}
-	groups, err := v.Unscheduled(tx)
-	for err = errors.Join(err, tx.err); err == nil && len(groups) > 0; {
+	groups, err := query(l, v.Unscheduled)
+	for err == nil && len(groups) > 0 {
 		batch := groups[:min(len(groups), scheduleBatch)]
 		groups = groups[len(batch):]
 		err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
@@ -70,12 +68,7 @@ func (l *lead) nextScrub(_ context.Context, r *rpc.Request) (wire.Message, error
 	if err != nil {
 		return nil, err
 	}
-	tx := &plain{store: l.m.store}
-	task, err := v.NextScrub(tx, l.m.clusterTime(), q.Disk)
-	if tx.err != nil {
-		return nil, l.unreadable("read the scrub schedule", tx.err)
-	}
-	return task, err
+	return query(l, func(tx meta.Tx) (wire.Message, error) { return v.NextScrub(tx, l.m.clusterTime(), q.Disk) })
 }
 
 // reportScrub serves wire.ReportScrub.
@@ -93,8 +86,8 @@ func (l *lead) reportScrub(ctx context.Context, r *rpc.Request) (wire.Message, e
 }
 
 // scrubs adds the state of the scrub to a status that lists the disks already.
-func (r *report) scrubs() error {
-	tx, now := &plain{store: r.l.m.store}, r.l.m.clusterTime()
+func (r *report) scrubs(tx meta.Tx) error {
+	now := r.l.m.clusterTime()
 	s, err := r.v.Scrubs(tx, now)
 	if err != nil {
 		return err
@@ -112,7 +105,7 @@ func (r *report) scrubs() error {
 		}
 	}
 	if len(overdue) == 0 {
-		return tx.err
+		return nil
 	}
 	what, scrub := fmt.Sprintf("%d disks", len(overdue)), "ashlar disk scrub --wait"
 	if d := overdue[0]; len(overdue) == 1 {
@@ -124,7 +117,7 @@ func (r *report) scrubs() error {
 	}
 	r.risk(topic{kind: wire.RiskScrubOverdue}, warning, "the scrub of "+what+" is overdue: bit rot may go unnoticed",
 		next+"; to scrub now at full speed: "+scrub)
-	return tx.err
+	return nil
 }
 
 // neededBandwidth returns the bytes per second that scrub each of the disks in half a period. It is at

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
@@ -104,7 +103,7 @@ func (l *lead) watchDocuments(ctx context.Context, m *wire.WatchDocuments) (wire
 
 // listDocuments serves wire.ListDocuments without a session.
 func (l *lead) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "list configuration records", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		reply, _, _, err := document.Evaluate(tx, r.Msg)
 		return reply, err
 	})
@@ -113,28 +112,7 @@ func (l *lead) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message,
 // listBuckets serves wire.ListBuckets without a session. Clients also send it to every master
 // before they create a bucket, to find the masters of older releases.
 func (l *lead) listBuckets(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "list buckets", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		return namespace.ListBuckets(tx, r.Msg.(*wire.ListBuckets))
 	})
-}
-
-// readConfirmed answers from committed state (I-2).
-func (l *lead) readConfirmed(ctx context.Context, op string, read func(*plain) (wire.Message, error)) (wire.Message, error) {
-	if err := l.confirm(ctx); err != nil { // what was acknowledged before is in the state
-		return nil, err
-	}
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return nil, ashlar.E(op, ashlar.NotReady, "", err)
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
-	reply, err := read(tx)
-	if tx.err != nil {
-		return nil, l.unreadable(op, tx.err)
-	}
-	if cerr := l.confirm(ctx); cerr != nil {
-		return nil, cerr
-	}
-	return reply, err
 }

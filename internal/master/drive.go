@@ -337,13 +337,17 @@ func (l *lead) recount() {
 // littleByLittle has fn change something if there is a key of a kind, and
 // driveReaping look again at once if there is more to do.
 func (l *lead) littleByLittle(what string, kind key.Kind, fn func(tx meta.Tx) (more bool, err error)) {
-	lo, hi := key.Range(key.VolumePartition, kind)
-	any := false
-	if err := l.m.store.Scan(lo, hi, false, func(_, _ []byte) bool { any = true; return false }); err != nil || !any {
+	found, err := query(l, func(tx meta.Tx) (found bool, _ error) {
+		lo, hi := key.Range(key.VolumePartition, kind)
+		tx.Scan(lo, hi, func(_, _ []byte) bool { found = true; return false })
+		return found, nil
+	})
+	if err != nil || !found {
+		l.logged(what, err)
 		return
 	}
 	more := false
-	err := l.change(l.ctx, func(tx meta.Tx, _ int64) (note string, err error) {
+	err = l.change(l.ctx, func(tx meta.Tx, _ int64) (note string, err error) {
 		more, err = fn(tx)
 		return what, err
 	})

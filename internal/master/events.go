@@ -189,11 +189,7 @@ func (l *lead) listEvents(ctx context.Context, r *rpc.Request) (wire.Message, er
 		if err := l.confirm(ctx); err != nil { // what was acknowledged before is in the state
 			return nil, err
 		}
-		tx := &plain{store: l.m.store}
-		page, err := event.List(tx, q)
-		if tx.err != nil {
-			return nil, l.unreadable("list events", tx.err)
-		}
+		page, err := query(l, func(tx meta.Tx) (*wire.EventsPage, error) { return event.List(tx, q) })
 		if err != nil || !wait || page.Last != q.After {
 			return page, err
 		}

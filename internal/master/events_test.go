@@ -130,7 +130,7 @@ func TestSigningInTakesNoRoomOfAdministrators(t *testing.T) {
 		if len(got) != 1 {
 			t.Fatalf("%+v", got)
 		}
-		tx := &plain{store: c.leader().master.store}
+		tx := &readTx{store: c.leader().master.store}
 		if _, there := tx.Get(key.SourceEvent(uint64(event.Programs), got[0].Number)); !there {
 			t.Error("it is not among those that anybody can cause")
 		}

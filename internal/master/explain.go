@@ -38,7 +38,7 @@ func (r *report) explain(q *wire.Explain) (*wire.Explanation, error) {
 	if err != nil {
 		return nil, err
 	}
-	x := placement.NewExplainer(r.v, r.l.facts())
+	x := placement.NewExplainer(r.v, r.l.factsOf(r.v))
 	x.Left = func(g ashlar.PGID, d ashlar.DiskID) uint64 { return r.progress[seat{g, d}].Left }
 	if err := x.Suppose(q.LostNodes, q.LostDisks, masterNames(&r.cons)); err != nil {
 		return nil, err

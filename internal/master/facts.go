@@ -10,15 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// facts are what placement decides by.
-func (l *lead) facts() *placement.Facts {
-	v, err := l.current()
-	if err != nil {
-		return &placement.Facts{Now: l.opTime(), RepairAfter: l.m.cfg.RepairAfter}
-	}
-	return l.factsOf(v)
-}
-
 // factsOf returns the facts about the disks and groups of a view. Its work does not grow with the
 // number of groups, because it holds sessMu.
 func (l *lead) factsOf(v *placement.View) *placement.Facts {

@@ -124,18 +124,17 @@ func (m *Master) forcedLosses(ctx context.Context) (*wire.ForcedQuorum, error) {
 			out.Dropped = append(out.Dropped, wire.MasterAddr{ID: ashlar.MemberID(mem.ID), Name: mem.Name, Addr: m.addrOf(mem.Member), Learner: mem.Learner})
 		}
 	}
-	tx := &plain{store: m.store}
-	if out.LastChange, err = meta.Time(tx); err != nil {
+	if out.LastChange, err = query(m, meta.Time); err != nil {
 		return nil, err
 	}
-	view, err := placement.Load(tx)
+	view, err := query(m, placement.Load)
 	if err != nil {
 		return nil, err
 	}
 	s := newSurvey(m, node)
 	silent, _ := s.askChunkservers(ctx, view)
 	out.Silent = silent[:min(len(silent), wire.SilentMax)]
-	newest, contradicted, err := s.newestPosition(tx)
+	newest, contradicted, err := s.newestPosition()
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +143,7 @@ func (m *Master) forcedLosses(ctx context.Context) (*wire.ForcedQuorum, error) {
 			out.Missing = max(at.Index, st.Last+1) - st.Last
 		}
 	}
-	return out, tx.err
+	return out, nil
 }
 
 // checkpointWholeLog makes a checkpoint of a stopped master's metadata below dir, and returns its path. The

@@ -57,7 +57,7 @@ func (l *lead) removeLapsedRivals(ctx context.Context, o *wire.Operation) error 
 		return nil
 	}
 	var rivals []wire.Turn
-	err := l.onSnapshot(func(tx meta.Tx) (err error) {
+	err := l.view(func(tx meta.Tx) (err error) {
 		rivals, err = meta.Tenants(tx).LapsedRivals(o.For.ID, opens)
 		return err
 	})
@@ -116,7 +116,7 @@ func (l *lead) sweepLapsed(known map[wire.Lapse]lapsedTenant) (map[wire.Lapse]la
 
 // lapsedTenants returns all lapsed tenants, and the IDs that have an invalid lapse.
 func (l *lead) lapsedTenants(known map[wire.Lapse]lapsedTenant) (all []lapsedTenant, invalid []ashlar.SessionID, err error) {
-	err = l.onSnapshot(func(tx meta.Tx) (err error) {
+	err = l.view(func(tx meta.Tx) (err error) {
 		var lapses []wire.Lapse
 		if lapses, invalid, err = meta.Tenants(tx).Lapses(0, math.MaxInt); err != nil {
 			return err

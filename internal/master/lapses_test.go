@@ -127,7 +127,7 @@ func TestOldAndInvalidLapsesAreSwept(t *testing.T) {
 		}
 		c.sweepLapsed()
 		var left bool
-		if err := l.onSnapshot(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
+		if err := l.view(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
 			t.Errorf("the invalid lapse is still there: %v", err)
 		}
 		if old.comesBack() || !retaken.comesBack() {

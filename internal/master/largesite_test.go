@@ -82,7 +82,7 @@ func TestAChangeOfAGroupConcernsOnlyItsOldAndNewNodes(t *testing.T) {
 		store[string(key.Group(group))] = key.Encode(g)
 	}
 	refresh := func(revision uint64) {
-		if err := c.refresh(&plain{store: store}, revision); err != nil {
+		if err := c.refresh(&readTx{store: store}, revision); err != nil {
 			t.Fatal(err)
 		}
 	}

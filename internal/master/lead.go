@@ -25,6 +25,8 @@ type lead struct {
 	m    *Master
 	term uint64
 	over overlay
+	// history is the cluster's history number. It changes only while no master leads.
+	history ashlar.History
 
 	record   termRecord
 	previous uint64 // term of the last log entry before this term
@@ -126,7 +128,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
 	l.backupWanted = make(chan struct{}, 1)
 	l.outgrown = make(chan ashlar.Inode, outgrownMax)
-	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.store)
+	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.cfg.wrapReader(m.store))
 	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
 	l.checkStoreSize()
 	l.cuts.init()
@@ -136,31 +138,39 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.leases = lease.New(term)
 	l.delegations.Table = delegation.New(m.clk)
 	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
-	tx := &plain{store: m.store}
-	last, err := meta.Time(tx)
-	if err != nil {
+	if err := m.view(l.load); err != nil {
 		return nil, err
-	}
-	l.resumeTime(last)
-	l.began = m.clk.Now()
-	if l.uptimeBefore, _, err = meta.Uptime(tx); err != nil {
-		return nil, err
-	}
-	if err := l.documents.init(tx); err != nil {
-		return nil, err
-	}
-	if err := l.loadTrust(tx); err != nil {
-		return nil, err
-	}
-	if err := l.loadSessions(tx); err != nil {
-		return nil, err
-	}
-	if tx.err != nil {
-		return nil, tx.err
 	}
 	l.ctx, l.cancel = context.WithCancel(m.ctx)
 	l.queue <- newRequest(l.announce)
 	return l, nil
+}
+
+// load reads the state that a leader keeps in memory.
+func (l *lead) load(tx meta.Tx) error {
+	cluster, err := meta.LoadCluster(tx)
+	if err != nil {
+		return err
+	}
+	if l.history = 1; cluster != nil {
+		l.history = cluster.History
+	}
+	last, err := meta.Time(tx)
+	if err != nil {
+		return err
+	}
+	l.resumeTime(last)
+	l.began = l.m.clk.Now()
+	if l.uptimeBefore, _, err = meta.Uptime(tx); err != nil {
+		return err
+	}
+	if err := l.documents.init(tx); err != nil {
+		return err
+	}
+	if err := l.loadTrust(tx); err != nil {
+		return err
+	}
+	return l.loadSessions(tx)
 }
 
 func (l *lead) start() {

@@ -8,7 +8,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -18,7 +17,10 @@ import (
 func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases, by *rpc.Peer) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
 	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
-	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
+	writeOnce, err := l.writeOnceAmong(m.Inodes)
+	if err != nil {
+		return nil, err
+	}
 	inos := slices.DeleteFunc(slices.Clone(m.Inodes), func(ino ashlar.Inode) bool { return writeOnce[ino] })
 	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		inos = l.leasing.Raisable(tx, inos, by.Features&wire.FeatureSnapshots != 0) // in the evaluator, which also grants delegations

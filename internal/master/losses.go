@@ -31,7 +31,7 @@ func (l *lead) planLoss(ctx context.Context, r *rpc.Request) (wire.Message, erro
 	}
 	groups, err := v.LostGroups(&plan)
 	if err == nil && plan.Restored {
-		err = l.reading(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, v.Disks[plan.Disks[0]]) })
+		err = l.view(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, v.Disks[plan.Disks[0]]) })
 	}
 	if err != nil {
 		return nil, err
@@ -103,16 +103,7 @@ func (l *lead) readLosses(ctx context.Context, read func(tx meta.Tx) error) erro
 	if err := l.confirm(ctx); err != nil {
 		return err
 	}
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return ashlar.E("read", ashlar.NotReady, "", err)
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
-	if err = read(tx); tx.err != nil {
-		return l.unreadable("search for affected files", tx.err)
-	}
-	return err
+	return l.view(read)
 }
 
 // beginLoss serves wire.BeginLoss.

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 )
@@ -81,14 +82,12 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 		}
 		l.dead.note(s.ops)
 		if s.document {
-			tx := &plain{store: m.store}
-			if err := errors.Join(l.documents.applied(tx, s.ops), tx.err); err != nil {
+			if err := m.view(func(tx meta.Tx) error { return l.documents.applied(tx, s.ops) }); err != nil {
 				return err
 			}
 		}
 		if s.trust {
-			tx := &plain{store: m.store}
-			if err := errors.Join(l.loadTrust(tx), tx.err); err != nil {
+			if err := m.view(l.loadTrust); err != nil {
 				return err
 			}
 		}

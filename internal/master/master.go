@@ -130,7 +130,8 @@ type Config struct {
 	// group and has stopped. Otherwise the master waits to be added again.
 	OnRemoved func()
 
-	recovery *recovery // shared by the masters of one Role
+	recovery   *recovery           // shared by the masters of one Role
+	wrapReader func(reader) reader // lets tests inject read errors
 }
 
 func (c *Config) setDefaults() error {
@@ -142,6 +143,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.wrapReader == nil {
+		c.wrapReader = func(r reader) reader { return r }
 	}
 	if c.recovery == nil {
 		c.recovery = newRecovery()
@@ -291,7 +295,7 @@ func (c *Config) consensusConfig() consensus.Config {
 }
 
 func (m *Master) checkInitialised() error {
-	_, ok, err := m.store.Get(key.Cluster())
+	ok, err := exists(m, key.Cluster())
 	if ok {
 		m.initialised.Store(true)
 	}

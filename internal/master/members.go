@@ -87,9 +87,6 @@ func (l *lead) initCluster() error {
 	})
 }
 
-// history is the cluster's.
-func (m *Master) history() ashlar.History { return max(m.storedHistory(), 1) }
-
 // findHoldMax bounds how long a question for the leader is held.
 const findHoldMax = time.Second
 
@@ -125,18 +122,20 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 		}
 		return out, nil
 	}
-	tx := &plain{store: m.store}
-	for _, mem := range *members {
-		rec := new(masterRecord)
-		if _, err := key.Load(tx, key.Master(ashlar.MemberID(mem.ID)), rec); err != nil {
-			return nil, err
+	err := m.view(func(tx meta.Tx) error {
+		for _, mem := range *members {
+			rec := new(masterRecord)
+			if _, err := key.Load(tx, key.Master(ashlar.MemberID(mem.ID)), rec); err != nil {
+				return err
+			}
+			out.Masters = append(out.Masters, wire.MasterAddr{
+				ID: ashlar.MemberID(mem.ID), Name: mem.Name, Addr: m.addrOf(mem), Learner: mem.Learner, Started: rec.Started,
+			})
 		}
-		out.Masters = append(out.Masters, wire.MasterAddr{
-			ID: ashlar.MemberID(mem.ID), Name: mem.Name, Addr: m.addrOf(mem), Learner: mem.Learner, Started: rec.Started,
-		})
-	}
-	if tx.err != nil {
-		return nil, ashlar.E("find leader", ashlar.NotReady, "", tx.err)
+		return nil
+	})
+	if err != nil {
+		return nil, ashlar.E("find leader", ashlar.NotReady, "", err)
 	}
 	return out, nil
 }
@@ -282,11 +281,10 @@ func (l *lead) careForMembers() {
 	if err != nil {
 		return
 	}
-	tx := &plain{store: l.m.store}
 	for _, mem := range st.Members {
 		rec := &masterRecord{Name: mem.Name, Vote: !mem.Learner}
 		k := key.Master(ashlar.MemberID(mem.ID))
-		if _, err := key.Load(tx, k, rec); err != nil {
+		if _, err := query(l, func(tx meta.Tx) (bool, error) { return key.Load(tx, k, rec) }); err != nil {
 			l.logged("members", err)
 			return
 		}

@@ -39,11 +39,11 @@ func (l *lead) driveMerges() {
 // is away does not take part in another.
 func (l *lead) merges() (progress bool) {
 	for from := ashlar.LayerID(0); l.ctx.Err() == nil; {
-		tx := &plain{store: l.m.store}
-		list, next, err := namespace.Merges(tx, from, mergesMax)
-		if err == nil {
-			err = tx.err
-		}
+		var next ashlar.LayerID
+		list, err := query(l, func(tx meta.Tx) (list []namespace.Merging, err error) {
+			list, next, err = namespace.Merges(tx, from, mergesMax)
+			return list, err
+		})
 		if err != nil {
 			l.logged("cannot list the pending merges of snapshot layers", err)
 			return progress
@@ -102,7 +102,11 @@ func (l *lead) mergeIn(m *namespace.Merging, id ashlar.PGID) bool {
 		}
 		// Asked after the epoch is known: what is deleted from now on is deleted in
 		// this epoch, whose primary remembers it, or in a later one.
-		now, ok, err := namespace.MergeOf(&plain{store: l.m.store}, m.Layer)
+		var now namespace.Merging
+		ok, err := query(l, func(tx meta.Tx) (ok bool, err error) {
+			now, ok, err = namespace.MergeOf(tx, m.Layer)
+			return ok, err
+		})
 		if err != nil || !ok || now.Into != m.Into || addr == "" {
 			return false
 		}

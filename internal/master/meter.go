@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -48,7 +49,7 @@ func (r *Role) Store() kv.Stats {
 
 // getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.
 func (l *lead) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "get quotas", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		reply, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})
 		return reply, err
 	})

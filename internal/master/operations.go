@@ -281,29 +281,22 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 
 // readOnce evaluates a read on a snapshot. If visited is not nil, it receives the inodes that were read.
 func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Message, error) {
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return nil, ashlar.E("read", ashlar.NotReady, "", err)
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
+	pattern := pointReads
 	if _, ok := o.Body.(*wire.ListObjects); ok {
-		r := &listingReader{Snap: snap}
-		defer r.closeCursors()
-		tx.store = r
+		pattern = listingReads
 	}
 	var reply wire.Message
-	var from meta.Tx = tx
-	if visited != nil {
-		visited.Tx, from = tx, visited
-	}
-	if err = permitted(tx, o); err == nil {
-		reply, _, err = meta.Evaluate(from, l.env(), o)
-	}
-	if tx.err != nil {
-		return nil, l.unreadable("read", tx.err)
-	}
-	return reply, err
+	err := l.m.viewWith(pattern, func(tx meta.Tx) (err error) {
+		if err := permitted(tx, o); err != nil {
+			return err
+		}
+		if visited != nil {
+			visited.Tx, tx = tx, visited
+		}
+		reply, _, err = meta.Evaluate(tx, l.env(), o)
+		return err
+	})
+	return reply, l.checkRead(err)
 }
 
 // env is what an evaluation knows beyond the state.

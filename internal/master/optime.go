@@ -63,6 +63,6 @@ func (l *lead) storeTime() {
 
 // storedTime returns the operation time of the last applied change, or 0 if that is unreadable.
 func (m *Master) storedTime() int64 {
-	stored, _ := meta.Time(&plain{store: m.store}) // newLead reports a damaged record
+	stored, _ := query(m, meta.Time) // newLead reports a damaged record
 	return stored
 }

@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -18,17 +19,13 @@ func (l *lead) origins(_ context.Context, r *rpc.Request) (wire.Message, error) 
 	if _, err := l.reporter(q.Session); err != nil {
 		return nil, err
 	}
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
-	out := &wire.OriginsReply{Origins: make([]wire.Origin, len(q.Inodes))}
-	for i, ino := range q.Inodes {
-		if o, ok := namespace.Origin(tx, ino); ok {
-			out.Origins[i] = o
+	return query(l, func(tx meta.Tx) (wire.Message, error) {
+		out := &wire.OriginsReply{Origins: make([]wire.Origin, len(q.Inodes))}
+		for i, ino := range q.Inodes {
+			if o, ok := namespace.Origin(tx, ino); ok {
+				out.Origins[i] = o
+			}
 		}
-	}
-	return out, nil
+		return out, nil
+	})
 }

@@ -12,11 +12,14 @@ import (
 // state, so change has to check again.
 func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, change func(tx meta.Tx, now int64, ino ashlar.Inode) error) error {
 	for from := ashlar.Inode(0); l.ctx.Err() == nil; {
-		tx := &plain{store: l.m.store}
-		orphans := namespace.Orphans(tx, from, reapMax)
-		batch := slices.DeleteFunc(slices.Clone(orphans), func(ino ashlar.Inode) bool { return !due(tx, ino) })
-		if tx.err != nil {
-			return tx.err
+		var orphans, batch []ashlar.Inode
+		err := l.view(func(tx meta.Tx) error {
+			orphans = namespace.Orphans(tx, from, reapMax)
+			batch = slices.DeleteFunc(slices.Clone(orphans), func(ino ashlar.Inode) bool { return !due(tx, ino) })
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 		if len(batch) > 0 {
 			err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {

@@ -25,7 +25,7 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 	id, l := h.Session(), c.leader().master.lead.Load()
 	h.rpc.Close()
 	eventually(t, "the session is fenced and released", func() bool {
-		s, err := session.Get(&plain{store: l.m.store}, id)
+		s, err := session.Get(&readTx{store: l.m.store}, id)
 		return err == nil && (s == nil || s.State == session.Fenced) && !l.leases.Holds(leased)
 	})
 	return c, []ashlar.Inode{open, leased}
@@ -35,7 +35,7 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 func (c *cluster) orphansLeft() int {
 	l := c.leader().master.lead.Load()
 	l.reapOrphans()
-	return len(namespace.Orphans(&plain{store: l.m.store}, 0, reapMax))
+	return len(namespace.Orphans(&readTx{store: l.m.store}, 0, reapMax))
 }
 
 func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {

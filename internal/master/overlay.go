@@ -251,35 +251,3 @@ func (t *layered) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
 		more = emit(&over[i])
 	}
 }
-
-// plain is the meta.Tx of reads: committed state only. A write is a broken
-// invariant.
-type plain struct {
-	store reader
-	err   error
-}
-
-// Get implements meta.Tx.
-func (t *plain) Get(k []byte) ([]byte, bool) {
-	v, ok, err := getStored(t, t.store, k)
-	if err != nil && t.err == nil {
-		t.err = err
-	}
-	return v, ok && err == nil
-}
-
-// Set implements meta.Tx.
-func (*plain) Set(_, _ []byte) { panic("master: a read-only transaction tried to write") }
-
-// Delete implements meta.Tx.
-func (*plain) Delete(_ []byte) { panic("master: a read-only transaction tried to write") }
-
-// Scan implements meta.Tx.
-func (t *plain) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
-	if key.InSnapshot(lo) {
-		err := namespace.ScanInSnapshot(t, lo, hi, fn)
-		t.err = cmp.Or(t.err, err)
-	} else if err := t.store.Scan(lo, hi, false, fn); err != nil && t.err == nil {
-		t.err = err
-	}
-}

@@ -93,7 +93,7 @@ func (r *Role) describe(ctx context.Context, t *turn) *wire.Membership {
 
 // storedHistory returns the cluster's history, or 0 if the store is empty or unreadable.
 func (m *Master) storedHistory() ashlar.History {
-	c, err := meta.LoadCluster(&plain{store: m.store})
+	c, err := query(m, meta.LoadCluster)
 	if err != nil || c == nil {
 		return 0
 	}

@@ -53,7 +53,7 @@ func (l *lead) permit(r *rpc.Request) error {
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.By = h
 	}
-	return l.reading(func(tx meta.Tx) error {
+	return l.view(func(tx meta.Tx) error {
 		if err := rights.Check(tx, h, r.Msg); err != nil {
 			return err
 		}
@@ -72,19 +72,9 @@ func permitted(tx meta.Tx, o *wire.Operation) error {
 // show returns an answer as it is for the holder who has asked.
 func (l *lead) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
 	if h := &r.Peer.Holder; err == nil && !h.Administers() {
-		err = l.reading(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
+		err = l.view(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
 	}
 	return reply, l.m.wrap(err)
-}
-
-// reading calls f with the state that is applied.
-func (l *lead) reading(f func(meta.Tx) error) error {
-	tx := &plain{store: l.m.store}
-	err := f(tx)
-	if tx.err != nil {
-		return l.unreadable("check rights", tx.err)
-	}
-	return err
 }
 
 // ownSession refuses a request that names a session of another key as if there were none.
@@ -120,7 +110,7 @@ func (l *lead) owns(key wire.KeyID, id ashlar.SessionID) error {
 
 // owned is owns for asking about a session that is over.
 func (l *lead) owned(key wire.KeyID, id ashlar.SessionID) error {
-	return l.reading(func(tx meta.Tx) error {
+	return l.view(func(tx meta.Tx) error {
 		of, err := session.KeyOf(tx, id)
 		if err == nil && of != key {
 			return ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil)

@@ -43,7 +43,7 @@ func (l *lead) checkDisks(ctx context.Context, r *rpc.Request) (wire.Message, er
 		return nil, err
 	}
 	q, reply, node := r.Msg.(*wire.CheckDisks), new(wire.RefusedDisks), refusedNode{at: l.m.clk.Now(), conn: r.Conn}
-	err = l.reading(func(tx meta.Tx) error {
+	err = l.view(func(tx meta.Tx) error {
 		for _, d := range q.Disks {
 			cause, next, err := l.refusalOf(tx, v, q.Node, &d)
 			if err != nil {

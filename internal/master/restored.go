@@ -31,7 +31,7 @@ func beforeRestore(tx meta.Tx, uuid wire.UUID, at wire.Position) (before, missed
 // listChangedFiles serves wire.ListChangedFiles.
 func (l *lead) listChangedFiles(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	from, out := r.Msg.(*wire.ListChangedFiles).From, new(wire.ChangedFiles)
-	err := l.reading(func(tx meta.Tx) error {
+	err := l.view(func(tx meta.Tx) error {
 		var rec placement.Restore
 		ok, err := key.Load(tx, key.Restore(), &rec)
 		if err == nil && !ok {

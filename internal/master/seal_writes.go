@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -13,7 +14,7 @@ func (l *lead) checkWrite(ctx context.Context, r *rpc.Request) (wire.Message, er
 	if err := nodeOnly(r); err != nil {
 		return nil, err
 	}
-	return l.readConfirmed(ctx, "check write", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		return namespace.CheckWrite(tx, r.Msg.(*wire.CheckWrite))
 	})
 }

@@ -162,7 +162,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 	return &wire.RegisterReply{
 		Node: got.Node, Session: got.Session,
 		LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),
-		Term: l.term, Time: l.opTime(), History: l.m.history(), Disks: got.Disks, Lives: got.Lives, Fences: watch.Fences, Watch: *watch,
+		Term: l.term, Time: l.opTime(), History: l.history, Disks: got.Disks, Lives: got.Lives, Fences: watch.Fences, Watch: *watch,
 	}, nil
 }
 
@@ -356,11 +356,7 @@ func (l *lead) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx := &plain{store: l.m.store}
-	fences, err := session.Fences(tx)
-	if err == nil {
-		err = tx.err
-	}
+	fences, err := query(l, session.Fences)
 	if err != nil {
 		return nil, err
 	}

@@ -146,7 +146,7 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 	s.renewed = l.m.clk.Now()
 	return &wire.SessionOpenReply{
 		Session: s.id, LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),
-		Term: l.term, Cluster: l.m.cfg.Cluster, History: l.m.history(), Ticket: l.freshTicket(s),
+		Term: l.term, Cluster: l.m.cfg.Cluster, History: l.history, Ticket: l.freshTicket(s),
 	}, nil
 }
 
@@ -172,7 +172,7 @@ func (l *lead) freshTicket(s *clientSession) []byte {
 	}
 	s.ticket, s.expires = l.m.clk.Now(), l.opTime()+int64(TicketTime)
 	return rpc.SignTicket(secret, &wire.Ticket{
-		Cluster: l.m.cfg.Cluster, History: l.m.history(), Session: s.id, Incarnation: s.incarnation,
+		Cluster: l.m.cfg.Cluster, History: l.history, Session: s.id, Incarnation: s.incarnation,
 		Expires: s.expires,
 	})
 }
@@ -210,7 +210,9 @@ func (l *lead) sessionRenew(_ context.Context, r *rpc.Request) (wire.Message, er
 
 func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.SessionHello)
-	l.lowerWriteOnce(q.Leases)
+	if err := l.lowerWriteOnce(q.Leases); err != nil {
+		return nil, err
+	}
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(q.Session)

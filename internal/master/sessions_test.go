@@ -470,7 +470,7 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 		l.sessMu.Unlock()
 		l.deathProven()
 		eventually(t, "it is fenced", func() bool {
-			s, err := session.Get(&plain{store: l.m.store}, lost)
+			s, err := session.Get(&readTx{store: l.m.store}, lost)
 			return err == nil && s != nil && s.State == session.Fenced
 		})
 	})

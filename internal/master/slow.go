@@ -122,7 +122,12 @@ func (l *lead) compareLatency() {
 		return
 	}
 	if first { // otherwise each election would give slow disks their primary roles back
-		for _, subject := range audit.SlowSubjects(&plain{store: l.m.store}) {
+		subjects, err := query(l, func(tx meta.Tx) ([]latency.Subject, error) { return audit.SlowSubjects(tx), nil })
+		if err != nil {
+			l.logged("cannot read the list of slow disks and links", err)
+			return
+		}
+		for _, subject := range subjects {
 			s.detector.Restore(now, subject)
 		}
 		s.logged = s.detector.Findings()

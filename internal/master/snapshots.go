@@ -68,7 +68,7 @@ func (s *snapshots) wake() {
 
 // listSnapshots serves wire.ListSnapshots outside of a session.
 func (l *lead) listSnapshots(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "list snapshots", func(tx *plain) (wire.Message, error) {
+	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
 		return namespace.ListSnapshots(tx, r.Msg.(*wire.ListSnapshots))
 	})
 }
@@ -165,14 +165,21 @@ func (l *lead) recallOnce(ctx context.Context, inos []ashlar.Inode, keep ashlar.
 	return nil
 }
 
+// appliedLeases is selectLeases with the applied metadata.
+func (l *lead) appliedLeases(s lease.Selection) (inos []ashlar.Inode, complete bool, err error) {
+	err = l.view(func(tx meta.Tx) error {
+		inos, complete = l.selectLeases(tx, s)
+		return nil
+	})
+	return inos, complete, err
+}
+
 // recallAll returns when there are no more leases of a selection. Nothing may grant new ones.
 func (l *lead) recallAll(ctx context.Context, s lease.Selection) error {
 	for {
-		var inos []ashlar.Inode
-		var complete bool
-		tx := &plain{store: l.m.store}
-		if inos, complete = l.selectLeases(tx, s); tx.err != nil || complete && len(inos) == 0 {
-			return tx.err
+		inos, complete, err := l.appliedLeases(s)
+		if err != nil || complete && len(inos) == 0 {
+			return err
 		}
 		if err := l.recallOnce(ctx, inos, s.Keep); err != nil {
 			return err
@@ -185,7 +192,10 @@ func (l *lead) beginSnapshot(ctx context.Context, need *namespace.NeedSnapshot) 
 	writers := lease.Selection{Volume: need.Volume, Keep: ashlar.LeaseShared}
 	for limit := pauseMin; ; limit = min(2*limit, pauseMax) {
 		// A client that has died, or a truncation that waits for a disk, must not stop all other writers.
-		inos, complete := l.selectLeases(&plain{store: l.m.store}, writers)
+		inos, complete, err := l.appliedLeases(writers)
+		if err != nil {
+			return 0, nil, err
+		}
 		if len(inos) > pauseLeases || !complete || limit > pauseMin {
 			if err := l.recallOnce(ctx, inos, writers.Keep); err != nil {
 				return 0, nil, err
@@ -203,13 +213,14 @@ func (l *lead) beginSnapshot(ctx context.Context, need *namespace.NeedSnapshot) 
 
 // awaitOlderTruncations waits for the truncations that are now in progress in a volume.
 func (l *lead) awaitOlderTruncations(ctx context.Context, volume ashlar.VolumeID) error {
-	older, err := namespace.Truncations(&plain{store: l.m.store}, volume)
+	list := func(tx meta.Tx) ([]namespace.Truncation, error) { return namespace.Truncations(tx, volume) }
+	older, err := query(l, list)
 	for err == nil && len(older) > 0 {
 		if err := l.await(ctx, nil, truncationPoll); err != nil {
 			return err
 		}
 		var now []namespace.Truncation
-		now, err = namespace.Truncations(&plain{store: l.m.store}, volume)
+		now, err = query(l, list)
 		older = slices.DeleteFunc(older, func(t namespace.Truncation) bool { return !slices.Contains(now, t) })
 	}
 	return err
@@ -268,8 +279,8 @@ func (l *lead) commitSnapshot(need *namespace.NeedSnapshot, writers lease.Select
 // checkSnapshotSupport refuses a snapshot unless every master can maintain it as the leader. The first positive
 // result is stored, so that a master that is down later does not prevent snapshots.
 func (l *lead) checkSnapshotSupport() error {
-	if _, stored := (&plain{store: l.m.store}).Get(key.SnapshotSupport()); stored {
-		return nil
+	if stored, err := exists(l, key.SnapshotSupport()); err != nil || stored {
+		return err
 	}
 	switch old, unknown := l.askMasters(&wire.ListSnapshots{}, &wire.SnapshotList{}); {
 	case old:

@@ -92,7 +92,7 @@ func TestADeletedSnapshotIsFreedAfterItsLeasesAreReturned(t *testing.T) {
 func (c *cluster) awaitNoSnapshots(volume ashlar.VolumeID) {
 	c.t.Helper()
 	eventually(c.t, "the snapshots are gone", func() bool {
-		all, err := namespace.Snapshots(&plain{store: c.leader().master.store}, volume)
+		all, err := namespace.Snapshots(&readTx{store: c.leader().master.store}, volume)
 		return err == nil && len(all) == 0
 	})
 }

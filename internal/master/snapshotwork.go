@@ -43,11 +43,14 @@ func (l *lead) driveSnapshots() {
 		case <-l.snapshots.kick:
 		case <-ticker.C():
 		}
-		tx := &plain{store: l.m.store}
-		if _, used := tx.Get(key.Snapshotting()); !used || !l.m.initialised.Load() || !l.m.node.Load().LeaseValid() {
+		if !l.m.initialised.Load() || !l.m.node.Load().LeaseValid() {
 			continue
 		}
-		work, err := namespace.SnapshotWork(tx)
+		if used, err := exists(l, key.Snapshotting()); err != nil || !used {
+			l.logged("cannot check for snapshots", err)
+			continue
+		}
+		work, err := query(l, namespace.SnapshotWork)
 		l.logged("cannot list the snapshots to delete", err)
 		for _, s := range work {
 			if s.Phase == namespace.SnapshotDeleting {
@@ -56,7 +59,9 @@ func (l *lead) driveSnapshots() {
 				l.logged("cannot delete an unfinished or temporary snapshot", l.abandonIfUnused(s))
 			}
 		}
-		for _, volume := range namespace.Rollbacks(tx) {
+		volumes, err := query(l, func(tx meta.Tx) ([]ashlar.VolumeID, error) { return namespace.Rollbacks(tx), nil })
+		l.logged("cannot list the unfinished rollbacks", err)
+		for _, volume := range volumes {
 			rollbacks.start(l, volume, "cannot continue a rollback", func() error { return l.rollBack(volume) })
 		}
 		l.littleByLittle("cannot delete the extended attributes of deleted files", key.KindLeftXattrs, func(tx meta.Tx) (bool, error) {
@@ -83,10 +88,13 @@ func (l *lead) abandonIfUnused(s *namespace.Snapshot) error {
 			return nil
 		}
 		defer unlock()
-	} else if owner, err := session.Get(&plain{store: l.m.store}, s.Session); err != nil || owner != nil && owner.State == session.Open {
-		return err
 	}
 	return l.changeCached(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		if s.Phase != namespace.SnapshotPending {
+			if owner, err := session.Get(tx, s.Session); err != nil || owner != nil && owner.State == session.Open {
+				return "", err
+			}
+		}
 		return fmt.Sprintf("snapshot %d abandoned", s.ID), namespace.AbandonSnapshot(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
 	})
 }
@@ -103,7 +111,7 @@ func (l *lead) inOneEntry(batch func(tx meta.Tx, env *meta.Env, limit int) (note
 
 // finishDeletions frees the saved values of a volume's deleted snapshots, oldest first.
 func (l *lead) finishDeletions(volume ashlar.VolumeID) error {
-	all, err := namespace.Snapshots(&plain{store: l.m.store}, volume)
+	all, err := query(l, func(tx meta.Tx) ([]*namespace.Snapshot, error) { return namespace.Snapshots(tx, volume) })
 	if err != nil {
 		return err
 	}

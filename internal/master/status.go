@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
@@ -99,7 +100,7 @@ func (l *lead) status(ctx context.Context, page *wire.GetStatusPage) (*wire.Stat
 		return nil, err
 	}
 	r := &report{l: l, v: v, now: l.opTime(), cons: cons, s: &wire.Status{
-		Cluster: l.m.cfg.Cluster.String(), History: uint32(l.m.history()), Leader: l.m.cfg.Name,
+		Cluster: l.m.cfg.Cluster.String(), History: uint32(l.history), Leader: l.m.cfg.Name,
 		Term: l.term, Committed: cons.Commit, Redundant: true, Problems: []wire.Risk{},
 	}}
 	if page.After != 0 {
@@ -113,21 +114,19 @@ func (l *lead) status(ctx context.Context, page *wire.GetStatusPage) (*wire.Stat
 	r.nodes()
 	r.diskList()
 	r.refusals()
-	r.drives()
+	l.logged("cannot read the drives of the disks", l.view(r.drives)) // the status is valid without them
 	r.pools()
 	r.capacity()
 	r.repair()
 	r.groups()
-	r.domains(ctx)
+	if err := r.domains(ctx); err != nil {
+		return nil, err
+	}
 	r.slowness()
-	if err := r.volumes(); err != nil {
-		return nil, err
-	}
-	if err := r.scrubs(); err != nil {
-		return nil, err
-	}
-	if err := r.metadataBackups(); err != nil {
-		return nil, err
+	for _, add := range []func(meta.Tx) error{r.volumes, r.scrubs, r.metadataBackups} {
+		if err := l.view(add); err != nil {
+			return nil, err
+		}
 	}
 	r.sessions()
 	r.finish()
@@ -244,8 +243,7 @@ func (r *report) pools() {
 	}
 }
 
-func (r *report) volumes() error {
-	tx := &plain{store: r.l.m.store}
+func (r *report) volumes(tx meta.Tx) error {
 	list, err := namespace.Volumes(tx)
 	if err != nil {
 		return err
@@ -269,9 +267,6 @@ func (r *report) volumes() error {
 	deletions, err := namespace.Deletions(tx, 0, deletingShown)
 	r.s.Deleting = uint64(len(deletions))
 	r.s.Merging = uint64(namespace.CountMerges(tx, deletingShown))
-	if err == nil {
-		err = tx.err
-	}
 	return err
 }
 

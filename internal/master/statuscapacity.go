@@ -27,7 +27,7 @@ func below(free, total uint64, percent float64) bool {
 
 // capacity adds the usable capacity to the pools of the report, and warns before it runs out.
 func (r *report) capacity() {
-	f := r.l.facts()
+	f := r.l.factsOf(r.v)
 	capacities := r.v.Capacities(f)
 	var filling []*placement.Pool
 	for i, p := range r.v.Pools {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -18,14 +19,18 @@ import (
 var layoutRisks = []string{wire.RiskPoolOneReplica, wire.RiskMastersShareRack}
 
 // domains reports data and metadata that the loss of one failure domain would endanger.
-func (r *report) domains(ctx context.Context) {
-	x := placement.NewExplainer(r.v, r.l.facts())
+func (r *report) domains(ctx context.Context) error {
+	x := placement.NewExplainer(r.v, r.l.factsOf(r.v))
 	var racked *placement.Pool
 	for _, p := range r.v.Pools {
 		switch {
 		case !slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool { return g.Pool == p.ID }):
 		case p.Replicas == 1:
-			r.oneReplica(p)
+			chosen, err := query(r.l, func(tx meta.Tx) (bool, error) { return placement.ReplicasChosen(tx, p), nil })
+			if err != nil {
+				return err
+			}
+			r.oneReplica(p, chosen)
 		case p.Domain == ashlar.DomainDisk:
 			r.domainDisk(p)
 			r.sharedDrives(p, x.Sharing(p))
@@ -39,11 +44,12 @@ func (r *report) domains(ctx context.Context) {
 	if racked != nil {
 		r.masterRacks(ctx, racked)
 	}
+	return nil
 }
 
 // oneReplica reports a pool without redundancy. It is only a warning if an administrator
 // chose that, or if the pool has no second node.
-func (r *report) oneReplica(p *placement.Pool) {
+func (r *report) oneReplica(p *placement.Pool, chosen bool) {
 	severity, command := warning, "ashlar pool set "+p.Name+" --replicas 2"
 	nodes := r.v.UsableDomains(p, ashlar.DomainNode)
 	next := "to keep two replicas: " + command
@@ -56,7 +62,7 @@ func (r *report) oneReplica(p *placement.Pool) {
 	default:
 		next = "add a node with a disk, then run: " + command
 	}
-	if nodes > 1 && !placement.ReplicasChosen(&plain{store: r.l.m.store}, p) {
+	if nodes > 1 && !chosen {
 		severity, next = degraded, "if one replica is intended, confirm that with --replicas 1; "+next
 	}
 	r.risk(topic{kind: wire.RiskPoolOneReplica, subject: p.Name}, severity,

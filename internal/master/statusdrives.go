@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -16,8 +17,7 @@ var replaceKinds = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.Risk
 
 // drives adds the drives that the nodes have recorded to the disks, and reports failing drives. It
 // must run after diskList.
-func (r *report) drives() {
-	tx := &plain{store: r.l.m.store}
+func (r *report) drives(tx meta.Tx) error {
 	names := map[string]string{} // of the drives, by disk number
 	for i := range r.s.Disks {
 		d := &r.s.Disks[i]
@@ -34,6 +34,7 @@ func (r *report) drives() {
 			p.Next += "; the disk is on " + names[p.Subject]
 		}
 	}
+	return nil
 }
 
 func driveNames(drives []ashlar.Drive) string {

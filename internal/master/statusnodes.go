@@ -189,7 +189,7 @@ func (r *report) replaced(n *placement.Node) string {
 // missedRestore reports whether a disk of a node has been missing since before the last restore.
 func (r *report) missedRestore(n *placement.Node) bool {
 	for _, d := range r.v.Disks {
-		if d.Node == n.ID && errors.Is(r.l.reading(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, d) }), ashlar.Conflict) {
+		if d.Node == n.ID && errors.Is(r.l.view(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, d) }), ashlar.Conflict) {
 			return true
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -95,27 +96,28 @@ func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
 	if m.store.Applied() < own.Commit && own.Commit >= own.First {
 		return nil, nil // the list of chunkservers is still being replayed
 	}
-	tx := &plain{store: m.store}
-	view, err := placement.Load(tx)
+	view, err := query(m, placement.Load)
 	if err != nil {
 		return nil, err
 	}
 	absentNodes, enough := s.askChunkservers(ctx, view)
-	if _, inUse := tx.Get(key.Positions()); !inUse {
-		absentNodes, enough = nil, true // the chunkservers are of an earlier release
-	}
-	var restored placement.Restore
-	if ok, err := key.Load(tx, key.Restore(), &restored); err != nil {
-		return nil, err
-	} else if ok && restored.Term == own.LastTerm {
-		absentNodes, enough = nil, true // the restore has just compared the disks, and given up the missing ones
-	}
-	newest, contradicted, err := s.newestPosition(tx)
+	err = m.view(func(tx meta.Tx) error {
+		if _, inUse := tx.Get(key.Positions()); !inUse {
+			absentNodes, enough = nil, true // the chunkservers are of an earlier release
+		}
+		var restored placement.Restore
+		ok, err := key.Load(tx, key.Restore(), &restored)
+		if ok && restored.Term == own.LastTerm {
+			absentNodes, enough = nil, true // the restore has just compared the disks, and given up the missing ones
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if tx.err != nil {
-		return nil, tx.err
+	newest, contradicted, err := s.newestPosition()
+	if err != nil {
+		return nil, err
 	}
 
 	limit := consensus.Limit{Term: s.term}
@@ -234,28 +236,32 @@ func (s *survey) askChunkservers(ctx context.Context, view *placement.View) (abs
 
 // newestPosition returns the registered disk with the newest position, or one
 // whose position contradicts this member's history.
-func (s *survey) newestPosition(tx *plain) (newest *behindError, contradicted bool, err error) {
-	var at consensus.Position
-	for _, addr := range slices.Sorted(maps.Keys(s.disks)) {
-		for _, d := range s.disks[addr].Disks {
-			if d.Position.Term == 0 || !knowsDisk(tx, &d) {
-				continue
-			}
-			if before, _, err := beforeRestore(tx, d.UUID, d.Position); err != nil {
-				return nil, false, err
-			} else if before {
-				continue
-			}
-			found := &behindError{s.disks[addr].Node, d}
-			if ruledOut, _, err := contradicts(tx, d.Position); ruledOut || err != nil {
-				return found, true, err
-			}
-			if p := (consensus.Position{Term: d.Position.Term, Index: d.Position.Index}); p.Compare(at) > 0 {
-				newest, at = found, p
+func (s *survey) newestPosition() (newest *behindError, contradicted bool, err error) {
+	err = s.m.view(func(tx meta.Tx) error {
+		var at consensus.Position
+		for _, addr := range slices.Sorted(maps.Keys(s.disks)) {
+			for _, d := range s.disks[addr].Disks {
+				if d.Position.Term == 0 || !knowsDisk(tx, &d) {
+					continue
+				}
+				if before, _, err := beforeRestore(tx, d.UUID, d.Position); err != nil {
+					return err
+				} else if before {
+					continue
+				}
+				found := &behindError{s.disks[addr].Node, d}
+				if ruledOut, _, err := contradicts(tx, d.Position); ruledOut || err != nil {
+					newest, contradicted = found, true
+					return err
+				}
+				if p := (consensus.Position{Term: d.Position.Term, Index: d.Position.Index}); p.Compare(at) > 0 {
+					newest, at = found, p
+				}
 			}
 		}
-	}
-	return newest, false, nil
+		return nil
+	})
+	return newest, contradicted, err
 }
 
 // askEach calls ask for all targets at once, with a time limit, and returns the

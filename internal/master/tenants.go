@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -91,23 +90,9 @@ func (l *lead) expireTenants(u *unhosted) {
 
 // tenants returns all that there are.
 func (l *lead) tenants() (all []*wire.Tenant, err error) {
-	err = l.onSnapshot(func(tx meta.Tx) (err error) {
+	err = l.view(func(tx meta.Tx) (err error) {
 		all, err = meta.Tenants(tx).List(0, math.MaxInt)
 		return err
 	})
 	return all, err
-}
-
-// onSnapshot calls read with a view of the committed state.
-func (l *lead) onSnapshot(read func(meta.Tx) error) error {
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return ashlar.E("read", ashlar.NotReady, "", err)
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
-	if err = read(tx); tx.err != nil {
-		return l.unreadable("read", tx.err)
-	}
-	return err
 }

@@ -121,9 +121,15 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	if err := nodeOnly(r); err != nil {
 		return nil, err
 	}
-	tx := &plain{store: l.m.store}
-	_, inUse := tx.Get(key.Positions())
-	if _, begun := tx.Get(key.Term(l.term)); !begun || !inUse { // the term's first proposal may have been dropped
+	ready, err := query(l, func(tx meta.Tx) (bool, error) {
+		_, inUse := tx.Get(key.Positions())
+		_, begun := tx.Get(key.Term(l.term))
+		return inUse && begun, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !ready { // the term's first proposal may have been dropped
 		err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 			key.StoreNumber(tx, key.Positions(), uint64(1))
 			return "disks record positions", l.beginTerm(tx)
@@ -137,31 +143,34 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	var behind *behindError
 	var missed error // of a disk that missed a restore
 	registered := false
-	for _, d := range q.Disks {
-		foreign, err := isForeign(tx, d.Position, now.Index)
-		if err != nil {
-			return nil, err
+	err = l.view(func(tx meta.Tx) error {
+		for _, d := range q.Disks {
+			foreign, err := isForeign(tx, d.Position, now.Index)
+			if err != nil {
+				return err
+			}
+			if !foreign || registered {
+				continue
+			}
+			before, absent, err := beforeRestore(tx, d.UUID, d.Position)
+			if err != nil {
+				return err
+			}
+			if absent {
+				missed = ashlar.E("check disks", ashlar.Fenced, d.Path, errors.New(
+					"the disk was missing when the metadata was restored, and may have newer data than the cluster; see "+missedRestorePage))
+			}
+			if before {
+				continue
+			}
+			if registered = knowsDisk(tx, &d); registered || d.Used {
+				behind = &behindError{q.Node, d}
+			}
 		}
-		if !foreign || registered {
-			continue
-		}
-		before, absent, err := beforeRestore(tx, d.UUID, d.Position)
-		if err != nil {
-			return nil, err
-		}
-		if absent {
-			missed = ashlar.E("check disks", ashlar.Fenced, d.Path, errors.New(
-				"the disk was missing when the metadata was restored, and may have newer data than the cluster; see "+missedRestorePage))
-		}
-		if before {
-			continue
-		}
-		if registered = knowsDisk(tx, &d); registered || d.Used {
-			behind = &behindError{q.Node, d}
-		}
-	}
-	if tx.err != nil {
-		return nil, l.unreadable("check positions", tx.err)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if err := l.confirm(ctx); err != nil { // a deposed leader is behind, too
 		return nil, err

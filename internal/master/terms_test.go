@@ -23,7 +23,7 @@ func TestLocksStayReclaimableAcrossARestart(t *testing.T) {
 			c.startAll()
 			n := c.leader()
 			eventually(t, "the term is recorded", func() bool {
-				_, err := key.Load(&plain{store: n.master.store}, key.LockTerms(), &span)
+				_, err := key.Load(&readTx{store: n.master.store}, key.LockTerms(), &span)
 				return err == nil && span.last == n.master.lead.Load().term
 			})
 			c.stop(n.name)

@@ -102,7 +102,7 @@ func (l *lead) driveTrash() {
 }
 
 func (k *trashKeeper) trashes() (all []namespace.TrashInfo, err error) {
-	err = k.l.reading(func(tx meta.Tx) error {
+	err = k.l.view(func(tx meta.Tx) error {
 		if all, err = namespace.Trashes(tx); err == nil {
 			k.clock, err = namespace.TrashClock(tx)
 		}
@@ -190,7 +190,7 @@ func (k *trashKeeper) giveWay(all []namespace.TrashInfo, entries uint64) (more b
 	if err != nil {
 		return false, err
 	}
-	f := l.facts()
+	f := l.factsOf(v)
 	for _, p := range v.Pools {
 		if t, _ := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.Volume.Pool == p.ID }); t == nil {
 			delete(k.pools, p.ID)
@@ -232,10 +232,10 @@ func (k *trashKeeper) uncovered(pool uint32, short uint64) uint64 {
 	return short - min(short, s.covered)
 }
 
-// deleting reports whether chunkservers still have deleted data to remove.
+// deleting reports whether chunkservers may still have deleted data to remove.
 func (k *trashKeeper) deleting() bool {
-	queued, err := namespace.Deletions(&plain{store: k.l.m.store}, 0, 1)
-	return err == nil && len(queued) > 0
+	queued, err := query(k.l, func(tx meta.Tx) ([]namespace.Deletion, error) { return namespace.Deletions(tx, 0, 1) })
+	return err != nil || len(queued) > 0
 }
 
 // purgeOldest purges the oldest deletions in a pool, or with pool 0 in the cluster, up to the limit

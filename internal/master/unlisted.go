@@ -21,7 +21,7 @@ func (l *lead) listKey(ctx context.Context, r *rpc.Request) error {
 		return nil
 	}
 	unlisted := false
-	err := l.reading(func(tx meta.Tx) error {
+	err := l.view(func(tx meta.Tx) error {
 		if _, listed := tx.Get(key.Holder(uint64(h.ID))); !listed {
 			_, unlisted = tx.Get(key.Restore())
 		}
@@ -41,7 +41,7 @@ func (l *lead) listKey(ctx context.Context, r *rpc.Request) error {
 		})
 	}
 	if err == nil { // this request or another may have just revoked the key
-		err = l.reading(func(tx meta.Tx) error { return admits(tx, r.Peer) })
+		err = l.view(func(tx meta.Tx) error { return admits(tx, r.Peer) })
 	}
 	if err == nil {
 		l.listedKeys.Store(h.ID, true)

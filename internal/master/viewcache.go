@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 )
@@ -60,19 +61,14 @@ func (l *lead) current() (*placement.View, error) {
 	if c.view != nil && c.revision >= revision {
 		return c.view, nil
 	}
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	defer snap.Close()
-	if err := c.refresh(&plain{store: snap}, revision); err != nil {
+	if err := l.view(func(tx meta.Tx) error { return c.refresh(tx, revision) }); err != nil {
 		return nil, err
 	}
 	return c.view, nil
 }
 
 // refresh makes the view that of a snapshot, which has at least the changes up to a revision.
-func (c *viewCache) refresh(tx *plain, revision uint64) error {
+func (c *viewCache) refresh(tx meta.Tx, revision uint64) error {
 	c.pendingMu.Lock()
 	changes := slices.Clone(c.pending)
 	c.pendingMu.Unlock()
@@ -90,9 +86,6 @@ func (c *viewCache) refresh(tx *plain, revision uint64) error {
 		v, err = placement.Load(tx)
 	} else {
 		v, err = c.view.Update(tx, groups, hardware)
-	}
-	if err == nil {
-		err = tx.err
 	}
 	if err != nil {
 		return err

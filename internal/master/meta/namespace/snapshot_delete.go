@@ -98,7 +98,7 @@ func SnapshotWork(tx key.Tx) ([]*Snapshot, error) {
 		if err != nil {
 			return nil, err
 		}
-		if ok && !s.permanent() { // It may have been completed since the scan.
+		if ok && !s.permanent() {
 			list = append(list, s)
 		}
 	}
