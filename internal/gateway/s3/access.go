@@ -124,15 +124,16 @@ func (r *request) view(c *bucketConfig, p permission) (*bucket.Bucket, error) {
 	if k != nil && k.ReadOnly && !strings.HasPrefix(p.action, "s3:Get") && !strings.HasPrefix(p.action, "s3:List") {
 		return nil, s3err.AccessDenied.New("Access Denied because the key is read-only.")
 	}
-	decision, err := r.decide(c, &p)
+	decision, selected, err := r.decide(c, &p)
 	switch {
 	case err != nil:
 		return nil, err
 	case decision == policy.Deny:
-	case k != nil && (decision == policy.Allow || k.grants(c, &p)):
+	case k != nil && (selected || k.grants(c, &p)):
 		cred, asOwner := k.Cred()
 		return r.conn.session.Bucket(c.ref(asOwner), cred), nil
 	case decision == policy.Allow || c.PublicRead && p.action == actionGet:
+		// A public right gives a key no more than it gives an anonymous client.
 		return r.conn.session.Bucket(c.ref(false), nobody), nil
 	}
 	return nil, errAccessDenied
@@ -159,18 +160,19 @@ func (k *accessKey) grants(c *bucketConfig, p *permission) bool {
 // knows reports whether the key has rights on at least a part of a bucket. The key may be nil.
 func (k *accessKey) knows(c *bucketConfig) bool { return k != nil && len(k.Prefixes(&c.Bucket)) > 0 }
 
-// decide evaluates the policy of a bucket.
-func (r *request) decide(c *bucketConfig, p *permission) (policy.Decision, error) {
+// decide evaluates the policy of a bucket. selected is true if the policy allows the request to the
+// caller's key in particular.
+func (r *request) decide(c *bucketConfig, p *permission) (decision policy.Decision, selected bool, err error) {
 	if c.Policy == "" {
-		return policy.None, nil
+		return policy.None, false, nil
 	}
 	// As in Amazon S3, a policy can neither lock out the owner nor be handed to anonymous callers.
 	onPolicy := p.action == actionGetPolicy || p.action == actionPutPolicy || p.action == actionDeletePolicy
 	switch {
 	case onPolicy && (r.caller == nil || r.caller.Owns(&c.Bucket) || c.badPolicy):
-		return policy.None, nil
+		return policy.None, false, nil
 	case c.badPolicy:
-		return policy.Deny, nil
+		return policy.Deny, false, nil
 	}
 	q := policy.Request{
 		Action: p.action, Bucket: c.Name, Key: p.key, Source: r.conn.remote, Time: r.now(),
@@ -184,16 +186,21 @@ func (r *request) decide(c *bucketConfig, p *permission) (policy.Decision, error
 		q.SignatureVersion, q.AuthType, q.Signed = r.signature.Version, r.signature.AuthType, r.signature.Time
 	}
 	if p.object == nil && p.key != "" && c.policy.NeedsExistingTags() {
-		var err error
 		p.object, err = r.conn.session.Bucket(c.ref(false), ashlar.Cred{}).Head(r.ctx, wire.GetObject{Key: p.key, Version: p.version})
 		if err != nil && !isMissing(err, wire.SubjectKey) && !isMissing(err, wire.SubjectVersion) {
-			return policy.Deny, err
+			return policy.Deny, false, err
 		}
 	}
 	if p.object != nil {
 		q.ExistingTags = p.object.Info.Tags
 	}
-	return c.policy.Evaluate(&q), nil
+	if decision = c.policy.Evaluate(&q); decision != policy.Allow {
+		return decision, false, nil
+	}
+	if selected = c.policy.SelectsCaller(&q); onPolicy && !selected { // the key could add its own name
+		return policy.None, false, nil
+	}
+	return policy.Allow, selected, nil
 }
 
 // policyQuery returns the query with the version and the prefix of a permission. They differ from those

@@ -78,6 +78,35 @@ func (w *world) policies() {
 	w.ok(del, "open", "")
 }
 
+func (w *world) publicPolicies() {
+	outsider := w.as(w.newKey(admin.S3Key{CreateIn: "main:/"}))
+	id := outsider.Client.AccessKey
+	w.ok(put, "open", "data")
+	w.ok(put, "private", "data")
+	w.must(w.volume.Chmod(w.Name+"/private", 0o600))
+	allow := func(who string) { w.ok(put, "?policy", w.policy(`"Effect":"Allow","Action":"s3:*",`+who)) }
+	for _, everyKey := range []string{
+		`"Principal":"*"`,
+		`"Principal":{"AWS":"*"},"Condition":{"StringLike":{"aws:username":"*"}}`,
+		`"Principal":"*","Condition":{"StringNotEquals":{"aws:username":"intruder"}}`,
+		`"Principal":"*","Condition":{"Null":{"aws:userid":"false"}}`,
+	} {
+		allow(everyKey)
+		outsider.holds("open", "data")
+		outsider.fails(s3err.AccessDenied, get, "private", "")
+		outsider.fails(s3err.AccessDenied, del, "private", "")
+		outsider.fails(s3err.AccessDenied, put, "?policy", w.policy(`"Effect":"Allow","Action":"s3:*","Principal":{"AWS":"`+id+`"}`))
+		w.holds("private", "data")
+	}
+	for _, thisKey := range []string{
+		`"Principal":{"AWS":"` + id + `"}`,
+		`"Principal":"*","Condition":{"StringEquals":{"aws:userid":"` + id + `"}}`,
+	} {
+		allow(thisKey)
+		outsider.holds("private", "data")
+	}
+}
+
 func (w *world) publicRead() {
 	w.ok(put, "k", "data")
 	w.ok(put, "private", "data")

@@ -91,6 +91,7 @@ func TestOnACluster(t *testing.T) {
 		{"unsupported requests change nothing", (*world).unsupported},
 		{"a key has only its rights", (*world).keyRights},
 		{"a policy allows and denies", (*world).policies},
+		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},
 		{"public read allows only current objects", (*world).publicRead},
 		{"a form uploads an object", (*world).forms},
 		{"a revoked key cannot finish an upload", (*world).revocation},

@@ -73,10 +73,7 @@ func (p *Policy) Evaluate(r *Request) Decision {
 	if p == nil {
 		return None
 	}
-	action, resource := strings.ToLower(r.Action), r.Bucket
-	if r.Key != "" {
-		resource += "/" + r.Key
-	}
+	action, resource := r.target()
 	decision := None
 	for i := range p.statements {
 		if s := &p.statements[i]; s.applies(r, action, resource) {
@@ -87,6 +84,29 @@ func (p *Policy) Evaluate(r *Request) Decision {
 		}
 	}
 	return decision
+}
+
+// unknownKey is neither a valid key name nor a valid access key.
+const unknownKey = "\x00"
+
+// SelectsCaller reports whether a statement allows a request because of the key that has signed it.
+// A principal, a condition or a policy variable can select the key. A statement that would also
+// allow the request to an unknown key does not count.
+func (p *Policy) SelectsCaller(r *Request) bool {
+	action, resource := r.target()
+	other := *r
+	other.KeyName, other.AccessKey = unknownKey, unknownKey
+	return p != nil && r.KeyName != "" && slices.ContainsFunc(p.statements, func(s statement) bool {
+		return !s.deny && s.applies(r, action, resource) && !s.applies(&other, action, resource)
+	})
+}
+
+// target returns the action and the resource in the form that statements match.
+func (r *Request) target() (action, resource string) {
+	if resource = r.Bucket; r.Key != "" {
+		resource += "/" + r.Key
+	}
+	return strings.ToLower(r.Action), resource
 }
 
 func (s *statement) applies(r *Request, action, resource string) bool {
