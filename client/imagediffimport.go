@@ -39,7 +39,7 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 		return nil, badDiff("the header of the diff file does not contain valid snapshot names")
 	}
 	applied := false
-	err = c.applyChanges(ctx, n, d, func(img *Image, resumed bool) error {
+	err = c.applyChanges(ctx, n, d, baseByName, func(img *Image, resumed bool) error {
 		applied = true
 		return applyDiff(ctx, img.d, in, resumed)
 	})
@@ -52,9 +52,24 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 	return d, nil
 }
 
+// baseMatch reports whether a snapshot of the destination may stand for the older snapshot of a diff.
+// Both have the same name.
+type baseMatch func(have, want *ImageSnapshot) bool
+
+// sameSnapshot reports whether two snapshots are identical, or copies of the same original.
+func sameSnapshot(have, want *ImageSnapshot) bool {
+	return slices.ContainsFunc([]string{have.UUID, have.origin()}, func(id string) bool { return id == want.UUID || id == want.Origin })
+}
+
+// baseByName is sameSnapshot, but also accepts any snapshot that was taken locally. A raw or qcow2 file has no identity,
+// so the user takes the first snapshot after importing the file.
+func baseByName(have, want *ImageSnapshot) bool {
+	return have.Origin == "" || sameSnapshot(have, want)
+}
+
 // applyChanges calls apply with a clone of the snapshot d.From, which then replaces the image. It
 // does nothing if the image already has the snapshot d.To.
-func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, apply func(img *Image, resumed bool) error) error {
+func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, isBase baseMatch, apply func(img *Image, resumed bool) error) error {
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil {
 		return err
 	}
@@ -62,7 +77,7 @@ func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, ap
 	if err != nil {
 		return err
 	}
-	err = c.importChanges(ctx, l, n, d, apply)
+	err = c.importChanges(ctx, l, n, d, isBase, apply)
 	if uerr := unlock(l); !errors.Is(uerr, ashlar.NoSession) { // or it went with the session
 		err = errors.Join(err, uerr)
 	}
@@ -84,12 +99,12 @@ func (c *Client) ownChanged(ctx context.Context, n imageName, d *ImageDiff) (*Lo
 }
 
 // importChanges makes changes to an image that is owned by a lock.
-func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, apply func(*Image, bool) error) error {
+func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, isBase baseMatch, apply func(*Image, bool) error) error {
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil { // whom it was waited for has made them
 		return err
 	}
 	from, tmp := imageName{n.pool, n.name, d.From.Name}, n.incoming()
-	if err := c.mayChange(ctx, from, d); err != nil {
+	if err := c.mayChange(ctx, from, d, isBase); err != nil {
 		return err
 	}
 	resumed, err := c.beginChanges(ctx, from, tmp, d)
@@ -179,7 +194,7 @@ func (c *Client) hasChanges(ctx context.Context, n imageName, d *ImageDiff) (boo
 	if err != nil {
 		return false, err
 	}
-	i := slices.IndexFunc(r.Snapshots, func(s ImageSnapshot) bool { return s.origin() == d.To.origin() })
+	i := slices.IndexFunc(r.Snapshots, func(s ImageSnapshot) bool { return sameSnapshot(&s, &d.To) })
 	if i < 0 {
 		return false, nil
 	}
@@ -193,7 +208,7 @@ func (c *Client) hasChanges(ctx context.Context, n imageName, d *ImageDiff) (boo
 
 // mayChange refuses changes to an image that is not as it was at the snapshot that they
 // begin with.
-func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff) error {
+func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, isBase baseMatch) error {
 	r, err := c.imageRecord(ctx, from)
 	if err != nil {
 		return err
@@ -203,8 +218,8 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff) er
 	case s == nil:
 		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s is based on this snapshot, which the destination image does not"+
 			" have; import the snapshot first", d.Image))
-	case s.Origin != "" && s.Origin != d.From.UUID && s.Origin != d.From.Origin || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
-		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; export a diff from a snapshot that both images have", d.Image))
+	case !isBase(s, &d.From) || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
+		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; start from a snapshot that one image has received from the other (to send changes back to an original, upgrade the sender to 0.12.0)", d.Image))
 	}
 	if err := r.takesSnapshot("import diff", d.To.Name); err != nil {
 		return err

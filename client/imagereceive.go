@@ -42,6 +42,8 @@ func (w *ImageChanges) change(ctx context.Context, f func(context.Context, *imag
 // ReceiveImage is like [Client.ImportImageDiff], but calls write to make the changes. If d.From has
 // no name, it creates the image, and write starts from zeros. An interrupted call can be repeated.
 // If the image already has the snapshot d.To, write is not called.
+//
+// If d.From has a UUID, the image must have that very snapshot, its original, or a received copy.
 func (c *Client) ReceiveImage(ctx context.Context, name string, d *ImageDiff, write func(*ImageChanges) error) error {
 	n, err := parseWhole(name)
 	if err != nil {
@@ -61,7 +63,11 @@ func (c *Client) ReceiveImage(ctx context.Context, name string, d *ImageDiff, wr
 		return img.Sync(ctx)
 	}
 	if d.From.Name != "" {
-		return c.applyChanges(ctx, n, d, apply)
+		isBase := sameSnapshot
+		if d.From.UUID == "" {
+			isBase = baseByName
+		}
+		return c.applyChanges(ctx, n, d, isBase, apply)
 	}
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil && !errors.Is(err, ashlar.NotExist) {
 		return err

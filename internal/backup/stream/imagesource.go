@@ -30,7 +30,7 @@ func OpenImage(ctx context.Context, c *client.Client, image, from, to string) (*
 			return nil, Snapshot{}, ashlar.E("send", ashlar.NotExist, info.Path()+"@"+name, nil)
 		}
 		i, err := c.OpenImage(ctx, info.Path()+"@"+name, client.OpenImage{ReadOnly: true, UUID: s.UUID})
-		return i, Snapshot{ID: s.UUID, Name: s.Name, Created: s.Created}, err
+		return i, Snapshot{ID: s.UUID, Name: s.Name, Created: s.Created, Origin: s.Origin}, err
 	}
 	s := &ImageSource{header: Header{Image: true, Source: info.UUID, Name: info.Path(), BlockSize: info.BlockSize}}
 	if s.to, s.header.To, err = open(to); err != nil {

@@ -29,8 +29,8 @@ func ReceiveImage(ctx context.Context, c *client.Client, src Source, name string
 	}
 	d := &client.ImageDiff{
 		Image: h.Name, BlockSize: h.BlockSize,
-		From: client.ImageSnapshot{Name: h.From.Name, UUID: h.From.ID, Size: h.FromSize},
-		To:   client.ImageSnapshot{Name: h.To.Name, UUID: h.To.ID, Size: h.Size},
+		From: client.ImageSnapshot{Name: h.From.Name, UUID: h.From.ID, Origin: h.From.Origin, Size: h.FromSize},
+		To:   client.ImageSnapshot{Name: h.To.Name, UUID: h.To.ID, Origin: h.To.Origin, Size: h.Size},
 	}
 	result.Existed = true
 	write := func(image *client.ImageChanges) error {
@@ -62,7 +62,7 @@ func ReceiveImage(ctx context.Context, c *client.Client, src Source, name string
 func errAlreadyReceived(ctx context.Context, c *client.Client, name string, want Snapshot) error {
 	if info, err := c.Image(ctx, name); err == nil {
 		for _, s := range info.Snapshots {
-			if cmp.Or(s.Origin, s.UUID) == want.ID {
+			if id := cmp.Or(s.Origin, s.UUID); id == want.ID || id == want.Origin {
 				return ashlar.E("receive", ashlar.Exist, info.Path(), fmt.Errorf("the image already has snapshot %s, and was modified after it; roll the image back, or use another name", s.Name))
 			}
 		}

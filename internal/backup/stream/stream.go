@@ -25,6 +25,8 @@ type Snapshot struct {
 	ID      string    `json:"id"` // unique within the source, and never reused
 	Name    string    `json:"name"`
 	Created time.Time `json:"created"`
+	// Origin is set in a received snapshot of an image. It is the ID of the original snapshot.
+	Origin string `json:"origin,omitempty"`
 }
 
 // Header describes a stream.
