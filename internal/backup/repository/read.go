@@ -125,6 +125,8 @@ func (rd *Reader) choose(p string) error {
 	if p = path.Clean("/" + p); p == "/" {
 		return nil
 	}
+	dir := ""
+	rd.header.Ancestors = map[string]*stream.Record{}
 	for name := range strings.SplitSeq(p[1:], "/") {
 		entry, err := rd.index.get(nameKey(rd.header.Root, name))
 		if err != nil {
@@ -134,13 +136,30 @@ func (rd *Reader) choose(p string) error {
 			return ashlar.E("read backup", ashlar.NotExist, p, fmt.Errorf("backup %s does not contain this path", rd.backup))
 		}
 		if entry.Type == ashlar.TypeDir {
-			rd.header.Root = entry.Inode
+			rd.header.Root, dir = entry.Inode, path.Join(dir, name)
+			if rd.header.Ancestors[dir], err = rd.attributesOf(entry.Inode); err != nil {
+				return err
+			}
 		} else {
 			rd.only, rd.header.File = entry, name
 		}
 	}
 	rd.header.Source += ":" + p // a part is no base for an incremental stream of the whole
 	return nil
+}
+
+// attributesOf returns the attributes and all extended attributes of a directory as one record.
+func (rd *Reader) attributesOf(dir ashlar.Inode) (all *stream.Record, err error) {
+	w := &walker{Reader: rd, emit: func(r *stream.Record) error {
+		if all == nil {
+			all = r
+		} else {
+			all.Xattrs = append(all.Xattrs, r.Xattrs...)
+		}
+		return nil
+	}}
+	err = w.directoryAttributes(dir)
+	return all, err
 }
 
 // Send implements [stream.Source]. It fetches only the blocks that hold data of the selected files.

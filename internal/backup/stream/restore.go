@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -51,41 +52,102 @@ func placeFile(h Header, target string, stat, lstat func(string) (fs.FileInfo, e
 
 // RestoreVolume writes a full stream of a volume into a directory of a volume. The directory must
 // be empty or not exist, unless the stream has a single file. The root of a volume may have /.snapshots.
-func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, target string) error {
+func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, target string) (err error) {
 	v, err := c.Volume(ctx, volume)
 	if err != nil {
 		return err
 	}
 	v = v.WithContext(ctx).WithCred(superuser)
-	dir, err := placeFile(src.Header(), target,
-		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
-		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
-	switch {
-	case err != nil:
-	case dir != "":
-		src, dir = existingRoot{src}, client.Clean(dir)
-		err = v.MkdirAll(dir, 0o755)
-	default:
-		dir = client.Clean(target)
-		err = makeEmptyDirectory(v, dir)
-	}
-	if err != nil {
-		return err
-	}
-	info, err := v.Stat(dir)
-	if err != nil {
-		return err
-	}
 	files, err := plumbing.OpenFS(ctx, c, volume, nil)
 	if err != nil {
 		return err
 	}
-	err = build(ctx, src, &volumeNode{fs: files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir})
-	return errors.Join(err, files.Close(ctx)) // Close syncs
+	defer func() { err = errors.Join(err, files.Close(ctx)) }() // Close syncs
+	dir, err := placeFile(src.Header(), target,
+		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
+		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
+	t := &restoreTarget{volume: v, files: files, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
+	switch {
+	case err != nil:
+	case dir != "":
+		src, dir = existingRoot{src}, client.Clean(dir)
+		err = t.makeParents(ctx, dir)
+	default:
+		dir = client.Clean(target)
+		err = t.makeEmptyDirectory(ctx, dir)
+	}
+	if err != nil {
+		return err
+	}
+	root, err := t.directory(dir)
+	if err != nil {
+		return err
+	}
+	return build(ctx, src, root)
 }
 
-func makeEmptyDirectory(v *client.Volume, dir string) error {
-	if err := errors.Join(v.MkdirAll(path.Dir(dir), 0o755), v.MkdirAll(dir, 0o700)); err != nil {
+// restoreTarget prepares the directory of a volume that receives a restore. volume and files have
+// separate caches, so it creates and looks up all names through volume.
+type restoreTarget struct {
+	volume    *client.Volume
+	files     *file.FS
+	ancestors map[string]*Record // see [Header.Ancestors]
+	mode      fs.FileMode        // of a new parent that is not among the ancestors
+}
+
+// parentMode returns a private mode if a directory above the restored files may have excluded a user.
+// withRoot is set if the root of the stream is restored too, and so keeps protecting its files.
+func parentMode(h Header, withRoot bool) fs.FileMode {
+	for _, dir := range h.Ancestors {
+		if withRoot && dir.Inode == h.Root {
+			continue
+		}
+		if dir.Mode&0o111 != 0o111 || slices.ContainsFunc(dir.Xattrs, func(x Xattr) bool { return x.Name == acl.Access }) {
+			return 0o700
+		}
+	}
+	return 0o755
+}
+
+func (t *restoreTarget) directory(dir string) (*volumeNode, error) {
+	info, err := t.volume.Stat(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &volumeNode{fs: t.files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir}, nil
+}
+
+// makeParents creates dir and its missing parents. A directory that was above the restored path gets
+// its attributes back, so that it excludes the same users as before. Existing directories do not change.
+func (t *restoreTarget) makeParents(ctx context.Context, dir string) error {
+	if _, err := t.volume.Stat(dir); dir == "." || !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
+		return err
+	}
+	attributes := t.ancestors[dir]
+	if attributes == nil {
+		return t.volume.MkdirAll(dir, t.mode)
+	}
+	if err := t.volume.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) { // another restore was faster
+		return nil
+	} else if err != nil {
+		return err
+	}
+	n, err := t.directory(dir)
+	if err != nil {
+		return err
+	}
+	return n.setAttributes(ctx, attributes)
+}
+
+func (t *restoreTarget) makeEmptyDirectory(ctx context.Context, dir string) error {
+	v := t.volume
+	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
+		return err
+	}
+	if err := v.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	entries, err := v.ReadDir(dir)

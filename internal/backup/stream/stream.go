@@ -47,6 +47,9 @@ type Header struct {
 	Numbering string `json:"-"`
 	// File is set if a backup is limited to one file. The root is that file's directory, without its other entries.
 	File string `json:"-"`
+	// Ancestors is set if a backup is limited to a path. It has the Attributes records of the directories
+	// along that path, with all extended attributes. A key is a path without a leading slash.
+	Ancestors map[string]*Record `json:"-"`
 }
 
 // Full reports whether the stream holds a whole snapshot, and not the changes since an older one.
