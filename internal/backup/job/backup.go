@@ -67,6 +67,9 @@ func (r *run) backup(ctx context.Context, s State) error {
 	if err := r.update(ctx, func(s *State) {
 		noteLost(s)
 		s.Pending, s.Foreign = pending, foreign
+		for _, b := range backups { // a node may have failed before it could record the completion
+			s.removeIncomplete(b.ID)
+		}
 	}); err != nil {
 		return err
 	}
@@ -84,6 +87,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	}
 	if err := r.update(ctx, func(s *State) {
 		s.Last, s.SourceID, s.Warnings = entryOf(done), done.Source, warnings[:min(len(warnings), warningsMax)]
+		s.removeIncomplete(done.ID)
 		s.NeedsFull = s.NeedsFull && (done.Parent != "" || s.isDamaged(done.ID))
 	}); err != nil {
 		return err
@@ -146,7 +150,10 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 		return b, nil, err
 	}
 	defer func() { _ = changes.Close(ctx) }() // otherwise the end of the session closes it
-	b, err = r.repo.Write(ctx, changes, repository.WriteOptions{Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress})
+	b, err = r.repo.Write(ctx, changes, repository.WriteOptions{
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress,
+		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
+	})
 	if w, ok := changes.(interface{ Warnings() []string }); ok {
 		warnings = w.Warnings()
 	}
@@ -177,7 +184,12 @@ func (r *run) prune(ctx context.Context) error {
 		return err
 	}
 	expired := r.job.expired(backups, source, r.Now())
-	_, err = r.repo.Prune(ctx, func(b repository.Backup) bool { return !expired[b.ID] })
+	_, err = r.repo.Prune(ctx, repository.PruneOptions{
+		Keep:       func(b repository.Backup) bool { return !expired[b.ID] },
+		Incomplete: s.Incomplete,
+		Deleting:   func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
+		Deleted:    func(id string) error { return r.update(ctx, func(s *State) { s.removeIncomplete(id) }) },
+	})
 	return err
 }
 

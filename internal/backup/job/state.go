@@ -39,6 +39,9 @@ type State struct {
 	Foreign string `json:"foreign_backup,omitempty"`
 	// Pending is the backup that has been started and is not complete.
 	Pending *Pending `json:"pending,omitempty"`
+	// Incomplete has the IDs of the backups that the job has partly written or partly deleted, oldest first.
+	// Pruning deletes no other backup that lacks a manifest.
+	Incomplete []string `json:"incomplete,omitempty"`
 	// Warnings name data that the last backup does not contain, and damage that it found in earlier backups.
 	Warnings []string `json:"warnings,omitempty"`
 	// Kept and Stored are the number and the total size of the backups in the store.
@@ -51,6 +54,18 @@ type State struct {
 	Damage []repository.Damage `json:"damage,omitempty"`
 	// NeedsFull is set from the discovery of new damage until a full backup is complete.
 	NeedsFull bool `json:"needs_full,omitempty"`
+}
+
+// incompleteMax limits [State.Incomplete]. The objects of a forgotten backup stay in the store.
+const incompleteMax = 256
+
+func (s *State) addIncomplete(id string) {
+	s.removeIncomplete(id)
+	s.Incomplete = append(s.Incomplete[max(0, len(s.Incomplete)+1-incompleteMax):], id)
+}
+
+func (s *State) removeIncomplete(id string) {
+	s.Incomplete = slices.DeleteFunc(s.Incomplete, func(other string) bool { return other == id })
 }
 
 // TaskState is the state of one of the two tasks of a job, which run independently: backup and verification.

@@ -57,7 +57,7 @@ func TestTheOrderOfBackupsDoesNotDependOnTheClock(t *testing.T) {
 	if base, err := f.repo.Base(t.Context(), newest.Recipients); err != nil || base == nil || base.ID != newest.ID {
 		t.Error(base, err)
 	}
-	_, err := f.repo.Prune(t.Context(), func(Backup) bool { return false })
+	_, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return false }})
 	check(t, err)
 	if id, err := f.repo.Newest(t.Context()); err != nil || id != newest.ID || len(f.objects(manifestSuffix)) != 1 {
 		t.Error(id, err, f.objects(manifestSuffix))
@@ -80,10 +80,13 @@ func TestTheClockDoesNotDecideWhetherADamagedBackupIsTheNewest(t *testing.T) {
 
 func TestPruneDeletesAnIncompleteBackupOnlyAfterALaterOneIsComplete(t *testing.T) {
 	f, v := newFixture(t), newVolume(1)
+	var started []string
+	o := f.options()
+	o.Starting = func(id string) error { started = append(started, id); return nil }
 	begin := func(years int) (segments []string) {
 		before, s := f.objects(segmentSuffix), v.change(100)
 		s.header.From, s.header.To.Created, s.failAt = stream.Snapshot{}, s.header.To.Created.AddDate(years, 0, 0), len(s.list)-1
-		if _, err := f.repo.Write(t.Context(), s, f.options()); !errors.Is(err, errInterrupted) {
+		if _, err := f.repo.Write(t.Context(), s, o); !errors.Is(err, errInterrupted) {
 			t.Fatal(err)
 		}
 		return slices.DeleteFunc(f.objects(segmentSuffix), func(name string) bool { return slices.Contains(before, name) })
@@ -91,7 +94,7 @@ func TestPruneDeletesAnIncompleteBackupOnlyAfterALaterOneIsComplete(t *testing.T
 	abandoned := begin(60)
 	f.write(v.later(50, true))
 	running := begin(0)
-	_, err := f.repo.Prune(t.Context(), func(Backup) bool { return true })
+	_, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return true }, Incomplete: started})
 	check(t, err)
 	if left := f.objects(segmentSuffix); slices.Contains(left, abandoned[0]) || !slices.Contains(left, running[0]) {
 		t.Errorf("abandoned %s, running %s, left %v", abandoned[0], running[0], left)
@@ -102,7 +105,7 @@ func TestANewerBackupOfAnotherSourceIsNeitherTheDefaultNorTheBase(t *testing.T) 
 	f, other := newFixture(t), newVolume(2).change(10)
 	other.header.Source = "other"
 	own, foreign := f.write(newVolume(1).change(10)), f.write(other)
-	_, err := f.repo.Prune(t.Context(), func(Backup) bool { return false })
+	_, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return false }})
 	check(t, err)
 	for r, want := range map[*Repository]string{f.repo: foreign.ID, f.repo.Of(own.Source): own.ID, f.repo.Expecting([]string{own.ID}): own.ID} {
 		if id, err := r.Newest(t.Context()); err != nil || id != want {

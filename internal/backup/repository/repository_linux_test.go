@@ -396,10 +396,10 @@ func TestLargeIncrementsStartAChainAndPruneDeletesWholeChains(t *testing.T) {
 	s := other.change(5)
 	s.header.From = stream.Snapshot{}
 	newest := f.write(s)
-	if deleted, err := f.repo.Prune(t.Context(), func(b Backup) bool { return b.ID == increment.ID }); err != nil || deleted != nil {
+	if deleted, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(b Backup) bool { return b.ID == increment.ID }}); err != nil || deleted != nil {
 		t.Fatal(deleted, err)
 	}
-	if deleted, err := f.repo.Prune(t.Context(), func(Backup) bool { return false }); err != nil || len(deleted) != 2 {
+	if deleted, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return false }}); err != nil || len(deleted) != 2 {
 		t.Fatal(deleted, err)
 	}
 	for _, name := range f.objects("") {

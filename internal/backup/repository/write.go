@@ -23,6 +23,8 @@ type WriteOptions struct {
 	Recipients []string         // age public keys
 	Now        func() time.Time // nil for time.Now
 	Progress   func(Progress)   // may be nil
+	// Starting, unless nil, is called before the first write to a backup that has no manifest. An error ends the backup.
+	Starting func(id string) error
 	// SegmentData is the amount of data after which a segment is closed. 0 selects the maximum.
 	SegmentData uint64
 }
@@ -61,7 +63,11 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 	if err != nil {
 		return Backup{}, err
 	}
-	if done := c.manifests[m.Backup.ID]; done != nil && c.missing(done) == nil {
+	if done := c.manifests[m.Backup.ID]; done == nil {
+		if err := notify(o.Starting, m.Backup.ID); err != nil {
+			return Backup{}, err
+		}
+	} else if c.missing(done) == nil {
 		return done.Backup, nil
 	}
 	o.SegmentData = min(cmp.Or(o.SegmentData, dataTarget), dataTarget)
