@@ -60,6 +60,9 @@ func TestAFullMemberRefusesOnlyWhatTakesRoom(t *testing.T) {
 		if err := c.once(1, zero, nil); err != nil {
 			t.Fatalf("zeros: %v", err)
 		}
+		zero = c.makeWrite(&g, 5, 1, 0, nil, c.nextSeq()) // it would create a chunk file
+		zero.Flags, zero.Len, zero.Sums = wire.WriteZero, 4096, nil
+		wantKind(t, c.once(1, zero, nil), ashlar.NoSpace)
 		c.wantEqual(t)
 	})
 }

@@ -29,8 +29,8 @@ func (t *seat) room(ctx context.Context, w *wire.Write) error {
 	switch {
 	case w.Flags&wire.WriteAllowed != 0:
 		return nil
-	case w.Flags&wire.WriteZero != 0: // it frees space, but may create a chunk file
-		if t.d.store.Has(t.key(wire.ChunkKey{Layer: w.Layer, Index: w.Chunk})) || t.d.store.Fits(0) {
+	case w.Flags&wire.WriteZero != 0: // it frees space, unless it creates a chunk file
+		if t.d.store.Has(t.key(wire.ChunkKey{Layer: w.Layer, Index: w.Chunk})) || !t.full(ctx) && t.d.store.Fits(wire.SmallFileSpace) {
 			return nil
 		}
 	case !t.full(ctx) && t.d.store.Fits(uint64(w.Len)) || t.holds(w):

@@ -192,8 +192,7 @@ func (e *edit) needs() amount {
 	return n
 }
 
-// Fits reports whether the disk has space for n bytes of new data and for a new chunk file. With
-// n = 0 it checks only the inodes.
+// Fits reports whether the disk has space for n bytes of new data and for a new chunk file.
 func (d *Disk) Fits(n uint64) bool {
 	s, need := &d.space, amount{n, 1}
 	s.mu.Lock()
@@ -201,10 +200,7 @@ func (d *Disk) Fits(n uint64) bool {
 	if s.refresh(need) != nil {
 		return true // the write reports the failed disk
 	}
-	if need = need.plus(s.reserve); n == 0 {
-		need.bytes = 0
-	}
-	return s.free.covers(need)
+	return s.free.covers(need.plus(s.reserve))
 }
 
 // FitsNow is Fits that never waits for the disk. It is also false if the estimate is old.

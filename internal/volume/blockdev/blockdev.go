@@ -51,9 +51,10 @@ const (
 	// lookupPause is the pause before the object is looked up again while its
 	// generation is being raised.
 	lookupPause = 10 * time.Millisecond
-	// zeroWhole is up to how many bytes are made zeros without looking first where
-	// there is data.
-	zeroWhole = 64 << 20
+	// zeroWindow is the most bytes whose runs of data Zero lists at once.
+	zeroWindow = 64 << 20
+	// zeroGapMax limits the unwritten bytes that Zero includes to save a request.
+	zeroGapMax = 1 << 20
 )
 
 // Data reads and writes objects. object.Store is one.

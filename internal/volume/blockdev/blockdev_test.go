@@ -150,7 +150,7 @@ func poll(t *testing.T, what string, ok func() bool) {
 }
 
 func TestADeviceHoldsWhatWasWritten(t *testing.T) {
-	const size = zeroWhole + 16<<20 // more than is made zeros without looking
+	const size = zeroWindow + 16<<20
 	d := newDisk(size)
 	v, model := d.device(Options{}), make([]byte, size)
 	r := rand.New(rand.NewPCG(3, 4))
@@ -498,5 +498,28 @@ func TestAWriteWithAnUnknownOutcomeIsRepeated(t *testing.T) {
 	u.refusals = outcomeRetries + 1
 	if err := v.WriteAt(t.Context(), want, 0, true); !errors.Is(err, ashlar.OutcomeUnknown) {
 		t.Errorf("got %v, want the error after the last retry", err)
+	}
+}
+
+func TestZeroSkipsUnwrittenSpace(t *testing.T) {
+	const size = 8 << 20
+	for _, c := range []struct {
+		written  []int
+		requests int
+	}{
+		{nil, 0},
+		{[]int{0, 8 << 10, 512 << 10}, 1},
+		{[]int{1<<20 - 1, 2 << 20}, 2}, // the chunk between them has no file
+	} {
+		d := newDisk(size)
+		for _, off := range c.written {
+			d.data[off] = 1
+		}
+		if err := d.device(Options{}).Zero(t.Context(), 0, size); err != nil {
+			t.Fatal(err)
+		}
+		if d.zeros != c.requests || !zeros(d.data) {
+			t.Errorf("data at %v: %d requests, want %d; all zeros: %v", c.written, d.zeros, c.requests, zeros(d.data))
+		}
 	}
 }

@@ -85,8 +85,8 @@ func (d *Device) CompareAndWrite(ctx context.Context, old, new []byte, off uint6
 	return true, d.write(new, off, false)
 }
 
-// Zero makes [off, off+n) zeros and gives back the room of the 4 KiB blocks that
-// lie in it as a whole.
+// Zero sets [off, off+n) to zeros, and frees the whole 4 KiB blocks in that range.
+// It skips unwritten space, because storing zeros there would create chunk files.
 func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 	if err := d.check("zero", off, n); err != nil {
 		return err
@@ -96,43 +96,53 @@ func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 	}
 	defer d.gate.RUnlock()
 	for end := off + n; off < end; {
-		from, to := off, end
-		if end-off > zeroWhole {
+		if end-off > zeroWindow {
 			var err error
-			if from, to, err = d.next(ctx, off, end); err != nil {
-				return err
-			}
-			to = min(to, from+zeroWhole)
-		}
-		if from < to {
-			err := d.on(d.ctx, func(ref *object.Ref) error {
-				if err := d.check("zero", from, to-from); err != nil {
-					return err
-				}
-				return d.o.Data.Zero(d.ctx, ref, from, to-from)
-			})
-			d.dirty.wrote(&d.ref.Load().Layout, from, to-from)
-			if err != nil {
+			if off, err = d.nextData(ctx, off, end); err != nil {
 				return err
 			}
 		}
-		off = to
+		length := min(end-off, zeroWindow)
+		err := d.on(d.ctx, func(ref *object.Ref) error { return d.zeroData(ref, off, length) })
+		d.dirty.wrote(&d.ref.Load().Layout, off, length)
+		if err != nil {
+			return err
+		}
+		off += length
 	}
 	return d.answer(d.ctx)
 }
 
-// next returns the first run of data in [off, end); end twice if there is none.
-func (d *Device) next(ctx context.Context, off, end uint64) (from, to uint64, err error) {
-	if from, err = d.seek(ctx, off, end, false); err != nil || from == end {
-		return end, end, err
+// zeroData sets the parts of [off, off+n) that hold data to zeros.
+func (d *Device) zeroData(ref *object.Ref, off, n uint64) error {
+	if err := d.check("zero", off, n); err != nil { // the image may have shrunk
+		return err
 	}
-	to, err = d.seek(ctx, from, end, true)
-	return from, to, err
+	runs, err := d.o.Data.Data(d.ctx, ref, off, n)
+	if err != nil {
+		return err
+	}
+	// One request covers neighbouring runs. A gap that is shorter than a stripe unit lies in their chunks.
+	gap := uint64(zeroGapMax)
+	for _, s := range ref.Layout.Segments {
+		gap = min(gap, uint64(s.StripeUnit))
+	}
+	for len(runs) > 0 {
+		from, to := runs[0][0], runs[0][1]
+		for runs = runs[1:]; len(runs) > 0 && runs[0][0]-to < gap; runs = runs[1:] {
+			to = runs[0][1]
+		}
+		if err := d.o.Data.Zero(d.ctx, ref, from, to-from); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (d *Device) seek(ctx context.Context, off, end uint64, hole bool) (at uint64, err error) {
+// nextData returns the first offset in [off, end) that holds data, or else end.
+func (d *Device) nextData(ctx context.Context, off, end uint64) (at uint64, err error) {
 	err = d.on(ctx, func(ref *object.Ref) (err error) {
-		at, err = d.o.Data.Seek(ctx, ref, off, end, hole)
+		at, err = d.o.Data.Seek(ctx, ref, off, end, false)
 		return err
 	})
 	return at, err
