@@ -12,23 +12,15 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
 // nbdPort is the one that NBD has.
 const nbdPort = "10809"
-
-// lostOwnerWait is somewhat more than it takes until a session that is lost gives
-// up what it owned.
-const lostOwnerWait = 6 * time.Second
 
 func newNBDCmd(g *global) *cobra.Command {
 	return newNoun("nbd", "serve images to QEMU and other NBD clients",
@@ -58,6 +50,9 @@ last client disconnects. During that time, no other process can write to the
 image. With --read-only, you can serve an image while another process writes to
 it. Clients that reconnect automatically lose no data when you restart the
 server.
+
+An export stays bound to the image that had its name when the server started,
+even if you rename that image. To serve another image, restart the server.
 
 Anyone who can connect can read and write the images. By default, that includes
 every user of this machine. With --socket, only your own user can connect.
@@ -211,51 +206,6 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 		err = errors.Join(err, <-ended)
 	}
 	return err
-}
-
-// imageExport is an image as clients see it. It must be there, though nobody has
-// it open yet.
-func imageExport(ctx context.Context, c *client.Client, name string, readOnly bool) (nbd.Export, error) {
-	if _, snapshot := admin.CutSnapshot(name); snapshot != "" {
-		readOnly = true
-	}
-	open := func(ctx context.Context, readOnly bool) (nbd.Device, func(), error) {
-		i, err := openImage(ctx, c, name, readOnly)
-		if err != nil {
-			return nil, nil, err
-		}
-		return i, func() {
-			ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
-			defer cancel()
-			_ = i.Close(ctx) // otherwise it ends with the session
-		}, nil
-	}
-	octx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	_, giveUp, err := open(octx, true)
-	if err != nil {
-		return nbd.Export{}, imageHint(err)
-	}
-	giveUp()
-	return nbd.Export{Name: name, ReadOnly: readOnly, Open: func(ctx context.Context) (nbd.Device, func(), error) {
-		return open(ctx, readOnly)
-	}}, nil
-}
-
-// openImage opens an image. One that somebody uses may be that of a server which was
-// killed and has been started again: it waits for as long as that takes to be noticed.
-func openImage(ctx context.Context, c *client.Client, name string, readOnly bool) (*client.Image, error) {
-	i, busy := c.OpenImage(ctx, name, client.OpenImage{ReadOnly: readOnly})
-	if !errors.Is(busy, ashlar.Busy) {
-		return i, busy
-	}
-	ctx, cancel := context.WithTimeout(ctx, lostOwnerWait)
-	defer cancel()
-	i, err := c.OpenImage(ctx, name, client.OpenImage{ReadOnly: readOnly, Wait: true})
-	if err != nil {
-		return nil, busy // which says who has it
-	}
-	return i, nil
 }
 
 // serving is a line of `nbd serve`.
