@@ -26,7 +26,8 @@ type export struct {
 	root      ashlar.Inode
 	gen       uint32 // of the root
 	numbering file.Numbering
-	at        *above // where clients mount it
+	at        *above // where clients mount it; nil if it is not served
+	broken    bool   // its volume or directory does not exist
 	space     atomic.Pointer[recentSpace]
 }
 
@@ -52,6 +53,9 @@ type exports struct {
 	top      *above
 	above    map[uint64]*above
 	roots    map[place]*export
+	// all and byLastName also have the exports that are not served. The key is the last name of the path.
+	all        []*export
+	byLastName map[string][]*export
 	// partial says that some could not be looked up yet. Their clients may come from another gateway.
 	partial    bool
 	successors successors
@@ -65,11 +69,16 @@ func (t *exports) missing() status {
 	return errStale
 }
 
-// newExports makes the tree of exports, all of which have been found.
+// newExports makes the tree of exports. It serves those whose directories were found.
 func newExports(revision uint64, list []*export) *exports {
-	t := &exports{revision: revision, above: map[uint64]*above{}, roots: map[place]*export{}}
+	t := &exports{revision: revision, above: map[uint64]*above{}, roots: map[place]*export{}, all: list, byLastName: map[string][]*export{}}
 	t.top = t.directory(nil, "/")
 	for _, x := range list {
+		last := x.Path[strings.LastIndexByte(x.Path, '/')+1:]
+		t.byLastName[last] = append(t.byLastName[last], x)
+		if x.fs == nil {
+			continue
+		}
 		at, path := t.top, ""
 		for name := range strings.SplitSeq(strings.Trim(x.Mount, "/"), "/") {
 			if name == "" {

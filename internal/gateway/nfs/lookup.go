@@ -68,7 +68,7 @@ func (c *request) child(name string) (node, status) {
 	if err != nil {
 		return node{}, c.statusOf(err)
 	}
-	return c.inside(&c.cur, a.Inode, a.Gen)
+	return c.entry(name, a.Inode, a.Gen)
 }
 
 // mounted returns what clients mount below the current directory, which is one of an export, by a name in it:
@@ -102,11 +102,8 @@ func (c *request) parent() (node, status) {
 	}
 	x := c.cur.export
 	a, err := x.fs.Lookup(c.ctx, c.cur.checked(), c.cur.ino, "..")
-	for up := a; err == nil && x.counterpart(up.Inode) != x.root; { // a mount may have moved the directory out of the export
-		if up.Inode == x.fs.Root() {
-			return node{}, errStale
-		}
-		up, err = x.fs.Lookup(c.ctx, c.cur.checked(), up.Inode, "..")
+	if err == nil { // a mount may have moved the directory out of the export
+		err = x.checkInside(c.ctx, a.Inode)
 	}
 	if err != nil {
 		return node{}, c.statusOf(err)
@@ -172,7 +169,7 @@ func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, s
 		for k := range r.Entries {
 			e := &r.Entries[k]
 			m.Cookie = e.Cookie
-			n, st := c.inside(&c.cur, e.Inode, e.Attr.Gen)
+			n, st := c.entry(e.Name, e.Inode, e.Attr.Gen)
 			if p := c.mounted(e.Name); c.covers(p, e.Name) {
 				if n, st = c.enter(p); st == ok || st == errWrongSec {
 					e.Attr, st = c.attr(&n)
@@ -180,7 +177,7 @@ func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, s
 			} else {
 				fs.Shown(&e.Attr)
 			}
-			if n.barred && st == errAccess {
+			if (n.barred || n.none()) && st == errAccess {
 				continue
 			} else if st != ok && st != errWrongSec {
 				return st

@@ -118,7 +118,7 @@ func (c *request) mountStep(dir *ashlar.Attr, name string) (node, status) {
 	if err != nil {
 		return node{}, c.statusOf(err)
 	}
-	return c.inside(&c.cur, a.Inode, a.Gen)
+	return c.entry(name, a.Inode, a.Gen)
 }
 
 // searchable tells whether any user that a client can claim to be under a rule may search a directory.

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // One export can lie inside another. Adding or removing either must not disturb a client that has the same
@@ -70,7 +71,7 @@ type successorKey struct {
 // That is the export around origin or, if there is none, an export around the inode. It is nil if neither exists.
 func (t *exports) successor(ctx context.Context, from netip.AddrPort, origin place, ino ashlar.Inode) (*export, error) {
 	x, err := t.containing(ctx, from, origin)
-	if x != nil || err != nil {
+	if x != nil && !wire.InSnapshot(ino) || err != nil { // the inodes of a snapshot are not below origin
 		return x, err
 	}
 	return t.containing(ctx, from, place{origin.volume, ino})
@@ -110,6 +111,7 @@ func (t *exports) findContaining(ctx context.Context, from netip.AddrPort, p pla
 	if usable == nil {
 		return nil, nil
 	}
+	chain := []ashlar.Inode{p.ino}
 	var between []ashlar.Attr // the directories that the client would have to search
 	for len(between) < ashlar.PathMax/2 {
 		if x := t.roots[p]; x != nil && x.lets(from) != nil {
@@ -118,13 +120,16 @@ func (t *exports) findContaining(ctx context.Context, from netip.AddrPort, p pla
 					return nil, err
 				}
 			}
+			if err := t.checkUncovered(ctx, x, from, chain); err != nil {
+				return nil, err
+			}
 			return x, nil
 		}
 		dir, err := usable.fs.Home(ctx, p.ino)
 		if err != nil {
 			return nil, err
 		}
-		between, p.ino = append(between, dir), dir.Inode
+		between, chain, p.ino = append(between, dir), append(chain, dir.Inode), dir.Inode
 	}
 	return nil, nil
 }

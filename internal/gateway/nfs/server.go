@@ -128,8 +128,8 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
 			if old := was.find(e.Source()); old != nil && !gone(err) {
 				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen, numbering: old.numbering})
-			} else if !gone(err) {
-				partial = true
+			} else {
+				found, partial = append(found, &export{Export: e, broken: gone(err)}), partial || !gone(err)
 			}
 			continue
 		}
