@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -45,6 +48,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		{"session", cluster.testSession},
 		{"volumes and pools", cluster.testVolumesAndPools},
 		{"gateway configuration", cluster.testGatewayConfiguration},
+		{"unresponsive gateway", cluster.testUnresponsiveGateway},
 		{"keys", cluster.testKeys},
 		{"buckets", cluster.testBuckets},
 		{"objects in the trash", cluster.testObjectsInTheTrash},
@@ -152,6 +156,32 @@ func (c cluster) testGatewayConfiguration(t *testing.T) {
 		c.Check(err)
 		return slices.ContainsFunc(all, func(g admin.GatewayInfo) bool { return slices.Contains(g.Images, "default/disk1") })
 	})
+}
+
+// The test plays a gateway that has its session but does not respond.
+func (c cluster) testUnresponsiveGateway(t *testing.T) {
+	sdk, err := client.Dial(c.Ctx, c.ClientFile())
+	c.Check(err)
+	defer func() { c.Check(sdk.Close(c.Ctx)) }()
+	lock, err := sdk.Lock(c.Ctx, state.GatewayLocks+"mute", client.EX)
+	c.Check(err)
+	c.Check(admin.ChangeGateway(c.Ctx, c.conn, "mute", func(g *admin.Gateway) { g.Name, g.Away = "mute", true }))
+	waits := map[string]func(context.Context) error{
+		"AwaitTargets":       func(ctx context.Context) error { return c.conn.AwaitTargets(ctx, &admin.Targets{}) },
+		"WaitGatewayDrained": func(ctx context.Context) error { return c.conn.WaitGatewayDrained(ctx, "mute") },
+	}
+	for name, wait := range waits {
+		ctx, cancel := context.WithTimeout(c.Ctx, time.Second)
+		if wait(ctx) == nil {
+			t.Errorf("%s succeeds while the gateway can still serve clients", name)
+		}
+		cancel()
+	}
+	c.Check(lock.Unlock(c.Ctx))
+	for _, wait := range waits {
+		c.Check(wait(c.Ctx))
+	}
+	c.Check(c.conn.ForgetGateway(c.Ctx, "mute"))
 }
 
 func (c cluster) testKeys(t *testing.T) {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -94,47 +96,30 @@ func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, erro
 // The initiator may log in again. EndTargetSession fails with [ashlar.NotExist] if no gateway has
 // the session or connection.
 func (c *Conn) EndTargetSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
-	return c.askAll(ctx, &wire.EndTargetSession{Target: s.Target, ID: s.ID, Connection: connection, All: all}, true)
-}
-
-// AwaitTargets waits until every reachable gateway serves the configuration t, so that initiators
-// can log in. It fails if that takes several seconds or if no gateway responds. The configuration
-// remains stored.
-func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
-	return c.askAll(ctx, &wire.AwaitTargets{Changes: t.Changes()}, false)
-}
-
-// askAll sends a request to all gateways in parallel. It fails if none succeeds. Unless one success
-// is enough, it also fails if a reachable gateway refuses.
-func (c *Conn) askAll(ctx context.Context, m wire.Message, one bool) error {
-	all, err := Gateways(ctx, c)
-	if err != nil {
+	m := &wire.EndTargetSession{Target: s.Target, ID: s.ID, Connection: connection, All: all}
+	errs, err := c.eachGateway(ctx, func(g *Gateway) error { return c.askGateway(ctx, g, m, &wire.Empty{}) })
+	if err != nil || slices.Contains(errs, nil) {
 		return err
 	}
+	return errs[0]
+}
+
+// eachGateway calls fn for all gateways in parallel, and returns the results. It fails if there is no gateway.
+func (c *Conn) eachGateway(ctx context.Context, fn func(*Gateway) error) ([]error, error) {
+	all, err := Gateways(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	if len(all) == 0 {
-		return ashlar.E("targets", ashlar.NotExist, "gateway", errors.New("no node has the gateway role"))
+		return nil, ashlar.E("targets", ashlar.NotExist, "gateway", fmt.Errorf("%w: no node has the gateway role", ErrNoGateway))
 	}
 	errs := make([]error, len(all))
-	done := make(chan struct{}, len(all))
+	var calls sync.WaitGroup
 	for i := range all {
-		go func() {
-			errs[i] = c.askGateway(ctx, &all[i], m, &wire.Empty{})
-			done <- struct{}{}
-		}()
+		calls.Go(func() { errs[i] = fn(&all[i]) })
 	}
-	for range all {
-		<-done
-	}
-	if slices.Contains(errs, nil) {
-		if one {
-			return nil
-		}
-		errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil || ashlar.KindOf(err).Retryable() })
-	}
-	if len(errs) == 0 {
-		return nil
-	}
-	return errs[0]
+	calls.Wait()
+	return errs, nil
 }
 
 // askGateway sends a request to one gateway.

@@ -133,7 +133,8 @@ func (c *Conn) ForgetGateway(ctx context.Context, name string) error {
 const drainPollInterval = 100 * time.Millisecond
 
 // WaitGatewayDrained waits until a gateway has no images, iSCSI sessions or floating addresses, or
-// does not respond. If ctx ends first, it returns an error.
+// has lost its session with the masters. It fails if ctx ends first, or if the gateway keeps its
+// session for 30 seconds without responding.
 func (c *Conn) WaitGatewayDrained(ctx context.Context, name string) error {
 	for {
 		g, err := c.GatewayInfo(ctx, name)
@@ -141,7 +142,13 @@ func (c *Conn) WaitGatewayDrained(ctx context.Context, name string) error {
 			return err
 		}
 		holds, err := c.holdsAddress(ctx, name)
-		if err != nil || !g.Answers || len(g.Images) == 0 && len(g.Sessions) == 0 && !holds {
+		if err == nil && !g.Answers {
+			err = c.confirm(ctx, &g.Gateway, &wire.ListTargetSessions{}, &wire.TargetSessions{})
+		}
+		if errors.Is(err, errFenced) {
+			return nil
+		}
+		if err != nil || g.Answers && len(g.Images) == 0 && len(g.Sessions) == 0 && !holds {
 			return err
 		}
 		if err := pause(ctx, drainPollInterval); err != nil {

@@ -49,14 +49,17 @@ func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
 	return configured{conn, store, c}, err
 }
 
-// Change changes the configuration and waits until it is served, if it soon is:
-// the next command may be a login.
+// Change changes the configuration, and waits until no gateway serves the old one.
 func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error) error {
 	if err := c.TargetStore.Change(ctx, whileFree(ctx, c.Conn, thatFits(ctx, c.client.SourceInfo, edit))); err != nil {
 		return err
 	}
-	if all, err := c.Read(ctx); err == nil {
-		_ = c.AwaitTargets(ctx, all) // the change is made, whoever serves it when
+	all, err := c.Read(ctx)
+	if err != nil {
+		return fmt.Errorf("the change is stored, but the gateways have not confirmed it: %w", err)
+	}
+	if err := c.AwaitTargets(ctx, all); !errors.Is(err, admin.ErrNoGateway) {
+		return err
 	}
 	return nil
 }

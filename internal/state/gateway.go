@@ -9,6 +9,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// GatewayLocks starts the names of the locks gateway/NAME. A gateway serves iSCSI only while it holds its lock.
+const GatewayLocks = "gateway/"
+
 // gatewayPorts is the document that maps every gateway that has ever existed to its relative target
 // port.
 const gatewayPorts = "gateway-ports"

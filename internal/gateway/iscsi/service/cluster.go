@@ -12,9 +12,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lifeLock begins the names of the locks that gateways hold as long as they live.
-const lifeLock = "gateway/"
-
 // snapshotLock begins the names of the locks of snapshots: one gateway has each, as it
 // has images, so that there is one that knows who has reserved what.
 const snapshotLock = "snapshot/"
@@ -41,7 +38,7 @@ func (s session) Life() uint64 { return uint64(s.Session()) }
 
 // Own implements Cluster.
 func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(), error) {
-	l, err := s.Lock(ctx, lifeLock+name, client.EX)
+	l, err := s.Lock(ctx, state.GatewayLocks+name, client.EX)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -63,7 +60,7 @@ func (s session) Others(ctx context.Context, name string) (others []string, rele
 		return nil, nil, err
 	}
 	for i := range all {
-		if o, ok := strings.CutPrefix(all[i].Name, lifeLock); ok && o != name && !all[i].Waiting {
+		if o, ok := strings.CutPrefix(all[i].Name, state.GatewayLocks); ok && o != name && !all[i].Waiting {
 			others = append(others, o)
 		}
 	}

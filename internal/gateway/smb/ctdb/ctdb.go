@@ -237,11 +237,14 @@ func (n *Nodes) SetDisabled(ctx context.Context, number string, disabled bool) e
 	if err := n.conn.DrainGateway(ctx, o.Name, disabled); err != nil || !disabled {
 		return err
 	}
+	if !o.Answers {
+		return n.conn.WaitGatewayDrained(ctx, o.Name)
+	}
 	ctx, cancel := context.WithTimeout(ctx, disableTimeout)
 	defer cancel()
 	for {
 		all, err := address.ReadTable(ctx, n.conn)
-		if err != nil || !hasAddress(all, o.Name) || !o.Answers {
+		if err != nil || !hasAddress(all, o.Name) {
 			return err
 		}
 		select {
