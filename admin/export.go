@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -207,18 +208,54 @@ func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) e
 			if err := e.check(); err != nil {
 				return err
 			}
-			for _, o := range all {
-				if o.Mount == e.Mount && o != old {
-					return ashlar.E("export", ashlar.Exist, e.Source(), fmt.Errorf("export %s already uses the mount path %s", o.Source(), o.Mount))
-				}
-			}
 			all[e.Source()] = &e
+			if err := e.checkMountIsFree(all); err != nil {
+				return err
+			}
 		}
 		if len(all) > ExportsMax {
 			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("the cluster can export at most %d directories", ExportsMax))
 		}
 		return nil
 	})
+}
+
+func (e *Export) checkMountIsFree(all map[string]*Export) error {
+	for _, o := range all {
+		if o.Mount == e.Mount && o != e {
+			return ashlar.E("export", ashlar.Exist, e.Source(), fmt.Errorf("export %s already uses the mount path %s", o.Source(), o.Mount))
+		}
+	}
+	return nil
+}
+
+// ChangeExport edits the rules or the mount path of an export by compare-and-swap, so it may call change
+// more than once. It fails with [ashlar.NotExist] if the directory is not exported.
+func ChangeExport(ctx context.Context, docs ashlar.DocumentStore, volume, path string, change func(*Export) error) error {
+	source := volume + ":" + rooted(path)
+	return changeExports(ctx, docs, func(all map[string]*Export) error {
+		e := all[source]
+		if e == nil {
+			return cmderr.Hintf(ashlar.E("export", ashlar.NotExist, source, nil), "run `ashlar export list` to see the exports")
+		}
+		if err := change(e); err != nil {
+			return err
+		}
+		if e.Source() != source {
+			return ashlar.E("export", ashlar.Invalid, source, errors.New("the directory of an export cannot be changed"))
+		}
+		return cmp.Or(e.check(), e.checkAnonymous(), e.checkMountIsFree(all))
+	})
+}
+
+// RuleFor returns the rule whose To means exactly the given clients, or nil.
+func (e *Export) RuleFor(to string) *ExportRule {
+	for i := range e.Rules {
+		if sameRule(e.Rules[i].To, to) {
+			return &e.Rules[i]
+		}
+	}
+	return nil
 }
 
 // sameRule reports whether two values of ExportRule.To mean the same clients.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -40,7 +41,7 @@ var (
 	s3Secret    = regexp.MustCompile(`^[!-~]{8,128}$`)
 )
 
-// S3Key is an access key for the S3 API, with its rights. You cannot change a key after its creation.
+// S3Key is an access key for the S3 API, with its rights.
 type S3Key struct {
 	Name      string `json:"name"`       // unique among the valid keys of all kinds
 	AccessKey string `json:"access_key"` // access key ID that clients send
@@ -122,7 +123,7 @@ func ReadS3Keys(ctx context.Context, docs ashlar.DocumentReader) ([]S3Key, uint6
 //
 // CreateS3Key fails with [ashlar.Exist] if a valid key has the same name or access key.
 func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string, error) {
-	if err := k.check(secret); err != nil {
+	if err := cmp.Or(k.check(), k.checkCredentials(secret)); err != nil {
 		return "", err
 	}
 	if secret == "" {
@@ -149,13 +150,59 @@ func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string
 	return secret, c.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value})
 }
 
+// ChangeS3Key edits the rights of the S3 key with a name or access key. It may call change more than once.
+// The name and the credentials stay the same. A bucket that is missing from BucketIDs gets its current ID.
+// ChangeS3Key fails with [ashlar.NotExist] if there is no such S3 key.
+func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) error) error {
+	all, _, err := ReadS3Keys(ctx, c)
+	if err != nil {
+		return err
+	}
+	missing := cmderr.Hintf(ashlar.E("S3 key", ashlar.NotExist, key, nil),
+		"`ashlar key list` lists all keys; only S3 keys can be changed, so replace any other key with a new one")
+	found := findS3Key(all, key)
+	if found == nil {
+		return missing
+	}
+	return state.Edit(ctx, c, S3KeyDocuments+found.Name, func(k *S3Key, _ bool) error {
+		was := *k
+		if was.AccessKey != found.AccessKey { // it was revoked in the meantime
+			return missing
+		}
+		if err := change(k); err != nil {
+			return err
+		}
+		k.Name, k.AccessKey, k.Sealed = was.Name, was.AccessKey, was.Sealed
+		if err := k.check(); err != nil {
+			return err
+		}
+		if k.CreateIn != was.CreateIn {
+			if err := c.checkCreateIn(ctx, k); err != nil {
+				return err
+			}
+		}
+		return c.resolveBuckets(ctx, k)
+	})
+}
+
+// checkCredentials checks the access key and the secret that come from another S3 server, if any.
+func (k *S3Key) checkCredentials(secret string) error {
+	switch {
+	case k.AccessKey == "" && secret == "":
+	case !s3AccessKey.MatchString(k.AccessKey):
+		return ashlar.E("key", ashlar.Invalid, k.Name, errors.New("an access key must have 3 to 128 letters, digits and characters of ._@+-"))
+	case !s3Secret.MatchString(secret):
+		return ashlar.E("key", ashlar.Invalid, k.Name, errors.New("a secret access key must have 8 to 128 printable ASCII characters, without spaces"))
+	}
+	return nil
+}
+
 // check refuses a key that is wrong in every cluster, and normalizes the others.
-func (k *S3Key) check(secret string) error {
+func (k *S3Key) check() error {
 	if err := (&KeyOptions{From: k.From}).check(k.Name); err != nil {
 		return err
 	}
 	volume, dir, _ := strings.Cut(k.CreateIn, ":")
-	imported := k.AccessKey != "" || secret != ""
 	var rule string
 	switch {
 	case len(k.Buckets) == 0 && k.CreateIn == "":
@@ -172,10 +219,6 @@ func (k *S3Key) check(secret string) error {
 		rule = "the user ID and the group ID must be set together"
 	case k.CreateIn != "" && (volume == "" || !strings.HasPrefix(dir, "/") || !utf8.ValidString(dir)):
 		rule = "the directory for new buckets must have the form VOLUME:/PATH"
-	case imported && !s3AccessKey.MatchString(k.AccessKey):
-		rule = "an access key must have 3 to 128 letters, digits and characters of ._@+-"
-	case imported && !s3Secret.MatchString(secret):
-		rule = "a secret access key must have 8 to 128 printable ASCII characters, without spaces"
 	}
 	if rule != "" {
 		return ashlar.E("key", ashlar.Invalid, k.Name, errors.New(rule))
@@ -217,17 +260,27 @@ func (c *Conn) resolveS3Key(ctx context.Context, k *S3Key) error {
 	if len(others) >= S3KeysMax {
 		return ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the cluster can have at most %d S3 keys", S3KeysMax))
 	}
+	k.BucketIDs, k.By = nil, certified.Caller.String()
+	return cmp.Or(c.checkCreateIn(ctx, k), c.resolveBuckets(ctx, k))
+}
+
+func (c *Conn) checkCreateIn(ctx context.Context, k *S3Key) (err error) {
 	if volume, _, ok := strings.Cut(k.CreateIn, ":"); ok {
-		if _, err := c.Volume(ctx, volume); err != nil {
-			return err
-		}
+		_, err = c.Volume(ctx, volume)
 	}
-	k.BucketIDs, k.By = map[string]uint64{}, certified.Caller.String()
+	return err
+}
+
+// resolveBuckets adds the missing entries of BucketIDs.
+func (c *Conn) resolveBuckets(ctx context.Context, k *S3Key) error {
+	if k.BucketIDs == nil {
+		k.BucketIDs = map[string]uint64{}
+	}
 	for _, entry := range k.Buckets {
-		if entry == AllBuckets {
+		name, _, _ := strings.Cut(entry, "/")
+		if _, known := k.BucketIDs[name]; known || entry == AllBuckets {
 			continue
 		}
-		name, _, _ := strings.Cut(entry, "/")
 		if err := CheckBucketName(name); err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // Limits of SMB shares.
@@ -161,6 +162,9 @@ func (s *Share) Check() error {
 // shareKey returns the same key for all names that Samba treats as equal.
 func shareKey(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) }
 
+// HasName reports whether a name refers to the share. Case and spaces do not matter.
+func (s *Share) HasName(name string) bool { return shareKey(s.Name) == shareKey(name) }
+
 // AddShares shares directories over SMB. It adds either all shares or none, and replaces existing
 // shares with the same names.
 func AddShares(ctx context.Context, docs ashlar.DocumentStore, add ...Share) error {
@@ -194,6 +198,23 @@ func AddShares(ctx context.Context, docs ashlar.DocumentStore, add ...Share) err
 		return nil
 	}
 	return docs.PutDocuments(ctx, put...)
+}
+
+// ChangeShare edits a share by compare-and-swap, so it may call change more than once. It cannot rename
+// the share. It fails with [ashlar.NotExist] if there is no such share.
+func ChangeShare(ctx context.Context, docs ashlar.DocumentStore, name string, change func(*Share) error) error {
+	return state.Edit(ctx, docs, sharePrefix+shareKey(name), func(s *Share, exists bool) error {
+		if !exists {
+			return cmderr.Hintf(ashlar.E("share", ashlar.NotExist, name, nil), "run `ashlar share list` to see the shares")
+		}
+		if err := change(s); err != nil {
+			return err
+		}
+		if !s.HasName(name) {
+			return ashlar.E("share", ashlar.Invalid, name, errors.New("a share cannot be renamed"))
+		}
+		return s.Check()
+	})
 }
 
 // ReadShares lists the shares by name.

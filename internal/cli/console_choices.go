@@ -62,7 +62,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"events kind": fixedChoices(admin.EventKinds()...),
 
 	"export remove PATH": completed((*global).completeExports), "export principal add PRINCIPAL": nil,
-	"export xprtsec": fixedChoices(admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS),
+	"export set PATH": completed((*global).completeExports),
+	"export xprtsec":  fixedChoices(admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS),
 	// The order of the flavors matters, so they can also be typed.
 	"export sec": orOther(fixedChoices(admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p)),
 
@@ -70,7 +71,7 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"image create IMAGE": nil, "image block-size": blockSizeChoices,
 
-	"key images": poolChoices, "key bucket": orOther(bucketChoices), "key create-in": pathChoices,
+	"key images": poolChoices, "key bucket": orOther(bucketChoices), "key create-in": pathChoices, "key clear": fixedChoices(keyClearNames...),
 
 	"node add NAME": orOther(nodeChoices), "node remove role": fixedChoices("master", "chunkserver", "gateway"),
 
@@ -78,7 +79,7 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"quota PATH": either(completed((*global).completeQuotas), pathChoices),
 
-	"share add mode": fixedChoices("shared-locks", "durable-handles"), "share remove NAME": smbChoices(shareNames), "smb user remove NAME": smbChoices(smbUserNames),
+	"share mode": fixedChoices("shared-locks", "durable-handles"), "share add NAME": nil, "share NAME": smbChoices(shareNames), "smb user remove NAME": smbChoices(smbUserNames),
 	"smb privilege grant NAME": orOther(smbChoices(smbUserNames)), "smb privilege revoke NAME": smbChoices(smbGrantNames),
 	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
 

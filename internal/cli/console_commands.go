@@ -40,6 +40,8 @@ const (
 	backupFlagNames = "public-key every at time-zone keep full-every verify-every grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket uid gid create-in bypass-governance access-key"
+	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
+	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode time-machine time-machine-size option"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
 	targetFlagNames = "offline redirect sessions spread"
 	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"
@@ -105,7 +107,8 @@ var offers = map[string]offer{
 
 	"events": {grant: shows, flags: "since kind key after"},
 
-	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"},
+	"export add":              {grant: changes, flags: exportFlagNames},
+	"export set":              {grant: changes, flags: exportFlagNames},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
 	"export import":           {grant: changes, flags: "map resolve allow-nested manage-gids"},
@@ -143,6 +146,7 @@ var offers = map[string]offer{
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: destroys, flags: "force unlisted"},
+	"key set":    {grant: changes, flags: "bucket read-only from uid gid create-in bypass-governance clear"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
@@ -184,7 +188,8 @@ var offers = map[string]offer{
 	"scrub set":    {grant: changes, flags: "every bandwidth"},
 	"scrub status": {grant: shows},
 
-	"share add":    {grant: changes, flags: "comment users to squash encrypt read-only guest hidden mode time-machine time-machine-size option"},
+	"share add":    {grant: changes, flags: shareFlagNames},
+	"share set":    {grant: changes, flags: shareFlagNames + " path clear"},
 	"share import": {grant: changes, flags: "map"},
 	"share list":   {grant: shows},
 	"share remove": {grant: changes},

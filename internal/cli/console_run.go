@@ -59,6 +59,7 @@ func shownBy(c *console.Command, all map[string]*console.Command) string {
 		return ""
 	case len(c.Args) > 0 && c.Args[0].Name == "TARGET":
 		return "target info"
+	case c.Name == "share add" || c.Name == "export add": // they replace what exists
 	case verb == "add" || list == nil || len(list.Args) > 0 && list.Args[0].Required:
 		return ""
 	}

@@ -33,7 +33,7 @@ all files in it.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
   mount -t nfs -o vers=4.2 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
-		newExportAddCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
+		newExportAddCmd(g), newExportSetCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
 		newExportClientsCmd(g), newExportEvictCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
 }
 
@@ -49,13 +49,16 @@ type exportOptions struct {
 func newExportAddCmd(g *global) *cobra.Command {
 	var o exportOptions
 	c := &cobra.Command{
-		Use: "add PATH --to CLIENTS", Short: "export a directory, or add or change a rule of an export",
+		Use: "add PATH --to CLIENTS", Short: "export a directory, or add or replace a rule of an export",
 		Long: `Exports a directory, including all its subdirectories, over NFS. PATH is
 VOLUME:/PATH or a path on a mounted volume. CLIENTS is an IP address, a network
 such as 10.0.0.0/24, or ALL.
 
-If the export already has a rule for the same clients, that rule is replaced.
-Other rules remain. The change applies immediately, even to clients that have
+If the export already has a rule for the same clients, that rule is replaced,
+and the command lists the settings that have changed. Other rules remain. To keep
+the other settings of a rule, use "ashlar export set".
+
+The change applies immediately, even to clients that have
 already mounted the directory. Nested exports are an exception: if you give the
 inner and the outer export different rules, mount the inner directory again on
 its clients. Until then, the outer rule can still apply to them.
@@ -93,8 +96,14 @@ These clients must unmount the export before you turn the option on or off.
 		Args: args(1, 1), ValidArgsFunction: g.completeExports,
 		RunE: func(c *cobra.Command, a []string) error { return runExportAdd(c.Context(), g, &o, a[0]) },
 	}
+	c.Flags().StringSliceVar(&o.to, "to", nil, "allowed clients: an IP address, a network or ALL; may be repeated")
+	o.addFlags(g, c)
+	return c
+}
+
+// addFlags adds the flags that "export add" and "export set" share.
+func (o *exportOptions) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
-	f.StringSliceVar(&o.to, "to", nil, "allowed clients: an IP address, a network or ALL; may be repeated")
 	f.BoolVar(&o.rule.ReadOnly, "read-only", false, "export the directory read-only")
 	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users to map to --uid and --gid: root, all or none")
 	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "user ID for squashed users, like anonuid")
@@ -110,7 +119,6 @@ These clients must unmount the export before you turn the option on or off.
 	} {
 		g.completeFlag(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	}
-	return c
 }
 
 func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) error {
@@ -139,6 +147,10 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
+		before, _, err := admin.ReadExports(ctx, f.c)
+		if err != nil {
+			return err
+		}
 		if err := admin.AddExports(ctx, f.c, e); err != nil {
 			return err
 		}
@@ -153,6 +165,7 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 				if fixed {
 					g.sayf("this address does not fail over; for high availability, mount a floating address from `ashlar address add`")
 				}
+				g.warnOfReplacedRules(before, &now)
 				g.warnOfNesting(all, &now)
 			}
 		}

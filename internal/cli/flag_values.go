@@ -46,6 +46,7 @@ var emptyAllowed = map[string]string{
 	"serve":                 "advertise disk masters pprof rack",
 	"share add":             "comment",
 	"share import":          "map",
+	"share set":             "comment",
 	"smb enable":            "name workgroup",
 	"snapshot schedule add": "time-zone",
 	"target create":         "redirect",

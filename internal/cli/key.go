@@ -15,7 +15,7 @@ import (
 )
 
 func newKeyCmd(g *global) *cobra.Command {
-	return newNoun("key", "create and revoke access keys for clients",
+	return newNoun("key", "create, change and revoke access keys for clients",
 		`Manages the keys with which clients authenticate. A key is a client file that
 contains a certificate. The certificate states what the client may do.
 
@@ -25,7 +25,7 @@ affecting other clients. Nodes also have keys, named node:NAME.
 An S3 key is an access key with a secret, and works only with the S3 API.`,
 		`  ashlar key create web --volume main --read-only --from 10.0.0.0/8
   ashlar key revoke web`,
-		newKeyCreateCmd(g), newKeyListCmd(g), newKeyRevokeCmd(g))
+		newKeyCreateCmd(g), newKeySetCmd(g), newKeyListCmd(g), newKeyRevokeCmd(g))
 }
 
 // keyRights describes the rights of a key.

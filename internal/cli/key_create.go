@@ -36,8 +36,8 @@ By default, a key can read and write all volumes and images, but cannot
 administer the cluster. With --volume or --images, it can use only the volumes
 and pools that you list.
 
-You cannot change the rights of a key. Create a new key and revoke the old one
-instead.
+The rights are part of the key's certificate. To change them, create a new key
+and revoke the old one. You can change an S3 key with "ashlar key set".
 
 ` + s3KeyHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
@@ -81,6 +81,10 @@ func (o *keyOptions) check(name string) error {
 	if len(o.Volumes)+len(o.Images) > admin.KeyVolumesMax || len(o.from) > admin.KeyRangesMax {
 		return usagef("too many restrictions: a key can list at most %d volumes and pools, and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
 	}
+	return o.parseFrom()
+}
+
+func (o *keyOptions) parseFrom() error {
 	for _, s := range o.from {
 		s = strings.TrimSpace(s)
 		p, err := netip.ParsePrefix(s)

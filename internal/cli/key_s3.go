@@ -85,10 +85,25 @@ func (o *s3KeyOptions) check(g *global, c *cobra.Command) (err error) {
 		return nil
 	case len(o.key.Buckets) == 0 && o.key.CreateIn == "":
 		return usagef("--s3 requires --bucket or --create-in; use --bucket '*' to allow all buckets")
-	case (o.uid == "") != (o.gid == ""):
-		return usagef("--uid and --gid must be given together")
 	case o.secretFile != "" && o.key.AccessKey == "":
 		return usagef("--secret-file requires --access-key")
+	}
+	if err := o.parseRights(g); err != nil {
+		return err
+	}
+	prompt := ""
+	if o.key.AccessKey != "" {
+		prompt = "secret for " + o.key.AccessKey
+	}
+	secret, err := g.readSecret(o.secretFile, s3SecretEnv, prompt)
+	o.secret = string(secret)
+	return err
+}
+
+// parseRights completes the key from the flags that "key create" and "key set" share.
+func (o *s3KeyOptions) parseRights(g *global) (err error) {
+	if (o.uid == "") != (o.gid == "") {
+		return usagef("--uid and --gid must be given together")
 	}
 	for _, entry := range o.key.Buckets {
 		if entry != admin.AllBuckets && strings.HasSuffix(entry, "*") {
@@ -108,13 +123,7 @@ func (o *s3KeyOptions) check(g *global, c *cobra.Command) (err error) {
 		}
 		o.key.CreateIn = dir.volume + ":/" + dir.name
 	}
-	prompt := ""
-	if o.key.AccessKey != "" {
-		prompt = "secret for " + o.key.AccessKey
-	}
-	secret, err := g.readSecret(o.secretFile, s3SecretEnv, prompt)
-	o.secret = string(secret)
-	return err
+	return nil
 }
 
 // parseUnixID reads the value of --uid or --gid. It returns nil for an absent flag.
@@ -166,10 +175,9 @@ func runS3KeyCreate(ctx context.Context, g *global, a *admin.Conn, name, file st
 	return nil
 }
 
-// s3KeyRights describes the rights of an S3 key in a cluster with the given buckets.
-func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
+// s3KeyBuckets describes the buckets that a key lists, and names those that it owns.
+func s3KeyBuckets(k *admin.S3Key, buckets []admin.Bucket) (scope, owned []string) {
 	exists := map[uint64]bool{}
-	var scope, owned []string
 	for i := range buckets {
 		if exists[buckets[i].ID] = true; k.Owns(&buckets[i]) {
 			owned = append(owned, buckets[i].Name)
@@ -185,6 +193,12 @@ func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
 			scope = append(scope, entry)
 		}
 	}
+	return scope, owned
+}
+
+// s3KeyRights describes the rights of an S3 key in a cluster with the given buckets.
+func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
+	scope, owned := s3KeyBuckets(k, buckets)
 	var rights []string
 	add := func(applies bool, format string, a ...any) {
 		if applies {

@@ -22,25 +22,77 @@ func newShareCmd(g *global) *cobra.Command {
 service and to manage its users, see "ashlar smb".`,
 		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
-		newShareAddCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
+		newShareAddCmd(g), newShareSetCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
+}
+
+// shareFlags are the flags of "share add" and "share set".
+type shareFlags struct {
+	share           admin.Share
+	rule            admin.ShareRule
+	options         []string
+	timeMachine     bool
+	timeMachineSize string
+}
+
+func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
+	f := c.Flags()
+	f.StringSliceVar(&o.share.Users, "users", nil, "allow only these users and @groups")
+	f.BoolVar(&o.share.ReadOnly, "read-only", false, "share the directory read-only")
+	f.StringSliceVar(&o.rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
+	f.StringVar((*string)(&o.rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
+	f.BoolVar(&o.rule.Encrypt, "encrypt", false, "require SMB encryption, and reject clients that do not support it")
+	f.BoolVar(&o.share.Guest, "guest", false, "allow guests without an account, as the user nobody")
+	f.BoolVar(&o.share.Hidden, "hidden", false, "hide the share from users who browse the server")
+	f.StringVar(&o.share.Comment, "comment", "", "description that users see when they browse the server")
+	f.StringVar((*string)(&o.share.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
+	f.BoolVar(&o.timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --mode durable-handles")
+	f.StringVar(&o.timeMachineSize, "time-machine-size", "", "size of the Time Machine disk, such as 1TiB; macOS deletes old backups to stay within it")
+	f.StringArrayVar(&o.options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
+	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
+	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
+	squashes := []string{string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)}
+	g.completeFlag(c, "squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// parseOptions sets o.share.Options.
+func (o *shareFlags) parseOptions() error {
+	o.share.Options = map[string]string{}
+	for _, option := range o.options {
+		name, value, ok := strings.Cut(option, "=")
+		if !ok {
+			return usagef("invalid --option %q: must be NAME=VALUE", option)
+		}
+		if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
+			return usagef("--option %q: the value is empty (is a shell variable unset?)", option)
+		}
+		name, _ = admin.ShareOption(name)
+		if _, twice := o.share.Options[name]; twice { // the second list would replace the first
+			return usagef("--option %q is given twice: put all its values in one flag", name)
+		}
+		o.share.Options[name] = value
+	}
+	if o.timeMachine {
+		o.share.Options[admin.TimeMachineOption] = "yes"
+	}
+	if o.timeMachineSize != "" {
+		if _, err := config.ParseSize(o.timeMachineSize); err != nil {
+			return usagef("invalid --time-machine-size: %v", err)
+		}
+		o.share.Options[admin.TimeMachineSizeOption] = o.timeMachineSize
+	}
+	return nil
 }
 
 func newShareAddCmd(g *global) *cobra.Command {
-	var s admin.Share
-	var rule admin.ShareRule
-	var options []string
-	var timeMachine bool
-	var timeMachineSize string
+	var o shareFlags
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "create or replace an SMB share",
 		Long: `Shares a directory, including all its subdirectories, over SMB. PATH is
 VOLUME:/PATH or a path on a mounted volume. File owners and permissions apply in
 addition to the restrictions of the share.
 
-If a share named NAME exists, it is replaced. Users who lose access are
-disconnected from the share, and their open files are closed. All users are
-disconnected if the share becomes read-only, or if its directory, mode or
-options change.
+If a share named NAME exists, it is replaced, and the command lists the settings
+that have changed. To keep the other settings, use "ashlar share set".
 
 The share named homes serves home directories. Each user opens it under the
 user's own name, and gets the subdirectory of PATH with that name. Only that
@@ -63,29 +115,10 @@ combine them. Choose one with --mode:
   ashlar share add backups main:/backups/%U --time-machine --time-machine-size 1TiB`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
-			s.Name, s.Options = a[0], map[string]string{}
-			for _, o := range options {
-				name, value, ok := strings.Cut(o, "=")
-				if !ok {
-					return usagef("invalid --option %q: must be NAME=VALUE", o)
-				}
-				if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
-					return usagef("--option %q: the value is empty (is a shell variable unset?)", o)
-				}
-				name, _ = admin.ShareOption(name)
-				if _, twice := s.Options[name]; twice { // the second list would replace the first
-					return usagef("--option %q is given twice: put all its values in one flag", name)
-				}
-				s.Options[name] = value
-			}
-			if timeMachine {
-				s.Options[admin.TimeMachineOption] = "yes"
-			}
-			if timeMachineSize != "" {
-				if _, err := config.ParseSize(timeMachineSize); err != nil {
-					return usagef("invalid --time-machine-size: %v", err)
-				}
-				s.Options[admin.TimeMachineSizeOption] = timeMachineSize
+			s := &o.share
+			s.Name = a[0]
+			if err := o.parseOptions(); err != nil {
+				return err
 			}
 			if s.TimeMachine() && !c.Flags().Changed("mode") {
 				s.Mode = admin.ShareDurable
@@ -94,26 +127,10 @@ combine them. Choose one with --mode:
 				s.Users = []string{"%S", "%D%w%S"} // the local or domain user after whom the share is named
 			}
 			s.Hidden = s.Hidden || s.IsHomes() // users still see the share that has their own name
-			return runShareAdd(c.Context(), g, &s, rule, a[1])
+			return runShareAdd(c.Context(), g, s, o.rule, a[1])
 		},
 	}
-	f := c.Flags()
-	f.StringSliceVar(&s.Users, "users", nil, "allow only these users and @groups")
-	f.BoolVar(&s.ReadOnly, "read-only", false, "share the directory read-only")
-	f.StringSliceVar(&rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
-	f.StringVar((*string)(&rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
-	f.BoolVar(&rule.Encrypt, "encrypt", false, "require SMB encryption, and reject clients that do not support it")
-	f.BoolVar(&s.Guest, "guest", false, "allow guests without an account, as the user nobody")
-	f.BoolVar(&s.Hidden, "hidden", false, "hide the share from users who browse the server")
-	f.StringVar(&s.Comment, "comment", "", "description that users see when they browse the server")
-	f.StringVar((*string)(&s.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
-	f.BoolVar(&timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --mode durable-handles")
-	f.StringVar(&timeMachineSize, "time-machine-size", "", "size of the Time Machine disk, such as 1TiB; macOS deletes old backups to stay within it")
-	f.StringArrayVar(&options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
-	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
-	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
-	squashes := []string{string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)}
-	g.completeFlag(c, "squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp))
+	o.addFlags(g, c)
 	return c
 }
 
@@ -136,8 +153,17 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
+		before, err := admin.ReadShares(ctx, f.c)
+		if err != nil {
+			return err
+		}
 		if err := admin.AddShares(ctx, f.c, *s); err != nil {
 			return err
+		}
+		for _, old := range before {
+			if old.HasName(s.Name) {
+				g.warnOfReplacedSettings("share", s.Name, shareSettings(&old), shareSettings(s))
+			}
 		}
 		g.sayf("%s is shared as %s", s.Source(), s.Name)
 		g.warnOfNoGateway(ctx, f.c, "SMB")

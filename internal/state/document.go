@@ -57,6 +57,14 @@ func ReadAll[T any](ctx context.Context, docs ashlar.DocumentReader, prefix stri
 // Change edits a JSON document by compare-and-swap, and creates it if necessary. It calls change
 // again after a conflict. It writes nothing if the value stays the same.
 func Change[T any](ctx context.Context, docs ashlar.DocumentStore, name string, change func(*T)) error {
+	return Edit(ctx, docs, name, func(v *T, _ bool) error {
+		change(v)
+		return nil
+	})
+}
+
+// Edit is like Change, but edit learns whether the document exists, and can refuse the change.
+func Edit[T any](ctx context.Context, docs ashlar.DocumentStore, name string, edit func(v *T, exists bool) error) error {
 	for range ChangeTries {
 		d, err := Find(ctx, docs, name)
 		if err != nil {
@@ -72,7 +80,9 @@ func Change[T any](ctx context.Context, docs ashlar.DocumentStore, name string, 
 		if err != nil {
 			return err
 		}
-		change(v)
+		if err := edit(v, d.Version != 0); err != nil {
+			return err
+		}
 		if d.Value, err = json.Marshal(v); err != nil || bytes.Equal(d.Value, was) {
 			return err
 		}

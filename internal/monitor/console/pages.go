@@ -158,11 +158,12 @@ var pages = []*page{
 	{Path: "/shares", Title: "Exports and shares", panels: []panel{
 		{
 			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported. An export lets other machines mount a directory by NFS.",
-			actions: []action{{"New export", "export add"}, {"Import", "export import"}}, each: []action{{"Remove", "export remove: {directory} --to={to}"}},
+			actions: []action{{"New export", "export add"}, {"Import", "export import"}},
+			each:    []action{{"Change", "export set: {directory} --to={to}"}, {"Remove", "export remove: {directory} --to={to}"}},
 		},
 		{
 			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared. A share serves a directory to Windows and Macs.",
-			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Remove", "share remove: {name}"}},
+			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Change", "share set: {name}"}, {"Remove", "share remove: {name}"}},
 		},
 		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
 		{
@@ -214,7 +215,7 @@ var pages = []*page{
 			each:    []action{{"Role", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
 		},
 		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
-		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Revoke", "key revoke: {id}"}}},
+		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}, {"Change an S3 key", "key set"}}, each: []action{{"Revoke", "key revoke: {id}"}}},
 		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Encryption", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
 	}},
 	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+type shareSetFlags struct {
+	shareFlags
+	path  string
+	clear []string
+}
+
+func newShareSetCmd(g *global) *cobra.Command {
+	var o shareSetFlags
+	c := &cobra.Command{
+		Use: "set NAME", Short: "change some settings of an SMB share",
+		Long: `Changes the given settings of a share, and keeps all others. --users and --to
+replace the whole list. To turn a setting off, write it as --read-only=false.
+"ashlar share add --help" explains the settings.
+
+Users who lose access are disconnected from the share, and their open files are
+closed. All users are disconnected if the share becomes read-only, or if its
+directory, mode or options change.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar share set payroll --comment Salaries
+  ashlar share set projects --read-only=false --to ALL
+  ashlar share set projects --clear users --clear 'veto files'`,
+		Args: args(1, 1), ValidArgsFunction: g.completeSMB(shareNames),
+		RunE: func(c *cobra.Command, a []string) error { return o.run(g, c, a[0]) },
+	}
+	o.addFlags(g, c)
+	hideDefaults(c)
+	c.Flags().StringVar(&o.path, "path", "", "share this directory instead, as `VOLUME:/PATH`")
+	c.Flags().StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: users (allow all users), comment, or an smb.conf parameter; may be repeated")
+	g.completeFlag(c, "clear", cobra.FixedCompletions(append([]string{"users", "comment"}, admin.ShareOptions()...), cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
+	if !givesFlag(c) {
+		return usagef("nothing to set; give a flag such as --comment or --users")
+	}
+	if err := o.parseOptions(); err != nil {
+		return err
+	}
+	ctx := c.Context()
+	if o.path != "" {
+		dir, err := locateDirectory(g, o.path)
+		if err != nil {
+			return err
+		}
+		o.share.Volume, o.share.Path = dir.volume, "/"+dir.name
+		fixed, _ := o.share.SplitPath()
+		dir, _ = parseRemote(dir.volume + ":" + fixed)
+		if err := g.files(ctx, func(f *files) error { return exportable(ctx, f, dir) }); err != nil {
+			return err
+		}
+	}
+	var was, now settingValues
+	err := g.admin(func(a *admin.Conn) error {
+		return admin.ChangeShare(ctx, a, name, func(s *admin.Share) error {
+			was = shareSettings(s)
+			err := o.apply(c, s)
+			now = shareSettings(s)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return cmp.Or(g.printChangedSettings("share", name, was, now), g.smbInForce(ctx))
+}
+
+func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
+	for _, name := range o.clear {
+		switch option, known := admin.ShareOption(name); {
+		case known:
+			delete(s.Options, option)
+		case name == "users":
+			s.Users = nil
+		case name == "comment":
+			s.Comment = ""
+		default:
+			return usagef("invalid --clear %q: must be users, comment, or a parameter that --option accepts", name)
+		}
+	}
+	if o.share.TimeMachine() {
+		s.Mode = admin.ShareDurable
+	}
+	setIfGiven(c, "path", &s.Volume, o.share.Volume)
+	setIfGiven(c, "path", &s.Path, o.share.Path)
+	setIfGiven(c, "users", &s.Users, o.share.Users)
+	setIfGiven(c, "read-only", &s.ReadOnly, o.share.ReadOnly)
+	setIfGiven(c, "guest", &s.Guest, o.share.Guest)
+	setIfGiven(c, "hidden", &s.Hidden, o.share.Hidden)
+	setIfGiven(c, "comment", &s.Comment, o.share.Comment)
+	setIfGiven(c, "mode", &s.Mode, o.share.Mode)
+
+	options, rule := map[string]string{}, o.rule
+	maps.Copy(options, s.Options)
+	o.dropReplacedOptions(c, options)
+	maps.Copy(options, o.share.Options)
+	if o.share.Guest && options["server smb encrypt"] == "required" {
+		rule.Encrypt = true // Confine explains the conflict
+	}
+	s.Options = options
+	return s.Confine(rule)
+}
+
+// squashedRoot matches what "--squash root" adds to the parameter "invalid users".
+var squashedRoot = regexp.MustCompile(`^root( |$)`)
+
+// dropReplacedOptions removes the smb.conf parameters that stand for the given flags.
+func (o *shareSetFlags) dropReplacedOptions(c *cobra.Command, options map[string]string) {
+	given := c.Flags().Changed
+	dropIf := func(name, value string) {
+		if options[name] == value {
+			delete(options, name)
+		}
+	}
+	if given("to") {
+		delete(options, "hosts allow")
+		dropIf("hosts deny", "ALL")
+	}
+	if given("squash") {
+		options["invalid users"] = squashedRoot.ReplaceAllString(options["invalid users"], "")
+		dropIf("invalid users", "")
+		dropIf("force user", "nobody")
+	}
+	if given("encrypt") {
+		delete(options, "server smb encrypt")
+	}
+	if given("time-machine") && !o.timeMachine {
+		delete(options, admin.TimeMachineOption)
+		delete(options, admin.TimeMachineSizeOption)
+	}
+}
+
+func shareSettings(s *admin.Share) settingValues {
+	v := settingValues{
+		"path": s.Source(), "users": cmp.Or(strings.Join(s.Users, ", "), "all users"), "comment": s.Comment, "mode": string(s.Mode),
+		"read-only": strconv.FormatBool(s.ReadOnly), "guest": strconv.FormatBool(s.Guest), "hidden": strconv.FormatBool(s.Hidden),
+	}
+	maps.Copy(v, s.Options)
+	return v
+}
