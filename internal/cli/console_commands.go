@@ -249,11 +249,11 @@ var offers = map[string]offer{
 	"trust retire-secret": {grant: destroys, flags: "force"},
 	"trust status":        {grant: shows},
 
-	"volume create": {grant: changes, flags: "pool uid gid mode " + layoutFlagNames},
+	"volume create": {grant: changes, flags: "pool uid gid mode inherit " + layoutFlagNames},
 	"volume delete": {grant: destroys, flags: "force"},
 	"volume info":   {grant: shows},
 	"volume list":   {grant: shows},
-	"volume set":    {grant: changes, flags: "rename " + layoutFlagNames},
+	"volume set":    {grant: changes, flags: "rename inherit " + layoutFlagNames},
 
 	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups", check: needWhyNoun},
 }

@@ -97,15 +97,16 @@ files. "ashlar volume create --help" explains these settings.
 }
 
 type volumeOptions struct {
-	chunk  string
-	width  uint8
-	unit   string
-	pool   string
-	mode   string
-	uid    uint32
-	gid    uint32
-	rename string
-	force  bool
+	chunk   string
+	width   uint8
+	unit    string
+	pool    string
+	mode    string
+	uid     uint32
+	gid     uint32
+	rename  string
+	inherit bool
+	force   bool
 }
 
 func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
@@ -173,6 +174,7 @@ and --mode to let other users write to it.
 	f.StringVar(&o.mode, "mode", "0755", "permissions of the root directory, in octal")
 	f.Uint32Var(&o.uid, "uid", 0, "user ID that owns the root directory")
 	f.Uint32Var(&o.gid, "gid", 0, "group ID of the root directory")
+	f.BoolVar(&o.inherit, "inherit", false, inheritHelp)
 	return c
 }
 
@@ -189,6 +191,9 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 		return usagef("invalid --mode %q: must be an octal mode such as 0755", o.mode)
 	}
 	return g.admin(func(a *admin.Conn) error {
+		if err := o.checkName(ctx, a, name); err != nil {
+			return err
+		}
 		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid})
 		if err != nil {
 			return err
@@ -214,6 +219,7 @@ afterwards.
 	}
 	o.addPolicyFlags(c)
 	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
+	c.Flags().BoolVar(&o.inherit, "inherit", false, "with --rename: "+inheritHelp)
 	return c
 }
 
@@ -226,6 +232,9 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 		return usagef("invalid volume name %q: %s", o.rename, config.NameRule)
 	}
 	return g.admin(func(a *admin.Conn) error {
+		if err := o.checkName(ctx, a, o.rename); err != nil {
+			return err
+		}
 		change := admin.VolumeChange{Rename: o.rename}
 		if layout {
 			v, err := a.Volume(ctx, name)
@@ -240,6 +249,9 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 			return err
 		}
 		g.sayf("changed volume %s", name)
+		if o.rename != "" && o.rename != name {
+			g.warnOfVolumeNameUsers(ctx, a, name)
+		}
 		return nil
 	})
 }
@@ -272,6 +284,7 @@ space is freed in the background.
 					return err
 				}
 				g.sayf("deleted volume %s", a[0])
+				g.warnOfVolumeNameUsers(c.Context(), ad, a[0])
 				deleted, _ := ad.DeletedVolumes(c.Context()) // the deletion has succeeded even without this note
 				if slices.ContainsFunc(deleted, func(d ashlar.DeletedVolume) bool { return d.ID == v.ID }) {
 					sayInTrash(g, v.Trash, "--volume "+a[0])

@@ -149,8 +149,8 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 func nfsConfig(n *Node, c *client.Client) nfs.Config {
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: n.conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
-		NoDelegations: n.conf.Gateway.NoNFSDelegations,
-		TLS:           nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
+		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations,
+		TLS: nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, n.ClientConfig(state.ExportSessions))
 			if err != nil {

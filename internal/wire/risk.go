@@ -52,6 +52,7 @@ const (
 	RiskBackupJobOverdue  = "backup_overdue"
 	RiskBackupJobDamaged  = "backup_damaged"
 	RiskGatewaySilent     = "gateway_silent"
+	RiskSourceMissing     = "source_missing"
 	RiskGatewayMissing    = "gateway_missing"
 	RiskGatewaysNone      = "gateways_none"
 	RiskGatewaysNoSpare   = "gateways_no_spare"

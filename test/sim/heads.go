@@ -163,6 +163,7 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, documents ashlar.DocumentStore) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
+		Name:   m.name,
 		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: documents, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	clusterstate "github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 )
 
@@ -27,6 +28,8 @@ const (
 
 // Config is what a gateway serves NFS by.
 type Config struct {
+	// Name is the name of the gateway.
+	Name string
 	// Listen is where, host:port.
 	Listen string
 	// Version3 has NFS 3 served, too: also over UDP, and with portmap.
@@ -83,6 +86,7 @@ type service struct {
 
 // follow serves what there is, from one change to the next.
 func (r *service) follow(ctx context.Context) error {
+	reporter := clusterstate.UnresolvedReporter{Docs: r.Documents, Gateway: r.Name, Protocol: "nfs"}
 	for {
 		list, revision, err := admin.ReadExports(ctx, r.Documents)
 		if err != nil {
@@ -93,6 +97,9 @@ func (r *service) follow(ctx context.Context) error {
 		}
 		if r.Ready != nil {
 			r.Ready(r.check(len(list)))
+		}
+		if err := reporter.Report(ctx, r.unresolved()); err != nil && ctx.Err() == nil {
+			r.Logger.Warn("nfs: cannot report which exported directories are missing", "err", err)
 		}
 		wctx, cancel := ctx, context.CancelFunc(func() {})
 		if len(list) > 0 {
@@ -105,6 +112,19 @@ func (r *service) follow(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// unresolved lists the exported directories that do not exist.
+func (r *service) unresolved() (sources []string) {
+	if r.server == nil {
+		return nil
+	}
+	for _, x := range r.server.exports.Load().all {
+		if x.broken {
+			sources = append(sources, x.Source())
+		}
+	}
+	return sources
 }
 
 // serve has exports be served.

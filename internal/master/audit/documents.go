@@ -65,6 +65,7 @@ var families = []family{
 	{prefix: "smb/user/", kind: wire.EventSMB, label: "user ", secret: true},
 	{prefix: "smbhead/"},
 	{prefix: "target/", kind: wire.EventTarget, quiet: []string{"name"}},
+	{prefix: "unresolved/"},
 	{prefix: "zone/", kind: wire.EventDNS, quiet: []string{"name"}},
 }
 

@@ -68,6 +68,7 @@ var runbooks = map[string]string{
 	wire.RiskGatewaysNoSpare:   "operations/gateways.md",
 	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
 	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
+	wire.RiskSourceMissing:     "troubleshoot/problems.md#source_missing",
 	wire.RiskSMB:               "operations/smb.md",
 	wire.RiskS3:                "troubleshoot/problems.md#s3",
 	wire.RiskS3Lifecycle:       "troubleshoot/problems.md#s3_lifecycle",

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -27,14 +28,15 @@ type serving struct {
 	guide  atomic.Pointer[guide]
 	stops  atomic.Uint64 // how often an owner has said ReadNoMore
 
-	mu      sync.Mutex // guards what follows
-	all     *admin.Targets
-	targets map[string]*target
-	units   map[string]*unit  // by what is said of them
-	images  map[string]*image // by source
-	missing map[string]string // what is not served, and why
-	untold  bool              // that this gateway has an image no more
-	applied chan struct{}     // closed by the next apply
+	mu         sync.Mutex // guards what follows
+	all        *admin.Targets
+	targets    map[string]*target
+	units      map[string]*unit  // by what is said of them
+	images     map[string]*image // by source
+	missing    map[string]string // what is not served, and why
+	unresolved []string          // sources of LUNs that do not exist; only the goroutine that calls apply uses it
+	untold     bool              // that this gateway has an image no more
+	applied    chan struct{}     // closed by the next apply
 
 	states states
 }
@@ -148,7 +150,7 @@ func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 	defer s.mu.Unlock()
 	s.all = all
 	was := s.missing
-	s.missing = map[string]string{}
+	s.missing, s.unresolved = map[string]string{}, nil
 	wanted := map[string]int{}
 	for _, t := range all.List {
 		for i := range t.LUNs {
@@ -205,6 +207,9 @@ func (s *serving) applyUnits(ctx context.Context, t *target, wanted map[string]i
 		u, err := s.unit(ctx, t, l, wanted)
 		if err != nil {
 			s.missing[fmt.Sprintf("LUN %d of %s", l.Number, t.Name)] = err.Error()
+		}
+		if errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir) {
+			s.unresolved = append(s.unresolved, l.Source)
 		}
 		if u != nil {
 			next[l.Number] = u

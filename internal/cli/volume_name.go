@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+)
+
+// Exports, shares and other configuration refer to a volume by its name. These checks keep another
+// volume from inheriting them by accident.
+
+const inheritHelp = "take over the exports, shares, LUNs, S3 keys, schedules and backup jobs that still refer to the name"
+
+// checkVolumeNameUnused refuses a name to which the configuration of an earlier volume refers.
+// alternative tells the user how to take that configuration over.
+func checkVolumeNameUnused(ctx context.Context, a *admin.Conn, name, alternative string) error {
+	users, err := health.UsersOfVolumeName(ctx, a, name)
+	if err != nil || len(users) == 0 {
+		return err
+	}
+	if _, err := a.Volume(ctx, name); !errors.Is(err, ashlar.NotExist) {
+		return err // the masters refuse the name of an existing volume
+	}
+	return hintf(failf(ashlar.Conflict, "a volume named %s would take over the configuration of an earlier volume: %s", name, strings.Join(users, ", ")),
+		"remove that configuration or choose another name; to take it over, %s", alternative)
+}
+
+// warnOfVolumeNameUsers lists the configuration that refers to the name of a deleted or renamed volume.
+func (g *global) warnOfVolumeNameUsers(ctx context.Context, a *admin.Conn, name string) {
+	users, _ := health.UsersOfVolumeName(ctx, a, name) // the change has succeeded, and status reports them too
+	if len(users) > 0 {
+		fmt.Fprintf(g.Err, "ashlar: warning: this configuration still refers to the name %s, and stops working: %s\n  next: change or remove it\n",
+			name, ashlar.Printable(strings.Join(users, ", ")))
+	}
+}
+
+// checkName is checkVolumeNameUnused for the commands that have --inherit.
+func (o *volumeOptions) checkName(ctx context.Context, a *admin.Conn, name string) error {
+	if o.inherit || name == "" {
+		return nil
+	}
+	return checkVolumeNameUnused(ctx, a, name, "add --inherit")
+}
+
+// restoreDeletedVolume restores a volume from the trash. Under its own name, it gets its configuration back.
+func restoreDeletedVolume(ctx context.Context, a *admin.Conn, name string, id uint64, to string) error {
+	if to != "" && to != name {
+		if err := checkVolumeNameUnused(ctx, a, to, "restore the volume first and rename it with --inherit"); err != nil {
+			return err
+		}
+	}
+	return a.RestoreVolumeByID(ctx, name, id, to)
+}

@@ -1,0 +1,131 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/schedule"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// reference is a configuration record that gives clients access to data, and refers to that data by name.
+type reference struct {
+	user   string // such as "SMB share payroll"
+	source string // VOLUME:/path or POOL/IMAGE
+}
+
+// readReferences omits buckets and the keys of client files, because these refer to IDs.
+func readReferences(ctx context.Context, docs ashlar.DocumentReader) (all []reference, _ error) {
+	exports, _, err := admin.ReadExports(ctx, docs)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range exports {
+		all = append(all, reference{"NFS export " + e.Source(), e.Source()})
+	}
+	shares, err := admin.ReadShares(ctx, docs)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range shares {
+		all = append(all, reference{"SMB share " + s.Name, s.Source()})
+	}
+	targets, err := state.ReadAll[admin.Target](ctx, docs, "target/")
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range targets {
+		for _, l := range t.LUNs {
+			all = append(all, reference{fmt.Sprintf("LUN %d of %s", l.Number, t.Name), l.Source})
+		}
+	}
+	keys, _, err := admin.ReadS3Keys(ctx, docs)
+	for _, k := range keys {
+		if k.CreateIn != "" {
+			all = append(all, reference{"S3 key " + k.Name, k.CreateIn})
+		}
+	}
+	return all, err
+}
+
+// UsersOfVolumeName describes the configuration that applies to whichever volume has a name.
+func UsersOfVolumeName(ctx context.Context, c *admin.Conn, name string) (users []string, _ error) {
+	references, err := readReferences(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range references {
+		if strings.HasPrefix(r.source, name+":") {
+			users = append(users, r.user)
+		}
+	}
+	schedules, err := schedule.List(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range schedules {
+		if s.Volume == name {
+			users = append(users, "snapshot schedule "+s.Name)
+		}
+	}
+	jobs, err := job.List(ctx, c, time.Now())
+	for _, j := range jobs {
+		if j.Volume == name {
+			users = append(users, "backup job "+j.Name)
+		}
+	}
+	return users, err
+}
+
+// checkSources must run after checkGateways. Schedules and backup jobs report their own failures.
+func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+	references, err := readReferences(ctx, c)
+	if err != nil || len(references) == 0 {
+		return nil, err
+	}
+	reports, err := state.ReadUnresolved(ctx, c)
+	return sourceRisks(r, references, reports), err
+}
+
+// sourceRisks returns one problem for each missing volume, directory, file or image.
+func sourceRisks(r *Report, references []reference, reports []state.Unresolved) (out []wire.Risk) {
+	volumes, unresolved := map[string]bool{}, map[string]bool{}
+	for _, v := range r.Volumes {
+		volumes[v.Name] = true
+	}
+	for _, report := range reports {
+		if slices.ContainsFunc(r.Gateways, func(g admin.GatewayInfo) bool { return g.Name == report.Gateway && g.Answers }) {
+			for _, source := range report.Sources {
+				unresolved[source] = true
+			}
+		}
+	}
+	users := map[string][]string{}
+	for _, ref := range references {
+		if volume, _, ok := strings.Cut(ref.source, ":"); ok && !volumes[volume] {
+			users["volume "+volume] = append(users["volume "+volume], ref.user)
+		} else if unresolved[ref.source] {
+			users[ref.source] = append(users[ref.source], ref.user)
+		}
+	}
+	for _, source := range slices.Sorted(maps.Keys(users)) {
+		names := users[source]
+		what := fmt.Sprintf("%s does not exist, but is used by %s", ashlar.Printable(source), ashlar.Printable(strings.Join(names[:min(len(names), stepsShown)], ", ")))
+		if len(names) > stepsShown {
+			what += fmt.Sprintf(" (and %d more)", len(names)-stepsShown)
+		}
+		out = append(out, wire.Risk{
+			Severity: "warning", Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
+			Next: "restore it under that name, or change or remove what uses it",
+		})
+	}
+	return out
+}
