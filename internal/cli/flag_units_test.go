@@ -28,6 +28,7 @@ var unitsReadByCommand = []string{
 	"quota set main:/ --bytes=SIZE",
 	"scrub set --every=TIME", "scrub set --bandwidth=SIZE",
 	"share add s main:/ --time-machine --time-machine-size=SIZE",
+	"share set s --time-machine-size=SIZE",
 	"snapshot schedule add s main:/ --every=TIME --keep 1y", "snapshot schedule add s main:/ --every 1d --keep=TIME",
 	"target lun add 1 i --bandwidth=SIZE", "target lun add 1 i --initiator-bandwidth=SIZE",
 	"trash set main --keep=TIME", "trash list main --since=TIME", "trash list main --until=TIME", "trash restore main --since=TIME",
