@@ -32,6 +32,7 @@ type disk struct {
 	synced []ashlar.PGID
 	slow   chan struct{} // syncs of anything wait for it, if it is set
 	zeros  int
+	shared uint64 // zeros below this offset need space, and there is none
 	lease  atomic.Int64
 	// hold, if set, is waited for by writes before they take effect, as long as
 	// their context lasts; held counts those that wait.
@@ -100,6 +101,9 @@ func (d *disk) SyncGroups(_ context.Context, ref *object.Ref, groups []ashlar.PG
 
 // Zero implements Data.
 func (d *disk) Zero(_ context.Context, ref *object.Ref, off, n uint64) error {
+	if off < d.shared {
+		return ashlar.NoSpace
+	}
 	return d.do(ref, func() { d.zeros++; clear(d.data[off : off+n]) })
 }
 
@@ -521,5 +525,14 @@ func TestZeroSkipsUnwrittenSpace(t *testing.T) {
 		if d.zeros != c.requests || !zeros(d.data) {
 			t.Errorf("data at %v: %d requests, want %d; all zeros: %v", c.written, d.zeros, c.requests, zeros(d.data))
 		}
+	}
+}
+
+func TestZeroInAFullPoolFreesWhatItCan(t *testing.T) {
+	const size = zeroWindow + 1<<20
+	d := newDisk(size)
+	d.data[0], d.data[8<<20], d.data[size-1], d.shared = 1, 1, 1, 1<<20
+	if err := d.device(Options{}).Zero(t.Context(), 0, size); !errors.Is(err, ashlar.NoSpace) || !zeros(d.data[d.shared:]) {
+		t.Errorf("got %v, want NoSpace; the unshared data is gone: %v", err, zeros(d.data[d.shared:]))
 	}
 }

@@ -2,7 +2,9 @@ package blockdev
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -87,6 +89,9 @@ func (d *Device) CompareAndWrite(ctx context.Context, old, new []byte, off uint6
 
 // Zero sets [off, off+n) to zeros, and frees the whole 4 KiB blocks in that range.
 // It skips unwritten space, because storing zeros there would create chunk files.
+//
+// Zeros over data that is shared with a snapshot need space. In a full pool, Zero frees the other data
+// and then fails with NoSpace.
 func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 	if err := d.check("zero", off, n); err != nil {
 		return err
@@ -95,6 +100,7 @@ func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 		return err
 	}
 	defer d.gate.RUnlock()
+	var full error
 	for end := off + n; off < end; {
 		if end-off > zeroWindow {
 			var err error
@@ -105,16 +111,18 @@ func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 		length := min(end-off, zeroWindow)
 		err := d.on(d.ctx, func(ref *object.Ref) error { return d.zeroData(ref, off, length) })
 		d.dirty.wrote(&d.ref.Load().Layout, off, length)
-		if err != nil {
+		if errors.Is(err, ashlar.NoSpace) {
+			full = err
+		} else if err != nil {
 			return err
 		}
 		off += length
 	}
-	return d.answer(d.ctx)
+	return cmp.Or(d.answer(d.ctx), full)
 }
 
 // zeroData sets the parts of [off, off+n) that hold data to zeros.
-func (d *Device) zeroData(ref *object.Ref, off, n uint64) error {
+func (d *Device) zeroData(ref *object.Ref, off, n uint64) (full error) {
 	if err := d.check("zero", off, n); err != nil { // the image may have shrunk
 		return err
 	}
@@ -132,11 +140,13 @@ func (d *Device) zeroData(ref *object.Ref, off, n uint64) error {
 		for runs = runs[1:]; len(runs) > 0 && runs[0][0]-to < gap; runs = runs[1:] {
 			to = runs[0][1]
 		}
-		if err := d.o.Data.Zero(d.ctx, ref, from, to-from); err != nil {
+		if err := d.o.Data.Zero(d.ctx, ref, from, to-from); errors.Is(err, ashlar.NoSpace) {
+			full = err
+		} else if err != nil {
 			return err
 		}
 	}
-	return nil
+	return full
 }
 
 // nextData returns the first offset in [off, end) that holds data, or else end.
