@@ -3,7 +3,7 @@ package cli
 import (
 	"cmp"
 	"maps"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -105,10 +105,25 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 	setIfGiven(c, "comment", &s.Comment, o.share.Comment)
 	setIfGiven(c, "mode", &s.Mode, o.share.Mode)
 
-	options, rule := map[string]string{}, o.rule
+	return o.applyOptions(c, s)
+}
+
+// applyOptions changes the smb.conf parameters. Some of them store an earlier --to, --squash or
+// --encrypt, which another flag must not undo.
+func (o *shareSetFlags) applyOptions(c *cobra.Command, s *admin.Share) error {
+	options, given, rule := map[string]string{}, o.share.Options, o.rule
 	maps.Copy(options, s.Options)
 	o.dropReplacedOptions(c, options)
-	maps.Copy(options, o.share.Options)
+	switch deny := options["hosts deny"]; {
+	case deny == "ALL" && given["hosts deny"] != "":
+		return usagef("replacing `hosts deny = ALL` would admit all other clients; list the allowed clients with --to, or add --to ALL")
+	case deny != "" && len(rule.To) > 0 && !slices.Contains(rule.To, admin.AllAddresses):
+		return usagef("--to conflicts with the share's `hosts deny = %s`; to remove that, add --clear 'hosts deny'", deny)
+	}
+	if !c.Flags().Changed("squash") && given["invalid users"]+given["admin users"]+given["force user"] != "" {
+		rule.Squash = takeSquash(options)
+	}
+	maps.Copy(options, given)
 	if o.share.Guest && options["server smb encrypt"] == "required" {
 		rule.Encrypt = true // Confine explains the conflict
 	}
@@ -116,25 +131,33 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 	return s.Confine(rule)
 }
 
-// squashedRoot matches what "--squash root" adds to the parameter "invalid users".
-var squashedRoot = regexp.MustCompile(`^root( |$)`)
+// takeSquash removes what --squash has added to the parameters, and returns the value of that flag.
+func takeSquash(options map[string]string) admin.Squash {
+	switch first, others, _ := strings.Cut(options["invalid users"], " "); {
+	case options["force user"] == "nobody":
+		delete(options, "force user")
+		return admin.SquashAll
+	case first != "root":
+		return admin.SquashNone
+	case others == "":
+		delete(options, "invalid users")
+	default:
+		options["invalid users"] = others
+	}
+	return admin.SquashRoot
+}
 
 // dropReplacedOptions removes the smb.conf parameters that stand for the given flags.
 func (o *shareSetFlags) dropReplacedOptions(c *cobra.Command, options map[string]string) {
 	given := c.Flags().Changed
-	dropIf := func(name, value string) {
-		if options[name] == value {
-			delete(options, name)
-		}
-	}
 	if given("to") {
 		delete(options, "hosts allow")
-		dropIf("hosts deny", "ALL")
+		if options["hosts deny"] == "ALL" {
+			delete(options, "hosts deny")
+		}
 	}
 	if given("squash") {
-		options["invalid users"] = squashedRoot.ReplaceAllString(options["invalid users"], "")
-		dropIf("invalid users", "")
-		dropIf("force user", "nobody")
+		takeSquash(options)
 	}
 	if given("encrypt") {
 		delete(options, "server smb encrypt")
