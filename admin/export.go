@@ -249,20 +249,23 @@ func ChangeExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 }
 
 // RuleFor returns the rule whose To means exactly the given clients, or nil.
-func (e *Export) RuleFor(to string) *ExportRule {
+func (e *Export) RuleFor(to string) (found *ExportRule) {
 	for i := range e.Rules {
-		if sameRule(e.Rules[i].To, to) {
-			return &e.Rules[i]
+		// An export can have rules for both ADDRESS and ADDRESS/32. Only the narrower one applies.
+		if r := &e.Rules[i]; sameRule(r.To, to) && (found == nil || narrowness(r.To) > narrowness(found.To)) {
+			found = r
 		}
 	}
-	return nil
+	return found
 }
 
 // sameRule reports whether two values of ExportRule.To mean the same clients.
 func sameRule(a, b string) bool {
 	one := func(s string) string {
 		s, _ = ParseAddressRule(s)
-		if p, err := netip.ParsePrefix(s); err == nil {
+		if p, err := netip.ParsePrefix(s); err == nil && p.IsSingleIP() {
+			return p.Addr().String()
+		} else if err == nil {
 			return p.Masked().String()
 		}
 		return s

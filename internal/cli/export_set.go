@@ -115,6 +115,11 @@ func exportSettings(e *admin.Export) settingValues {
 func (g *global) warnOfReplacedRules(before []admin.Export, e *admin.Export) {
 	for _, old := range before {
 		if old.Source() == e.Source() {
+			for i := range old.Rules { // the new rule may spell its clients differently
+				if r := e.RuleFor(old.Rules[i].To); r != nil {
+					old.Rules[i].To = r.To
+				}
+			}
 			was, now := exportSettings(&old), exportSettings(e)
 			maps.DeleteFunc(now, func(name, _ string) bool {
 				_, existed := was[name]
