@@ -129,7 +129,7 @@ path as the argument instead.
 			case s.image != "":
 				err = restoreDeletedImage(c.Context(), g, s.image, s.id, to)
 			case s.volume != "":
-				if err = g.admin(func(conn *admin.Conn) error { return restoreDeletedVolume(c.Context(), conn, s.volume, s.id, to) }); err == nil {
+				if err = g.admin(func(conn *admin.Conn) error { return g.restoreDeletedVolume(c.Context(), conn, s.volume, s.id, to) }); err == nil {
 					g.sayf("restored volume %s", cmp.Or(to, s.volume))
 				}
 			default:

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,12 +48,19 @@ func (o *volumeOptions) checkName(ctx context.Context, a *admin.Conn, name strin
 	return checkVolumeNameUnused(ctx, a, name, "add --inherit")
 }
 
-// restoreDeletedVolume restores a volume from the trash. Under its own name, it gets its configuration back.
-func restoreDeletedVolume(ctx context.Context, a *admin.Conn, name string, id uint64, to string) error {
+// restoreDeletedVolume restores a volume from the trash. Under its own name, it gets the configuration of that name.
+func (g *global) restoreDeletedVolume(ctx context.Context, a *admin.Conn, name string, id uint64, to string) error {
 	if to != "" && to != name {
 		if err := checkVolumeNameUnused(ctx, a, to, "restore the volume first and rename it with --inherit"); err != nil {
 			return err
 		}
 	}
-	return a.RestoreVolumeByID(ctx, name, id, to)
+	if err := a.RestoreVolumeByID(ctx, name, id, to); err != nil {
+		return err
+	}
+	if users, _ := health.UsersOfVolumeName(ctx, a, cmp.Or(to, name)); len(users) > 0 { // the restore has succeeded even without this note
+		fmt.Fprintf(g.Err, "ashlar: warning: this configuration applies to the restored volume: %s\n  next: if it was made for another volume with the same name, remove it\n",
+			ashlar.Printable(strings.Join(users, ", ")))
+	}
+	return nil
 }
