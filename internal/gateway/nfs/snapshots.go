@@ -3,12 +3,14 @@ package nfs
 import (
 	"cmp"
 	"context"
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/volume/file"
-	"github.com/ashlarfs/ashlar/internal/wire"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // counterpart returns the live inode that an inode of a snapshot is a version of. It returns other
@@ -34,25 +36,39 @@ func (t *exports) rootedAt(outer *export, ino ashlar.Inode) *export {
 
 // entry returns the inode that has a name in the current directory.
 //
-// An export is defined by a path, so its rules also cover other directories than its root: those that
-// had the path when a snapshot was taken, and one that has got the path since the exports were resolved.
+// A directory can have the path of an inner export without being its root: in a snapshot, or just after
+// the root was replaced. It may be unrelated to the export, so the stricter of the two rules applies.
 func (c *request) entry(name string, ino ashlar.Inode, gen uint32) (node, status) {
 	outer := c.cur.export
 	for _, inner := range c.exports.byLastName[name] {
-		if !outer.Contains(&inner.Export) || inner.root == outer.counterpart(ino) || !c.differs(outer, inner) {
+		if !outer.Contains(&inner.Export) || inner.root == outer.counterpart(ino) || !restricts(c.rule(inner), c.cur.rule) {
 			continue
 		}
 		switch base, err := baseOf(c.ctx, outer.fs, ino, inner.Path); {
 		case err != nil:
 			return node{}, c.statusOf(err)
 		case base == 0:
+		case inner.fs == nil && !inner.broken: // the export could not be resolved yet
+			return node{}, errDelay
 		case inner.at == nil || base == outer.fs.Root(): // no lasting file handle could name the export
+			return node{}, errAccess
+		case restricts(c.cur.rule, c.rule(inner)): // neither rule is the stricter one
 			return node{}, errAccess
 		default:
 			return c.within(inner, inner.root, ino, gen)
 		}
 	}
 	return c.inside(&c.cur, ino, gen)
+}
+
+// restricts reports whether rule a may forbid a client something that rule b allows. A nil a does not apply to the client.
+func restricts(a, b *admin.ExportRule) bool {
+	if a == nil {
+		return false
+	}
+	anyUser := a.Squash == admin.SquashNone && a.TakesSec(admin.SecSys)
+	sameUser := a.Squash == b.Squash && a.UID == b.UID && a.GID == b.GID && a.Sec == b.Sec && a.ManageGIDs == b.ManageGIDs
+	return a.ReadOnly && !b.ReadOnly || !anyUser && !sameUser || a.Xprtsec != "" && a.Xprtsec != b.Xprtsec
 }
 
 // baseOf returns the directory from which a path leads to the directory ino, if that is the root of
@@ -106,10 +122,10 @@ func (x *export) checkInside(ctx context.Context, dir ashlar.Inode) error {
 	return ashlar.Stale
 }
 
-// checkUncovered fails if one of some directories of outer has the path of an inner export that gives a client other access.
+// checkUncovered fails if a directory in dirs has the path of an inner export that restricts the client.
 func (t *exports) checkUncovered(ctx context.Context, outer *export, from netip.AddrPort, dirs []ashlar.Inode) error {
 	for _, inner := range t.all {
-		if r := inner.lets(from); r == nil || !outer.Contains(&inner.Export) || sameAccess(*r, *outer.lets(from)) {
+		if !outer.Contains(&inner.Export) || !restricts(inner.lets(from), outer.lets(from)) {
 			continue
 		}
 		for _, dir := range dirs {

@@ -43,3 +43,20 @@ func TestAnInnerExportCoversItsPathInSnapshots(t *testing.T) {
 	s.export(exports...)
 	p.do(putFH(monday), lookup("hr"), create).want(22, ok).want(15, ok).want(6, errROFS)
 }
+
+func TestAnInnerExportGrantsNothingInAnotherDirectoryWithItsPath(t *testing.T) {
+	s := newSetting(t)
+	outer, inner := exportOf("main", "/", "/main"), exportOf("main", "/hr", "/hr")
+	outer.Rules[0].ReadOnly = true
+	s.mkdir(filetest.Root, "hr")
+	s.mkdir(s.mkdir(s.mkdir(filetest.Root, wire.SnapshotsDir), "monday"), "hr")
+	s.export(outer, inner)
+	p := s.client("one", 0)
+	monday := p.at(wire.SnapshotsDir, "monday")
+	p.do(putFH(monday), lookup("hr"), mkdir("new", 0o755)).want(22, ok).want(15, ok).want(6, errROFS)
+
+	inner = exportOf("main", "/hr", "/hr")
+	inner.Rules[0].Squash = admin.SquashAll // now each rule allows something that the other forbids
+	s.export(outer, inner)
+	p.do(putFH(monday), lookup("hr")).want(22, ok).want(15, errAccess)
+}
