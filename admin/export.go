@@ -285,7 +285,9 @@ func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 		}
 		for _, t := range to {
 			n := len(e.Rules)
-			e.Rules = slices.DeleteFunc(e.Rules, func(r ExportRule) bool { return sameRule(r.To, t) })
+			// Of the rules for ADDRESS and ADDRESS/32, only the named one is removed.
+			exact := slices.ContainsFunc(e.Rules, func(r ExportRule) bool { return r.To == t })
+			e.Rules = slices.DeleteFunc(e.Rules, func(r ExportRule) bool { return r.To == t || !exact && sameRule(r.To, t) })
 			if len(e.Rules) == n {
 				return ashlar.E("export", ashlar.NotExist, key, errors.New("the export has no rule for "+t))
 			}
