@@ -123,8 +123,8 @@ combine them. Choose one with --mode:
 			if s.TimeMachine() && !c.Flags().Changed("mode") {
 				s.Mode = admin.ShareDurable
 			}
-			if s.IsHomes() && len(s.Users) == 0 {
-				s.Users = []string{"%S", "%D%w%S"} // the local or domain user after whom the share is named
+			if len(s.Users) == 0 {
+				s.Users = defaultShareUsers(s)
 			}
 			s.Hidden = s.Hidden || s.IsHomes() // users still see the share that has their own name
 			return runShareAdd(c.Context(), g, s, o.rule, a[1])
@@ -132,6 +132,14 @@ combine them. Choose one with --mode:
 	}
 	o.addFlags(g, c)
 	return c
+}
+
+// defaultShareUsers returns the users of a share without --users.
+func defaultShareUsers(s *admin.Share) []string {
+	if s.IsHomes() {
+		return []string{"%S", "%D%w%S"} // the local or domain user after whom the share is named
+	}
+	return nil
 }
 
 func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.ShareRule, arg string) error {

@@ -40,7 +40,7 @@ directory, mode or options change.
 	o.addFlags(g, c)
 	hideDefaults(c)
 	c.Flags().StringVar(&o.path, "path", "", "share this directory instead, as `VOLUME:/PATH`")
-	c.Flags().StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: users (allow all users), comment, or an smb.conf parameter; may be repeated")
+	c.Flags().StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: users (allow all users, or in homes the owner), comment, or an smb.conf parameter; may be repeated")
 	g.completeFlag(c, "clear", cobra.FixedCompletions(append([]string{"users", "comment"}, admin.ShareOptions()...), cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -86,7 +86,7 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 		case known:
 			delete(s.Options, option)
 		case name == "users":
-			s.Users = nil
+			s.Users = defaultShareUsers(s)
 		case name == "comment":
 			s.Comment = ""
 		default:
