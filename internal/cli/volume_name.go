@@ -21,6 +21,9 @@ const inheritHelp = "take over the exports, shares, LUNs, S3 keys, schedules and
 // alternative tells the user how to take that configuration over.
 func checkVolumeNameUnused(ctx context.Context, a *admin.Conn, name, alternative string) error {
 	users, err := health.UsersOfVolumeName(ctx, a, name)
+	if errors.Is(err, ashlar.Corrupt) {
+		return hintf(err, "the damaged record may refer to the name %s; to use the name anyway, %s", name, alternative)
+	}
 	if err != nil || len(users) == 0 {
 		return err
 	}
@@ -58,7 +61,9 @@ func (g *global) restoreDeletedVolume(ctx context.Context, a *admin.Conn, name s
 	if err := a.RestoreVolumeByID(ctx, name, id, to); err != nil {
 		return err
 	}
-	if users, _ := health.UsersOfVolumeName(ctx, a, cmp.Or(to, name)); len(users) > 0 { // the restore has succeeded even without this note
+	if users, err := health.UsersOfVolumeName(ctx, a, cmp.Or(to, name)); err != nil {
+		fmt.Fprintln(g.Err, "ashlar: warning: cannot check which exports and shares apply to the restored volume:", printableError(err))
+	} else if len(users) > 0 {
 		fmt.Fprintf(g.Err, "ashlar: warning: this configuration applies to the restored volume: %s\n  next: if it was made for another volume with the same name, remove it\n",
 			ashlar.Printable(strings.Join(users, ", ")))
 	}
