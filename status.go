@@ -51,6 +51,19 @@ type Status struct {
 
 	// Scrub describes the automatic scrub. It is nil if the leader is older than 0.7.0.
 	Scrub *ScrubStatus `json:"scrub,omitempty"`
+
+	// Upgrade is nil if the leader is older than 0.12.0.
+	Upgrade *UpgradeStatus `json:"upgrade,omitempty"`
+}
+
+// UpgradeStatus describes the releases of the nodes.
+type UpgradeStatus struct {
+	// Finished reports whether the cluster uses all formats of the leader's release.
+	Finished bool `json:"finished"`
+	// Releases has the last known release of each node, by name: a number, "before 0.12.0" or "unknown".
+	Releases map[string]string `json:"releases"`
+	// Outdated names the nodes that lack a format of the leader's release.
+	Outdated []string `json:"outdated"`
 }
 
 // ScrubStatus describes the automatic scrub, which verifies all stored data periodically.
@@ -246,4 +259,6 @@ type SessionState struct {
 	Name   string  `json:"name"`           // chosen by the client
 	Silent float64 `json:"silent_seconds"` // seconds since the last renewal
 	Opens  int     `json:"opens"`          // open files that the masters track
+	// Release is the client's release number or "before 0.12.0". It is empty if the leader does not know it.
+	Release string `json:"release,omitempty"`
 }

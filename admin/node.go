@@ -24,6 +24,8 @@ type Node struct {
 	Chunkserver *ashlar.NodeStatus   `json:"chunkserver,omitempty"` // the chunkserver role
 	Gateway     *Gateway             `json:"gateway,omitempty"`     // the gateway role
 	Disks       []ashlar.DiskStatus  `json:"disks,omitempty"`       // the chunkserver's disks
+	// Release is as in [ashlar.UpgradeStatus], or empty.
+	Release string `json:"release,omitempty"`
 	// GatewayAnswers reports that the gateway has responded.
 	GatewayAnswers bool `json:"-"`
 }
@@ -43,7 +45,9 @@ func (c *Conn) Nodes(ctx context.Context) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return NodesOf(st, c.quickGatewayInfos(ctx)), nil
+	all := NodesOf(st, c.quickGatewayInfos(ctx))
+	c.AskReleases(ctx, all)
+	return all, nil
 }
 
 // quickGatewayInfos describes the gateways as far as they respond within gatewaysTimeout.
@@ -63,7 +67,11 @@ func NodesOf(st *ashlar.Status, gateways []GatewayInfo) []Node {
 		if i := index(name); i >= 0 {
 			return &all[i]
 		}
-		all = append(all, Node{Name: name, Addr: addr})
+		n := Node{Name: name, Addr: addr}
+		if st.Upgrade != nil {
+			n.Release = st.Upgrade.Releases[name]
+		}
+		all = append(all, n)
 		return &all[len(all)-1]
 	}
 	for i, m := range st.Masters {

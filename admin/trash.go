@@ -109,7 +109,7 @@ func (c *Conn) trashDo(ctx context.Context, req, reply wire.Message) error {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, ashlar.Cred{Checked: true}, req, reply) })
-	if errors.Is(err, ashlar.Unsupported) {
+	if err = masterconn.ExplainOldLeader(err); errors.Is(err, ashlar.Unsupported) {
 		err = cmderr.Hintf(err, "the trash needs release 0.10.0 or later on the leading master; `ashlar node list` shows the masters")
 	}
 	return err

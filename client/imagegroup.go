@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -79,8 +79,7 @@ func (c *Client) snapshotGroup(ctx context.Context, group []imageName) error {
 		r.Snapshots, records = append(r.Snapshots, s), append(records, r)
 		clones.List = append(clones.List, wire.Clone{Source: r.Inode, Parent: v.Root, Name: imageFileName(n.name+"@"+n.snapshot, s.UUID)})
 	}
-	// An older leader cannot decode the operation.
-	if err := c.do(ctx, &clones, nil); errors.Is(err, ashlar.Corrupt) && strings.Contains(err.Error(), "unknown message kind") {
+	if err := c.do(ctx, &clones, nil); masterconn.OldLeader(err) {
 		return ashlar.E("snapshot images", ashlar.Unsupported, "", errors.New("a snapshot of several images needs release 0.10.0 on the masters; upgrade them first"))
 	} else if err != nil {
 		return err

@@ -5,9 +5,9 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-version=$(sed -n 's/^const releaseNumber = "\(.*\)"$/\1/p' internal/cli/version.go)
+version=$(sed -n 's/^const Major, Minor, Patch = \(.*\), \(.*\), \(.*\)$/\1.\2.\3/p' internal/sys/release/release.go)
 if [ -z "$version" ]; then
-	echo "version: cannot find releaseNumber in internal/cli/version.go" >&2
+	echo "version: cannot find the release number in internal/sys/release/release.go" >&2
 	exit 1
 fi
 if [ -e .git ] && count=$(git rev-list --count HEAD 2>/dev/null); then

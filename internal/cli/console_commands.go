@@ -249,6 +249,9 @@ var offers = map[string]offer{
 	"trust retire-secret": {grant: destroys, flags: "force"},
 	"trust status":        {grant: shows},
 
+	"upgrade finish": {grant: changes},
+	"upgrade status": {grant: shows},
+
 	"volume create": {grant: changes, flags: "pool uid gid mode inherit " + layoutFlagNames},
 	"volume delete": {grant: destroys, flags: "force"},
 	"volume info":   {grant: shows},

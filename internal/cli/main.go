@@ -125,7 +125,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
-	root.AddCommand(newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
+	root.AddCommand(newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newUpgradeCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
 	checkFlagValues(root)
 	return root
 }

@@ -33,9 +33,9 @@ To make a node an additional master, run "ashlar node add".`,
 func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
-		Long: `Lists every node with its address, roles, state, rack and number of disks. If a
-chunkserver is not responding, the SILENT column shows how long ago the masters
-last heard from it.
+		Long: `Lists every node with its address, roles, state, rack, number of disks and
+release. If a chunkserver is not responding, the SILENT column shows how long ago
+the masters last heard from it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
@@ -60,7 +60,9 @@ func (g *global) withNodes(ctx context.Context, fn func([]admin.Node) error) err
 		if err != nil {
 			return err
 		}
-		return fn(admin.NodesOf(st, g.gateways(ctx, a)))
+		all := admin.NodesOf(st, g.gateways(ctx, a))
+		a.AskReleases(ctx, all)
+		return fn(all)
 	})
 }
 
@@ -116,7 +118,7 @@ func nodeState(n *admin.Node) table.Cell {
 }
 
 func printNodes(g *global, all []admin.Node) {
-	t := table.New("name", "address", "roles", "state", "silent", "rack", "disks")
+	t := table.New("name", "address", "roles", "state", "silent", "rack", "disks", "release")
 	for _, n := range all {
 		rack, silent := "", table.Cell{}
 		if c := n.Chunkserver; c != nil {
@@ -125,7 +127,7 @@ func printNodes(g *global, all []admin.Node) {
 				silent = table.Seconds(c.Silent, ago(c.Silent))
 			}
 		}
-		t.Add(table.Ref(table.Node, n.Name), n.Addr, nodeRoles(&n), nodeState(&n), silent, rack, len(n.Disks))
+		t.Add(table.Ref(table.Node, n.Name), n.Addr, nodeRoles(&n), nodeState(&n), silent, rack, len(n.Disks), n.Release)
 	}
 	g.printTable(t)
 }

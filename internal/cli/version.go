@@ -8,11 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/semver"
-)
 
-// releaseNumber is the release that this source tree belongs to. scripts/version.sh reads this
-// line. CONTRIBUTING.md says when to raise the number.
-const releaseNumber = "0.12.0"
+	"github.com/ashlarfs/ashlar/internal/sys/release"
+)
 
 // version is the version that the build set with -ldflags, or empty.
 var version = ""
@@ -58,13 +56,13 @@ func thisVersion() versionInfo {
 }
 
 // versionOf returns the version and commit of a binary. The version is the first of these that
-// exists: the one set by the build, the module's tag, and releaseNumber.
+// exists: the one set by the build, the module's tag, and the release number.
 func versionOf(built string, bi *debug.BuildInfo) versionInfo {
 	var tag string
 	if semver.IsValid(bi.Main.Version) && !module.IsPseudoVersion(bi.Main.Version) {
 		tag = bi.Main.Version
 	}
-	v := versionInfo{Version: cmp.Or(built, tag, releaseNumber), Go: runtime.Version()}
+	v := versionInfo{Version: cmp.Or(built, tag, release.Number()), Go: runtime.Version()}
 	for _, s := range bi.Settings {
 		if s.Key == "vcs.revision" {
 			v.Commit = s.Value

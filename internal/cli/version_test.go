@@ -8,6 +8,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/sys/release"
 )
 
 func TestVersionIsWhatWasBuilt(t *testing.T) {
@@ -21,10 +23,10 @@ func TestVersionIsWhatWasBuilt(t *testing.T) {
 		{"1.2.3", "(devel)", nil, versionInfo{Version: "1.2.3"}},
 		{"1.2.3", "v0.0.0-20261224055100-" + commit, inCheckout, versionInfo{Version: "1.2.3", Commit: commit + "0000"}},
 		{"", "v0.5.0", nil, versionInfo{Version: "v0.5.0"}},
-		{"", "v0.0.0-20261224055100-" + commit, nil, versionInfo{Version: releaseNumber, Commit: commit}},
-		{"", "v0.0.0-20261224055100-" + commit + "+dirty", inCheckout, versionInfo{Version: releaseNumber, Commit: commit + "0000"}},
-		{"", "(devel)", nil, versionInfo{Version: releaseNumber}},
-		{"", "", nil, versionInfo{Version: releaseNumber}},
+		{"", "v0.0.0-20261224055100-" + commit, nil, versionInfo{Version: release.Number(), Commit: commit}},
+		{"", "v0.0.0-20261224055100-" + commit + "+dirty", inCheckout, versionInfo{Version: release.Number(), Commit: commit + "0000"}},
+		{"", "(devel)", nil, versionInfo{Version: release.Number()}},
+		{"", "", nil, versionInfo{Version: release.Number()}},
 	} {
 		c.want.Go = runtime.Version()
 		if got := versionOf(c.release, &debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.settings}); got != c.want {
@@ -42,8 +44,8 @@ func TestDocumentsHaveTheReleaseNumber(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m := newest.FindSubmatch(text); m == nil || string(m[1]) != releaseNumber {
-			t.Errorf("%s: the first release listed is %q, want %s", file, m, releaseNumber)
+		if m := newest.FindSubmatch(text); m == nil || string(m[1]) != release.Number() {
+			t.Errorf("%s: the first release listed is %q, want %s", file, m, release.Number())
 		}
 	}
 }
@@ -53,7 +55,7 @@ func TestBuildsAndPackagesHaveTheReleaseNumber(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if number, _, _ := strings.Cut(strings.TrimSpace(string(out)), "+"); number != releaseNumber {
-		t.Errorf("scripts/version.sh prints %q, want release %s", out, releaseNumber)
+	if number, _, _ := strings.Cut(strings.TrimSpace(string(out)), "+"); number != release.Number() {
+		t.Errorf("scripts/version.sh prints %q, want release %s", out, release.Number())
 	}
 }

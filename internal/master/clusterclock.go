@@ -110,7 +110,10 @@ func (r *Role) ClusterTime() int64 {
 }
 
 // getClock serves wire.GetClock.
-func (m *Master) getClock(context.Context, *rpc.Request) (wire.Message, error) {
+func (m *Master) getClock(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	if l := m.lead.Load(); l != nil && r.Peer.Role == wire.RoleNode { // each master asks once a second
+		l.releases.Announce(r.Peer.Name, r.Peer.Build)
+	}
 	return &wire.ClockReply{Cluster: m.clusterTime(), Own: m.clk.Wall()}, nil
 }
 

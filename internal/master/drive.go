@@ -91,6 +91,7 @@ func (l *lead) background() {
 		if now.Sub(swept) >= sweepEvery {
 			swept = now
 			l.storeTime()
+			l.logged("cannot record the releases of the nodes", l.saveReleases())
 			l.sweep()
 			l.sweepExpiredLocks()
 		}

@@ -99,6 +99,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.Certify{}, (*lead).certify)
 	led(&wire.Revoke{}, (*lead).revoke)
 	led(&wire.ListKeys{}, (*lead).listKeys)
+	led(&wire.Activate{}, (*lead).activate)
 	led(&wire.GetSecret{}, (*lead).getSecret)
 	led(&wire.AddMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return &wire.Empty{}, m.addMaster(ctx, l, r.Peer, r.Msg.(*wire.AddMaster))

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/master/wanted"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -81,6 +82,7 @@ type lead struct {
 	delegations delegations
 	snapshots   snapshots
 
+	releases  upgrade.Tracker
 	documents documents
 	trusted   atomic.Pointer[trusted]
 
@@ -148,6 +150,10 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 
 // load reads the state that a leader keeps in memory.
 func (l *lead) load(tx meta.Tx) error {
+	if err := upgrade.Check(tx, l.m.cfg.Name, wire.ThisBuild()); err != nil {
+		return err
+	}
+	l.releases.Announce(l.m.cfg.Name, wire.ThisBuild())
 	cluster, err := meta.LoadCluster(tx)
 	if err != nil {
 		return err

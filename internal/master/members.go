@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -83,6 +84,9 @@ func (l *lead) initCluster() error {
 			return "", err
 		}
 		meta.InitCluster(tx, &meta.Cluster{ID: l.m.cfg.Cluster, History: 1, Created: now})
+		if _, err := upgrade.Activate(tx, wire.LatestCapability, nil); err != nil {
+			return "", err
+		}
 		return "new cluster", placement.CreateDefaultPool(tx, uint8(l.m.cfg.Replicas), len(l.m.cfg.Masters) > 1)
 	})
 }

@@ -24,6 +24,9 @@ func sessionKey(h *wire.Holder) wire.KeyID {
 
 // serve has a request handled as far as its holder may ask and know.
 func (l *lead) serve(ctx context.Context, r *rpc.Request, handle func(*lead, context.Context, *rpc.Request) (wire.Message, error)) (wire.Message, error) {
+	if err := l.checkRelease(r); err != nil {
+		return nil, err
+	}
 	if err := l.listKey(ctx, r); err != nil {
 		return nil, l.m.wrap(err)
 	}

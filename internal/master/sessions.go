@@ -22,6 +22,7 @@ const TicketTime = time.Minute
 type clientSession struct {
 	id          ashlar.SessionID
 	name        string
+	release     string // of its client; empty before its hello
 	incarnation ashlar.Incarnation
 	process     ashlar.Incarnation // that it ends with, 0 for none
 	key         wire.KeyID         // that it was opened with, 0 for none
@@ -127,7 +128,7 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 		if s := l.sessions[made.ID]; s == nil || s.incarnation != made.Incarnation || s.key != key {
 			l.sessions[made.ID] = &clientSession{
 				id: made.ID, name: made.Name, incarnation: made.Incarnation, process: made.Process, key: key, renewed: l.m.clk.Now(), hello: true,
-				mayReturn: made.Leases,
+				mayReturn: made.Leases, release: r.Peer.Build.String(),
 			}
 		}
 	}
@@ -228,6 +229,7 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 		return nil, err
 	}
 	s.generation, s.hello, s.lowest = q.Generation, true, max(s.lowest, q.Lowest)
+	s.release = r.Peer.Build.String()
 	l.opens.told(s.id, q.Opens)
 	l.leases.Told(s.id, q.Leases)
 	l.kickBackground()

@@ -123,7 +123,7 @@ func (l *lead) status(ctx context.Context, page *wire.GetStatusPage) (*wire.Stat
 		return nil, err
 	}
 	r.slowness()
-	for _, add := range []func(meta.Tx) error{r.volumes, r.scrubs, r.metadataBackups} {
+	for _, add := range []func(meta.Tx) error{r.volumes, r.scrubs, r.metadataBackups, r.upgrade} {
 		if err := l.view(add); err != nil {
 			return nil, err
 		}
@@ -276,7 +276,7 @@ func (r *report) sessions() {
 	defer l.sessMu.Unlock()
 	for id, s := range l.sessions {
 		r.s.Sessions = append(r.s.Sessions, wire.SessionState{
-			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id),
+			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id), Release: s.release,
 		})
 		if s.losing {
 			r.risk(topic{kind: wire.RiskClientLost, subject: s.name}, warning, fmt.Sprintf("the session of client %s has ended and is being fenced", s.name), "no action is needed: if the client still runs, it reconnects with a new session")

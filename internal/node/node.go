@@ -198,6 +198,7 @@ func (n *Node) initRPC() {
 	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
 		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})
+	n.server.Handle((&wire.GetBuild{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return new(wire.ThisBuild()), nil })
 	n.initAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {

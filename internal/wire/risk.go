@@ -18,6 +18,8 @@ const (
 	RiskNodeDown          = "node_down"
 	RiskNodeSilent        = "node_silent"
 	RiskNodeUnreached     = "node_unreached"
+	RiskNodeOutdated      = "node_outdated"
+	RiskUpgradeUnfinished = "upgrade_unfinished"
 	RiskLinkSlow          = "link_slow"
 	RiskNodeRoom          = "node_room"
 	RiskClockSkew         = "clock_skew"

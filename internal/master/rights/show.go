@@ -71,7 +71,7 @@ func (c *check) showStatus(r *wire.StatusReply) {
 	c.fail(r.Set(&wire.Status{
 		Cluster: s.Cluster, History: s.History, Health: s.Health, Problems: []wire.Risk{}, Redundant: s.Redundant, Settled: s.Settled,
 		Leader: s.Leader, Term: s.Term, Committed: s.Committed, Total: s.Total, Free: s.Free,
-		Masters: s.Masters, Nodes: s.Nodes, Disks: s.Disks, Pools: s.Pools, Groups: s.Groups,
+		Masters: s.Masters, Nodes: s.Nodes, Disks: s.Disks, Pools: s.Pools, Groups: s.Groups, Upgrade: s.Upgrade,
 		Volumes: slices.DeleteFunc(s.Volumes, func(v wire.VolumeStatus) bool { return !c.hasVolume(ashlar.VolumeID(v.ID)) }),
 		Images:  slices.DeleteFunc(s.Images, func(i wire.ImagesStatus) bool { return !c.hasVolume(ashlar.VolumeID(i.Volume)) }),
 		Sessions: slices.DeleteFunc(s.Sessions, func(x wire.SessionState) bool {

@@ -15,6 +15,7 @@ var pages = []*page{
 		{title: "Load", make: (*visit).listLoads},
 		{title: "Masters", make: (*visit).listMasters, actions: []action{{"Add a master", "node add"}}},
 		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the gateway role."},
+		{title: "Releases", command: "upgrade status", actions: []action{{"Finish the upgrade", "upgrade finish"}}},
 	}},
 	{
 		Path: "/node", Title: "Node", under: "/nodes", charts: []string{"throughput", "latency", "disks", "syncs", "cpu", "memory"},

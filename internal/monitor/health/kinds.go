@@ -29,6 +29,8 @@ var runbooks = map[string]string{
 	wire.RiskNodeDown:          "operations/node-away.md",
 	wire.RiskNodeSilent:        "operations/node-away.md",
 	wire.RiskNodeUnreached:     "operations/node-away.md",
+	wire.RiskNodeOutdated:      "operations/upgrade.md#finish-the-upgrade",
+	wire.RiskUpgradeUnfinished: "operations/upgrade.md#finish-the-upgrade",
 	wire.RiskLinkSlow:          "operations/slow.md#a-slow-link",
 	wire.RiskNodeRoom:          "troubleshoot/problems.md#node_room",
 	wire.RiskClockSkew:         "troubleshoot/problems.md#clock_skew",

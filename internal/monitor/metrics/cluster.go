@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -44,6 +45,9 @@ var (
 	backupCopies    = ofCluster.gauge("ashlar_metadata_backup_copies", "Number of verified copies that were stored of the newest metadata backup.")
 	backupFailed    = ofCluster.gauge("ashlar_metadata_backup_failed", "1 if the last metadata backup failed, completely or in part.")
 	nodeUp          = ofCluster.gauge("ashlar_node_up", "1 if the chunkserver is up, 0 if it is silent or down.", "node")
+	nodeRelease     = ofCluster.gauge("ashlar_node_release", "1 for the last known release of the node.", "node", "release")
+	upgradeFinished = ofCluster.gauge("ashlar_upgrade_finished", "1 if the cluster uses all formats of the leader's release.")
+	clientReleases  = ofCluster.gauge("ashlar_client_releases", "Number of client sessions with each release.", "release")
 	nodeRoundTrip   = ofCluster.gauge("ashlar_node_round_trip_seconds", "Typical network round-trip time between the chunkserver and other nodes.", "node")
 	disks           = ofCluster.gauge("ashlar_disks", "Number of the node's disks in each state"+oneOf(diskStates), "node", "state")
 	diskUp          = ofCluster.gauge("ashlar_disk_up", "1 if the disk's state is ok, full, draining or drained.", "node", "disk", "path")
@@ -108,6 +112,7 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 		return nil
 	}
 	s.nodes(r.Status)
+	s.releases(r.Status)
 	s.metadataBackup(r.MetadataBackup)
 	s.backupJobs(r.BackupJobs)
 	s.pools(r.Status)
@@ -115,6 +120,23 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 	s.s3(r)
 	s.flag(partial, c.quotas(ctx, s, r.Volumes) != nil || r.Partial)
 	return nil
+}
+
+func (s *scrape) releases(st *wire.Status) {
+	if st.Upgrade == nil {
+		return
+	}
+	s.flag(upgradeFinished, st.Upgrade.Finished)
+	for node, release := range st.Upgrade.Releases {
+		s.add(nodeRelease, 1, node, release)
+	}
+	counts := map[string]uint64{}
+	for _, session := range st.Sessions {
+		counts[cmp.Or(session.Release, "unknown")]++
+	}
+	for release, n := range counts {
+		s.count(clientReleases, n, release)
+	}
 }
 
 func (s *scrape) nodes(st *wire.Status) {

@@ -19,6 +19,14 @@ func OldLeader(err error) bool {
 	return errors.Is(err, ashlar.Corrupt) && strings.Contains(err.Error(), "unknown message")
 }
 
+// ExplainOldLeader turns an error that matches [OldLeader] into ashlar.Unsupported. It returns other errors unchanged.
+func ExplainOldLeader(err error) error {
+	if OldLeader(err) {
+		return ashlar.E("", ashlar.Unsupported, "", errors.New("the leading master runs an older release that lacks this operation"))
+	}
+	return err
+}
+
 // operation is one call of Do.
 type operation struct {
 	c       *Conn

@@ -136,7 +136,7 @@ func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer
 func (id *Identity) hello() wire.Hello {
 	return wire.Hello{
 		Cluster: id.Cluster, History: id.History, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
-		Features: id.Features, Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
+		Features: id.Features | id.build().Features(), Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
 	}
 }
 
@@ -157,6 +157,7 @@ func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *w
 	p := &Peer{
 		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
 		Incarnation: hello.Incarnation, Version: version, Features: id.Features & hello.Features, Addr: l.conn.RemoteAddr().String(), Holder: h,
+		Build: wire.BuildOf(hello.Features),
 	}
 	if err := id.Ring.Admits(&h, p.Addr); err != nil {
 		return nil, nil, err

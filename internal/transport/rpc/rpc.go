@@ -110,6 +110,14 @@ type Identity struct {
 	Ring        *trust.Ring // nil for one of Secret alone
 	Command     string      // what the process was started for, for the event log
 	Features    uint64
+	Build       *wire.Build // nil for the running binary. Tests set it
+}
+
+func (id *Identity) build() wire.Build {
+	if id.Build != nil {
+		return *id.Build
+	}
+	return wire.ThisBuild()
 }
 
 // withRing returns an identity that has a ring.
@@ -137,7 +145,8 @@ type Peer struct {
 	Name        string
 	Incarnation ashlar.Incarnation
 	Version     uint16
-	Features    uint64 // that both sides have
+	Features    uint64     // that both sides have
+	Build       wire.Build // only of the side that has connected
 	Addr        string
 	Holder      wire.Holder
 	Command     string

@@ -36,11 +36,17 @@ const (
 type all struct {
 	Revision uint64
 	Count    uint64
+	// Guarded gives the record version 2. See [ExcludeOldLeaders].
+	Guarded bool
 }
 
 // Fields implements key.Record.
 func (r *all) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	if r.Guarded || c.Reading() {
+		r.Guarded = key.VersionSince(c, 1, 2) == 2
+	} else {
+		key.Version(c, 1)
+	}
 	wire.U64(c, &r.Revision)
 	wire.U64(c, &r.Count)
 }
@@ -223,6 +229,18 @@ func SkipRevisions(tx key.Tx, n uint64) error {
 		return err
 	}
 	a.Revision += n
+	key.Store(tx, key.Documents(), &a)
+	return nil
+}
+
+// ExcludeOldLeaders keeps masters before 0.12.0 from leading. Each of those releases reads the revision
+// before it leads, and hands over its leadership if it cannot. Followers neither read nor write the record.
+func ExcludeOldLeaders(tx key.Tx) error {
+	var a all
+	if _, err := key.Load(tx, key.Documents(), &a); err != nil {
+		return err
+	}
+	a.Guarded = true
 	key.Store(tx, key.Documents(), &a)
 	return nil
 }

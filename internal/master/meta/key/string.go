@@ -51,6 +51,8 @@ var shapes = map[Kind]shape{
 	KindSnapshot: {"snapshot", "44"}, KindSnapshotWork: {"snapshot-work", "44"}, KindRollback: {"rollback", "4"},
 	KindSaved: {"saved", "81s"}, KindSavedIndex: {"saved-index", "4881s"}, KindRetained: {"retained", "8"},
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"},
+
+	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+func newUpgradeCmd(g *global) *cobra.Command {
+	return newNoun("upgrade", "follow and finish a rolling upgrade",
+		`You upgrade a cluster by installing a new release and restarting one node at a
+time. The cluster keeps its old formats, so that you can downgrade, until you run
+"ashlar upgrade finish".`,
+		"  ashlar upgrade status\n  ashlar upgrade finish", newUpgradeStatusCmd(g), newUpgradeFinishCmd(g))
+}
+
+func newUpgradeStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "show the releases of nodes and clients",
+		Long: `Shows the release of each node and each connected client, and whether the upgrade
+is finished. For a stopped node, it shows the last known release.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar upgrade status\n  ashlar upgrade status -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin.Conn) error { return runUpgradeStatus(c.Context(), g, a) })
+		},
+	}
+}
+
+func runUpgradeStatus(ctx context.Context, g *global, a *admin.Conn) error {
+	st, err := a.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	u := st.Upgrade
+	if u == nil { // the leader is not upgraded yet
+		nodes, err := a.Nodes(ctx)
+		if err != nil {
+			return err
+		}
+		u = &ashlar.UpgradeStatus{Releases: map[string]string{}}
+		for _, n := range nodes {
+			if u.Releases[n.Name] = cmp.Or(n.Release, "unknown"); n.Release == "" || strings.HasPrefix(n.Release, "before") {
+				u.Outdated = append(u.Outdated, n.Name)
+			}
+		}
+	}
+	if g.json {
+		return printJSON(g.Out, struct {
+			*ashlar.UpgradeStatus
+			Clients []ashlar.SessionState `json:"clients"`
+		}{u, append([]ashlar.SessionState{}, st.Sessions...)})
+	}
+	t := table.New("kind", "name", "release")
+	for _, name := range slices.SortedFunc(maps.Keys(u.Releases), config.CompareNames) {
+		t.Add("node", table.Ref(table.Node, name), u.Releases[name])
+	}
+	for _, s := range st.Sessions {
+		t.Add("client", s.Name, cmp.Or(s.Release, "unknown"))
+	}
+	g.printTable(t)
+	switch {
+	case len(u.Outdated) > 0:
+		g.sayf("next: upgrade and start %s", strings.Join(u.Outdated, ", "))
+	case u.Finished:
+		g.sayf("the upgrade is finished")
+	default:
+		g.sayf("next: when you no longer need the option to downgrade, run `ashlar upgrade finish`")
+	}
+	return nil
+}
+
+func newUpgradeFinishCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "finish", Short: "turn on the formats of the new release, permanently",
+		Long: `Turns on the features and protections that need the new release on every node.
+You cannot undo this: afterwards, the cluster refuses nodes with an older
+release. Mounts and other clients with an older release keep working.
+
+The command fails, and changes nothing, if a node is not upgraded yet.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar upgrade finish",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin.Conn) error {
+				if err := a.FinishUpgrade(c.Context()); err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]bool{"finished": true})
+				}
+				g.sayf("the upgrade is finished")
+				return nil
+			})
+		},
+	}
+}

@@ -1,0 +1,101 @@
+package wire
+
+import (
+	"fmt"
+
+	"github.com/ashlarfs/ashlar/internal/sys/release"
+)
+
+const (
+	kindGetBuild Kind = 1000
+	kindBuild    Kind = 1001
+	kindActivate Kind = 1002
+)
+
+var (
+	_ = register[GetBuild]()
+	_ = register[Build]()
+	_ = register[Activate]()
+)
+
+// Capability is a rule or format that works only if every node knows it. Capabilities are ordered:
+// each includes all lower ones. See docs/internals/protocol/capabilities.md.
+type Capability uint8
+
+// The capabilities. Their numbers are stored and sent, so only append to the list.
+const (
+	// CapabilityS3Rights covers data-only S3 keys and the maximum retention of object locks.
+	CapabilityS3Rights Capability = iota + 1
+	// CapabilityImageWriters covers the record of an image's last writer and unsynced writes.
+	CapabilityImageWriters
+
+	// LatestCapability is the highest capability of this binary.
+	LatestCapability = CapabilityImageWriters
+)
+
+// Since returns the first release that has the capability.
+func (c Capability) Since() string {
+	if c <= CapabilityImageWriters {
+		return "0.12.0"
+	}
+	return "a later release"
+}
+
+// Build describes a binary. It is zero for releases before 0.12.0.
+type Build struct {
+	Major, Minor, Patch uint8
+	Capability          Capability
+}
+
+// ThisBuild describes the running binary.
+func ThisBuild() Build { return Build{release.Major, release.Minor, release.Patch, LatestCapability} }
+
+// String returns the release number.
+func (b Build) String() string {
+	if b == (Build{}) {
+		return "before 0.12.0"
+	}
+	return fmt.Sprintf("%d.%d.%d", b.Major, b.Minor, b.Patch)
+}
+
+// Features returns the bits of Hello.Features that announce the build. Older releases ignore them.
+func (b Build) Features() uint64 {
+	return uint64(b.Major)<<48 | uint64(b.Minor)<<40 | uint64(b.Patch)<<32 | uint64(b.Capability)<<24
+}
+
+// BuildOf is the inverse of [Build.Features].
+func BuildOf(features uint64) Build {
+	return Build{uint8(features >> 48), uint8(features >> 40), uint8(features >> 32), Capability(features >> 24)}
+}
+
+// Kind implements Message.
+func (*Build) Kind() Kind { return kindBuild }
+
+// Fields implements Message.
+func (b *Build) Fields(c *Codec) {
+	U8(c, &b.Major)
+	U8(c, &b.Minor)
+	U8(c, &b.Patch)
+	U8(c, &b.Capability)
+}
+
+// GetBuild asks any node for its release. Answer: Build.
+type GetBuild struct{}
+
+// Kind implements Message.
+func (*GetBuild) Kind() Kind { return kindGetBuild }
+
+// Fields implements Message.
+func (*GetBuild) Fields(*Codec) {}
+
+// Activate permanently requires a capability of all nodes. 0 is the leader's latest capability.
+// It needs no session. Answer: Empty.
+type Activate struct {
+	Capability Capability
+}
+
+// Kind implements Message.
+func (*Activate) Kind() Kind { return kindActivate }
+
+// Fields implements Message.
+func (m *Activate) Fields(c *Codec) { U8(c, &m.Capability) }
