@@ -18,7 +18,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -98,7 +97,7 @@ type Client struct {
 	store *object.Store
 	meta  file.Meta
 	locks masterconn.Sessions // conn, for named locks and the owners of images
-	data  blockdev.Data       // store, for images
+	data  imageData           // store, for images
 
 	mu     sync.Mutex
 	fss    []*file.FS

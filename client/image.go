@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
+	"github.com/ashlarfs/ashlar/internal/volume/intent"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -26,6 +27,13 @@ type OpenImage struct {
 	// UUID, if set, is the expected UUID of the image or snapshot (see [Client.SourceInfo]). The
 	// call fails if the name now refers to a different image.
 	UUID string
+	// Resume, if set, is an earlier Image through which the caller owned the same image. The call fails
+	// with [ashlar.Fenced] if another client has written to the image since, or has rolled it back. Set it
+	// if you repeat writes after the session has expired. The check needs a finished upgrade to 0.12.0.
+	Resume *Image
+	// Remote declares that the caller writes on behalf of other machines, which may keep running when this
+	// machine fails. See [Image.Sync].
+	Remote bool
 }
 
 // Image is an open block device image. Offsets and lengths must be multiples of its block size.
@@ -34,10 +42,11 @@ type OpenImage struct {
 // An open image belongs to the client's session. If the session expires, calls fail with
 // [ashlar.NoSession], and you must open the image again.
 type Image struct {
-	d     device
-	c     *Client
-	inode ashlar.Inode
-	owner *Lock // nil without
+	d      device
+	c      *Client
+	inode  ashlar.Inode
+	owner  *Lock       // nil if it is read-only
+	intent *intent.Log // likewise
 
 	closing sync.Once
 	closed  chan struct{} // closed when it is given up; there since closing
@@ -57,7 +66,6 @@ type device interface {
 	CompareAndWrite(ctx context.Context, old, new []byte, off uint64) (equal bool, err error)
 	Zero(ctx context.Context, off, n uint64) error
 	Sync(ctx context.Context) error
-	SyncOwnWrites(ctx context.Context) error
 	Data(ctx context.Context, off, n uint64) ([][2]uint64, error)
 	Ended() <-chan struct{}
 
@@ -73,6 +81,18 @@ type device interface {
 //	[POOL/]NAME@SNAPSHOT  a snapshot, which requires ReadOnly
 //	VOLUME:/path          a file in a volume
 func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Image, error) {
+	i, err := c.openImage(ctx, name, o)
+	if err != nil || o.ReadOnly {
+		return i, err
+	}
+	if err := i.openIntent(ctx, name, o); err != nil {
+		_ = i.Close(ctx) // it continues in the background
+		return nil, err
+	}
+	return i, nil
+}
+
+func (c *Client) openImage(ctx context.Context, name string, o OpenImage) (*Image, error) {
 	if volume, path, ok := strings.Cut(name, ":"); ok {
 		return c.openFileImage(ctx, volume, path, o)
 	}
@@ -353,7 +373,10 @@ func (i *Image) Close(ctx context.Context) error {
 		i.closed = make(chan struct{})
 		go func() {
 			defer close(i.closed)
-			synced := i.d.SyncOwnWrites(ctx) // an image that cannot be synced is still given up
+			var synced error
+			if i.intent != nil {
+				synced = i.intent.Close(ctx) // an image that cannot be synced is still released
+			}
 			i.outcome = errors.Join(synced, i.close(context.WithoutCancel(ctx)))
 		}()
 	})
@@ -368,6 +391,9 @@ func (i *Image) Close(ctx context.Context) error {
 // close is Close, which nobody may wait for.
 func (i *Image) close(ctx context.Context) error {
 	err := i.d.Close(ctx) // whatever it says, nothing is written any more
+	if i.intent != nil {
+		i.intent.Wait()
+	}
 	c := i.c
 	c.mu.Lock()
 	delete(c.images, i)

@@ -178,6 +178,9 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		}
 		return &wire.Empty{}, nil
 	}
+	if _, ok := body.(*wire.GetGroups); ok {
+		return &wire.GroupsReply{}, nil
+	}
 	o := &wire.Operation{Session: m.session, Cred: cred, Body: body}
 	if wire.Changes(body) {
 		m.seq++
@@ -351,6 +354,9 @@ func (d *layers) loseUnsynced() {
 		l.blocks = maps.Clone(l.stable)
 	}
 }
+
+// LastLoss implements imageData.
+func (*layers) LastLoss(context.Context, ashlar.PGID) (ashlar.Epoch, error) { return 0, nil }
 
 // ReadAt implements blockdev.Data.
 func (d *layers) ReadAt(_ context.Context, ref *object.Ref, p []byte, off uint64) error {

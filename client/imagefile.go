@@ -201,14 +201,6 @@ func (d *fileDevice) Zero(_ context.Context, off, n uint64) error {
 // Sync implements device.
 func (d *fileDevice) Sync(ctx context.Context) error { return d.answer(d.h.Sync(ctx, true)) }
 
-// SyncOwnWrites implements device.
-func (d *fileDevice) SyncOwnWrites(ctx context.Context) error {
-	if d.readOnly || d.ctx.Err() != nil {
-		return nil
-	}
-	return d.Sync(ctx)
-}
-
 // Data implements device.
 func (d *fileDevice) Data(ctx context.Context, off, n uint64) (runs [][2]uint64, err error) {
 	if err := d.check("data", off, n); err != nil {

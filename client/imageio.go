@@ -17,22 +17,37 @@ func (i *Image) ReadAt(ctx context.Context, p []byte, off uint64) error {
 // data is on stable storage. Canceling ctx does not abort a write that has started. WriteAt does
 // not use p after it returns.
 func (i *Image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
-	return i.d.WriteAt(ctx, p, off, sync)
+	return i.write(sync, func() error { return i.d.WriteAt(ctx, p, off, sync) })
 }
 
 // CompareAndWrite writes new at offset off if the data there equals old. Otherwise it writes
 // nothing and returns false. Both slices must have the same length. The operation is atomic with
 // respect to other writes through this Image.
 func (i *Image) CompareAndWrite(ctx context.Context, old, new []byte, off uint64) (equal bool, err error) {
-	return i.d.CompareAndWrite(ctx, old, new, off)
+	err = i.write(false, func() (err error) {
+		equal, err = i.d.CompareAndWrite(ctx, old, new, off)
+		return err
+	})
+	return equal, err
 }
 
 // Zero sets the range [off, off+n) to zeros. It frees the space of every whole 4 KiB block in the
 // range, like a discard (TRIM).
-func (i *Image) Zero(ctx context.Context, off, n uint64) error { return i.d.Zero(ctx, off, n) }
+func (i *Image) Zero(ctx context.Context, off, n uint64) error {
+	return i.write(false, func() error { return i.d.Zero(ctx, off, n) })
+}
 
 // Sync waits until all written data is on stable storage.
-func (i *Image) Sync(ctx context.Context) error { return i.d.Sync(ctx) }
+//
+// If all replicas have lost power since a write that was not synced, Sync fails once with [ashlar.IO].
+// That includes the writes of an earlier owner, if it ran on this machine since its last boot or
+// had set [OpenImage.Remote].
+func (i *Image) Sync(ctx context.Context) error {
+	if i.intent == nil {
+		return i.d.Sync(ctx)
+	}
+	return i.intent.Sync(ctx)
+}
 
 // Data returns the allocated byte ranges within [off, off+n) as pairs of start and end offset, in
 // ascending order. The gaps between the ranges read as zeros.

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
+	"github.com/ashlarfs/ashlar/internal/gateway/nbd/nbdimage"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
@@ -50,6 +51,10 @@ last client disconnects. During that time, no other process can write to the
 image. With --read-only, you can serve an image while another process writes to
 it. Clients that reconnect automatically lose no data when you restart the
 server.
+
+If a connection is interrupted and another process then changes the image, the
+server refuses all connections to that image. Stop its old clients, which would
+resend old writes, and then restart the server.
 
 An export stays bound to the image that had its name when the server started,
 even if you rename that image. To serve another image, restart the server.
@@ -141,6 +146,12 @@ func (o *nbdOptions) listeners(ctx context.Context) (all []net.Listener, err err
 	return all, nil
 }
 
+// remote reports whether clients can connect from other machines.
+func (o *nbdOptions) remote() bool {
+	host, _, _ := net.SplitHostPort(o.listen) // listeners reports a malformed address
+	return o.listen != "" && host != "localhost" && !net.ParseIP(host).IsLoopback()
+}
+
 // reached warns of who may use what is served, if neither a certificate nor the mode of a
 // socket decides that.
 func (o *nbdOptions) reached() string {
@@ -167,9 +178,10 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 	defer closeClient(c)
 	conf := nbd.Config{TLS: secure, TLSRequired: secure != nil && !o.tlsOptional, Logger: slog.New(slog.NewTextHandler(g.Err, nil)), ConnectionsMax: socket.OpenFilesMax() / 2}
 	for _, name := range names {
-		e, err := imageExport(ctx, c, name, o.readOnly)
-		if err != nil {
-			return err
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		e, err := nbdimage.Export(ctx, c, name, nbdimage.Options{ReadOnly: o.readOnly, Remote: o.remote(), Logger: conf.Logger})
+		if cancel(); err != nil {
+			return imageHint(err)
 		}
 		conf.Exports = append(conf.Exports, e)
 	}

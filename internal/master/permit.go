@@ -49,6 +49,7 @@ func (l *lead) permit(r *rpc.Request) error {
 	h := &r.Peer.Holder
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
+		o.OldImageWriter = r.Peer.Build.Capability < wire.CapabilityImageWriters
 	}
 	if err := l.ownSession(sessionKey(h), r.Msg); err != nil || h.Administers() {
 		return err

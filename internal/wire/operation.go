@@ -106,6 +106,8 @@ type Operation struct {
 	By *Holder
 	// SplitsJournals is not sent. The leader notes here that the client splits a journal that is too large.
 	SplitsJournals bool
+	// OldImageWriter is not sent. The leader notes here that the client never sends SetImageWriter.
+	OldImageWriter bool
 }
 
 // Kind implements Message.
@@ -140,7 +142,7 @@ func Changes(m Message) bool {
 		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
 		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
 		return true
-	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume:
+	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume, *SetImageWriter:
 		return true
 	case *Open:
 		return m.Truncate

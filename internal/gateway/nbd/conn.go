@@ -40,6 +40,8 @@ type conn struct {
 	head    [requestHeader]byte
 	started int   // workers
 	ended   error // why no more is read
+	wrote   bool  // the client has sent a change
+	goodbye bool  // the client has sent NBD_CMD_DISC
 
 	room *semaphore.Weighted // connMemoryMax
 
@@ -71,6 +73,9 @@ func (c *conn) run() error {
 	c.turn <- struct{}{}
 	c.work()
 	c.workers.Wait()
+	if clean := c.goodbye && !c.broken; !clean || c.wrote { // a probe such as nbdinfo says nothing about the writer
+		c.share.interrupted.Store(!clean)
+	}
 	return c.ended
 }
 
@@ -116,8 +121,10 @@ func (c *conn) next() (*task, error) {
 		return nil, errRules
 	}
 	if r.cmd == cmdDisconnect {
+		c.goodbye = true
 		return nil, io.EOF
 	}
+	c.wrote = c.wrote || r.cmd == cmdWrite || r.cmd == cmdWriteZeroes || r.cmd == cmdTrim
 	code := c.check(r)
 	size := 0
 	if code == 0 {

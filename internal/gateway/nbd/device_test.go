@@ -87,7 +87,7 @@ func (d *fileDevice) Sync(ctx context.Context) error {
 
 // export shows the device under a name; opened and closed count.
 func (d *fileDevice) export(name string, opened, closed *atomic.Int64) Export {
-	return Export{Name: name, Open: func(context.Context) (Device, func(), error) {
+	return Export{Name: name, Open: func(context.Context, bool) (Device, func(), error) {
 		if opened != nil {
 			opened.Add(1)
 		}

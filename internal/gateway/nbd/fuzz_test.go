@@ -37,7 +37,7 @@ func FuzzConversation(f *testing.F) {
 	d := newFile(f, 1<<20)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		clients := 0
-		s, err := New(Config{Exports: []Export{{Name: "disk", Open: func(context.Context) (Device, func(), error) {
+		s, err := New(Config{Exports: []Export{{Name: "disk", Open: func(context.Context, bool) (Device, func(), error) {
 			clients++
 			return d, func() { clients-- }, nil
 		}}}})

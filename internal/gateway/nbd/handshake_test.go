@@ -190,7 +190,7 @@ func TestDeviceIsOpenedForTheFirstClientAndGivenUpAfterTheLast(t *testing.T) {
 }
 
 func TestAnExportThatCannotBeOpenedSaysWhy(t *testing.T) {
-	path, _ := start(t, Config{Exports: []Export{{Name: "x", Open: func(context.Context) (Device, func(), error) {
+	path, _ := start(t, Config{Exports: []Export{{Name: "x", Open: func(context.Context, bool) (Device, func(), error) {
 		return nil, nil, ashlar.E("open", ashlar.Busy, "x", errors.New("owned by gateway 7"))
 	}}}})
 	p := hello(t, path, 3)

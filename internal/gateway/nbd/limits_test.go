@@ -201,7 +201,7 @@ func TestStoppingDoesNotWaitForeverForADevice(t *testing.T) {
 	d := newFile(t, 1<<20)
 	var givenUp atomic.Bool
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(Config{Exports: []Export{{Name: "disk", Open: func(context.Context) (Device, func(), error) {
+		s, err := New(Config{Exports: []Export{{Name: "disk", Open: func(context.Context, bool) (Device, func(), error) {
 			return stuck{d}, func() { givenUp.Store(true) }, nil
 		}}}})
 		if err != nil {

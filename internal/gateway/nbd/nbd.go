@@ -58,7 +58,10 @@ type Export struct {
 	// Open returns the device, and how to give it up. It is called when a
 	// client comes and no other has the export open; the device is given up
 	// when its last client is gone.
-	Open func(ctx context.Context) (Device, func(), error)
+	//
+	// resume means that an earlier connection was interrupted. Its client may reconnect and
+	// resend old writes, so Open must fail if another writer has changed the device since.
+	Open func(ctx context.Context, resume bool) (Device, func(), error)
 }
 
 // Config is what a server offers, and to whom.

@@ -2,6 +2,7 @@ package nbd
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -13,6 +14,8 @@ type share struct {
 	// at what is below. It is a channel so that waiting for it can end.
 	turn chan struct{}
 	now  *opened // nil: nobody has it open
+	// interrupted is set from an unexpected end of a connection until a writer has disconnected cleanly.
+	interrupted atomic.Bool
 }
 
 // opened is a device and how many clients use it.
@@ -33,7 +36,7 @@ func (s *share) open(ctx context.Context) (*opened, error) {
 		return nil, ashlar.E("open", ashlar.Timeout, s.Name, ctx.Err())
 	}
 	if s.now == nil {
-		dev, giveUp, err := s.Open(ctx)
+		dev, giveUp, err := s.Open(ctx, s.interrupted.Load())
 		if err != nil {
 			return nil, err
 		}
@@ -59,6 +62,7 @@ func (s *share) close(o *opened) {
 // drop makes the next client open the device anew. Those who have it keep it
 // until they notice that it is lost.
 func (s *share) drop(o *opened) {
+	s.interrupted.Store(true)
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
 	if s.now == o {

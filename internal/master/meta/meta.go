@@ -163,11 +163,21 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
 		return changeBucket(tx, &ns, &call)
 	}
-	if _, ok := o.Body.(*wire.RestoreTrash); ok { // it has many steps too, and may restore objects
+	switch m := o.Body.(type) {
+	case *wire.RestoreTrash: // it has many steps too, and may restore objects
 		return changeBucket(tx, &ns, &call)
+	case *wire.GetImageWriter:
+		w, err := loadImageWriter(tx, m.Inode)
+		return w, "", err
+	case *wire.SetImageWriter:
+		note, err := setImageWriter(tx, env, m)
+		return &wire.Empty{}, note, err
 	}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
 	if handled {
+		if err == nil && o.OldImageWriter {
+			err = noteOldImageWriter(tx, o)
+		}
 		return reply, note, err
 	}
 	if reply, note, handled, err = evaluateLock(tx, env, o); handled {

@@ -96,6 +96,15 @@ func (c *check) opens(m *wire.Open) {
 	c.uses(m.Inode, m.Write || m.Truncate)
 }
 
+// setsImageWriter allows the owner of an image, and a client that may write to a file.
+func (c *check) setsImageWriter(m *wire.SetImageWriter) {
+	if _, image := c.imagePool(m.Inode); image {
+		c.opens(&wire.Open{Inode: m.Inode, Write: true})
+	} else {
+		c.writes(m.Inode)
+	}
+}
+
 // shielded tells whether a file in an answer is of an image or a snapshot that is not to be written.
 func (c *check) shielded(reply wire.Message, a *ashlar.Attr) bool {
 	if a != nil && wire.InSnapshot(a.Inode) {

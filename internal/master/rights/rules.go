@@ -101,6 +101,10 @@ var _ = []bool{
 		}
 	}),
 
+	// Writer records of images.
+	allow(inSession, func(c *check, m *wire.GetImageWriter) { c.sees(m.Inode) }),
+	allow(inSession, (*check).setsImageWriter),
+
 	// Volume snapshots.
 	allow(alone|inSession, func(c *check, m *wire.ListSnapshots) { c.seesVolume(m.Volume) }),
 	allow(inSession, (*check).createsSnapshot),

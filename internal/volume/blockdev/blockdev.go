@@ -142,15 +142,6 @@ func (d *Device) End() { d.end(errEnded) }
 // Ended is closed when the device can not be used any more.
 func (d *Device) Ended() <-chan struct{} { return d.ctx.Done() }
 
-// SyncOwnWrites is Sync if something was written here since the last Sync. A device that has
-// ended cannot sync: its user has been told, and the chunkservers write its data back.
-func (d *Device) SyncOwnWrites(ctx context.Context) error {
-	if d.ctx.Err() != nil || !d.dirty.any() && len(d.syncing) == 0 { // a Sync in progress may fail
-		return nil
-	}
-	return d.Sync(ctx)
-}
-
 // Close waits until nothing is being written any more, or ctx ends, and ends the
 // use of the device. Only if it returns nil may another own it before the
 // session ends.

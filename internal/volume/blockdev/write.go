@@ -245,13 +245,6 @@ func (y *dirty) wrote(l *ashlar.Layout, off, n uint64) {
 	}
 }
 
-// any tells whether a write was noted since the last Sync.
-func (y *dirty) any() bool {
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	return len(y.groups) > 0
-}
-
 // take returns what is to be synced, and forgets it.
 func (y *dirty) take(l *ashlar.Layout) []ashlar.PGID {
 	y.mu.Lock()

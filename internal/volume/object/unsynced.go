@@ -79,18 +79,28 @@ func (s *Store) syncGroup(ctx context.Context, ref *Ref, id ashlar.PGID) error {
 	if err := s.run(ctx, ref, id, r); err != nil || was.epoch == 0 {
 		return err
 	}
-	q := &lossRequest{store: s}
+	var loss ashlar.Epoch
 	if was.epoch < r.epoch {
-		// An older release does not record losses.
-		if err := s.run(ctx, ref, id, q); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		var err error
+		if loss, err = s.LastLoss(ctx, id); err != nil {
 			return err
 		}
 	}
 	ref.Unsynced.synced(was, r.epoch)
-	if was.epoch < q.reply.Epoch {
+	if was.epoch < loss {
 		return ashlar.E("sync", ashlar.IO, fmt.Sprintf("pg %d", id), ErrUnsyncedLost)
 	}
 	return nil
+}
+
+// LastLoss returns the epoch in which a group resumed after it had last lost unsynced writes, or 0.
+func (s *Store) LastLoss(ctx context.Context, id ashlar.PGID) (ashlar.Epoch, error) {
+	q := &lossRequest{store: s}
+	err := s.run(ctx, new(Ref), id, q)
+	if errors.Is(err, ashlar.Unsupported) { // an older release does not record losses
+		return 0, nil
+	}
+	return q.reply.Epoch, err
 }
 
 type lossRequest struct {

@@ -107,6 +107,7 @@ func bitsOf(p ModePage) []bit {
 //	(6):  0  MODE DATA LENGTH (1) | medium type (1) | WP 80h, DPOFUA 10h | block descriptor length (1)
 //	(10): 0  MODE DATA LENGTH (2) | medium type (1) | WP, DPOFUA (1) | LONGLBA (1) | 0 | block descriptor length (2)
 func (t *Task) modeSense() *fault {
+	t.unit.lossReports.attached(t.nexus.id.Initiator)
 	cdb := t.cmd.CDB
 	short := cdb[0]>>5 == 0
 	control, page, subpage := cdb[2]>>6, cdb[2]&0x3f, cdb[3]

@@ -79,7 +79,7 @@ func (t *Task) zero(ranges ...extent) *fault {
 	if !t.writeThrough() {
 		return nil
 	}
-	return failed(t.ctx, t.medium.dev.Sync(t.ctx), true)
+	return t.flush()
 }
 
 // joined makes one range of those that touch each other: every copy is told of each, and

@@ -163,7 +163,7 @@ func (t *Task) synchronize() *fault {
 	if _, f := t.extentOf(); f != nil {
 		return f
 	}
-	return failed(t.ctx, t.medium.dev.Sync(t.ctx), true)
+	return t.flush()
 }
 
 // atomically performs f on a range while no write comes into it.

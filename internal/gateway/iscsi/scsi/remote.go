@@ -119,6 +119,7 @@ func (u *Unit) SetRemote(ctx context.Context, r Remote) error {
 		return err
 	}
 	u.changes.Renew()
+	u.lossReports.reset()
 	u.remote.Store(nil)
 	return nil
 }

@@ -25,8 +25,8 @@ func (t *Task) startStop() *fault {
 		return nil
 	}
 	if !start && cdb[4]&0x04 == 0 { // NO_FLUSH
-		if err := t.medium.dev.Sync(t.ctx); err != nil {
-			return failed(t.ctx, err, true)
+		if f := t.flush(); f != nil {
+			return f
 		}
 	}
 	if !eject {

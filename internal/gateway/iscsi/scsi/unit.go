@@ -85,6 +85,9 @@ type Unit struct {
 	changing chan struct{} // holds a token while the State is changed
 	changes  Regions       // of the State, which counts as one block
 
+	flushing    chan struct{} // full during a flush, so that none succeeds before a loss is counted
+	lossReports lossReports
+
 	mu    sync.Mutex // guards what follows, and the order of States
 	paths map[*path]struct{}
 	owed  []NexusID // gone, and the Keeper could not be told
@@ -129,7 +132,7 @@ func NewUnit(ctx context.Context, cfg Config, dev Device) (*Unit, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &Unit{keeper: cfg.Keeper, changing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
+	u := &Unit{keeper: cfg.Keeper, changing: make(chan struct{}, 1), flushing: make(chan struct{}, 1), paths: map[*path]struct{}{}}
 	u.config.Store(cfg.withDefaults())
 	if u.keeper == nil {
 		u.keeper = new(MemoryKeeper)

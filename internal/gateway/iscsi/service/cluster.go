@@ -90,7 +90,7 @@ func (s session) Describe(ctx context.Context, source string) (About, error) {
 // Open implements Cluster.
 func (s session) Open(ctx context.Context, source, uuid string, readOnly bool) (Image, error) {
 	if !readOnly {
-		i, err := s.OpenImage(ctx, source, client.OpenImage{Wait: true, UUID: uuid})
+		i, err := s.OpenImage(ctx, source, client.OpenImage{Wait: true, UUID: uuid, Remote: true})
 		if err != nil {
 			return nil, err
 		}

@@ -155,6 +155,7 @@ const (
 	KindBackfill       Kind = 0x5f // summarized directory -> the first name that may still lack its summary
 
 	KindDelegations Kind = 0x7f // inode -> its NFS read delegations
+	KindImageWriter Kind = 0xa8 // inode -> the last owner that wrote to it as an image
 )
 
 // The counters. Each is the next id to give out.
@@ -287,6 +288,9 @@ func Share(ino ashlar.Inode) []byte { return u64key(KindShare, ino, 0) }
 
 // Delegations lists the NFS read delegations of a file.
 func Delegations(ino ashlar.Inode) []byte { return u64key(KindDelegations, ino, 0) }
+
+// ImageWriter is the last writer of a file that holds an image.
+func ImageWriter(ino ashlar.Inode) []byte { return u64key(KindImageWriter, ino, 0) }
 
 // Delegating is present once all masters support NFS delegations.
 func Delegating() []byte { return make0(KindDelegating, 0) }

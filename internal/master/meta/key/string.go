@@ -52,7 +52,7 @@ var shapes = map[Kind]shape{
 	KindSaved: {"saved", "81s"}, KindSavedIndex: {"saved-index", "4881s"}, KindRetained: {"retained", "8"},
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"},
 
-	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"},
+	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -161,6 +161,10 @@ func (o *op) destroy(i *Inode) {
 	o.setHold(i, hold{})
 	if i.Attr.Type == ashlar.TypeDir {
 		o.endSummarized(ino)
+	} else if o.known == nil {
+		if _, ok := o.tx.Get(key.ImageWriter(ino)); ok {
+			o.tx.Delete(key.ImageWriter(ino))
+		}
 	}
 	if i.Xattrs > 0 {
 		o.deleteXattrs(ino, xattrsAtOnce)

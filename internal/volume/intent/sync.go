@@ -1,0 +1,173 @@
+package intent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Sync syncs the device. It fails once with [object.ErrUnsyncedLost] if writes of this or an earlier
+// owner may be lost.
+func (l *Log) Sync(ctx context.Context) error {
+	if err := l.sync(ctx, foreground); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lost := l.lost
+	l.lost = nil
+	return lost
+}
+
+// caller says who waits for a sync.
+type caller bool
+
+const (
+	foreground caller = false
+	background caller = true
+)
+
+// sync syncs the device, and notes a loss in l.lost instead of returning it. In the background it also
+// notes other I/O errors, because a file reports a failed write only once.
+func (l *Log) sync(ctx context.Context, by caller) error {
+	select {
+	case l.syncing <- struct{}{}:
+		defer func() { <-l.syncing }()
+	case <-ctx.Done():
+		return ashlar.E("sync", ashlar.Canceled, "", ctx.Err())
+	}
+	l.mu.Lock()
+	ended, inherited := l.ended, l.inherited
+	l.mu.Unlock()
+	for {
+		err := l.o.Device.Sync(ctx)
+		if err == nil {
+			err = l.checkInherited(ctx, inherited)
+		}
+		lost := errors.Is(err, object.ErrUnsyncedLost)
+		l.mu.Lock()
+		if lost || by == background && l.lost == nil && errors.Is(err, ashlar.IO) {
+			l.lost = err
+		} else if err == nil {
+			l.synced, l.inherited = ended, nil
+		}
+		l.mu.Unlock()
+		if !lost {
+			return err
+		}
+		inherited = nil // sync again, because the loss in one group may hide a failure in another
+	}
+}
+
+// checkInherited fails with ErrInherited if a group has lost unsynced writes since the given epoch.
+func (l *Log) checkInherited(ctx context.Context, since []wire.GroupEpoch) error {
+	for _, g := range since {
+		switch loss, err := l.o.LastLoss(ctx, g.Group); {
+		case errors.Is(err, object.ErrGroupGone): // reads of its data fail
+		case err != nil:
+			return err
+		case loss > g.Epoch:
+			return ashlar.E("sync", ashlar.IO, fmt.Sprintf("pg %d", g.Group), ErrInherited)
+		}
+	}
+	return nil
+}
+
+// Close syncs the writes of this owner, and clears the record if nothing was lost. It returns the loss of
+// those writes. The next owner reports it again, because a server that closes an image has no client to tell.
+func (l *Log) Close(ctx context.Context) error {
+	if l.deviceEnded() {
+		return nil
+	}
+	l.mu.Lock()
+	unsynced := l.covered != 0 && l.synced != l.begun
+	l.mu.Unlock()
+	if unsynced {
+		if err := l.sync(ctx, foreground); err != nil {
+			return err
+		}
+	}
+	_ = l.clear() // an outdated record is safe
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lost != nil && !errors.Is(l.lost, ErrInherited) {
+		return l.lost
+	}
+	return nil
+}
+
+// maintain keeps the record from describing writes that are long synced, which would cause needless errors.
+// It ignores failures: an outdated record is safe, and the next round tries again.
+func (l *Log) maintain() {
+	var begun uint64
+	for clock.Sleep(l.ctx, l.o.Clock, checkEvery) {
+		l.mu.Lock()
+		idle := l.begun == begun && l.ended == begun
+		begun = l.begun
+		covered, inherited, unsynced := l.covered != 0, len(l.inherited) > 0, l.synced != begun
+		l.mu.Unlock()
+		if covered && !idle {
+			_ = l.advance()
+		} else if needsSync := inherited || covered && unsynced; !needsSync || l.sync(l.ctx, background) == nil {
+			_ = l.clear()
+		}
+		l.storing.Lock()
+		if l.refused && !idle { // the administrator may have finished the upgrade
+			_ = l.store(l.record)
+		}
+		l.storing.Unlock()
+	}
+}
+
+// clear records that all writes are synced, if they are and no loss is unreported.
+func (l *Log) clear() error {
+	l.storing.Lock()
+	defer l.storing.Unlock()
+	l.mu.Lock()
+	clean := l.lost == nil && len(l.inherited) == 0 && (l.covered == 0 || l.synced == l.begun)
+	if clean {
+		l.covered = 0 // the next write waits for l.storing
+	}
+	l.mu.Unlock()
+	if !clean || len(l.record.Unsynced) == 0 {
+		return nil
+	}
+	return l.store(wire.ImageWriter{ID: l.record.ID})
+}
+
+// advance raises the recorded epochs of a busy image. Otherwise a loss that was reported long ago, or that
+// affected none of its writes, would fail a flush after an ordinary failover.
+func (l *Log) advance() error {
+	l.storing.Lock()
+	was := l.record.Unsynced
+	l.storing.Unlock()
+	now, err := l.epochs()
+	if err != nil || slices.Equal(now, was) {
+		return err
+	}
+	// Later writes have at least these epochs. Wait for the earlier ones, and sync them.
+	l.mu.Lock()
+	earlier := l.writes
+	l.writes = new(sync.WaitGroup)
+	l.mu.Unlock()
+	earlier.Wait()
+	if err := l.sync(l.ctx, background); err != nil {
+		return err
+	}
+	l.storing.Lock()
+	defer l.storing.Unlock()
+	l.mu.Lock()
+	lost := l.lost != nil
+	l.mu.Unlock()
+	if lost || !slices.Equal(l.record.Unsynced, was) {
+		return nil
+	}
+	return l.store(wire.ImageWriter{ID: l.id, Boot: l.origin(), Unsynced: now})
+}
