@@ -60,6 +60,9 @@ type S3Key struct {
 	// CreateIn is a directory, as VOLUME:/path, in which the key may create buckets through the
 	// S3 API. The key has all rights on those buckets.
 	CreateIn string `json:"create_in,omitempty"`
+	// DataOnly keeps the key from changing the configuration of any bucket, whatever a policy allows.
+	// Its first use needs 0.12.0 on all nodes, and ends the option to downgrade them.
+	DataOnly bool `json:"data_only,omitempty"`
 	// BypassGovernance allows the key to delete objects under governance retention.
 	BypassGovernance bool      `json:"bypass_governance"`
 	Created          time.Time `json:"created"`    // time of creation
@@ -94,6 +97,13 @@ func (k *S3Key) Prefixes(b *Bucket) (prefixes []string) {
 		}
 	}
 	return prefixes
+}
+
+// Configures reports whether the key can change the settings, policy and rules of a bucket without the
+// help of a policy.
+func (k *S3Key) Configures() bool {
+	whole := func(entry string) bool { return !strings.Contains(entry, "/") }
+	return !k.ReadOnly && !k.DataOnly && (k.CreateIn != "" || slices.ContainsFunc(k.Buckets, whole))
 }
 
 // Admits reports whether a client at addr may use the key.
@@ -147,6 +157,9 @@ func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string
 	if len(value) > wire.DocumentMax {
 		return "", ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the buckets and prefixes of a key must fit into %d bytes", wire.DocumentMax))
 	}
+	if err := c.activateRights(ctx, k); err != nil {
+		return "", err
+	}
 	return secret, c.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value})
 }
 
@@ -181,8 +194,19 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 				return err
 			}
 		}
-		return c.resolveBuckets(ctx, k)
+		if err := c.resolveBuckets(ctx, k); err != nil {
+			return err
+		}
+		return c.activateRights(ctx, k)
 	})
+}
+
+// activateRights excludes the gateways that would ignore a restriction of a key.
+func (c *Conn) activateRights(ctx context.Context, k *S3Key) error {
+	if !k.DataOnly {
+		return nil
+	}
+	return c.activate(ctx, "restrict a key to data", wire.CapabilityS3Rights)
 }
 
 // checkCredentials checks the access key and the secret that come from another S3 server, if any.
@@ -215,6 +239,8 @@ func (k *S3Key) check() error {
 		rule = "a prefix is empty; to allow a whole bucket, write its name without a slash"
 	case k.ReadOnly && (k.CreateIn != "" || k.BypassGovernance):
 		rule = "a read-only key can neither create buckets nor bypass governance retention"
+	case k.DataOnly && k.CreateIn != "":
+		rule = "a data-only key cannot create buckets"
 	case (k.UID == nil) != (k.GID == nil):
 		rule = "the user ID and the group ID must be set together"
 	case k.CreateIn != "" && (volume == "" || !strings.HasPrefix(dir, "/") || !utf8.ValidString(dir)):

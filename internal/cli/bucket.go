@@ -26,8 +26,8 @@ Every gateway serves every bucket, by default on port 9000 for HTTP and port
 key create --s3". For HTTPS, they also need the CA certificate that "ashlar
 trust authority" prints.`,
 		`  ashlar bucket create backups main:/backups
-  ashlar key create restic --s3 --bucket backups`,
-		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRemoveCmd(g))
+  ashlar key create restic --s3 --bucket backups --data-only`,
+		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketRemoveCmd(g))
 }
 
 func newBucketListCmd(g *global) *cobra.Command {

@@ -39,7 +39,7 @@ const bearerToken = "bearer token, if the server requires one"
 const (
 	backupFlagNames = "public-key every at time-zone keep full-every verify-every grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
-	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket uid gid create-in bypass-governance access-key"
+	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
 	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode time-machine time-machine-size option"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
@@ -83,6 +83,9 @@ var offers = map[string]offer{
 	"bucket list":   {grant: shows},
 	"bucket remove": {grant: destroys, flags: "force"},
 	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read policy-file remove-policy"},
+
+	"bucket retention set":    {grant: changes},
+	"bucket retention status": {grant: shows},
 
 	"console logout":      {grant: changes, silent: true},
 	"console read-only":   {grant: changes},
@@ -146,7 +149,7 @@ var offers = map[string]offer{
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: destroys, flags: "force unlisted"},
-	"key set":    {grant: changes, flags: "bucket read-only from uid gid create-in bypass-governance clear"},
+	"key set":    {grant: changes, flags: "bucket read-only data-only from uid gid create-in bypass-governance clear"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 

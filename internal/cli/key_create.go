@@ -42,7 +42,7 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 ` + s3KeyHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
   ashlar key create ops --admin --output ~/ashlar.toml
-  ashlar key create restic --s3 --bucket backups/host1/ --output restic.env
+  ashlar key create restic --s3 --bucket backups/host1/ --data-only --output restic.env
   ashlar key create team --s3 --create-in main:/buckets --uid 2001 --gid 2001`,
 		Args: args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {

@@ -22,11 +22,14 @@ const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. 
 key and the secret as shell commands, which you can also write to a file with
 --output. The secret is shown only once.
 
-An S3 key may use the buckets that you list with --bucket, and may also change
-their settings and policies. "--bucket BUCKET/PREFIX" allows only the objects
-whose names begin with PREFIX. "--bucket '*'" allows all present and future
-buckets. If you remove a bucket and reuse its name, create new keys for the new
-bucket.
+An S3 key may use the buckets that you list with --bucket. "--bucket
+BUCKET/PREFIX" allows only the objects whose names begin with PREFIX. "--bucket
+'*'" allows all present and future buckets. If you remove a bucket and reuse its
+name, create new keys for the new bucket.
+
+Give applications keys with --data-only. Otherwise a key for a whole bucket may
+also change its policy, lifecycle rules and versioning, and turn on object lock.
+After the first data-only key, you cannot downgrade below 0.12.0.
 
 File permissions also apply to S3 requests. By default, an S3 key acts as the
 user who owns the bucket's directory. Use --uid and --gid to choose another user.
@@ -43,7 +46,7 @@ terminal or standard input.
 
 // The flags of "key create" that apply to only one kind of key.
 var (
-	s3KeyFlags     = []string{"bucket", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
+	s3KeyFlags     = []string{"bucket", "data-only", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
 	clientKeyFlags = []string{"volume", "images", "squash", "admin", "encrypt"}
 )
 
@@ -60,6 +63,7 @@ func (o *s3KeyOptions) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "s3", false, "create an access key and a secret for the S3 API")
 	f.StringArrayVar(&o.key.Buckets, "bucket", nil, "with --s3: allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
+	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not configuring buckets")
 	f.StringVar(&o.uid, "uid", "", "with --s3: act as this numeric user `ID` (default: the owner of the bucket's directory)")
 	f.StringVar(&o.gid, "gid", "", "with --s3: act as this numeric group `ID`; required with --uid")
 	f.StringVar(&o.key.CreateIn, "create-in", "", "with --s3: allow creating buckets, as directories in `VOLUME:/PATH`")
@@ -207,6 +211,8 @@ func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
 	}
 	add(len(scope) > 0 && k.ReadOnly, "read %s", strings.Join(scope, " "))
 	add(len(scope) > 0 && !k.ReadOnly, "read and write %s", strings.Join(scope, " "))
+	add(k.Configures(), "configure buckets")
+	add(k.DataOnly, "data only")
 	add(k.CreateIn != "", "create buckets in %s", k.CreateIn)
 	add(len(owned) > 0, "manage its own buckets (%d)", len(owned))
 	add(k.BypassGovernance, "bypass governance retention")
@@ -231,6 +237,8 @@ type s3KeyEntry struct {
 	GID              *uint32  `json:"gid,omitempty"`
 	CreateIn         string   `json:"create_in,omitempty"`
 	BypassGovernance bool     `json:"bypass_governance"`
+	DataOnly         bool     `json:"data_only"`
+	Configures       bool     `json:"configures_buckets"`
 }
 
 // listS3Keys returns the entries of "key list" for the S3 keys.
@@ -251,7 +259,7 @@ func listS3Keys(ctx context.Context, a *admin.Conn) ([]keyEntry, error) {
 				Name: k.Name, ID: k.AccessKey, Volumes: []string{}, ReadOnly: k.ReadOnly, From: append([]netip.Prefix{}, k.From...),
 				Created: k.Created.Local(), By: k.By,
 			},
-			S3:     &s3KeyEntry{k.AccessKey, k.Buckets, k.UID, k.GID, k.CreateIn, k.BypassGovernance},
+			S3:     &s3KeyEntry{k.AccessKey, k.Buckets, k.UID, k.GID, k.CreateIn, k.BypassGovernance, k.DataOnly, k.Configures()},
 			rights: s3KeyRights(k, buckets),
 		}
 	}

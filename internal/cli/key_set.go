@@ -42,6 +42,7 @@ certificate. Create a new key and revoke the old one instead.
 	f, k := c.Flags(), &o.s3.key
 	f.StringArrayVar(&k.Buckets, "bucket", nil, "allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
 	f.BoolVar(&k.ReadOnly, "read-only", false, "allow only reads")
+	f.BoolVar(&k.DataOnly, "data-only", false, "allow using objects, but not configuring buckets")
 	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated")
 	f.StringVar(&o.s3.uid, "uid", "", "act as this numeric user `ID`")
 	f.StringVar(&o.s3.gid, "gid", "", "act as this numeric group `ID`; required with --uid")
@@ -96,6 +97,7 @@ func (o *keySetFlags) apply(c *cobra.Command, k *admin.S3Key) error {
 	setIfGiven(c, "bucket", &k.Buckets, given.Buckets)
 	setIfGiven(c, "bucket", &k.BucketIDs, nil) // the names mean today's buckets
 	setIfGiven(c, "read-only", &k.ReadOnly, given.ReadOnly)
+	setIfGiven(c, "data-only", &k.DataOnly, given.DataOnly)
 	setIfGiven(c, "from", &k.From, o.From)
 	setIfGiven(c, "uid", &k.UID, given.UID)
 	setIfGiven(c, "gid", &k.GID, given.GID)
@@ -110,6 +112,7 @@ func keySettings(k *admin.S3Key, buckets []admin.Bucket) settingValues {
 		"bucket": strings.Join(scope, " "), "own buckets": strings.Join(owned, " "), "create-in": k.CreateIn,
 		"from":      cmp.Or(strings.Trim(fmt.Sprint(k.From), "[]"), "any address"),
 		"read-only": strconv.FormatBool(k.ReadOnly), "bypass-governance": strconv.FormatBool(k.BypassGovernance),
+		"data-only": strconv.FormatBool(k.DataOnly),
 	}
 	if cred, asOwner := k.Cred(); !asOwner {
 		v["uid"], v["gid"] = fmt.Sprint(cred.UID), fmt.Sprint(cred.GID)

@@ -121,8 +121,13 @@ func (r *request) allows(c *bucketConfig, p permission) bool {
 // view checks a permission, and returns the bucket with the identity that the caller has for it.
 func (r *request) view(c *bucketConfig, p permission) (*bucket.Bucket, error) {
 	k := r.caller
-	if k != nil && k.ReadOnly && !strings.HasPrefix(p.action, "s3:Get") && !strings.HasPrefix(p.action, "s3:List") {
-		return nil, s3err.AccessDenied.New("Access Denied because the key is read-only.")
+	if k != nil && !strings.HasPrefix(p.action, "s3:Get") && !strings.HasPrefix(p.action, "s3:List") {
+		switch {
+		case k.ReadOnly:
+			return nil, s3err.AccessDenied.New("Access Denied because the key is read-only.")
+		case k.DataOnly && !changesData(p.action):
+			return nil, s3err.AccessDenied.New("Access Denied because the key is data-only, so it cannot configure buckets.")
+		}
 	}
 	decision, selected, err := r.decide(c, &p)
 	switch {
@@ -137,6 +142,11 @@ func (r *request) view(c *bucketConfig, p permission) (*bucket.Bucket, error) {
 		return r.conn.session.Bucket(c.ref(false), nobody), nil
 	}
 	return nil, errAccessDenied
+}
+
+// changesData reports whether an action changes objects or uploads, and not the configuration of their bucket.
+func changesData(action string) bool {
+	return strings.HasPrefix(action, actionPut) || strings.HasPrefix(action, actionDelete) || action == actionBypass || action == "s3:AbortMultipartUpload"
 }
 
 // grants reports whether the key has a permission without the help of a policy.

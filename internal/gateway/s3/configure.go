@@ -70,7 +70,8 @@ func (r *request) getLifecycle() error {
 		return s3err.NoSuchLifecycleConfiguration.New("The lifecycle configuration does not exist").With("BucketName", r.bucketName)
 	}
 	r.setTransitionMinimum()
-	return r.send(http.StatusOK, xmlType, []byte(r.config.Lifecycle))
+	rules, _ := lifecycle.Split(r.config.Lifecycle)
+	return r.send(http.StatusOK, xmlType, rules)
 }
 
 // setTransitionMinimum reports the default of a setting for transitions. There are no transitions, but
@@ -90,7 +91,9 @@ func (r *request) putLifecycle() error {
 		return err
 	}
 	r.setTransitionMinimum()
-	return r.configure(http.StatusOK, func(b *admin.Bucket) { b.Lifecycle = string(c.XML()) })
+	var user lifecycle.User
+	user.Cred, user.AsOwner = r.bucket.User()
+	return r.configure(http.StatusOK, func(b *admin.Bucket) { b.Lifecycle = c.Stored(user) })
 }
 
 // deleteLifecycle serves DeleteBucketLifecycle.

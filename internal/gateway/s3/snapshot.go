@@ -109,7 +109,8 @@ func parseBucket(_ *Config, d ashlar.Document) (*bucketConfig, error) {
 		c.cors, corsErr = cors.Parse([]byte(c.CORS))
 	}
 	if c.Lifecycle != "" {
-		c.lifecycle, lifecycleErr = lifecycle.Parse([]byte(c.Lifecycle))
+		rules, _ := lifecycle.Split(c.Lifecycle)
+		c.lifecycle, lifecycleErr = lifecycle.Parse(rules)
 	}
 	return c, errors.Join(policyErr, corsErr, lifecycleErr)
 }

@@ -57,6 +57,7 @@ var families = []family{
 	{prefix: "s3gateway/"},
 	{prefix: s3KeyPrefix, kind: wire.EventKey, quiet: []string{"name", "sealed", "bucket_ids", "created", "created_by"}},
 	{prefix: "s3lifecycle"},
+	{prefix: wire.RetentionDocument, kind: wire.EventBucket, label: "maximum retention"},
 	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
 	{prefix: "smb/nodes"},
 	{prefix: "smb/privilege/", kind: wire.EventSMB, label: "privileges of ", quiet: []string{"name"}},

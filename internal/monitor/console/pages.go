@@ -176,12 +176,13 @@ var pages = []*page{
 			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Revoke", "smb privilege revoke: {name}"}},
 		},
 	}},
-	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"New S3 key", "key create: --s3=true"}}, panels: []panel{
+	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
 		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},
+		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Limit the retention", "bucket retention set"}}},
 	}},
 	{
 		Path: "/bucket", Title: "Bucket", under: "/buckets",
-		actions: []action{{"New S3 key", "key create: --s3=true --bucket={}"}, {"Change", "bucket set: {}"}, {"Remove", "bucket remove: {}"}},
+		actions: []action{{"New S3 key", "key create: --s3=true --data-only=true --bucket={}"}, {"Change", "bucket set: {}"}, {"Remove", "bucket remove: {}"}},
 		panels:  []panel{{title: "Settings, keys and endpoints", command: "bucket info: {}", every: seldom}},
 	},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{

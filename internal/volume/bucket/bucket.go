@@ -15,6 +15,9 @@ type Bucket struct {
 	cred ashlar.Cred
 }
 
+// User returns the identity for file permissions. If asOwner is true, it is the owner of the bucket's directory instead.
+func (b *Bucket) User() (cred ashlar.Cred, asOwner bool) { return b.cred, b.ref.AsOwner }
+
 func (b *Bucket) object(ctx context.Context, m wire.Message) (*wire.BucketObject, error) {
 	out := new(wire.BucketObject)
 	if err := b.s.do(ctx, b.cred, m, out); err != nil {

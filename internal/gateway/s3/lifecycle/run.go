@@ -70,7 +70,7 @@ type objects interface {
 type runner struct {
 	Options
 	docs     ashlar.DocumentStore
-	open     func(context.Context, wire.BucketRef) (objects, error)
+	open     func(context.Context, wire.BucketRef, ashlar.Cred) (objects, error)
 	pageSize uint32
 
 	progress progress
@@ -90,12 +90,12 @@ func newRunner(o Options) *runner {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Day, o.Interval = cmp.Or(o.Day, Day), cmp.Or(o.Interval, defaultInterval)
 	r := &runner{Options: o, docs: plumbing.BucketConn(o.Store, nil), pageSize: wire.ObjectPageMax, seen: o.Clock.Now()}
-	r.open = func(ctx context.Context, ref wire.BucketRef) (objects, error) {
+	r.open = func(ctx context.Context, ref wire.BucketRef, cred ashlar.Cred) (objects, error) {
 		session, err := o.Store.Session(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return session.Bucket(ref, ashlar.Cred{}), nil
+		return session.Bucket(ref, cred), nil
 	}
 	return r
 }

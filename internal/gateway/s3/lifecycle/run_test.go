@@ -62,7 +62,7 @@ func (c shifted) AfterFunc(_ time.Duration, f func()) func() bool { return c.Clo
 
 func (w *world) runner(gateway string, ahead time.Duration) *runner {
 	r := newRunner(Options{Store: w.store, Gateway: gateway, Clock: shifted{clock.Real, ahead}})
-	r.pageSize, r.open = 2, func(context.Context, wire.BucketRef) (objects, error) { return w, nil }
+	r.pageSize, r.open = 2, func(context.Context, wire.BucketRef, ashlar.Cred) (objects, error) { return w, nil }
 	return r
 }
 

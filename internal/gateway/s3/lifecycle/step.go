@@ -82,11 +82,12 @@ func (r *runner) step(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	s := sweep{runner: r}
-	if s.rules, err = Parse([]byte(record.Lifecycle)); err != nil {
+	rules, user := Split(record.Lifecycle)
+	if s.rules, err = Parse(rules); err != nil {
 		return false, err
 	}
 	if m, needed := s.rules.listing(p.Position); needed {
-		if s.bucket, err = r.open(ctx, wire.BucketRef{Name: record.Name, ID: record.ID}); err != nil {
+		if s.bucket, err = r.open(ctx, wire.BucketRef{Name: record.Name, ID: record.ID, AsOwner: user.AsOwner}, user.Cred); err != nil {
 			return false, err
 		}
 		m.Limit, s.tagged = r.pageSize, m.Tags
@@ -142,8 +143,8 @@ func (s *sweep) visit(ctx context.Context, page *wire.ObjectPage) (more bool, er
 				deleted = true
 			case interrupted(ctx, err):
 				return false, err
-			case errors.Is(err, ashlar.Conflict), errors.Is(err, ashlar.NotExist), errors.Is(err, ashlar.NotOwner):
-				// The entry has changed, is gone, or is locked.
+			case errors.Is(err, ashlar.Conflict), errors.Is(err, ashlar.NotExist), errors.Is(err, ashlar.NotOwner), errors.Is(err, ashlar.Permission):
+				// The entry has changed, is gone, is locked, or belongs to another user.
 			default:
 				failure = cmp.Or(failure, fmt.Errorf("delete %q: %w", o.Key, err))
 			}

@@ -218,6 +218,8 @@ func (o *op) checkSettings(s *wire.BucketSettings) error {
 		s.DefaultYears > retentionYearsMax, s.DefaultDays > 365*retentionYearsMax:
 		return o.reject(ashlar.Invalid, fmt.Sprintf(
 			"a default retention requires object lock, a mode, and a period in either days or years, of at most %d years", retentionYearsMax))
+	case period && 365*s.DefaultYears+s.DefaultDays > o.retentionDaysMax():
+		return o.retentionTooLong()
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -36,9 +37,9 @@ type lister struct {
 	// unread lists the entries of the page that wait for readFiles.
 	unread []unreadFile
 
-	// lastDir and lastVisible remember the last result of visible.
-	lastDir     string
-	lastVisible bool
+	// lastDir and lastSlot remember the last result of directoryOf.
+	lastDir  string
+	lastSlot *slot
 }
 
 // listObjects evaluates wire.ListObjects.
@@ -51,7 +52,7 @@ func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	}
 	size := min(int(m.Limit)+2, b.steps(listBatchMax))
 	l := &lister{
-		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now}, lastVisible: true,
+		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now},
 		tree:     treeCursor{b: b, size: size, brief: m.Brief},
 		unmapped: indexCursor{b: b, kind: key.KindUnmapped, size: size, drained: b.Unmapped == 0 || m.Of == wire.ListUploads},
 		index:    indexCursor{b: b, kind: key.KindVersion, size: size, drained: b.Versions == 0 || m.Of == wire.ListCurrent},
@@ -125,7 +126,10 @@ func (l *lister) nextKey(lo string) (k listedKey, err error) {
 
 // visit lists a key or its common prefix, and returns the bound for the next key.
 func (l *lister) visit(k listedKey) (lo string, err error) {
-	if k.tree == nil && (k.unmapped == nil && !k.indexed || !l.visible(k.name)) {
+	if k.unmapped != nil && !l.shows(key.KindUnmapped, k.unmapped) {
+		k.unmapped = nil
+	}
+	if k.tree == nil && k.unmapped == nil && !(k.indexed && l.showsKey(k.name)) {
 		return k.name + "\x00", nil
 	}
 	if n := strings.Index(k.name[len(l.m.Prefix):], l.m.Delimiter); n >= 0 && l.m.Delimiter != "" {
@@ -152,18 +156,71 @@ func (l *lister) visit(k listedKey) (lo string, err error) {
 	return k.name + "\x00", l.listVersions(k)
 }
 
-// visible reports whether the caller may see a key that is only in an index. It may if it could
-// list a file at that path.
-func (l *lister) visible(name string) bool {
-	dir := name[:strings.LastIndexByte(name, '/')+1]
-	if l.cred.UID != 0 && dir != l.lastDir {
-		l.lastDir, l.lastVisible = dir, true
-		if dir != "" {
-			s, err := l.resolve(dir)
-			l.lastVisible = err == nil && l.may(s.dir(), mayRead|mayExec) == nil
+// directoryOf returns the slot of a key's directory, or nil if the caller may not list it.
+func (l *lister) directoryOf(name string) *slot {
+	if dir := name[:strings.LastIndexByte(name, '/')+1]; dir != l.lastDir {
+		s, err := l.resolve(dir)
+		if err != nil || l.may(s.dir(), mayRead|mayExec) != nil {
+			s = nil
+		}
+		l.lastDir, l.lastSlot = dir, s
+	}
+	return l.lastSlot
+}
+
+// unrestricted reports whether the caller may see all entries of a key without a check.
+func (l *lister) unrestricted(name string) bool {
+	return l.cred.UID == 0 || !strings.Contains(name, "/")
+}
+
+// shows reports whether the caller may see an entry of an index. It may if it could list a file at
+// that path, and in the entry's original directory.
+func (l *lister) shows(kind key.Kind, e *indexEntry) bool {
+	if l.unrestricted(e.key) {
+		return true
+	}
+	s := l.directoryOf(e.key)
+	if s == nil {
+		return false
+	}
+	i := l.fileOf(kind, e)
+	return i == nil || l.checkOrigin(s, i, mayRead) == nil
+}
+
+// fileOf returns the file of an entry, or nil for a delete marker.
+func (l *lister) fileOf(kind key.Kind, e *indexEntry) *Inode {
+	ino := key.Number(e.number) // of an upload
+	switch kind {
+	case key.KindUnmapped:
+		l.damage = cmp.Or(l.damage, key.Decode(e.value, &ino))
+	case key.KindVersion:
+		var old oldVersion
+		l.damage = cmp.Or(l.damage, key.Decode(e.value, &old))
+		ino = key.Number(old.Inode)
+	}
+	return l.inodeIfAny(ashlar.Inode(ino))
+}
+
+// showsKey reports whether the caller may see a key that has only old versions or uploads. Delete markers
+// have no origin, so the first files of the key decide.
+func (l *lister) showsKey(name string) bool {
+	const entriesMax = 16
+	if l.unrestricted(name) {
+		return true
+	}
+	s, hidden := l.directoryOf(name), false
+	if s == nil {
+		return false
+	}
+	lo, hi := key.IndexRange(l.index.kind, l.Root, name)
+	for _, e := range scanIndex(l.tx, lo, hi, entriesMax) {
+		if i := l.fileOf(l.index.kind, &e); i != nil {
+			if hidden = l.checkOrigin(s, i, mayRead) != nil; !hidden {
+				break
+			}
 		}
 	}
-	return l.lastVisible
+	return !hidden
 }
 
 func (l *lister) full() bool {
@@ -238,7 +295,7 @@ func (l *lister) listVersions(k listedKey) error {
 func (l *lister) listOld(name string, from uint64, below wire.VersionID, newest bool) error {
 	for e := l.index.seek(name, from); e != nil && e.key == name; e = l.index.seek(name, e.number+1) {
 		o, err := l.describeOld(e)
-		if err == nil && o.Version < below {
+		if err == nil && o.Version < below && l.shows(key.KindVersion, e) {
 			o.Latest = newest && o.Marker
 			err = l.emit(o)
 		}
@@ -279,6 +336,9 @@ func (l *lister) listUploads(name string) error {
 		}
 	}
 	for e := l.index.seek(name, from); e != nil && e.key == name; e = l.index.seek(name, e.number+1) {
+		if !l.shows(key.KindUpload, e) {
+			continue
+		}
 		var u upload
 		if err := key.Decode(e.value, &u); err != nil {
 			return err

@@ -1,6 +1,9 @@
 package namespace
 
 import (
+	"cmp"
+	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -22,11 +25,41 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 	return nil
 }
 
+// retentionDaysMax returns the longest retention period that the administrator allows.
+func (o *op) retentionDaysMax() uint32 {
+	var d key.DocumentRecord
+	var limit wire.RetentionLimit
+	ok, err := key.Load(o.tx, key.Document(wire.RetentionDocument), &d)
+	if ok && json.Unmarshal(d.Value, &limit) != nil {
+		err = o.reject(ashlar.Corrupt, "the maximum retention is unreadable")
+	}
+	o.damage = cmp.Or(o.damage, err)
+	return min(cmp.Or(limit.Days, wire.RetentionDaysMax), wire.RetentionDaysMax)
+}
+
+func (o *op) retentionTooLong() error {
+	return o.reject(ashlar.Invalid, fmt.Sprintf("the retention period exceeds the cluster's maximum of %d days; see `ashlar bucket retention`", o.retentionDaysMax()))
+}
+
+// latestUntil returns the end of the longest retention period that can begin now. The margin is for the clock of the client.
+func (b *bucketOp) latestUntil() int64 {
+	return b.lockTime + int64(b.retentionDaysMax())*int64(24*time.Hour) + int64(15*time.Minute)
+}
+
+// checkNewLock is checkLock for a new version.
+func (b *bucketOp) checkNewLock(l wire.ObjectLock) error {
+	if err := b.checkLock(l); err != nil || l.Until == 0 || l.Until <= b.latestUntil() {
+		return err
+	}
+	return b.retentionTooLong()
+}
+
 // newLock returns the lock of a new version. Its retention is the default of the bucket if the
 // request names none.
 func (b *bucketOp) newLock(l wire.ObjectLock) wire.ObjectLock {
 	if s := &b.Settings; l.Mode == wire.NoRetention && s.DefaultMode != wire.NoRetention {
 		l.Mode, l.Until = s.DefaultMode, time.Unix(0, b.lockTime).UTC().AddDate(int(s.DefaultYears), 0, int(s.DefaultDays)).UnixNano()
+		l.Until = min(l.Until, b.latestUntil()) // the maximum may have been lowered while the default was set
 	}
 	return l
 }
@@ -102,6 +135,9 @@ func (b *bucketOp) changedHold(h hold, m *wire.SetObject) (hold, error) {
 	}
 	if !m.SetRetention {
 		return h, nil
+	}
+	if (m.Lock.Until > h.Lock.Until || m.Lock.Mode != h.Lock.Mode) && m.Lock.Until > b.latestUntil() {
+		return h, b.retentionTooLong()
 	}
 	deadline := b.deadline(m.Lock)
 	switch {

@@ -26,7 +26,7 @@ func (b *bucketOp) openVersion(name string, id wire.VersionID) (*slot, *version,
 	v, err := b.findVersion(s, current, id)
 	switch {
 	case err != nil || v != nil:
-		return s, v, err
+		return s, v, cmp.Or(err, b.checkVersion(s, v, 0))
 	case id == wire.LatestVersion:
 		return nil, nil, b.fail(ashlar.NotExist, wire.SubjectKey)
 	}
@@ -35,7 +35,7 @@ func (b *bucketOp) openVersion(name string, id wire.VersionID) (*slot, *version,
 
 // getObject evaluates wire.GetObject.
 func (b *bucketOp) getObject(m *wire.GetObject) (*wire.BucketObject, error) {
-	_, v, err := b.openVersion(m.Key, m.Version)
+	s, v, err := b.openVersion(m.Key, m.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -46,6 +46,11 @@ func (b *bucketOp) getObject(m *wire.GetObject) (*wire.BucketObject, error) {
 	}
 	if err := b.may(i, mayRead); err != nil {
 		return nil, err
+	}
+	if s.file != nil && v.at == inVersions && !b.owns(i) { // a chmod of the file also protects its past
+		if err := b.may(s.file, mayRead); err != nil {
+			return nil, err
+		}
 	}
 	out.Inode, out.Content, out.Data = i.Attr.Inode, i.Attr.Version, i.Object
 	if m.PartTable && out.Info.Parts > 0 {
@@ -92,7 +97,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if m.Info.Upload != 0 {
 		err = b.completeUpload(m) // the lock was checked when the upload began
 	} else {
-		err = b.checkLock(m.Lock)
+		err = b.checkNewLock(m.Lock)
 	}
 	if err != nil {
 		return nil, err
@@ -235,7 +240,7 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 	if err != nil {
 		return err
 	}
-	if err := b.checkCondition(&m.If, v); err != nil || v == nil {
+	if err := cmp.Or(b.checkVersion(s, v, mayWrite), b.checkCondition(&m.If, v)); err != nil || v == nil {
 		return err
 	}
 	if m.Noncurrent && v.latest || m.OnlyVersion && len(current)+len(b.newestEntries(s.key, 2)) > 1 {

@@ -42,6 +42,8 @@ type slot struct {
 	mappable bool
 	// foreign reports that the path leads out of the bucket: see endsAt.
 	foreign bool
+	// keepOrigin is set by fitReturning.
+	keepOrigin bool
 
 	file     *Inode // the regular file at the path
 	entry    Dentry // of file
@@ -237,12 +239,18 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 	}
 	b.storeRecord(i, r)
 	if !s.mappable {
+		if !s.keepOrigin {
+			b.storeOrigin(s, i)
+		}
 		key.StoreNumber(b.tx, key.Indexed(key.KindUnmapped, b.Root, s.key, 0), i.Attr.Inode)
 		b.Unmapped++
 		h.Entries++
 		b.setHold(i, h)
 		b.put(i)
 		return nil
+	}
+	if h.Entries <= 1 { // the caller removes one entry
+		b.replaceXattr(i, originXattr, nil)
 	}
 	first := i.Attr.Nlink == 0
 	if first {

@@ -83,8 +83,15 @@ func (b *bucketOp) openUpload(ref *wire.UploadRef) (*upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = b.writableSlot(ref.Key)
-	return u, err
+	s, err := b.writableSlot(ref.Key)
+	if err != nil || b.cred.UID == 0 {
+		return u, err
+	}
+	staging, err := b.child(&Dentry{Inode: ref.Upload})
+	if err != nil {
+		return nil, err
+	}
+	return u, b.checkOrigin(s, staging, mayWrite)
 }
 
 // writableSlot returns the slot of a key, if the caller may write to its deepest directory.
@@ -102,7 +109,7 @@ func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(b.checkOwnKey(s), b.checkLock(m.Lock)); err != nil {
+	if err := cmp.Or(b.checkOwnKey(s), b.checkNewLock(m.Lock)); err != nil {
 		return nil, err
 	}
 	i, err := b.newFile(s.dir())
@@ -113,6 +120,7 @@ func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
 		return nil, err
 	}
 	i.Attr.Flags |= ashlar.WriteOnce
+	b.storeOrigin(s, i)
 	b.put(i)
 	u := &upload{Began: b.env.Now, Info: m.Info, Lock: m.Lock}
 	key.Store(b.tx, b.uploadKey(m.Key, i.Attr.Inode), u)

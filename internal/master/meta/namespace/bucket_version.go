@@ -213,7 +213,10 @@ func (b *bucketOp) newVersionID(name string) (wire.VersionID, error) {
 func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error) {
 	enabled := b.Settings.Versioning == wire.VersioningEnabled
 	for _, v := range slices.Backward(current) {
-		var err error
+		err := b.checkVersion(s, v, mayWrite)
+		if err != nil {
+			return 0, err
+		}
 		if v.id == wire.NullVersion && !enabled {
 			err = b.erase(s, v, false)
 		} else {
@@ -227,6 +230,9 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 		return b.newVersionID(s.key)
 	}
 	null, err := b.oldVersion(s.key, wire.NullVersion)
+	if err == nil {
+		err = b.checkVersion(s, null, mayWrite)
+	}
 	if null != nil && err == nil {
 		err = b.erase(s, null, false)
 	}
@@ -248,6 +254,9 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	}
 	if err != nil {
 		return err
+	}
+	if v.at != inUnmapped {
+		b.storeOrigin(s, i)
 	}
 	h := b.holdOf(i)
 	h.Entries++
@@ -375,7 +384,7 @@ func (b *bucketOp) promote(s *slot) error {
 		h.Frozen, v.inode.Attr.Flags = false, v.inode.Attr.Flags&^ashlar.WriteOnce
 		b.setHold(v.inode, h)
 	}
-	if err := b.fit(s, v.inode.Attr.Size, v.inode.Attr.IsWriteOnce()); err != nil {
+	if err := b.fitReturning(s, v.inode); err != nil {
 		return err
 	}
 	v.record.Version = v.id

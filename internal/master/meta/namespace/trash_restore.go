@@ -230,7 +230,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode) (wire.TrashResult, error)
 		return 0, err
 	}
 	r.takeOut(e, i, b.root)
-	if err := b.fit(s, i.Attr.Size, i.Attr.IsWriteOnce()); err != nil {
+	if err := b.fitReturning(s, i); err != nil {
 		return 0, err
 	}
 	if err := b.place(s, i, &record); err != nil {

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+func newBucketRetentionCmd(g *global) *cobra.Command {
+	return newNoun("retention", "limit how long S3 clients can lock objects",
+		`Nobody can delete an object that is locked in compliance mode, or its bucket or
+volume, until its retention period ends. The maximum retention limits that period
+in all buckets. It is 100 years unless you lower it.`,
+		"  ashlar bucket retention set 1y\n  ashlar bucket retention status", newBucketRetentionSetCmd(g), newBucketRetentionStatusCmd(g))
+}
+
+func newBucketRetentionSetCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "set MAXIMUM", Short: "set the maximum retention of new object locks",
+		Long: `Sets the longest retention period for new and extended object locks, in days (90d)
+or years (7y). Existing locks do not change.
+
+All nodes must run 0.12.0 or later, and you cannot downgrade them afterwards.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar bucket retention set 90d",
+		Args:    args(1, 1), ValidArgsFunction: cobra.FixedCompletions([]string{"90d", "1y", "10y", "100y"}, cobra.ShellCompDirectiveNoFileComp),
+		RunE: func(c *cobra.Command, a []string) error {
+			limit, err := parseRetention("compliance:" + strings.TrimSpace(a[0]))
+			if err != nil {
+				return usagef("invalid maximum retention %q: must be a number of days or years, such as 90d or 7y", a[0])
+			}
+			return g.admin(func(a *admin.Conn) error {
+				if err := a.SetMaxRetention(c.Context(), limit); err != nil {
+					return err
+				}
+				return printMaxRetention(c.Context(), g, a)
+			})
+		},
+	}
+}
+
+func newBucketRetentionStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "show the maximum retention of new object locks",
+		Long:    "Shows the longest retention period that a new object lock can have.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar bucket retention status",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin.Conn) error { return printMaxRetention(c.Context(), g, a) })
+		},
+	}
+}
+
+func printMaxRetention(ctx context.Context, g *global, a *admin.Conn) error {
+	days, err := a.MaxRetentionDays(ctx)
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, map[string]uint32{"max_days": days})
+	}
+	g.sayf("maximum retention of new object locks, in days: %d", days)
+	return nil
+}

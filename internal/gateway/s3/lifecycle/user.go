@@ -1,0 +1,45 @@
+package lifecycle
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Rules apply with the file permissions of the user who has set them. The stored document names that user in
+// a final comment. Older releases would drop a new field of the bucket's record when they change another one.
+
+const (
+	userComment  = "<!--apply as "
+	ownerComment = userComment + "owner-->"
+	idsComment   = userComment + "%d:%d-->"
+)
+
+// User is the identity with which rules apply. The zero value is root.
+type User struct {
+	Cred    ashlar.Cred
+	AsOwner bool // act as the owner of the bucket's directory instead
+}
+
+// Stored returns the document to store for rules that a user has set.
+func (c *Config) Stored(u User) string {
+	if u.AsOwner {
+		return string(c.text) + ownerComment
+	}
+	return string(c.text) + fmt.Sprintf(idsComment, u.Cred.UID, u.Cred.GID)
+}
+
+// Split is the inverse of [Config.Stored]. The rules of a release before 0.12.0 apply as root.
+func Split(stored string) (rules []byte, u User) {
+	i := strings.LastIndex(stored, userComment)
+	if i < 0 {
+		return []byte(stored), u
+	}
+	if u.AsOwner = stored[i:] == ownerComment; !u.AsOwner {
+		if _, err := fmt.Sscanf(stored[i:], idsComment, &u.Cred.UID, &u.Cred.GID); err != nil {
+			u.Cred = ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}
+		}
+	}
+	return []byte(stored[:i]), u
+}
