@@ -45,6 +45,18 @@ type TrashFilter struct {
 // path returns Path with a leading slash.
 func (f *TrashFilter) path() string { return "/" + strings.TrimPrefix(f.Path, "/") }
 
+// request returns the request for the first page of the filter's entries.
+func (f *TrashFilter) request(id ashlar.VolumeID) wire.ListTrash {
+	m := wire.ListTrash{Volume: id, Path: f.path()}
+	if !f.Since.IsZero() {
+		m.Since = f.Since.UnixNano()
+	}
+	if !f.Until.IsZero() {
+		m.Until = f.Until.UnixNano()
+	}
+	return m
+}
+
 // isAt reports whether an entry has the filter's own path, with or without a trailing slash.
 func (f *TrashFilter) isAt(e *wire.TrashEntry) bool {
 	return e.Path == f.path() || e.Path+"/" == f.path()
@@ -97,6 +109,8 @@ type TrashRestore struct {
 	SkippedPaths []string `json:"skipped_paths,omitempty"` // the first ten of them
 	// Purged counts the entries that were deleted permanently while the restore was running.
 	Purged uint64 `json:"purged"`
+	// Missing is a lower bound for the selected entries that had been purged before the restore began.
+	Missing uint64 `json:"missing"`
 	// Damaged counts the restored files that have lost data.
 	Damaged uint64 `json:"damaged"`
 }
@@ -124,14 +138,7 @@ func (c *Conn) SetTrashRetention(ctx context.Context, volume string, retention t
 // trashEntries yields the selected entries, newest first.
 func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilter) iter.Seq2[*wire.TrashEntry, error] {
 	return func(yield func(*wire.TrashEntry, error) bool) {
-		m := wire.ListTrash{Volume: id, Path: f.path()}
-		if !f.Since.IsZero() {
-			m.Since = f.Since.UnixNano()
-		}
-		if !f.Until.IsZero() {
-			m.Until = f.Until.UnixNano()
-		}
-		for {
+		for m := f.request(id); ; {
 			var page wire.TrashPage
 			if err := c.trashDo(ctx, new(m), &page); err != nil {
 				yield(nil, err)
@@ -264,6 +271,9 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 		err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("the trash has no matching entry"))
 		return done, cmderr.Hintf(err, "`ashlar trash list %s` lists the trash of the volume", f.Volume)
 	}
+	if done.Missing, err = c.countMissing(ctx, job, f, o.To != "" || f.ID != 0); err != nil {
+		return done, err
+	}
 	err = c.runTrashJob(ctx, job, func(b wire.TrashBatch) wire.Message {
 		m := &wire.RestoreTrash{TrashBatch: b}
 		if b.Total > 0 {
@@ -272,6 +282,27 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 		return m
 	}, done.add, o.Progress)
 	return done, err
+}
+
+// countMissing counts the purged entries that a filter would have selected. With oneTree, it counts only
+// those below the job's own directories.
+func (c *Conn) countMissing(ctx context.Context, job *trashJob, f TrashFilter, oneTree bool) (missing uint64, err error) {
+	var gaps wire.TrashGaps
+	if err := c.trashDo(ctx, &wire.ListTrashGaps{ListTrash: f.request(job.volume)}, &gaps); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		return 0, err
+	}
+	own := map[ashlar.Inode]bool{}
+	for _, e := range job.entries {
+		if e.Type == ashlar.TypeDir {
+			own[e.Inode] = true
+		}
+	}
+	for _, g := range gaps.List {
+		if !oneTree || own[g.Dir] {
+			missing += g.Entries
+		}
+	}
+	return missing, nil
 }
 
 func (r *TrashRestore) add(e *wire.TrashEntry, result wire.TrashResult) {

@@ -10,6 +10,8 @@ import (
 	"os"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // ExportImageDiff writes the changes between two snapshots of an image to w as a diff file. Use it
@@ -54,7 +56,10 @@ func (c *Client) exportDiff(ctx context.Context, from, to string, f func(older, 
 	if err != nil {
 		return err
 	}
-	return errors.Join(f(older, newer, d), newer.Close(ctx), older.Close(ctx))
+	if err = state.CheckBase(ctx, c.do, from, &wire.CheckBase{Inode: older.inode}); err == nil {
+		err = f(older, newer, d)
+	}
+	return errors.Join(err, newer.Close(ctx), older.Close(ctx))
 }
 
 // partDiff is what a file has of changes.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -332,15 +333,19 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	} else {
 		live, err = v.resolve(v.ctx, dst, false)
 	}
+	needsParents := errors.Is(err, ashlar.NotExist) && (dst == name || o.MakeParents)
+	if err == nil && live.exists && !o.Overwrite {
+		err = refuse(ashlar.Exist)
+	} else if err == nil || needsParents {
+		err = state.ReportRestore(v.ctx, v.c.do, wire.ReportRestore{Source: from.String() + ":" + path.Join("/", name), Target: v.Name() + ":" + path.Join("/", dst)})
+	}
 	switch {
-	case errors.Is(err, ashlar.NotExist) && (dst == name || o.MakeParents):
-		return v.restoreWithParents(past, &a, name, dst, o.Restored)
 	case err != nil:
 		return pathError("restore", dst, err)
+	case needsParents:
+		return v.restoreWithParents(past, &a, name, dst, o.Restored)
 	case !live.exists:
 		return v.restoreNew(&a, name, dst, o.Restored)
-	case !o.Overwrite:
-		return pathError("restore", dst, refuse(ashlar.Exist))
 	}
 	s := v.newSnapshot(o.Restored)
 	s.overwrite = true

@@ -73,7 +73,7 @@ var offers = map[string]offer{
 
 	"backup add":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
 	"backup remove":  {grant: destroys},
-	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file", silent: true},
+	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file"},
 	"backup run":     {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
 	"backup set":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
 	"backup status":  {grant: shows},
@@ -210,7 +210,7 @@ var offers = map[string]offer{
 	"snapshot create":          {grant: operates},
 	"snapshot delete":          {grant: destroys, flags: "force"},
 	"snapshot list":            {grant: shows, flags: "space"},
-	"snapshot restore":         {grant: destroys, flags: "to overwrite", silent: true},
+	"snapshot restore":         {grant: destroys, flags: "to overwrite"},
 	"snapshot rollback":        {grant: destroys, flags: "save-as force", undoable: true},
 	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
 	"snapshot schedule list":   {grant: shows},

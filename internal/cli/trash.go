@@ -211,6 +211,9 @@ func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg,
 		case err != nil:
 		case done.Purged > 0:
 			err = failf(ashlar.IO, "cannot restore %s: they were purged from the trash during the restore; `ashlar events --kind trash` shows why", entriesText(done.Purged))
+		case done.Missing > 0:
+			err = hintf(failf(ashlar.IO, "the restore is incomplete: the trash had already purged at least %s below %s", entriesText(done.Missing), f),
+				"restore the missing files from a snapshot or a backup; `ashlar events --kind trash` shows early purges")
 		case done.Restored == 0 && done.Skipped > 0:
 			err = failf(ashlar.Exist, "cannot restore %s: the path of every matching entry is in use", f)
 		}
@@ -228,6 +231,7 @@ func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore)
 		if more := done.Skipped - uint64(len(done.SkippedPaths)); more > 0 {
 			g.sayf("  and %d more", more)
 		}
+		g.sayf("a directory counts as in use if more users can enter it than the deleted one; --to restores to another path")
 	}
 	if done.Damaged > 0 {
 		g.sayf("warning: %d of the restored files had data in a placement group that was given up; `ashlar lost history` shows the loss", done.Damaged)

@@ -166,6 +166,11 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	if err := r.matchFiles(ctx, now, groups, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, firstLayer)); err != nil {
 		return nil, err
 	}
+	if p := &r.report; len(p.Changes)+len(p.MissingDisks)+p.OutdatedGroups > 0 {
+		if err := key.NoteRecovery(tx, 0); err != nil {
+			return nil, err
+		}
+	}
 	r.report.Applied = true
 	members := r.newMembers(now)
 	return members, errors.Join(r.noteTrash(), r.record(now), tx.Flush())

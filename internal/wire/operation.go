@@ -142,7 +142,7 @@ func Changes(m Message) bool {
 		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
 		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
 		return true
-	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume, *SetImageWriter:
+	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume, *SetImageWriter, *ReportRestore:
 		return true
 	case *Open:
 		return m.Truncate

@@ -13,6 +13,8 @@ const (
 	kindTrashResults  Kind = 925
 	kindRestoreVolume Kind = 926
 	kindEraseVolume   Kind = 927
+	kindListTrashGaps Kind = 928 // since 0.12.0
+	kindTrashGaps     Kind = 929
 )
 
 var (
@@ -24,12 +26,15 @@ var (
 	_ = register[TrashResults]()
 	_ = register[RestoreVolume]()
 	_ = register[EraseVolume]()
+	_ = register[ListTrashGaps]()
+	_ = register[TrashGaps]()
 )
 
 // Limits of these messages.
 const (
 	TrashPageMax  = 4096 // entries in one TrashPage
 	TrashBatchMax = 512  // entries in one TrashBatch
+	TrashGapsMax  = 1024 // directories whose purged entries a volume counts
 	trashPathMax  = 2 * ashlar.PathMax
 )
 
@@ -204,3 +209,32 @@ func (*EraseVolume) Kind() Kind { return kindEraseVolume }
 
 // Fields implements Message.
 func (m *EraseVolume) Fields(c *Codec) { U32(c, &m.Volume) }
+
+// ListTrashGaps asks for the purged entries that a restore of a selection would miss. It ignores Before.
+// Answer: TrashGaps.
+type ListTrashGaps struct{ ListTrash }
+
+// Kind implements Message.
+func (*ListTrashGaps) Kind() Kind { return kindListTrashGaps }
+
+// TrashGap counts the purged entries below a directory.
+type TrashGap struct {
+	Dir     ashlar.Inode
+	Entries uint64
+}
+
+// TrashGaps answers ListTrashGaps.
+type TrashGaps struct {
+	List []TrashGap
+}
+
+// Kind implements Message.
+func (*TrashGaps) Kind() Kind { return kindTrashGaps }
+
+// Fields implements Message.
+func (m *TrashGaps) Fields(c *Codec) {
+	List(c, &m.List, TrashGapsMax, func(c *Codec, g *TrashGap) {
+		U64(c, &g.Dir)
+		U64(c, &g.Entries)
+	})
+}

@@ -59,10 +59,15 @@ func (r *run) backup(ctx context.Context, s State) error {
 	if err != nil {
 		return err
 	}
+	valid, err := unchanged(ctx, src, snapshots)
+	if err != nil {
+		return err
+	}
 	noteLost := func(s *State) { s.setDamage(summarize(slices.Concat(s.Damage, lost))) }
 	warning := s.damageWarning(lost)
 	noteLost(&s)
-	pending := r.choosePending(&s, snapshots, backups)
+	pending := r.choosePending(&s, valid, backups)
+	pending.Full = pending.Full || len(valid) < len(snapshots)
 	pending.Warning = warning
 	if err := r.update(ctx, func(s *State) {
 		noteLost(s)

@@ -28,6 +28,8 @@ type source interface {
 	snapshots(ctx context.Context) ([]stream.Snapshot, error)
 	createSnapshot(ctx context.Context, name string) error
 	deleteSnapshot(ctx context.Context, name string) error
+	// checkBase is [stream.CheckVolumeBase]. It ignores a missing snapshot.
+	checkBase(ctx context.Context, name string) error
 	// open returns the changes between two snapshots, or the whole snapshot if from is empty.
 	open(ctx context.Context, from, to string) (openStream, error)
 }
@@ -54,6 +56,18 @@ func deleteExcept(ctx context.Context, src source, snapshots []stream.Snapshot, 
 		}
 	}
 	return nil
+}
+
+// unchanged returns the snapshots that no recovery can have changed.
+func unchanged(ctx context.Context, src source, snapshots []stream.Snapshot) (valid []stream.Snapshot, err error) {
+	for _, s := range snapshots {
+		if err := src.checkBase(ctx, s.Name); err == nil {
+			valid = append(valid, s)
+		} else if !errors.Is(err, ashlar.Conflict) {
+			return nil, err
+		}
+	}
+	return valid, nil
 }
 
 // imageSource recognizes its snapshots by their names.
@@ -94,4 +108,12 @@ func (i imageSource) deleteSnapshot(ctx context.Context, name string) error {
 
 func (i imageSource) open(ctx context.Context, from, to string) (openStream, error) {
 	return stream.OpenImage(ctx, i.c, i.image, from, to)
+}
+
+func (i imageSource) checkBase(ctx context.Context, name string) error {
+	info, err := i.c.Image(ctx, i.image)
+	if err != nil || info.Snapshot(name) == nil {
+		return err
+	}
+	return stream.CheckImageBase(ctx, i.c, name, info.Snapshot(name).Inode)
 }

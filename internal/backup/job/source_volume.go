@@ -60,6 +60,14 @@ func (v volumeSource) deleteSnapshot(ctx context.Context, name string) error {
 	return err
 }
 
+func (v volumeSource) checkBase(ctx context.Context, name string) error {
+	_, all, err := v.list(ctx)
+	if i := slices.IndexFunc(all, func(s client.VolumeSnapshot) bool { return s.Name == name }); err == nil && i >= 0 {
+		return stream.CheckVolumeBase(ctx, v.c, all[i])
+	}
+	return err
+}
+
 func (v volumeSource) open(ctx context.Context, from, to string) (openStream, error) {
 	return stream.OpenVolume(ctx, v.c, v.volume, from, to)
 }

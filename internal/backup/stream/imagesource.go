@@ -13,6 +13,7 @@ const imageWindow = 1 << 30
 
 // ImageSource is the stream of an image snapshot.
 type ImageSource struct {
+	c        *client.Client
 	header   Header
 	from, to *client.Image // from is nil in a full stream
 }
@@ -32,7 +33,7 @@ func OpenImage(ctx context.Context, c *client.Client, image, from, to string) (*
 		i, err := c.OpenImage(ctx, info.Path()+"@"+name, client.OpenImage{ReadOnly: true, UUID: s.UUID})
 		return i, Snapshot{ID: s.UUID, Name: s.Name, Created: s.Created, Origin: s.Origin}, err
 	}
-	s := &ImageSource{header: Header{Image: true, Source: info.UUID, Name: info.Path(), BlockSize: info.BlockSize}}
+	s := &ImageSource{c: c, header: Header{Image: true, Source: info.UUID, Name: info.Path(), BlockSize: info.BlockSize}}
 	if s.to, s.header.To, err = open(to); err != nil {
 		return nil, err
 	}
@@ -43,7 +44,17 @@ func OpenImage(ctx context.Context, c *client.Client, image, from, to string) (*
 		}
 		s.header.FromSize = s.from.Size()
 	}
+	if err := s.checkBase(ctx); err != nil {
+		return nil, errors.Join(err, s.Close(ctx))
+	}
 	return s, nil
+}
+
+func (s *ImageSource) checkBase(ctx context.Context) error {
+	if s.from == nil {
+		return nil
+	}
+	return CheckImageBase(ctx, s.c, s.header.From.Name, ashlar.Inode(s.from.Object()))
 }
 
 // Header implements [Source].
@@ -60,7 +71,7 @@ func (s *ImageSource) Close(ctx context.Context) error {
 
 // Send implements [Source].
 func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
-	return runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
+	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
 		if err := p.addRecord(ctx, Record{Kind: Resize, Size: s.header.Size}); err != nil {
 			return err
 		}
@@ -95,4 +106,8 @@ func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Recor
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return s.checkBase(ctx) // the transfer may have waited for a recovery
 }

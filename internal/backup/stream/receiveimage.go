@@ -15,6 +15,9 @@ import (
 
 // RestoreImage is [ReceiveImage] with the default options.
 func RestoreImage(ctx context.Context, c *client.Client, src Source, name string) error {
+	if err := reportRestore(ctx, c, src, name); err != nil {
+		return err
+	}
 	_, err := ReceiveImage(ctx, c, src, name, ReceiveOptions{})
 	return err
 }

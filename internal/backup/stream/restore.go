@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -83,7 +84,16 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 	if err != nil {
 		return err
 	}
+	if err := reportRestore(ctx, c, src, volume+":"+path.Join("/", target)); err != nil {
+		return err
+	}
 	return build(ctx, src, root)
+}
+
+// reportRestore records the start of a restore in the event log.
+func reportRestore(ctx context.Context, c *client.Client, src Source, target string) error {
+	h := src.Header()
+	return state.ReportRestore(ctx, plumbing.Wire(c.Admin()).Do, wire.ReportRestore{Stream: true, Source: h.Name + "@" + h.To.Name, Target: target})
 }
 
 // restoreTarget prepares the directory of a volume that receives a restore. volume and files have

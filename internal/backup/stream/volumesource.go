@@ -18,6 +18,7 @@ import (
 
 // VolumeSource is the stream of a volume snapshot.
 type VolumeSource struct {
+	c        *client.Client
 	fs       *file.FS
 	header   Header
 	from, to client.VolumeSnapshot // from is zero in a full stream
@@ -43,7 +44,7 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 		s := snapshots[i]
 		return s, Snapshot{ID: strconv.FormatUint(s.ID, 10), Name: s.Name, Created: s.Created}, nil
 	}
-	s := &VolumeSource{header: Header{Name: volume}}
+	s := &VolumeSource{c: c, header: Header{Name: volume}}
 	if s.to, s.header.To, err = find(to); err == nil && from != "" {
 		s.from, s.header.From, err = find(from)
 	}
@@ -52,6 +53,9 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 	}
 	if s.from.ID >= s.to.ID {
 		return nil, ashlar.E("send", ashlar.Invalid, volume+"@"+to, fmt.Errorf("snapshot %s must be older than this one", from))
+	}
+	if err := s.checkBase(ctx); err != nil {
+		return nil, err
 	}
 	if s.warnings, err = bucketWarnings(ctx, c, volume); err != nil {
 		return nil, err
@@ -131,5 +135,12 @@ func (s *VolumeSource) checkSnapshots(ctx context.Context) error {
 			return ashlar.E("send", ashlar.NotExist, s.header.Name+"@"+want.Name, errors.New("the snapshot was deleted during the transfer"))
 		}
 	}
-	return nil
+	return s.checkBase(ctx)
+}
+
+func (s *VolumeSource) checkBase(ctx context.Context) error {
+	if s.header.Full() {
+		return nil
+	}
+	return CheckVolumeBase(ctx, s.c, s.from)
 }

@@ -24,7 +24,7 @@ func Concerns(body wire.Message) bool {
 	case *wire.SetVolume, *wire.DeleteVolume, *wire.SetPool, *wire.DeletePool, *wire.SetDisk, *wire.SetNode,
 		*wire.SetScrub, *wire.SetQuota, *wire.ClearTenant, *wire.LabelTenant, *wire.PutDocuments, *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return true
-	case *wire.SetTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
+	case *wire.SetTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume, *wire.ReportRestore:
 		return true
 	}
 	return wire.ChangesSnapshots(body)
@@ -49,6 +49,12 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 		return snapshot(log, m, own)
 	case *wire.SetTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
 		return trash(log, m)
+	case *wire.ReportRestore:
+		e := wire.Event{Kind: wire.EventSnapshot, Subject: m.Source, What: "restore started: to " + m.Target}
+		if m.Stream {
+			e.Kind = wire.EventBackup
+		}
+		return func(wire.Message) error { return log.Add(e) }
 	case *wire.LabelTenant:
 		return displaced(log, o.For.ID, m)
 	case *wire.ClearTenant:

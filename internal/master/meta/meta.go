@@ -166,6 +166,10 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	switch m := o.Body.(type) {
 	case *wire.RestoreTrash: // it has many steps too, and may restore objects
 		return changeBucket(tx, &ns, &call)
+	case *wire.CheckBase:
+		return &wire.Empty{}, "", namespace.CheckBase(tx, m)
+	case *wire.ReportRestore: // package audit adds the event
+		return &wire.Empty{}, "restore reported", nil
 	case *wire.GetImageWriter:
 		w, err := loadImageWriter(tx, m.Inode)
 		return w, "", err

@@ -109,6 +109,8 @@ var _ = []bool{
 	allow(alone|inSession, func(c *check, m *wire.ListSnapshots) { c.seesVolume(m.Volume) }),
 	allow(inSession, (*check).createsSnapshot),
 	allow(inSession, (*check).deletesSnapshot),
+	allow(inSession, func(c *check, m *wire.CheckBase) { c.sees(m.Inode) }),
+	allow(inSession, func(c *check, _ *wire.ReportRestore) { c.changes() }),
 
 	// Leases.
 	allow(alone, always[*wire.WatchLeases]),

@@ -114,6 +114,9 @@ const (
 	KindLostGroup     Kind = 0x6c // group that was given up
 )
 
+// KindRecovery is in partition 0, since 0.12.0: pool -> the value of CounterID at its last recovery.
+const KindRecovery Kind = 0x6d
+
 // KindDevices is in partition 0, since 0.8.0: node -> its disks that share a file system or a drive.
 const KindDevices Kind = 0x78
 

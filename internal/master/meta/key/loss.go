@@ -16,3 +16,16 @@ func LostFile(loss uint32, ino ashlar.Inode, name uint64) []byte {
 
 // LostGroup is present for a placement group that was given up.
 func LostGroup(id ashlar.PGID) []byte { return u32key(KindLostGroup, id) }
+
+// Recovery is the value of CounterID at the last recovery that can have changed the snapshots in a
+// pool. Pool 0 stands for all pools.
+func Recovery(pool uint32) []byte { return u32key(KindRecovery, pool) }
+
+// NoteRecovery records that the existing snapshots in a pool may have changed.
+func NoteRecovery(tx Tx, pool uint32) error {
+	next, _, err := LoadNumber(tx, Counter(VolumePartition, CounterID))
+	if err == nil {
+		StoreNumber(tx, Recovery(pool), next)
+	}
+	return err
+}

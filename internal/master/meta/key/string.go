@@ -53,6 +53,7 @@ var shapes = map[Kind]shape{
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"},
 
 	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
+	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -13,6 +13,7 @@ const (
 	KindTrashed       Kind = 0x92 // inode without a name -> the entry of its last name
 	KindDeletedVolume Kind = 0x93 // volume in the trash -> its record
 	KindTrashClock    Kind = 0x94 // the clock that measures retention
+	KindTrashGaps     Kind = 0x95 // volume -> directories with purged entries, since 0.12.0
 )
 
 // Trash is the record of a volume's trash.
@@ -34,3 +35,6 @@ func DeletedVolume(v ashlar.VolumeID) []byte { return u32key(KindDeletedVolume, 
 
 // TrashClock is the clock that measures the retention of the trash.
 func TrashClock() []byte { return make0(KindTrashClock, 0) }
+
+// TrashGaps lists the directories of a volume whose entries were purged.
+func TrashGaps(v ashlar.VolumeID) []byte { return u32key(KindTrashGaps, v) }

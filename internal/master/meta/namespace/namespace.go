@@ -237,7 +237,7 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.setVolume(m)
 	case *wire.DeleteVolume:
 		reply, err = o.deleteVolume(m)
-	case *wire.SetTrash, *wire.ListTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
+	case *wire.SetTrash, *wire.ListTrash, *wire.ListTrashGaps, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
 		reply, err = o.dispatchTrash(m)
 	case *wire.SetQuota:
 		reply, err = o.setQuota(m)

@@ -258,6 +258,8 @@ func (o *op) dispatchTrash(body wire.Message) (reply wire.Message, err error) {
 		return o.setTrash(m)
 	case *wire.ListTrash:
 		return o.listTrash(m)
+	case *wire.ListTrashGaps:
+		return o.listGaps(m)
 	case *wire.RestoreTrash:
 		return o.restoreTrash(m)
 	case *wire.EmptyTrash:

@@ -12,7 +12,10 @@ func (o *op) emptyTrash(m *wire.EmptyTrash) (wire.Message, error) {
 	if _, err := o.liveVolume(m.Volume); err != nil {
 		return nil, err
 	}
+	gaps := o.loadGaps(m.Volume)
+	defer gaps.store(o.tx, m.Volume)
 	return o.eachEntry(&m.TrashBatch, func(e *trashEntry) (wire.TrashResult, error) {
+		o.noteGap(gaps, m.Volume, e, purgeEmptied)
 		o.purge(m.Volume, e)
 		return wire.TrashDone, nil
 	})
@@ -162,7 +165,10 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 	due := func(at TrashTime) bool {
 		return (p.Until == nil || !p.Until.before(at)) && (p.Bytes == 0 || done.Bytes < p.Bytes) && (p.Entries == 0 || done.Entries < p.Entries)
 	}
-	entries := o.oldestEntries(v, purgeMax)
+	entries, gaps, cause := o.oldestEntries(v, purgeMax), o.loadGaps(v), purgeExpired
+	if p.Bytes != 0 || p.Entries != 0 {
+		cause = purgeEarly
+	}
 	for _, e := range entries {
 		if !due(e.TrashTime) || o.trash.bytes > trashBytesMax {
 			break
@@ -174,10 +180,11 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 				continue
 			}
 		}
+		o.noteGap(gaps, v, e, cause)
 		done.Bytes += o.purge(v, e)
 		done.Entries++
 	}
-	if len(entries) > 0 {
+	if gaps.store(tx, v); len(entries) > 0 {
 		return done, o.settle()
 	}
 	if d := new(deletedVolume); o.loadTrashRecord(key.DeletedVolume(v), d) {
@@ -188,6 +195,7 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 		}
 	} else if _, exists := tx.Get(key.Volume(v)); !exists {
 		tx.Delete(key.Trash(v))
+		tx.Delete(key.TrashGaps(v))
 	}
 	if err != nil {
 		return done, err

@@ -112,7 +112,7 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 		r.link(e, i, dir, e.Name)
 	case d.Inode == e.Inode: // another hard link has the name
 		r.dropEntry(r.id, e.id)
-	case d.Type == ashlar.TypeDir && i.Attr.Type == ashlar.TypeDir && ashlar.PartitionOf(d.Inode) == ashlar.PartitionOf(e.Inode):
+	case r.mayMerge(i, d):
 		return wire.TrashMerged, nil
 	default:
 		return wire.TrashTaken, nil
@@ -120,8 +120,18 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 	return wire.TrashDone, nil
 }
 
+// mayMerge reports whether the entries of a deleted inode may return into the directory that now has its
+// name. They must not if that lets more users reach them.
+func (r *restorer) mayMerge(deleted *Inode, d Dentry) bool {
+	if d.Type != ashlar.TypeDir || deleted.Attr.Type != ashlar.TypeDir || ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(deleted.Attr.Inode) {
+		return false
+	}
+	was, live := r.permissionsOf(deleted), r.inodeIfAny(d.Inode)
+	return live != nil && was.protectedBy(r.permissionsOf(live))
+}
+
 // directoryFor returns the live directory that receives the entries of a directory. It restores a
-// deleted directory, unless another one has its path. It returns nil if a file has that path.
+// deleted directory, unless another one has its path. It returns nil if that path cannot take the entries.
 func (r *restorer) directoryFor(ino ashlar.Inode) (*Inode, error) {
 	dir := r.inodeIfAny(ino)
 	if dir != nil && dir.Attr.Nlink > 0 {
@@ -143,7 +153,7 @@ func (r *restorer) directoryFor(ino ashlar.Inode) (*Inode, error) {
 		return nil, err
 	}
 	switch d, taken, err := r.find(parent, e.Name); {
-	case err != nil || taken && (d.Type != ashlar.TypeDir || ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(ino)):
+	case err != nil || taken && !r.mayMerge(dir, d):
 		return nil, err
 	case taken:
 		return r.child(&d)

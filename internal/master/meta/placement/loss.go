@@ -91,6 +91,13 @@ func (v *View) DropOldestReplicas(tx Tx, now int64, l *ashlar.Loss) {
 // AcceptLoss carries out a plan that has passed CheckLoss. It removes the lost disks, so that the
 // masters refuse them if they return. The caller discards the writes if it fails.
 func (v *View) AcceptLoss(tx Tx, now int64, l *ashlar.Loss) error {
+	for _, planned := range l.Groups {
+		if planned.Older != 0 { // a group that is given up returns errors, and never other data
+			if err := key.NoteRecovery(tx, v.Group(planned.ID).Pool); err != nil {
+				return err
+			}
+		}
+	}
 	if l.Restored {
 		for _, id := range l.Disks {
 			v.Disks[id].Accepted = true
