@@ -2,7 +2,6 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -58,7 +57,18 @@ func (r *run) makeBackupJob(ctx context.Context) error {
 	})
 }
 
+// runBackupJob runs the scheduler of a node, and meanwhile changes the volume and checks the store.
 func (w *worker) runBackupJob() {
+	w.withService("backups", func(ctx context.Context, c *sdk.Client) {
+		backupjob.Serve(ctx, backupjob.Node{
+			Name: w.c.machines[0].name, Documents: c, IsMaster: func() bool { return false }, Leads: func() bool { return false },
+			Dial: w.dial, Now: time.Now, Logger: w.c.logger(w.name),
+			OpenStore: func(context.Context, *backupjob.Job) (store.Store, error) { return &w.c.backupStore, nil },
+		})
+	}, w.changeBackedUpVolume)
+}
+
+func (w *worker) changeBackedUpVolume() {
 	w.linger(backupJobPause)
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
@@ -70,16 +80,10 @@ func (w *worker) runBackupJob() {
 		if err := v.WithContext(ctx).WithCred(ashlar.Cred{}).MkdirAll(fmt.Sprint("d", w.value()), 0o755); err != nil {
 			return err
 		}
-		j, err := backupjob.Read(ctx, c, backupJobName)
-		if err != nil {
-			return err
-		}
-		open := func(context.Context, *backupjob.Job) (store.Store, error) { return &w.c.backupStore, nil }
-		failure := backupjob.Worker{Client: c, Node: j.Nodes[0], Now: time.Now, OpenStore: open}.Backup(ctx, backupJobName)
-		return errors.Join(failure, w.checkBackups(ctx, c))
+		return w.checkBackups(ctx, c)
 	})
 	tolerate(err)
-	w.c.trace.add("client %d runs the backup job, and fails: %v", w.id, err != nil) // the error may contain random names
+	w.c.trace.add("client %d checks the backup job, and fails: %v", w.id, err != nil) // the error may contain random names
 }
 
 func (w *worker) checkBackups(ctx context.Context, c *sdk.Client) error {

@@ -179,6 +179,8 @@ var workloads = []struct {
 	{withRollbacks, (*worker).rollBackVolume},
 	{withStreams, (*worker).sendSnapshots},
 	{withBackupJobs, (*worker).runBackupJob},
+	{withSchedules, (*worker).runSchedules},
+	{withNBD, (*worker).runVirtualMachine},
 }
 
 // run starts the client's workers.

@@ -96,6 +96,7 @@ type Cluster struct {
 	quotaTop    ashlar.Inode // contains the quotas between which directories move
 	service     standbyService
 	backupStore store.Memory
+	nbd         nbdDisk
 
 	catalogDamaged bool // a disk may have lost its records of deletions
 

@@ -98,6 +98,12 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withBackupJobs) {
 		steps = append(steps, r.makeBackupJob)
 	}
+	if r.c.conf.has(withSchedules) {
+		steps = append(steps, r.makeSchedules)
+	}
+	if r.c.conf.has(withNBD) {
+		steps = append(steps, r.makeNBDImage)
+	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err

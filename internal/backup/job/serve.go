@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
@@ -35,6 +36,8 @@ type Node struct {
 	Dial   func(ctx context.Context, job string) (*client.Client, error)
 	Now    func() time.Time
 	Logger *slog.Logger
+	// OpenStore is as in [Worker].
+	OpenStore func(context.Context, *Job) (store.Store, error)
 }
 
 type service struct {
@@ -152,7 +155,7 @@ func (s *service) attempt(ctx context.Context, j *Job, t *task, work func(Worker
 	}
 	c, err := s.Dial(ctx, j.Name)
 	if err == nil {
-		err = work(Worker{Client: c, Node: s.Name, Now: s.Now}, ctx, j.Name)
+		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore}, ctx, j.Name)
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		_ = c.Close(closing) // otherwise the session expires

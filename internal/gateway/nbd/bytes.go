@@ -11,6 +11,9 @@ import (
 // server SHOULD support a default minimum block size of 1" (Block size constraints). Of a
 // block that is written in part the rest is read first and written with it, and nothing else
 // is written there meanwhile.
+//
+// Other overlapping writes wait for each other too. The first may belong to a broken connection, and must
+// not land after its resent copy has been acknowledged and overwritten.
 type bytewise struct {
 	Device
 	mu   sync.Mutex
@@ -36,7 +39,7 @@ func (b *bytewise) occupy(ctx context.Context, off, n uint64) (region, error) {
 	g := region{off: from, end: to, part: from != off || to != off+n}
 	for {
 		b.mu.Lock()
-		at := slices.IndexFunc(b.busy, func(o region) bool { return (g.part || o.part) && g.off < o.end && o.off < g.end })
+		at := slices.IndexFunc(b.busy, func(o region) bool { return g.off < o.end && o.off < g.end })
 		if at < 0 {
 			b.busy = append(b.busy, g)
 			b.mu.Unlock()
@@ -56,7 +59,7 @@ func (b *bytewise) occupy(ctx context.Context, off, n uint64) (region, error) {
 	}
 }
 
-// vacate ends what occupy began. Of several that are alike it does not matter which.
+// vacate ends what occupy began.
 func (b *bytewise) vacate(g region) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

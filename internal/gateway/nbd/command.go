@@ -108,7 +108,7 @@ func (c *conn) do(t *task) (int, error) {
 		}
 		return 0, c.dev.WriteAt(c.ctx, t.data(int(n)), t.off, fua)
 	case cmdFlush:
-		return 0, c.dev.Sync(c.ctx)
+		return 0, c.flush()
 	case cmdTrim, cmdWriteZeroes:
 		return 0, c.zero(t, fua)
 	case cmdCache:
@@ -135,7 +135,7 @@ func (c *conn) zero(t *task, fua bool) error {
 	if err := c.dev.Zero(c.ctx, t.off, uint64(t.n)); err != nil || !fua {
 		return err
 	}
-	return c.dev.Sync(c.ctx)
+	return c.flush()
 }
 
 // warm reads what the client will want soon, so that it is in the memory of the

@@ -43,6 +43,8 @@ type conn struct {
 	wrote   bool  // the client has sent a change
 	goodbye bool  // the client has sent NBD_CMD_DISC
 
+	reported error // the loss with which a flush has failed; guarded by share.loss.mu
+
 	room *semaphore.Weighted // connMemoryMax
 
 	mu      sync.Mutex
@@ -73,7 +75,13 @@ func (c *conn) run() error {
 	c.turn <- struct{}{}
 	c.work()
 	c.workers.Wait()
-	if clean := c.goodbye && !c.broken; !clean || c.wrote { // a probe such as nbdinfo says nothing about the writer
+	clean := c.goodbye && !c.broken
+	if clean && c.reported != nil {
+		c.share.loss.mu.Lock()
+		c.confirmLoss()
+		c.share.loss.mu.Unlock()
+	}
+	if !clean || c.wrote { // a probe such as nbdinfo says nothing about the writer
 		c.share.interrupted.Store(!clean)
 	}
 	return c.ended

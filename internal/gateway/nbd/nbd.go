@@ -17,7 +17,7 @@
 // allows, and clients go on without.
 //
 // Lock order: a share's turn, then nothing; conn.mu, then nothing; bytewise.mu, then
-// nothing. No lock is held during a call to a Device.
+// nothing. Only lossReport.mu is held during a call to a Device.
 package nbd
 
 import (

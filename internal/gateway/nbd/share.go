@@ -16,6 +16,7 @@ type share struct {
 	now  *opened // nil: nobody has it open
 	// interrupted is set from an unexpected end of a connection until a writer has disconnected cleanly.
 	interrupted atomic.Bool
+	loss        lossReport
 }
 
 // opened is a device and how many clients use it.
