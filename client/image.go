@@ -82,12 +82,19 @@ type device interface {
 //	VOLUME:/path          a file in a volume
 func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Image, error) {
 	i, err := c.openImage(ctx, name, o)
-	if err != nil || o.ReadOnly {
-		return i, err
-	}
-	if err := i.openIntent(ctx, name, o); err != nil {
-		_ = i.Close(ctx) // it continues in the background
+	if err != nil {
 		return nil, err
+	}
+	if !o.ReadOnly {
+		if err := i.openIntent(ctx, name, o); err != nil {
+			_ = i.Close(ctx) // it continues in the background
+			return nil, err
+		}
+	}
+	if n, err := parseImage(name); err == nil && i.Object() != 0 { // a resize may have missed the image while it was being opened
+		if now, err := c.imageRecord(ctx, n); err == nil && now.UUID == i.Info().UUID {
+			i.changed(now)
+		}
 	}
 	return i, nil
 }
@@ -220,10 +227,6 @@ func (i *Image) open(ctx context.Context, n imageName, readOnly bool) error {
 	if err := c.keepImage(i, session); err != nil {
 		go func() { _ = c.letGoImage(context.WithoutCancel(ctx), i.inode) }() // nobody waits for that
 		return err
-	}
-	// Who changed its size since it was read did not find it among those that are open.
-	if now, err := c.imageRecord(ctx, n); err == nil && now.UUID == r.UUID {
-		i.changed(now)
 	}
 	return nil
 }

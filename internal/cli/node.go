@@ -61,7 +61,9 @@ func (g *global) withNodes(ctx context.Context, fn func([]admin.Node) error) err
 			return err
 		}
 		all := admin.NodesOf(st, g.gateways(ctx, a))
-		a.AskReleases(ctx, all)
+		if st.Upgrade == nil {
+			a.AskReleases(ctx, all)
+		}
 		return fn(all)
 	})
 }

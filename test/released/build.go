@@ -23,6 +23,9 @@ import (
 // First is the first released commit.
 const First = "e0b5218"
 
+// Previous is the last commit of the previous release.
+const Previous = "a557b39b"
+
 // Binary returns the ashlar of a commit. It is built once for all runs, and kept in
 // ASHLAR_CACHE, otherwise ~/.cache/ashlar.
 func Binary(ctx context.Context, commit string) (string, error) {

@@ -70,7 +70,7 @@ func unchanged(ctx context.Context, src source, snapshots []stream.Snapshot) (va
 	return valid, nil
 }
 
-// imageSource recognizes its snapshots by their names.
+// imageSource recognizes its snapshots by their names. A restored or received snapshot may have such a name too.
 type imageSource struct {
 	c          *client.Client
 	image, job string
@@ -91,7 +91,7 @@ func (i imageSource) snapshots(ctx context.Context) (own []stream.Snapshot, err 
 	}
 	for _, s := range info.Snapshots {
 		stamp, ok := strings.CutPrefix(s.Name, snapshotPrefix(i.job))
-		if _, err := time.Parse(snapshotTime, stamp); ok && err == nil {
+		if _, err := time.Parse(snapshotTime, stamp); ok && err == nil && s.Origin == "" {
 			own = append(own, stream.Snapshot{ID: s.UUID, Name: s.Name, Created: s.Created})
 		}
 	}

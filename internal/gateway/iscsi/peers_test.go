@@ -45,11 +45,12 @@ var conformance = []string{"iSCSIcmdsn", "iSCSIdatasn", "iSCSIResiduals", "iSCSI
 var nothingFailed = regexp.MustCompile(`asserts +[1-9]\d* +[1-9]\d* +[1-9]\d* +0 `)
 
 func TestLibiscsiFindsNothingWrong(t *testing.T) {
-	_, addr := serve(t, newDirectory(t), iscsi.Options{})
-	url := "iscsi://" + addr + "/" + target + "/1"
 	for _, family := range conformance {
 		t.Run(family, func(t *testing.T) {
 			t.Parallel()
+			// The families write to the same blocks, so each needs its own disk.
+			_, addr := serve(t, newDirectory(t), iscsi.Options{})
+			url := "iscsi://" + addr + "/" + target + "/1"
 			// It exits with 0 whatever it finds.
 			out := tool(t, "iscsi-test-cu", "-d", "-n", "-t", "ALL."+family, url)
 			if !nothingFailed.MatchString(out) || strings.Contains(out, "SKIPPED") {

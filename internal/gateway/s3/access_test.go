@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
@@ -146,4 +147,41 @@ func (w *world) forms() {
 	w.must(w.volume.Chmod(w.Name, 0o777))
 	w.anonymous().ok(post, "", body.String(), "Content-Type", form.FormDataContentType()).contains("<Key>up/name</Key>")
 	w.ok(get, "up/name", "").is(http.StatusOK, "data").has("Content-Type", "a/b")
+}
+
+func (w *world) dataOnly() {
+	app := w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, DataOnly: true}))
+	w.ok(put, "?policy", w.policy(`"Effect":"Allow","Principal":{"AWS":"`+app.Client.AccessKey+`"},"Action":"s3:*"`))
+	app.ok(put, "k", "data", "X-Amz-Tagging", "a=b")
+	app.ok(get, "?versioning", "")
+	app.ok(del, "k", "")
+	for _, target := range []string{"?versioning", "?object-lock", "?policy", "?lifecycle", "?cors", "?tagging", "?acl"} {
+		app.fails(s3err.AccessDenied, put, target, enableVersioning).contains("data-only")
+	}
+	for _, target := range []string{"", "?policy", "?lifecycle", "?cors", "?tagging"} {
+		app.fails(s3err.AccessDenied, del, target, "").contains("data-only")
+	}
+}
+
+func (w *world) maxRetention() {
+	date := func(days int) string { return time.Now().UTC().AddDate(0, 0, days).Format(time.RFC3339) }
+	retention := func(days int) string {
+		return "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>" + date(days) + "</RetainUntilDate></Retention>"
+	}
+	configuration := func(rule string) string {
+		return "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>" + rule + "</ObjectLockConfiguration>"
+	}
+	w.ok(put, "?versioning", enableVersioning)
+	w.ok(put, "?object-lock", configuration(""))
+	w.ok(put, "k", "data")
+	w.fails(s3err.InvalidRequest, put, "k?retention", retention(101*365)).contains("maximum")
+
+	w.must(w.admin.SetMaxRetention(w.ctx, admin.Retention{Days: 1000}))
+	defer func() { w.must(w.admin.SetMaxRetention(w.ctx, admin.Retention{Years: 100})) }()
+	w.ok(put, "k?retention", retention(1000))
+	w.fails(s3err.InvalidRequest, put, "k?retention", retention(1001))
+	header := []string{"X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", date(1001)}
+	w.fails(s3err.InvalidRequest, put, "new", "data", header...)
+	w.fails(s3err.InvalidRequest, post, "new?uploads", "", header...)
+	w.fails(s3err.InvalidRequest, put, "?object-lock", configuration("<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>3</Years></DefaultRetention></Rule>"))
 }

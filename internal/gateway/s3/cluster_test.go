@@ -33,6 +33,7 @@ type cluster struct {
 	conf   client.Config
 	admin  *admin.Conn
 	secret []byte
+	files  *client.Client
 	volume *client.Volume
 	names  int
 }
@@ -70,6 +71,7 @@ func TestOnACluster(t *testing.T) {
 	files, err := client.DialConfig(f.Ctx, conf)
 	f.Check(err)
 	defer files.Close(f.Ctx)
+	c.files = files
 	c.volume, err = files.Volume(f.Ctx, "main")
 	f.Check(err)
 
@@ -92,6 +94,9 @@ func TestOnACluster(t *testing.T) {
 		{"a key has only its rights", (*world).keyRights},
 		{"a policy allows and denies", (*world).policies},
 		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},
+		{"no indirect path gives a user more than the live file", (*world).indirectPaths},
+		{"a data-only key cannot configure its bucket", (*world).dataOnly},
+		{"a lock cannot exceed the maximum retention", (*world).maxRetention},
 		{"public read allows only current objects", (*world).publicRead},
 		{"a form uploads an object", (*world).forms},
 		{"a revoked key cannot finish an upload", (*world).revocation},

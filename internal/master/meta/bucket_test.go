@@ -303,3 +303,34 @@ func TestAReturningObjectNeverTakesTheIDOfAnOldVersion(t *testing.T) {
 		t.Errorf("%d IDs for 6 versions and 5 delete markers", len(ids))
 	}
 }
+
+func TestIndexedFilesFollowThePermissionsOfTheirMovedDirectory(t *testing.T) {
+	w := newBucketWorld(t, 0, versioned)
+	old := w.put("team/dir/a", 5)
+	w.put("team/dir/a", 5)
+	w.put("team/dir//unmapped", 5)
+	upload, _ := w.beginUpload("team/dir/upload")
+	w.chmod("/b", 0o777)
+	w.must(&wire.Rename{OldParent: w.at("/b"), OldName: "team", NewParent: w.at("/b"), NewName: "moved"})
+	w.chmod("/b/moved", 0o700)
+	w.cred = ashlar.Cred{UID: 1000, GID: 1000}
+	for _, of := range []wire.Listing{wire.ListCurrent, wire.ListVersions, wire.ListUploads} {
+		w.checkKeys(wire.ListObjects{Of: of, Prefix: "team"})
+	}
+	for _, m := range []wire.Message{
+		&wire.GetObject{BucketRef: w.ref, Key: "team/dir/a", Version: old.Version}, &wire.DeleteObject{BucketRef: w.ref, Key: "team/dir/a", Version: old.Version},
+		&wire.GetObject{BucketRef: w.ref, Key: "team/dir//unmapped"}, &wire.DeleteObject{BucketRef: w.ref, Key: "team/dir//unmapped"},
+		&wire.ListParts{UploadRef: upload}, &wire.AbortUpload{UploadRef: upload},
+	} {
+		w.expect(ashlar.Permission, m)
+	}
+}
+
+func TestAChmodOfAFileProtectsItsOldVersions(t *testing.T) {
+	w := newBucketWorld(t, 0, versioned)
+	old := w.put("a", 5)
+	w.put("a", 5)
+	w.chmod("/b/a", 0o600)
+	w.cred = ashlar.Cred{UID: 1000, GID: 1000}
+	w.expect(ashlar.Permission, &wire.GetObject{BucketRef: w.ref, Key: "a", Version: old.Version})
+}

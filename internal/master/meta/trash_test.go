@@ -317,3 +317,31 @@ func TestARollbackTakesTheQuotasOfDeletedDirectoriesFromTheTrash(t *testing.T) {
 		t.Errorf("the quotas are %+v, want %+v", got, want)
 	}
 }
+
+func TestTheTrashCountsThePurgedEntriesOfATree(t *testing.T) {
+	w := newTrashWorld(t)
+	top := w.make(w.volume.Root, "top", ashlar.TypeDir)
+	w.make(w.make(top, "inner", ashlar.TypeDir), "a", ashlar.TypeFile)
+	w.make(top, "b", ashlar.TypeFile)
+	w.make(top, "c", ashlar.TypeFile)
+	w.removeAll(w.volume.Root)
+	check := func(path string, want uint64) {
+		t.Helper()
+		var got uint64
+		for _, g := range w.must(&wire.ListTrashGaps{ListTrash: wire.ListTrash{Volume: w.volume.ID, Path: path}}).(*wire.TrashGaps).List {
+			got += g.Entries
+		}
+		if got != want {
+			t.Errorf("%s lacks %d entries, want %d", path, got, want)
+		}
+	}
+	check("/top", 0)
+	w.purge(namespace.Purge{Entries: 2})
+	check("/top", 2)
+	check("/to", 0)
+	check("/top/b", 0)
+	w.must(&wire.EmptyTrash{TrashBatch: w.batch(w.trash("/top/b"))})
+	check("/", 3)
+	w.purge(namespace.Purge{}) // the rest expires
+	check("/", 0)
+}

@@ -272,6 +272,12 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 			for _, ino := range inos {
 				*ino = v.file
 			}
+			if _, record := m.(*wire.SetImageWriter); record {
+				if err := Check(w, h, o); err != nil {
+					t.Errorf("the owner cannot store its writer record: %v", err)
+				}
+				o.Session++ // which does not own the image
+			}
 			if _, own := m.(*wire.RaiseLeases); !own && !errors.Is(Check(w, h, o), ashlar.Permission) {
 				t.Errorf("%T of an image is not refused", m)
 			}

@@ -57,6 +57,7 @@ func everything() (Config, *health.Report) {
 			Volumes: []wire.VolumeStatus{{Name: "v"}}, Images: []wire.ImagesStatus{{Pool: "all"}},
 
 			MetadataBackup: &ashlar.MetadataBackupStatus{Last: "b"},
+			Upgrade:        &ashlar.UpgradeStatus{Releases: map[string]string{"n1": "0.12.0"}}, Sessions: []wire.SessionState{{Release: "0.12.0"}},
 		},
 		BackupJobs: []job.Status{{State: job.State{Last: job.Entry{ID: "b"}, Verified: time.Unix(1e9, 0)}}},
 

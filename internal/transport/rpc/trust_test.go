@@ -3,6 +3,7 @@ package rpc
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -302,7 +303,8 @@ func TestAnOldClientIsServedUntilTheSecretIsRetired(t *testing.T) {
 func TestTwoSidesThatSpeakTLSSpeakNothingElse(t *testing.T) {
 	s := newSite(t, ServerOptions{})
 	strip := func(b []byte) []byte {
-		return bytes.Replace(b, []byte{7, 0, 0, 0, 0, 0, 0, 0x80}, []byte{7, 0, 0, 0, 0, 0, 0, 0}, 1)
+		features := testID.hello().Features
+		return bytes.Replace(b, binary.LittleEndian.AppendUint64(nil, features|wire.FeatureTLS), binary.LittleEndian.AppendUint64(nil, features), 1)
 	}
 	retired := testID
 	retired.Ring = s.Node(testID.Name)
