@@ -181,6 +181,7 @@ func makeUp(nodes, disks int, word string) *madeUp {
 		Masters: []ashlar.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
 		Pools:   []ashlar.PoolStatus{{Name: word, Repair: ashlar.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
 		Volumes: []ashlar.VolumeStatus{{Name: word, Pool: word}}, Sessions: []ashlar.SessionState{{Name: word}},
+		Upgrade: &ashlar.UpgradeStatus{Finished: true, Releases: map[string]string{"n0" + word: word}},
 	}
 	for i := range nodes {
 		st.Nodes = append(st.Nodes, ashlar.NodeStatus{Name: fmt.Sprint("n", i, word), Addr: word, Rack: word, Alive: true, State: "up"})

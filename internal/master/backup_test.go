@@ -10,7 +10,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
 
 func TestBackupsSpreadOverRacksAndAvoidTheMastersFileSystems(t *testing.T) {
@@ -89,4 +91,29 @@ func TestADirectoryThatHangsBlocksNobodyAndGetsOneCallOnly(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAFailedReadIsNoReasonToPruneABackup(t *testing.T) {
+	const old = "20260101-000000"
+	for _, c := range []struct {
+		keep           int
+		shared, pruned bool
+	}{{keep: 1, pruned: true}, {keep: 2}, {keep: 1, shared: true}} {
+		dir := backupfile.Dir{FS: vfs.OS, Path: t.TempDir(), Fits: func(uint64) bool { return true }}
+		if err := dir.Write(t.Context(), old, 0, []byte("unreadable"), true); err != nil {
+			t.Fatal(err)
+		}
+		files, err := dir.List()
+		if err != nil || len(files) != 1 {
+			t.Fatal(files, err)
+		}
+		place := &backupPlace{Store: dir, BackupDisk: wire.BackupDisk{Files: files}}
+		if c.shared {
+			place.Store = &extraDirectory{dir, make(chan struct{}, 1)}
+		}
+		(&backupRun{l: &lead{ctx: t.Context()}, id: "20260202-000000"}).prune([]*backupPlace{place}, c.keep)
+		if files, err = dir.List(); err != nil || (len(files) == 0) != c.pruned {
+			t.Errorf("%+v: %v are left: %v", c, files, err)
+		}
+	}
 }

@@ -237,12 +237,15 @@ func (b *backupRun) prune(places []*backupPlace, keep int) {
 			kept[old.ID], oldest = true, min(oldest, old.ID)
 		}
 	}
-	for _, old := range all { // one without a readable header stays visible for as long as its neighbours
-		kept[old.ID] = kept[old.ID] || old.History == 0 && old.ID > oldest && old.ID < b.id
+	// A failed read says nothing about a file. An unreadable backup expires only when enough newer ones are readable.
+	enough := len(kept) >= keep
+	for _, old := range all {
+		kept[old.ID] = kept[old.ID] || old.History == 0 && (!enough || old.ID > oldest)
 	}
 	for _, p := range places {
+		_, shared := p.Store.(*extraDirectory) // an unreadable file there may belong to another cluster
 		for _, f := range p.Files {
-			if kept[f.ID] {
+			if kept[f.ID] || shared && f.Error != "" {
 				continue
 			}
 			if err := p.Remove(b.l.ctx, f.ID); err != nil {
