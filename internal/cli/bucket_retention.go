@@ -26,7 +26,7 @@ or years (7y). Existing locks do not change.
 All nodes must run 0.12.0 or later, and you cannot downgrade them afterwards.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar bucket retention set 90d",
+		Example: "  ashlar bucket retention set 90d\n  ashlar bucket retention set 7y",
 		Args:    args(1, 1), ValidArgsFunction: cobra.FixedCompletions([]string{"90d", "1y", "10y", "100y"}, cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(c *cobra.Command, a []string) error {
 			limit, err := parseRetention("compliance:" + strings.TrimSpace(a[0]))
@@ -47,7 +47,7 @@ func newBucketRetentionStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the maximum retention of new object locks",
 		Long:    "Shows the longest retention period that a new object lock can have.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar bucket retention status",
+		Example: "  ashlar bucket retention status\n  ashlar bucket retention status -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.admin(func(a *admin.Conn) error { return printMaxRetention(c.Context(), g, a) })

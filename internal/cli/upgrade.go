@@ -91,7 +91,7 @@ release. Mounts and other clients with an older release keep working.
 The command fails, and changes nothing, if a node is not upgraded yet.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar upgrade finish",
+		Example: "  ashlar upgrade finish\n  ashlar upgrade finish -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.admin(func(a *admin.Conn) error {

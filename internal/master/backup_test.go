@@ -94,7 +94,7 @@ func TestADirectoryThatHangsBlocksNobodyAndGetsOneCallOnly(t *testing.T) {
 }
 
 func TestAFailedReadIsNoReasonToPruneABackup(t *testing.T) {
-	const old = "20260101-000000"
+	const old = "20260101-000000-1"
 	for _, c := range []struct {
 		keep           int
 		shared, pruned bool
@@ -111,7 +111,7 @@ func TestAFailedReadIsNoReasonToPruneABackup(t *testing.T) {
 		if c.shared {
 			place.Store = &extraDirectory{dir, make(chan struct{}, 1)}
 		}
-		(&backupRun{l: &lead{ctx: t.Context()}, id: "20260202-000000"}).prune([]*backupPlace{place}, c.keep)
+		(&backupRun{l: &lead{ctx: t.Context()}, id: "20260202-000000-2"}).prune([]*backupPlace{place}, c.keep)
 		if files, err = dir.List(); err != nil || (len(files) == 0) != c.pruned {
 			t.Errorf("%+v: %v are left: %v", c, files, err)
 		}

@@ -75,9 +75,14 @@ func opens(t *testing.T, archive string) {
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}
-	if strings.Contains(commands, "smb privilege grant") {
-		if out, err := c.Run(t.Context(), "smb", "privilege", "list"); err != nil || !strings.Contains(out, "SeBackupPrivilege") {
-			t.Errorf("the stored privilege is missing from %q: %v", out, err)
+	for _, setting := range []struct{ command, want string }{
+		{"smb privilege list", "SeBackupPrivilege"}, {"bucket retention status", "30000"}, {"upgrade status", "the upgrade is finished"},
+	} {
+		if !strings.Contains(commands, setting.command) {
+			continue
+		}
+		if out, err := c.Run(t.Context(), strings.Fields(setting.command)...); err != nil || !strings.Contains(out, setting.want) {
+			t.Errorf("ashlar %s lacks %q: %v\n%s", setting.command, setting.want, err, out)
 		}
 	}
 	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))

@@ -12,7 +12,8 @@ import (
 
 // buckets stores objects of every kind, versions, locks and an unfinished upload, if the release has S3.
 func (c *making) buckets(ctx context.Context) error {
-	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "bucket create") {
+	has, err := released.Commands(ctx, c.Binary)
+	if err != nil || !slices.Contains(has, "bucket create") {
 		return err
 	}
 	s3, err := c.MakeBuckets(ctx)
@@ -31,6 +32,11 @@ func (c *making) buckets(ctx context.Context) error {
 	put(locked, "history", "the second version")
 	put(locked, "deleted", "a version behind a delete marker")
 	note(locked.Delete(ctx, "deleted"))
+	if slices.Contains(has, "bucket retention set") {
+		put(locked, "dir/history", "a version with an origin")
+		put(locked, "dir/history", "its successor")
+		err = errors.Join(err, c.commands(ctx, "bucket retention set 30000d", "key create application --s3 --data-only --bucket "+released.PlainBucket))
+	}
 	id, parts, uerr := upload(ctx, plain, "joined")
 	if uerr == nil {
 		note(plain.CompleteUpload(ctx, "joined", id, parts))

@@ -67,8 +67,9 @@ func (d *originDir) allows(c *ashlar.Cred, mask uint16) bool {
 // protectedBy reports whether no user who cannot enter d can enter another directory.
 func (d *originDir) protectedBy(other originDir) bool {
 	const enter = 0o011
+	list, err := acl.Parse(d.ACL)
 	switch {
-	case d.Mode&enter == enter && len(d.ACL) == 0: // d keeps nobody out
+	case d.Mode&enter == enter && err == nil && !slices.ContainsFunc(list, func(e acl.Entry) bool { return e.Perm&mayExec == 0 }): // d keeps nobody out
 		return true
 	case other.UID != d.UID && other.UID != 0:
 		return false
