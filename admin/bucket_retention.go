@@ -25,7 +25,7 @@ func (c *Conn) MaxRetentionDays(ctx context.Context) (uint32, error) {
 // SetMaxRetention limits the retention period of new and extended object locks in all buckets to the
 // period of limit, whose Mode is ignored. The default is 100 years. Existing locks do not change.
 //
-// SetMaxRetention fails with [ashlar.Conflict] if a bucket has a longer default retention. It needs
+// SetMaxRetention fails with [ashlar.Invalid] if a bucket has a longer default retention. It needs
 // 0.12.0 on all nodes, and ends the option to downgrade them.
 func (c *Conn) SetMaxRetention(ctx context.Context, limit Retention) error {
 	const op = "set the maximum retention"
@@ -39,7 +39,7 @@ func (c *Conn) SetMaxRetention(ctx context.Context, limit Retention) error {
 	}
 	for _, b := range buckets {
 		if r := b.Retention; 365*r.Years+r.Days > days {
-			return cmderr.Hintf(ashlar.E(op, ashlar.Conflict, "", fmt.Errorf("bucket %s has a longer default retention: %v", b.Name, r)),
+			return cmderr.Hintf(ashlar.E(op, ashlar.Invalid, "", fmt.Errorf("bucket %s has a longer default retention: %v", b.Name, r)),
 				"shorten it first with `ashlar bucket set %s --retention MODE:PERIOD`", b.Name)
 		}
 	}

@@ -94,7 +94,13 @@ func TestOldReleaseBesideBuckets(t *testing.T) {
 	if !harness.IsolateTest(t) {
 		return
 	}
-	c, err := Open(t.Context(), harness.Binary(), t.TempDir(), "--gateways", "1")
+	// The old release creates the cluster, because a new cluster refuses older nodes.
+	home := t.TempDir()
+	c, err := Open(t.Context(), old, home, "--gateways", "1")
+	if err == nil {
+		c.Stop()
+		c, err = Open(t.Context(), harness.Binary(), home)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

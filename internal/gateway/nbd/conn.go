@@ -40,10 +40,10 @@ type conn struct {
 	head    [requestHeader]byte
 	started int   // workers
 	ended   error // why no more is read
-	wrote   bool  // the client has sent a change
 	goodbye bool  // the client has sent NBD_CMD_DISC
 
-	reported error // the loss with which a flush has failed; guarded by share.loss.mu
+	wrote    atomic.Bool // the client has sent a change
+	reported uint64      // the losses that need no more report; guarded by share.loss.mu
 
 	room *semaphore.Weighted // connMemoryMax
 
@@ -64,7 +64,7 @@ func newConn(ctx context.Context, h *handshake) *conn {
 		server: h.server, ctx: ctx, net: h.net, share: h.share, open: h.dev, dev: h.dev.dev,
 		structured: h.structured, status: h.meta == h.share, r: h.r,
 		turn: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
-		quick: socket.NewWriter(h.net),
+		quick: socket.NewWriter(h.net), reported: h.share.loss.confirmed.Load(),
 	}
 }
 
@@ -76,12 +76,12 @@ func (c *conn) run() error {
 	c.work()
 	c.workers.Wait()
 	clean := c.goodbye && !c.broken
-	if clean && c.reported != nil {
+	if clean && c.reported > c.share.loss.confirmed.Load() {
 		c.share.loss.mu.Lock()
-		c.confirmLoss()
+		c.confirmLosses()
 		c.share.loss.mu.Unlock()
 	}
-	if !clean || c.wrote { // a probe such as nbdinfo says nothing about the writer
+	if !clean || c.wrote.Load() { // a probe such as nbdinfo says nothing about the writer
 		c.share.interrupted.Store(!clean)
 	}
 	return c.ended
@@ -132,7 +132,9 @@ func (c *conn) next() (*task, error) {
 		c.goodbye = true
 		return nil, io.EOF
 	}
-	c.wrote = c.wrote || r.cmd == cmdWrite || r.cmd == cmdWriteZeroes || r.cmd == cmdTrim
+	if r.cmd == cmdWrite || r.cmd == cmdWriteZeroes || r.cmd == cmdTrim {
+		c.wrote.Store(true)
+	}
 	code := c.check(r)
 	size := 0
 	if code == 0 {

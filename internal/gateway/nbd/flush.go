@@ -3,35 +3,42 @@ package nbd
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 )
 
-// lossReport keeps a loss of unsynced writes, which a device reports only once, until a client has
-// received it. The connection may break before that, and the resent flush must then fail too.
+// lossReport passes a loss of unsynced writes, which a device reports only once, to every open connection.
+// New connections get it too, until a writer has received it: they may resend a flush whose reply was lost.
 type lossReport struct {
-	mu   sync.Mutex // held during a flush
-	lost error
+	mu        sync.Mutex // held during a flush
+	last      error
+	losses    uint64
+	confirmed atomic.Uint64 // the losses that a writer has received; changed under mu
 }
 
-// flush syncs the device. After a loss it fails once on each connection, until one of those flushes again.
+// flush syncs the device. It fails once after each loss.
 func (c *conn) flush() error {
 	r := &c.share.loss
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c.confirmLoss()
+	c.confirmLosses()
 	if err := c.dev.Sync(c.ctx); errors.Is(err, object.ErrUnsyncedLost) {
-		r.lost = err
+		r.last = err
+		r.losses++
 	} else if err != nil {
 		return err
 	}
-	c.reported = r.lost
-	return r.lost
+	if c.reported == r.losses {
+		return nil
+	}
+	c.reported = r.losses
+	return r.last
 }
 
-// confirmLoss is called when the client has shown that the connection still works. share.loss.mu must be held.
-func (c *conn) confirmLoss() {
-	if r := &c.share.loss; errors.Is(r.lost, c.reported) {
-		r.lost = nil
+// confirmLosses is called when the client has shown that the connection still works. share.loss.mu must be held.
+func (c *conn) confirmLosses() {
+	if r := &c.share.loss; c.wrote.Load() {
+		r.confirmed.Store(max(r.confirmed.Load(), c.reported))
 	}
 }

@@ -20,13 +20,20 @@ func TestAResentFlushFailsLikeTheFirst(t *testing.T) {
 		return ashlar.E("sync", ashlar.IO, "", object.ErrUnsyncedLost)
 	}
 	path, _ := start(t, Config{Exports: []Export{d.export("disk", new(atomic.Int64), new(atomic.Int64))}})
-	broken, again := open(t, path, "disk"), open(t, path, "disk")
-	for n, p := range []*peer{broken, again} {
+	failsOnce := func(p *peer) *peer {
+		t.Helper()
 		if code, _ := p.do(cmdFlush, 0, 0, 0); code != errIO {
-			t.Errorf("the flush of connection %d returns %d", n, code)
+			t.Errorf("the first flush returns %d", code)
 		}
+		p.must(cmdFlush, 0, 0, 0)
+		return p
 	}
+	idle := open(t, path, "disk")
+	failsOnce(open(t, path, "disk")) // a client that has not written cannot use up the report
+	again := failsOnce(open(t, path, "disk"))
+	again.must(cmdTrim, 0, 0, 512)
 	again.must(cmdFlush, 0, 0, 0)
+	failsOnce(idle)
 	open(t, path, "disk").must(cmdFlush, 0, 0, 0)
 }
 

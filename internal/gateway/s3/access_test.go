@@ -176,11 +176,19 @@ func (w *world) maxRetention() {
 	w.ok(put, "k", "data")
 	w.fails(s3err.InvalidRequest, put, "k?retention", retention(101*365)).contains("maximum")
 
+	header := []string{"X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", date(1001)}
+	upload, err := w.BeginUpload(w.ctx, "early", header...)
+	w.must(err)
+	part, err := w.PutPart(w.ctx, "early", upload, 1, []byte("data"))
+	w.must(err)
+
 	w.must(w.admin.SetMaxRetention(w.ctx, admin.Retention{Days: 1000}))
 	defer func() { w.must(w.admin.SetMaxRetention(w.ctx, admin.Retention{Years: 100})) }()
 	w.ok(put, "k?retention", retention(1000))
 	w.fails(s3err.InvalidRequest, put, "k?retention", retention(1001))
-	header := []string{"X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", date(1001)}
+	if _, err := w.CompleteUpload(w.ctx, "early", upload, []s3test.Part{part}); err == nil {
+		w.t.Error("an earlier upload exceeds the new maximum")
+	}
 	w.fails(s3err.InvalidRequest, put, "new", "data", header...)
 	w.fails(s3err.InvalidRequest, post, "new?uploads", "", header...)
 	w.fails(s3err.InvalidRequest, put, "?object-lock", configuration("<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>3</Years></DefaultRetention></Rule>"))

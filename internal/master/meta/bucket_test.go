@@ -306,9 +306,11 @@ func TestAReturningObjectNeverTakesTheIDOfAnOldVersion(t *testing.T) {
 
 func TestIndexedFilesFollowThePermissionsOfTheirMovedDirectory(t *testing.T) {
 	w := newBucketWorld(t, 0, versioned)
+	w.put("team/dir/b", 5)
 	old := w.put("team/dir/a", 5)
 	w.put("team/dir/a", 5)
 	w.put("team/dir//unmapped", 5)
+	marker := w.must(&wire.DeleteObject{BucketRef: w.ref, Key: "team/dir/a"}).(*wire.BucketObject)
 	upload, _ := w.beginUpload("team/dir/upload")
 	w.chmod("/b", 0o777)
 	w.must(&wire.Rename{OldParent: w.at("/b"), OldName: "team", NewParent: w.at("/b"), NewName: "moved"})
@@ -321,6 +323,7 @@ func TestIndexedFilesFollowThePermissionsOfTheirMovedDirectory(t *testing.T) {
 		&wire.GetObject{BucketRef: w.ref, Key: "team/dir/a", Version: old.Version}, &wire.DeleteObject{BucketRef: w.ref, Key: "team/dir/a", Version: old.Version},
 		&wire.GetObject{BucketRef: w.ref, Key: "team/dir//unmapped"}, &wire.DeleteObject{BucketRef: w.ref, Key: "team/dir//unmapped"},
 		&wire.ListParts{UploadRef: upload}, &wire.AbortUpload{UploadRef: upload},
+		&wire.DeleteObject{BucketRef: w.ref, Key: "team/dir/a", Version: marker.Version},
 	} {
 		w.expect(ashlar.Permission, m)
 	}
@@ -331,6 +334,10 @@ func TestAChmodOfAFileProtectsItsOldVersions(t *testing.T) {
 	old := w.put("a", 5)
 	w.put("a", 5)
 	w.chmod("/b/a", 0o600)
-	w.cred = ashlar.Cred{UID: 1000, GID: 1000}
-	w.expect(ashlar.Permission, &wire.GetObject{BucketRef: w.ref, Key: "a", Version: old.Version})
+	for range 2 {
+		w.cred = ashlar.Cred{UID: 1000, GID: 1000}
+		w.expect(ashlar.Permission, &wire.GetObject{BucketRef: w.ref, Key: "a", Version: old.Version})
+		w.cred = ashlar.Cred{}
+		w.must(&wire.DeleteObject{BucketRef: w.ref, Key: "a"})
+	}
 }

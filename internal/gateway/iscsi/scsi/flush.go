@@ -67,7 +67,9 @@ func (r *lossReports) take(port string) bool {
 	}
 	host, _, _ := strings.Cut(port, ",")
 	due := max(r.excused[port], r.excused[host]) < r.losses
-	r.excuse(host)
+	if due { // several QEMU processes may share one name, so an excused port does not excuse its host
+		r.excuse(host)
+	}
 	return due
 }
 

@@ -204,7 +204,6 @@ func (l *lister) fileOf(kind key.Kind, e *indexEntry) *Inode {
 // showsKey reports whether the caller may see a key that has only old versions or uploads. Delete markers
 // have no origin, so the first files of the key decide.
 func (l *lister) showsKey(name string) bool {
-	const entriesMax = 16
 	if l.unrestricted(name) {
 		return true
 	}
@@ -213,7 +212,7 @@ func (l *lister) showsKey(name string) bool {
 		return false
 	}
 	lo, hi := key.IndexRange(l.index.kind, l.Root, name)
-	for _, e := range scanIndex(l.tx, lo, hi, entriesMax) {
+	for _, e := range scanIndex(l.tx, lo, hi, originEntriesMax) {
 		if i := l.fileOf(l.index.kind, &e); i != nil {
 			if hidden = l.checkOrigin(s, i, mayRead) != nil; !hidden {
 				break

@@ -49,8 +49,13 @@ func (b *bucketOp) latestUntil() int64 {
 
 // checkNewLock is checkLock for a new version.
 func (b *bucketOp) checkNewLock(l wire.ObjectLock) error {
-	if err := b.checkLock(l); err != nil || l.Until == 0 || l.Until <= b.latestUntil() {
-		return err
+	return cmp.Or(b.checkLock(l), b.checkPeriod(l))
+}
+
+// checkPeriod refuses a retention period that exceeds the maximum.
+func (b *bucketOp) checkPeriod(l wire.ObjectLock) error {
+	if l.Until == 0 || l.Until <= b.latestUntil() {
+		return nil
 	}
 	return b.retentionTooLong()
 }

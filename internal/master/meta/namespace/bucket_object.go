@@ -47,8 +47,8 @@ func (b *bucketOp) getObject(m *wire.GetObject) (*wire.BucketObject, error) {
 	if err := b.may(i, mayRead); err != nil {
 		return nil, err
 	}
-	if s.file != nil && v.at == inVersions && !b.owns(i) { // a chmod of the file also protects its past
-		if err := b.may(s.file, mayRead); err != nil {
+	if v.at == inVersions {
+		if err := b.checkSuccessor(s, i); err != nil {
 			return nil, err
 		}
 	}
@@ -95,7 +95,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 		return nil, err
 	}
 	if m.Info.Upload != 0 {
-		err = b.completeUpload(m) // the lock was checked when the upload began
+		err = cmp.Or(b.checkPeriod(m.Lock), b.completeUpload(m)) // the rest of the lock was checked when the upload began
 	} else {
 		err = b.checkNewLock(m.Lock)
 	}

@@ -19,6 +19,8 @@ const (
 	originXattr = "trusted.ashlar.s3.origin"
 	// originACLBytes bounds the ACLs in an origin. A directory whose ACL does not fit counts as private.
 	originACLBytes = 16 << 10
+	// originEntriesMax bounds the search for a file among the delete markers of a key.
+	originEntriesMax = 16
 )
 
 // origin lists the directories on the path of a key, without the root of the bucket.
@@ -69,7 +71,7 @@ func (d *originDir) protectedBy(other originDir) bool {
 	const enter = 0o011
 	list, err := acl.Parse(d.ACL)
 	switch {
-	case d.Mode&enter == enter && err == nil && !slices.ContainsFunc(list, func(e acl.Entry) bool { return e.Perm&mayExec == 0 }): // d keeps nobody out
+	case d.Mode&enter == enter && (err == nil || len(d.ACL) == 0) && !slices.ContainsFunc(list, func(e acl.Entry) bool { return e.Perm&mayExec == 0 }): // d keeps nobody out
 		return true
 	case other.UID != d.UID && other.UID != 0:
 		return false
@@ -143,7 +145,13 @@ func (b *bucketOp) checkOrigin(s *slot, i *Inode, mask uint16) error {
 
 // checkVersion is checkOrigin for any version, which may be nil.
 func (b *bucketOp) checkVersion(s *slot, v *version, mask uint16) error {
-	if v == nil || v.inode == nil || v.at != inVersions && v.at != inUnmapped {
+	if v == nil || v.at != inVersions && v.at != inUnmapped {
+		return nil
+	}
+	if v.inode == nil { // a delete marker has the protection of the file that it hides
+		if i := b.newestFile(s.key); i != nil && mask&mayWrite != 0 {
+			return b.checkOrigin(s, i, mask)
+		}
 		return nil
 	}
 	if mask&mayWrite != 0 {
@@ -152,6 +160,29 @@ func (b *bucketOp) checkVersion(s *slot, v *version, mask uint16) error {
 		}
 	}
 	return b.checkOrigin(s, v.inode, mask)
+}
+
+// newestFile returns the file of a key's newest old version, or nil. It looks past a few delete markers.
+func (b *bucketOp) newestFile(name string) *Inode {
+	for _, e := range b.newestEntries(name, originEntriesMax) {
+		var old oldVersion
+		if b.damage = cmp.Or(b.damage, key.Decode(e.value, &old)); old.Inode != 0 {
+			return b.inodeIfAny(old.Inode)
+		}
+	}
+	return nil
+}
+
+// checkSuccessor checks that the caller may read the newest file of a key, so that a chmod also protects
+// the older version in i.
+func (b *bucketOp) checkSuccessor(s *slot, i *Inode) error {
+	if b.owns(i) {
+		return nil
+	}
+	if s.file != nil {
+		return b.may(s.file, mayRead)
+	}
+	return b.may(cmp.Or(b.newestFile(s.key), i), mayRead)
 }
 
 // fitReturning is fit for a file that returns from an index or from the trash. If its path would now let
