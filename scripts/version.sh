@@ -1,11 +1,11 @@
 #!/bin/sh
 # Prints the version of this source tree, for the binary and the packages: the release number
-# from internal/cli/version.go and, in a git checkout, "+COUNT.gCOMMIT". COUNT is the number of
+# from internal/sys/release and, in a git checkout, "+COUNT.gCOMMIT". COUNT is the number of
 # commits, so apt and dnf treat a later build of the same release as an upgrade.
 set -eu
 cd "$(dirname "$0")/.."
 
-version=$(sed -n 's/^const Major, Minor, Patch = \(.*\), \(.*\), \(.*\)$/\1.\2.\3/p' internal/sys/release/release.go)
+version=$(sed -En 's/^[[:space:]]*(Major|Minor|Patch) = //p' internal/sys/release/release.go | paste -sd. -)
 if [ -z "$version" ]; then
 	echo "version: cannot find the release number in internal/sys/release/release.go" >&2
 	exit 1

@@ -3,8 +3,12 @@ package release
 
 import "fmt"
 
-// The parts of the number. scripts/version.sh reads this line. CONTRIBUTING.md says when to raise it.
-const Major, Minor, Patch = 0, 12, 0
+// The parts of the number. scripts/version.sh reads these lines. CONTRIBUTING.md says when to raise it.
+const (
+	Major = 0
+	Minor = 12
+	Patch = 0
+)
 
 // Number returns the release number as text.
 func Number() string { return fmt.Sprintf("%d.%d.%d", Major, Minor, Patch) }

@@ -104,7 +104,7 @@ func (o *owner) write(times int) *owner {
 			o.c.change(func() { o.unsynced = cmp.Or(o.unsynced, o.c.epoch) })
 			return nil
 		}), nil)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 	}
 	return o
 }
@@ -118,8 +118,8 @@ func TestTheNextOwnerReportsExactlyTheLossesThatNobodyHasReceived(t *testing.T) 
 		{"a failover", func(c *cluster, o *owner) { o.write(1); c.change(func() { c.epoch++ }) }, nil},
 		{"a power loss", func(c *cluster, o *owner) { o.write(1); c.losePower() }, ErrInherited},
 		{"a power loss before the write", func(c *cluster, o *owner) { c.losePower(); o.write(1) }, nil},
-		{"an idle image", func(c *cluster, o *owner) { o.write(1); time.Sleep(3 * checkEvery); c.losePower() }, nil},
-		{"a write after idling", func(c *cluster, o *owner) { o.write(1); time.Sleep(3 * checkEvery); o.write(1); c.losePower() }, ErrInherited},
+		{"an idle image", func(c *cluster, o *owner) { o.write(1); <-time.After(3 * checkEvery); c.losePower() }, nil},
+		{"a write after idling", func(c *cluster, o *owner) { o.write(1); <-time.After(3 * checkEvery); o.write(1); c.losePower() }, ErrInherited},
 		{"a closed image", func(c *cluster, o *owner) { c.expect(o.write(1).log.Close(o.ctx), nil); c.losePower() }, nil},
 		{"a handover after the loss", func(c *cluster, o *owner) {
 			o.write(1)
@@ -130,7 +130,7 @@ func TestTheNextOwnerReportsExactlyTheLossesThatNobodyHasReceived(t *testing.T) 
 			o.write(1).crash()
 			c.losePower()
 			next := c.open(1, false).write(20)
-			time.Sleep(3 * checkEvery)
+			<-time.After(3 * checkEvery)
 			c.expect(next.log.Close(next.ctx), nil)
 			next.crash()
 		}, ErrInherited},
