@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -173,7 +174,9 @@ func (k *trashKeeper) expire(t *namespace.TrashInfo) (bool, error) {
 	if !filled && t.Volume.Name != "" { // the record of an erased volume's trash is deleted too
 		return false, nil
 	}
-	done, err := k.purge(t, p, "", "its retention has ended")
+	done, err := k.purge(t, p, purgeReason{text: "its retention has ended", holds: func(tx meta.Tx, _ *namespace.Purge) (bool, error) {
+		return !namespace.RetentionChanged(tx, t), nil
+	}})
 	return done.Entries > 0, err
 }
 
@@ -181,8 +184,7 @@ func (k *trashKeeper) expire(t *namespace.TrashInfo) (bool, error) {
 func (k *trashKeeper) giveWay(all []namespace.TrashInfo, entries uint64) (more bool, err error) {
 	l := k.l
 	if limit := l.m.cfg.Trash.Entries; entries > limit {
-		cause := fmt.Sprintf("the trash is limited to %d entries", limit)
-		if _, more, err = k.purgeOldest(0, namespace.Purge{Entries: entries - limit}, cause); err != nil {
+		if _, more, err = k.purgeOldest(0, namespace.Purge{Entries: entries - limit}, overLimit(limit)); err != nil {
 			return false, err
 		}
 	}
@@ -202,13 +204,40 @@ func (k *trashKeeper) giveWay(all []namespace.TrashInfo, entries uint64) (more b
 		}
 		s := k.pools[p.ID]
 		want := min(need, math.MaxUint64/trashBoostMax) * s.boost
-		freed, left, err := k.purgeOldest(p.ID, namespace.Purge{Bytes: want}, "pool "+p.Name+" is short of space")
+		freed, left, err := k.purgeOldest(p.ID, namespace.Purge{Bytes: want}, k.shortOfSpace(v, p))
 		if err != nil {
 			return false, err
 		}
 		s.covered, more = s.covered+min(need, freed/s.boost), more || left
 	}
 	return more, nil
+}
+
+// purgeReason is the reason for a purge.
+type purgeReason struct {
+	text  string // for events
+	early bool   // the retention has not ended
+	// holds checks the reason again in the transaction that purges. It may reduce the purge.
+	holds func(meta.Tx, *namespace.Purge) (bool, error)
+}
+
+func overLimit(limit uint64) purgeReason {
+	return purgeReason{fmt.Sprintf("the trash is limited to %d entries", limit), true, func(tx meta.Tx, p *namespace.Purge) (bool, error) {
+		all, err := namespace.Trashes(tx)
+		var entries uint64
+		for _, t := range all {
+			entries += t.Entries
+		}
+		p.Entries = min(p.Entries, entries-min(entries, limit))
+		return p.Entries > 0, err
+	}}
+}
+
+// shortOfSpace holds by the latest reports of the disks.
+func (k *trashKeeper) shortOfSpace(v *placement.View, p *placement.Pool) purgeReason {
+	return purgeReason{"pool " + p.Name + " is short of space", true, func(meta.Tx, *namespace.Purge) (bool, error) {
+		return v.Shortage(k.l.factsOf(v), p, spaceOf{k.l}.capacity(p.ID), k.l.m.cfg.Trash.Headroom) > 0, nil
+	}}
 }
 
 // uncovered returns the part of a pool's shortage that recent purges do not account for.
@@ -240,7 +269,7 @@ func (k *trashKeeper) deleting() bool {
 
 // purgeOldest purges the oldest deletions in a pool, or with pool 0 in the cluster, up to the limit
 // in p. It returns the freed bytes, and whether it stopped early to let other work go first.
-func (k *trashKeeper) purgeOldest(pool uint32, p namespace.Purge, cause string) (freed uint64, more bool, err error) {
+func (k *trashKeeper) purgeOldest(pool uint32, p namespace.Purge, why purgeReason) (freed uint64, more bool, err error) {
 	for range trashRounds {
 		all, err := k.trashes()
 		if err != nil {
@@ -251,7 +280,7 @@ func (k *trashKeeper) purgeOldest(pool uint32, p namespace.Purge, cause string) 
 		if t == nil {
 			return freed, false, nil
 		}
-		done, err := k.purge(t, p, cause, cause)
+		done, err := k.purge(t, p, why)
 		if freed += done.Bytes; err != nil || done == (namespace.Purged{}) || done.Bytes >= p.Bytes && done.Entries >= p.Entries {
 			return freed, false, err
 		}
@@ -260,27 +289,26 @@ func (k *trashKeeper) purgeOldest(pool uint32, p namespace.Purge, cause string) 
 	return freed, true, nil
 }
 
-// purge makes one commit of namespace.PurgeTrash. early is the cause of a purge before the end of
-// retention, or "". volumeCause is the cause for the event about an erased volume.
-func (k *trashKeeper) purge(t *namespace.TrashInfo, p namespace.Purge, early, volumeCause string) (done namespace.Purged, err error) {
+// purge makes one commit of namespace.PurgeTrash.
+func (k *trashKeeper) purge(t *namespace.TrashInfo, p namespace.Purge, why purgeReason) (done namespace.Purged, err error) {
 	l, now := k.l, k.l.m.clk.Now()
-	report, known := k.reports[early]
+	report, known := k.reports[why.text]
 	if !known {
 		report = new(purgeReport)
 	}
-	logs := early != "" && (!known || now.Sub(report.logged) >= trashEventEvery)
+	logs := why.early && (!known || now.Sub(report.logged) >= trashEventEvery)
 	err = l.change(l.ctx, func(tx meta.Tx, _ int64) (_ string, err error) {
-		if early == "" && namespace.RetentionChanged(tx, t) {
-			return "", nil
+		if holds, err := why.holds(tx, &p); !holds || err != nil {
+			return "", err
 		}
 		if done, err = namespace.PurgeTrash(tx, l.timestamp(), t.ID, p); err != nil {
 			return "", err
 		}
 		log := l.events(tx, nil)
 		if done.Volume {
-			err = log.Add(wire.Event{Kind: wire.EventTrash, Subject: t.Volume.Name, What: "deleted volume erased permanently", Cause: volumeCause})
+			err = log.Add(wire.Event{Kind: wire.EventTrash, Subject: t.Volume.Name, What: "deleted volume erased permanently", Cause: why.text})
 		} else if log.Source = event.Programs; logs {
-			err = log.Add(wire.Event{Kind: wire.EventTrash, Subject: t.Volume.Name, Cause: early, What: fmt.Sprintf(
+			err = log.Add(wire.Event{Kind: wire.EventTrash, Subject: t.Volume.Name, Cause: why.text, What: fmt.Sprintf(
 				"gives way, oldest entries first: %d entries with %s purged before the end of their retention",
 				report.Entries+done.Entries, config.FormatSize(report.Bytes+done.Bytes))})
 		}
@@ -289,10 +317,11 @@ func (k *trashKeeper) purge(t *namespace.TrashInfo, p namespace.Purge, early, vo
 	switch {
 	case err != nil:
 		return namespace.Purged{}, err
+	case done == namespace.Purged{}:
 	case done.Volume:
 		l.tidy()
 	case logs:
-		k.reports[early] = &purgeReport{logged: now}
+		k.reports[why.text] = &purgeReport{logged: now}
 	default:
 		report.Entries, report.Bytes = report.Entries+done.Entries, report.Bytes+done.Bytes
 	}

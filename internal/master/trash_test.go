@@ -111,3 +111,20 @@ func TestRetentionEndsByTheTrashClockAlone(t *testing.T) {
 		eventually(t, "the entry expires", func() bool { return len(c.paths()) == 0 })
 	})
 }
+
+func TestTheTrashDoesNotGiveWayForAReasonThatHasPassed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrashCluster(t, TrashConfig{})
+		c.deleteFiles(3, 1)
+		k := &trashKeeper{l: c.leader().master.lead.Load(), reports: map[string]*purgeReport{}}
+		v, err := k.l.current()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, why := range []purgeReason{overLimit(2), k.shortOfSpace(v, v.Pools[0])} {
+			if _, _, err := k.purgeOldest(0, namespace.Purge{Entries: 3}, why); err != nil || len(c.paths()) != 2 {
+				t.Errorf("%s: the trash has %v, want two entries: %v", why.text, c.paths(), err)
+			}
+		}
+	})
+}

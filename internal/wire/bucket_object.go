@@ -14,6 +14,7 @@ const (
 	kindSetObject    Kind = 436
 	kindListObjects  Kind = 437
 	kindObjectPage   Kind = 438
+	kindExpireObject Kind = 1030
 )
 
 var (
@@ -23,6 +24,7 @@ var (
 	_ = register[PutObject]()
 	_ = register[GetObject]()
 	_ = register[DeleteObject]()
+	_ = register[ExpireObject]()
 	_ = register[SetObject]()
 	_ = register[ListObjects]()
 	_ = register[ObjectPage]()
@@ -336,6 +338,39 @@ func (m *DeleteObject) Fields(c *Codec) {
 	Bool(c, &m.Bypass)
 	Bool(c, &m.OnlyVersion)
 	Bool(c, &m.Noncurrent)
+}
+
+// ExpireObject is the deletion by a lifecycle rule, since 0.12.0. It fails with Conflict unless all facts
+// on which the rule has decided still hold. The reply is Empty.
+type ExpireObject struct {
+	DeleteObject
+	// Upload means that Version is an unfinished upload.
+	Upload bool
+	// RulesDocument and RulesVersion identify the configuration record that has the rule.
+	RulesDocument string
+	RulesVersion  uint64
+	// Tags must be the tags of the version if HasTags is set.
+	HasTags bool
+	Tags    []Pair
+	// Superseded must equal BucketObject.Superseded.
+	Superseded int64
+	// Newer is the least number of newer noncurrent versions, without delete markers.
+	Newer uint32
+}
+
+// Kind implements Message.
+func (*ExpireObject) Kind() Kind { return kindExpireObject }
+
+// Fields implements Message.
+func (m *ExpireObject) Fields(c *Codec) {
+	m.DeleteObject.Fields(c)
+	Bool(c, &m.Upload)
+	Text(c, &m.RulesDocument, nameMax)
+	U64(c, &m.RulesVersion)
+	Bool(c, &m.HasTags)
+	codePairs(c, &m.Tags)
+	I64(c, &m.Superseded)
+	U32(c, &m.Newer)
 }
 
 // SetObject changes the tags, the retention or the legal hold of a version. A change that would

@@ -140,7 +140,7 @@ func Changes(m Message) bool {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
 		*Journal, *JournalCommit, *Replay, *ReserveInodes, *Clone, *CloneInto, *CloneTogether, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetScrub, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
 		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
-		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
+		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *ExpireObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
 		return true
 	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume, *SetImageWriter, *ReportRestore:
 		return true

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -43,6 +44,12 @@ func (b *Bucket) Head(ctx context.Context, m wire.GetObject) (*wire.BucketObject
 func (b *Bucket) Delete(ctx context.Context, m wire.DeleteObject) (*wire.BucketObject, error) {
 	m.BucketRef = b.ref
 	return b.object(ctx, &m)
+}
+
+// Expire deletes a version or an upload for a lifecycle rule.
+func (b *Bucket) Expire(ctx context.Context, m wire.ExpireObject) error {
+	m.BucketRef = b.ref
+	return masterconn.ExplainOldLeader(b.s.do(ctx, b.cred, &m, nil))
 }
 
 // Set changes the tags or the lock of a version.

@@ -62,9 +62,7 @@ type progress struct {
 // objects is the part of bucket.Bucket that the runner uses.
 type objects interface {
 	List(context.Context, wire.ListObjects) (*wire.ObjectPage, error)
-	Head(context.Context, wire.GetObject) (*wire.BucketObject, error)
-	Delete(context.Context, wire.DeleteObject) (*wire.BucketObject, error)
-	AbortUpload(ctx context.Context, key string, id ashlar.Inode) error
+	Expire(context.Context, wire.ExpireObject) error
 }
 
 type runner struct {
@@ -166,6 +164,7 @@ func (r *runner) poll(ctx context.Context) error {
 func interrupted(ctx context.Context, err error) bool {
 	return err != nil && (ctx.Err() != nil || slices.Contains([]ashlar.Kind{
 		ashlar.NoSession, ashlar.OutcomeUnknown, ashlar.NotLeader, ashlar.NotReady, ashlar.Overloaded, ashlar.Unreachable,
+		ashlar.Unsupported, // the leader has not been upgraded yet
 	}, ashlar.KindOf(err)))
 }
 

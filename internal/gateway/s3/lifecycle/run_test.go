@@ -41,13 +41,13 @@ func (w *world) List(ctx context.Context, m wire.ListObjects) (*wire.ObjectPage,
 	return page, err
 }
 
-func (w *world) Delete(ctx context.Context, m wire.DeleteObject) (*wire.BucketObject, error) {
+func (w *world) Expire(ctx context.Context, m wire.ExpireObject) error {
 	if w.beforeDelete != nil {
 		if err := w.beforeDelete(m.Key); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return w.Bucket.Delete(ctx, m)
+	return w.Bucket.Expire(ctx, m)
 }
 
 // shifted is a clock whose time of day is ahead, and whose timers fire at once.
@@ -95,7 +95,7 @@ func (w *world) put(words string, m wire.PutObject) {
 	for word := range strings.FieldsSeq(words) {
 		key, etag, isPut := strings.Cut(word, "=")
 		if !isPut {
-			_, err := w.Bucket.Delete(w.t.Context(), wire.DeleteObject{Key: key})
+			_, err := w.Delete(w.t.Context(), wire.DeleteObject{Key: key})
 			w.check(err)
 			continue
 		}
@@ -147,6 +147,8 @@ func TestOnACluster(t *testing.T) {
 		{"objects and uploads expire when both clocks agree", false, (*world).expiry},
 		{"a changed object is not deleted", false, (*world).changed},
 		{"old versions and markers expire, but locked versions stay", true, (*world).versions},
+		{"a removed rule deletes nothing", false, (*world).removedRule},
+		{"a version stays if a newer one has just been deleted", true, (*world).fewerVersions},
 		{"another gateway continues an interrupted pass", false, (*world).takeover},
 		{"a failure is reported until a pass succeeds", false, (*world).failure},
 	} {
@@ -187,12 +189,38 @@ func (w *world) changed() {
 	w.beforeDelete = func(key string) (err error) {
 		if key == "a" {
 			w.put("a=1", tagged) // only the time differs
+		}
+		if key == "b" {
 			_, err = w.Set(w.t.Context(), wire.SetObject{Key: "b", SetTags: true})
 		}
 		return err
 	}
 	w.pass(later)
 	w.expect(wire.ListCurrent, "a=1 b=1")
+}
+
+func (w *world) removedRule() {
+	w.configure(document(everything + oneDay))
+	w.put("a=1", wire.PutObject{})
+	w.beforeDelete = func(string) error {
+		w.configure("")
+		return nil
+	}
+	w.pass(later)
+	w.expect(wire.ListCurrent, "a=1")
+}
+
+func (w *world) fewerVersions() {
+	w.configure(document("<Filter><Prefix>a</Prefix></Filter>" + keepTwo))
+	w.put("a=1 a=2 a=3 a=4", wire.PutObject{})
+	newest, err := w.Head(w.t.Context(), wire.GetObject{Key: "a"})
+	w.check(err)
+	w.beforeDelete = func(key string) error {
+		_, err := w.Delete(w.t.Context(), wire.DeleteObject{Key: key, Version: newest.Version})
+		return err
+	}
+	w.pass(later)
+	w.expect(wire.ListVersions, "a=3 a=2 a=1")
 }
 
 func (w *world) versions() {
@@ -240,7 +268,7 @@ func (w *world) failure() {
 	w.check(r.poll(w.t.Context()))
 	w.expect(wire.ListCurrent, "a=1")
 	w.check(r.poll(w.t.Context()))
-	if got, want := fmt.Sprint(reports), `[<nil> bucket bucket4: delete "a": input/output error <nil>]`; got != want {
+	if got, want := fmt.Sprint(reports), `[<nil> bucket `+w.record.Name+`: delete "a": input/output error <nil>]`; got != want {
 		w.t.Errorf("reported %s, want %s", got, want)
 	}
 }

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -17,7 +17,7 @@ import (
 const (
 	pagePause     = 100 * time.Millisecond
 	deletionPause = 2 * time.Millisecond
-	// stepTime ends a step early. It bounds how long a rule stays in effect after its removal.
+	// stepTime ends a step early. The progress must be saved before another gateway takes over.
 	stepTime = 10 * time.Second
 )
 
@@ -66,6 +66,7 @@ func commonPrefix(a, b string) string {
 type sweep struct {
 	*runner
 	rules  *Config
+	record ashlar.Document // that has the rules
 	bucket objects
 	tagged bool      // a rule selects by tags
 	now    time.Time // the earlier of the leader's time and this gateway's
@@ -75,13 +76,14 @@ type sweep struct {
 // position. It reports whether the bucket has more pages.
 func (r *runner) step(ctx context.Context) (more bool, err error) {
 	p := &r.progress
-	record, err := admin.ReadBucket(ctx, r.docs, p.Bucket)
-	if errors.Is(err, ashlar.NotExist) || err == nil && (record.ID != p.BucketID || record.Lifecycle == "") {
-		return false, nil
-	} else if err != nil {
+	s := sweep{runner: r}
+	if s.record, err = state.Find(ctx, r.docs, admin.BucketDocuments+p.Bucket); err != nil || s.record.Version == 0 {
 		return false, err
 	}
-	s := sweep{runner: r}
+	var record admin.Bucket
+	if err := state.Decode(s.record, &record); err != nil || record.ID != p.BucketID || record.Lifecycle == "" {
+		return false, err
+	}
 	rules, user := Split(record.Lifecycle)
 	if s.rules, err = Parse(rules); err != nil {
 		return false, err
@@ -138,7 +140,7 @@ func (s *sweep) visit(ctx context.Context, page *wire.ObjectPage) (more bool, er
 		hasOlder := i+1 < len(page.Objects) && page.Objects[i+1].Key == o.Key
 		deleted = false
 		if s.expired(o, at, hasOlder) {
-			switch err := s.delete(ctx, o, at.Uploads); {
+			switch err := s.delete(ctx, o, at); {
 			case err == nil:
 				deleted = true
 			case interrupted(ctx, err):
@@ -181,27 +183,23 @@ func (s *sweep) expired(o *wire.BucketObject, at position, hasOlder bool) bool {
 	return rule != "" && !s.now.Before(due)
 }
 
-// delete deletes an entry, unless it has changed since the listing.
-func (s *sweep) delete(ctx context.Context, o *wire.BucketObject, upload bool) error {
-	if upload {
-		return s.bucket.AbortUpload(ctx, o.Key, ashlar.Inode(o.Version))
+// delete deletes the entry that follows a position, unless the reason for its expiry has changed since the listing.
+func (s *sweep) delete(ctx context.Context, o *wire.BucketObject, at position) error {
+	m := wire.ExpireObject{
+		DeleteObject: wire.DeleteObject{Key: o.Key, Version: o.Version, Noncurrent: !o.Latest, If: wire.Condition{ETag: o.Info.ETag, Modified: o.Modified}},
+		Upload:       at.Uploads, RulesDocument: s.record.Name, RulesVersion: s.record.Version,
+		HasTags: s.tagged, Tags: o.Info.Tags, Superseded: o.Superseded,
 	}
-	m := wire.DeleteObject{Key: o.Key, Version: o.Version, Noncurrent: !o.Latest, If: wire.Condition{ETag: o.Info.ETag, Modified: o.Modified}}
+	for _, r := range s.rules.rules {
+		if r.kept <= at.Newer {
+			m.Newer = max(m.Newer, uint32(r.kept))
+		}
+	}
 	if o.Marker {
 		// Absent protects an object that has taken over the ID of a null marker.
 		m.If, m.OnlyVersion = wire.Condition{Absent: true}, o.Latest
 	} else if o.Latest {
 		m.Version = wire.LatestVersion
 	}
-	if s.tagged && !o.Marker { // a precondition cannot test tags, so read them as late as possible
-		current, err := s.bucket.Head(ctx, wire.GetObject{Key: o.Key, Version: m.Version})
-		if err != nil {
-			return err
-		}
-		if !slices.Equal(current.Info.Tags, o.Info.Tags) {
-			return ashlar.Conflict
-		}
-	}
-	_, err := s.bucket.Delete(ctx, m)
-	return err
+	return s.bucket.Expire(ctx, m)
 }

@@ -109,6 +109,8 @@ func (o *op) dispatchBucket(body wire.Message) (reply wire.Message, handled bool
 		reply, err = inBucket(o, "get object", &m.BucketRef, m, (*bucketOp).getObject)
 	case *wire.DeleteObject:
 		reply, err = inBucket(o, "delete object", &m.BucketRef, m, (*bucketOp).deleteObject)
+	case *wire.ExpireObject:
+		reply, err = inBucket(o, "expire object", &m.BucketRef, m, (*bucketOp).expireObject)
 	case *wire.SetObject:
 		reply, err = inBucket(o, "set object", &m.BucketRef, m, (*bucketOp).setObject)
 	case *wire.ListObjects:

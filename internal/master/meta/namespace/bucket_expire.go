@@ -1,0 +1,54 @@
+package namespace
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// expireObject evaluates wire.ExpireObject.
+func (b *bucketOp) expireObject(m *wire.ExpireObject) (*wire.Empty, error) {
+	var rules key.DocumentRecord
+	if _, err := key.Load(b.tx, key.Document(m.RulesDocument), &rules); err != nil {
+		return nil, err
+	}
+	if rules.Version != m.RulesVersion {
+		return nil, b.reject(ashlar.Conflict, "the configuration of the bucket has changed")
+	}
+	if m.Upload {
+		return b.abortUpload(&wire.AbortUpload{UploadRef: wire.UploadRef{BucketRef: m.BucketRef, Key: m.Key, Upload: ashlar.Inode(m.Version)}})
+	}
+	s, current, err := b.openKey(m.Key)
+	if err != nil {
+		return nil, err
+	}
+	v, err := b.findVersion(s, current, m.Version)
+	if err != nil || v == nil {
+		return nil, cmp.Or(err, b.fail(ashlar.NotExist, wire.SubjectKey))
+	}
+	// Of two current objects, the older one counts as noncurrent.
+	newer := int(m.Newer) - max(len(current)-1, 0)
+	if o := b.describe(m.Key, v); o.Superseded != m.Superseded || m.HasTags && !slices.Equal(o.Info.Tags, m.Tags) || !b.hasNewerFiles(m.Key, v, newer) {
+		return nil, b.reject(ashlar.Conflict, "the lifecycle rule may no longer apply to the version")
+	}
+	_, err = b.deleteObject(&m.DeleteObject)
+	return &wire.Empty{}, err
+}
+
+// hasNewerFiles reports whether at least n old versions of a key are newer than v. Delete markers do not count.
+func (b *bucketOp) hasNewerFiles(name string, v *version, n int) bool {
+	if n > 0 && v.at == inVersions {
+		lo, _ := key.IndexRange(key.KindVersion, b.Root, name)
+		b.tx.Scan(lo, key.Indexed(key.KindVersion, b.Root, name, ^v.position), func(_, value []byte) bool {
+			var old oldVersion
+			if b.damage = cmp.Or(b.damage, key.Decode(value, &old)); old.Inode != 0 {
+				n--
+			}
+			return n > 0
+		})
+	}
+	return n <= 0
+}
