@@ -166,6 +166,11 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 			return err
 		}
 	}
+	if m.Accept {
+		if err := v.noteOlderDisk(tx, d.ID); err != nil {
+			return err
+		}
+	}
 	if m.Drain || m.Undrain {
 		d.Drain, d.Why = m.Drain, ""
 	}

@@ -48,6 +48,15 @@ func (v *View) LostGroups(l *ashlar.Loss) ([]*Group, error) {
 	return lost, nil
 }
 
+// noteOlderDisk records a recovery in the pools that will depend on a disk that is accepted without a plan.
+func (v *View) noteOlderDisk(tx Tx, id ashlar.DiskID) error {
+	groups, err := v.LostGroups(&ashlar.Loss{Disks: []ashlar.DiskID{id}, Restored: true})
+	for i := 0; i < len(groups) && err == nil; i++ {
+		err = key.NoteRecovery(tx, groups[i].Pool)
+	}
+	return err
+}
+
 // CheckLoss fails unless the plan of a loss describes the groups as they are now. A disk that has
 // returned, even briefly, has raised the epochs of its groups.
 func (v *View) CheckLoss(l *ashlar.Loss) error {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // planLoss plans the loss of disks. Every group continues with the replica on older, unless that is 0.
@@ -68,5 +70,20 @@ func TestOnlyOneOlderReplicaStaysInItsGroup(t *testing.T) {
 		if len(g.Members) != 1 || g.Members[0].Disk != 2 || g.Primary() != 0 || len(l.Groups[i].Dropped) != 1 {
 			t.Fatalf("%+v after %+v", g, l.Groups[i])
 		}
+	}
+}
+
+func TestAcceptingADiskIsARecoveryOnlyIfAGroupDependsOnIt(t *testing.T) {
+	r := newRig(t, 2, 2)
+	accept := func(d ashlar.DiskID) (recovered bool) {
+		r.ok(SetDisk(&r.mem, r.now, &wire.SetDisk{Disk: d, Accept: true}))
+		_, recovered = r.mem.Get(key.Recovery(r.view().Groups[0].Pool))
+		return recovered
+	}
+	if r.stop(1); accept(1) {
+		t.Error("a recovery was recorded although disk 2 serves all groups")
+	}
+	if r.stop(2); !accept(2) {
+		t.Error("no recovery was recorded")
 	}
 }
