@@ -60,6 +60,8 @@ type ScheduleState struct {
 	Kept    int       `json:"kept"`                   // number of snapshots after the last run
 	Error   string    `json:"error,omitempty"`        // why the last run failed
 	Failing time.Time `json:"failing_since,omitzero"` // start of the current series of failures
+	// ImageUUID identifies the image. The schedule fails while another image has its name.
+	ImageUUID string `json:"image_uuid,omitempty"`
 }
 
 // Source returns the file, directory or image of which the schedule takes snapshots, as

@@ -141,6 +141,7 @@ func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) err
 		if err != nil {
 			return err
 		}
+		sources := t.sources()
 		if err := edit(t); err != nil {
 			return err
 		}
@@ -151,11 +152,24 @@ func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) err
 		if err != nil || len(docs) == 0 {
 			return err
 		}
+		if err := state.UnbindLUNFiles(ctx, s.docs, sources); err != nil { // a new LUN gets the file that has its path now
+			return err
+		}
 		if err = s.docs.PutDocuments(ctx, docs...); !errors.Is(err, ashlar.Exist) && !errors.Is(err, ashlar.Conflict) {
 			return err
 		}
 	}
 	return ashlar.E("change targets", ashlar.Busy, "", errors.New("other clients keep modifying the targets; try again"))
+}
+
+// sources returns the sources of all LUNs.
+func (t *Targets) sources() (all []string) {
+	for _, x := range t.List {
+		for i := range x.LUNs {
+			all = append(all, x.LUNs[i].Source)
+		}
+	}
+	return all
 }
 
 // changes returns the documents that have changed since they were read, sorted by name and followed

@@ -76,7 +76,7 @@ func checkCounts(all []admin.Schedule) error {
 // AddSchedule adds a snapshot schedule and returns it as stored. The cluster takes the first
 // snapshot immediately. If the name is in use, AddSchedule fails with [ashlar.Exist], unless
 // replace is set and both schedules have the same source. The new schedule then takes over the
-// existing snapshots.
+// existing snapshots, after a run in progress has ended.
 func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool) (admin.Schedule, error) {
 	if err := checkSchedule(&s); err != nil {
 		return s, err
@@ -89,6 +89,7 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	if err := checkCounts(append(all, s)); err != nil {
 		return s, err
 	}
+	s.ImageUUID = "" // the name means today's image
 	of, err := c.series(ctx, &s)
 	if err == nil {
 		err = of.usable(ctx)
@@ -96,17 +97,23 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	if err != nil {
 		return s, err
 	}
-	var refusal error
-	err = state.Change(ctx, c, admin.ScheduleDocuments+s.Name, func(old *admin.Schedule) {
-		if old.ID != "" && (!replace || old.Source() != s.Source()) {
-			refusal = ashlar.E("schedule", ashlar.Exist, s.Name, errors.New("a schedule with this name already takes snapshots of "+old.Source()))
-			return
-		}
-		s.ScheduleState = old.ScheduleState
-		s.ID, s.Changed = cmp.Or(s.ID, newTag()), time.Now().UTC()
-		*old = s
-	})
-	return s, cmp.Or(err, refusal)
+	store := func(ctx context.Context, _ *Lock) error {
+		return state.Edit(ctx, c, admin.ScheduleDocuments+s.Name, func(old *admin.Schedule, _ bool) error {
+			if old.ID != "" && (!replace || old.Source() != s.Source()) {
+				return ashlar.E("schedule", ashlar.Exist, s.Name, errors.New("a schedule with this name already takes snapshots of "+old.Source()))
+			}
+			old.ID, old.Changed, old.ImageUUID = cmp.Or(old.ID, newTag()), time.Now().UTC(), s.ImageUUID
+			s.ScheduleState = old.ScheduleState
+			*old = s
+			return nil
+		})
+	}
+	if replace { // the lock keeps a run from deleting snapshots by the old retention
+		err = c.inTurn(ctx, admin.ScheduleDocuments+s.Name, store)
+	} else {
+		err = store(ctx, nil)
+	}
+	return s, err
 }
 
 // RemoveSchedule removes a schedule. If snapshots is set, it first waits for a snapshot in progress

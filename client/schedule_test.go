@@ -265,3 +265,35 @@ func TestSchedulesTakeFilesAndWholeVolumes(t *testing.T) {
 		})
 	}
 }
+
+func TestAScheduleDoesNotFollowAReusedImageName(t *testing.T) {
+	withSchedule(t, hourlyImage, func(t *testing.T, x *scheduling) {
+		ok(t, x.c.DeleteImage(t.Context(), "disk", false))
+		_, err := x.c.CreateImage(t.Context(), "disk", CreateImage{Size: 1 << 20})
+		ok(t, err)
+		want(t, "a run", x.c.RunSchedule(t.Context(), "hourly"), ashlar.Conflict)
+		x.has("")
+		_, err = x.c.AddSchedule(t.Context(), hourlyImage, true)
+		ok(t, err)
+		x.runAfter(0)
+		x.has("00:00")
+	})
+}
+
+func TestANewRetentionIsNotAcknowledgedDuringARun(t *testing.T) {
+	withSchedule(t, hourlyImage, func(t *testing.T, x *scheduling) {
+		runner, _ := x.another()
+		l, err := runner.Lock(t.Context(), admin.ScheduleDocuments+"hourly", EX)
+		ok(t, err)
+		replaced := make(chan error, 1)
+		go func() {
+			_, err := x.c.AddSchedule(t.Context(), hourlyImage, true)
+			replaced <- err
+		}()
+		if synctest.Wait(); len(replaced) > 0 {
+			t.Error("the schedule was replaced")
+		}
+		ok(t, l.Unlock(t.Context()))
+		ok(t, <-replaced)
+	})
+}

@@ -106,7 +106,7 @@ func (c *Client) RunSchedule(ctx context.Context, name string) error {
 		}
 		return cmp.Or(err, state.Change(ctx, c, admin.ScheduleDocuments+name, func(d *admin.Schedule) {
 			if d.ID == s.ID {
-				d.Last, d.Kept = s.Last, s.Kept
+				d.Last, d.Kept, d.ImageUUID = s.Last, s.Kept, cmp.Or(d.ImageUUID, s.ImageUUID)
 				noteError(&d.ScheduleState, c.now(), s.Error)
 			}
 		}))
@@ -175,9 +175,17 @@ type imageSeries struct {
 	s *admin.Schedule
 }
 
+// usable also binds a schedule to its image, unless it is bound already.
 func (i imageSeries) usable(ctx context.Context) error {
-	_, err := i.c.Image(ctx, i.s.Image)
-	return err
+	info, err := i.c.Image(ctx, i.s.Image)
+	if err != nil {
+		return err
+	}
+	if i.s.ImageUUID = cmp.Or(i.s.ImageUUID, info.UUID); i.s.ImageUUID != info.UUID {
+		return ashlar.E("snapshot", ashlar.Conflict, i.s.Image, errors.New(
+			"the schedule's image was renamed or deleted, and another image has its name; to take snapshots of the new image, add the schedule again with --replace"))
+	}
+	return nil
 }
 
 func (i imageSeries) settle(ctx context.Context) error {
@@ -202,6 +210,9 @@ func (i imageSeries) list(ctx context.Context) (out []ScheduledSnapshot, err err
 }
 
 func (i imageSeries) take(ctx context.Context, now time.Time, held func() error) error {
+	if err := i.usable(ctx); err != nil {
+		return err
+	}
 	return i.c.snapshotImage(ctx, i.s.Image+"@"+i.s.Name+"-"+now.Format("20060102T150405Z"), i.s.ID, held)
 }
 

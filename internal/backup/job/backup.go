@@ -50,7 +50,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	}
 	// The store comes first, so that no snapshot is taken while it is unreachable.
 	backups, lost, err := repo.ListAndCheck(ctx, source)
-	if err = cmp.Or(err, errSource); err != nil {
+	if err = cmp.Or(err, errSource, r.job.checkImage(&s, source)); err != nil {
 		return err
 	}
 	foreign := s.foreign(backups, source)
@@ -106,6 +106,15 @@ func (r *run) backup(ctx context.Context, s State) error {
 		return fmt.Errorf("backup %s is complete, but old backups or snapshots could not be deleted: %w", done.ID, cleanup)
 	}
 	return nil
+}
+
+// checkImage refuses another image that has taken the name of the job's image, unless a user has asked for a
+// full backup. The commands that name a volume ask for that consent themselves.
+func (j *Job) checkImage(s *State, uuid string) error {
+	if j.Image == "" || cmp.Or(s.SourceID, j.ImageUUID, uuid) == uuid || j.Requests.Full != s.Done.Full {
+		return nil
+	}
+	return fmt.Errorf("the job's image was renamed or deleted, and %s is now another image; to back up the new image, run `ashlar backup run %s --full`", j.Image, j.Name)
 }
 
 // choosePending returns the unfinished backup, or else a new one. A request for a full backup abandons the
@@ -192,10 +201,22 @@ func (r *run) prune(ctx context.Context) error {
 	_, err = r.repo.Prune(ctx, repository.PruneOptions{
 		Keep:       func(b repository.Backup) bool { return !expired[b.ID] },
 		Incomplete: s.Incomplete,
-		Deleting:   func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
+		Deleting:   func(id string) error { return r.beginDeletion(ctx, id) },
 		Deleted:    func(id string) error { return r.update(ctx, func(s *State) { s.removeIncomplete(id) }) },
 	})
 	return err
+}
+
+// beginDeletion records that a backup is about to be deleted. It fails if the retention has changed since the task began.
+func (r *run) beginDeletion(ctx context.Context, id string) error {
+	now, err := Read(ctx, r.docs, r.job.Name)
+	if err != nil {
+		return err
+	}
+	if now.Keep != r.job.Keep || now.Every != r.job.Every {
+		return ashlar.E("delete backup", ashlar.Conflict, id, errors.New("the retention of the job has changed"))
+	}
+	return r.update(ctx, func(s *State) { s.addIncomplete(id) })
 }
 
 // expired returns the IDs of the backups whose retention has ended. backups are sorted, oldest first.

@@ -124,6 +124,8 @@ type Job struct {
 	// ID distinguishes the job from an earlier job with the same name.
 	ID      string    `json:"id"`
 	Created time.Time `json:"created"`
+	// ImageUUID identifies the image for which the job was added, since 0.12.0. [State.SourceID] supersedes it.
+	ImageUUID string `json:"image_uuid,omitempty"`
 	// Sealed is the encrypted S3 secret key. It is bound to the endpoint and the access key.
 	Sealed   []byte   `json:"sealed,omitempty"`
 	Requests Requests `json:"requests"`

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
@@ -175,5 +176,16 @@ func TestKnownDamageIsAWarningOnlyUntilTheBackupThatFoundItIsComplete(t *testing
 	s.Pending = nil
 	if got := s.damageWarning(found); got != "" {
 		t.Errorf("the next backup warns %q", got)
+	}
+}
+
+func TestARunningTaskDeletesNoBackupAfterTheRetentionHasChanged(t *testing.T) {
+	r, longer := &run{job: hourly(), docs: new(documenttest.Memory)}, hourly()
+	longer.Keep *= 2
+	if err := putJSON(t.Context(), r.docs, jobDocuments+longer.Name, 0, longer); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.beginDeletion(t.Context(), "1"); ashlar.KindOf(err) != ashlar.Conflict {
+		t.Errorf("got %v, want a conflict", err)
 	}
 }

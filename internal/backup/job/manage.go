@@ -38,6 +38,12 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 		}
 		return nil, err
 	}
+	if s.Image != "" {
+		var err error
+		if j.ImageUUID, err = sourceOf(c, &j.Settings).identity(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := checkNodes(ctx, c.Admin(), j.Nodes); err != nil {
 		return nil, err
 	}

@@ -122,9 +122,13 @@ func sourceRisks(r *Report, references []reference, reports []state.Unresolved) 
 		if len(names) > stepsShown {
 			what += fmt.Sprintf(" (and %d more)", len(names)-stepsShown)
 		}
+		next := "restore it under that name, or change or remove what uses it"
+		if isFile := strings.Contains(source, ":"); isFile && strings.HasPrefix(names[0], "LUN ") {
+			next = "move the original file back; to serve another file at that path, remove the LUN and add it again"
+		}
 		out = append(out, wire.Risk{
 			Severity: "warning", Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
-			Next: "restore it under that name, or change or remove what uses it",
+			Next: next,
 		})
 	}
 	return out

@@ -169,11 +169,8 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 		return err
 	}
 	g.conf.Logger.Info("iSCSI service started", "targets", len(all.List), "port", s.fleet.port, "portals", g.listening())
-	reporter := state.UnresolvedReporter{Docs: s.docs, Gateway: g.conf.Name, Protocol: "iscsi"}
+	tasks.Go(func() { s.reportMissingSources(ctx) })
 	for {
-		if err := reporter.Report(ctx, s.unresolved); err != nil && ctx.Err() == nil {
-			g.conf.Logger.Warn("cannot report which sources of LUNs are missing", "err", err)
-		}
 		wctx, cancel := ctx, context.CancelFunc(func() {})
 		if s.incomplete() || g.currentPortals().lacking() {
 			wctx, cancel = context.WithTimeout(ctx, againAfter)

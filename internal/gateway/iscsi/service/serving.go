@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -34,7 +33,7 @@ type serving struct {
 	units      map[string]*unit  // by what is said of them
 	images     map[string]*image // by source
 	missing    map[string]string // what is not served, and why
-	unresolved []string          // sources of LUNs that do not exist; only the goroutine that calls apply uses it
+	unresolved []string          // sources of LUNs that do not exist
 	untold     bool              // that this gateway has an image no more
 	applied    chan struct{}     // closed by the next apply
 
@@ -208,7 +207,7 @@ func (s *serving) applyUnits(ctx context.Context, t *target, wanted map[string]i
 		if err != nil {
 			s.missing[fmt.Sprintf("LUN %d of %s", l.Number, t.Name)] = err.Error()
 		}
-		if errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir) {
+		if isMissing(err) {
 			s.unresolved = append(s.unresolved, l.Source)
 		}
 		if u != nil {

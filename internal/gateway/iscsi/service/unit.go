@@ -225,7 +225,7 @@ func (s *serving) open(ctx context.Context, source string) (*image, error) {
 	if i := s.images[source]; i != nil {
 		return i, nil
 	}
-	about, err := s.conf.Cluster.Describe(ctx, source)
+	about, err := s.resolve(ctx, source)
 	if err != nil {
 		return nil, err
 	}
