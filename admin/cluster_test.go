@@ -167,6 +167,7 @@ func (c cluster) testUnresponsiveGateway(t *testing.T) {
 	c.Check(err)
 	c.Check(admin.ChangeGateway(c.Ctx, c.conn, "mute", func(g *admin.Gateway) { g.Name, g.Away = "mute", true }))
 	waits := map[string]func(context.Context) error{
+		"AwaitExports":       c.conn.AwaitExports,
 		"AwaitTargets":       func(ctx context.Context) error { return c.conn.AwaitTargets(ctx, &admin.Targets{}) },
 		"WaitGatewayDrained": func(ctx context.Context) error { return c.conn.WaitGatewayDrained(ctx, "mute") },
 	}

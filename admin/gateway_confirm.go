@@ -43,6 +43,16 @@ func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
 	return cmp.Or(errs...)
 }
 
+// AwaitExports waits until no gateway serves an NFS configuration from before the call. It fails with
+// [ashlar.Timeout] after 30 seconds. It does not wait for gateways before 0.12.0.
+func (c *Conn) AwaitExports(ctx context.Context) error {
+	errs, err := c.eachGateway(ctx, func(g *Gateway) error { return c.confirm(ctx, g, &wire.ReloadExports{}, &wire.Empty{}) })
+	if errors.Is(err, ErrNoGateway) {
+		return nil
+	}
+	return cmp.Or(err, cmp.Or(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, errFenced) })...))
+}
+
 // confirm repeats a request until a gateway answers it, or fails with errFenced. A gateway that does
 // not respond may be paused or cut off from the caller, so it can serve clients while it has its lock.
 func (c *Conn) confirm(ctx context.Context, g *Gateway, m, reply wire.Message) error {
@@ -50,7 +60,7 @@ func (c *Conn) confirm(ctx context.Context, g *Gateway, m, reply wire.Message) e
 	defer cancel()
 	for {
 		cause := c.askGateway(ctx, g, m, reply)
-		if cause == nil {
+		if cause == nil || errors.Is(cause, ashlar.Unsupported) { // an older release cannot confirm
 			return nil
 		}
 		locks, err := c.Locks(ctx)

@@ -13,6 +13,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 func newBucketCmd(g *global) *cobra.Command {
@@ -165,6 +167,9 @@ func sayDocument(g *global, title, text string) {
 		fmt.Fprintf(g.Out, "  %s\n", ashlar.Escaped(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "  ")))
 	}
 }
+
+// awaitS3Caches waits until no gateway can admit a request by the rights from before a change.
+func awaitS3Caches(ctx context.Context) { clock.Sleep(ctx, clock.Real, state.S3CacheAge) }
 
 // s3StartTimeout is how long a command waits for a gateway to open its S3 ports.
 const s3StartTimeout = 2 * time.Second

@@ -134,6 +134,9 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 	if err != nil {
 		return err
 	}
+	if o.hasPublicRead || o.removePolicy || policyText != "" {
+		awaitS3Caches(ctx)
+	}
 	if b, err = a.Bucket(ctx, name); err != nil {
 		return err
 	}

@@ -154,6 +154,9 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		if err := admin.AddExports(ctx, f.c, e); err != nil {
 			return err
 		}
+		if err := f.c.Admin().AwaitExports(ctx); err != nil {
+			return err
+		}
 		all, _, err := admin.ReadExports(ctx, f.c)
 		if err != nil {
 			return err
@@ -324,6 +327,9 @@ deleted.
 			}
 			return g.admin(func(s *admin.Conn) error {
 				err := admin.RemoveExport(c.Context(), s, r.volume, r.name, to...)
+				if err == nil {
+					err = s.AwaitExports(c.Context())
+				}
 				if errors.Is(err, ashlar.NotExist) {
 					return hintf(err, "run `ashlar export list` to see the exports")
 				}

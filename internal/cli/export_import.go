@@ -116,6 +116,9 @@ func runExportImport(ctx context.Context, g *global, file string, o *exportImpor
 		if err := admin.AddExports(ctx, f.c, all...); err != nil {
 			return err
 		}
+		if err := f.c.Admin().AwaitExports(ctx); err != nil {
+			return err
+		}
 		g.warnOfNoKeytab(ctx, f, all...)
 		g.warnOfNoGateway(ctx, f.c, "NFS")
 		if g.json {

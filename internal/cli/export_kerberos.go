@@ -68,6 +68,9 @@ immediately.
 				return g.admin(func(s *admin.Conn) error {
 					err := admin.RemoveKeytab(c.Context(), s)
 					if err == nil {
+						err = s.AwaitExports(c.Context())
+					}
+					if err == nil {
 						g.sayf("removed the keytab; the gateways no longer accept Kerberos tickets")
 					}
 					return err
@@ -94,6 +97,9 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 			return err
 		}
 		if err := admin.SetKeytab(ctx, s, secret, b); err != nil {
+			return err
+		}
+		if err := s.AwaitExports(ctx); err != nil {
 			return err
 		}
 		return printKeytab(g, keytab.Keys())
@@ -189,6 +195,9 @@ principal up in their own user accounts again. The user's files do not change.
 			RunE: func(c *cobra.Command, a []string) error {
 				return g.admin(func(s *admin.Conn) error {
 					err := admin.RemovePrincipal(c.Context(), s, a[0])
+					if err == nil {
+						err = s.AwaitExports(c.Context())
+					}
 					if errors.Is(err, ashlar.NotExist) {
 						return hintf(err, "run `ashlar export principal list` to see the mappings")
 					}
@@ -213,6 +222,9 @@ func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
 	}
 	return g.admin(func(s *admin.Conn) error {
 		err := admin.PutPrincipal(ctx, s, admin.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
+		if err == nil {
+			err = s.AwaitExports(ctx)
+		}
 		if err == nil {
 			g.sayf("%s is mapped to %s", name, who)
 		}

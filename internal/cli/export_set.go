@@ -60,6 +60,9 @@ func runExportSet(g *global, c *cobra.Command, o *exportOptions, arg string) err
 		}); err != nil {
 			return err
 		}
+		if err := f.c.Admin().AwaitExports(ctx); err != nil {
+			return err
+		}
 		g.warnOfNesting(all, now)
 		g.warnOfNoKeytab(ctx, f, *now)
 		return g.printChangedSettings("export", now.Source(), was, exportSettings(now))

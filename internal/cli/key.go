@@ -153,6 +153,7 @@ func runKeyRevoke(ctx context.Context, g *global, a *admin.Conn, name string, fo
 	if err != nil {
 		return err
 	}
+	awaitS3Caches(ctx)
 	if g.json {
 		return printJSON(g.Out, map[string]any{"name": r.Name, "revoked": r.IDs})
 	}

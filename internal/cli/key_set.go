@@ -74,6 +74,7 @@ func (o *keySetFlags) run(g *global, c *cobra.Command, name string) error {
 		}); err != nil {
 			return err
 		}
+		awaitS3Caches(c.Context())
 		return g.printChangedSettings("key", now.Name, was, keySettings(now, buckets))
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,7 +46,7 @@ With -json, the output also has the Samba version of each gateway.
 			done := func(st *smb.Status) bool {
 				return !wait || st.Count(smb.Serves) > 0 && st.Count(smb.Behind, smb.Starts, smb.Fails) == 0
 			}
-			st, err := g.awaitSMB(c.Context(), smbStartMax, done)
+			st, err := g.awaitSMB(c.Context(), smbStartMax, func(_ *admin.Conn, st *smb.Status) bool { return done(st) })
 			if err == nil {
 				err = printSMB(g, st)
 			}
@@ -82,10 +83,10 @@ func sayIfNoSMB(g *global, st *smb.Status) {
 }
 
 // awaitSMB returns the status when it is done, or after a time.
-func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func(*smb.Status) bool) (st *smb.Status, err error) {
+func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func(*admin.Conn, *smb.Status) bool) (st *smb.Status, err error) {
 	err = g.admin(func(a *admin.Conn) error {
 		for end := time.Now().Add(patience); ; {
-			if st, err = smb.ReadStatus(ctx, a, health.Gateways(ctx, a)); err != nil || done(st) || time.Now().After(end) {
+			if st, err = smb.ReadStatus(ctx, a, health.Gateways(ctx, a)); err != nil || done(a, st) || time.Now().After(end) {
 				return err
 			}
 			select {
@@ -98,16 +99,27 @@ func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func
 	return st, err
 }
 
-// smbInForce waits until the gateways that serve have taken a change, and tells what keeps it from working.
+// smbInForce waits until no gateway serves the configuration from before a change, and prints the problems of the gateways.
 func (g *global) smbInForce(ctx context.Context) error {
-	st, err := g.awaitSMB(ctx, smbChangeMax, func(st *smb.Status) bool { return st.Count(smb.Behind) == 0 })
-	if err != nil {
+	var pending []string
+	var lockErr error
+	st, err := g.awaitSMB(ctx, smbChangeMax, func(a *admin.Conn, st *smb.Status) bool {
+		var locks []ashlar.LockStatus
+		locks, lockErr = a.Locks(ctx)
+		pending = st.Unconfirmed(locks)
+		return lockErr == nil && len(pending) == 0
+	})
+	if err = cmp.Or(err, lockErr); err != nil {
 		return err
 	}
 	for _, o := range st.Gateways {
-		if o.State == smb.Behind || o.Problem != "" {
-			fmt.Fprintf(g.Err, "ashlar: gateway %s: %s\n", o.Name, ashlar.Printable(cmp.Or(o.Problem, "the change has not been applied on this gateway yet")))
+		if o.Problem != "" {
+			fmt.Fprintf(g.Err, "ashlar: gateway %s: %s\n", o.Name, ashlar.Printable(o.Problem))
 		}
+	}
+	if len(pending) > 0 {
+		return hintf(failf(ashlar.Timeout, "the change is stored, but these gateways have not applied it and may still serve clients as before: %s", strings.Join(pending, ", ")),
+			"run `ashlar smb status`")
 	}
 	sayIfNoSMB(g, st)
 	return nil

@@ -15,8 +15,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	s3service "github.com/ashlarfs/ashlar/internal/gateway/s3/service"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // gatewayStopTimeout is the gateway's share of stopTimeout.
@@ -35,10 +37,15 @@ type gateway struct {
 	iscsi  *service.Gateway // nil until the masters respond
 	cancel context.CancelFunc
 	ended  chan struct{}
+
+	exports nfs.Reloader
 }
 
 // handle registers the gateway's RPC handlers.
 func (r *gateway) handle(s *rpc.Server) {
+	s.Handle((*wire.ReloadExports)(nil).Kind(), func(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
+		return nil, r.exports.Reload(ctx)
+	})
 	service.Handle(s, func() *service.Gateway {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -89,7 +96,7 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	objects := n.newS3(c)
 	addresses, ready := startAddresses(n, c, g, samba, objects, dir)
 	nfsConf := nfsConfig(n, c)
-	nfsConf.Network, nfsConf.Ready = addresses, ready
+	nfsConf.Network, nfsConf.Ready, nfsConf.Reloader = addresses, ready, &r.exports
 	serversCtx, stopServers := context.WithCancel(context.WithoutCancel(ctx))
 	serversEnded := make(chan struct{})
 	go func() {
@@ -149,7 +156,7 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 func nfsConfig(n *Node, c *client.Client) nfs.Config {
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: n.conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
-		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations,
+		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations, Lease: plumbing.Sessions(c),
 		TLS: nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, n.ClientConfig(state.ExportSessions))

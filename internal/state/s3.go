@@ -3,6 +3,7 @@ package state
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -46,3 +47,6 @@ func S3Gateways(ctx context.Context, docs ashlar.DocumentReader) (map[string]S3G
 	}
 	return reports, nil
 }
+
+// S3CacheAge is the longest time for which a gateway uses the records of buckets and S3 keys without reading them again.
+const S3CacheAge = time.Second

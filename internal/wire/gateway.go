@@ -5,6 +5,7 @@ const (
 	kindTargetSessions     Kind = 225
 	kindEndTargetSession   Kind = 226
 	kindAwaitTargets       Kind = 227
+	kindReloadExports      Kind = 1031
 )
 
 var (
@@ -12,6 +13,7 @@ var (
 	_ = register[TargetSessions]()
 	_ = register[EndTargetSession]()
 	_ = register[AwaitTargets]()
+	_ = register[ReloadExports]()
 )
 
 // Limits of what a gateway tells.
@@ -104,3 +106,12 @@ func (*AwaitTargets) Kind() Kind { return kindAwaitTargets }
 
 // Fields implements Message.
 func (m *AwaitTargets) Fields(c *Codec) { U64(c, &m.Changes) }
+
+// ReloadExports makes a gateway read and apply the NFS configuration, since 0.12.0. Answer: Empty.
+type ReloadExports struct{}
+
+// Kind implements Message.
+func (*ReloadExports) Kind() Kind { return kindReloadExports }
+
+// Fields implements Message.
+func (*ReloadExports) Fields(*Codec) {}

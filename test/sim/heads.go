@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 )
 
 // The addresses that clients of NFS mount are moved by the simulation itself, which keeps to one rule: each is
@@ -160,11 +160,11 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 }
 
 // serveNFS serves exports until ctx ends.
-func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, documents ashlar.DocumentStore) {
+func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, gateway *sdk.Client) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
-		Name:   m.name,
-		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: documents, Logger: conf.Logger,
+		Name: m.name, Lease: plumbing.Sessions(gateway),
+		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: gateway, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)
 			return nfs.Of(k), func() {

@@ -68,6 +68,9 @@ type Server struct {
 	v3      *server3
 	census  census
 
+	// awaitCurrent, unless nil, delays a call while the exports may be out of date.
+	awaitCurrent func(context.Context) bool
+
 	delegating delegating
 
 	refusals *socket.Log // has its own rate limit, so that refused mounts do not crowd out errors
@@ -204,6 +207,9 @@ func (s *Server) Epoch() uint64 { return s.host.Epoch() }
 func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {
 	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {
 		return st
+	}
+	if s.awaitCurrent != nil && !s.awaitCurrent(ctx) {
+		return oncrpc.HangUp
 	}
 	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
 	switch {

@@ -1,6 +1,7 @@
 package nfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	clusterstate "github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 )
 
@@ -47,6 +49,9 @@ type Config struct {
 	TLS    TLS
 	// Documents is where exports are kept.
 	Documents ashlar.DocumentStore
+	// Lease is the session in which the gateway holds its lock. It may be nil, and so may Reloader.
+	Lease    Lease
+	Reloader *Reloader
 	// Dial opens a session of its own: what is leased and locked in it is for nothing but NFS. It is called
 	// once there is something to serve; close ends it.
 	Dial   func(ctx context.Context) (c Cluster, close func(), err error)
@@ -60,15 +65,25 @@ func Run(ctx context.Context, conf Config) {
 	if r.Network == nil {
 		r.Network = fixed{}
 	}
+	r.Reloader = cmp.Or(r.Reloader, new(Reloader))
 	defer r.close()
+	reporter := &clusterstate.UnresolvedReporter{Docs: r.Documents, Gateway: r.Name, Protocol: "nfs"}
 	for ctx.Err() == nil {
-		if err := r.follow(ctx); ctx.Err() == nil {
-			r.complain(err)
-			select {
-			case <-time.After(lookAgain):
-			case <-ctx.Done():
+		waiting, wake := context.WithCancel(ctx)
+		finish := r.Reloader.begin(wake)
+		exports, revision, err := r.load(ctx)
+		if finish(err); err == nil {
+			if err := reporter.Report(ctx, r.unresolved()); err != nil && ctx.Err() == nil {
+				r.Logger.Warn("nfs: cannot report which exported directories are missing", "err", err)
 			}
+			err = r.awaitChange(waiting, exports, revision)
 		}
+		if err != nil && ctx.Err() == nil {
+			r.complain(err)
+			clock.Sleep(ctx, clock.Real, reloadPause)
+			clock.Sleep(waiting, clock.Real, lookAgain)
+		}
+		wake()
 	}
 }
 
@@ -82,36 +97,40 @@ type service struct {
 	tasks  sync.WaitGroup
 	tasks3 sync.WaitGroup // of listen3
 	said   string         // the last complaint
+
+	loadedIn atomic.Uint64 // the session at the start of the last load
 }
 
-// follow serves what there is, from one change to the next.
-func (r *service) follow(ctx context.Context) error {
-	reporter := clusterstate.UnresolvedReporter{Docs: r.Documents, Gateway: r.Name, Protocol: "nfs"}
-	for {
-		list, revision, err := admin.ReadExports(ctx, r.Documents)
-		if err != nil {
-			return err
-		}
-		if err := r.serve(ctx, list, revision); err != nil {
-			return err
-		}
-		if r.Ready != nil {
-			r.Ready(r.check(len(list)))
-		}
-		if err := reporter.Report(ctx, r.unresolved()); err != nil && ctx.Err() == nil {
-			r.Logger.Warn("nfs: cannot report which exported directories are missing", "err", err)
-		}
-		wctx, cancel := ctx, context.CancelFunc(func() {})
-		if len(list) > 0 {
-			wctx, cancel = context.WithTimeout(ctx, lookAgain)
-		}
-		_, err = r.Documents.WatchDocuments(wctx, admin.NFSDocuments, revision)
-		late := wctx.Err() != nil && ctx.Err() == nil
-		cancel()
-		if err != nil && !late {
-			return err
-		}
+// load reads and applies the configuration. It returns the number of exports.
+func (r *service) load(ctx context.Context) (exports int, revision uint64, err error) {
+	var session ashlar.SessionID
+	if r.Lease != nil {
+		session = r.Lease.Session()
 	}
+	list, revision, err := admin.ReadExports(ctx, r.Documents)
+	if err == nil {
+		err = r.serve(ctx, list, revision)
+	}
+	if err == nil || errors.Is(err, ashlar.Corrupt) || errors.Is(err, ashlar.Version) { // a damaged record must not stop all exports
+		r.loadedIn.Store(uint64(session))
+	}
+	if err == nil && r.Ready != nil {
+		r.Ready(r.check(len(list)))
+	}
+	return len(list), revision, err
+}
+
+// awaitChange waits until the configuration changes, the exported directories are due for a check, or ctx ends.
+func (r *service) awaitChange(ctx context.Context, exports int, revision uint64) error {
+	if exports > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookAgain)
+		defer cancel()
+	}
+	if _, err := r.Documents.WatchDocuments(ctx, admin.NFSDocuments, revision); ctx.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // unresolved lists the exported directories that do not exist.
@@ -158,7 +177,7 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 			r.server.delegating.counts = &r.Meter.Delegations
 			r.Meter.Delegations.CountWith(r.server.heldDelegations)
 		}
-		r.done = done
+		r.server.awaitCurrent, r.done = r.awaitCurrent, done
 	}
 	amiss, err := r.readKerberos(ctx)
 	if err != nil {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (
 	// snapshotAgeMax bounds how long a change can go unnoticed if a watch is stuck at an old leader.
-	snapshotAgeMax = time.Second
+	snapshotAgeMax = state.S3CacheAge
 	// throttleInterval is the least time between the reads that unauthenticated requests cause.
 	throttleInterval = 25 * time.Millisecond
 	// watchPause is the pause after a failed watch.

@@ -69,6 +69,12 @@ func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 			t.Errorf("%+v, want %q", g, c.want)
 		}
 	}
+	locks := []ashlar.LockStatus{{Name: state.GatewayLocks + "a"}, {Name: state.GatewayLocks + "d"}, {Name: state.GatewayLocks + "gone"}}
+	for held, want := range map[int]string{2: "d", 3: "d gone"} {
+		if got := strings.Join(st.Unconfirmed(locks[:held]), " "); got != want {
+			t.Errorf("with %d locks, a change waits for %q, want %q", held, got, want)
+		}
+	}
 }
 
 func FuzzAShareIsOneSection(f *testing.F) {

@@ -24,6 +24,8 @@ type GatewayStatus struct {
 	Problem string `json:"problem"`
 	// SambaVersion is the installed version. It is empty if the gateway has not reported one.
 	SambaVersion string `json:"samba_version"`
+	// Outdated means that the gateway has last reported to serve an earlier configuration.
+	Outdated bool `json:"-"`
 }
 
 // States of a gateway's SMB.
@@ -47,7 +49,7 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
 	for _, h := range heads {
 		i := slices.IndexFunc(gateways, func(g admin.GatewayInfo) bool { return g.Name == h.Gateway })
-		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion}
+		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion, h.Serves && h.Edition != all.Edition}
 		switch {
 		case i < 0:
 			continue
@@ -57,7 +59,7 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 			g.State = Starts
 		case !h.Serves:
 			g.State = Fails
-		case h.Edition != all.Edition:
+		case g.Outdated:
 			g.State = Behind
 		case h.Problem == "":
 			g.Problem = accountProblem(all.Users, h.Accounts, numbers)
@@ -80,6 +82,17 @@ func accountProblem(users []admin.SMBUser, own, others map[string]uint32) string
 		others[u.Name] = uid
 	}
 	return ""
+}
+
+// Unconfirmed returns the gateways that may still serve an earlier configuration. A gateway that does not
+// respond may do so while it holds its lock.
+func (s *Status) Unconfirmed(locks []ashlar.LockStatus) (names []string) {
+	for _, g := range s.Gateways {
+		if g.Outdated && slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
+			names = append(names, g.Name)
+		}
+	}
+	return names
 }
 
 // Count returns how many gateways are in one of some states.
