@@ -198,10 +198,10 @@ func (o *op) settle() error {
 	if err := o.setMarks(); err != nil {
 		return err
 	}
-	if err := o.updateSummaries(); err != nil {
+	if err := o.summaries().updateSummaries(); err != nil {
 		return err
 	}
-	o.storeTrash()
+	o.trash().storeTrash()
 	for _, a := range o.accounts {
 		if !a.changed && a.Usage == a.was || o.damage != nil {
 			continue

@@ -91,40 +91,40 @@ func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m 
 }
 
 // dispatchBucket evaluates the operations on buckets.
-func (o *op) dispatchBucket(body wire.Message) (reply wire.Message, handled bool, err error) {
+func (o bucketsOp) dispatchBucket(body wire.Message) (reply wire.Message, handled bool, err error) {
 	switch m := body.(type) {
 	case *wire.CreateBucket:
 		reply, err = o.createBucket(m)
 	case *wire.ListBuckets:
 		reply, err = ListBuckets(o.tx, m)
 	case *wire.SetBucket:
-		reply, err = inBucket(o, "set bucket", &m.BucketRef, m, (*bucketOp).setBucket)
+		reply, err = inBucket(o.op, "set bucket", &m.BucketRef, m, (*bucketOp).setBucket)
 	case *wire.DeleteBucket:
-		reply, err = inBucket(o, "delete bucket", &m.BucketRef, m, (*bucketOp).deleteBucket)
+		reply, err = inBucket(o.op, "delete bucket", &m.BucketRef, m, (*bucketOp).deleteBucket)
 	case *wire.StageFiles:
-		reply, err = inBucket(o, "stage files", &m.BucketRef, m, (*bucketOp).stageFiles)
+		reply, err = inBucket(o.op, "stage files", &m.BucketRef, m, (*bucketOp).stageFiles)
 	case *wire.PutObject:
-		reply, err = inBucket(o, "put object", &m.BucketRef, m, (*bucketOp).putObject)
+		reply, err = inBucket(o.op, "put object", &m.BucketRef, m, (*bucketOp).putObject)
 	case *wire.GetObject:
-		reply, err = inBucket(o, "get object", &m.BucketRef, m, (*bucketOp).getObject)
+		reply, err = inBucket(o.op, "get object", &m.BucketRef, m, (*bucketOp).getObject)
 	case *wire.DeleteObject:
-		reply, err = inBucket(o, "delete object", &m.BucketRef, m, (*bucketOp).deleteObject)
+		reply, err = inBucket(o.op, "delete object", &m.BucketRef, m, (*bucketOp).deleteObject)
 	case *wire.ExpireObject:
-		reply, err = inBucket(o, "expire object", &m.BucketRef, m, (*bucketOp).expireObject)
+		reply, err = inBucket(o.op, "expire object", &m.BucketRef, m, (*bucketOp).expireObject)
 	case *wire.SetObject:
-		reply, err = inBucket(o, "set object", &m.BucketRef, m, (*bucketOp).setObject)
+		reply, err = inBucket(o.op, "set object", &m.BucketRef, m, (*bucketOp).setObject)
 	case *wire.ListObjects:
-		reply, err = inBucket(o, "list objects", &m.BucketRef, m, (*bucketOp).listObjects)
+		reply, err = inBucket(o.op, "list objects", &m.BucketRef, m, (*bucketOp).listObjects)
 	case *wire.BeginUpload:
-		reply, err = inBucket(o, "begin upload", &m.BucketRef, m, (*bucketOp).beginUpload)
+		reply, err = inBucket(o.op, "begin upload", &m.BucketRef, m, (*bucketOp).beginUpload)
 	case *wire.ClaimPart:
-		reply, err = inBucket(o, "claim part", &m.BucketRef, m, (*bucketOp).claimPart)
+		reply, err = inBucket(o.op, "claim part", &m.BucketRef, m, (*bucketOp).claimPart)
 	case *wire.CommitPart:
-		reply, err = inBucket(o, "commit part", &m.BucketRef, m, (*bucketOp).commitPart)
+		reply, err = inBucket(o.op, "commit part", &m.BucketRef, m, (*bucketOp).commitPart)
 	case *wire.ListParts:
-		reply, err = inBucket(o, "list parts", &m.BucketRef, m, (*bucketOp).listParts)
+		reply, err = inBucket(o.op, "list parts", &m.BucketRef, m, (*bucketOp).listParts)
 	case *wire.AbortUpload:
-		reply, err = inBucket(o, "abort upload", &m.BucketRef, m, (*bucketOp).abortUpload)
+		reply, err = inBucket(o.op, "abort upload", &m.BucketRef, m, (*bucketOp).abortUpload)
 	default:
 		return nil, false, nil
 	}
@@ -132,7 +132,7 @@ func (o *op) dispatchBucket(body wire.Message) (reply wire.Message, handled bool
 }
 
 // createBucket evaluates wire.CreateBucket.
-func (o *op) createBucket(m *wire.CreateBucket) (wire.Message, error) {
+func (o bucketsOp) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 	o.name = "create bucket"
 	if m.Name == "" || m.ID == 0 {
 		return nil, o.reject(ashlar.Invalid, "bucket without a name or an ID")
@@ -166,7 +166,7 @@ func (o *op) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 
 // bucketDirectory returns the directory of a new bucket, and creates it if necessary. With AsOwner,
 // a new directory gets the owner of its parent.
-func (o *op) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
+func (o bucketsOp) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 	_, vol, ok, err := o.volumeNamed(m.Volume)
 	if err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func (o *op) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 // retentionYearsMax bounds a default retention period, as in Amazon S3.
 const retentionYearsMax = 100
 
-func (o *op) checkSettings(s *wire.BucketSettings) error {
+func (o bucketsOp) checkSettings(s *wire.BucketSettings) error {
 	period := s.DefaultDays != 0 || s.DefaultYears != 0
 	switch {
 	case s.Versioning > wire.VersioningSuspended || s.DefaultMode > wire.Compliance:
@@ -239,7 +239,7 @@ func (b *bucketOp) setBucket(m *wire.SetBucket) (*wire.BucketList, error) {
 	if b.Settings.ObjectLock && !s.ObjectLock || b.versioned() && s.Versioning == wire.VersioningOff {
 		return nil, b.reject(ashlar.Invalid, "versioning and object lock cannot be turned off")
 	}
-	if err := b.checkSettings(&s); err != nil {
+	if err := b.buckets().checkSettings(&s); err != nil {
 		return nil, err
 	}
 	b.Settings = s
@@ -390,7 +390,7 @@ func (b *Bucket) state(tx key.Tx, name string) (wire.BucketState, error) {
 }
 
 // checkNoBuckets refuses to delete a volume that has a bucket, which may hold locked objects.
-func (o *op) checkNoBuckets(id ashlar.VolumeID, volume string) error {
+func (o bucketsOp) checkNoBuckets(id ashlar.VolumeID, volume string) error {
 	var refusal error
 	err := scanBuckets(o.tx, "", func(name string, b *Bucket) bool {
 		if b.Volume == id {

@@ -53,7 +53,7 @@ func (l *lister) readFiles() error {
 		if v.inode, err = l.child(&Dentry{Inode: u.inode}); err != nil {
 			return err
 		}
-		if v.record, _, err = l.loadRecord(v.inode); err != nil {
+		if v.record, _, err = l.buckets().loadRecord(v.inode); err != nil {
 			return err
 		}
 		o := &l.page.Objects[u.index]

@@ -57,29 +57,29 @@ func BeginTerm(tx key.Tx, term, previous uint64) error {
 	return key.ExtendSpan(tx, key.SummaryTerms(), term, previous)
 }
 
-func (o *op) isSummarized(dir ashlar.Inode) bool {
-	if w := &o.summaries; w.dir != dir {
+func (o summaryOp) isSummarized(dir ashlar.Inode) bool {
+	if w := &o.summaryWork; w.dir != dir {
 		w.dir = dir
 		_, w.summarized = o.tx.Get(key.Summarized(dir))
 	}
-	return o.summaries.summarized
+	return o.summaryWork.summarized
 }
 
 // hasOneName reports whether an inode is a file that can have a summary.
 func hasOneName(i *Inode) bool { return i.Attr.Type == ashlar.TypeFile && i.Attr.Nlink == 1 }
 
 // noteGrowth is called for a directory that has gained an entry.
-func (o *op) noteGrowth(dir *Inode) {
+func (o summaryOp) noteGrowth(dir *Inode) {
 	if o.known == nil && o.env != nil && dir.Entries == uint64(o.steps(summarizedMin)) {
-		o.summaries.grown = append(o.summaries.grown, dir)
+		o.summaryWork.grown = append(o.summaryWork.grown, dir)
 	}
 }
 
 // updateSummaries ends an operation. It reads the changed files again, because a later step of the
 // operation may have moved or deleted them.
-func (o *op) updateSummaries() error {
-	work := o.summaries
-	o.summaries = summaryWork{}
+func (o summaryOp) updateSummaries() error {
+	work := o.summaryWork
+	o.summaryWork = summaryWork{}
 	slices.Sort(work.files)
 	for _, ino := range slices.Compact(work.files) {
 		i, err := o.inode(ino)
@@ -99,12 +99,12 @@ func (o *op) updateSummaries() error {
 			return err
 		}
 	}
-	o.summaries = summaryWork{}
+	o.summaryWork = summaryWork{}
 	return nil
 }
 
 // rewriteSummary brings the summary of a file in a summarized directory up to date.
-func (o *op) rewriteSummary(i *Inode) error {
+func (o summaryOp) rewriteSummary(i *Inode) error {
 	k := o.summaryKey(i)
 	if k == nil {
 		return nil
@@ -122,15 +122,15 @@ func (o *op) rewriteSummary(i *Inode) error {
 }
 
 // encodeSummary returns the summary of a file in a summarized directory.
-func (o *op) encodeSummary(i *Inode) ([]byte, error) {
-	r, _, err := o.loadRecord(i)
+func (o summaryOp) encodeSummary(i *Inode) ([]byte, error) {
+	r, _, err := o.buckets().loadRecord(i)
 	s := newSummary(0, i, &r)
 	s.setVersion(r.Version)
 	return key.EncodeSize(s, 160), err
 }
 
 // liesInBucket reports whether a directory is the directory of a bucket, or lies below one.
-func (o *op) liesInBucket(dir *Inode) (_ bool, err error) {
+func (o summaryOp) liesInBucket(dir *Inode) (_ bool, err error) {
 	for !o.holdOf(dir).BucketRoot {
 		if isVolumeRoot(dir) {
 			return false, nil
@@ -161,7 +161,7 @@ func Summarize(tx key.Tx, dir ashlar.Inode) error {
 
 // endSummarized is called for a directory that is destroyed. An earlier release may have left
 // summaries in it, so a last backfill deletes them, and then the record.
-func (o *op) endSummarized(dir ashlar.Inode) {
+func (o summaryOp) endSummarized(dir ashlar.Inode) {
 	if o.isSummarized(dir) {
 		key.Store(o.tx, key.Backfill(dir), &backfill{})
 	}
@@ -169,7 +169,7 @@ func (o *op) endSummarized(dir ashlar.Inode) {
 
 // summarizedBelow returns the name below which all summaries of a directory can be trusted. valid is
 // false if the directory has yet to be summarized.
-func (o *op) summarizedBelow(dir ashlar.Inode) (end string, valid bool, err error) {
+func (o summaryOp) summarizedBelow(dir ashlar.Inode) (end string, valid bool, err error) {
 	var d summarizedDirectory
 	if ok, err := key.Load(o.tx, key.Summarized(dir), &d); !ok || err != nil {
 		return "", false, err
@@ -197,13 +197,13 @@ func Backfill(tx key.Tx, limit int) (more bool, err error) {
 		return false, err
 	}
 	o := &op{tx: tx, name: "summarize"}
-	names := o.namesFrom(key.Dentry, dir, progress.Next, limit)
-	names = append(names, o.namesFrom(key.Summary, dir, progress.Next, limit)...)
+	names := o.summaries().namesFrom(key.Dentry, dir, progress.Next, limit)
+	names = append(names, o.summaries().namesFrom(key.Summary, dir, progress.Next, limit)...)
 	slices.Sort(names)
 	names = slices.Compact(names)
 	done := len(names) < limit
 	names = names[:min(len(names), limit)]
-	if err := o.replaceSummaries(dir, names); err != nil {
+	if err := o.summaries().replaceSummaries(dir, names); err != nil {
 		return false, err
 	}
 	if !done {
@@ -218,7 +218,7 @@ func Backfill(tx key.Tx, limit int) (more bool, err error) {
 }
 
 // namesFrom returns the first names of a directory, from a name on, that have a kind of record.
-func (o *op) namesFrom(keyOf func(ashlar.Inode, string) []byte, dir ashlar.Inode, from string, limit int) (names []string) {
+func (o summaryOp) namesFrom(keyOf func(ashlar.Inode, string) []byte, dir ashlar.Inode, from string, limit int) (names []string) {
 	prefix := len(keyOf(dir, ""))
 	o.tx.Scan(keyOf(dir, from), keyOf(dir+1, ""), func(k, _ []byte) bool {
 		names = append(names, string(k[prefix:]))
@@ -228,7 +228,7 @@ func (o *op) namesFrom(keyOf func(ashlar.Inode, string) []byte, dir ashlar.Inode
 }
 
 // replaceSummaries writes or deletes the summaries of some names in a directory.
-func (o *op) replaceSummaries(dir ashlar.Inode, names []string) error {
+func (o summaryOp) replaceSummaries(dir ashlar.Inode, names []string) error {
 	entries := make([]Listed, len(names))
 	for n, name := range names {
 		var d Dentry
@@ -254,7 +254,7 @@ func (o *op) replaceSummaries(dir ashlar.Inode, names []string) error {
 }
 
 // summaryOfEntry returns the encoded summary of a directory entry, or nil if it cannot have one.
-func (o *op) summaryOfEntry(e Listed) ([]byte, error) {
+func (o summaryOp) summaryOfEntry(e Listed) ([]byte, error) {
 	if e.Type != ashlar.TypeFile {
 		return nil, nil
 	}

@@ -27,7 +27,7 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 }
 
 // retentionDaysMax returns the longest retention period that the administrator allows.
-func (o *op) retentionDaysMax() uint32 {
+func (o bucketsOp) retentionDaysMax() uint32 {
 	var d key.DocumentRecord
 	var limit wire.RetentionLimit
 	ok, err := key.Load(o.tx, key.Document(wire.RetentionDocument), &d)
@@ -38,13 +38,13 @@ func (o *op) retentionDaysMax() uint32 {
 	return min(cmp.Or(limit.Days, wire.RetentionDaysMax), wire.RetentionDaysMax)
 }
 
-func (o *op) retentionTooLong() error {
+func (o bucketsOp) retentionTooLong() error {
 	return o.reject(ashlar.Invalid, fmt.Sprintf("the retention period exceeds the cluster's maximum of %d days; see `ashlar bucket retention`", o.retentionDaysMax()))
 }
 
 // latestUntil returns the end of the longest retention period that can begin now. The margin is for the clock of the client.
 func (b *bucketOp) latestUntil() int64 {
-	return b.lockTime + int64(b.retentionDaysMax())*int64(24*time.Hour) + int64(15*time.Minute)
+	return b.lockTime + int64(b.buckets().retentionDaysMax())*int64(24*time.Hour) + int64(15*time.Minute)
 }
 
 // checkNewLock is checkLock for a new version.
@@ -57,7 +57,7 @@ func (b *bucketOp) checkPeriod(l wire.ObjectLock) error {
 	if l.Until == 0 || l.Until <= b.latestUntil() {
 		return nil
 	}
-	return b.retentionTooLong()
+	return b.buckets().retentionTooLong()
 }
 
 // newLock returns the lock of a new version. Its retention is the default of the bucket if the
@@ -120,7 +120,7 @@ func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
 	b.storeLock(v.inode, h)
 	if v.at != inVersions {
 		v.record.Version = v.id // so that the ID of a locked version never changes
-		b.storeRecord(v.inode, &v.record)
+		b.buckets().storeRecord(v.inode, &v.record)
 	}
 	if v.at == atPath {
 		b.storeSummary(s, v.inode, &v.record)
@@ -143,7 +143,7 @@ func (b *bucketOp) changedHold(h hold, m *wire.SetObject) (hold, error) {
 		return h, nil
 	}
 	if (m.Lock.Until > h.Lock.Until || m.Lock.Mode != h.Lock.Mode) && m.Lock.Until > b.latestUntil() {
-		return h, b.retentionTooLong()
+		return h, b.buckets().retentionTooLong()
 	}
 	deadline := b.deadline(m.Lock)
 	switch {

@@ -302,7 +302,7 @@ func (b *bucketOp) changeVersion(s *slot, v *version, m *wire.SetObject) error {
 	}
 	if m.SetTags {
 		v.record.Info.Tags = m.Tags
-		b.storeRecord(v.inode, &v.record)
+		b.buckets().storeRecord(v.inode, &v.record)
 	}
 	b.stamp(v.inode)
 	b.put(v.inode)

@@ -42,7 +42,7 @@ func (r *objectRecord) Fields(c *wire.Codec) {
 
 // loadRecord returns the S3 metadata of a file or directory, corrected for changes by other
 // protocols. own reports that S3 wrote a record for this inode.
-func (o *op) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
+func (o bucketsOp) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
 	x, ok, err := o.findXattr(i, recordXattr)
 	if err != nil {
 		return r, false, err
@@ -69,7 +69,7 @@ func (o *op) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
 }
 
 // storeRecord writes the S3 metadata of an inode for its current content. The caller writes the inode.
-func (o *op) storeRecord(i *Inode, r *objectRecord) {
+func (o bucketsOp) storeRecord(i *Inode, r *objectRecord) {
 	r.Inode, r.Content = i.Attr.Inode, i.Attr.Version
 	o.replaceXattr(i, recordXattr, key.EncodeSize(r, 192))
 }

@@ -26,15 +26,15 @@ func FuzzObjectRecord(f *testing.F) {
 			i.Attr.Type = ashlar.TypeDir
 		}
 		o.replaceXattr(i, recordXattr, value[:min(len(value), ashlar.XattrValueMax)])
-		r, own, err := o.loadRecord(i)
+		r, own, err := o.buckets().loadRecord(i)
 		if err != nil || r.Version == wire.LatestVersion || !own && (r.Version != wire.NullVersion || r.Info.Parts != 0) {
 			t.Fatalf("%+v, own %v: %v", r, own, err)
 		}
 		if _, err := wire.Encode(nil, &wire.BucketObject{Info: r.Info}); err != nil {
 			t.Fatal(err)
 		}
-		o.storeRecord(i, &r)
-		if again, own, err := o.loadRecord(i); err != nil || !own || again.Info.ETag != r.Info.ETag || i.Xattrs != 1 {
+		o.buckets().storeRecord(i, &r)
+		if again, own, err := o.buckets().loadRecord(i); err != nil || !own || again.Info.ETag != r.Info.ETag || i.Xattrs != 1 {
 			t.Fatalf("%+v became %+v: %v", r, again, err)
 		}
 	})

@@ -208,7 +208,7 @@ func (o *op) makeDirectory(parent *Inode, name string, flags uint8) (*Inode, err
 // removeDirectory removes an empty directory.
 func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 	o.noteQuota(dir, false)
-	o.deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir)
+	o.trash().deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir)
 	o.put(parent)
 }
 
@@ -219,7 +219,7 @@ func (b *bucketOp) prune(s *slot) error {
 		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.heads(dir) != nil || b.mayDelete(parent, dir) != nil {
 			break
 		}
-		if _, explicit, err := b.loadRecord(dir); err != nil || explicit {
+		if _, explicit, err := b.buckets().loadRecord(dir); err != nil || explicit {
 			return err
 		}
 		b.removeDirectory(parent, s.names[n-1], dir)
@@ -232,12 +232,12 @@ func (b *bucketOp) prune(s *slot) error {
 func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 	h, dir := b.holdOf(i), s.dir()
 	if s.mappable && s.name == "" {
-		b.storeRecord(dir, r)
+		b.buckets().storeRecord(dir, r)
 		b.stamp(dir)
 		b.put(dir)
 		return nil
 	}
-	b.storeRecord(i, r)
+	b.buckets().storeRecord(i, r)
 	if !s.mappable {
 		if !s.keepOrigin {
 			b.storeOrigin(s, i)

@@ -96,7 +96,7 @@ func (b *bucketOp) applySummary(name string, v *version) error {
 }
 
 // dropSummary deletes the summary of a file, if it has one. It comes before a change of its name.
-func (o *op) dropSummary(i *Inode) {
+func (o summaryOp) dropSummary(i *Inode) {
 	if o.known != nil || !hasOneName(i) || i.Xattrs == 0 && !o.isSummarized(i.Parent) {
 		return
 	}
@@ -108,7 +108,7 @@ func (o *op) dropSummary(i *Inode) {
 }
 
 // summaryKey returns the key for the summary of a file with one name, or nil while that name changes.
-func (o *op) summaryKey(i *Inode) []byte {
+func (o summaryOp) summaryKey(i *Inode) []byte {
 	var name Listed
 	ok, err := key.Load(o.tx, key.Cookie(i.Parent, i.Cookie), &name)
 	if err != nil {
@@ -123,7 +123,7 @@ func (o *op) summaryKey(i *Inode) []byte {
 // addSummaries attaches their summaries to the entries in the batch of a frame.
 func (c *treeCursor) addSummaries(f *treeFrame) error {
 	rest, dir := f.batch, f.dir.Attr.Inode
-	trusted, summarized, err := c.b.summarizedBelow(dir)
+	trusted, summarized, err := c.b.summaries().summarizedBelow(dir)
 	if err != nil {
 		return err
 	}

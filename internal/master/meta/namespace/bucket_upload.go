@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"fmt"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -209,7 +210,7 @@ func (b *bucketOp) commitPart(m *wire.CommitPart) (*wire.Empty, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.dropPartFile(p.Part.Inode); err != nil {
+	if err := b.buckets().dropPartFile(p.Part.Inode); err != nil {
 		return nil, err
 	}
 	if m.Part.Inode != 0 {
@@ -249,7 +250,7 @@ func (b *bucketOp) keepPartFile(p *wire.Part, staging *Inode) error {
 }
 
 // dropPartFile deletes the file of a part or the staging file, unless ino is 0.
-func (o *op) dropPartFile(ino ashlar.Inode) error {
+func (o bucketsOp) dropPartFile(ino ashlar.Inode) error {
 	if ino == 0 {
 		return nil
 	}
@@ -308,10 +309,10 @@ func (b *bucketOp) completeUpload(m *wire.PutObject) error {
 func (b *bucketOp) endUpload(name string, id ashlar.Inode, limit int) error {
 	b.tx.Delete(b.uploadKey(name, id))
 	b.Uploads--
-	if err := b.dropPartFile(id); err != nil {
+	if err := b.buckets().dropPartFile(id); err != nil {
 		return err
 	}
-	more, err := b.dropParts(id, b.steps(limit))
+	more, err := b.buckets().dropParts(id, b.steps(limit))
 	if more {
 		key.StoreMark(b.tx, key.EndedUpload(id))
 	}
@@ -319,7 +320,7 @@ func (b *bucketOp) endUpload(name string, id ashlar.Inode, limit int) error {
 }
 
 // dropParts deletes up to limit parts of an upload, and reports whether there may be more.
-func (o *op) dropParts(id ashlar.Inode, limit int) (more bool, err error) {
+func (o bucketsOp) dropParts(id ashlar.Inode, limit int) (more bool, err error) {
 	var numbers []uint32
 	var files []ashlar.Inode
 	lo, hi := key.Range64(key.KindPart, id)
@@ -349,7 +350,7 @@ func EndedUpload(tx key.Tx) (id ashlar.Inode) {
 // ReapUpload deletes a bounded number of the parts of an ended upload.
 func ReapUpload(tx key.Tx, now int64, opens OpenTable, id ashlar.Inode) error {
 	o := &op{tx: tx, env: &Env{Now: now, Opens: opens}, name: "reap upload"}
-	more, err := o.dropParts(id, reapPartsMax)
+	more, err := o.buckets().dropParts(id, reapPartsMax)
 	if err != nil {
 		return err
 	}

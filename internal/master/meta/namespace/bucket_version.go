@@ -62,7 +62,7 @@ func (b *bucketOp) current(s *slot) ([]*version, error) {
 		if c.inode == nil {
 			continue
 		}
-		r, own, err := b.loadRecord(c.inode)
+		r, own, err := b.buckets().loadRecord(c.inode)
 		if err != nil {
 			return nil, err
 		}
@@ -185,7 +185,7 @@ func (b *bucketOp) decodeVersion(e indexEntry) (*version, error) {
 	if v.inode, err = b.child(&Dentry{Inode: old.Inode}); err != nil {
 		return nil, err
 	}
-	if v.record, _, err = b.loadRecord(v.inode); err != nil {
+	if v.record, _, err = b.buckets().loadRecord(v.inode); err != nil {
 		return nil, err
 	}
 	return v, b.applySummary(e.key, v)
@@ -293,7 +293,7 @@ func (b *bucketOp) cloneVersion(v *version) (*Inode, error) {
 		return nil, err
 	}
 	i.Attr.Nlink = 0
-	b.storeRecord(i, &v.record)
+	b.buckets().storeRecord(i, &v.record)
 	return i, b.share(src, i, heads)
 }
 
@@ -305,7 +305,7 @@ func (b *bucketOp) folderFile(v *version) (*Inode, error) {
 	}
 	a, dir := &i.Attr, &v.inode.Attr
 	a.UID, a.GID, a.Mode, a.Mtime = dir.UID, dir.GID, dir.Mode&objectMode, v.record.Modified
-	b.storeRecord(i, &v.record)
+	b.buckets().storeRecord(i, &v.record)
 	return i, nil
 }
 
@@ -340,8 +340,8 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		if err := b.mayDelete(dir, i); err != nil {
 			return err
 		}
-		b.dropSummary(i)
-		b.deleteName(dir, s.name, s.entry, i)
+		b.summaries().dropSummary(i)
+		b.trash().deleteName(dir, s.name, s.entry, i)
 		b.put(dir)
 		return nil
 	case inFolder:

@@ -73,7 +73,7 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	if err := o.charge(dir.Attr.Project, 0, int64(src.Attr.Size)); err != nil {
 		return nil, err
 	}
-	from, err := o.cloneSource(src)
+	from, err := o.snapshots().cloneSource(src)
 	if err != nil {
 		return nil, err
 	}
@@ -118,12 +118,12 @@ func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
 	if err := o.setSize(i, src.Attr.Size); err != nil {
 		return nil, err
 	}
-	from, err := o.cloneSource(src)
+	from, err := o.snapshots().cloneSource(src)
 	if err != nil {
 		return nil, err
 	}
 	if from.Attr.Inode == ino { // a snapshot of the same file, which still shares its data
-		return nil, o.unshare(i)
+		return nil, o.snapshots().unshare(i)
 	}
 	heads, err := o.freeze(from)
 	if err != nil {
@@ -229,7 +229,7 @@ func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 		return err
 	}
 	o.thaw(i, r.Heads)
-	passed, err := o.passToHolder(i, wire.Object{Layer: r.Heads[1], Gen: 1, Layout: i.Object.Layout})
+	passed, err := o.snapshots().passToHolder(i, wire.Object{Layer: r.Heads[1], Gen: 1, Layout: i.Object.Layout})
 	if o.put(i); passed || err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
 func (o *op) resize(i *Inode, size uint64) error {
 	// A client takes a new size as its announcement of writes, so even a larger one ends the sharing.
 	if !o.getsFreshLayer(i, size) {
-		if err := o.unshare(i); err != nil {
+		if err := o.snapshots().unshare(i); err != nil {
 			return err
 		}
 	}
@@ -187,7 +187,7 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 		return err
 	case i.Object.Layer != n.Layer || i.Object.Gen+1 != n.Gen:
 		return o.fail(ashlar.WrongGeneration, "")
-	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.sharesData(i): // a snapshot was taken since n was made
+	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.snapshots().sharesData(i): // a snapshot was taken since n was made
 		return o.fail(ashlar.Busy, "")
 	case !n.Freeze && i.Attr.Nlink == 0 && IsTrashed(tx, n.Inode):
 		return o.fail(ashlar.Stale, "")

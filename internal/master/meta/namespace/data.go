@@ -80,7 +80,7 @@ func (o *op) writable(ino ashlar.Inode) (*Inode, error) {
 	if err != nil {
 		return nil, err
 	}
-	return i, o.unshare(i)
+	return i, o.snapshots().unshare(i)
 }
 
 // settledFile reads a file whose content is about to change, which waits for a cut.

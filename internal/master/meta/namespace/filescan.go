@@ -152,7 +152,7 @@ func (s *fileScan) visitInode(k, _ []byte) error {
 		return err
 	}
 	if IsHolder(i) {
-		name, err := s.holderName(i)
+		name, err := s.snapshots().holderName(i)
 		s.found = append(s.found, FoundFile{name, i})
 		return err
 	}
@@ -182,7 +182,7 @@ func (s *fileScan) addPath(i *Inode, parent ashlar.Inode, cookie uint64) error {
 	case at.path == "":
 		name.Type = ashlar.NameNone
 	case at.object != "":
-		r, _, err := s.loadRecord(i)
+		r, _, err := s.op.buckets().loadRecord(i)
 		if err != nil {
 			return err
 		}

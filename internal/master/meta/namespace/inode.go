@@ -26,7 +26,7 @@ func (o *op) inode(ino ashlar.Inode) (*Inode, error) {
 	}
 	i.Attr.Inode, i.stored = ino, i.Attr.Version
 	i.derive()
-	if err := o.checkAccessible(i); err != nil {
+	if err := o.snapshots().checkAccessible(i); err != nil {
 		return nil, err
 	}
 	return i, nil
@@ -87,10 +87,10 @@ func (o *op) put(i *Inode) {
 		return
 	}
 	if i.stored != i.Attr.Version && i.stored != 0 {
-		o.dropSummary(i)
+		o.summaries().dropSummary(i)
 	}
-	if hasOneName(i) && o.isSummarized(i.Parent) {
-		o.summaries.files = append(o.summaries.files, i.Attr.Inode)
+	if hasOneName(i) && o.summaries().isSummarized(i.Parent) {
+		o.summaryWork.files = append(o.summaryWork.files, i.Attr.Inode)
 	}
 	i.stored = i.Attr.Version
 	o.set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
@@ -240,7 +240,7 @@ func (o *op) owns(i *Inode) bool {
 // mayDelete checks that the caller may take a name of i out of dir: write
 // permission, and under the sticky bit ownership of either.
 func (o *op) mayDelete(dir, i *Inode) error {
-	if err := cmp.Or(checkLive(o.name, i.Attr.Inode), o.checkSnapshotsDir(i)); err != nil {
+	if err := cmp.Or(checkLive(o.name, i.Attr.Inode), o.snapshots().checkSnapshotsDir(i)); err != nil {
 		return err
 	}
 	if err := o.may(dir, mayWrite); err != nil {

@@ -87,7 +87,7 @@ func (o *op) discard(i *Inode) {
 	if i.Attr.Type != ashlar.TypeFile || len(i.Object.Layout.Segments) == 0 {
 		return
 	}
-	passed, err := o.passToHolder(i, i.Object)
+	passed, err := o.snapshots().passToHolder(i, i.Object)
 	if !passed && err == nil {
 		err = o.drop(i.Object.Layer, i.Object.Layout.AllGroups())
 	}

@@ -230,7 +230,7 @@ func (o *op) link(m *wire.Link) (wire.Message, error) {
 	if err := o.moveLink(i, dir); err != nil {
 		return nil, err
 	}
-	o.dropSummary(i)
+	o.summaries().dropSummary(i)
 	cookie := o.addName(dir, m.Name, i)
 	first := i.Attr.Nlink == 0
 	if first {

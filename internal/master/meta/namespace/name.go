@@ -50,7 +50,7 @@ func (o *op) addName(dir *Inode, name string, i *Inode) (cookie uint64) {
 	cookie = dir.NextCookie
 	dir.NextCookie++
 	dir.Entries++
-	o.noteGrowth(dir)
+	o.summaries().noteGrowth(dir)
 	if i.Attr.Type == ashlar.TypeDir {
 		dir.Attr.Nlink++
 	}
@@ -149,7 +149,7 @@ func (o *op) release(i *Inode) {
 		key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
 		o.put(i)
 	default:
-		o.trashOrDestroy(i)
+		o.trash().trashOrDestroy(i)
 	}
 }
 
@@ -160,17 +160,17 @@ func (o *op) destroy(i *Inode) {
 	o.unset(key.Inode(ino))
 	o.setHold(i, hold{})
 	if i.Attr.Type == ashlar.TypeDir {
-		o.endSummarized(ino)
+		o.summaries().endSummarized(ino)
 	} else if o.known == nil {
 		if _, ok := o.tx.Get(key.ImageWriter(ino)); ok {
 			o.tx.Delete(key.ImageWriter(ino))
 		}
 	}
 	if i.Xattrs > 0 {
-		o.deleteXattrs(ino, xattrsAtOnce)
+		o.snapshots().deleteXattrs(ino, xattrsAtOnce)
 	}
 	if i.Cutting {
-		o.discardDuringCut(i)
+		o.snapshots().discardDuringCut(i)
 	} else {
 		o.discard(i)
 	}

@@ -155,18 +155,18 @@ type op struct {
 	damage    error   // an account, or a stack of layers, could not be read
 	memory    *memory // nil: what is needed is allocated
 
-	quotaChanges []QuotaChange
-	summaries    summaryWork
-	snapshots    snapshotCache
-	client       bool // the operation is a client's, not background work
-	trash        trashWork
+	quotaChanges  []QuotaChange
+	summaryWork   summaryWork
+	snapshotCache snapshotCache
+	client        bool // the operation is a client's, not background work
+	trashWork     trashWork
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
 	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true}
-	o.trash.now, o.trash.splitsJournals = env.Now, call.SplitsJournals
+	o.trashWork.now, o.trashWork.splitsJournals = env.Now, call.SplitsJournals
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
 		return nil, "", handled, err
@@ -237,12 +237,10 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.setVolume(m)
 	case *wire.DeleteVolume:
 		reply, err = o.deleteVolume(m)
-	case *wire.SetTrash, *wire.ListTrash, *wire.ListTrashGaps, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
-		reply, err = o.dispatchTrash(m)
 	case *wire.SetQuota:
 		reply, err = o.setQuota(m)
 	default:
-		return o.dispatchSnapshot(body)
+		return o.dispatchFeatures(body)
 	}
 	return reply, true, err
 }

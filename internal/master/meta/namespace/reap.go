@@ -43,7 +43,7 @@ func Reap(tx key.Tx, ino ashlar.Inode) error {
 		return err
 	}
 	tx.Delete(key.Orphan(ino))
-	o.closeOrphan(i)
+	o.trash().closeOrphan(i)
 	return o.settle()
 }
 
@@ -140,7 +140,7 @@ func (o *op) reapDirectory(ino ashlar.Inode, limit int) (int, error) {
 		}
 	}
 	for n, l := range names {
-		o.dropSummary(children[n])
+		o.summaries().dropSummary(children[n])
 		o.dropName(dir, l.Name, Dentry{Inode: l.Inode, Type: l.Type, Cookie: cookies[n]})
 		if i := children[n]; l.Type == ashlar.TypeDir {
 			i.Attr.Nlink = 0

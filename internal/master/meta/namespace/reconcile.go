@@ -173,7 +173,7 @@ func recoveryVolume(tx key.Tx, now int64, name string, pool uint32, poolName str
 	for n := 1; ; n++ {
 		if o.checkVolumeName(name) == nil { // the hidden volumes of images have no valid names
 			id, vol, ok, err := o.volumeNamed(name)
-			if err != nil || ok && vol.Pool == pool && !o.snapshotsOf(id).rollingBack {
+			if err != nil || ok && vol.Pool == pool && !o.snapshots().snapshotsOf(id).rollingBack {
 				return vol, err
 			}
 			if !ok {

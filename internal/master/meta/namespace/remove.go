@@ -52,8 +52,8 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 		return nil, err
 	}
 	o.noteQuota(i, false)
-	o.dropSummary(i)
-	o.deleteName(dir, m.Name, d, i)
+	o.summaries().dropSummary(i)
+	o.trash().deleteName(dir, m.Name, d, i)
 	o.put(dir)
 	o.say(o.name).sayName(m.Parent, m.Name).say("inode").sayInode(d.Inode)
 	return o.entry(i), nil

@@ -49,9 +49,9 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 		return nil, err
 	}
 	o.noteQuota(v.from, true)
-	if o.dropSummary(v.from); v.to != nil {
+	if o.summaries().dropSummary(v.from); v.to != nil {
 		o.noteQuota(v.to, v.exchange())
-		o.dropSummary(v.to)
+		o.summaries().dropSummary(v.to)
 	}
 	if v.exchange() {
 		o.exchange(v)
@@ -237,7 +237,7 @@ func (o *op) moveName(v *move) {
 		cookie = v.toD.Cookie
 		o.setName(v.newDir.Attr.Inode, v.NewName, Dentry{v.from.Attr.Inode, v.from.Attr.Type, cookie})
 		o.touch(v.newDir)
-		o.trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime)
+		o.trash().trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime)
 		o.unlink(v.to, v.newDir.Attr.Inode, cookie)
 		// One directory came and one went, or none: newDir's Nlink stands.
 	}

@@ -97,8 +97,8 @@ type snapshotCache struct {
 }
 
 // snapshotsUsed reports whether any volume has had a snapshot. A client's cache knows of none.
-func (o *op) snapshotsUsed() bool {
-	c := &o.snapshots
+func (o snapshotOp) snapshotsUsed() bool {
+	c := &o.snapshotCache
 	if !c.checked && o.known == nil {
 		c.checked = true
 		_, c.used = o.tx.Get(key.Snapshotting())
@@ -107,8 +107,8 @@ func (o *op) snapshotsUsed() bool {
 }
 
 // snapshotsOf returns the cached records of a volume. The result is valid until the next call.
-func (o *op) snapshotsOf(volume ashlar.VolumeID) *snapshotCache {
-	c := &o.snapshots
+func (o snapshotOp) snapshotsOf(volume ashlar.VolumeID) *snapshotCache {
+	c := &o.snapshotCache
 	if o.snapshotsUsed() && c.volume != volume {
 		c.volume, c.state = volume, snapshotState{}
 		found, err := key.Load(o.tx, key.SnapshotState(volume), &c.state)
@@ -122,12 +122,12 @@ func (o *op) snapshotsOf(volume ashlar.VolumeID) *snapshotCache {
 
 // SnapshotEpoch returns the ID of the newest snapshot of a volume, or 0.
 func SnapshotEpoch(tx key.Tx, volume ashlar.VolumeID) uint64 {
-	return (&op{tx: tx}).snapshotsOf(volume).state.Epoch
+	return (&op{tx: tx}).snapshots().snapshotsOf(volume).state.Epoch
 }
 
 // CountSnapshots returns the number of snapshots of a volume, without the temporary ones.
 func CountSnapshots(tx key.Tx, volume ashlar.VolumeID) int {
-	return int((&op{tx: tx}).snapshotsOf(volume).state.Subdirs)
+	return int((&op{tx: tx}).snapshots().snapshotsOf(volume).state.Subdirs)
 }
 
 // Snapshots returns the snapshots of a volume in all phases, oldest first.
@@ -146,7 +146,7 @@ func Snapshots(tx key.Tx, volume ashlar.VolumeID) (all []*Snapshot, err error) {
 }
 
 // findSnapshot returns the snapshot with an ID if it is in a phase.
-func (o *op) findSnapshot(all []*Snapshot, id uint64, phase SnapshotPhase) (*Snapshot, error) {
+func (o snapshotOp) findSnapshot(all []*Snapshot, id uint64, phase SnapshotPhase) (*Snapshot, error) {
 	for _, s := range all {
 		if s.ID == id && s.Phase == phase {
 			return s, nil
@@ -156,7 +156,7 @@ func (o *op) findSnapshot(all []*Snapshot, id uint64, phase SnapshotPhase) (*Sna
 }
 
 // storeSnapshot writes the record of a snapshot.
-func (o *op) storeSnapshot(s *Snapshot) {
+func (o snapshotOp) storeSnapshot(s *Snapshot) {
 	key.Store(o.tx, key.Snapshot(s.Volume, s.Slot()), s)
 	if work := key.SnapshotWork(s.Volume, s.Slot()); !s.permanent() {
 		key.StoreMark(o.tx, work)
@@ -166,7 +166,7 @@ func (o *op) storeSnapshot(s *Snapshot) {
 }
 
 // storeSnapshotState derives the state of a volume from all its snapshots. dir is /.snapshots.
-func (o *op) storeSnapshotState(volume ashlar.VolumeID, all []*Snapshot, dir ashlar.Inode) {
+func (o snapshotOp) storeSnapshotState(volume ashlar.VolumeID, all []*Snapshot, dir ashlar.Inode) {
 	state := snapshotState{NextSlot: o.snapshotsOf(volume).state.NextSlot}
 	for _, s := range all {
 		if s.Phase == SnapshotDeleting {
@@ -183,7 +183,7 @@ func (o *op) storeSnapshotState(volume ashlar.VolumeID, all []*Snapshot, dir ash
 		}
 	}
 	key.Store(o.tx, key.SnapshotState(volume), &state)
-	o.snapshots = snapshotCache{}
+	o.snapshotCache = snapshotCache{}
 }
 
 // ListSnapshots answers wire.ListSnapshots.
@@ -208,7 +208,7 @@ func ListSnapshots(tx key.Tx, m *wire.ListSnapshots) (*wire.SnapshotList, error)
 }
 
 // dispatchSnapshot evaluates the operations on volume snapshots.
-func (o *op) dispatchSnapshot(body wire.Message) (reply wire.Message, ok bool, err error) {
+func (o snapshotOp) dispatchSnapshot(body wire.Message) (reply wire.Message, ok bool, err error) {
 	switch m := body.(type) {
 	case *wire.ListSnapshots:
 		reply, err = ListSnapshots(o.tx, m)
@@ -221,7 +221,7 @@ func (o *op) dispatchSnapshot(body wire.Message) (reply wire.Message, ok bool, e
 	case *wire.DeleteSnapshot:
 		reply, err = o.deleteSnapshot(m)
 	default:
-		return o.dispatchBucket(body)
+		return nil, false, nil
 	}
 	return reply, true, err
 }
@@ -237,12 +237,12 @@ func checkLive(operation string, ino ashlar.Inode) error {
 }
 
 // listsSnapshots reports whether an inode is a /.snapshots that has entries of snapshots.
-func (o *op) listsSnapshots(i *Inode) bool {
+func (o snapshotOp) listsSnapshots(i *Inode) bool {
 	return i.Attr.Type == ashlar.TypeDir && o.snapshotsOf(i.Volume).state.Dir == i.Attr.Inode
 }
 
 // checkSnapshotsDir refuses to remove or rename /.snapshots.
-func (o *op) checkSnapshotsDir(i *Inode) error {
+func (o snapshotOp) checkSnapshotsDir(i *Inode) error {
 	if o.listsSnapshots(i) {
 		return o.reject(ashlar.Busy, "the directory lists the snapshots of the volume")
 	}
@@ -250,10 +250,10 @@ func (o *op) checkSnapshotsDir(i *Inode) error {
 }
 
 // checkAccessible hides holders from clients, and makes clients wait for a rollback.
-func (o *op) checkAccessible(i *Inode) error {
+func (o snapshotOp) checkAccessible(i *Inode) error {
 	switch {
 	case !o.client:
-	case IsHolder(i) || o.inTrash(i):
+	case IsHolder(i) || o.trash().inTrash(i):
 		return o.fail(ashlar.Stale, "")
 	case o.snapshotsOf(i.Volume).rollingBack:
 		return o.reject(ashlar.NotReady, rollbackInProgress)
@@ -279,8 +279,8 @@ func LeaseLimitsOf(tx key.Tx, ino ashlar.Inode) LeaseLimits {
 	if err != nil {
 		return LeaseLimits{}
 	}
-	if wire.InSnapshot(ino) || o.listsSnapshots(i) || o.snapshotsOf(i.Volume).rollingBack {
+	if wire.InSnapshot(ino) || o.snapshots().listsSnapshots(i) || o.snapshots().snapshotsOf(i.Volume).rollingBack {
 		return LeaseLimits{Volume: i.Volume, Never: true}
 	}
-	return LeaseLimits{Volume: i.Volume, SharesData: o.sharesData(i), Saves: o.snapshotsOf(i.Volume).state.Epoch != 0, Never: o.damage != nil}
+	return LeaseLimits{Volume: i.Volume, SharesData: o.snapshots().sharesData(i), Saves: o.snapshots().snapshotsOf(i.Volume).state.Epoch != 0, Never: o.damage != nil}
 }

@@ -11,7 +11,7 @@ import (
 
 // listChanges evaluates wire.ListChanges. Every key that differs between two snapshots has a saved
 // value in one of the snapshots from the older one up to the newer one.
-func (o *op) listChanges(m *wire.ListChanges) (wire.Message, error) {
+func (o snapshotOp) listChanges(m *wire.ListChanges) (wire.Message, error) {
 	o.name = "list changes"
 	all, err := Snapshots(o.tx, m.Volume)
 	if err != nil {
@@ -54,7 +54,7 @@ func (o *op) listChanges(m *wire.ListChanges) (wire.Message, error) {
 }
 
 // changedKeys returns the first keys from a key on that some snapshots have saved, and the key to continue from.
-func (o *op) changedKeys(snapshots []*Snapshot, from key.Versioned) (keys []key.Versioned, next key.Versioned) {
+func (o snapshotOp) changedKeys(snapshots []*Snapshot, from key.Versioned) (keys []key.Versioned, next key.Versioned) {
 	each := max(scanPageMin, wire.ChangesMax/max(len(snapshots), 1))
 	for _, s := range snapshots {
 		hi := key.SavedIndex(s.Volume, s.ID+1, nil)
@@ -95,7 +95,7 @@ func appendInodeChange(list []wire.Change, ino ashlar.Inode, before, after pastI
 	return append(list, c)
 }
 
-func (o *op) appendEntryChange(list []wire.Change, v key.Versioned, m *wire.ListChanges) ([]wire.Change, error) {
+func (o snapshotOp) appendEntryChange(list []wire.Change, v key.Versioned, m *wire.ListChanges) ([]wire.Change, error) {
 	var entries [2]Dentry
 	for n, snapshot := range []uint64{m.From, m.To} {
 		s, _, err := valueAt(o.tx, v, snapshot)

@@ -34,7 +34,7 @@ func (*NeedSnapshot) Error() string { return "the snapshot has not been taken ye
 func (*NeedSnapshot) Unwrap() error { return ashlar.NotReady }
 
 // createSnapshot evaluates wire.CreateSnapshot and wire.RollbackSnapshot.
-func (o *op) createSnapshot(body wire.Message) (wire.Message, error) {
+func (o snapshotOp) createSnapshot(body wire.Message) (wire.Message, error) {
 	o.name, o.client = "create snapshot", false
 	need := &NeedSnapshot{Session: o.session}
 	switch m := body.(type) {
@@ -59,7 +59,7 @@ func (o *op) createSnapshot(body wire.Message) (wire.Message, error) {
 }
 
 // checkNewSnapshot checks a request, and returns the volume and its snapshots.
-func (o *op) checkNewSnapshot(n *NeedSnapshot) (*Volume, []*Snapshot, error) {
+func (o snapshotOp) checkNewSnapshot(n *NeedSnapshot) (*Volume, []*Snapshot, error) {
 	v, err := o.volumeOf(&Inode{Volume: n.Volume})
 	switch {
 	case err != nil:
@@ -92,7 +92,7 @@ func (o *op) checkNewSnapshot(n *NeedSnapshot) (*Volume, []*Snapshot, error) {
 	return v, all, err
 }
 
-func (o *op) checkSnapshotCount(all []*Snapshot, temporary bool) error {
+func (o snapshotOp) checkSnapshotCount(all []*Snapshot, temporary bool) error {
 	count := 0
 	for _, s := range all {
 		if s.Phase != SnapshotDeleting && (s.Session != 0) == temporary {
@@ -117,7 +117,7 @@ func isSnapshotTime(name string) bool {
 }
 
 // checkSnapshotName refuses a name that is invalid or in use. dir may be nil.
-func (o *op) checkSnapshotName(dir *Inode, name string) error {
+func (o snapshotOp) checkSnapshotName(dir *Inode, name string) error {
 	if name == "" {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (o *op) checkSnapshotName(dir *Inode, name string) error {
 }
 
 // snapshotsDir returns /.snapshots, or nil if it does not exist.
-func (o *op) snapshotsDir(v *Volume) (*Inode, error) {
+func (o snapshotOp) snapshotsDir(v *Volume) (*Inode, error) {
 	var d Dentry
 	if ok, err := key.Load(o.tx, key.Dentry(v.Root, wire.SnapshotsDir), &d); !ok || err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func PrepareSnapshot(tx key.Tx, now int64, n *NeedSnapshot) error {
 	if err != nil || n.Temporary {
 		return err
 	}
-	if dir, err := o.snapshotsDir(v); dir != nil || err != nil {
+	if dir, err := o.snapshots().snapshotsDir(v); dir != nil || err != nil {
 		return err
 	}
 	if _, err := o.make(&wire.Make{Parent: v.Root, Name: wire.SnapshotsDir, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true}); err != nil {
@@ -169,17 +169,17 @@ func PrepareSnapshot(tx key.Tx, now int64, n *NeedSnapshot) error {
 // the volume, and no truncation may be in progress.
 func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	o := &op{tx: tx, name: "create snapshot"}
-	v, all, err := o.checkNewSnapshot(n)
+	v, all, err := o.snapshots().checkNewSnapshot(n)
 	if err != nil {
 		return nil, err
 	}
-	state := &o.snapshotsOf(n.Volume).state
+	state := &o.snapshots().snapshotsOf(n.Volume).state
 	s := &Snapshot{Volume: n.Volume}
 	s.Name, s.Owner, s.Created = n.Name, n.Owner, now
 	dir := state.Dir
 	if n.Temporary {
 		s.Session = n.Session
-	} else if i, err := o.snapshotsDir(v); i == nil {
+	} else if i, err := o.snapshots().snapshotsDir(v); i == nil {
 		return nil, cmp.Or(err, o.reject(ashlar.NotReady, "/.snapshots was removed"))
 	} else {
 		dir = i.Attr.Inode
@@ -194,11 +194,11 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 		return nil, err
 	}
 	key.StoreMark(tx, key.Snapshotting())
-	o.snapshots = snapshotCache{}
-	s.Root = ashlar.InPartition[ashlar.Inode](o.snapshotsOf(n.Volume).state.takeSlot(all), uint64(v.Root))
-	o.storeSnapshot(s)
-	o.storeSnapshotState(n.Volume, append(all, s), dir)
-	o.guardSnapshots()
+	o.snapshotCache = snapshotCache{}
+	s.Root = ashlar.InPartition[ashlar.Inode](o.snapshots().snapshotsOf(n.Volume).state.takeSlot(all), uint64(v.Root))
+	o.snapshots().storeSnapshot(s)
+	o.snapshots().storeSnapshotState(n.Volume, append(all, s), dir)
+	o.snapshots().guardSnapshots()
 	if n.Rollback != 0 {
 		key.Store(tx, key.Rollback(n.Volume), &rollback{Target: n.Rollback, Safety: s.ID})
 	}
@@ -234,7 +234,7 @@ func Truncations(tx key.Tx, volume ashlar.VolumeID) (list []Truncation, err erro
 }
 
 // publishSnapshot makes a pending snapshot ready.
-func (o *op) publishSnapshot(volume ashlar.VolumeID, id uint64) (wire.Message, error) {
+func (o snapshotOp) publishSnapshot(volume ashlar.VolumeID, id uint64) (wire.Message, error) {
 	all, err := Snapshots(o.tx, volume)
 	if err != nil {
 		return nil, err
@@ -271,7 +271,7 @@ func (s *Snapshot) linkKey() []byte {
 	return key.Saved(key.VersionedOf(key.Inode(key.Live(ashlar.Inode(s.ID)))), s.ID)
 }
 
-func (o *op) addSnapshotEntries(ino ashlar.Inode, s *Snapshot) error {
+func (o snapshotOp) addSnapshotEntries(ino ashlar.Inode, s *Snapshot) error {
 	dir, err := o.inode(ino)
 	if err != nil {
 		return err
@@ -300,7 +300,7 @@ func (o *op) addSnapshotEntries(ino ashlar.Inode, s *Snapshot) error {
 }
 
 // freeSnapshotTime returns the directory name for a time, or for the first later second that is free.
-func (o *op) freeSnapshotTime(dir *Inode, at int64) (string, error) {
+func (o snapshotOp) freeSnapshotTime(dir *Inode, at int64) (string, error) {
 	for t := time.Unix(0, at).UTC(); ; t = t.Add(time.Second) {
 		name := t.Format(wire.SnapshotTimeFormat)
 		if _, taken, err := o.find(dir, name); !taken {

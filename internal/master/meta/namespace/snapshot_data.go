@@ -24,13 +24,13 @@ func hasData(i *Inode) bool {
 }
 
 // sharedData returns the data version that a live file shares with saved inodes, or 0.
-func (o *op) sharedData(ino ashlar.Inode) (ashlar.Inode, error) {
+func (o snapshotOp) sharedData(ino ashlar.Inode) (ashlar.Inode, error) {
 	data, _, err := key.LoadNumber(o.tx, key.SharedData(ino))
 	return ashlar.Inode(data), err
 }
 
 // addDataReference returns the data version of a live file for a new saved inode.
-func (o *op) addDataReference(ino ashlar.Inode) (ashlar.Inode, error) {
+func (o snapshotOp) addDataReference(ino ashlar.Inode) (ashlar.Inode, error) {
 	data, err := o.sharedData(ino)
 	if err != nil {
 		return 0, err
@@ -49,7 +49,7 @@ func (o *op) addDataReference(ino ashlar.Inode) (ashlar.Inode, error) {
 }
 
 // dropDataReference is called when a saved inode is deleted. The last one frees the holder.
-func (o *op) dropDataReference(ino, data ashlar.Inode) error {
+func (o snapshotOp) dropDataReference(ino, data ashlar.Inode) error {
 	references, _, err := key.LoadNumber(o.tx, key.Retained(data))
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (o *op) dropDataReference(ino, data ashlar.Inode) error {
 
 // unsavedData returns the stored record of a file whose data the newest snapshot has without having
 // saved the inode, otherwise nil.
-func (o *op) unsavedData(i *Inode) *Inode {
+func (o snapshotOp) unsavedData(i *Inode) *Inode {
 	state := &o.snapshotsOf(i.Volume).state
 	if state.Epoch == 0 {
 		return nil
@@ -89,7 +89,7 @@ func (o *op) unsavedData(i *Inode) *Inode {
 }
 
 // sharesData reports whether a snapshot has the current data of a live file.
-func (o *op) sharesData(i *Inode) bool {
+func (o snapshotOp) sharesData(i *Inode) bool {
 	if i.Attr.Type != ashlar.TypeFile || !o.snapshotsUsed() {
 		return false
 	}
@@ -102,12 +102,12 @@ func SharesData(tx key.Tx, ino ashlar.Inode) bool {
 	if wire.InSnapshot(ino) {
 		return true
 	}
-	return (&op{tx: tx}).snapshotsUsed() && LeaseLimitsOf(tx, ino).SharesData
+	return (&op{tx: tx}).snapshots().snapshotsUsed() && LeaseLimitsOf(tx, ino).SharesData
 }
 
 // unshare fails with a NeedCut if a file shares its data with a snapshot. After that freeze, the
 // file and the snapshot each have their own layer.
-func (o *op) unshare(i *Inode) error {
+func (o snapshotOp) unshare(i *Inode) error {
 	if !o.sharesData(i) {
 		return o.damage
 	}
@@ -124,18 +124,18 @@ func (o *op) unshare(i *Inode) error {
 // Unshare returns a *NeedCut if a file must be frozen before a client may write to it.
 func Unshare(tx key.Tx, ino ashlar.Inode) error {
 	o := &op{tx: tx, name: "acquire lease"}
-	if !o.snapshotsUsed() {
+	if !o.snapshots().snapshotsUsed() {
 		return nil
 	}
 	i, err := o.inode(ino)
 	if err != nil {
 		return err
 	}
-	return o.unshare(i)
+	return o.snapshots().unshare(i)
 }
 
 // passToHolder gives a layer to the snapshots that share the data of a file. It reports false if there are none.
-func (o *op) passToHolder(i *Inode, object wire.Object) (bool, error) {
+func (o snapshotOp) passToHolder(i *Inode, object wire.Object) (bool, error) {
 	if !o.snapshotsUsed() {
 		return false, nil
 	}
@@ -164,7 +164,7 @@ func (o *op) passToHolder(i *Inode, object wire.Object) (bool, error) {
 // discardDuringCut is discard for a destroyed file with a pending cut. If snapshots keep the layer, their
 // holder takes the cut over. Some groups may have recorded the cut, and they would ignore another one
 // with the same generation.
-func (o *op) discardDuringCut(i *Inode) {
+func (o snapshotOp) discardDuringCut(i *Inode) {
 	data, err := o.sharedData(i.Attr.Inode)
 	if o.damage = cmp.Or(o.damage, err); data == 0 {
 		o.abandonCut(i)
@@ -184,7 +184,7 @@ func (o *op) discardDuringCut(i *Inode) {
 }
 
 // setHead records which inode a layer belongs to, if the layer lies in a stack.
-func (o *op) setHead(id ashlar.LayerID, ino ashlar.Inode) error {
+func (o snapshotOp) setHead(id ashlar.LayerID, ino ashlar.Inode) error {
 	l, stacked, err := o.layer(id)
 	if stacked {
 		l.Inode = ino
@@ -194,7 +194,7 @@ func (o *op) setHead(id ashlar.LayerID, ino ashlar.Inode) error {
 }
 
 // cloneSource returns the inode whose layer a clone of src freezes.
-func (o *op) cloneSource(src *Inode) (*Inode, error) {
+func (o snapshotOp) cloneSource(src *Inode) (*Inode, error) {
 	if !wire.InSnapshot(src.Attr.Inode) || !hasData(src) {
 		return src, nil
 	}

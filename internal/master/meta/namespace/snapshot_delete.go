@@ -12,7 +12,7 @@ import (
 const batchBytes = 128 << 10
 
 // deleteSnapshot evaluates wire.DeleteSnapshot.
-func (o *op) deleteSnapshot(m *wire.DeleteSnapshot) (wire.Message, error) {
+func (o snapshotOp) deleteSnapshot(m *wire.DeleteSnapshot) (wire.Message, error) {
 	o.name, o.client = "delete snapshot", false
 	if o.snapshotsOf(m.Volume).rollingBack {
 		return nil, o.reject(ashlar.NotReady, rollbackInProgress)
@@ -30,7 +30,7 @@ func (o *op) deleteSnapshot(m *wire.DeleteSnapshot) (wire.Message, error) {
 }
 
 // retire begins the deletion of some of a volume's snapshots. It removes their entries in /.snapshots.
-func (o *op) retire(volume ashlar.VolumeID, all []*Snapshot, gone ...*Snapshot) error {
+func (o snapshotOp) retire(volume ashlar.VolumeID, all []*Snapshot, gone ...*Snapshot) error {
 	ino := o.snapshotsOf(volume).state.Dir
 	var dir *Inode
 	for _, s := range gone {
@@ -57,7 +57,7 @@ func (o *op) retire(volume ashlar.VolumeID, all []*Snapshot, gone ...*Snapshot) 
 }
 
 // retireAll begins the deletion of all snapshots of a volume that is deleted.
-func (o *op) retireAll(volume ashlar.VolumeID) error {
+func (o snapshotOp) retireAll(volume ashlar.VolumeID) error {
 	all, err := Snapshots(o.tx, volume)
 	if err != nil || len(all) == 0 {
 		return err
@@ -80,7 +80,7 @@ func AbandonSnapshot(tx key.Tx, now int64, volume ashlar.VolumeID, id uint64, ph
 		return err
 	}
 	tx.Delete(key.Rollback(volume))
-	return o.retire(volume, all, all[n])
+	return o.snapshots().retire(volume, all, all[n])
 }
 
 // SnapshotWork returns the snapshots of all volumes that are temporary, pending or being deleted.
@@ -129,7 +129,7 @@ func (d SnapshotDeletion) Continue(tx key.Tx, limit int) (*SnapshotDeletion, err
 	all, err := Snapshots(tx, d.Volume)
 	// Deleted snapshots are processed oldest first, so the previous snapshot is never a deleted one.
 	n := slices.IndexFunc(all, func(s *Snapshot) bool { return s.Phase == SnapshotDeleting })
-	if err != nil || n < 0 || all[n].ID != d.ID || o.snapshotsOf(d.Volume).rollingBack {
+	if err != nil || n < 0 || all[n].ID != d.ID || o.snapshots().snapshotsOf(d.Volume).rollingBack {
 		return nil, err
 	}
 	var previous uint64
@@ -138,12 +138,12 @@ func (d SnapshotDeletion) Continue(tx key.Tx, limit int) (*SnapshotDeletion, err
 	}
 	keys := indexed(tx, key.SavedIndex(d.Volume, d.ID, d.after), key.SavedIndex(d.Volume, d.ID+1, nil), limit)
 	if len(keys) == 0 {
-		o.removeSnapshot(all[n], slices.Delete(slices.Clone(all), n, n+1))
+		o.snapshots().removeSnapshot(all[n], slices.Delete(slices.Clone(all), n, n+1))
 		return nil, o.damage
 	}
 	for size := 0; len(keys) > 0 && size < batchBytes; keys = keys[1:] {
 		d.after = key.SavedIndexKey(keys[0])
-		moved, err := o.passOn(d.Volume, d.after, d.ID, previous)
+		moved, err := o.snapshots().passOn(d.Volume, d.after, d.ID, previous)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (d SnapshotDeletion) Continue(tx key.Tx, limit int) (*SnapshotDeletion, err
 }
 
 // passOn moves a saved value to the previous snapshot unless that has its own. It returns the bytes moved.
-func (o *op) passOn(volume ashlar.VolumeID, v key.Versioned, id, previous uint64) (int, error) {
+func (o snapshotOp) passOn(volume ashlar.VolumeID, v key.Versioned, id, previous uint64) (int, error) {
 	var s saved
 	if _, err := key.Load(o.tx, key.Saved(v, id), &s); err != nil {
 		return 0, err
@@ -171,7 +171,7 @@ func (o *op) passOn(volume ashlar.VolumeID, v key.Versioned, id, previous uint64
 }
 
 // removeSnapshot deletes the record of a snapshot that has no saved values left.
-func (o *op) removeSnapshot(s *Snapshot, rest []*Snapshot) {
+func (o snapshotOp) removeSnapshot(s *Snapshot, rest []*Snapshot) {
 	o.tx.Delete(key.Snapshot(s.Volume, s.Slot()))
 	o.tx.Delete(key.SnapshotWork(s.Volume, s.Slot()))
 	o.guardSnapshots()
@@ -187,7 +187,7 @@ const xattrsAtOnce = 256
 
 // deleteXattrs deletes the extended attributes of a destroyed inode. If snapshots would have to save more
 // than limit bytes, it leaves the rest to DeleteLeftXattrs. It returns the bytes deleted.
-func (o *op) deleteXattrs(ino ashlar.Inode, limit int) (size int) {
+func (o snapshotOp) deleteXattrs(ino ashlar.Inode, limit int) (size int) {
 	volume := ashlar.VolumeID(0)
 	if o.snapshotsUsed() {
 		var err error
@@ -220,7 +220,7 @@ func DeleteLeftXattrs(tx key.Tx) (more bool, err error) {
 	keys, size := indexed(tx, lo, hi, scanPageMax), 0
 	for n := 0; n < len(keys) && size < batchBytes; n++ {
 		tx.Delete(keys[n])
-		size += o.deleteXattrs(key.Owner(keys[n]), batchBytes-size)
+		size += o.snapshots().deleteXattrs(key.Owner(keys[n]), batchBytes-size)
 	}
 	return len(keys) > 0, o.damage
 }

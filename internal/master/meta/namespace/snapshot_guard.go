@@ -34,7 +34,7 @@ func CheckWrite(tx key.Tx, m *wire.CheckWrite) (*wire.CheckWriteReply, error) {
 		return nil, err
 	case i == nil || IsHolder(i):
 		return nil, ashlar.E("write", ashlar.Stale, "", errors.New("the file has been deleted"))
-	case i.Object.Layer != m.Layer || o.sharesData(i):
+	case i.Object.Layer != m.Layer || o.snapshots().sharesData(i):
 		return nil, ashlar.E("write", ashlar.WrongGeneration, "", errors.New("a snapshot shares the data, or the file has other data by now"))
 	}
 	return &wire.CheckWriteReply{}, o.damage
@@ -81,7 +81,7 @@ func SetUptime(tx key.Tx, uptime int64) {
 }
 
 // guardSnapshots is called when the record of a snapshot was added or removed.
-func (o *op) guardSnapshots() {
+func (o snapshotOp) guardSnapshots() {
 	var r uptimeRecord
 	if _, err := key.Load(o.tx, key.Uptime(), &r); err != nil {
 		o.damage = err

@@ -14,7 +14,7 @@ import (
 
 // snapshotsWithData returns the snapshots that have the data of a live file or of a holder, and the
 // number of the file in them.
-func (o *op) snapshotsWithData(i *Inode) (with []*Snapshot, file ashlar.Inode, err error) {
+func (o snapshotOp) snapshotsWithData(i *Inode) (with []*Snapshot, file ashlar.Inode, err error) {
 	file, data := i.Parent, i.Attr.Inode
 	if !IsHolder(i) {
 		if !o.sharesData(i) {
@@ -50,19 +50,19 @@ func IsUnusedHolder(tx key.Tx, i *Inode) (bool, error) {
 	if !IsHolder(i) {
 		return false, nil
 	}
-	with, _, err := offlineOp(tx, 0).snapshotsWithData(i)
+	with, _, err := offlineOp(tx, 0).snapshots().snapshotsWithData(i)
 	return len(with) == 0 && err == nil, err
 }
 
 // snapshotPath returns VOLUME:/.snapshots/NAME.
-func (o *op) snapshotPath(s *Snapshot) (string, error) {
+func (o snapshotOp) snapshotPath(s *Snapshot) (string, error) {
 	var v Volume
 	_, err := key.Load(o.tx, key.Volume(s.Volume), &v)
 	return v.Name + ":/" + wire.SnapshotsDir + "/" + s.Name, err
 }
 
 // holderName returns the path of a holder's data in the oldest named snapshot that has it.
-func (o *op) holderName(holder *Inode) (ashlar.FileName, error) {
+func (o snapshotOp) holderName(holder *Inode) (ashlar.FileName, error) {
 	none := ashlar.FileName{Type: ashlar.NameNone}
 	with, ino, err := o.snapshotsWithData(holder)
 	n := slices.IndexFunc(with, func(s *Snapshot) bool { return s.Name != "" })
@@ -99,14 +99,14 @@ func (o *op) holderName(holder *Inode) (ashlar.FileName, error) {
 // returns the holder of that layer. The caller maintains the records of layers.
 func KeepForSnapshots(tx key.Tx, now int64, i *Inode, object wire.Object) (ashlar.Inode, error) {
 	o := offlineOp(tx, now)
-	if stored := o.unsavedData(i); stored != nil {
-		if err := o.saveNamed(stored); err != nil {
+	if stored := o.snapshots().unsavedData(i); stored != nil {
+		if err := o.snapshots().saveNamed(stored); err != nil {
 			return 0, err
 		}
 	}
-	holder, err := o.sharedData(i.Attr.Inode)
+	holder, err := o.snapshots().sharedData(i.Attr.Inode)
 	if err == nil {
-		_, err = o.passToHolder(i, object)
+		_, err = o.snapshots().passToHolder(i, object)
 	}
 	return holder, cmp.Or(err, o.damage)
 }
@@ -117,11 +117,11 @@ func SnapshotPaths(tx key.Tx, volume ashlar.VolumeID) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return offlineOp(tx, 0).snapshotPaths(all)
+	return offlineOp(tx, 0).snapshots().snapshotPaths(all)
 }
 
 // snapshotPaths omits the snapshots without a name.
-func (o *op) snapshotPaths(list []*Snapshot) (paths []string, err error) {
+func (o snapshotOp) snapshotPaths(list []*Snapshot) (paths []string, err error) {
 	for _, s := range list {
 		if s.Name != "" {
 			path, err := o.snapshotPath(s)
@@ -138,7 +138,7 @@ func (o *op) snapshotPaths(list []*Snapshot) (paths []string, err error) {
 // that data is gone. It returns the paths of those that have names.
 func DeleteSnapshotsWith(tx key.Tx, now int64, i *Inode) (paths []string, err error) {
 	o := offlineOp(tx, now)
-	with, _, err := o.snapshotsWithData(i)
+	with, _, err := o.snapshots().snapshotsWithData(i)
 	if len(with) == 0 {
 		return nil, err
 	}
@@ -160,10 +160,10 @@ func DeleteSnapshotsWith(tx key.Tx, now int64, i *Inode) (paths []string, err er
 		}
 		gone = append(gone, s)
 	}
-	if paths, err = o.snapshotPaths(gone); err != nil {
+	if paths, err = o.snapshots().snapshotPaths(gone); err != nil {
 		return nil, err
 	}
-	return paths, o.retire(i.Volume, all, gone...)
+	return paths, o.snapshots().retire(i.Volume, all, gone...)
 }
 
 // ModifiedInSnapshots returns the modification time that snapshots have for the data of a holder.

@@ -33,7 +33,7 @@ func (r *rollback) Fields(c *wire.Codec) {
 }
 
 // checkRollback refuses a rollback that could not be completed.
-func (o *op) checkRollback(v *Volume, all []*Snapshot, n *NeedSnapshot) error {
+func (o snapshotOp) checkRollback(v *Volume, all []*Snapshot, n *NeedSnapshot) error {
 	target, err := o.findSnapshot(all, n.Rollback, SnapshotReady)
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (o *op) checkRollback(v *Volume, all []*Snapshot, n *NeedSnapshot) error {
 	if target.Session != 0 {
 		return o.reject(ashlar.Invalid, "the snapshot is temporary")
 	}
-	if err := o.checkNoBuckets(n.Volume, v.Name); errors.Is(err, ashlar.Busy) {
+	if err := o.buckets().checkNoBuckets(n.Volume, v.Name); errors.Is(err, ashlar.Busy) {
 		return ashlar.E(o.name, ashlar.Busy, v.Name, errors.New("the volume holds an S3 bucket, whose versions and object locks a rollback would bypass; copy the files back with `ashlar snapshot restore`"))
 	} else if err != nil {
 		return err
@@ -101,11 +101,11 @@ func ContinueRollback(tx key.Tx, env *Env, volume ashlar.VolumeID, limit int) (R
 	// The range includes the safety snapshot, because background work goes on deleting files.
 	keys := indexed(tx, r.Next, key.SavedIndex(volume, r.Safety+1, nil), limit)
 	if len(keys) == 0 {
-		return o.endRollback(volume)
+		return o.snapshots().endRollback(volume)
 	}
 	step, budget := RollbackMore, batchBytes
 	for n := 0; n < len(keys) && budget > 0; n++ {
-		complete, err := o.restoreKey(key.SavedIndexKey(keys[n]), r.Target, &budget)
+		complete, err := o.snapshots().restoreKey(key.SavedIndexKey(keys[n]), r.Target, &budget)
 		if errors.Is(err, errCutPending) {
 			step = RollbackWaiting
 		} else if err != nil {
@@ -121,7 +121,7 @@ func ContinueRollback(tx key.Tx, env *Env, volume ashlar.VolumeID, limit int) (R
 }
 
 // endRollback lets clients continue once all restored files that they have open have new layers.
-func (o *op) endRollback(volume ashlar.VolumeID) (RollbackStep, error) {
+func (o snapshotOp) endRollback(volume ashlar.VolumeID) (RollbackStep, error) {
 	cuts, err := Cuts(o.tx, key.VolumePartition)
 	if err != nil || slices.ContainsFunc(cuts, func(n *NeedCut) bool { return VolumeOfInode(o.tx, n.Inode) == volume }) {
 		return RollbackWaiting, err
@@ -132,7 +132,7 @@ func (o *op) endRollback(volume ashlar.VolumeID) (RollbackStep, error) {
 
 // restoreKey gives a key its value in a snapshot, and subtracts the bytes written from budget. It may be
 // repeated. It reports false if the budget did not suffice.
-func (o *op) restoreKey(v key.Versioned, snapshot uint64, budget *int) (complete bool, err error) {
+func (o snapshotOp) restoreKey(v key.Versioned, snapshot uint64, budget *int) (complete bool, err error) {
 	owner, err := o.inodeAt(v.Owner(), snapshot)
 	switch {
 	case err != nil:
@@ -163,7 +163,7 @@ func (o *op) restoreKey(v key.Versioned, snapshot uint64, budget *int) (complete
 }
 
 // removeNewer removes an inode that the snapshot lacks. It leaves an inode without a name to its keeper.
-func (o *op) removeNewer(ino ashlar.Inode, budget *int) (complete bool, err error) {
+func (o snapshotOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, err error) {
 	i, err := loadInode(o.tx, ino)
 	if !hasName(i) {
 		return err == nil, err
@@ -199,7 +199,7 @@ const versionGap = 1 << 32
 
 // restoreInode gives the live volume an inode of a snapshot. Its version and its ctime rise, so that
 // every cache notices the change.
-func (o *op) restoreInode(past pastInode) error {
+func (o snapshotOp) restoreInode(past pastInode) error {
 	ino := past.Attr.Inode
 	now, err := o.inodeAt(ino, 0)
 	if err != nil || now.Inode != nil && now.data == past.data && past.Xattrs == 0 && sameInSnapshots(now.Inode, past.Inode) {
@@ -218,7 +218,7 @@ func (o *op) restoreInode(past pastInode) error {
 	o.in(&i)
 	var deletion *trashEntry // has the quota of a deleted directory
 	if live != nil && live.Attr.Type == ashlar.TypeDir && live.Attr.Nlink == 0 && o.heads(live) == nil {
-		deletion = o.lastEntry(live)
+		deletion = o.trash().lastEntry(live)
 	}
 	if live == nil {
 		i.Attr.Version += versionGap
@@ -235,18 +235,18 @@ func (o *op) restoreInode(past pastInode) error {
 			i.Attr.Nlink += state.Subdirs
 		}
 		o.mark(&i, i.Attr.Project) // its entries may have come from under another quota
-		o.endSummarized(ino)
+		o.summaries().endSummarized(ino)
 	}
 	if deletion != nil {
-		o.restoreQuota(deletion, &i)
+		o.trash().restoreQuota(deletion, &i)
 	}
 	o.put(&i)
 	return o.renewLayer(&i, live)
 }
 
 // replaceLive carries the fields that snapshots do not keep over to a restored inode, and stops counting the old one.
-func (o *op) replaceLive(i, live *Inode) {
-	a, uncounted := &i.Attr, o.leaveTrash(live)
+func (o snapshotOp) replaceLive(i, live *Inode) {
+	a, uncounted := &i.Attr, o.trash().leaveTrash(live)
 	a.Version, a.Ctime = max(a.Version, live.Attr.Version), max(a.Ctime, live.Attr.Ctime)
 	a.Flags |= live.Attr.Flags & liveFlags
 	i.NextCookie = max(i.NextCookie, live.NextCookie)
@@ -260,7 +260,7 @@ func (o *op) replaceLive(i, live *Inode) {
 }
 
 // restoreData gives a restored file its layer. The file then shares the layer with the snapshot.
-func (o *op) restoreData(i *Inode, past pastInode, live *Inode) error {
+func (o snapshotOp) restoreData(i *Inode, past pastInode, live *Inode) error {
 	var holder *Inode
 	if past.data != 0 {
 		owner, err := o.dataOwner(past)
@@ -296,12 +296,12 @@ func (o *op) restoreData(i *Inode, past pastInode, live *Inode) error {
 
 // keepInTrash is called before a rollback replaces the data of a file. If the file is in the trash and no
 // snapshot has that data, the data and the trash entry pass to a new inode. It reports whether they did.
-func (o *op) keepInTrash(live *Inode) (bool, error) {
-	m, marked := o.markOf(live.Attr.Inode)
+func (o snapshotOp) keepInTrash(live *Inode) (bool, error) {
+	m, marked := o.trash().markOf(live.Attr.Inode)
 	if !marked || !hasData(live) || o.sharesData(live) {
 		return false, o.damage
 	}
-	e := o.entryOf(live.Volume, m.Entry)
+	e := o.trash().entryOf(live.Volume, m.Entry)
 	if e == nil {
 		return false, o.damage
 	}
@@ -309,7 +309,7 @@ func (o *op) keepInTrash(live *Inode) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if o.in(live); o.unmarkTrashed(live, m) {
+	if o.in(live); o.trash().unmarkTrashed(live, m) {
 		o.add(live.Attr.Project, 1, bytesOf(live)) // it counts like an orphan until it is replaced
 	}
 	kept := *live
@@ -320,12 +320,12 @@ func (o *op) keepInTrash(live *Inode) (bool, error) {
 	e.Inode = kept.Attr.Inode
 	key.Store(o.tx, key.TrashEntry(live.Volume, e.id), e)
 	key.Store(o.tx, key.Trashed(e.Inode), &trashMark{Entry: e.id})
-	o.trashOrDestroy(&kept)
+	o.trash().trashOrDestroy(&kept)
 	return true, o.setHead(kept.Object.Layer, e.Inode)
 }
 
 // copySomeXattrs copies as many extended attributes as a batch can hold. Access control lists sort early.
-func (o *op) copySomeXattrs(from, to *Inode) {
+func (o snapshotOp) copySomeXattrs(from, to *Inode) {
 	lo, hi := key.Range64(key.KindXattr, from.Attr.Inode)
 	size := 0
 	for _, k := range indexed(o.tx, lo, hi, XattrsMax) {
@@ -344,7 +344,7 @@ func (o *op) copySomeXattrs(from, to *Inode) {
 
 // renewLayer begins a freeze if an open file has got an older layer. A client that has the file open
 // accepts only a layer with a higher number.
-func (o *op) renewLayer(i, old *Inode) error {
+func (o snapshotOp) renewLayer(i, old *Inode) error {
 	if old == nil || i.Attr.Type != ashlar.TypeFile || i.Object.Layer >= old.Object.Layer || !o.env.Opens.IsOpen(i.Attr.Inode) {
 		return nil
 	}

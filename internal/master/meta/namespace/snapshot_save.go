@@ -36,21 +36,21 @@ func (s *saved) Fields(c *wire.Codec) {
 
 // set writes a versioned key. All such writes must use set or unset.
 func (o *op) set(k, value []byte) {
-	if o.beforeChange(k, value) {
+	if o.snapshots().beforeChange(k, value) {
 		o.tx.Set(k, value)
 	}
 }
 
 // unset deletes a versioned key.
 func (o *op) unset(k []byte) {
-	if o.beforeChange(k, nil) {
+	if o.snapshots().beforeChange(k, nil) {
 		o.tx.Delete(k)
 	}
 }
 
 // beforeChange saves the value of a key that is about to become value, or to be deleted if that is nil.
 // It reports whether the change is allowed.
-func (o *op) beforeChange(k, value []byte) bool {
+func (o snapshotOp) beforeChange(k, value []byte) bool {
 	var err error
 	switch {
 	case key.InSnapshot(k):
@@ -66,7 +66,7 @@ func (o *op) beforeChange(k, value []byte) bool {
 }
 
 // alreadySaved returns the value that the newest snapshot of a volume has saved for a key, if any.
-func (o *op) alreadySaved(state *snapshotState, v key.Versioned) (value []byte, ok bool) {
+func (o snapshotOp) alreadySaved(state *snapshotState, v key.Versioned) (value []byte, ok bool) {
 	value, ok = o.tx.Get(key.Saved(v, state.Epoch))
 	for n := 0; !ok && n < len(state.Later); n++ {
 		value, ok = o.tx.Get(key.Saved(v, state.Later[n]))
@@ -76,7 +76,7 @@ func (o *op) alreadySaved(state *snapshotState, v key.Versioned) (value []byte, 
 
 // needsSaving reports whether the change of a key is its first one since the newest snapshot. If
 // the change deletes a key that the snapshot lacks too, the saved value is no longer needed.
-func (o *op) needsSaving(volume ashlar.VolumeID, v key.Versioned, deleted bool) (bool, error) {
+func (o snapshotOp) needsSaving(volume ashlar.VolumeID, v key.Versioned, deleted bool) (bool, error) {
 	state := &o.snapshotsOf(volume).state
 	if state.Epoch == 0 {
 		return false, nil
@@ -95,12 +95,12 @@ func (o *op) needsSaving(volume ashlar.VolumeID, v key.Versioned, deleted bool) 
 	return false, nil
 }
 
-func (o *op) storeSaved(volume ashlar.VolumeID, snapshot uint64, v key.Versioned, s *saved) {
+func (o snapshotOp) storeSaved(volume ashlar.VolumeID, snapshot uint64, v key.Versioned, s *saved) {
 	o.tx.Set(key.Saved(v, snapshot), key.EncodeSize(s, 16+len(s.Value)))
 	key.StoreMark(o.tx, key.SavedIndex(volume, snapshot, v))
 }
 
-func (o *op) dropSaved(volume ashlar.VolumeID, snapshot uint64, v key.Versioned) {
+func (o snapshotOp) dropSaved(volume ashlar.VolumeID, snapshot uint64, v key.Versioned) {
 	o.tx.Delete(key.Saved(v, snapshot))
 	o.tx.Delete(key.SavedIndex(volume, snapshot, v))
 }
@@ -129,10 +129,10 @@ func loadInode(tx key.Tx, ino ashlar.Inode) (*Inode, error) {
 // hasName reports whether an inode exists and is in the directory tree.
 func hasName(i *Inode) bool { return i != nil && i.Attr.Nlink > 0 }
 
-func (o *op) saveInode(k, value []byte) error {
+func (o snapshotOp) saveInode(k, value []byte) error {
 	ino, v := key.Owner(k), key.VersionedOf(k)
-	if ino == o.snapshots.owner && value == nil {
-		o.snapshots.owner = 0
+	if ino == o.snapshotCache.owner && value == nil {
+		o.snapshotCache.owner = 0
 	}
 	next, err := decodeInode(ino, value)
 	if err != nil {
@@ -165,13 +165,13 @@ func (o *op) saveInode(k, value []byte) error {
 			return err
 		}
 	}
-	o.snapshots.owner = 0
+	o.snapshotCache.owner = 0
 	o.storeSaved(next.Volume, o.snapshotsOf(next.Volume).state.Epoch, v, s)
 	return nil
 }
 
 // saveNamed saves the stored record of an inode for the newest snapshot.
-func (o *op) saveNamed(old *Inode) error {
+func (o snapshotOp) saveNamed(old *Inode) error {
 	state := &o.snapshotsOf(old.Volume).state
 	s := &saved{Present: true, Value: key.EncodeSize(state.snapshotRecord(old), 128)}
 	if hasData(old) {
@@ -233,7 +233,7 @@ func savedVolume(tx key.Tx, ino ashlar.Inode) (volume ashlar.VolumeID, err error
 }
 
 // snapshotVolume returns the volume of an inode if a snapshot may contain the inode, otherwise 0.
-func (o *op) snapshotVolume(ino ashlar.Inode) (ashlar.VolumeID, error) {
+func (o snapshotOp) snapshotVolume(ino ashlar.Inode) (ashlar.VolumeID, error) {
 	i, err := loadInode(o.tx, ino)
 	switch {
 	case err != nil:
@@ -253,15 +253,15 @@ func (o *op) snapshotVolume(ino ashlar.Inode) (ashlar.VolumeID, error) {
 }
 
 // saveEntry saves a dentry, a cookie, a link or an extended attribute.
-func (o *op) saveEntry(k, value []byte) error {
-	if c, ino := &o.snapshots, key.Owner(k); c.owner != ino {
+func (o snapshotOp) saveEntry(k, value []byte) error {
+	if c, ino := &o.snapshotCache, key.Owner(k); c.owner != ino {
 		volume, err := o.snapshotVolume(ino)
 		if err != nil {
 			return err
 		}
 		c.owner, c.ownerVolume = ino, volume
 	}
-	volume, v := o.snapshots.ownerVolume, key.VersionedOf(k)
+	volume, v := o.snapshotCache.ownerVolume, key.VersionedOf(k)
 	if volume == 0 {
 		return nil
 	}

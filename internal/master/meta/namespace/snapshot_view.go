@@ -48,7 +48,7 @@ type pastInode struct {
 }
 
 // inodeAt returns an inode as of a snapshot, or of the live volume for snapshot 0.
-func (o *op) inodeAt(ino ashlar.Inode, snapshot uint64) (pastInode, error) {
+func (o snapshotOp) inodeAt(ino ashlar.Inode, snapshot uint64) (pastInode, error) {
 	s, isLive, err := valueAt(o.tx, key.VersionedOf(key.Inode(ino)), snapshot)
 	if err != nil || !s.Present {
 		return pastInode{}, err
@@ -70,7 +70,7 @@ func (o *op) inodeAt(ino ashlar.Inode, snapshot uint64) (pastInode, error) {
 }
 
 // dataOwner returns the inode that has the layer of a past file: a holder, or the live file.
-func (o *op) dataOwner(p pastInode) (*Inode, error) {
+func (o snapshotOp) dataOwner(p pastInode) (*Inode, error) {
 	i, err := loadInode(o.tx, p.data)
 	if i == nil && err == nil {
 		i, err = loadInode(o.tx, p.Attr.Inode)
@@ -101,7 +101,7 @@ func VolumeOfInode(tx key.Tx, ino ashlar.Inode) ashlar.VolumeID {
 }
 
 // snapshotOf returns the ready snapshot that an inode number belongs to, or nil.
-func (o *op) snapshotOf(ino ashlar.Inode) (*Snapshot, error) {
+func (o snapshotOp) snapshotOf(ino ashlar.Inode) (*Snapshot, error) {
 	volume, err := volumeOfInode(o.tx, ino)
 	if err != nil {
 		return nil, err
@@ -116,12 +116,12 @@ func (o *op) snapshotOf(ino ashlar.Inode) (*Snapshot, error) {
 // GetInSnapshot is Tx.Get for a key of which key.InSnapshot is true.
 func GetInSnapshot(tx key.Tx, k []byte) (value []byte, ok bool, err error) {
 	o, ino := &op{tx: tx, name: "read snapshot"}, key.Live(key.Owner(k))
-	s, err := o.snapshotOf(key.Owner(k))
+	s, err := o.snapshots().snapshotOf(key.Owner(k))
 	if s == nil {
 		return nil, false, err
 	}
 	if key.KindOf(k) == key.KindInode {
-		i, err := o.snapshotInode(s, ino)
+		i, err := o.snapshots().snapshotInode(s, ino)
 		if i == nil {
 			return nil, false, err
 		}
@@ -136,7 +136,7 @@ func GetInSnapshot(tx key.Tx, k []byte) (value []byte, ok bool, err error) {
 }
 
 // snapshotInode returns an inode as clients see it in a snapshot, or nil.
-func (o *op) snapshotInode(s *Snapshot, ino ashlar.Inode) (*Inode, error) {
+func (o snapshotOp) snapshotInode(s *Snapshot, ino ashlar.Inode) (*Inode, error) {
 	p, err := o.inodeAt(ino, s.ID)
 	if p.Inode == nil || err != nil {
 		return nil, err
@@ -190,7 +190,7 @@ const (
 // one inode and kind.
 func ScanInSnapshot(tx key.Tx, lo, hi []byte, fn func(k, v []byte) bool) error {
 	o, owner := &op{tx: tx, name: "read snapshot"}, key.Owner(lo)
-	s, err := o.snapshotOf(owner)
+	s, err := o.snapshots().snapshotOf(owner)
 	if s == nil {
 		return err
 	}

@@ -36,8 +36,8 @@ type trashWork struct {
 }
 
 // trashOf returns the trash of a volume. settle writes it back.
-func (o *op) trashOf(v ashlar.VolumeID) *Trash {
-	w := &o.trash
+func (o trashOp) trashOf(v ashlar.VolumeID) *Trash {
+	w := &o.trashWork
 	if w.volume != v {
 		o.storeTrash()
 		var t Trash
@@ -47,15 +47,15 @@ func (o *op) trashOf(v ashlar.VolumeID) *Trash {
 	return &w.record
 }
 
-func (o *op) storeTrash() {
-	if w := &o.trash; w.record != w.was {
+func (o trashOp) storeTrash() {
+	if w := &o.trashWork; w.record != w.was {
 		w.was = w.record
 		o.tx.Set(key.Trash(w.volume), key.Encode(new(w.record)))
 	}
 }
 
 // loadTrashRecord reads a record. A damaged record fails the operation in settle.
-func (o *op) loadTrashRecord(k []byte, r key.Record) bool {
+func (o trashOp) loadTrashRecord(k []byte, r key.Record) bool {
 	ok, err := key.Load(o.tx, k, r)
 	if err != nil {
 		o.damage = err
@@ -63,13 +63,13 @@ func (o *op) loadTrashRecord(k []byte, r key.Record) bool {
 	return ok
 }
 
-func (o *op) markOf(ino ashlar.Inode) (m trashMark, ok bool) {
+func (o trashOp) markOf(ino ashlar.Inode) (m trashMark, ok bool) {
 	ok = o.loadTrashRecord(key.Trashed(ino), &m)
 	return m, ok
 }
 
 // entryOf returns an entry of a volume's trash, or nil.
-func (o *op) entryOf(v ashlar.VolumeID, id uint64) *trashEntry {
+func (o trashOp) entryOf(v ashlar.VolumeID, id uint64) *trashEntry {
 	e := &trashEntry{id: id}
 	if !o.loadTrashRecord(key.TrashEntry(v, id), e) {
 		return nil
@@ -77,7 +77,7 @@ func (o *op) entryOf(v ashlar.VolumeID, id uint64) *trashEntry {
 	return e
 }
 
-func (o *op) trashClock() int64 {
+func (o trashOp) trashClock() int64 {
 	var clock key.Number
 	o.loadTrashRecord(key.TrashClock(), &clock)
 	return int64(clock)
@@ -85,20 +85,20 @@ func (o *op) trashClock() int64 {
 
 // IsTrashed reports whether an inode is trashed.
 func IsTrashed(tx key.Tx, ino ashlar.Inode) bool {
-	m, _ := (&op{tx: tx}).markOf(ino)
+	m, _ := (&op{tx: tx}).trash().markOf(ino)
 	return m.Closed
 }
 
 // inTrash reports whether an inode is trashed, or belongs to a volume in the trash.
-func (o *op) inTrash(i *Inode) bool {
+func (o trashOp) inTrash(i *Inode) bool {
 	if i.Attr.Nlink == 0 && IsTrashed(o.tx, i.Attr.Inode) {
 		return true
 	}
-	if o.trash.liveVolume != i.Volume {
+	if o.trashWork.liveVolume != i.Volume {
 		if _, deleted := o.tx.Get(key.DeletedVolume(i.Volume)); deleted {
 			return true
 		}
-		o.trash.liveVolume = i.Volume
+		o.trashWork.liveVolume = i.Volume
 	}
 	return false
 }
@@ -109,7 +109,7 @@ func variableBytes(i *Inode) int {
 }
 
 // deleteName takes a name out of a directory, and puts it into the trash. The caller writes the directory.
-func (o *op) deleteName(dir *Inode, name string, d Dentry, i *Inode) {
+func (o trashOp) deleteName(dir *Inode, name string, d Dentry, i *Inode) {
 	before := dir.Attr.Mtime
 	o.dropName(dir, name, d)
 	o.trashName(dir, name, i, before)
@@ -118,7 +118,7 @@ func (o *op) deleteName(dir *Inode, name string, d Dentry, i *Inode) {
 
 // trashName adds the entry for a name that unlink is about to take from an inode. mtime is the
 // modification time that dir had with the name.
-func (o *op) trashName(dir *Inode, name string, i *Inode, mtime int64) {
+func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 	if !o.admits(i) || o.holdOf(i).Entries > 0 { // a bucket keeps the file as an old version
 		return
 	}
@@ -132,18 +132,18 @@ func (o *op) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 
 // trashKey adds the entry for an object without a path, if the object was the last reference to its file.
 func (b *bucketOp) trashKey(object string, i *Inode) {
-	if i.Attr.Nlink == 0 && b.holdOf(i).Entries == 0 && b.admits(i) {
-		b.addDeletion(i, &trashEntry{Parent: b.Root, Name: object, IsKey: true}, true)
+	if i.Attr.Nlink == 0 && b.holdOf(i).Entries == 0 && b.trash().admits(i) {
+		b.trash().addDeletion(i, &trashEntry{Parent: b.Root, Name: object, IsKey: true}, true)
 	}
 }
 
 // admits reports whether the trash takes a name of an inode.
-func (o *op) admits(i *Inode) bool {
+func (o trashOp) admits(i *Inode) bool {
 	if o.known != nil || o.trashOf(i.Volume).Retention == 0 {
 		return false
 	}
-	if o.predicted && !o.trash.splitsJournals { // the journal must fit, because its client has reported it as done
-		if o.trash.bytes += variableBytes(i); o.trash.bytes > trashBytesMax {
+	if o.predicted && !o.trashWork.splitsJournals { // the journal must fit, because its client has reported it as done
+		if o.trashWork.bytes += variableBytes(i); o.trashWork.bytes > trashBytesMax {
 			return false
 		}
 	}
@@ -155,8 +155,8 @@ func (o *op) admits(i *Inode) bool {
 	return marked
 }
 
-func (o *op) addDeletion(i *Inode, e *trashEntry, lastName bool) {
-	e.Inode, e.UID, e.Time = i.Attr.Inode, o.cred.UID, o.trash.now
+func (o trashOp) addDeletion(i *Inode, e *trashEntry, lastName bool) {
+	e.Inode, e.UID, e.Time = i.Attr.Inode, o.cred.UID, o.trashWork.now
 	o.addEntry(i.Volume, e)
 	if lastName {
 		o.tx.Set(key.Trashed(e.Inode), key.EncodeSize(&trashMark{Entry: e.id}, 16))
@@ -164,7 +164,7 @@ func (o *op) addDeletion(i *Inode, e *trashEntry, lastName bool) {
 }
 
 // addEntry stores the newest entry of a trash, and starts its retention.
-func (o *op) addEntry(v ashlar.VolumeID, e *trashEntry) {
+func (o trashOp) addEntry(v ashlar.VolumeID, e *trashEntry) {
 	t := o.trashOf(v)
 	t.Last++
 	if t.Entries++; t.Entries == 1 {
@@ -174,7 +174,7 @@ func (o *op) addEntry(v ashlar.VolumeID, e *trashEntry) {
 	o.tx.Set(key.TrashEntry(v, e.id), key.EncodeSize(e, 80+len(e.Name)))
 }
 
-func (o *op) dropEntry(v ashlar.VolumeID, id uint64) {
+func (o trashOp) dropEntry(v ashlar.VolumeID, id uint64) {
 	t := o.trashOf(v)
 	if t.Entries--; id == t.First {
 		t.First++
@@ -183,14 +183,14 @@ func (o *op) dropEntry(v ashlar.VolumeID, id uint64) {
 }
 
 // renewEntry starts the retention of an orphan's entry again. The entry gets a new number.
-func (o *op) renewEntry(v ashlar.VolumeID, e *trashEntry) {
+func (o trashOp) renewEntry(v ashlar.VolumeID, e *trashEntry) {
 	o.dropEntry(v, e.id)
 	o.addEntry(v, e)
 	key.Store(o.tx, key.Trashed(e.Inode), &trashMark{Entry: e.id})
 }
 
 // trashOrDestroy disposes of an inode that has no name and is not open.
-func (o *op) trashOrDestroy(i *Inode) {
+func (o trashOp) trashOrDestroy(i *Inode) {
 	ino := i.Attr.Inode
 	m, ok := o.markOf(ino)
 	switch {
@@ -207,7 +207,7 @@ func (o *op) trashOrDestroy(i *Inode) {
 	o.trashOf(i.Volume).Bytes += uint64(bytesOf(i))
 	o.setHold(i, hold{})
 	if i.Attr.Type == ashlar.TypeDir {
-		o.endSummarized(ino)
+		o.summaries().endSummarized(ino)
 	}
 	o.countGone(i)
 	i.Attr.Project = 0
@@ -218,7 +218,7 @@ func (o *op) trashOrDestroy(i *Inode) {
 }
 
 // closeOrphan disposes of an orphan after its last close.
-func (o *op) closeOrphan(i *Inode) {
+func (o trashOp) closeOrphan(i *Inode) {
 	if m, ok := o.markOf(i.Attr.Inode); ok {
 		if e := o.entryOf(i.Volume, m.Entry); e != nil && o.trashClock()-e.Clock > reopenedAfter {
 			o.renewEntry(i.Volume, e)
@@ -229,7 +229,7 @@ func (o *op) closeOrphan(i *Inode) {
 
 // unmarkTrashed takes an inode out of the trash, and leaves its entry. It reports whether the inode
 // was trashed, and therefore counts in no usage. The caller writes or destroys the inode.
-func (o *op) unmarkTrashed(i *Inode, m trashMark) bool {
+func (o trashOp) unmarkTrashed(i *Inode, m trashMark) bool {
 	o.tx.Delete(key.Trashed(i.Attr.Inode))
 	if m.Closed {
 		o.trashOf(i.Volume).Bytes -= uint64(bytesOf(i))
@@ -242,7 +242,7 @@ func (o *op) unmarkTrashed(i *Inode, m trashMark) bool {
 
 // leaveTrash removes the trash records of an inode. It reports whether the inode was trashed, and
 // therefore counts in no usage. The caller writes or destroys the inode.
-func (o *op) leaveTrash(i *Inode) (wasThere bool) {
+func (o trashOp) leaveTrash(i *Inode) (wasThere bool) {
 	m, ok := o.markOf(i.Attr.Inode)
 	if !ok {
 		return false
@@ -251,29 +251,8 @@ func (o *op) leaveTrash(i *Inode) (wasThere bool) {
 	return o.unmarkTrashed(i, m)
 }
 
-// dispatchTrash dispatches the operations on the trash.
-func (o *op) dispatchTrash(body wire.Message) (reply wire.Message, err error) {
-	switch m := body.(type) {
-	case *wire.SetTrash:
-		return o.setTrash(m)
-	case *wire.ListTrash:
-		return o.listTrash(m)
-	case *wire.ListTrashGaps:
-		return o.listGaps(m)
-	case *wire.RestoreTrash:
-		return o.restoreTrash(m)
-	case *wire.EmptyTrash:
-		return o.emptyTrash(m)
-	case *wire.RestoreVolume:
-		return o.restoreVolume(m)
-	case *wire.EraseVolume:
-		return o.eraseDeletedVolume(m)
-	}
-	return nil, o.fail(ashlar.Unsupported, "")
-}
-
 // setTrash evaluates wire.SetTrash.
-func (o *op) setTrash(m *wire.SetTrash) (wire.Message, error) {
+func (o trashOp) setTrash(m *wire.SetTrash) (wire.Message, error) {
 	o.name = "set trash retention"
 	id, _, ok, err := o.volumeNamed(m.Volume)
 	switch {
@@ -287,4 +266,27 @@ func (o *op) setTrash(m *wire.SetTrash) (wire.Message, error) {
 	o.trashOf(id).Retention = m.Retention
 	o.say(o.name).say(m.Volume).sayNumber(uint64(m.Retention))
 	return &wire.Empty{}, nil
+}
+
+// dispatchTrash dispatches the operations on the trash.
+func (o trashOp) dispatchTrash(body wire.Message) (reply wire.Message, handled bool, err error) {
+	switch m := body.(type) {
+	case *wire.SetTrash:
+		reply, err = o.setTrash(m)
+	case *wire.ListTrash:
+		reply, err = o.listTrash(m)
+	case *wire.ListTrashGaps:
+		reply, err = o.listGaps(m)
+	case *wire.RestoreTrash:
+		reply, err = o.restoreTrash(m)
+	case *wire.EmptyTrash:
+		reply, err = o.emptyTrash(m)
+	case *wire.RestoreVolume:
+		reply, err = o.restoreVolume(m)
+	case *wire.EraseVolume:
+		reply, err = o.eraseDeletedVolume(m)
+	default:
+		return nil, false, nil
+	}
+	return reply, true, err
 }

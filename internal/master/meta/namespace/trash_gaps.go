@@ -51,7 +51,7 @@ func (r *trashGaps) Fields(c *wire.Codec) {
 }
 
 // loadGaps reads the gaps of a volume that can still affect a restore.
-func (o *op) loadGaps(v ashlar.VolumeID) *trashGaps {
+func (o trashOp) loadGaps(v ashlar.VolumeID) *trashGaps {
 	r := new(trashGaps)
 	o.loadTrashRecord(key.TrashGaps(v), r)
 	retention := o.trashOf(v).Retention
@@ -84,7 +84,7 @@ func (r *trashGaps) take(dir ashlar.Inode) (g trashGap) {
 
 // noteGap counts an entry that is about to be purged. The gap of a purged directory moves to its parent.
 // In a live directory, only an early purge is a surprise.
-func (o *op) noteGap(r *trashGaps, v ashlar.VolumeID, e *trashEntry, cause purgeCause) {
+func (o trashOp) noteGap(r *trashGaps, v ashlar.VolumeID, e *trashEntry, cause purgeCause) {
 	below := r.take(e.Inode)
 	if cause != purgeEarly {
 		m, deleted := o.markOf(e.Parent)
@@ -104,11 +104,11 @@ func (o *op) noteGap(r *trashGaps, v ashlar.VolumeID, e *trashEntry, cause purge
 }
 
 // listGaps evaluates wire.ListTrashGaps.
-func (o *op) listGaps(m *wire.ListTrashGaps) (wire.Message, error) {
+func (o trashOp) listGaps(m *wire.ListTrashGaps) (wire.Message, error) {
 	o.name = "list trash"
 	reply, paths, top := new(wire.TrashGaps), trashPaths{}, strings.TrimSuffix(m.Path, "/")+"/"
 	for _, g := range o.loadGaps(m.Volume).list {
-		if g.Last.Time >= m.Since && (m.Until == 0 || g.First <= m.Until) && strings.HasPrefix(paths.of(o, g.Dir)+"/", top) {
+		if g.Last.Time >= m.Since && (m.Until == 0 || g.First <= m.Until) && strings.HasPrefix(paths.of(o.op, g.Dir)+"/", top) {
 			reply.List = append(reply.List, g.TrashGap)
 		}
 	}

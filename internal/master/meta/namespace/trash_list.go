@@ -16,7 +16,7 @@ const (
 )
 
 // liveVolume returns a volume that is neither deleted nor being rolled back.
-func (o *op) liveVolume(id ashlar.VolumeID) (*Volume, error) {
+func (o trashOp) liveVolume(id ashlar.VolumeID) (*Volume, error) {
 	v, err := o.volumeOf(&Inode{Volume: id})
 	if err == nil {
 		_, err = o.inode(v.Root)
@@ -25,7 +25,7 @@ func (o *op) liveVolume(id ashlar.VolumeID) (*Volume, error) {
 }
 
 // scanEntries returns up to limit entries of a trash with lo <= number < hi, oldest first.
-func (o *op) scanEntries(v ashlar.VolumeID, lo, hi uint64, limit int) (entries []*trashEntry) {
+func (o trashOp) scanEntries(v ashlar.VolumeID, lo, hi uint64, limit int) (entries []*trashEntry) {
 	if lo >= hi {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (o *op) inodeIfAny(ino ashlar.Inode) *Inode {
 }
 
 // restorable returns the inode of an entry, or nil if the inode has left the trash permanently.
-func (o *op) restorable(e *trashEntry) *Inode {
+func (o trashOp) restorable(e *trashEntry) *Inode {
 	i := o.inodeIfAny(e.Inode)
 	if i != nil && i.Attr.Nlink == 0 {
 		if _, ok := o.markOf(e.Inode); !ok {
@@ -62,7 +62,7 @@ func (o *op) restorable(e *trashEntry) *Inode {
 }
 
 // lastEntry returns the entry for the last name of a deleted inode, or nil.
-func (o *op) lastEntry(i *Inode) *trashEntry {
+func (o trashOp) lastEntry(i *Inode) *trashEntry {
 	if m, ok := o.markOf(i.Attr.Inode); ok {
 		return o.entryOf(i.Volume, m.Entry)
 	}
@@ -83,11 +83,11 @@ func (p trashPaths) of(o *op, ino ashlar.Inode) string {
 	case isVolumeRoot(dir):
 		path = ""
 	case dir.Attr.Nlink > 0:
-		if l := new(Listed); o.loadTrashRecord(key.Cookie(dir.Parent, dir.Cookie), l) {
+		if l := new(Listed); o.trash().loadTrashRecord(key.Cookie(dir.Parent, dir.Cookie), l) {
 			path = joinShort(p.of(o, dir.Parent), l.Name)
 		}
 	default:
-		if e := o.lastEntry(dir); e != nil {
+		if e := o.trash().lastEntry(dir); e != nil {
 			path = joinShort(p.of(o, e.Parent), e.Name)
 		}
 	}
@@ -96,7 +96,7 @@ func (p trashPaths) of(o *op, ino ashlar.Inode) string {
 }
 
 // listTrash evaluates wire.ListTrash. One page covers a range of entry numbers.
-func (o *op) listTrash(m *wire.ListTrash) (wire.Message, error) {
+func (o trashOp) listTrash(m *wire.ListTrash) (wire.Message, error) {
 	o.name = "list trash"
 	vol, err := o.liveVolume(m.Volume)
 	if err != nil {
@@ -126,7 +126,7 @@ func (o *op) listTrash(m *wire.ListTrash) (wire.Message, error) {
 		if e.Time < m.Since || m.Until != 0 && e.Time > m.Until {
 			continue
 		}
-		path := joinShort(paths.of(o, e.Parent), e.Name)
+		path := joinShort(paths.of(o.op, e.Parent), e.Name)
 		if rest, ok := strings.CutPrefix(path, top); !ok || rest != "" && rest[0] != '/' {
 			continue
 		}
@@ -138,7 +138,7 @@ func (o *op) listTrash(m *wire.ListTrash) (wire.Message, error) {
 	return page, o.damage
 }
 
-func (o *op) showEntry(e *trashEntry, i *Inode, path string, image bool) wire.TrashEntry {
+func (o trashOp) showEntry(e *trashEntry, i *Inode, path string, image bool) wire.TrashEntry {
 	shown := wire.TrashEntry{
 		ID: e.id, Path: path, Inode: e.Inode, Parent: e.Parent, Type: i.Attr.Type, Size: uint64(bytesOf(i)), Owner: i.Attr.UID,
 		Deleted: e.Time, DeletedBy: e.UID, Damaged: i.Attr.Size > 0 && o.usesLostGroup(i),

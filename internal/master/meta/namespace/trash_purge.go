@@ -7,7 +7,7 @@ import (
 )
 
 // emptyTrash evaluates wire.EmptyTrash.
-func (o *op) emptyTrash(m *wire.EmptyTrash) (wire.Message, error) {
+func (o trashOp) emptyTrash(m *wire.EmptyTrash) (wire.Message, error) {
 	o.name = "empty trash"
 	if _, err := o.liveVolume(m.Volume); err != nil {
 		return nil, err
@@ -22,8 +22,8 @@ func (o *op) emptyTrash(m *wire.EmptyTrash) (wire.Message, error) {
 }
 
 // purge deletes an entry permanently, and returns an estimate of the space that this frees.
-func (o *op) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
-	o.trash.bytes += trashEntryBytes / 2
+func (o trashOp) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
+	o.trashWork.bytes += trashEntryBytes / 2
 	o.dropEntry(v, e.id)
 	m, ok := o.markOf(e.Inode)
 	if !ok || m.Entry != e.id { // the file has other names, or a newer entry
@@ -37,7 +37,7 @@ func (o *op) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
 	if !o.unmarkTrashed(i, m) { // the orphan is destroyed at its last close
 		return 0
 	}
-	o.trash.bytes += variableBytes(i) + int(i.Xattrs)*ashlar.NameMax
+	o.trashWork.bytes += variableBytes(i) + int(i.Xattrs)*ashlar.NameMax
 	o.in(i)
 	o.add(0, 1, bytesOf(i)) // destroy subtracts it again
 	o.destroy(i)
@@ -50,7 +50,7 @@ func (o *op) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
 // OrphanTrashed makes a trashed file an ordinary orphan, during a restore of the metadata.
 func OrphanTrashed(tx key.Tx, i *Inode) error {
 	o := offlineOp(tx, 0)
-	if o.leaveTrash(i) {
+	if o.trash().leaveTrash(i) {
 		o.in(i)
 		o.add(0, 1, bytesOf(i))
 		key.StoreMark(tx, key.Orphan(i.Attr.Inode))
@@ -83,16 +83,16 @@ func Trashes(tx key.Tx) ([]TrashInfo, error) {
 	o := &op{tx: tx, name: "read trash"}
 	for n := range all {
 		t, deleted := &all[n], new(deletedVolume)
-		t.Trash = *o.trashOf(t.ID)
+		t.Trash = *o.trash().trashOf(t.ID)
 		switch {
-		case o.loadTrashRecord(key.Volume(t.ID), &t.Volume):
-		case o.loadTrashRecord(key.DeletedVolume(t.ID), deleted):
+		case o.trash().loadTrashRecord(key.Volume(t.ID), &t.Volume):
+		case o.trash().loadTrashRecord(key.DeletedVolume(t.ID), deleted):
 			t.Volume, t.Deleted = deleted.Volume, &deleted.TrashTime
-			o.loadTrashRecord(key.Usage(ashlar.PartitionOf(t.Volume.Root), t.ID), &t.Usage)
+			o.trash().loadTrashRecord(key.Usage(ashlar.PartitionOf(t.Volume.Root), t.ID), &t.Usage)
 		default:
 			t.Retention = 0
 		}
-		for _, e := range o.oldestEntries(t.ID, 1) {
+		for _, e := range o.trash().oldestEntries(t.ID, 1) {
 			t.Oldest = e.TrashTime
 		}
 	}
@@ -127,7 +127,7 @@ func OldestTrash(all []TrashInfo, match func(*TrashInfo) bool) (oldest *TrashInf
 	return oldest, limit
 }
 
-func (o *op) oldestEntries(v ashlar.VolumeID, limit int) []*trashEntry {
+func (o trashOp) oldestEntries(v ashlar.VolumeID, limit int) []*trashEntry {
 	t := o.trashOf(v)
 	if t.Entries == 0 {
 		return nil
@@ -159,39 +159,39 @@ const purgeMax = 256
 // the last entry it erases the volume, if that is in the trash. It does nothing during a rollback.
 func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, err error) {
 	o := &op{tx: tx, env: &Env{Now: now}, name: "purge trash"}
-	if o.snapshotsOf(v).rollingBack {
+	if o.snapshots().snapshotsOf(v).rollingBack {
 		return done, o.damage
 	}
 	due := func(at TrashTime) bool {
 		return (p.Until == nil || !p.Until.before(at)) && (p.Bytes == 0 || done.Bytes < p.Bytes) && (p.Entries == 0 || done.Entries < p.Entries)
 	}
-	entries, gaps, cause := o.oldestEntries(v, purgeMax), o.loadGaps(v), purgeExpired
+	entries, gaps, cause := o.trash().oldestEntries(v, purgeMax), o.trash().loadGaps(v), purgeExpired
 	if p.Bytes != 0 || p.Entries != 0 {
 		cause = purgeEarly
 	}
 	for _, e := range entries {
-		if !due(e.TrashTime) || o.trash.bytes > trashBytesMax {
+		if !due(e.TrashTime) || o.trashWork.bytes > trashBytesMax {
 			break
 		}
-		o.trashOf(v).First = e.id
+		o.trash().trashOf(v).First = e.id
 		if _, open := tx.Get(key.Orphan(e.Inode)); open && p.SpareOpen {
-			if m, _ := o.markOf(e.Inode); m.Entry == e.id {
-				o.renewEntry(v, e)
+			if m, _ := o.trash().markOf(e.Inode); m.Entry == e.id {
+				o.trash().renewEntry(v, e)
 				continue
 			}
 		}
-		o.noteGap(gaps, v, e, cause)
-		done.Bytes += o.purge(v, e)
+		o.trash().noteGap(gaps, v, e, cause)
+		done.Bytes += o.trash().purge(v, e)
 		done.Entries++
 	}
 	if gaps.store(tx, v); len(entries) > 0 {
 		return done, o.settle()
 	}
-	if d := new(deletedVolume); o.loadTrashRecord(key.DeletedVolume(v), d) {
+	if d := new(deletedVolume); o.trash().loadTrashRecord(key.DeletedVolume(v), d) {
 		if done.Volume = due(d.TrashTime); done.Volume {
 			var u Usage
-			o.loadTrashRecord(key.Usage(ashlar.PartitionOf(d.Root), v), &u)
-			done.Bytes, err = u.Bytes, o.eraseFromTrash(v, d)
+			o.trash().loadTrashRecord(key.Usage(ashlar.PartitionOf(d.Root), v), &u)
+			done.Bytes, err = u.Bytes, o.trash().eraseFromTrash(v, d)
 		}
 	} else if _, exists := tx.Get(key.Volume(v)); !exists {
 		tx.Delete(key.Trash(v))
@@ -205,5 +205,5 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 
 // RetentionChanged reports whether a volume's retention was changed after t was read.
 func RetentionChanged(tx key.Tx, t *TrashInfo) bool {
-	return t.Volume.Name != "" && (&op{tx: tx}).trashOf(t.ID).Retention != t.Retention
+	return t.Volume.Name != "" && (&op{tx: tx}).trash().trashOf(t.ID).Retention != t.Retention
 }

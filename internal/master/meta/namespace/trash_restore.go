@@ -17,13 +17,13 @@ type restorer struct {
 }
 
 // restoreTrash evaluates wire.RestoreTrash.
-func (o *op) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
+func (o trashOp) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
 	o.name, o.done = "restore from trash", true
 	vol, err := o.liveVolume(m.Volume)
 	if err != nil {
 		return nil, err
 	}
-	r, to := &restorer{o, m.Volume, vol}, m.To
+	r, to := &restorer{o.op, m.Volume, vol}, m.To
 	var dir *Inode
 	if to != "" {
 		if dir, to, err = r.destination(to); err != nil {
@@ -46,10 +46,10 @@ func (o *op) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
 }
 
 // eachEntry calls fn for as many entries of a batch as fit into the commit.
-func (o *op) eachEntry(b *wire.TrashBatch, fn func(*trashEntry) (wire.TrashResult, error)) (_ wire.Message, err error) {
+func (o trashOp) eachEntry(b *wire.TrashBatch, fn func(*trashEntry) (wire.TrashResult, error)) (_ wire.Message, err error) {
 	reply := &wire.TrashResults{}
 	for _, id := range b.IDs {
-		if o.trash.bytes > trashBytesMax {
+		if o.trashWork.bytes > trashBytesMax {
 			break
 		}
 		result := wire.TrashMissing
@@ -111,7 +111,7 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 	case !taken && i.Attr.Nlink < ashlar.LinkMax:
 		r.link(e, i, dir, e.Name)
 	case d.Inode == e.Inode: // another hard link has the name
-		r.dropEntry(r.id, e.id)
+		r.trash().dropEntry(r.id, e.id)
 	case r.mayMerge(i, d):
 		return wire.TrashMerged, nil
 	default:
@@ -139,7 +139,7 @@ func (r *restorer) directoryFor(ino ashlar.Inode) (*Inode, error) {
 	}
 	var e *trashEntry
 	if dir != nil {
-		e = r.lastEntry(dir)
+		e = r.trash().lastEntry(dir)
 	}
 	if e == nil {
 		root, err := r.inode(r.vol.Root)
@@ -165,14 +165,14 @@ func (r *restorer) directoryFor(ino ashlar.Inode) (*Inode, error) {
 // takeOut removes an entry. If its inode has no name, takeOut counts it towards the quota of dir.
 func (r *restorer) takeOut(e *trashEntry, i, dir *Inode) {
 	r.in(dir)
-	r.trash.bytes += trashEntryBytes + 2*len(e.Name) + variableBytes(i)
-	r.dropEntry(r.id, e.id)
-	m, ok := r.markOf(e.Inode)
+	r.trashWork.bytes += trashEntryBytes + 2*len(e.Name) + variableBytes(i)
+	r.trash().dropEntry(r.id, e.id)
+	m, ok := r.trash().markOf(e.Inode)
 	if !ok {
-		r.dropSummary(i)
+		r.summaries().dropSummary(i)
 		return
 	}
-	if !r.unmarkTrashed(i, m) {
+	if !r.trash().unmarkTrashed(i, m) {
 		r.tx.Delete(key.Orphan(e.Inode))
 		r.countGone(i)
 		if h := r.holdOf(i); h.Frozen {
@@ -196,7 +196,7 @@ func (r *restorer) link(e *trashEntry, i, dir *Inode, name string) {
 	if i.Attr.Nlink++; i.Attr.Type == ashlar.TypeDir {
 		i.Attr.Nlink = 2
 		i.Attr.Gen++ // a kernel that still holds the directory has marked it as permanently removed
-		r.restoreQuota(e, i)
+		r.trash().restoreQuota(e, i)
 	}
 	r.stamp(i)
 	r.put(i)
@@ -204,7 +204,7 @@ func (r *restorer) link(e *trashEntry, i, dir *Inode, name string) {
 }
 
 // restoreQuota gives an empty directory its limits back, unless quotas would be nested too deeply.
-func (o *op) restoreQuota(e *trashEntry, dir *Inode) {
+func (o trashOp) restoreQuota(e *trashEntry, dir *Inode) {
 	if e.BytesLimit|e.InodesLimit == 0 {
 		return
 	}
@@ -235,7 +235,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode) (wire.TrashResult, error)
 	if err != nil || len(current) > 0 || s.foreign {
 		return wire.TrashTaken, err
 	}
-	record, _, err := r.loadRecord(i)
+	record, _, err := r.buckets().loadRecord(i)
 	if err != nil {
 		return 0, err
 	}

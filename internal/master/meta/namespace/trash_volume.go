@@ -8,7 +8,7 @@ import (
 
 // trashVolume moves a volume into the trash, and reports whether it did. The volume still uses its
 // pool, so that a leader of an earlier release does not delete the pool under it.
-func (o *op) trashVolume(id ashlar.VolumeID, v *Volume, root *Inode) bool {
+func (o trashOp) trashVolume(id ashlar.VolumeID, v *Volume, root *Inode) bool {
 	t := o.trashOf(id)
 	if t.Retention == 0 || isImageVolume(v) || root.Entries == 0 && t.Entries == 0 {
 		return false
@@ -21,11 +21,11 @@ func (o *op) trashVolume(id ashlar.VolumeID, v *Volume, root *Inode) bool {
 // DeletedVolumeName returns the name of a volume in the trash, or "".
 func DeletedVolumeName(tx key.Tx, id ashlar.VolumeID) string {
 	d := new(deletedVolume)
-	(&op{tx: tx}).loadTrashRecord(key.DeletedVolume(id), d)
+	(&op{tx: tx}).trash().loadTrashRecord(key.DeletedVolume(id), d)
 	return d.Name
 }
 
-func (o *op) deletedVolume(id ashlar.VolumeID) (*deletedVolume, error) {
+func (o trashOp) deletedVolume(id ashlar.VolumeID) (*deletedVolume, error) {
 	d := new(deletedVolume)
 	ok, err := key.Load(o.tx, key.DeletedVolume(id), d)
 	if err == nil && !ok {
@@ -35,7 +35,7 @@ func (o *op) deletedVolume(id ashlar.VolumeID) (*deletedVolume, error) {
 }
 
 // restoreVolume evaluates wire.RestoreVolume.
-func (o *op) restoreVolume(m *wire.RestoreVolume) (wire.Message, error) {
+func (o trashOp) restoreVolume(m *wire.RestoreVolume) (wire.Message, error) {
 	o.name = "restore volume"
 	d, err := o.deletedVolume(m.Volume)
 	if err != nil {
@@ -56,7 +56,7 @@ func (o *op) restoreVolume(m *wire.RestoreVolume) (wire.Message, error) {
 }
 
 // eraseDeletedVolume evaluates wire.EraseVolume.
-func (o *op) eraseDeletedVolume(m *wire.EraseVolume) (wire.Message, error) {
+func (o trashOp) eraseDeletedVolume(m *wire.EraseVolume) (wire.Message, error) {
 	o.name = "erase volume"
 	d, err := o.deletedVolume(m.Volume)
 	if err != nil {
@@ -66,7 +66,7 @@ func (o *op) eraseDeletedVolume(m *wire.EraseVolume) (wire.Message, error) {
 	return &wire.Empty{}, o.eraseFromTrash(m.Volume, d)
 }
 
-func (o *op) eraseFromTrash(id ashlar.VolumeID, d *deletedVolume) error {
+func (o trashOp) eraseFromTrash(id ashlar.VolumeID, d *deletedVolume) error {
 	root, err := loadInode(o.tx, d.Root)
 	if root == nil {
 		return ashlar.E(o.name, ashlar.Corrupt, key.String(key.Inode(d.Root)), err)
@@ -81,7 +81,7 @@ func EraseDeletedVolumes(tx key.Tx, now int64, pool string) error {
 	for n := 0; n < len(all) && err == nil; n++ {
 		if t := &all[n]; t.Deleted != nil && t.Volume.PoolName == pool {
 			o := &op{tx: tx, env: &Env{Now: now}, name: "delete pool"}
-			if err = o.eraseFromTrash(t.ID, &deletedVolume{Volume: t.Volume}); err == nil {
+			if err = o.trash().eraseFromTrash(t.ID, &deletedVolume{Volume: t.Volume}); err == nil {
 				err = o.settle()
 			}
 		}

@@ -145,7 +145,7 @@ func (o *op) createVolume(m *wire.SetVolume) (wire.Message, error) {
 	key.Store(o.tx, key.Volume(id), v)
 	key.StoreNumber(o.tx, key.VolumeName(m.Name), id)
 	key.StoreMark(o.tx, key.PoolVolume(v.Pool, id))
-	o.trashOf(id).Retention = o.env.TrashRetention
+	o.trash().trashOf(id).Retention = o.env.TrashRetention
 	o.say("create volume").say(m.Name).say("root").sayInode(root)
 	return v.reply(id), nil
 }
@@ -203,7 +203,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if !ok {
 		return nil, o.fail(ashlar.NotExist, m.Name)
 	}
-	if err := o.checkNoBuckets(id, m.Name); err != nil {
+	if err := o.buckets().checkNoBuckets(id, m.Name); err != nil {
 		return nil, err
 	}
 	root, err := o.inode(v.Root)
@@ -217,7 +217,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	o.tx.Delete(key.Volume(id))
 	o.tx.Delete(key.VolumeName(v.Name))
 	o.say("delete volume").say(m.Name)
-	if o.trashVolume(id, v, root) {
+	if o.trash().trashVolume(id, v, root) {
 		return &wire.Empty{}, nil
 	}
 	return &wire.Empty{}, o.eraseVolume(id, v, root)
@@ -225,7 +225,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 
 // eraseVolume permanently deletes a volume that has lost its record. It leaves the tree to ReapTree.
 func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
-	if err := o.retireAll(id); err != nil {
+	if err := o.snapshots().retireAll(id); err != nil {
 		return err
 	}
 	o.tx.Delete(key.PoolVolume(v.Pool, id))

@@ -82,7 +82,7 @@ func (o *op) storeXattr(i *Inode, name string, value []byte) {
 		return
 	}
 	if name == recordXattr {
-		o.dropSummary(i)
+		o.summaries().dropSummary(i)
 	}
 	x := Xattr{Value: value}
 	o.set(key.Xattr(i.Attr.Inode, name), key.EncodeSize(&x, 8+len(value)))
@@ -91,7 +91,7 @@ func (o *op) storeXattr(i *Inode, name string, value []byte) {
 // deleteXattr removes an attribute that there is. The caller writes the inode.
 func (o *op) deleteXattr(i *Inode, name string) {
 	if name == recordXattr {
-		o.dropSummary(i)
+		o.summaries().dropSummary(i)
 	}
 	i.Xattrs--
 	if o.known != nil {
