@@ -1,21 +1,19 @@
-// Package schedule runs the schedules of snapshots when they are due, in the node of the master that
-// leads. That two do so for a while does no harm: see client.RunSchedule.
+// Package schedule runs the snapshot schedules on the node of the leading master. Two nodes may
+// briefly run the same schedule, which client.RunSchedule tolerates.
 package schedule
 
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/schedule/jobloop"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 )
 
 const (
-	// leadLook is how often a master that does not lead looks whether it does.
-	leadLook = time.Second
 	// runsAtOnce is how many schedules run at a time.
 	runsAtOnce = 8
 	// A schedule that failed runs again after retryMin, then after twice as long each time up to
@@ -45,105 +43,59 @@ type Config struct {
 
 // Run runs schedules until ctx ends. While none is due it has no session and sends nothing to other nodes.
 func Run(ctx context.Context, c Config) {
-	r := &runner{Config: c, turns: make(chan struct{}, runsAtOnce)}
-	for pause(ctx, leadLook) {
-		if c.Master.Leads() {
-			c.Logger.Debug("this node has stopped running snapshot schedules", "err", r.lead(ctx))
-		}
-	}
+	slots := make(chan struct{}, runsAtOnce)
+	jobloop.Run(ctx, jobloop.Config{
+		Enabled: c.Master.Leads,
+		List: func(ctx context.Context) (jobs []jobloop.Job, revision uint64, err error) {
+			all, revision, err := admin.ReadSchedules(ctx, c.Master)
+			for _, s := range all {
+				t := newTimer(c, s)
+				task := jobloop.Task{UntilDue: t.untilDue, Slots: slots, Run: t.run}
+				jobs = append(jobs, jobloop.Job{ID: s.ID, Version: uint64(s.Changed.UnixNano()), Tasks: []jobloop.Task{task}})
+			}
+			return jobs, revision, err
+		},
+		Watch: func(ctx context.Context, revision uint64) error {
+			_, err := c.Master.WatchDocuments(ctx, admin.ScheduleDocuments, revision)
+			return err
+		},
+	})
 }
 
-// pause waits, and tells whether ctx has lasted.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
-type runner struct {
+// timer tracks when one schedule runs next.
+type timer struct {
 	Config
-	turns chan struct{}
+	schedule admin.Schedule
+	next     time.Time
+	retry    backoff.Backoff
 }
 
-// edition is a schedule until it is replaced or removed.
-type edition struct {
-	id      string
-	changed int64
-}
-
-// lead has each schedule followed until the master fails.
-func (r *runner) lead(ctx context.Context) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	followed := map[edition]context.CancelFunc{}
-	for {
-		all, revision, err := admin.ReadSchedules(ctx, r.Master)
-		if err != nil {
-			return err
-		}
-		there := map[edition]bool{}
-		for _, s := range all {
-			e := edition{s.ID, s.Changed.UnixNano()}
-			if there[e] = true; followed[e] == nil {
-				ctx, stop := context.WithCancel(ctx)
-				followed[e] = stop
-				wg.Go(func() { r.follow(ctx, s) })
-			}
-		}
-		for e, stop := range followed {
-			if !there[e] {
-				stop()
-				delete(followed, e)
-			}
-		}
-		if _, err := r.Master.WatchDocuments(ctx, admin.ScheduleDocuments, revision); err != nil {
-			return err
-		}
-	}
-}
-
-// follow runs a schedule at each of its times, and at once if it is behind.
-func (r *runner) follow(ctx context.Context, s admin.Schedule) {
-	next, retry := s.Due(r.Now()), backoff.Backoff{Min: retryMin, Max: retryMax}
+// newTimer returns a timer that is due immediately if the schedule has missed a run or has failed.
+func newTimer(c Config, s admin.Schedule) *timer {
+	t := &timer{Config: c, schedule: s, next: s.Due(c.Now()), retry: backoff.Backoff{Min: retryMin, Max: retryMax}}
 	if s.Error != "" {
-		next = r.Now()
+		t.next = c.Now()
 	}
-	for r.await(ctx, &s, next) {
-		next = s.After(r.Now())
-		err := r.run(ctx, s.Name)
-		if err == nil || ctx.Err() != nil {
-			retry.Reset()
-			continue
-		}
-		r.Logger.Warn("a snapshot schedule failed", "schedule", s.Name, "err", err)
-		if d := retry.Next(); d < next.Sub(r.Now()) {
-			next = r.Now().Add(d)
-		}
-	}
+	return t
 }
 
-// await waits for a time of day, or for an earlier one of the schedule if the clock was put back, and
-// tells whether ctx has lasted.
-func (r *runner) await(ctx context.Context, s *admin.Schedule, t time.Time) bool {
-	for r.Now().Before(t) && ctx.Err() == nil {
-		if next := s.After(r.Now()); next.Before(t) {
-			t = next
-		}
-		pause(ctx, min(t.Sub(r.Now()), clockLook))
+func (t *timer) untilDue(context.Context) time.Duration {
+	now := t.Now()
+	if next := t.schedule.After(now); next.Before(t.next) { // the clock was set back
+		t.next = next
 	}
-	return ctx.Err() == nil
+	return min(t.next.Sub(now), clockLook)
 }
 
-func (r *runner) run(ctx context.Context, name string) error {
-	select {
-	case r.turns <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+func (t *timer) run(ctx context.Context) {
+	t.next = t.schedule.After(t.Now())
+	err := t.Run(ctx, t.schedule.Name)
+	if err == nil || ctx.Err() != nil {
+		t.retry.Reset()
+		return
 	}
-	defer func() { <-r.turns }()
-	return r.Run(ctx, name)
+	t.Logger.Warn("a snapshot schedule failed", "schedule", t.schedule.Name, "err", err)
+	if again := t.Now().Add(t.retry.Next()); again.Before(t.next) {
+		t.next = again
+	}
 }

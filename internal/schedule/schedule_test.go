@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/schedule/jobloop"
 )
 
 // master has a schedule of every minute or none, and notes what happens.
@@ -31,7 +32,7 @@ func start(t *testing.T, run func(context.Context) error) *master {
 		m.mu.Unlock()
 		return run(ctx)
 	}})
-	<-time.After(leadLook / 2)
+	<-time.After(jobloop.EnabledEvery / 2)
 	return m
 }
 

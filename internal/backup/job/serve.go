@@ -4,14 +4,12 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
-	"github.com/ashlarfs/ashlar/internal/sys/backoff"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/schedule/jobloop"
 )
 
 const (
@@ -43,69 +41,43 @@ type Node struct {
 type service struct {
 	Node
 	slots map[*task]chan struct{}
-	wg    sync.WaitGroup
-}
-
-// edition identifies a job until its record changes.
-type edition struct {
-	id      string
-	version uint64
 }
 
 // Serve runs the node's share of the backup jobs until ctx ends. It has no session while no task is due.
 func Serve(ctx context.Context, n Node) {
 	s := &service{Node: n, slots: map[*task]chan struct{}{backupTask: make(chan struct{}, tasksAtOnce), verifyTask: make(chan struct{}, tasksAtOnce)}}
-	defer s.wg.Wait()
-	followed := map[edition]context.CancelFunc{}
-	retry := backoff.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Second}
-	for ctx.Err() == nil {
-		docs, revision, err := n.Documents.Documents(ctx, jobDocuments)
-		if err == nil {
-			s.followAll(ctx, docs, followed)
-			_, err = n.Documents.WatchDocuments(ctx, jobDocuments, revision)
-		}
-		if err == nil {
-			retry.Reset()
-		} else {
-			retry.Wait(ctx, clock.Real)
-		}
-	}
+	jobloop.Run(ctx, jobloop.Config{
+		List: s.list,
+		Watch: func(ctx context.Context, revision uint64) error {
+			_, err := n.Documents.WatchDocuments(ctx, jobDocuments, revision)
+			return err
+		},
+	})
 }
 
-// followAll starts to follow new and changed jobs, and interrupts the work on changed and removed ones.
-func (s *service) followAll(ctx context.Context, docs []ashlar.Document, followed map[edition]context.CancelFunc) {
-	current := map[edition]bool{}
+// list returns the jobs that may run on this node.
+func (s *service) list(ctx context.Context) (jobs []jobloop.Job, revision uint64, err error) {
+	docs, revision, err := s.Documents.Documents(ctx, jobDocuments)
 	for _, d := range docs {
-		j, err := decodeJob(d)
-		if err != nil || !j.RunsOn(s.Name) { // the health report names a corrupt job
-			continue
-		}
-		e := edition{j.ID, j.version}
-		if current[e] = true; followed[e] == nil {
-			ctx, stop := context.WithCancel(ctx)
-			followed[e] = stop
-			s.wg.Go(func() { s.follow(ctx, j, backupTask, Worker.Backup) })
-			s.wg.Go(func() { s.follow(ctx, j, verifyTask, Worker.Verify) })
+		if j, err := decodeJob(d); err == nil && j.RunsOn(s.Name) { // the health report names a corrupt job
+			tasks := []jobloop.Task{s.loopTask(j, backupTask, Worker.Backup), s.loopTask(j, verifyTask, Worker.Verify)}
+			jobs = append(jobs, jobloop.Job{ID: j.ID, Version: j.version, Tasks: tasks})
 		}
 	}
-	for e, stop := range followed {
-		if !current[e] {
-			stop()
-			delete(followed, e)
-		}
-	}
+	return jobs, revision, err
 }
 
-// follow offers to run a task of a job whenever it is due.
-func (s *service) follow(ctx context.Context, j *Job, t *task, work func(Worker, context.Context, string) error) {
-	for ctx.Err() == nil {
-		wait, state := s.untilDue(ctx, j, t)
-		if wait <= 0 {
-			clock.Sleep(ctx, clock.Real, s.yield(j, t.state(&state)))
-			s.attempt(ctx, j, t, work)
-			wait = time.Second
-		}
-		clock.Sleep(ctx, clock.Real, min(wait, sleepMax))
+func (s *service) loopTask(j *Job, t *task, work func(Worker, context.Context, string) error) jobloop.Task {
+	var state State // as UntilDue has last read it
+	return jobloop.Task{
+		UntilDue: func(ctx context.Context) (wait time.Duration) {
+			wait, state = s.untilDue(ctx, j, t)
+			return min(wait, sleepMax)
+		},
+		Yield: func() time.Duration { return s.yield(j, t.state(&state)) },
+		Slots: s.slots[t],
+		Run:   func(ctx context.Context) { s.attempt(ctx, j, t, work) },
+		Pause: time.Second,
 	}
 }
 
@@ -142,17 +114,8 @@ func (s *service) yield(j *Job, t *TaskState) time.Duration {
 	return wait
 }
 
-// attempt waits for a free slot, and runs the task if it is still due then.
+// attempt runs a task in a new session.
 func (s *service) attempt(ctx context.Context, j *Job, t *task, work func(Worker, context.Context, string) error) {
-	select {
-	case s.slots[t] <- struct{}{}:
-		defer func() { <-s.slots[t] }()
-	case <-ctx.Done():
-		return
-	}
-	if wait, _ := s.untilDue(ctx, j, t); wait > 0 {
-		return
-	}
 	c, err := s.Dial(ctx, j.Name)
 	if err == nil {
 		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore}, ctx, j.Name)
