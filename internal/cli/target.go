@@ -51,6 +51,7 @@ func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
 
 // Change changes the configuration, and waits until no gateway serves the old one.
 func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error) error {
+	edit = c.withBoundFiles(ctx, edit)
 	if err := c.TargetStore.Change(ctx, whileFree(ctx, c.Conn, thatFits(ctx, c.client.SourceInfo, edit))); err != nil {
 		return err
 	}

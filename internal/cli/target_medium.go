@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -106,6 +107,47 @@ func thatFits(ctx context.Context, about func(context.Context, string) (*client.
 					return ashlar.E("change", ashlar.Invalid, fmt.Sprintf("LUN %d of %s", l.Number, t.Name),
 						fmt.Errorf("cannot use a block size of %d bytes: %s has a block size of %d and a size of %d bytes", b, l.Source, i.BlockSize, i.Size))
 				}
+			}
+		}
+		return nil
+	}
+}
+
+// withBoundFiles refuses a further LUN for a path whose LUNs are bound to an earlier file. It would serve that file too.
+func (c configured) withBoundFiles(ctx context.Context, edit func(*admin.Targets) error) func(*admin.Targets) error {
+	type use struct {
+		target string
+		number uint8
+		source string
+	}
+	uses := func(all *admin.Targets) (out []use) {
+		for _, t := range all.List {
+			for _, l := range t.LUNs {
+				if src, err := admin.ParseSource(l.Source); err == nil && src.Path != "" {
+					out = append(out, use{t.Name, l.Number, l.Source})
+				}
+			}
+		}
+		return out
+	}
+	return func(all *admin.Targets) error {
+		before := map[string][]use{}
+		for _, u := range uses(all) {
+			before[u.source] = append(before[u.source], u)
+		}
+		if err := edit(all); err != nil {
+			return err
+		}
+		for _, u := range uses(all) {
+			if others := before[u.source]; len(others) == 0 || slices.Contains(others, u) {
+				continue
+			}
+			file, err := c.client.SourceInfo(ctx, u.source)
+			if err != nil {
+				return err
+			}
+			if err := state.BindLUNFile(ctx, c.Conn, u.source, file.UUID); err != nil {
+				return err
 			}
 		}
 		return nil

@@ -15,7 +15,7 @@ import (
 // Exports, shares and other configuration refer to a volume by its name. These checks keep another
 // volume from inheriting them by accident.
 
-const inheritHelp = "take over the exports, shares, LUNs, S3 keys, schedules and backup jobs that still refer to the name"
+const inheritHelp = "take over the exports, shares, S3 keys, schedules and backup jobs that still refer to the name"
 
 // checkVolumeNameUnused refuses a name to which the configuration of an earlier volume refers.
 // alternative tells the user how to take that configuration over.

@@ -26,7 +26,7 @@ func lunFileDocument(source string) string {
 func BindLUNFile(ctx context.Context, docs ashlar.DocumentStore, source, uuid string) error {
 	return Edit(ctx, docs, lunFileDocument(source), func(f *lunFile, bound bool) error {
 		if bound && f.UUID != uuid {
-			return ashlar.E("open", ashlar.NotExist, source, errors.New("another file has replaced the file of the LUN; to serve the new file, remove the LUN and add it again"))
+			return ashlar.E("open", ashlar.NotExist, source, errors.New("another file has replaced the file of the LUN; to serve the new file, remove all LUNs with this path and add them again"))
 		}
 		f.UUID = uuid
 		return nil

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,6 +21,11 @@ import (
 type reference struct {
 	user   string // such as "SMB share payroll"
 	source string // VOLUME:/path or POOL/IMAGE
+
+	// No gateway checks the image of a schedule or backup job, so checkSources does.
+	image  bool
+	uuid   string // of the image, if it is known
+	broken bool
 }
 
 // readReferences omits buckets and the keys of client files, because these refer to IDs.
@@ -29,14 +35,14 @@ func readReferences(ctx context.Context, docs ashlar.DocumentReader) (all []refe
 		return nil, err
 	}
 	for _, e := range exports {
-		all = append(all, reference{"NFS export " + e.Source(), e.Source()})
+		all = append(all, reference{user: "NFS export " + e.Source(), source: e.Source()})
 	}
 	shares, err := admin.ReadShares(ctx, docs)
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range shares {
-		all = append(all, reference{"SMB share " + s.Name, s.Source()})
+		all = append(all, reference{user: "SMB share " + s.Name, source: s.Source()})
 	}
 	targets, err := state.ReadAll[admin.Target](ctx, docs, "target/")
 	if err != nil {
@@ -44,13 +50,13 @@ func readReferences(ctx context.Context, docs ashlar.DocumentReader) (all []refe
 	}
 	for _, t := range targets {
 		for _, l := range t.LUNs {
-			all = append(all, reference{fmt.Sprintf("LUN %d of %s", l.Number, t.Name), l.Source})
+			all = append(all, reference{user: fmt.Sprintf("LUN %d of %s", l.Number, t.Name), source: l.Source})
 		}
 	}
 	keys, _, err := admin.ReadS3Keys(ctx, docs)
 	for _, k := range keys {
 		if k.CreateIn != "" {
-			all = append(all, reference{"S3 key " + k.Name, k.CreateIn})
+			all = append(all, reference{user: "S3 key " + k.Name, source: k.CreateIn})
 		}
 	}
 	return all, err
@@ -85,11 +91,23 @@ func UsersOfVolumeName(ctx context.Context, c *admin.Conn, name string) (users [
 	return users, err
 }
 
-// checkSources must run after checkGateways. Schedules and backup jobs report their own failures.
+// checkSources must run after checkGateways, checkSchedules and
+// checkBackupJobs.
 func checkSources(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
 	references, err := readReferences(ctx, c)
-	if err != nil || len(references) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	references = append(references, jobReferences(r)...)
+	if len(references) == 0 {
+		return nil, nil
+	}
+	for i, ref := range references {
+		if ref.image {
+			if references[i].broken, err = imageMissing(ctx, c, ref.source, ref.uuid); err != nil {
+				return nil, err
+			}
+		}
 	}
 	reports, err := state.ReadUnresolved(ctx, c)
 	return sourceRisks(r, references, reports), err
@@ -112,19 +130,22 @@ func sourceRisks(r *Report, references []reference, reports []state.Unresolved) 
 	for _, ref := range references {
 		if volume, _, ok := strings.Cut(ref.source, ":"); ok && !volumes[volume] {
 			users["volume "+volume] = append(users["volume "+volume], ref.user)
-		} else if unresolved[ref.source] {
+		} else if ref.broken || unresolved[ref.source] {
 			users[ref.source] = append(users[ref.source], ref.user)
 		}
 	}
 	for _, source := range slices.Sorted(maps.Keys(users)) {
-		names := users[source]
-		what := fmt.Sprintf("%s does not exist, but is used by %s", ashlar.Printable(source), ashlar.Printable(strings.Join(names[:min(len(names), stepsShown)], ", ")))
+		names, fate := users[source], "is missing or was replaced"
+		if strings.HasPrefix(source, "volume ") {
+			fate = "does not exist"
+		}
+		what := fmt.Sprintf("%s %s, but is used by %s", ashlar.Printable(source), fate, ashlar.Printable(strings.Join(names[:min(len(names), stepsShown)], ", ")))
 		if len(names) > stepsShown {
 			what += fmt.Sprintf(" (and %d more)", len(names)-stepsShown)
 		}
 		next := "restore it under that name, or change or remove what uses it"
 		if isFile := strings.Contains(source, ":"); isFile && strings.HasPrefix(names[0], "LUN ") {
-			next = "move the original file back; to serve another file at that path, remove the LUN and add it again"
+			next = "move the original file back; to serve another file at that path, remove all its LUNs and add them again"
 		}
 		out = append(out, wire.Risk{
 			Severity: "warning", Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
@@ -132,4 +153,39 @@ func sourceRisks(r *Report, references []reference, reports []state.Unresolved) 
 		})
 	}
 	return out
+}
+
+// jobReferences returns the sources of the schedules and backup jobs. It omits failing ones, which have their own problem.
+func jobReferences(r *Report) (all []reference) {
+	add := func(user, volume, image, uuid string) {
+		if image != "" {
+			all = append(all, reference{user: user, source: image, image: true, uuid: uuid})
+		} else {
+			all = append(all, reference{user: user, source: volume + ":/"})
+		}
+	}
+	for _, s := range r.Schedules {
+		if s.Error == "" {
+			add("snapshot schedule "+s.Name, s.Volume, s.Image, s.ImageUUID)
+		}
+	}
+	for _, j := range r.BackupJobs {
+		if !j.Corrupt && j.Backup.Error == "" {
+			add("backup job "+j.Name, j.Volume, j.Image, j.SourceID)
+		}
+	}
+	return all
+}
+
+// imageMissing reports whether no image has the name POOL/IMAGE, or another image than the one with the UUID.
+func imageMissing(ctx context.Context, docs ashlar.DocumentReader, image, uuid string) (bool, error) {
+	pool, name, _ := strings.Cut(image, "/")
+	name = ashlar.ImageDocument(pool, name)
+	found, _, err := docs.Documents(ctx, name)
+	if err != nil || len(found) == 0 || found[0].Name != name {
+		return true, err
+	}
+	var record struct{ UUID string }
+	readable := json.Unmarshal(found[0].Value, &record) == nil
+	return readable && uuid != "" && record.UUID != uuid, nil
 }
