@@ -10,8 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
-	"github.com/ashlarfs/ashlar/internal/master/lease"
-	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -113,8 +111,7 @@ func benchmarkPages(b *testing.B, order []int, writer string) {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = store.Close() })
-	l := &lead{m: &Master{store: store, clk: clock.Real}, leases: lease.New(1)}
-	l.leasing = leasing.Tables{Leases: l.leases}
+	l := newLead(&Master{store: store, clk: clock.Real, ctx: b.Context(), cfg: Config{recovery: newRecovery(), wrapReader: func(r reader) reader { return r }}}, 1, 0)
 	id := fillBucket(b, store, order, writer)
 	page := func(m wire.ListObjects) time.Duration {
 		began := cpuTime()

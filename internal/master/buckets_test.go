@@ -248,7 +248,7 @@ func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
 		set := &wire.SetObject{BucketRef: testBucket, Key: "f", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}}
 		o := &wire.Operation{Session: g.Session(), Seq: 500, Lowest: 400, Cred: root, Body: set}
 		need := &meta.NeedCut{Inode: was.Inode, Layer: was.Data.Layer, Gen: was.Data.Gen + 1, Freeze: true, Op: o}
-		if err := g.lead().change(g.c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", namespace.BeginCut(tx, need) }); err != nil {
+		if err := g.lead().Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", namespace.BeginCut(tx, need) }); err != nil {
 			t.Fatal(err)
 		}
 		tx := &readTx{store: g.lead().m.store}
@@ -273,7 +273,7 @@ func TestRetentionOutlastsAJumpOfTheClockAndEndsWithTheUptime(t *testing.T) {
 			t.Fatalf("after the jump: %v", err)
 		}
 		restartAt := func(uptime time.Duration) {
-			err := g.lead().change(g.c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+			err := g.lead().Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 				meta.SetUptime(tx, int64(uptime))
 				return "", nil
 			})
@@ -298,12 +298,12 @@ func TestTheLeaderStoresItsUptimeOnceAnObjectWasLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		l := g.lead()
-		l.storeUptime()
+		advance(11 * time.Second)
 		if _, used, _ := meta.Uptime(&readTx{store: l.m.store}); used {
 			t.Fatal("the uptime is stored without a lock")
 		}
-		err := l.change(g.c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
-			meta.SetUptime(tx, -int64(uptimeInterval))
+		err := l.Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
+			meta.SetUptime(tx, -int64(time.Minute))
 			return "", nil
 		})
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
@@ -78,11 +79,14 @@ func TestTheForecastSurvivesAChangeOfLeader(t *testing.T) {
 
 		// The pool has lost 5 GiB a day.
 		const hours = 48
-		history, now := placement.Growth{Pool: c.status().Pools[0].ID}, l.opTime()
+		history, now := placement.Growth{Pool: c.status().Pools[0].ID}, l.OperationTime()
 		for i := range int64(hours + 1) {
 			history = history.Observe(now-(hours-i)*int64(time.Hour), placement.Capacity{Total: 100 << 30, Free: uint64(35<<30 - i*(5<<30)/24), Disks: 2})
 		}
-		l.storeGrowth([]placement.Growth{history})
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			placement.StoreGrowth(tx, []placement.Growth{history})
+			return nil
+		})
 		c.kill(leader.name)
 		p := capacityAdministrator(t, c).Problem(wire.RiskPoolFilling, "25 GiB of 100 GiB")
 		if !strings.Contains(p.What, "full in about 5 days") {

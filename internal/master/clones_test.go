@@ -63,7 +63,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 			Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root, Body: &wire.Clone{Source: e.Attr.Inode, Parent: dir, Name: "g"},
 		}
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Freeze: true, Op: o}
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { // by the leader before
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { // by the leader before
 			return "", namespace.BeginCut(tx, need)
 		})
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
@@ -347,4 +348,25 @@ func TestThreeMastersElectServeAndSurviveTheLossOfTheirLeader(t *testing.T) {
 		c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &found)
 		c.do(conn, &wire.Lookup{Parent: dir, Name: "after"}, &found)
 	})
+}
+
+// advance lets simulated time pass, and waits until the tasks are idle.
+func advance(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+// change commits a transaction at the leader.
+func (c *cluster) change(f func(meta.Tx, *meta.Env) error) {
+	c.t.Helper()
+	if err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, env *meta.Env) (string, error) { return "", f(tx, env) }); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) reapOrphans() {
+	c.t.Helper()
+	if err := c.leader().master.lead.Load().reapOrphans(c.ctx()); err != nil {
+		c.t.Fatal(err)
+	}
 }

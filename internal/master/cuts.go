@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -52,7 +53,7 @@ func (c *cuts) end(layer ashlar.LayerID) {
 // made; the operation is then evaluated again.
 func (l *lead) cut(ctx context.Context, need *meta.NeedCut, o *wire.Operation) error {
 	k := l.cuts.join(need.Layer, func() {
-		l.spawn(func() { defer l.cuts.end(need.Layer); l.makeCut(need, o) })
+		l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, o) })
 	})
 	select {
 	case <-k.ended:
@@ -73,14 +74,14 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		// It may have ended, and another begun, since that was read; now only
 		// this goroutine can end it.
 		var err error
-		need, err = query(l, func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
+		need, err = leader.Query(l, func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
 		if err != nil || need == nil {
-			l.logged("cannot look up a pending truncation or snapshot of a file", err)
+			l.info.LogFailure("cannot look up a pending truncation or snapshot of a file", err)
 			return
 		}
 	} else {
 		need.Op = o
-		err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
 			if l.leasing.BeforeCut(tx, o, need) != nil {
@@ -90,7 +91,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		})
 		if err != nil {
 			if k := ashlar.KindOf(err); k != ashlar.WrongGeneration && k != ashlar.Busy {
-				l.logged("cannot start a truncation or snapshot of a file", err)
+				l.info.LogFailure("cannot start a truncation or snapshot of a file", err)
 			}
 			return // the operation looks at the state again
 		}
@@ -113,8 +114,8 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			defer end()
 			continue
 		}
-		l.logged("cannot finish a truncation or snapshot of a file", err)
-		if l.await(l.ctx, nil, driveWait) != nil {
+		l.info.LogFailure("cannot finish a truncation or snapshot of a file", err)
+		if l.Wait(l.ctx, nil, leader.RetryPause) != nil {
 			return
 		}
 	}
@@ -173,17 +174,15 @@ func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedCut, error) {
 // wait too.
 func (l *lead) sendCut(c *wire.Cut) {
 	for l.ctx.Err() == nil {
-		_, moved := l.m.revision()
-		g, addr, gone := l.primaryOf(c.Group)
+		moved := l.PlacementChanged()
+		g, addr, gone := leader.Primary(l, c.Group)
 		if gone {
 			return
 		}
 		if addr != "" {
 			m := *c
 			m.Epoch, m.Term = g.Epoch, l.term
-			ctx, cancel := context.WithTimeout(l.ctx, driveCall)
-			err := l.m.cfg.RPC.Call(ctx, addr, &m, &wire.Empty{})
-			cancel()
+			err := leader.CallNode(l.ctx, l, addr, &m, &wire.Empty{})
 			if err == nil {
 				return
 			}
@@ -194,24 +193,23 @@ func (l *lead) sendCut(c *wire.Cut) {
 				l.m.log.Debug("cannot send a truncation or snapshot to a placement group", "pg", uint32(c.Group), "err", err)
 			}
 		}
-		if l.await(l.ctx, moved, driveWait) != nil {
+		if l.Wait(l.ctx, moved, leader.RetryPause) != nil {
 			return
 		}
 	}
 }
 
-// driveCuts goes on with the cuts that nobody drives: those that an earlier
-// leader began, and those whose beginning was logged when it was not known to
-// be. Its caller repeats it.
-func (l *lead) driveCuts() {
-	pending, err := query(l, func(tx meta.Tx) ([]*meta.NeedCut, error) { return namespace.Cuts(tx, key.VolumePartition) })
+// continueCuts resumes the logged cuts that no request waits for, such as those
+// of an earlier leader.
+func (l *lead) continueCuts(context.Context) error {
+	pending, err := leader.Query(l, func(tx meta.Tx) ([]*meta.NeedCut, error) { return namespace.Cuts(tx, key.VolumePartition) })
 	if err != nil {
-		l.logged("cannot list pending truncations and snapshots", err)
-		return
+		return err
 	}
 	for _, need := range pending {
 		l.cuts.join(need.Layer, func() {
-			l.spawn(func() { defer l.cuts.end(need.Layer); l.makeCut(need, nil) })
+			l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, nil) })
 		})
 	}
+	return nil
 }

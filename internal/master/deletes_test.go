@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/feature/reclaim"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -30,10 +32,10 @@ func TestLayersOfAGroupThatIsAwayDoNotHoldUpTheDeletionOfOthers(t *testing.T) {
 		})
 		away.stop()
 		l := c.leader().master.lead.Load()
-		eventually(t, "one is away", func() bool { _, addr, _ := l.primaryOf(gone); return addr == "" })
-		const first, last = 1000, 1000 + deletesMax + 10
+		eventually(t, "one is away", func() bool { _, addr, _ := leader.Primary(l, gone); return addr == "" })
+		const first, last = 1000, 1000 + reclaim.PageSize + 10
 		layer := func(n uint64) ashlar.LayerID { return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n) }
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			for n := uint64(first); n <= last; n++ {
 				d := &namespace.Deletion{Groups: []ashlar.PGID{gone}}
 				if n == last {
@@ -70,7 +72,7 @@ func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
 		c.startAll()
 		l := c.leader().master.lead.Load()
 		no := errors.New("no")
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			k := key.Deletion(ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 7))
 			tx.Set(k, []byte("value"))
 			if v, ok := tx.Get(k); !ok || string(v) != "value" {
@@ -95,7 +97,7 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 		e := c.makeFile(conn, c.makeVolume(conn), "f")
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000}
-		err := c.leader().master.lead.Load().change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			return "", namespace.BeginCut(tx, need)
 		})
 		if err != nil {
@@ -190,7 +192,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000, Op: o}
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { // by the leader before
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { // by the leader before
 			return "", namespace.BeginCut(tx, need)
 		})
 		if err != nil {
@@ -224,7 +226,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 		answer := c.begin(conn, &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}, &wire.Entry{})
 		tx := &readTx{store: l.m.store}
 		eventually(t, "a cut", func() bool { _, ok := tx.Get(key.Cut(e.Object.Layer)); return ok })
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", session.Close(tx, conn.Session()) })
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", session.Close(tx, conn.Session()) })
 		if err != nil {
 			t.Error(err)
 		}
@@ -239,7 +241,15 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 // proposed before it is in the log and is applied, though its evaluator has forgotten it.
 func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
+		// The apply goroutine reads the revision of the records before it answers the proposers.
+		var stall atomic.Bool
+		resume := make(chan struct{})
+		c := newCluster(t, 1, beforeRead(func(k []byte) error {
+			if stall.Load() && slices.Equal(k, key.Documents()) {
+				<-resume
+			}
+			return nil
+		}))
 		c.startAll()
 		s := c.fakeServer("s1", 1, 1)
 		var group ashlar.PGID
@@ -249,8 +259,8 @@ func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
 		})
 		l := c.leader().master.lead.Load()
 		layer := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 1000)
-		l.documents.mu.Lock() // holds up who applies, between the store and all else
-		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+		stall.Store(true)
+		err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			key.Store(tx, key.Deletion(layer), &namespace.Deletion{Groups: []ashlar.PGID{group}})
 			tx.Delete(key.Documents())
 			l.void()
@@ -260,33 +270,11 @@ func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
 			_, ok := (&readTx{store: l.m.store}).Get(key.Deletion(layer))
 			return ok
 		}
-		l.documents.mu.Unlock()
+		close(resume)
 		eventually(t, "it is applied", queued) // before any time passes, so the layer is not deleted yet
 		if !errors.Is(err, errDropped) {
 			t.Fatalf("the batch was not forgotten: %v", err)
 		}
 		eventually(t, "the layer is deleted", func() bool { return !queued() })
 	})
-}
-
-func TestWhatComesIntoTheQueueOfDeletionsIsNoted(t *testing.T) {
-	var d deletions
-	layer := func(n uint64) ashlar.LayerID { return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n) }
-	d.note([]kv.Op{
-		{Key: key.Deletion(layer(9)), Value: []byte{1}}, {Key: key.Orphan(4), Value: []byte{1}},
-		{Key: key.Deletion(layer(3)), Value: []byte{1}}, {Key: key.Deletion(layer(9)), Value: []byte{1}},
-		{Key: key.Deletion(layer(5)), Delete: true},
-	})
-	if got, all := d.take(); !slices.Equal(got, []ashlar.LayerID{layer(3), layer(9)}) || all {
-		t.Errorf("noted %v, and more: %v", got, all)
-	}
-	if got, all := d.take(); len(got) > 0 || all {
-		t.Errorf("noted %v again", got)
-	}
-	for n := range uint64(deletesNoted + 1) {
-		d.note([]kv.Op{{Key: key.Deletion(layer(n)), Value: []byte{1}}})
-	}
-	if got, all := d.take(); len(got) != deletesNoted || !all {
-		t.Errorf("noted %d of %d, and more: %v", len(got), deletesNoted+1, all)
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -80,7 +81,7 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 	select {
 	case a := <-r.done:
 		if a.bare {
-			if err := l.confirm(ctx); err != nil {
+			if err := l.Confirm(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -92,21 +93,21 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 	}
 }
 
-// change has eval's writes proposed and returns when they are applied.
-func (l *lead) change(ctx context.Context, eval func(tx meta.Tx, now int64) (note string, err error)) error {
+// Change implements leader.Leader.
+func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
 	_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
-		note, err := eval(tx, env.Now)
+		note, err := eval(tx, env)
 		if err != nil {
 			tx.Rollback()
+			env.Locks.Discard()
 		}
 		return nil, note, err
 	}))
 	return err
 }
 
-// confirm returns nil when what was read from committed state before the call
-// may be answered (I-2).
-func (l *lead) confirm(ctx context.Context) error {
+// Confirm implements leader.Leader.
+func (l *lead) Confirm(ctx context.Context) error {
 	n := l.m.node.Load()
 	if !n.LeaseValid() {
 		if err := n.ReadIndex(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -39,12 +40,12 @@ func (c *cluster) well() {
 	c.t.Helper()
 	eventually(c.t, "all is well", func() bool {
 		s := c.status()
-		ok := s.Health == healthy && s.Redundant && len(s.Groups) == 16
+		ok := s.Health == placement.StateOK && s.Redundant && len(s.Groups) == 16
 		for _, n := range s.Nodes {
-			ok = ok && n.State == nodeUp
+			ok = ok && n.State == "up"
 		}
 		for _, d := range s.Disks {
-			ok = ok && d.State == healthy && d.Age >= 0 && d.Total > 0
+			ok = ok && d.State == placement.StateOK && d.Age >= 0 && d.Total > 0
 		}
 		return ok
 	})
@@ -72,7 +73,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 		c.well()
 
 		s2.report(func(d *wire.DiskInfo) { d.Free = 0 })
-		c.says(degraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
+		c.says(placement.StateDegraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
 		if s := c.status(); s.Disks[1].State != diskFull {
 			t.Errorf("a full disk is %q", s.Disks[1].State)
 		}
@@ -80,17 +81,17 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 		c.well()
 
 		s2.report(func(d *wire.DiskInfo) { d.Damaged = 3 })
-		c.says(degraded, "disk 2 (/disk on s2) has 3 damaged blocks", "ashlar why disk 2")
+		c.says(placement.StateDegraded, "disk 2 (/disk on s2) has 3 damaged blocks", "ashlar why disk 2")
 		s2.report(func(d *wire.DiskInfo) { d.Repaired = 3 })
 		c.well()
 
 		// What no copy has whole says nothing of the disk that it was copied to: it is not
 		// emptied for it.
 		s2.report(func(d *wire.DiskInfo) { d.Damaged, d.Inherited = 103, 100 })
-		c.says(degraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
+		c.says(placement.StateDegraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
 		s2.report(func(d *wire.DiskInfo) { d.Repaired = 101 })
-		c.says(degraded, "has 2 blocks with no intact replica", "")
-		if d := c.status().Disks[1]; d.State != healthy {
+		c.says(placement.StateDegraded, "has 2 blocks with no intact replica", "")
+		if d := c.status().Disks[1]; d.State != placement.StateOK {
 			t.Errorf("the disk is %s: %s", d.State, d.Drained)
 		}
 		s2.report(func(d *wire.DiskInfo) { d.Repaired = 103 })
@@ -105,7 +106,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 			t.Errorf("health %q, %d bytes in reach", s.Health, s.Total)
 		}
 		for _, d := range s.Disks {
-			if d.State != diskOffline || d.Total == 0 || d.Age <= 0 {
+			if d.State != "offline" || d.Total == 0 || d.Age <= 0 {
 				t.Errorf("a disk out of reach: %+v; want its last figures and their age", d)
 			}
 		}
@@ -113,7 +114,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(e.Groups) != 16 || e.Nodes[len(e.Nodes)-1].State != nodeDown || len(e.Groups[0].Moves) == 0 {
+		if len(e.Groups) != 16 || e.Nodes[len(e.Nodes)-1].State != "down" || len(e.Groups[0].Moves) == 0 {
 			t.Errorf("why node s2: %+v", e)
 		}
 		c.fakeServer("s1", 2, 1)
@@ -189,7 +190,7 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 		c.well()
 		s2.report(func(d *wire.DiskInfo) { d.Error = wire.StalledPrefix + "no answer" })
 		c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "the disk returns to service when it responds again")
-		if d := c.status().Disks[1]; d.State != diskStalled {
+		if d := c.status().Disks[1]; d.State != "stalled" {
 			t.Errorf("a disk that stalls is called %q", d.State)
 		}
 		s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
@@ -199,7 +200,7 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 		c.says(warning, "node s1 has been down for", "ashlar why node s1")
 		c.fakeServer("s1", 2, 3) // another disk was put in
 		c.says(warning, "disk 1 (/disk on s1) is offline, although its node is up", "ashlar why disk 1")
-		if s := c.status(); s.Disks[0].State != diskOffline {
+		if s := c.status(); s.Disks[0].State != "offline" {
 			t.Errorf("a disk that is not there is %+v", s.Disks[0])
 		}
 	})
@@ -213,7 +214,7 @@ func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
 		s2 := c.fakeServer("s2", 1, 2)
 		c.well()
 		s2.cancel() // it renews no more, and its connection stands
-		c.says(degraded, "node s2 has not reported for", "the node is marked down if it does not report for")
+		c.says(placement.StateDegraded, "node s2 has not reported for", "the node is marked down if it does not report for")
 		c.says(warning, "node s2 has been down for", "ashlar why node s2")
 	})
 }

@@ -7,17 +7,17 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// factsOf returns the facts about the disks and groups of a view. Its work does not grow with the
-// number of groups, because it holds sessMu.
-func (l *lead) factsOf(v *placement.View) *placement.Facts {
+// Facts implements leader.Leader.
+func (l *lead) Facts(v *placement.View) *placement.Facts {
 	usage := map[ashlar.DiskID]placement.Usage{}
 	damaged := map[ashlar.DiskID]uint64{}
 	sizes := map[ashlar.NodeID]map[ashlar.PGID]uint64{}
-	silent := map[seat]time.Duration{}
-	at, now := l.opTime(), l.m.clk.Now()
+	silent := map[status.Replica]time.Duration{}
+	at, now := l.OperationTime(), l.m.clk.Now()
 	l.sessMu.Lock()
 	for id, d := range v.Disks {
 		if s := l.servers[d.Node]; s != nil {
@@ -31,7 +31,7 @@ func (l *lead) factsOf(v *placement.View) *placement.Facts {
 		sizes[node] = s.sizes
 		for _, x := range s.silent {
 			if g := v.Group(x.Group); g != nil && g.Members[g.Primary()].Node == node {
-				silent[seat{x.Group, x.Disk}] = time.Duration(x.Ms) * time.Millisecond
+				silent[status.Replica{Group: x.Group, Disk: x.Disk}] = time.Duration(x.Ms) * time.Millisecond
 			}
 		}
 	}
@@ -41,8 +41,8 @@ func (l *lead) factsOf(v *placement.View) *placement.Facts {
 		Usage:   func(id ashlar.DiskID) (placement.Usage, bool) { u, ok := usage[id]; return u, ok },
 		Size:    func(id ashlar.PGID) (uint64, bool) { return sizeOf(v.Group(id), sizes) },
 		Damaged: func(id ashlar.DiskID) uint64 { return damaged[id] },
-		Silent:  func(g ashlar.PGID, d ashlar.DiskID) time.Duration { return silent[seat{g, d}] },
-		Slow:    l.slow.current().slowDisks(v),
+		Silent:  func(g ashlar.PGID, d ashlar.DiskID) time.Duration { return silent[status.Replica{Group: g, Disk: d}] },
+		Slow:    l.features.slow.SlowDisks(v),
 	}
 }
 

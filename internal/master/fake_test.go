@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -105,7 +106,7 @@ func (f *fakeServer) serve(s sockets) {
 		if silent {
 			began := time.Now()
 			<-ctx.Done()
-			if time.Since(began) > driveCall/2 { // otherwise the caller lost its leadership
+			if time.Since(began) > leader.CallTimeout/2 { // otherwise the caller lost its leadership
 				f.snapshot(func() { f.givenUp++ })
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -45,17 +46,17 @@ func (r *Role) forceQuorum(ctx context.Context, req *rpc.Request) (wire.Message,
 	defer context.AfterFunc(r.ctx, cancel)()
 	c.Logger.Warn("restarting the cluster with this master alone", "by", req.Peer.Name, "missing_changes", losses.Missing)
 	return losses, r.restart(ctx, t, func() error {
-		j := newJob()
+		j := leader.NewJob()
 		r.forcing.Store(j)
 		defer r.forcing.Store(nil)
-		j.progress("copying the metadata", 0, 0)
+		j.Progress("copying the metadata", 0, 0)
 		dir := path.Join(c.Dir, forcedDir)
 		defer func() { _ = c.FS.RemoveAll(dir) }() // otherwise the next attempt does
 		checkpoint, err := c.checkpointWholeLog(ctx, dir)
 		if err != nil {
 			return err
 		}
-		_, err = c.restartFrom(ctx, checkpoint, restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true, progress: j.progress})
+		_, err = c.restartFrom(ctx, checkpoint, restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true, progress: j.Progress})
 		return err
 	})
 }
@@ -63,7 +64,7 @@ func (r *Role) forceQuorum(ctx context.Context, req *rpc.Request) (wire.Message,
 // getForceState serves wire.GetForceState.
 func (r *Role) getForceState(context.Context, *rpc.Request) (wire.Message, error) {
 	if j := r.forcing.Load(); j != nil {
-		return j.current()
+		return j.State()
 	}
 	return new(wire.JobState), nil
 }
@@ -124,10 +125,10 @@ func (m *Master) forcedLosses(ctx context.Context) (*wire.ForcedQuorum, error) {
 			out.Dropped = append(out.Dropped, wire.MasterAddr{ID: ashlar.MemberID(mem.ID), Name: mem.Name, Addr: m.addrOf(mem.Member), Learner: mem.Learner})
 		}
 	}
-	if out.LastChange, err = query(m, meta.Time); err != nil {
+	if out.LastChange, err = leader.Query(m, meta.Time); err != nil {
 		return nil, err
 	}
-	view, err := query(m, placement.Load)
+	view, err := leader.Query(m, placement.Load)
 	if err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wir
 	}
 	var failure error
 	k := l.cuts.joinAll(needs, func() {
-		l.spawn(func() {
+		l.Go(func() {
 			failure = l.makeFreezes(needs, o)
 			for _, n := range needs {
 				l.cuts.end(n.Layer)
@@ -55,7 +55,7 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wir
 	}
 }
 
-// makeFreezes is makeCut for freezes that begin and end together. After an error, driveCuts ends them.
+// makeFreezes is makeCut for freezes that begin and end together. After an error, continueCuts ends them.
 func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		if l.leasing.BeforeFreezes(o, needs) != nil { // a lease was granted after the evaluation

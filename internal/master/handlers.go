@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -26,90 +27,75 @@ func (m *Master) handle(s registry) {
 	all(&wire.SnapshotData{}, m.receiveCheckpoint)
 	all(&wire.SnapshotEnd{}, m.receiveCheckpoint)
 
-	led := func(msg wire.Message, h func(*lead, context.Context, *rpc.Request) (wire.Message, error)) {
-		s.Handle(msg.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-			l, err := m.leader()
-			if err != nil {
-				return nil, err
-			}
-			if !m.initialised.Load() {
-				return nil, ashlar.E("", ashlar.NotReady, "", errors.New("the cluster is still being initialized"))
-			}
-			return l.serve(ctx, r, h)
-		})
-	}
-	led(&wire.SessionOpen{}, (*lead).sessionOpen)
-	led(&wire.SessionRenew{}, (*lead).sessionRenew)
-	led(&wire.SessionHello{}, (*lead).sessionHello)
-	led(&wire.SessionClose{}, (*lead).sessionClose)
-	led(&wire.Operation{}, (*lead).operation)
 	s.HandleQuick((&wire.Operation{}).Kind(), m.quickOperation)
-	led(&wire.Register{}, (*lead).register)
-	led(&wire.CheckPositions{}, (*lead).checkPositions)
-	led(&wire.CheckDisks{}, (*lead).checkDisks)
-	led(&wire.ServerRenew{}, (*lead).serverRenew)
-	led(&wire.Watch{}, (*lead).watch)
-	led(&wire.WatchLeases{}, (*lead).watchLeases)
-	led(&wire.WatchRecalls{}, (*lead).watchRecalls)
-	led(&wire.Fenced{}, (*lead).fenced)
-	led(&wire.ReportMember{}, (*lead).reportMember)
-	led(&wire.ReportSynced{}, (*lead).reportSynced)
-	led(&wire.TrackChanges{}, (*lead).trackChanges)
-	led(&wire.ReportChange{}, (*lead).reportChange)
-	led(&wire.CheckWrite{}, (*lead).checkWrite)
-	led(&wire.RenewEpoch{}, (*lead).renewEpoch)
-	led(&wire.ReportLatency{}, (*lead).reportLatency)
-	led(&wire.ReportDisk{}, (*lead).reportDisk)
-	led(&wire.ReportReserve{}, (*lead).reportReserve)
-	led(&wire.ReportSpace{}, (*lead).reportSpace)
-	led(&wire.ReportCatalogs{}, (*lead).reportCatalogs)
-	led(&wire.ReportDevices{}, (*lead).reportDevices)
-	led(&wire.ReportEvent{}, (*lead).reportEvent)
-	led(&wire.ListEvents{}, (*lead).listEvents)
-	led(&wire.Origins{}, (*lead).origins)
-	led(&wire.NextScrub{}, (*lead).nextScrub)
-	led(&wire.ReportScrub{}, (*lead).reportScrub)
-	led(&wire.PlanLoss{}, (*lead).planLoss)
-	led(&wire.BeginLoss{}, (*lead).beginLoss)
-	led(&wire.ContinueLoss{}, (*lead).continueLoss)
-	led(&wire.NextLoss{}, (*lead).nextLoss)
-	led(&wire.ListAffected{}, (*lead).listAffected)
-	led(&wire.GetStatus{}, (*lead).serveStatus)
-	led(&wire.GetStatusPage{}, (*lead).serveStatus)
-	led(&wire.Explain{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return l.explain(ctx, r.Msg.(*wire.Explain))
-	})
-	led(&wire.GetGroups{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return l.getGroups(ctx, r.Msg.(*wire.GetGroups))
-	})
-	led(&wire.GetQuotas{}, (*lead).getQuotas)
-	led(&wire.CountDelegations{}, (*lead).countDelegations)
-	led(&wire.ListSnapshots{}, (*lead).listSnapshots)
-	led(&wire.ListLocks{}, (*lead).listLocks)
-	led(&wire.ListDocuments{}, (*lead).listDocuments)
-	led(&wire.ListBuckets{}, (*lead).listBuckets)
-	led(&wire.WatchDocuments{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return l.watchDocuments(ctx, r.Msg.(*wire.WatchDocuments))
-	})
-	led(&wire.TakeMetadataBackup{}, (*lead).takeMetadataBackup)
-	led(&wire.SetMetadataBackup{}, (*lead).setMetadataBackup)
-	led(&wire.ListChangedFiles{}, (*lead).listChangedFiles)
-	led(&wire.WatchTrust{}, (*lead).watchTrust)
-	led(&wire.SetTrust{}, (*lead).setTrust)
-	led(&wire.Certify{}, (*lead).certify)
-	led(&wire.Revoke{}, (*lead).revoke)
-	led(&wire.ListKeys{}, (*lead).listKeys)
-	led(&wire.Activate{}, (*lead).activate)
-	led(&wire.GetSecret{}, (*lead).getSecret)
-	led(&wire.AddMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.addMaster(ctx, l, r.Peer, r.Msg.(*wire.AddMaster))
-	})
-	led(&wire.RemoveMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.removeMaster(ctx, l, r.Peer, r.Msg.(*wire.RemoveMaster))
-	})
-	led(&wire.TransferLeader{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.transferLeader(ctx, l, r.Peer, r.Msg.(*wire.TransferLeader))
-	})
+
+	// Each term has its own table, but all have the same rows. A lead that never starts provides them.
+	unstarted := newLead(m, 0, 0)
+	defer unstarted.cancel()
+	for kind, op := range unstarted.table {
+		if op.Serve != nil {
+			s.Handle(kind, m.serveAsLeader)
+		}
+	}
+}
+
+// serveAsLeader passes a request to the current term, or names the leader.
+func (m *Master) serveAsLeader(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	l, err := m.leader()
+	if err != nil {
+		return nil, err
+	}
+	if !m.initialised.Load() {
+		return nil, ashlar.E("", ashlar.NotReady, "", errors.New("the cluster is still being initialized"))
+	}
+	return l.serve(ctx, r)
+}
+
+// coreOperations returns the core's rows of the operation table.
+func (l *lead) coreOperations() []leader.Operation {
+	return []leader.Operation{
+		// Clients.
+		{Request: &wire.SessionOpen{}, Serve: l.sessionOpen},
+		{Request: &wire.SessionRenew{}, Serve: l.sessionRenew},
+		{Request: &wire.SessionHello{}, Serve: l.sessionHello},
+		{Request: &wire.SessionClose{}, Serve: l.sessionClose},
+		{Request: &wire.Operation{}, Serve: l.operation},
+		{Request: &wire.WatchLeases{}, Serve: l.watchLeases},
+		{Request: &wire.WatchRecalls{}, Serve: l.watchRecalls},
+		leader.Anywhere(&wire.GetGroups{}, l.getGroups),
+
+		// Chunkservers.
+		{Request: &wire.Register{}, Serve: l.register, NodesOnly: true},
+		{Request: &wire.CheckPositions{}, Serve: l.checkPositions, NodesOnly: true},
+		{Request: &wire.CheckDisks{}, Serve: l.checkDisks, NodesOnly: true},
+		{Request: &wire.ServerRenew{}, Serve: l.serverRenew, NodesOnly: true},
+		{Request: &wire.Watch{}, Serve: l.watch, NodesOnly: true},
+		{Request: &wire.Fenced{}, Serve: l.fenced, NodesOnly: true},
+		{Request: &wire.ReportMember{}, Serve: l.reportMember, NodesOnly: true},
+		{Request: &wire.ReportSynced{}, Serve: l.reportSynced, NodesOnly: true},
+		{Request: &wire.TrackChanges{}, Serve: l.trackChanges, NodesOnly: true},
+		{Request: &wire.ReportChange{}, Serve: l.reportChange, NodesOnly: true},
+		{Request: &wire.RenewEpoch{}, Serve: l.renewEpoch, NodesOnly: true},
+		{Request: &wire.ReportDisk{}, Serve: l.reportDisk, NodesOnly: true},
+		{Request: &wire.ReportReserve{}, Serve: l.reportReserve, NodesOnly: true},
+		{Request: &wire.ReportSpace{}, Serve: l.reportSpace, NodesOnly: true},
+		{Request: &wire.ReportCatalogs{}, Serve: l.reportCatalogs, NodesOnly: true},
+
+		// Administrators.
+		leader.Anywhere(&wire.GetStatus{}, l.serveStatus),
+		leader.Anywhere(&wire.GetStatusPage{}, l.serveStatus),
+		leader.Anywhere(&wire.Explain{}, l.explain),
+		leader.Anywhere(&wire.ListLocks{}, l.listLocks),
+		leader.Anywhere(&wire.AddMaster{}, func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+			return &wire.Empty{}, l.m.addMaster(ctx, l, r.Peer, r.Msg.(*wire.AddMaster))
+		}),
+		leader.Anywhere(&wire.RemoveMaster{}, func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+			return &wire.Empty{}, l.m.removeMaster(ctx, l, r.Peer, r.Msg.(*wire.RemoveMaster))
+		}),
+		leader.Anywhere(&wire.TransferLeader{}, func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+			return &wire.Empty{}, l.m.transferLeader(ctx, l, r.Peer, r.Msg.(*wire.TransferLeader))
+		}),
+	}
 }
 
 // wrap tells a caller where the leader is when the reason of a failure is that

@@ -2,11 +2,12 @@ package master
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -31,13 +32,6 @@ func (h *hosted) comesBack() bool {
 		h.c.t.Fatal(err)
 	}
 	return err == nil
-}
-
-func (c *cluster) sweepLapsed() {
-	c.t.Helper()
-	if _, err := c.leader().master.lead.Load().sweepLapsed(nil); err != nil {
-		c.t.Fatal(err)
-	}
 }
 
 // T-4.
@@ -83,7 +77,7 @@ func TestALapsedTenantGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
 				t.Errorf("request %d was refused, or the lapsed tenant is still there", n)
 			}
 		}
-		c.sweepLapsed()
+		advance(nfs.SweepEvery + time.Second)
 		if unwanted := len(wants); !tenants[unwanted].comesBack() || c.set(mount, whole(files[unwanted], wire.Shared)) {
 			t.Error("a tenant lost a lock that nobody wanted while it had lapsed")
 		}
@@ -100,7 +94,7 @@ func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
 		x.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 		x.do(&wire.LapseTenant{Lapsed: true}, nil)
-		c.sweepLapsed()
+		advance(nfs.SweepEvery + time.Second)
 		ended(t, "the waiter", waiting)
 	})
 }
@@ -116,35 +110,22 @@ func TestOldAndInvalidLapsesAreSwept(t *testing.T) {
 		retaken = c.take(conn, "retaken", false)
 		retaken.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		l := c.leader().master.lead.Load()
-		if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
-			t, now := meta.Tenants(tx), l.timestamp()
-			return "lapses", errors.Join(t.Lapse(old.turn, now-int64(lapseTime)-1), t.Lapse(earlier, now)) // as a leader before 0.8.0 leaves it
+		if err := l.Change(c.ctx(), func(tx meta.Tx, env *meta.Env) (string, error) {
+			t, now := meta.Tenants(tx), env.Timestamp()
+			return "lapses", errors.Join(t.Lapse(old.turn, now-int64(24*time.Hour)-1), t.Lapse(earlier, now)) // as a leader before 0.8.0 leaves it
 		}); err != nil {
 			t.Fatal(err)
 		}
 		if c.set(conn, whole(ino, wire.Shared)) {
 			t.Fatal("the lapse of an earlier turn cost a tenant its lock")
 		}
-		c.sweepLapsed()
+		advance(nfs.SweepEvery + time.Second)
 		var left bool
-		if err := l.view(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
+		if err := l.Read(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
 			t.Errorf("the invalid lapse is still there: %v", err)
 		}
 		if old.comesBack() || !retaken.comesBack() {
 			t.Error("the sweep removed the wrong tenant")
 		}
 	})
-}
-
-func TestTheMachineWithTheMostLapsedStateLosesItFirst(t *testing.T) {
-	tenant := func(since int64, machine string, size int) lapsedTenant {
-		return lapsedTenant{wire.Lapse{Since: since}, machine, size}
-	}
-	all := []lapsedTenant{tenant(4, "many", 3), tenant(1, "few", 2), tenant(3, "many", 3), tenant(2, "many", 3)}
-	if got := surplus(all, 11); len(got) > 0 {
-		t.Errorf("within the limit, %v must go", got)
-	}
-	if got := surplus(all, 5); !slices.Equal(got, []lapsedTenant{all[3], all[2]}) {
-		t.Errorf("%v must go", got)
-	}
 }

@@ -7,35 +7,32 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/delegation"
+	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/master/upgrade"
-	"github.com/ashlarfs/ashlar/internal/master/wanted"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lead is what a master keeps while it leads in one term. All of it is lost
-// with the term.
+// lead is the core of the leader for one term. It implements leader.Leader.
 type lead struct {
 	m    *Master
 	term uint64
 	over overlay
-	// history is the cluster's history number. It changes only while no master leads.
-	history ashlar.History
 
 	record   termRecord
 	previous uint64 // term of the last log entry before this term
 
-	began        clock.Time
-	uptimeBefore int64 // see uptime
-
-	unsummarized atomic.Uint64 // see requestSummaries
+	info     *leader.Term
+	wakeups  leader.Wakeups
+	features *features
+	table    table
+	tasks    leader.Runner
+	baseEnv  meta.Env // the fields of an environment that never change
 
 	timeMu sync.Mutex
 	now    int64      // last operation time given out
@@ -72,128 +69,106 @@ type lead struct {
 	leases    *lease.Table
 	leasing   leasing.Tables // the two of them
 
-	allowances allowances
-	growth     growth
-	trashBytes trashBytes
 	totals     totals
-	wanted     wanted.Table
-	eventLog   eventLog
-
-	delegations delegations
-	snapshots   snapshots
-
-	releases  upgrade.Tracker
-	documents documents
-	trusted   atomic.Pointer[trusted]
-
 	views      viewCache
-	planning   planning
-	table      atomic.Pointer[placement.Table]
-	capacities atomic.Pointer[map[uint32]placement.Capacity] // of a large cluster, as of the last chore
-
 	promotions promotions
-
-	slow  slowness
-	racks sync.Map // by member ID, of the masters that are not chunkservers
-
+	cuts       cuts
+	racks      sync.Map // by member ID, of the masters that are not chunkservers
 	refused    sync.Map // refusedNode by node name
-	listedKeys sync.Map // the IDs of the keys that listKey has seen
-
-	scrubsScheduled groupSet // as scheduleScrubs has last seen it
-
-	backups      backupQueue
-	backupWanted chan struct{}
 
 	outgrown chan ashlar.Inode // files whose layouts need a limit
+	grown    leader.Signal     // outgrown has a new file
 
-	cuts    cuts
-	dead    deletions
-	kick    chan struct{} // background work may be due
-	proof   chan struct{} // a process is proven dead
-	reaping chan struct{} // files were closed: some may be orphans to reap
-	untidy  atomic.Bool   // there may be volumes to empty, or names to count
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	failureProven <-chan struct{} // wakes detectFailures
+	nodesChanged  <-chan struct{} // wakes completeFences
+
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
-func newLead(m *Master, term, previous uint64) (*lead, error) {
+// newLead constructs the core and the features of a term. The caller must load and start it, or cancel it.
+func newLead(m *Master, term, previous uint64) *lead {
 	l := &lead{
 		m: m, term: term, previous: previous, done: m.store.Applied(),
-		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), kick: make(chan struct{}, 1),
-		voids:    make(chan struct{}, 1),
-		reaping:  make(chan struct{}, 1),
-		proof:    make(chan struct{}, 1),
+		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), voids: make(chan struct{}, 1),
 		sessions: map[ashlar.SessionID]*clientSession{}, servers: map[ashlar.NodeID]*server{}, figures: map[wire.UUID]figures{}, restarts: restarts{},
-		fencesMax: wire.FencesMax, ended: map[ashlar.SessionID]bool{},
-	}
-	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
-	l.backupWanted = make(chan struct{}, 1)
-	l.outgrown = make(chan ashlar.Inode, outgrownMax)
-	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.cfg.wrapReader(m.store))
-	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
-	l.checkStoreSize()
-	l.cuts.init()
-	l.snapshots.init()
-	l.opens.init()
-	l.locks.init()
-	l.leases = lease.New(term)
-	l.delegations.Table = delegation.New(m.clk)
-	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
-	if err := m.view(l.load); err != nil {
-		return nil, err
+		fencesMax: wire.FencesMax, ended: map[ashlar.SessionID]bool{}, outgrown: make(chan ashlar.Inode, outgrownMax), leases: lease.New(term),
 	}
 	l.ctx, l.cancel = context.WithCancel(m.ctx)
+	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
+	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.cfg.wrapReader(m.store))
+	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
+	l.cuts.init()
+	l.opens.init()
+	l.locks.init()
+	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
+	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
-	return l, nil
+
+	l.info = &leader.Term{
+		Context: l.ctx, Number: term, Leader: m.cfg.Name, Cluster: m.cfg.Cluster, History: 1, Began: m.clk.Now(),
+		Tick: m.cfg.Tick, Dead: m.cfg.Dead, Clock: m.clk, ClusterTime: m.clusterTime, Log: m.log, Wakeups: &l.wakeups,
+	}
+	l.tasks = leader.Runner{Leader: l, Ready: func() bool { return m.initialised.Load() && m.node.Load().LeaseValid() }}
+	f := newFeatures(l)
+	l.features, l.table = f, newTable(f.all)
+	l.baseEnv = meta.Env{
+		Term: term, Outgrown: l.noteOutgrown, Cluster: l.table.apply, Placer: f.space, Space: f.space, Spreader: f.space,
+		Quotas: volume.QuotaLog{Term: l.info}, TrashRetention: int64(f.trash.Retention()),
+		Summarize: f.buckets.RequestSummaries, StepsMax: m.cfg.BucketStepsMax,
+	}
+	return l
 }
 
-// load reads the state that a leader keeps in memory.
-func (l *lead) load(tx meta.Tx) error {
-	if err := upgrade.Check(tx, l.m.cfg.Name, wire.ThisBuild()); err != nil {
-		return err
+// loadFeatures reads the state that the core and the features keep in memory.
+func (l *lead) loadFeatures(tx meta.Tx) error {
+	for _, f := range l.features.all {
+		if f.Load != nil {
+			if err := f.Load(tx); err != nil {
+				return err
+			}
+		}
 	}
-	l.releases.Announce(l.m.cfg.Name, wire.ThisBuild())
+	return nil
+}
+
+// load reads the core's state.
+func (l *lead) load(tx meta.Tx) error {
 	cluster, err := meta.LoadCluster(tx)
 	if err != nil {
 		return err
 	}
-	if l.history = 1; cluster != nil {
-		l.history = cluster.History
+	if cluster != nil {
+		l.info.History = cluster.History // it changes only while no master leads
 	}
 	last, err := meta.Time(tx)
 	if err != nil {
 		return err
 	}
 	l.resumeTime(last)
-	l.began = l.m.clk.Now()
-	if l.uptimeBefore, _, err = meta.Uptime(tx); err != nil {
-		return err
-	}
-	if err := l.documents.init(tx); err != nil {
-		return err
-	}
-	if err := l.loadTrust(tx); err != nil {
-		return err
-	}
+	l.checkStoreSize()
 	return l.loadSessions(tx)
 }
 
 func (l *lead) start() {
-	l.eventLog.aged = l.began
-	l.deathProven() // while it followed, perhaps
+	l.wakeups.Failure.Notify() // a process may have exited while this master was a follower
 	l.wg.Go(l.evaluate)
-	l.wg.Go(l.lookout)
-	l.wg.Go(l.background)
-	l.wg.Go(l.driveReaping)
-	l.wg.Go(l.driveDeletes)
-	l.wg.Go(l.driveMerges)
-	l.wg.Go(l.driveLimits)
-	l.wg.Go(l.driveSnapshots)
-	l.wg.Go(l.probeSnapshotSupport)
-	l.wg.Go(l.driveBackups)
-	l.wg.Go(l.trackGrowth)
-	l.wg.Go(l.driveTrash)
+	l.wg.Go(l.detectFailures)
+	l.wg.Go(l.completeFences)
+	for _, f := range l.features.all {
+		for _, t := range f.Tasks {
+			l.tasks.Start(t)
+		}
+	}
+}
+
+// Term implements leader.Leader.
+func (l *lead) Term() *leader.Term { return l.info }
+
+// Call implements leader.Leader.
+func (l *lead) Call(ctx context.Context, addr string, request, reply wire.Message) error {
+	return l.m.cfg.RPC.Call(ctx, addr, request, reply)
 }
 
 // stop ends everything of the term; who still waits is told that there is
@@ -218,8 +193,8 @@ func (l *lead) stop() {
 	}
 }
 
-// spawn runs f as part of the term; not, and it says so, once that has ended.
-func (l *lead) spawn(f func()) bool {
+// Go implements leader.Leader.
+func (l *lead) Go(f func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.closed {
@@ -297,29 +272,6 @@ func (l *lead) void() {
 func (l *lead) signal() {
 	select {
 	case l.wake <- struct{}{}:
-	default:
-	}
-}
-
-// kickBackground makes background work look for something to do now.
-func (l *lead) kickBackground() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
-}
-
-// tidy has driveReaping look now for all that it does.
-func (l *lead) tidy() {
-	l.untidy.Store(true)
-	l.kickReaping()
-}
-
-// kickReaping has driveReaping look for orphans now, and for nothing else: files
-// are closed all the time.
-func (l *lead) kickReaping() {
-	select {
-	case l.reaping <- struct{}{}:
 	default:
 	}
 }

@@ -4,14 +4,19 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// delegateWait is how long a new NFS delegation waits for an exclusive lease. An OPEN waits for it.
+const delegateWait = 250 * time.Millisecond
 
 // raiseLeases serves wire.RaiseLeases.
 func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases, by *rpc.Peer) (wire.Message, error) {
@@ -34,15 +39,15 @@ func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.Raise
 // more. End must be called when it was evaluated again.
 func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.Recall) (end func(), err error) {
 	if n.Delegated != nil {
-		return func() {}, l.awaitDelegations(ctx, n.Delegated)
+		return func() {}, l.features.nfs.RecallDelegations(ctx, n.Delegated)
 	}
 	if n.Paused != nil {
-		return func() {}, l.awaitChange(ctx, n.Paused)
+		return func() {}, l.Wait(ctx, n.Paused, leader.Forever)
 	}
 	defer l.countRecall(meter.Now())
 	if n.Optional { // a delegation is optional, and not worth a long wait
 		var cancel func()
-		ctx, cancel = l.atMost(ctx, delegateWait)
+		ctx, cancel = l.info.WithTimeout(ctx, delegateWait)
 		defer cancel()
 	}
 	defer l.leases.Moving(n.Moving)()
@@ -52,25 +57,12 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 		if free {
 			return w.End, nil
 		}
-		if err := l.awaitChange(ctx, changed); err != nil {
+		if err := l.Wait(ctx, changed, leader.Forever); err != nil {
 			if w.End(); n.Optional {
 				err = meta.ErrNotDelegable
 			}
 			return nil, err
 		}
-	}
-}
-
-// awaitChange returns when ch is closed, with an error when nobody waits any
-// more or this master no longer leads.
-func (l *lead) awaitChange(ctx context.Context, ch <-chan struct{}) error {
-	select {
-	case <-ch:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-l.ctx.Done():
-		return l.m.notLeader()
 	}
 }
 
@@ -91,7 +83,7 @@ func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, er
 		if e.Lease >= m.Mode || !busy {
 			return reply, nil
 		}
-		if err := l.awaitChange(ctx, changed); err != nil {
+		if err := l.Wait(ctx, changed, leader.Forever); err != nil {
 			return nil, err
 		}
 	}
@@ -111,7 +103,7 @@ func (l *lead) returnLeases(o *wire.Operation) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.kickReaping()
+	l.wakeups.Closed.Notify()
 	return &wire.Empty{}, nil
 }
 
@@ -144,8 +136,33 @@ func (l *lead) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRec
 		if len(recalls) > 0 || left <= 0 {
 			return &wire.LeaseRecalls{Term: l.term, Recalls: recalls}, nil
 		}
-		if err := l.await(ctx, news, left); err != nil {
+		if err := l.Wait(ctx, news, left); err != nil {
 			return nil, err
 		}
+	}
+}
+
+// ChangeCached implements leader.Leader.
+func (l *lead) ChangeCached(ctx context.Context, eval leader.Transaction) error {
+	for {
+		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+			note, err := eval(tx, env)
+			if err == nil {
+				err = l.leasing.BeforeBackgroundChange(tx)
+			}
+			if err != nil {
+				tx.Rollback()
+			}
+			return nil, note, err
+		}))
+		recall := leasing.AsRecall(err)
+		if recall == nil {
+			return err
+		}
+		end, err := l.awaitLeases(ctx, 0, recall)
+		if err != nil {
+			return err
+		}
+		defer end()
 	}
 }

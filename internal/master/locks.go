@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -133,7 +134,7 @@ func (l *lead) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire
 		}
 		reply, err = l.do(ctx, req)
 		if h := meta.AsLapsedHolder(err); h != nil {
-			if err := l.removeLapsed(ctx, h.Turn, lapsedInTheWay); err != nil {
+			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err
 			}
 			continue
@@ -181,13 +182,9 @@ func (l *lead) watchName(ctx context.Context, o *wire.Operation, m *wire.WatchNa
 	return reply, err
 }
 
-// listLocks serves wire.ListLocks.
+// listLocks serves wire.ListLocks. It runs in the evaluator, which owns the queue of waiting requests.
 func (l *lead) listLocks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.allLocks(ctx, r.Msg.(*wire.ListLocks))
-}
-
-// allLocks lists locks: in the evaluator, because who waits is known there.
-func (l *lead) allLocks(ctx context.Context, m *wire.ListLocks) (wire.Message, error) {
+	m := r.Msg.(*wire.ListLocks)
 	if len(m.After) == 0 {
 		l.recallLocks(ctx)
 	}
@@ -216,7 +213,7 @@ func (l *lead) recallLocks(ctx context.Context) {
 	if n == nil {
 		return
 	}
-	ctx, cancel := l.atMost(ctx, l.m.cfg.Lease/4)
+	ctx, cancel := l.info.WithTimeout(ctx, l.m.cfg.Lease/4)
 	defer cancel()
 	if end, err := l.awaitLeases(ctx, 0, n); err == nil {
 		end()
@@ -256,12 +253,12 @@ func (l *lead) releaseEnded(ctx context.Context) {
 	}
 	l.sessMu.Unlock()
 	for _, s := range ended {
-		err := l.releasing(ctx, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
+		err := leader.ChangeUntilDone(ctx, l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
 			l.locks.end(s)
 			return meta.ReleaseLocks(tx, env, s, releaseMax)
 		})
 		if err != nil {
-			l.logged("cannot release the locks of an ended session", err)
+			l.info.LogFailure("cannot release the locks of an ended session", err)
 			return
 		}
 		l.sessMu.Lock()
@@ -271,26 +268,9 @@ func (l *lead) releaseEnded(ctx context.Context) {
 }
 
 // sweepExpiredLocks deletes a batch of the records of locks that were not reclaimed in time.
-func (l *lead) sweepExpiredLocks() {
-	l.logged("cannot remove the records of expired locks", l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
-		l.locks.swept, note = lock.SweepExpired(tx, now, l.locks.swept, releaseMax)
+func (l *lead) sweepExpiredLocks(ctx context.Context) error {
+	return l.Change(ctx, func(tx meta.Tx, env *meta.Env) (note string, err error) {
+		l.locks.swept, note = lock.SweepExpired(tx, env.Now, l.locks.swept, releaseMax)
 		return note, nil
-	}))
-}
-
-// releasing has a step that gives up locks evaluated until no more are left.
-func (l *lead) releasing(ctx context.Context, step func(meta.Tx, *meta.Env) (more bool, note string, err error)) error {
-	for more := true; more; {
-		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (reply wire.Message, note string, err error) {
-			if more, note, err = step(tx, env); err != nil {
-				tx.Rollback()
-				env.Locks.Discard()
-			}
-			return nil, note, err
-		}))
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }

@@ -78,16 +78,16 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 	}
 	if l := m.lead.Load(); l != nil {
 		if s.event {
-			l.eventLog.applied()
+			l.features.events.Applied()
 		}
-		l.dead.note(s.ops)
+		l.features.reclaim.Applied(s.ops)
 		if s.document {
-			if err := m.view(func(tx meta.Tx) error { return l.documents.applied(tx, s.ops) }); err != nil {
+			if err := m.Read(func(tx meta.Tx) error { return l.features.records.Applied(tx, s.ops) }); err != nil {
 				return err
 			}
 		}
 		if s.trust {
-			if err := m.view(l.loadTrust); err != nil {
+			if err := m.Read(l.features.keys.Load); err != nil {
 				return err
 			}
 		}
@@ -163,8 +163,9 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	if !now.Self || m.lead.Load() != nil || m.ctx.Err() != nil {
 		return
 	}
-	l, err := newLead(m, now.Term, now.Previous)
-	if err != nil {
+	l := newLead(m, now.Term, now.Previous)
+	if err := m.Read(l.loadFeatures); err != nil {
+		l.cancel()
 		m.handOn(err)
 		return
 	}

@@ -1,8 +1,8 @@
-// Package master is the role that leads or follows: it runs one member of the
-// consensus group over the metadata store, serves operations, sessions and
-// chunkservers while it leads, and drives what the state asks for (fences,
-// cuts, deletions, moves). What is right is decided by package meta; this
-// package decides when.
+// Package master runs one member of the Raft group that stores the metadata. It is also the core of
+// the leader: the evaluator, sessions, leases, locks, fencing, truncations and membership.
+//
+// Package meta computes the effect of each operation. The packages below feature add administration
+// and background work through package leader. features.go lists them.
 //
 // # How a change is made
 //
@@ -43,7 +43,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -96,7 +98,7 @@ type Config struct {
 	// OrphanGraceDefault.
 	OrphanGrace time.Duration
 	// Trash has the settings of the trash.
-	Trash TrashConfig
+	Trash trash.Config
 
 	Replicas    int           // of the default pool of a new cluster; 0 means ReplicasDefault
 	RepairAfter time.Duration // 0 means placement.RepairAfterDefault
@@ -163,7 +165,6 @@ func (c *Config) setDefaults() error {
 	if c.OrphanGrace == 0 {
 		c.OrphanGrace = OrphanGraceDefault
 	}
-	c.Trash.setDefaults()
 	if c.Renew == 0 {
 		c.Renew = RenewDefault
 	}
@@ -295,7 +296,7 @@ func (c *Config) consensusConfig() consensus.Config {
 }
 
 func (m *Master) checkInitialised() error {
-	ok, err := exists(m, key.Cluster())
+	ok, err := leader.Exists(m, key.Cluster())
 	if ok {
 		m.initialised.Store(true)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
@@ -79,11 +80,11 @@ func (m *Master) firstMembers() []consensus.Member {
 
 // initCluster writes the first records of a new cluster.
 func (l *lead) initCluster() error {
-	return l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+	return l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		if c, err := meta.LoadCluster(tx); err != nil || c != nil {
 			return "", err
 		}
-		meta.InitCluster(tx, &meta.Cluster{ID: l.m.cfg.Cluster, History: 1, Created: now})
+		meta.InitCluster(tx, &meta.Cluster{ID: l.m.cfg.Cluster, History: 1, Created: env.Now})
 		if _, err := upgrade.Activate(tx, wire.LatestCapability, nil); err != nil {
 			return "", err
 		}
@@ -126,7 +127,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 		}
 		return out, nil
 	}
-	err := m.view(func(tx meta.Tx) error {
+	err := m.Read(func(tx meta.Tx) error {
 		for _, mem := range *members {
 			rec := new(masterRecord)
 			if _, err := key.Load(tx, key.Master(ashlar.MemberID(mem.ID)), rec); err != nil {
@@ -145,7 +146,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // addMaster makes a member of a master that is yet to be started. It gets its
-// vote from careForMembers once it has caught up.
+// vote from updateMembers once it has caught up.
 func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.AddMaster) error {
 	if q.Name == "" || q.Addr == "" {
 		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("a new master needs a name and an address"))
@@ -165,8 +166,8 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 	if len(members) >= wire.MastersMax {
 		return ashlar.E("add master", ashlar.TooBig, q.Name, nil)
 	}
-	id := memberID(m.cfg.Cluster, q.Name, l.opTime())
-	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	id := memberID(m.cfg.Cluster, q.Name, l.OperationTime())
+	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		key.Store(tx, key.Master(ashlar.MemberID(id)), &masterRecord{Name: q.Name, Vote: !q.Learner})
 		return "add master " + q.Name, l.masterEvent(tx, by, q.Name, "is being added at "+q.Addr)
 	})
@@ -210,7 +211,7 @@ func (m *Master) removeMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wir
 			return m.node.Load().RemoveMember(ctx, mem.ID)
 		}
 		if active > voters/2 {
-			err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+			err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 				return "remove master " + q.Name, l.masterEvent(tx, by, q.Name, "is being removed")
 			})
 			if err != nil {
@@ -257,13 +258,29 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 		return ashlar.E("transfer leadership", ashlar.Unsupported, q.Name,
 			errors.New("you cannot choose the new leader: leadership always goes to the most up-to-date master"))
 	}
-	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is transferring the leadership of term %d", l.term))
 	})
 	if err != nil {
 		return err
 	}
 	return m.node.Load().TransferLeadership(ctx)
+}
+
+// Masters implements leader.Leader.
+func (l *lead) Masters(ctx context.Context) (consensus.Status, error) {
+	st, err := l.m.node.Load().Status(ctx)
+	for i, mem := range st.Members {
+		st.Members[i].Addr = l.m.addrOf(mem.Member)
+	}
+	return st, err
+}
+
+func (m *Master) memberNames() (names []string) {
+	for _, mem := range *m.members.Load() {
+		names = append(names, mem.Name)
+	}
+	return names
 }
 
 func (m *Master) memberNamed(name string) (consensus.Member, bool) {
@@ -275,26 +292,25 @@ func (m *Master) memberNamed(name string) (consensus.Member, bool) {
 	return consensus.Member{}, false
 }
 
-// careForMembers notes which members have taken part, gives learners that are
-// to vote their vote, and keeps this master's own address right.
-func (l *lead) careForMembers() {
-	ctx, cancel := context.WithTimeout(l.ctx, memberCall)
+// updateMembers records which members have stored a part of the log, promotes
+// the learners that have caught up, and updates this master's address.
+func (l *lead) updateMembers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, memberCall)
 	defer cancel()
 	node := l.m.node.Load()
 	st, err := node.Status(ctx)
 	if err != nil {
-		return
+		return err
 	}
 	for _, mem := range st.Members {
 		rec := &masterRecord{Name: mem.Name, Vote: !mem.Learner}
 		k := key.Master(ashlar.MemberID(mem.ID))
-		if _, err := query(l, func(tx meta.Tx) (bool, error) { return key.Load(tx, k, rec) }); err != nil {
-			l.logged("members", err)
-			return
+		if _, err := leader.Query(l, func(tx meta.Tx) (bool, error) { return key.Load(tx, k, rec) }); err != nil {
+			return err
 		}
 		if !rec.Started && (mem.Match > 0 || mem.ID == st.ID) {
 			rec.Started = true
-			err = l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+			err = l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 				key.Store(tx, k, rec)
 				return "master " + mem.Name + " takes part", nil
 			})
@@ -307,10 +323,10 @@ func (l *lead) careForMembers() {
 			err = l.moveMaster(mem.Member, l.m.cfg.Addr)
 		}
 		if err != nil {
-			l.logged("members", err)
-			return
+			return err
 		}
 	}
+	return nil
 }
 
 // promoteLag is how far behind a learner may be for its promotion to begin.

@@ -3,13 +3,8 @@ package master
 import (
 	"context"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
-	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // countCommit counts a proposal that was applied.
@@ -45,12 +40,4 @@ func (r *Role) Store() kv.Stats {
 		return m.store.Stats()
 	}
 	return kv.Stats{}
-}
-
-// getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.
-func (l *lead) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return queryConfirmed(ctx, l, func(tx meta.Tx) (wire.Message, error) {
-		reply, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})
-		return reply, err
-	})
 }

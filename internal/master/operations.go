@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/audit"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -28,24 +28,13 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	if err := l.admit(o); err != nil {
 		return nil, err
 	}
-	if err := l.removeLapsedRivals(ctx, o); err != nil {
+	if err := l.features.nfs.RemoveConflicting(ctx, o); err != nil {
 		return nil, err
 	}
+	if op := l.table[o.Body.Kind()]; op != nil {
+		return l.serveInSession(ctx, op, r.Peer, o)
+	}
 	switch body := o.Body.(type) {
-	case *wire.GetGroups:
-		return l.getGroups(ctx, body)
-	case *wire.GetStatus:
-		return l.getStatus(ctx, wholeStatus)
-	case *wire.GetStatusPage:
-		return l.getStatus(ctx, boundedPage(body))
-	case *wire.Explain:
-		return l.explain(ctx, body)
-	case *wire.AddMaster:
-		return &wire.Empty{}, l.m.addMaster(ctx, l, r.Peer, body)
-	case *wire.RemoveMaster:
-		return &wire.Empty{}, l.m.removeMaster(ctx, l, r.Peer, body)
-	case *wire.TransferLeader:
-		return &wire.Empty{}, l.m.transferLeader(ctx, l, r.Peer, body)
 	case *wire.Release:
 		return l.release(o, body)
 	case *wire.WaitLock:
@@ -59,16 +48,8 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.acquire(ctx, o)
 	case *wire.RaiseLeases:
 		return l.raiseLeases(ctx, o, body, r.Peer)
-	case *wire.CreateSnapshot:
-		return l.takeSnapshot(ctx, r.Peer, o, body.Volume)
-	case *wire.RollbackSnapshot:
-		return l.takeSnapshot(ctx, r.Peer, o, body.Volume)
 	case *wire.WatchLock:
 		return l.waitLock(ctx, o, body.ID)
-	case *wire.Delegate:
-		return l.delegate(ctx, o, body)
-	case *wire.WatchDelegations:
-		return l.watchDelegations(ctx, o, body)
 	case *wire.WaitName:
 		if !body.Cancel {
 			return l.waitLock(ctx, o, body.ID)
@@ -76,23 +57,10 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.evaluated(ctx, o)
 	case *wire.WatchName:
 		return l.watchName(ctx, o, body)
-	case *wire.WatchDocuments:
-		return l.watchDocuments(ctx, body)
-	case *wire.FindTenant:
-		if body.Want {
-			return l.wantTenant(ctx, o)
-		}
-	case *wire.WatchTenants:
-		return l.watchTenants(ctx, o, body)
-	case *wire.ListLocks:
-		return l.allLocks(ctx, body)
 	case *wire.GetObject, *wire.ListObjects, *wire.ListParts, *wire.ListTrash:
 		return l.readBucket(ctx, o)
 	case *wire.Open, *wire.TestLock, *wire.RecallDelegations:
 		return l.evaluated(ctx, o)
-	}
-	if audit.Concerns(o.Body) {
-		return l.evaluatedAs(ctx, o, func(o *wire.Operation) *request { return l.audited(l.request(o), r.Peer, o) })
 	}
 	if wire.Changes(o.Body) || o.Leases && leasable(o.Body) {
 		return l.evaluated(ctx, o)
@@ -136,7 +104,7 @@ func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error)
 	if err := l.admitted(o, func() { l.opens.release(o.Session, m.Inodes) }); err != nil {
 		return nil, err
 	}
-	l.kickReaping()
+	l.wakeups.Closed.Notify()
 	return &wire.Empty{}, nil
 }
 
@@ -153,7 +121,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 	for begun := false; ; begun = true {
 		reply, err := l.do(ctx, as(o))
 		if h := meta.AsLapsedHolder(err); h != nil {
-			if err := l.removeLapsed(ctx, h.Turn, lapsedInTheWay); err != nil {
+			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err
 			}
 			continue
@@ -179,7 +147,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 				// nothing was done, and it would be done again under another.
 				err = ashlar.E("operation", ashlar.OutcomeUnknown, "", errors.New("the session expired while the request was in progress"))
 			}
-			l.after(o, err)
+			l.closePublished(o, err)
 			return reply, err
 		}
 		if need.Enlarges && !l.canCut(need) {
@@ -217,9 +185,8 @@ func (l *lead) request(o *wire.Operation) *request {
 	return r
 }
 
-// after makes background work look at once for what an operation may have
-// left to do.
-func (l *lead) after(o *wire.Operation, err error) {
+// closePublished closes the staged file that an S3 operation has published.
+func (l *lead) closePublished(o *wire.Operation, err error) {
 	if err != nil {
 		return
 	}
@@ -228,17 +195,6 @@ func (l *lead) after(o *wire.Operation, err error) {
 		l.opens.release(o.Session, []ashlar.Inode{m.Inode})
 	case *wire.CommitPart:
 		l.opens.release(o.Session, []ashlar.Inode{m.Part.Inode})
-	case *wire.SetPool, *wire.SetDisk, *wire.SetNode, *wire.DeletePool:
-		l.kickBackground()
-	case *wire.DeleteVolume, *wire.EraseVolume, *wire.SetQuota:
-		l.tidy()
-	case *wire.DeleteSnapshot:
-		l.snapshots.wake()
-	case *wire.LeaveTenant, *wire.ClearTenant:
-		l.wanted.Left(o.Session, o.For.ID)
-	case *wire.PutNotes:
-		l.delegations.Returned()
-		l.kickReaping()
 	}
 }
 
@@ -264,7 +220,7 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 			end()
 		}
 		reply, err := l.readOnce(o, nil)
-		if cerr := l.confirm(ctx); cerr != nil {
+		if cerr := l.Confirm(ctx); cerr != nil {
 			return nil, cerr
 		}
 		seen := leasing.Shown(reply)
@@ -299,58 +255,22 @@ func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Messa
 	return reply, l.checkRead(err)
 }
 
-// env is what an evaluation knows beyond the state.
+// env returns the environment for an evaluation that starts now.
 func (l *lead) env() *meta.Env {
-	now, ahead := l.times()
-	return &meta.Env{
-		Now: now, Ahead: ahead, Uptime: l.uptime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l},
-		Cluster: evaluateCluster, Quotas: quotaEvents{l}, Summarize: l.requestSummaries, StepsMax: l.m.cfg.BucketStepsMax,
-		Spreader: placer{l}, Outgrown: l.noteOutgrown, TrashRetention: int64(max(0, l.m.cfg.Trash.Retention)),
-	}
-}
-
-// placer chooses groups by a table that is built anew when groups or their
-// space change, not per choice.
-type placer struct{ l *lead }
-
-// Choose implements meta.Placer.
-func (p placer) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error) {
-	t := p.l.table.Load()
-	if t == nil {
-		return nil, ashlar.E("choose placement groups", ashlar.NotReady, "", nil)
-	}
-	return t.Choose(pool, n, seed)
-}
-
-// evaluateCluster evaluates what an operation changes of the cluster itself.
-func evaluateCluster(tx meta.Tx, now int64, body wire.Message) (reply wire.Message, note string, err error) {
-	switch b := body.(type) {
-	case *wire.SetPool:
-		note, err = "set pool "+b.Name, placement.SetPool(tx, b)
-	case *wire.DeletePool:
-		note, err = "delete pool "+b.Name, meta.DeletePool(tx, now, b.Name)
-	case *wire.SetDisk:
-		note, err = "set disk", placement.SetDisk(tx, now, b)
-	case *wire.SetScrub:
-		note, err = "set scrub", placement.SetScrub(tx, now, b)
-	case *wire.SetNode:
-		note, err = "set node "+b.Name, placement.SetNode(tx, b)
-	default:
-		err = ashlar.E("operation", ashlar.Unsupported, "", nil)
-	}
-	if err != nil {
-		return nil, "", err
-	}
-	return &wire.Empty{}, note, nil
+	env := l.baseEnv
+	env.Now, env.Ahead = l.times()
+	env.Uptime, env.Opens = l.features.buckets.Uptime(), l.leasing.OpenFiles()
+	return &env
 }
 
 // getGroups answers where groups are, after the first one's epoch has passed
 // After or a while.
-func (l *lead) getGroups(ctx context.Context, q *wire.GetGroups) (wire.Message, error) {
+func (l *lead) getGroups(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.GetGroups)
 	deadline := l.m.clk.Now().Add(groupsWait)
 	for {
-		_, moved := l.m.revision()
-		v, err := l.current()
+		moved := l.PlacementChanged()
+		v, err := l.Placement()
 		if err != nil {
 			return nil, err
 		}
@@ -359,9 +279,9 @@ func (l *lead) getGroups(ctx context.Context, q *wire.GetGroups) (wire.Message, 
 		}
 		left := deadline.Sub(l.m.clk.Now())
 		if q.After == 0 || len(q.Groups) == 0 || left <= 0 || newer(v, q) {
-			return groupsReply(v, q), l.confirm(ctx)
+			return groupsReply(v, q), l.Confirm(ctx)
 		}
-		if err := l.await(ctx, moved, left); err != nil {
+		if err := l.Wait(ctx, moved, left); err != nil {
 			return nil, err
 		}
 	}
@@ -388,11 +308,13 @@ func groupsReply(v *placement.View, q *wire.GetGroups) *wire.GroupsReply {
 	return out
 }
 
-// await returns when ch is closed or d has passed, with an error when nobody
-// waits any more or this master no longer leads.
-func (l *lead) await(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
-	timer := timeout(l.m.clk, d)
-	defer timer.stop()
+// Wait implements leader.Leader.
+func (l *lead) Wait(ctx context.Context, ch <-chan struct{}, d time.Duration) error {
+	var timer timer // a nil channel is never ready
+	if d != leader.Forever {
+		timer = timeout(l.m.clk, d)
+		defer timer.stop()
+	}
 	select {
 	case <-ch:
 	case <-timer.c:

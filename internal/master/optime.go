@@ -1,8 +1,10 @@
 package master
 
 import (
+	"context"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -29,16 +31,10 @@ func (l *lead) times() (now, ahead int64) {
 	return l.now, 0
 }
 
-// opTime returns the operation time.
-func (l *lead) opTime() int64 {
+// OperationTime implements leader.Leader.
+func (l *lead) OperationTime() int64 {
 	now, _ := l.times()
 	return now
-}
-
-// timestamp returns the time for a timestamp outside an evaluation.
-func (l *lead) timestamp() int64 {
-	now, ahead := l.times()
-	return now - ahead
 }
 
 // resumeTime starts the operation time of a term from the stored one. If that is ahead of the
@@ -51,18 +47,18 @@ func (l *lead) resumeTime(stored int64) {
 
 // storeTime stores the operation time while the next leader cannot derive it from the cluster time.
 // Otherwise that leader could drop a fence before the session's last ticket has expired (I-7).
-func (l *lead) storeTime() {
+func (l *lead) storeTime(ctx context.Context) error {
 	if now, ahead := l.times(); ahead == 0 || now-l.m.storedTime() < int64(timeStoreInterval) {
-		return
+		return nil
 	}
-	l.logged("cannot store the operation time", l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
-		meta.SetTime(tx, now)
+	return l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		meta.SetTime(tx, env.Now)
 		return "time", nil
-	}))
+	})
 }
 
 // storedTime returns the operation time of the last applied change, or 0 if that is unreadable.
 func (m *Master) storedTime() int64 {
-	stored, _ := query(m, meta.Time) // newLead reports a damaged record
+	stored, _ := leader.Query(m, meta.Time) // newLead reports a damaged record
 	return stored
 }

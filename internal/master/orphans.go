@@ -1,6 +1,7 @@
 package master
 
 import (
+	"context"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -8,12 +9,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 )
 
+// reapMax is how many orphans one commit changes.
+const reapMax = 128
+
 // changeOrphans calls change for each orphan that due selects, in batches. due sees the committed
 // state, so change has to check again.
 func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, change func(tx meta.Tx, now int64, ino ashlar.Inode) error) error {
 	for from := ashlar.Inode(0); l.ctx.Err() == nil; {
 		var orphans, batch []ashlar.Inode
-		err := l.view(func(tx meta.Tx) error {
+		err := l.Read(func(tx meta.Tx) error {
 			orphans = namespace.Orphans(tx, from, reapMax)
 			batch = slices.DeleteFunc(slices.Clone(orphans), func(ino ashlar.Inode) bool { return !due(tx, ino) })
 			return nil
@@ -22,9 +26,9 @@ func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, 
 			return err
 		}
 		if len(batch) > 0 {
-			err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+			err := l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 				for _, ino := range batch {
-					if err := change(tx, now, ino); err != nil {
+					if err := change(tx, env.Now, ino); err != nil {
 						return "", err
 					}
 				}
@@ -44,17 +48,17 @@ func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, 
 
 // reapOrphans removes inodes without names that no client has open any more. It also ends the retention
 // of orphans whose client has come back, so that their space is free as soon as they are closed.
-func (l *lead) reapOrphans() {
+func (l *lead) reapOrphans(context.Context) error {
 	if !l.opens.complete() {
-		return
+		return nil
 	}
 	isOpen := l.leasing.OpenFiles().IsOpen
-	err := l.changeOrphans("orphans removed", func(tx meta.Tx, ino ashlar.Inode) bool {
+	return l.changeOrphans("orphans removed", func(tx meta.Tx, ino ashlar.Inode) bool {
 		r, _, err := namespace.RetentionOf(tx, ino)
 		if isOpen(ino) {
 			return r.Reclaimed(l.opens.newest(ino))
 		}
-		return err != nil || r.Until <= l.opTime() && !namespace.Shared(tx, ino)
+		return err != nil || r.Until <= l.OperationTime() && !namespace.Shared(tx, ino)
 	}, func(tx meta.Tx, now int64, ino ashlar.Inode) error {
 		if isOpen(ino) {
 			return namespace.EndRetention(tx, ino, l.opens.newest(ino))
@@ -64,7 +68,6 @@ func (l *lead) reapOrphans() {
 		}
 		return namespace.Reap(tx, ino)
 	})
-	l.logged("cannot remove deleted files that are no longer open", err)
 }
 
 // retainOrphans keeps the orphans of a lost session for Config.OrphanGrace if its client may come

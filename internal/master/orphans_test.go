@@ -34,7 +34,7 @@ func pausedWithOrphans(t *testing.T, grace time.Duration) (*cluster, []ashlar.In
 // orphansLeft returns how many orphans a pass of the leader leaves.
 func (c *cluster) orphansLeft() int {
 	l := c.leader().master.lead.Load()
-	l.reapOrphans()
+	c.reapOrphans()
 	return len(namespace.Orphans(&readTx{store: l.m.store}, 0, reapMax))
 }
 

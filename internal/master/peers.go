@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -93,7 +94,7 @@ func (r *Role) describe(ctx context.Context, t *turn) *wire.Membership {
 
 // storedHistory returns the cluster's history, or 0 if the store is empty or unreadable.
 func (m *Master) storedHistory() ashlar.History {
-	c, err := query(m, meta.LoadCluster)
+	c, err := leader.Query(m, meta.LoadCluster)
 	if err != nil || c == nil {
 		return 0
 	}
@@ -130,7 +131,7 @@ func (m *Master) locate(peers []*wire.Membership) {
 		}
 		m.trans.setLocated(mem.ID, addr)
 		if l := m.lead.Load(); l != nil && addr != mem.Addr {
-			l.logged("cannot record the new address of a master", l.moveMaster(mem, addr))
+			l.info.LogFailure("cannot record the new address of a master", l.moveMaster(mem, addr))
 		}
 	}
 }
@@ -139,7 +140,7 @@ func (m *Master) locate(peers []*wire.Membership) {
 func (l *lead) moveMaster(mem consensus.Member, addr string) error {
 	ctx, cancel := context.WithTimeout(l.ctx, memberCall)
 	defer cancel()
-	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "move master " + mem.Name, l.masterEvent(tx, nil, mem.Name, "has moved from "+mem.Addr+" to "+addr)
 	})
 	if err != nil {

@@ -22,12 +22,13 @@ func sessionKey(h *wire.Holder) wire.KeyID {
 	return 0
 }
 
-// serve has a request handled as far as its holder may ask and know.
-func (l *lead) serve(ctx context.Context, r *rpc.Request, handle func(*lead, context.Context, *rpc.Request) (wire.Message, error)) (wire.Message, error) {
-	if err := l.checkRelease(r); err != nil {
+// serve checks the sender's release and rights, serves the request, and filters
+// the reply by those rights.
+func (l *lead) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := l.features.releases.Admit(r); err != nil {
 		return nil, err
 	}
-	if err := l.listKey(ctx, r); err != nil {
+	if err := l.features.keys.Admit(ctx, r); err != nil {
 		return nil, l.m.wrap(err)
 	}
 	if err := l.permit(r); err != nil {
@@ -40,7 +41,7 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request, handle func(*lead, con
 			return nil, tooMany(h, ashlar.NoLocks, keyWaitsMax, "waiting lock requests")
 		}
 	}
-	reply, err := handle(l, ctx, r)
+	reply, err := l.serveAlone(ctx, r)
 	return l.show(r, reply, err)
 }
 
@@ -57,7 +58,7 @@ func (l *lead) permit(r *rpc.Request) error {
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.By = h
 	}
-	return l.view(func(tx meta.Tx) error {
+	return l.Read(func(tx meta.Tx) error {
 		if err := rights.Check(tx, h, r.Msg); err != nil {
 			return err
 		}
@@ -76,7 +77,7 @@ func permitted(tx meta.Tx, o *wire.Operation) error {
 // show returns an answer as it is for the holder who has asked.
 func (l *lead) show(r *rpc.Request, reply wire.Message, err error) (wire.Message, error) {
 	if h := &r.Peer.Holder; err == nil && !h.Administers() {
-		err = l.view(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
+		err = l.Read(func(tx meta.Tx) error { return rights.Show(tx, l.m.cfg.Ring, h, r.Msg, reply) })
 	}
 	return reply, l.m.wrap(err)
 }
@@ -114,7 +115,7 @@ func (l *lead) owns(key wire.KeyID, id ashlar.SessionID) error {
 
 // owned is owns for asking about a session that is over.
 func (l *lead) owned(key wire.KeyID, id ashlar.SessionID) error {
-	return l.view(func(tx meta.Tx) error {
+	return l.Read(func(tx meta.Tx) error {
 		of, err := session.KeyOf(tx, id)
 		if err == nil && of != key {
 			return ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil)

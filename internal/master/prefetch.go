@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/feature/space"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
@@ -37,7 +38,7 @@ func (l *lead) prefetch(o *wire.Operation) {
 		o = &wire.Operation{Session: o.Session, Cred: o.Cred, By: o.By, Body: &wire.GetAttr{Inode: m.Inode}}
 	}
 	env := l.env()
-	env.Space, env.Locks = reservingNothing{spaceOf{l}}, lock.NewQueue()
+	env.Space, env.Locks = reservingNothing{l.features.space}, lock.NewQueue()
 	env.Cluster, env.Quotas, env.Summarize, env.Outgrown = nil, nil, nil, nil
 	if _, _, err := meta.Evaluate(tx, env, o); err == nil {
 		_ = leasing.CheckChange(tx, o.Body, tx.Touched()...)
@@ -45,7 +46,7 @@ func (l *lead) prefetch(o *wire.Operation) {
 }
 
 // reservingNothing is a meta.Space that gives clients no allowance.
-type reservingNothing struct{ spaceOf }
+type reservingNothing struct{ *space.Tracker }
 
 // Allow implements meta.Space.
 func (reservingNothing) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) { return 0, 0 }

@@ -87,7 +87,7 @@ func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
 			r.Answer(l.show(r, a.reply, a.err))
 			return
 		}
-		again := l.spawn(func() { // nothing was written: evaluated again it is the same
+		again := l.Go(func() { // nothing was written: evaluated again it is the same
 			reply, err := l.evaluated(l.ctx, o)
 			r.Answer(l.show(r, reply, err))
 		})

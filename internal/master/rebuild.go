@@ -199,7 +199,7 @@ func (m *Master) commitWithout(ctx context.Context, stopped consensus.Member) er
 	if err != nil {
 		return err
 	}
-	return l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	return l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		k, rec := key.Master(ashlar.MemberID(stopped.ID)), &masterRecord{Name: stopped.Name, Vote: !stopped.Learner}
 		if _, err := key.Load(tx, k, rec); err != nil {
 			return "", err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
@@ -23,6 +24,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -296,7 +298,7 @@ func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placeme
 	if len(placed.Missing) > 0 && !r.withoutMissing && !r.check {
 		return nil, ashlar.E("reconcile metadata", ashlar.Invalid, "", fmt.Errorf(
 			"these data disks do not respond: %s; start their nodes, or add --without-missing to give up the changes that only they hold",
-			wire.Clip(strings.Join(placed.Missing, ", "), causeMax)))
+			wire.Clip(strings.Join(placed.Missing, ", "), status.CauseMax)))
 	}
 	return placed.Groups, nil
 }
@@ -333,11 +335,9 @@ func (r *reconciliation) record(now int64) (err error) {
 	}
 	key.Store(r.tx, key.Restore(), rec)
 	meta.SetTime(r.tx, now)
-	backups, err := loadBackupRecord(r.tx)
-	if err != nil {
+	if err := metabackup.ForgetResults(r.tx, now); err != nil {
 		return err
 	}
-	key.Store(r.tx, key.Backup(), &backupRecord{backupSettings: backups.backupSettings, Since: now})
 	log := event.Log{Tx: r.tx, Time: r.c.Clock.Wall(), Term: r.term, By: r.by, Source: event.Administrators}
 	return log.Add(wire.Event{Kind: wire.EventMetadata, Subject: "metadata", What: "restored from " + r.why})
 }

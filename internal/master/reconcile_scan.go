@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/reconcile"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -56,7 +57,7 @@ func (c *Config) nodeAddrs(tx meta.Tx) []string {
 
 // askAll calls ask for all addresses at once, and returns the results in their order.
 func askAll[R any](ctx context.Context, addrs []string, ask func(context.Context, string) R) []R {
-	return askEachWithin(ctx, nodeAsk, addrs, ask)
+	return parallel.Map(ctx, nodeAsk, addrs, ask)
 }
 
 // reachNodes asks the chunkservers at some addresses for their disks, and then those that the disks name.

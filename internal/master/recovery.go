@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -23,21 +24,25 @@ const (
 	// contactsMax bounds the addresses that recovery remembers. A node that is
 	// not remembered is merely not asked.
 	contactsMax = 1024
-	// causeMax bounds the text of an error within a problem, in bytes.
-	causeMax = 1024
+)
+
+// The severities of the problems that a master reports about itself.
+const (
+	unavailable = placement.StateUnavailable
+	atRisk      = placement.StateAtRisk
+	warning     = "warning"
 )
 
 // The next steps that problems name.
 const (
-	rebuildPage       = "docs/operations/rebuild-from-disks.md"
-	recoveryPage      = "docs/operations/master-recovery.md"
-	restorePage       = "docs/operations/metadata-backup.md#restore-the-metadata"
-	missedRestorePage = "docs/operations/metadata-backup.md#a-disk-returns-after-the-restore"
-	lostDiskPage      = "docs/operations/lost-data.md#a-lost-disk-returns"
-	setAsideNext      = "to give that metadata up, stop every master, rename master/ in its data directory, and start it again"
-	restoreNext       = setAsideNext + "; then run `ashlar metadata restore`; see " + restorePage
-	behindNext        = "start a master that has the current metadata, if one is left; if a majority of the masters is lost, see docs/operations/lose-quorum.md; " + restoreNext
-	damagedNext       = "the master rebuilds itself from another master; check its disk; " +
+	rebuildPage  = "docs/operations/rebuild-from-disks.md"
+	recoveryPage = "docs/operations/master-recovery.md"
+	restorePage  = "docs/operations/metadata-backup.md#restore-the-metadata"
+	lostDiskPage = "docs/operations/lost-data.md#a-lost-disk-returns"
+	setAsideNext = "to give that metadata up, stop every master, rename master/ in its data directory, and start it again"
+	restoreNext  = setAsideNext + "; then run `ashlar metadata restore`; see " + restorePage
+	behindNext   = "start a master that has the current metadata, if one is left; if a majority of the masters is lost, see docs/operations/lose-quorum.md; " + restoreNext
+	damagedNext  = "the master rebuilds itself from another master; check its disk; " +
 		"if no other master has the metadata, keep this master's directory and see " + recoveryPage
 	onlyMasterNext = "no other master has the metadata, so the damaged files are left unchanged; " + restoreNext
 )
@@ -145,18 +150,12 @@ func (c *Config) problem(kind, severity, what, next string) *wire.Risk {
 	return &wire.Risk{Kind: kind, Severity: severity, Subject: c.Name, Node: c.Name, What: "master " + c.Name + " " + what, Next: next}
 }
 
-// oneLine returns the text of an error as a problem shows it.
-func oneLine(err error) string {
-	s := strings.Join(strings.Fields(err.Error()), " ")
-	return strings.ToValidUTF8(s[:min(len(s), causeMax)], "")
-}
-
 func (c *Config) waitingProblem(why, next string) *wire.Risk {
 	return c.problem(wire.RiskMasterWaiting, warning, "is waiting: "+why, next)
 }
 
 func (c *Config) behindProblem(e *behindError) *wire.Risk {
-	return c.problem(wire.RiskMastersBehind, unavailable, "refuses to serve: "+oneLine(e), behindNext)
+	return c.problem(wire.RiskMastersBehind, unavailable, "refuses to serve: "+status.OneLine(e), behindNext)
 }
 
 func (c *Config) damageProblem(severity string, cause error) *wire.Risk {
@@ -164,7 +163,7 @@ func (c *Config) damageProblem(severity string, cause error) *wire.Risk {
 	if len(c.knownAddrs(true)) == 0 {
 		next = onlyMasterNext
 	}
-	return c.problem(wire.RiskMasterDamaged, severity, "is damaged: "+oneLine(cause), next)
+	return c.problem(wire.RiskMasterDamaged, severity, "is damaged: "+status.OneLine(cause), next)
 }
 
 // stoppedProblem describes a master that does not run because of its metadata.
@@ -175,7 +174,7 @@ func (c *Config) stoppedProblem(cause error) *wire.Risk {
 	case errors.As(cause, &behind):
 		return c.behindProblem(behind)
 	case errors.Is(cause, consensus.ErrDiverged):
-		return c.problem(wire.RiskMastersBehind, atRisk, "has stopped: "+oneLine(cause),
+		return c.problem(wire.RiskMastersBehind, atRisk, "has stopped: "+status.OneLine(cause),
 			"the other masters were restored from a backup; to give up this master's newer metadata, stop its node, "+
 				"rename master/ in its data directory, and start it again; keep the renamed directory, and see "+recoveryPage)
 	case needsRepair(cause):
@@ -204,7 +203,7 @@ func (m *Master) problems() (out []wire.Risk) {
 	if err := m.recovery.damage(); err != nil {
 		out = append(out, *m.cfg.damageProblem(atRisk, err))
 	} else if err := m.recovery.recentRepair(m.clk.Now()); err != nil {
-		out = append(out, *m.cfg.problem(wire.RiskMasterRepaired, warning, "was rebuilt from another master: "+oneLine(err),
+		out = append(out, *m.cfg.problem(wire.RiskMasterRepaired, warning, "was rebuilt from another master: "+status.OneLine(err),
 			"check the disk that holds "+m.cfg.Dir+"; this warning ends after an hour, or when you restart the node"))
 	}
 	return out

@@ -215,7 +215,7 @@ func TestANewTermSkipsSessionsAndFenceRevisions(t *testing.T) {
 		c := newCluster(t, 1, lasting)
 		issue := func() (id, fence uint64) {
 			l := c.leader().master.lead.Load()
-			err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (_ string, err error) {
+			err := l.Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
 				if err := l.beginTerm(tx); err != nil {
 					return "", err
 				}

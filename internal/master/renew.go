@@ -12,15 +12,12 @@ import (
 
 // renewEpoch serves wire.RenewEpoch.
 func (l *lead) renewEpoch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.RenewEpoch)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
-	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
-		return fmt.Sprintf("pg %d: epoch %d is renewed", q.Group, q.Epoch), placement.RenewEpoch(tx, now, node, q.Group, q.Epoch)
+	return &wire.Empty{}, l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		return fmt.Sprintf("pg %d: epoch %d is renewed", q.Group, q.Epoch), placement.RenewEpoch(tx, env.Now, node, q.Group, q.Epoch)
 	})
 }

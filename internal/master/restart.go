@@ -51,8 +51,8 @@ func (l *lead) awaitPeers(ctx context.Context, q *wire.Register) (end func(), er
 		}
 	}
 	for l.anyUnheard() {
-		_, moved := l.m.revision()
-		if err := l.await(ctx, moved, restartLook); err != nil {
+		moved := l.PlacementChanged()
+		if err := l.Wait(ctx, moved, restartLook); err != nil {
 			return end, err
 		}
 	}
@@ -62,7 +62,7 @@ func (l *lead) awaitPeers(ctx context.Context, q *wire.Register) (end func(), er
 // restarted returns the node whose earlier incarnation a registration proves
 // dead, nil if it does not.
 func (l *lead) restarted(q *wire.Register) *placement.Node {
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return nil // Register says so
 	}
@@ -86,7 +86,7 @@ func (l *lead) anyUnheard() bool {
 // unheard tells whether any node that is in-sync beside one may be dead without
 // being known to be.
 func (l *lead) unheard(id ashlar.NodeID) bool {
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return true
 	}

@@ -115,7 +115,7 @@ func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
 		last := wire.Life{N: 5, Nonce: 3}
 		s1.report(func(d *wire.DiskInfo) { d.Life = last })
 		eventually(t, "its number is known", func() bool {
-			v, err := c.leader().master.lead.Load().current()
+			v, err := c.leader().master.lead.Load().Placement()
 			return err == nil && v.Disks[1].Life == last
 		})
 		s1.stop()

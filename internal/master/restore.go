@@ -12,7 +12,11 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
@@ -33,7 +37,7 @@ const (
 type restoreState struct {
 	mu    sync.Mutex
 	nonce uint64
-	job   *job
+	job   *leader.Job
 }
 
 // restoreMetadata serves wire.RestoreMetadata. A restore continues if its caller goes away.
@@ -41,28 +45,28 @@ func (r *Role) restoreMetadata(ctx context.Context, req *rpc.Request) (wire.Mess
 	q, s := *req.Msg.(*wire.RestoreMetadata), &r.restore
 	s.mu.Lock()
 	if s.job == nil || s.nonce != q.Nonce {
-		if s.job != nil && s.job.running() {
+		if s.job != nil && s.job.Running() {
 			s.mu.Unlock()
 			return nil, ashlar.E("restore metadata", ashlar.Exist, r.cfg.Name, errors.New("a restore is already running on this master; `ashlar status --wait` waits for its end"))
 		}
-		j, by := newJob(), req.Peer.Actor()
+		j, by := leader.NewJob(), req.Peer.Actor()
 		r.startMu.Lock()
 		if r.ctx.Err() == nil {
-			r.wg.Go(func() { j.end(r.runRestore(&q, by, j)) })
+			r.wg.Go(func() { j.End(r.runRestore(&q, by, j)) })
 		} else {
-			j.end(nil, consensus.ErrStopped)
+			j.End(nil, consensus.ErrStopped)
 		}
 		r.startMu.Unlock()
 		s.nonce, s.job = q.Nonce, j
 	}
 	j := s.job
 	s.mu.Unlock()
-	return j.poll(ctx, r.cfg.Clock)
+	return j.Poll(ctx, r.cfg.Clock)
 }
 
-func (r *Role) runRestore(q *wire.RestoreMetadata, by wire.Actor, j *job) (report *ashlar.MetadataRestore, err error) {
+func (r *Role) runRestore(q *wire.RestoreMetadata, by wire.Actor, j *leader.Job) (report *ashlar.MetadataRestore, err error) {
 	c, ctx := &r.cfg, r.ctx
-	o := restartOptions{by: by, check: !q.Apply, withoutMissing: q.WithoutMissing, resetKeys: q.ResetKeys, rejoin: c.otherMasters(), progress: j.progress}
+	o := restartOptions{by: by, check: !q.Apply, withoutMissing: q.WithoutMissing, resetKeys: q.ResetKeys, rejoin: c.otherMasters(), progress: j.Progress}
 	silent, err := c.refuseLiveMetadata(ctx, append(c.knownAddrs(true), c.Addr))
 	if err != nil {
 		return nil, err
@@ -117,7 +121,7 @@ func (c *Config) refuseLiveMetadata(ctx context.Context, addrs []string) (silent
 		case a.err == nil && a.Initialised:
 			return nil, restoreRefusal(ashlar.Exist, "the master at %s has metadata, which a restore never overwrites; %s", addrs[i], setAsideNext)
 		case ashlar.KindOf(a.err) == ashlar.NotReady:
-			return nil, restoreRefusal(ashlar.Exist, "the master at %s is not empty, or is restoring a backup itself (%s); %s", addrs[i], oneLine(a.err), setAsideNext)
+			return nil, restoreRefusal(ashlar.Exist, "the master at %s is not empty, or is restoring a backup itself (%s); %s", addrs[i], status.OneLine(a.err), setAsideNext)
 		case a.err != nil:
 			silent = append(silent, addrs[i])
 		}
@@ -134,7 +138,7 @@ func (c *Config) unpackNewest(ctx context.Context, id, dir string, o *restartOpt
 		addrs = append(addrs, n.addr)
 	}
 	slices.Sort(addrs)
-	for _, b := range catalog(c.backupPlaces(ctx, slices.Compact(addrs))) {
+	for _, b := range c.backupPlaces().Backups(ctx, slices.Compact(addrs)) {
 		for _, at := range b.Copies {
 			if id != "" && b.ID != id {
 				continue
@@ -144,7 +148,7 @@ func (c *Config) unpackNewest(ctx context.Context, id, dir string, o *restartOpt
 				return checkpoint, errors.Join(err, ctx.Err())
 			}
 			c.Logger.Warn("skipping an unusable copy of a metadata backup", "copy", at.String(), "err", err)
-			if at.Error = oneLine(err); len(o.damaged) < damagedShown {
+			if at.Error = status.OneLine(err); len(o.damaged) < damagedShown {
 				o.damaged = append(o.damaged, at)
 			}
 		}
@@ -157,7 +161,7 @@ func (c *Config) unpackNewest(ctx context.Context, id, dir string, o *restartOpt
 	for _, at := range o.damaged {
 		named = append(named, at.String()+" ("+at.Error+")")
 	}
-	return "", restoreRefusal(ashlar.Invalid, "every copy is unusable: %s; choose another backup or file, or see %s", wire.Clip(strings.Join(named, ", "), 4*causeMax), rebuildPage)
+	return "", restoreRefusal(ashlar.Invalid, "every copy is unusable: %s; choose another backup or file, or see %s", wire.Clip(strings.Join(named, ", "), 4*status.CauseMax), rebuildPage)
 }
 
 // copyError is a fault of one copy of a backup. Another copy may work.
@@ -207,4 +211,17 @@ func (c *Config) unpack(ctx context.Context, id string, at ashlar.MetadataCopy, 
 	checkpoint = path.Join(dir, "checkpoint")
 	_, err = store.Checkpoint(checkpoint)
 	return checkpoint, err
+}
+
+func (c *Config) backupPlaces() *metabackup.Places {
+	return &metabackup.Places{Cluster: c.Cluster, Name: c.Name, Addr: c.Addr, RPC: c.RPC, FS: c.FS, DirectoryBusy: c.recovery.directoryBusy}
+}
+
+// listMetadataBackups serves wire.ListMetadataBackups. It needs no leader.
+func (m *Master) listMetadataBackups(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
+	addrs, err := leader.Query(m, func(tx meta.Tx) ([]string, error) { return m.cfg.nodeAddrs(tx), nil })
+	if err != nil { // an administrator needs this list most when the store is damaged
+		addrs = m.cfg.nodeAddrs(nil)
+	}
+	return m.cfg.backupPlaces().List(ctx, m, addrs)
 }

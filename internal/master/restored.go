@@ -1,16 +1,11 @@
 package master
 
 import (
-	"context"
-	"errors"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/master/reconcile"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -26,34 +21,4 @@ func beforeRestore(tx meta.Tx, uuid wire.UUID, at wire.Position) (before, missed
 	}
 	id, accepted, err := placement.AcceptedDisk(tx, uuid)
 	return id != 0, id != 0 && !accepted && !slices.Contains(rec.Disks, uuid), err
-}
-
-// listChangedFiles serves wire.ListChangedFiles.
-func (l *lead) listChangedFiles(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	from, out := r.Msg.(*wire.ListChangedFiles).From, new(wire.ChangedFiles)
-	err := l.view(func(tx meta.Tx) error {
-		var rec placement.Restore
-		ok, err := key.Load(tx, key.Restore(), &rec)
-		if err == nil && !ok {
-			err = ashlar.E("list changed files", ashlar.NotExist, "", errors.New("the metadata of this cluster was never restored"))
-		}
-		if err != nil {
-			return err
-		}
-		if from == 0 {
-			out.Restore = rec.Report
-		}
-		_, hi := key.Range(0, key.KindChanged)
-		tx.Scan(key.Changed(from), hi, func(_, v []byte) bool {
-			var c reconcile.Change
-			err = key.Decode(v, &c)
-			out.Files = append(out.Files, c.ChangedFile)
-			return err == nil && len(out.Files) < wire.ChangedFilesMax
-		})
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return out, l.confirm(ctx)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/rights"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -46,7 +47,7 @@ type Role struct {
 	active   atomic.Bool
 	restarts chan restartRequest // served by keep
 	restore  restoreState
-	forcing  atomic.Pointer[job] // the forced quorum that is running, or nil
+	forcing  atomic.Pointer[leader.Job] // the forced quorum that is running, or nil
 	// receiver takes the checkpoint of a rebuild; nil at other times.
 	receiver atomic.Pointer[receiver]
 	// repairFailure is the last error of a rebuild that was logged. Only keep uses it.

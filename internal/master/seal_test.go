@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/seal"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -44,16 +45,16 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
 		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
 		l := c.leader().master.lead.Load()
-		v, err := l.current()
+		v, err := l.Placement()
 		if err != nil {
 			t.Fatal(err)
 		}
-		seal := func() error {
-			s, err := l.beginSeal(v.Groups[0].Pool)
+		sealPool := func() error {
+			s, err := seal.Begin(l, v.Groups[0].Pool)
 			if err != nil {
 				return err
 			}
-			return s.finish(c.ctx(), 1, 1)
+			return s.Finish(c.ctx(), 1, 1)
 		}
 		both := func(m wire.Message, h rpc.Handler) {
 			s1.handle(m.Kind(), h)
@@ -61,7 +62,7 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 		}
 		fails := func(kind ashlar.Kind, text string) {
 			t.Helper()
-			if err := seal(); !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
+			if err := sealPool(); !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
 				t.Errorf("the seal returns %v, want %v with %q", err, kind, text)
 			}
 		}
@@ -78,7 +79,7 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 			}
 			return &wire.Empty{}, nil
 		})
-		err = seal()
+		err = sealPool()
 		mu.Lock()
 		if err != nil || len(synced) != 32 || largest != 16 {
 			t.Errorf("the seal synced %d replicas, at most %d in a request: %v", len(synced), largest, err)
@@ -95,13 +96,13 @@ func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
 		fails(ashlar.Unsupported, "node s2 runs a release before 0.10.0")
 
 		s2.stop()
-		if err := seal(); err != nil {
+		if err := sealPool(); err != nil {
 			t.Errorf("the seal fails with one node down: %v", err)
 		}
 
 		s1.stop()
 		eventually(t, "both nodes are down", func() bool {
-			v, err := l.current()
+			v, err := l.Placement()
 			return err == nil && !v.Serves(1) && !v.Serves(2)
 		})
 		fails(ashlar.IO, "no in-sync replica in service")

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -59,7 +60,7 @@ func TestAFileOfAnOlderReleaseGetsALimitAfterItsWriterHasCommitted(t *testing.T)
 		e := c.makeFile(conn, dir, "f")
 		ino := e.Attr.Inode
 		c.do(conn, &wire.Grow{Inode: ino, Layer: e.Object.Layer, Chunk: 1}, e)
-		err := c.leader().master.lead.Load().change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+		err := c.leader().master.lead.Load().Change(c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) {
 			var i namespace.Inode
 			_, err := key.Load(tx, key.Inode(ino), &i)
 			i.Object.Layout.Limit = 0
@@ -169,7 +170,7 @@ func TestEnlargingAnImageBeginsNoCutWhileAGroupIsUnavailable(t *testing.T) {
 		s.stop()
 		l := c.leader().master.lead.Load()
 		eventually(t, "the groups have no primary", func() bool {
-			_, addr, _ := l.primaryOf(e.Object.Layout.Segments[0].Groups[0])
+			_, addr, _ := leader.Primary(l, e.Object.Layout.Segments[0].Groups[0])
 			return addr == ""
 		})
 		enlarge := &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 2 * severalSegments}

@@ -7,10 +7,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/audit"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -26,12 +28,12 @@ type server struct {
 	disks       map[wire.UUID]wire.DiskInfo
 	space       map[wire.UUID]wire.DiskSpace
 	catalogs    map[wire.UUID]ashlar.CatalogRebuild
-	progress    map[seat]wire.SyncProgress
+	progress    map[status.Replica]wire.SyncProgress // replaced, never changed
 	silent      []wire.Silence
 	room        placement.Usage // where its data directory is
 	kept        uint64          // of each disk's reserve, for what clients have closed and not written
 	synced      uint64
-	speed       speed                  // of synced
+	speed       status.Speed           // of synced
 	end         time.Duration          // after the last byte of its catch-ups
 	sizes       map[ashlar.PGID]uint64 // replaced, never changed
 	ahead       time.Duration          // its time of day of the leader's
@@ -54,9 +56,10 @@ func isOpen(c *rpc.ServerConn) bool {
 	}
 }
 
-type seat struct {
-	group ashlar.PGID
-	disk  ashlar.DiskID
+// figures is the last report about a disk whose chunkserver is down.
+type figures struct {
+	wire.DiskInfo
+	at clock.Time
 }
 
 // loadServers makes the table of a new leader.
@@ -85,8 +88,8 @@ func (l *lead) bySession(id ashlar.SessionID) (*server, error) {
 	return nil, noSession(id)
 }
 
-// reporter is the node that a chunkserver's session belongs to.
-func (l *lead) reporter(id ashlar.SessionID) (ashlar.NodeID, error) {
+// Chunkserver implements leader.Leader.
+func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.bySession(id)
@@ -97,9 +100,6 @@ func (l *lead) reporter(id ashlar.SessionID) (ashlar.NodeID, error) {
 }
 
 func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.Register)
 	registered, err := l.awaitPeers(ctx, q)
 	defer registered()
@@ -130,7 +130,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 			err = fencedAtStart(tx, got)
 		}
 		if err == nil {
-			err = l.events(tx, nil).Add(audit.Registration(q, got)...)
+			err = l.info.Events(tx, nil).Add(audit.Registration(q, got)...)
 		}
 		if err != nil {
 			tx.Rollback()
@@ -157,12 +157,12 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		return nil, err
 	}
 	s.renewed = l.m.clk.Now()
-	l.kickBackground()
+	l.wakeups.Placement.Notify()
 	l.m.log.Info("registered a chunkserver", "peer", q.Name, "id", uint32(got.Node), "disks", len(got.Disks))
 	return &wire.RegisterReply{
 		Node: got.Node, Session: got.Session,
 		LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),
-		Term: l.term, Time: l.opTime(), History: l.history, Disks: got.Disks, Lives: got.Lives, Fences: watch.Fences, Watch: *watch,
+		Term: l.term, Time: l.OperationTime(), History: l.info.History, Disks: got.Disks, Lives: got.Lives, Fences: watch.Fences, Watch: *watch,
 	}, nil
 }
 
@@ -204,7 +204,7 @@ func (l *lead) loseSessionsOf(process, successor ashlar.Incarnation) {
 			s.losing = true
 		}
 	}
-	l.deathProven()
+	l.wakeups.Failure.Notify()
 }
 
 func (s *server) report(disks []wire.DiskInfo, progress []wire.SyncProgress) {
@@ -212,32 +212,29 @@ func (s *server) report(disks []wire.DiskInfo, progress []wire.SyncProgress) {
 	for _, d := range disks {
 		s.disks[d.UUID] = d
 	}
-	s.progress = make(map[seat]wire.SyncProgress, len(progress))
+	s.progress = make(map[status.Replica]wire.SyncProgress, len(progress))
 	for _, p := range progress {
-		s.progress[seat{p.Group, p.Disk}] = p
+		s.progress[status.Replica{Group: p.Group, Disk: p.Disk}] = p
 	}
 }
 
 func (l *lead) serverRenew(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.ServerRenew)
 	failed, lived, err := l.renewServer(q, r.Conn)
 	if err != nil {
 		return nil, err
 	}
 	if len(failed) > 0 {
-		l.spawn(func() { l.disksFailed(q.Session, failed) })
+		l.Go(func() { l.disksFailed(q.Session, failed) })
 	}
 	if len(lived) > 0 {
-		l.spawn(func() {
-			l.logged("cannot record the new incarnation number of a disk", l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		l.Go(func() {
+			l.info.LogFailure("cannot record the new incarnation number of a disk", l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 				return "", placement.Lived(tx, q.Session, lived)
 			}))
 		})
 	}
-	return &wire.ServerRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, Time: l.opTime()}, nil
+	return &wire.ServerRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, Time: l.OperationTime()}, nil
 }
 
 // renewServer renews a chunkserver's lease, and returns the disks that it says
@@ -258,7 +255,7 @@ func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, l
 	old := s.disks
 	s.report(q.Disks, q.Progress)
 	s.synced, s.renewed, s.conn = q.Synced, l.m.clk.Now(), conn
-	s.speed.at(s.renewed, q.Synced)
+	s.speed.Add(s.renewed, q.Synced)
 	s.end = time.Duration(q.EndMs) * time.Millisecond
 	s.ahead, s.silent = time.Duration(q.Wall-l.m.clusterTime()), q.Silent
 	s.room = placement.Usage{Total: q.Total, Free: q.Free}
@@ -275,57 +272,42 @@ func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, l
 }
 
 func (l *lead) disksFailed(id ashlar.SessionID, disks []wire.DiskInfo) {
-	node, err := l.reporter(id)
+	node, err := l.Chunkserver(id)
 	if err != nil {
 		return
 	}
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return
 	}
 	for _, in := range disks {
 		for _, d := range v.Disks {
 			if d.UUID == in.UUID && d.Node == node {
-				l.logged("cannot record a disk failure", l.diskFailed(l.ctx, node, d.ID, in.Error))
+				l.info.LogFailure("cannot record a disk failure", l.diskFailed(l.ctx, node, d.ID, in.Error))
 			}
 		}
 	}
 }
 
-// logged logs the failure of background work; what will simply be tried again
-// is of no interest.
-func (l *lead) logged(what string, err error) {
-	switch {
-	case err == nil || l.ctx.Err() != nil:
-	case ashlar.KindOf(err).Retryable():
-		l.m.log.Debug(what, "err", err)
-	default:
-		l.m.log.Warn(what, "err", err)
-	}
-}
-
 func (l *lead) diskFailed(ctx context.Context, node ashlar.NodeID, disk ashlar.DiskID, reason string) error {
 	l.m.log.Warn("a chunkserver reported a failed disk", "disk", uint32(disk), "reason", reason)
-	err := l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
-		_, err := placement.DiskFailed(tx, now, node, disk, reason)
+	err := l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		_, err := placement.DiskFailed(tx, env.Now, node, disk, reason)
 		return fmt.Sprintf("disk %d failed: %s", disk, reason), err
 	})
-	l.kickBackground()
+	l.wakeups.Placement.Notify()
 	return err
 }
 
 func (l *lead) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.Watch)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
 	deadline := l.m.clk.Now().Add(l.m.cfg.Lease / 2)
 	for {
-		_, moved := l.m.revision()
+		moved := l.PlacementChanged()
 		changed, err := l.changedFor(node)
 		if err != nil {
 			return nil, err
@@ -334,29 +316,29 @@ func (l *lead) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 		if changed > q.Revision || left <= 0 {
 			break
 		}
-		if err := l.await(ctx, moved, left); err != nil {
+		if err := l.Wait(ctx, moved, left); err != nil {
 			return nil, err
 		}
 	}
-	if _, err := l.reporter(q.Session); err != nil {
+	if _, err := l.Chunkserver(q.Session); err != nil {
 		return nil, err
 	}
 	reply, err := l.watchReply(node)
 	if err != nil {
 		return nil, err
 	}
-	return reply, l.confirm(ctx)
+	return reply, l.Confirm(ctx)
 }
 
 // watchReply is what a chunkserver has to know now. The revision is read
 // first, so that what is told is at least as new.
 func (l *lead) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
 	rev, _ := l.m.revision()
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return nil, err
 	}
-	fences, err := query(l, session.Fences)
+	fences, err := leader.Query(l, session.Fences)
 	if err != nil {
 		return nil, err
 	}
@@ -364,59 +346,47 @@ func (l *lead) watchReply(node ashlar.NodeID) (*wire.WatchReply, error) {
 }
 
 func (l *lead) fenced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.Fenced)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
-	err = l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	err = l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return fmt.Sprintf("node %d holds the fences up to %d", node, q.Revision), placement.Fenced(tx, node, q.Session, q.Revision)
 	})
-	l.kickBackground()
+	l.wakeups.Placement.Notify()
 	return &wire.Empty{}, err
 }
 
 func (l *lead) reportMember(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.ReportMember)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
-	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
-		_, err := placement.MemberFailed(tx, now, node, q.Group, q.Epoch, q.Disk)
+	return &wire.Empty{}, l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		_, err := placement.MemberFailed(tx, env.Now, node, q.Group, q.Epoch, q.Disk)
 		return fmt.Sprintf("pg %d: disk %d failed: %s", q.Group, q.Disk, q.Reason), err
 	})
 }
 
 func (l *lead) reportSynced(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.ReportSynced)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
-	err = l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
-		_, err := placement.Synced(tx, now, node, q.Group, q.Epoch, q.Disk)
+	err = l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		_, err := placement.Synced(tx, env.Now, node, q.Group, q.Epoch, q.Disk)
 		return fmt.Sprintf("pg %d: disk %d is in-sync", q.Group, q.Disk), err
 	})
-	l.kickBackground()
+	l.wakeups.Placement.Notify()
 	return &wire.Empty{}, err
 }
 
 func (l *lead) reportDisk(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.ReportDisk)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
@@ -443,7 +413,7 @@ func (l *lead) loseServers() {
 		return
 	}
 	l.m.log.Warn("marking chunkservers as down because they are unresponsive or have exited", "nodes", fmt.Sprint(lost))
-	err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+	err := l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		if err := l.addLosses(tx, event.Cluster, wire.EventNode, "is down", causes); err != nil {
 			return "", err
 		}
@@ -452,14 +422,14 @@ func (l *lead) loseServers() {
 				return "", err
 			}
 		}
-		return fmt.Sprintf("nodes down: %v", lost), placement.NodesDown(tx, now, lost)
+		return fmt.Sprintf("nodes down: %v", lost), placement.NodesDown(tx, env.Now, lost)
 	})
-	l.logged("cannot mark unresponsive chunkservers as down", err)
+	l.info.LogFailure("cannot mark unresponsive chunkservers as down", err)
 	if err != nil {
 		return // again at the next tick
 	}
 	l.forgetServers(lost)
-	l.kickBackground()
+	l.wakeups.Placement.Notify()
 }
 
 // forgetServers drops chunkservers that are out of service, and keeps what

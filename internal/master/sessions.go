@@ -147,7 +147,7 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 	s.renewed = l.m.clk.Now()
 	return &wire.SessionOpenReply{
 		Session: s.id, LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),
-		Term: l.term, Cluster: l.m.cfg.Cluster, History: l.history, Ticket: l.freshTicket(s),
+		Term: l.term, Cluster: l.m.cfg.Cluster, History: l.info.History, Ticket: l.freshTicket(s),
 	}, nil
 }
 
@@ -171,9 +171,9 @@ func (l *lead) freshTicket(s *clientSession) []byte {
 			return nil // with the next renewal, then
 		}
 	}
-	s.ticket, s.expires = l.m.clk.Now(), l.opTime()+int64(TicketTime)
+	s.ticket, s.expires = l.m.clk.Now(), l.OperationTime()+int64(TicketTime)
 	return rpc.SignTicket(secret, &wire.Ticket{
-		Cluster: l.m.cfg.Cluster, History: l.history, Session: s.id, Incarnation: s.incarnation,
+		Cluster: l.m.cfg.Cluster, History: l.info.History, Session: s.id, Incarnation: s.incarnation,
 		Expires: s.expires,
 	})
 }
@@ -186,7 +186,7 @@ func (l *lead) renew(s *clientSession) *wire.SessionRenewReply {
 	s.renewed = l.m.clk.Now()
 	reply := &wire.SessionRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, NeedHello: !s.hello}
 	// The time of day may have jumped.
-	if s.ticket == 0 || s.renewed.Sub(s.ticket) >= TicketTime/2 || s.expires-l.opTime() < int64(TicketTime/2) {
+	if s.ticket == 0 || s.renewed.Sub(s.ticket) >= TicketTime/2 || s.expires-l.OperationTime() < int64(TicketTime/2) {
 		reply.Ticket = l.freshTicket(s)
 	}
 	return reply
@@ -232,8 +232,8 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 	s.release = r.Peer.Build.String()
 	l.opens.told(s.id, q.Opens)
 	l.leases.Told(s.id, q.Leases)
-	l.kickBackground()
-	l.kickReaping()
+	l.wakeups.Placement.Notify()
+	l.wakeups.Closed.Notify()
 	return l.renew(s), nil
 }
 
@@ -245,10 +245,10 @@ func (l *lead) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, 
 			s.losing, s.mayReturn = true, false
 		}
 		l.sessMu.Unlock()
-		l.deathProven() // so that it is lost at once
+		l.wakeups.Failure.Notify() // so that it is lost at once
 		return &wire.Empty{}, nil
 	}
-	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "session closed", session.Close(tx, q.Session)
 	})
 	if err != nil {
@@ -266,20 +266,20 @@ func (l *lead) forgetSession(id ashlar.SessionID) {
 	l.sessMu.Unlock()
 	l.opens.end(id)
 	l.leases.End(id)
-	l.wanted.Left(id, 0)
-	l.kickBackground()
-	l.kickReaping()
+	l.features.nfs.SessionEnded(id)
+	l.wakeups.Placement.Notify()
+	l.wakeups.Closed.Notify()
 }
 
 // longPast returns the operation time of a moment that lies back for the dead
 // threshold, which is above the lease; false if this leader has seen none. Only
-// the background goroutine calls it.
+// sweepSessions calls it.
 func (l *lead) longPast() (at int64, ok bool) {
 	type moment = struct {
 		clock clock.Time
 		op    int64
 	}
-	now := moment{l.m.clk.Now(), l.opTime()}
+	now := moment{l.m.clk.Now(), l.OperationTime()}
 	if n := len(l.past); n == 0 || now.clock.Sub(l.past[n-1].clock) >= l.m.cfg.Dead/4 {
 		l.past = append(l.past, now)
 	}
@@ -318,7 +318,7 @@ func (l *lead) loseSilent() {
 		return
 	}
 	revisions := make([]uint64, len(lost))
-	err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+	err := l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		for _, id := range lost {
 			l.locks.end(id)
 		}
@@ -339,7 +339,7 @@ func (l *lead) loseSilent() {
 			return "", err
 		}
 		for i, id := range lost {
-			rev, err := session.Lose(tx, id, now+int64(TicketTime))
+			rev, err := session.Lose(tx, id, env.Now+int64(TicketTime))
 			if err != nil {
 				return "", err
 			}
@@ -388,7 +388,7 @@ func (l *lead) finishFences() {
 	}
 	// The nodes are looked at after the fences: one that registered before a
 	// fence was logged has to acknowledge it.
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return
 	}
@@ -403,12 +403,12 @@ func (l *lead) finishFences() {
 			continue
 		}
 		if err := l.retainOrphans(id); err != nil {
-			l.logged("cannot retain the deleted files that an expired session had open", err)
+			l.info.LogFailure("cannot retain the deleted files that an expired session had open", err)
 			if !errors.Is(err, ashlar.Corrupt) { // a damaged record must not keep the locks for ever
 				return
 			}
 		}
-		err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			return "session fenced", session.FenceDone(tx, id)
 		})
 		if err != nil {
@@ -420,27 +420,24 @@ func (l *lead) finishFences() {
 	}
 }
 
-// sweep removes sessions that have ended. Tickets are judged by chunkservers,
+// sweepSessions removes sessions that have ended. Tickets are judged by chunkservers,
 // by the masters' time as of their last renewal: when that has jumped they know
 // of it only after the next. So a fence is dropped when the expiry of its
 // session's last ticket has been over for the dead threshold: whoever has a
 // lease then has renewed since, and refuses the ticket (I-7).
-func (l *lead) sweep() {
+func (l *lead) sweepSessions(ctx context.Context) (bool, error) {
 	until, ok := l.longPast()
 	l.sessMu.Lock()
 	ok = ok && len(l.ended) == 0 // what they hold goes first
 	l.sessMu.Unlock()
 	if !ok {
-		return
+		return false, nil
 	}
 	const limit = 512
-	for more := true; more && l.ctx.Err() == nil; {
-		err := l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
-			more, err = session.Sweep(tx, min(now, until), limit)
-			return "sessions swept", err
-		})
-		if err != nil {
-			return
-		}
-	}
+	var more bool
+	err := l.Change(ctx, func(tx meta.Tx, env *meta.Env) (note string, err error) {
+		more, err = session.Sweep(tx, min(env.Now, until), limit)
+		return "sessions swept", err
+	})
+	return err == nil && more, err
 }

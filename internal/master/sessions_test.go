@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -207,13 +208,13 @@ func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
 			s1.snapshot(func() { ok = len(s1.watched.Rules) == 1 && s1.watched.Rules[0].Copies == 2 })
 			return ok
 		})
-		if s := c.status(); s.Health != healthy {
+		if s := c.status(); s.Health != placement.StateOK {
 			t.Fatalf("health %q, problems %+v", s.Health, s.Problems)
 		}
 		s2.stop()
 		eventually(t, "it says so", func() bool {
 			s := c.status()
-			return s.Health == unavailable && s.Groups[0].State == readOnly && strings.Contains(s.Problems[0].What, "accept no writes")
+			return s.Health == unavailable && s.Groups[0].State == placement.StateReadOnly && strings.Contains(s.Problems[0].What, "accept no writes")
 		})
 	})
 }
@@ -429,7 +430,7 @@ func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
 		c.start(c.peers[0])
 		c.do(conn, &wire.GetAttr{Inode: dir}, &wire.Entry{}) // which comes after its hello
 		l := c.leader().master.lead.Load()
-		l.reapOrphans()
+		c.reapOrphans()
 		e := ask(l)
 		c.do(conn, &wire.GetAttr{Inode: e.Attr.Inode}, e)
 	})
@@ -463,12 +464,12 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 		opens := &stalledOpens{OpenTable: &l.opens, until: t.Context().Done()}
 		synctest.Wait()
 		l.inEvaluator(func() { l.leasing.Opens = opens })
-		l.kickReaping()
+		l.wakeups.Closed.Notify()
 		eventually(t, "the removal of orphans is stalled", opens.stalled.Load)
 		l.sessMu.Lock()
 		l.sessions[lost].losing = true
 		l.sessMu.Unlock()
-		l.deathProven()
+		l.wakeups.Failure.Notify()
 		eventually(t, "it is fenced", func() bool {
 			s, err := session.Get(&readTx{store: l.m.store}, lost)
 			return err == nil && s != nil && s.State == session.Fenced

@@ -57,8 +57,11 @@ func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the new leader has compared the reports", func() bool { return l.slow.latest.Load() != nil })
-		if got := l.slow.current().findings; len(got) != 1 || got[0].Node != "s2" {
+		facts, err := l.statusFacts(c.ctx(), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := facts.Latencies.Findings; len(got) != 1 || got[0].Node != "s2" {
 			t.Fatalf("the new leader begins with the findings %+v", got)
 		}
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -102,32 +103,13 @@ func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
 		c, _, v := snapshotCluster(t)
 		copier := c.dial("copier")
 		c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})
-		l := c.leader().master.lead.Load()
-		id, _, err := l.beginSnapshot(c.ctx(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1})
-		if id == 0 || err != nil {
-			t.Fatal(id, err)
-		}
+		c.change(func(tx meta.Tx, env *meta.Env) error {
+			_, err := namespace.BeginSnapshot(tx, env.Timestamp(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1})
+			return err
+		})
 		if err := copier.Close(c.ctx(), true); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitNoSnapshots(v.ID)
-	})
-}
-
-// I-14: the cleanup finds a pending snapshot, which is completed before the cleanup reads its record or acts.
-func TestTheCleanupKeepsASnapshotThatWasCompletedMeanwhile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, admin, v := snapshotCluster(t)
-		var s wire.VolumeSnapshot
-		c.do(admin, &wire.CreateSnapshot{Volume: v.ID}, &s)
-		for _, seen := range []namespace.SnapshotPhase{namespace.SnapshotPending, namespace.SnapshotReady} {
-			if err := c.leader().master.lead.Load().abandonIfUnused(&namespace.Snapshot{Volume: v.ID, VolumeSnapshot: s, Phase: seen}); err != nil {
-				t.Fatal(err)
-			}
-			var list wire.SnapshotList
-			if c.do(admin, &wire.ListSnapshots{Volume: v.ID}, &list); len(list.List) != 1 {
-				t.Fatalf("the cleanup saw phase %v and deleted an acknowledged snapshot", seen)
-			}
-		}
 	})
 }

@@ -3,72 +3,26 @@ package master
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/document"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/status"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Severities of a Risk and states of a group, worst first.
-const (
-	unavailable = placement.StateUnavailable
-	readOnly    = placement.StateReadOnly
-	atRisk      = placement.StateAtRisk
-	degraded    = placement.StateDegraded
-	warning     = "warning"
-	healthy     = placement.StateOK
-	moving      = placement.StateMoving
-)
-
-var severities = []string{unavailable, atRisk, degraded, warning}
-
-// deletingShown is up to how many layers under deletion are counted.
-const deletingShown = 10000
-
-// report is a status being made, from one view.
-type report struct {
-	l    *lead
-	v    *placement.View
-	now  int64
-	s    *wire.Status
-	cons consensus.Status
-	// stopped says of silent masters whose nodes answer why they are none for now.
-	stopped map[uint64]string
-	// reported are the problems that masters report about themselves.
-	reported map[uint64][]wire.Risk
-	refused  map[string][]refusedDisk // by node
-
-	// As of the report, from the chunkservers' renewals.
-	silent   map[ashlar.NodeID]time.Duration
-	hearing  map[ashlar.NodeID]hearing
-	disks    map[wire.UUID]figures
-	progress map[seat]wire.SyncProgress
-	speed    float64       // of all repair, bytes a second
-	left     uint64        // to be copied, where repair is not paused
-	done     time.Duration // until that is, 0 if it can not be told
-}
-
-// wholeStatus is the page that answers GetStatus.
-var wholeStatus = &wire.GetStatusPage{Limit: placement.GroupsMax}
-
-// boundedPage returns a request for no more groups than a page may have.
-func boundedPage(q *wire.GetStatusPage) *wire.GetStatusPage {
-	return &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
-}
+// This file collects the core's facts for package status.
 
 // serveStatus serves wire.GetStatus and wire.GetStatusPage.
 func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	page := wholeStatus
+	page := &wire.GetStatusPage{Limit: placement.GroupsMax}
 	if q, ok := r.Msg.(*wire.GetStatusPage); ok {
-		page = boundedPage(q)
+		page = &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
 	}
 	reply, err := l.getStatus(ctx, page)
 	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {
@@ -78,230 +32,139 @@ func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, e
 }
 
 func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage) (wire.Message, error) {
-	s, err := l.status(ctx, page)
+	f, err := l.statusFacts(ctx, page.After == 0)
 	if err != nil {
-		return nil, err
-	}
-	if err := l.confirm(ctx); err != nil {
 		return nil, err
 	}
 	out := new(wire.StatusReply)
-	return out, out.Set(s)
+	return out, out.Set(status.Report(f, page))
 }
 
-// status reports the state of the cluster, what is at risk first.
-func (l *lead) status(ctx context.Context, page *wire.GetStatusPage) (*wire.Status, error) {
-	v, err := l.current()
+// explain serves wire.Explain.
+func (l *lead) explain(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	f, err := l.statusFacts(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	cons, err := l.m.node.Load().Status(ctx)
+	e, err := status.Explain(f, r.Msg.(*wire.Explain))
 	if err != nil {
 		return nil, err
 	}
-	r := &report{l: l, v: v, now: l.opTime(), cons: cons, s: &wire.Status{
-		Cluster: l.m.cfg.Cluster.String(), History: uint32(l.history), Leader: l.m.cfg.Name,
-		Term: l.term, Committed: cons.Commit, Redundant: true, Problems: []wire.Risk{},
-	}}
-	if page.After != 0 {
-		r.gather()
-		return &wire.Status{Groups: r.groupPage(page)}, nil
+	out := new(wire.ExplainReply)
+	return out, out.Set(e)
+}
+
+// statusFacts collects the facts about placement. If all is set, it also asks the other masters and the features.
+func (l *lead) statusFacts(ctx context.Context, all bool) (f *status.Facts, err error) {
+	f = &status.Facts{
+		Cluster: l.m.cfg.Cluster, History: l.info.History, Leader: l.m.cfg.Name, Term: l.term, Dead: l.m.cfg.Dead,
+		Refused: l.refusedDisks(), FailingTasks: l.tasks.Failing(),
 	}
-	r.askMasters(ctx)
-	r.gather()
-	r.s.Groups = r.groupPage(page)
-	r.masters()
-	r.nodes()
-	r.diskList()
-	r.refusals()
-	l.logged("cannot read the drives of the disks", l.view(r.drives)) // the status is valid without them
-	r.pools()
-	r.capacity()
-	r.repair()
-	r.groups()
-	if err := r.domains(ctx); err != nil {
+	if f.Placement, err = l.Placement(); err != nil {
 		return nil, err
 	}
-	r.slowness()
-	for _, add := range []func(meta.Tx) error{r.volumes, r.scrubs, r.metadataBackups, r.upgrade} {
-		if err := l.view(add); err != nil {
-			return nil, err
+	if f.Raft, err = l.Masters(ctx); err != nil {
+		return nil, err
+	}
+	if all {
+		l.askMasters(ctx, f) // this may wait, so the other facts are collected afterwards
+	}
+	f.Now, f.ClusterTime, f.Reports = l.OperationTime(), l.m.clusterTime(), l.Facts(f.Placement)
+	l.sessionFacts(f)
+	for _, feature := range l.features.all {
+		if all && feature.Status != nil {
+			if err := l.Read(func(tx meta.Tx) error { return feature.Status(tx, f) }); err != nil {
+				return nil, err
+			}
 		}
 	}
-	r.sessions()
-	r.finish()
-	return r.s, nil
+	return f, l.Confirm(ctx)
+}
+
+// sessionFacts collects the sessions of clients, and the last reports of the chunkservers.
+func (l *lead) sessionFacts(f *status.Facts) {
+	f.Chunkservers, f.Disks = map[ashlar.NodeID]status.Chunkserver{}, map[wire.UUID]status.Disk{}
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	now := l.m.clk.Now()
+	for id, d := range l.figures {
+		f.Disks[id] = status.Disk{DiskInfo: d.DiskInfo, Age: now.Sub(d.at)}
+	}
+	for node, s := range l.servers {
+		f.Chunkservers[node] = status.Chunkserver{
+			Silent: now.Sub(s.renewed), NeverRenewed: s.conn == nil, Disconnected: s.conn != nil && !s.heard(), ClockAhead: s.ahead,
+			DataDir: s.room, Progress: s.progress, Synced: s.synced, Speed: s.speed.Clone(), SyncTail: s.end,
+		}
+		for id, d := range s.disks {
+			f.Disks[id] = status.Disk{DiskInfo: d, Age: now.Sub(s.renewed), Space: s.space[id], Catalog: s.catalogs[id]}
+		}
+	}
+	for id, s := range l.sessions {
+		f.Sessions = append(f.Sessions, status.Session{Fencing: s.losing, SessionState: wire.SessionState{
+			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id), Release: s.release,
+		}})
+	}
 }
 
 // stoppedAsk is how long the other masters have to report on themselves.
 const stoppedAsk = 300 * time.Millisecond
 
-// askMasters asks all masters for their problems, and inactive masters why they have stopped.
-func (r *report) askMasters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, stoppedAsk)
-	defer cancel()
-	m := r.l.m
-	type answer struct {
-		problems []wire.Risk
-		stopped  string
-	}
-	answers := askEach(ctx, r.cons.Members, func(ctx context.Context, mem consensus.MemberStatus) (a answer) {
-		if mem.ID == r.cons.ID {
-			return answer{problems: m.problems()}
+// askMasters collects the problems, racks and clocks of all masters.
+func (l *lead) askMasters(ctx context.Context, f *status.Facts) {
+	m := l.m
+	needsRacks := slices.ContainsFunc(f.Placement.Pools, func(p *placement.Pool) bool { return p.Domain == ashlar.DomainRack })
+	answers := parallel.Map(ctx, stoppedAsk, f.Raft.Members, func(ctx context.Context, mem consensus.MemberStatus) (a status.Master) {
+		if needsRacks {
+			a.Rack = l.rackOf(ctx, f, mem)
 		}
-		addr := m.trans.addr(mem.ID)
-		if st := m.cfg.masterState(ctx, addr); st != nil {
-			a.problems = st.Problems
+		if mem.ID == f.Raft.ID {
+			a.Problems = m.problems()
+			return a
 		}
-		if !mem.Active && len(a.problems) == 0 {
-			if err := m.cfg.RPC.Call(ctx, addr, &wire.FindLeader{}, &wire.FindLeaderReply{}); ashlar.KindOf(err) == ashlar.NotReady {
-				a.stopped = err.Error()
+		if st := m.cfg.masterState(ctx, mem.Addr); st != nil {
+			a.Problems = st.Problems
+		}
+		// A node whose master role has stopped gives the reason in its errors.
+		if !mem.Active && len(a.Problems) == 0 {
+			if err := l.Call(ctx, mem.Addr, &wire.FindLeader{}, &wire.FindLeaderReply{}); ashlar.KindOf(err) == ashlar.NotReady {
+				a.Stopped = err.Error()
 			}
 		}
 		return a
 	})
-	r.stopped, r.reported = map[uint64]string{}, map[uint64][]wire.Risk{}
-	for i, mem := range r.cons.Members {
-		r.stopped[mem.ID], r.reported[mem.ID] = answers[i].stopped, answers[i].problems
+	f.Masters = map[uint64]status.Master{}
+	for i, mem := range f.Raft.Members {
+		f.Masters[mem.ID] = answers[i]
+	}
+	cluster := m.clusterTime()
+	f.Clocks = []status.Clock{{Node: m.cfg.Name, Ahead: time.Duration(m.clk.Wall() - cluster)}}
+	for _, s := range m.clocks.others() {
+		f.Clocks = append(f.Clocks, status.Clock{Node: s.name, Ahead: time.Duration(s.wallAt(m.clk.Now()) - cluster)})
 	}
 }
 
-// topic is what a Risk is about.
-type topic struct{ kind, subject, node string }
-
-func ofNode(kind, name string) topic { return topic{kind, name, name} }
-
-func ofDisk(kind string, d *wire.DiskStatus) topic { return topic{kind, fmt.Sprint(d.ID), d.Node} }
-
-func (r *report) risk(t topic, severity, what, next string) {
-	r.s.Problems = append(r.s.Problems, wire.Risk{Severity: severity, What: what, Next: next, Kind: t.kind, Subject: t.subject, Node: t.node})
+// rackOf returns the rack of a master, or "" if it has none. A master that does not
+// answer is in the rack that it last named.
+func (l *lead) rackOf(ctx context.Context, f *status.Facts, m consensus.MemberStatus) string {
+	if n := f.Placement.Nodes[f.Placement.NodeByName(m.Name)]; n != nil && n.Up {
+		return n.Rack
+	}
+	if m.ID == f.Raft.ID {
+		return l.m.cfg.Rack
+	}
+	var reply wire.RackReply
+	if m.Active && l.m.cfg.RPC.Call(ctx, l.m.trans.addr(m.ID), &wire.GetRack{}, &reply) == nil {
+		l.racks.Store(m.ID, reply.Rack)
+	}
+	known, _ := l.racks.Load(m.ID)
+	rack, _ := known.(string)
+	return rack
 }
 
-func (r *report) masters() {
-	r.masterClocks()
-	voters, alive := 0, 0
-	for _, m := range r.cons.Members {
-		self := m.ID == r.cons.ID
-		up := self || m.Active
-		if !m.Learner {
-			voters++
-			if up && !m.Stuck {
-				alive++
-			}
-		}
-		explained := false
-		for _, p := range r.reported[m.ID] {
-			if p.Severity == unavailable {
-				p.Severity = atRisk // this leader serves
-			}
-			r.s.Problems = append(r.s.Problems, p)
-			explained = explained || p.Kind != wire.RiskMasterRepaired
-		}
-		if why := r.stopped[m.ID]; !up && why != "" {
-			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),
-				"the master retries automatically: free some space for its data directory, or repair the disk; "+
-					"on a new disk the master rebuilds itself from the other masters")
-		} else if !up && !explained {
-			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not respond", m.Name),
-				"start the node, or check its network")
-		} else if up && m.Stuck {
-			r.risk(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s responds, but does not store new metadata changes", m.Name),
-				"the master is receiving a full checkpoint, or the disk with its data directory hangs; check the node's kernel log for disk errors")
-		}
-		r.s.Masters = append(r.s.Masters, wire.MasterStatus{
-			ID: m.ID, Name: m.Name, Addr: r.l.m.addrOf(m.Member), Leader: self, Learner: m.Learner, Alive: up, Match: m.Match, Silent: m.Silent.Seconds(),
-		})
+// getRack serves wire.GetRack.
+func (m *Master) getRack(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
 	}
-	switch {
-	case voters > 2 && alive == voters/2+1:
-		r.risk(topic{kind: wire.RiskMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more failure stops the cluster", alive, voters), "start the other masters")
-	case voters == 1:
-		r.risk(topic{kind: wire.RiskMastersCount}, warning, "there is only one master: if it fails, the cluster stops", r.addMastersAdvice("add two more masters", 2))
-	case voters%2 == 0:
-		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1),
-			r.addMastersAdvice("add a master to get an odd number", 1))
-	}
-}
-
-func (r *report) pools() {
-	groups := map[uint32]int{}
-	for _, g := range r.v.Groups {
-		groups[g.Pool]++
-	}
-	for _, p := range r.v.Pools {
-		n := groups[p.ID]
-		if n == 0 && len(r.v.Disks) > 0 {
-			r.risk(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "add disks that have the pool's labels, on enough nodes for its replicas")
-		}
-		r.s.Pools = append(r.s.Pools, wire.PoolStatus{
-			ID: p.ID, Name: p.Name, Replicas: int(p.Replicas), WriteMin: int(p.WriteMin),
-			Domain: p.Domain.String(), Labels: p.Labels, Groups: n, Repair: r.rules(p),
-		})
-		if p.Paused {
-			r.risk(topic{kind: wire.RiskRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: missing replicas are not recreated", p.Name), "to continue the repair: ashlar repair resume "+p.Name)
-		}
-	}
-}
-
-func (r *report) volumes(tx meta.Tx) error {
-	list, err := namespace.Volumes(tx)
-	if err != nil {
-		return err
-	}
-	for _, v := range list {
-		if pool, ok := ashlar.ImagePool(v.Name); ok {
-			r.s.Images = append(r.s.Images, wire.ImagesStatus{
-				Pool: pool, Count: document.Count(tx, ashlar.ImageDocument(pool, "")), Bytes: v.Bytes, Volume: uint32(v.ID),
-			})
-			continue
-		}
-		r.s.Volumes = append(r.s.Volumes, wire.VolumeStatus{
-			ID: uint32(v.ID), Name: v.Name, Root: uint64(v.Root), Pool: v.PoolName, ChunkSize: v.Policy.ChunkSize,
-			StripeWidth: int(v.Policy.StripeWidth), StripeUnit: v.Policy.StripeUnit, Inodes: v.Inodes, Bytes: v.Bytes,
-			Snapshots: namespace.CountSnapshots(tx, v.ID),
-		})
-	}
-	if err := r.trash(tx); err != nil {
-		return err
-	}
-	deletions, err := namespace.Deletions(tx, 0, deletingShown)
-	r.s.Deleting = uint64(len(deletions))
-	r.s.Merging = uint64(namespace.CountMerges(tx, deletingShown))
-	return err
-}
-
-func (r *report) sessions() {
-	l, now := r.l, r.l.m.clk.Now()
-	l.sessMu.Lock()
-	defer l.sessMu.Unlock()
-	for id, s := range l.sessions {
-		r.s.Sessions = append(r.s.Sessions, wire.SessionState{
-			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id), Release: s.release,
-		})
-		if s.losing {
-			r.risk(topic{kind: wire.RiskClientLost, subject: s.name}, warning, fmt.Sprintf("the session of client %s has ended and is being fenced", s.name), "no action is needed: if the client still runs, it reconnects with a new session")
-		}
-	}
-	slices.SortFunc(r.s.Sessions, func(a, b wire.SessionState) int { return int(int64(a.ID) - int64(b.ID)) })
-}
-
-// finish sorts the problems, worst first, and sums them up.
-func (r *report) finish() {
-	rank := func(p wire.Risk) int { return slices.Index(severities, p.Severity) }
-	slices.SortStableFunc(r.s.Problems, func(a, b wire.Risk) int {
-		if d := rank(a) - rank(b); d != 0 {
-			return d
-		}
-		if a.What < b.What {
-			return -1
-		}
-		return 1
-	})
-	r.s.Settled = r.s.Redundant && !slices.ContainsFunc(r.s.Problems, func(p wire.Risk) bool {
-		return p.Severity != warning && !slices.Contains(layoutRisks, p.Kind)
-	})
-	r.s.Health = healthy
-	if len(r.s.Problems) > 0 && r.s.Problems[0].Severity != warning {
-		r.s.Health = r.s.Problems[0].Severity
-	}
+	return &wire.RackReply{Rack: m.cfg.Rack}, nil
 }

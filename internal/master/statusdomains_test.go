@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,7 +26,7 @@ func TestMastersWithoutDisksThatShareARackAreReportedUntilOneMoves(t *testing.T)
 		a.Problem(wire.RiskMastersShareRack, "masters m1, m2 are in rack r1")
 		eventually(t, "the cluster is degraded, with nothing to wait for", func() bool {
 			s := c.status()
-			return s.Health == degraded && s.Settled
+			return s.Health == placement.StateDegraded && s.Settled
 		})
 
 		c.stop("m2")

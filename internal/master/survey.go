@@ -6,15 +6,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -96,12 +97,12 @@ func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
 	if m.store.Applied() < own.Commit && own.Commit >= own.First {
 		return nil, nil // the list of chunkservers is still being replayed
 	}
-	view, err := query(m, placement.Load)
+	view, err := leader.Query(m, placement.Load)
 	if err != nil {
 		return nil, err
 	}
 	absentNodes, enough := s.askChunkservers(ctx, view)
-	err = m.view(func(tx meta.Tx) error {
+	err = m.Read(func(tx meta.Tx) error {
 		if _, inUse := tx.Get(key.Positions()); !inUse {
 			absentNodes, enough = nil, true // the chunkservers are of an earlier release
 		}
@@ -237,7 +238,7 @@ func (s *survey) askChunkservers(ctx context.Context, view *placement.View) (abs
 // newestPosition returns the registered disk with the newest position, or one
 // whose position contradicts this member's history.
 func (s *survey) newestPosition() (newest *behindError, contradicted bool, err error) {
-	err = s.m.view(func(tx meta.Tx) error {
+	err = s.m.Read(func(tx meta.Tx) error {
 		var at consensus.Position
 		for _, addr := range slices.Sorted(maps.Keys(s.disks)) {
 			for _, d := range s.disks[addr].Disks {
@@ -267,20 +268,7 @@ func (s *survey) newestPosition() (newest *behindError, contradicted bool, err e
 // askEach calls ask for all targets at once, with a time limit, and returns the
 // results in the order of the targets.
 func askEach[T, R any](ctx context.Context, targets []T, ask func(context.Context, T) R) []R {
-	return askEachWithin(ctx, joinAsk, targets, ask)
-}
-
-// askEachWithin is askEach with another time limit.
-func askEachWithin[T, R any](ctx context.Context, limit time.Duration, targets []T, ask func(context.Context, T) R) []R {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	out := make([]R, len(targets))
-	var wg sync.WaitGroup
-	for i, t := range targets {
-		wg.Go(func() { out[i] = ask(ctx, t) })
-	}
-	wg.Wait()
-	return out
+	return parallel.Map(ctx, joinAsk, targets, ask)
 }
 
 // masterState asks a master about itself. It returns nil without a response.

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -147,21 +148,11 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 		c.do(conn, &wire.Remove{Parent: dir, Name: "f"}, &wire.Entry{})
 		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 
-		l := c.leader().master.lead.Load()
-		var u unhosted
-		look := func() {
-			u.looked = l.m.clk.Now().Add(-sweepEvery)
-			l.expireTenants(&u)
-			l.reapOrphans()
-		}
-		look()
-		if look(); !there() || f.Attr.Flags&ashlar.Denied == 0 {
+		advance(nfs.LeaseTime - nfs.SweepEvery)
+		if !there() || f.Attr.Flags&ashlar.Denied == 0 {
 			t.Fatal("what a tenant has open is gone, or denies nothing")
 		}
-		for turn, since := range u.since {
-			u.since[turn] = since.Add(-TenantTime)
-		}
-		look()
+		advance(4 * nfs.SweepEvery)
 		ended(t, "the waiter", waiting)
 		var left wire.TenantList
 		c.do(conn, &wire.ListTenants{Count: true}, &left)

@@ -7,10 +7,12 @@ import (
 	"math/rand/v2"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -118,10 +120,7 @@ func knowsDisk(tx meta.Tx, d *wire.DiskPosition) bool {
 
 // checkPositions serves wire.CheckPositions.
 func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
-	ready, err := query(l, func(tx meta.Tx) (bool, error) {
+	ready, err := leader.Query(l, func(tx meta.Tx) (bool, error) {
 		_, inUse := tx.Get(key.Positions())
 		_, begun := tx.Get(key.Term(l.term))
 		return inUse && begun, nil
@@ -130,7 +129,7 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 		return nil, err
 	}
 	if !ready { // the term's first proposal may have been dropped
-		err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+		err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			key.StoreNumber(tx, key.Positions(), uint64(1))
 			return "disks record positions", l.beginTerm(tx)
 		})
@@ -143,7 +142,7 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	var behind *behindError
 	var missed error // of a disk that missed a restore
 	registered := false
-	err = l.view(func(tx meta.Tx) error {
+	err = l.Read(func(tx meta.Tx) error {
 		for _, d := range q.Disks {
 			foreign, err := isForeign(tx, d.Position, now.Index)
 			if err != nil {
@@ -158,7 +157,7 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 			}
 			if absent {
 				missed = ashlar.E("check disks", ashlar.Fenced, d.Path, errors.New(
-					"the disk was missing when the metadata was restored, and may have newer data than the cluster; see "+missedRestorePage))
+					"the disk was missing when the metadata was restored, and may have newer data than the cluster; see "+status.MissedRestorePage))
 			}
 			if before {
 				continue
@@ -172,7 +171,7 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	if err != nil {
 		return nil, err
 	}
-	if err := l.confirm(ctx); err != nil { // a deposed leader is behind, too
+	if err := l.Confirm(ctx); err != nil { // a deposed leader is behind, too
 		return nil, err
 	}
 	switch {

@@ -37,7 +37,7 @@ func TestOperationTimeNeverGoesBackAndTimestampsDoAfterALargeCorrection(t *testi
 			clk.at.Store(1)
 			l := &lead{m: &Master{clk: clk}}
 			l.now, l.nowAt = clk.Wall()+int64(c.lead), clk.Now()
-			first := l.opTime()
+			first := l.OperationTime()
 			clk.at.Add(int64(20 * time.Second))
 			now, ahead := l.times()
 			if got := time.Duration(now - first); got != c.passes || (ahead != 0) != c.split || !clocksAgree(now-ahead, clk.Wall()) {
@@ -95,13 +95,13 @@ func TestWhatIsDroppedByTimeIsDroppedAfterEverybodyKnowsTheTime(t *testing.T) {
 		if _, ok := l.longPast(); ok {
 			t.Fatal("a leader that is new knows what time it was")
 		}
-		before := l.opTime()
+		before := l.OperationTime()
 		for range 10 {
 			clk.at.Add(int64(time.Second))
 			l.longPast()
 		}
 		clk.off.Store(int64(time.Hour))
-		jumped := l.opTime()
+		jumped := l.OperationTime()
 		for range 3 { // 3 s: somebody may not have renewed since
 			if at, ok := l.longPast(); !ok || at-before > int64(time.Minute) {
 				t.Fatalf("%v after the start it counts as long past what came with the jump", time.Duration(at-before))

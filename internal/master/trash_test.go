@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -23,7 +22,7 @@ type trashCluster struct {
 	volume wire.VolumeReply
 }
 
-func newTrashCluster(t *testing.T, conf TrashConfig) *trashCluster {
+func newTrashCluster(t *testing.T, conf trash.Config) *trashCluster {
 	c := &trashCluster{cluster: newCluster(t, 1, func(c *Config) { c.Trash, c.Tick = conf, 20*time.Millisecond })}
 	c.startAll()
 	c.server, c.conn = c.fakeServer("n1", 1, 1), c.dial("client")
@@ -59,7 +58,7 @@ func (c *trashCluster) wantEvent(cause string) {
 
 func TestTheTrashCountsAsFreeSpaceAndGivesWayToAFillingPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrashCluster(t, TrashConfig{})
+		c := newTrashCluster(t, trash.Config{})
 		c.server.setFree(30 << 30)
 		c.deleteFiles(4, 10<<30)
 		eventually(t, "df includes the trash", func() bool {
@@ -77,54 +76,9 @@ func TestTheTrashCountsAsFreeSpaceAndGivesWayToAFillingPool(t *testing.T) {
 
 func TestTheOldestEntriesGiveWayBeyondTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrashCluster(t, TrashConfig{Entries: 2})
+		c := newTrashCluster(t, trash.Config{Entries: 2})
 		c.deleteFiles(5, 0)
 		eventually(t, "the newest entries remain", func() bool { return slices.Equal(c.paths(), []string{"/4", "/3"}) })
 		c.wantEvent("limited to 2 entries")
-	})
-}
-
-func TestRetentionEndsByTheTrashClockAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTrashCluster(t, TrashConfig{})
-		l := c.leader().master.lead.Load()
-		change := func(f func(meta.Tx) error) {
-			if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", f(tx) }); err != nil {
-				t.Fatal(err)
-			}
-		}
-		// To the leader, a deletion in 1970 looks like a jump of its clock.
-		c.do(c.conn, &wire.Make{Parent: c.volume.Root, Name: "f", Type: ashlar.TypeFile}, &wire.Entry{})
-		change(func(tx meta.Tx) error {
-			call := &namespace.Call{Cred: &root, Body: &wire.Remove{Parent: c.volume.Root, Name: "f"}}
-			_, _, _, err := namespace.Evaluate(tx, &namespace.Env{Now: 1, Opens: l.leasing.OpenFiles()}, call)
-			return err
-		})
-		k := &trashKeeper{l: l, counted: l.m.clk.Now(), pools: map[uint32]*shortage{}}
-		if _, err := k.look(); err != nil || len(c.paths()) != 1 {
-			t.Fatalf("the trash has %v: %v", c.paths(), err)
-		}
-		change(func(tx meta.Tx) error {
-			namespace.SetTrashClock(tx, int64(TrashRetentionDefault+time.Hour))
-			return nil
-		})
-		eventually(t, "the entry expires", func() bool { return len(c.paths()) == 0 })
-	})
-}
-
-func TestTheTrashDoesNotGiveWayForAReasonThatHasPassed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTrashCluster(t, TrashConfig{})
-		c.deleteFiles(3, 1)
-		k := &trashKeeper{l: c.leader().master.lead.Load(), reports: map[string]*purgeReport{}}
-		v, err := k.l.current()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, why := range []purgeReason{overLimit(2), k.shortOfSpace(v, v.Pools[0])} {
-			if _, _, err := k.purgeOldest(0, namespace.Purge{Entries: 3}, why); err != nil || len(c.paths()) != 2 {
-				t.Errorf("%s: the trash has %v, want two entries: %v", why.text, c.paths(), err)
-			}
-		}
 	})
 }

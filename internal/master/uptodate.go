@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -23,9 +25,10 @@ const cleanWait = 2500 * time.Millisecond
 
 // promotions is the leader's state for replacing in-sync members that do not serve.
 type promotions struct {
-	mu       sync.Mutex
-	checking map[ashlar.NodeID]bool // nodes whose candidates are being checked
-	unclean  map[wire.UUID]uncleanDisk
+	checks leader.Workers[ashlar.NodeID]
+
+	mu      sync.Mutex
+	unclean map[wire.UUID]uncleanDisk
 }
 
 // uncleanDisk is a disk that may have lost writes, by its chunkserver's own report.
@@ -38,15 +41,12 @@ type uncleanDisk struct {
 
 // reportChange serves wire.ReportChange.
 func (l *lead) reportChange(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
 	q := r.Msg.(*wire.ReportChange)
-	node, err := l.reporter(q.Session)
+	node, err := l.Chunkserver(q.Session)
 	if err != nil {
 		return nil, err
 	}
-	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	return &wire.Empty{}, l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return fmt.Sprintf("pg %d is changed in epoch %d", q.Group, q.Epoch), placement.Changed(tx, node, q.Group, q.Epoch)
 	})
 }
@@ -54,10 +54,10 @@ func (l *lead) reportChange(ctx context.Context, r *rpc.Request) (wire.Message, 
 // trackChanges serves wire.TrackChanges.
 func (l *lead) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.TrackChanges)
-	if err := nodeOnly(r); err != nil || q.Incarnation == 0 {
-		return &wire.Empty{}, err
+	if q.Incarnation == 0 {
+		return &wire.Empty{}, nil
 	}
-	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "a chunkserver reports changes", placement.Track(tx, q.Node, q.Incarnation)
 	})
 	if err == nil && len(q.Unclean) > 0 {
@@ -69,7 +69,7 @@ func (l *lead) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, 
 // awaitCleanReplicas delays a node with unclean disks for a bounded time, so that
 // replicas that lost nothing become the source of the catch-up.
 func (l *lead) awaitCleanReplicas(ctx context.Context, q *wire.TrackChanges) error {
-	v, err := l.current()
+	v, err := l.Placement()
 	if err != nil {
 		return err
 	}
@@ -82,8 +82,8 @@ func (l *lead) awaitCleanReplicas(ctx context.Context, q *wire.TrackChanges) err
 	wait := l.m.cfg.Dead + cleanWait
 	deadline := l.promotions.noteUnclean(q.Unclean, before, l.m.clk.Now()).Add(wait)
 	for now := l.m.clk.Now(); now.Before(deadline); now = l.m.clk.Now() {
-		_, moved := l.m.revision()
-		if v, err = l.current(); err != nil {
+		moved := l.PlacementChanged()
+		if v, err = l.Placement(); err != nil {
 			return err
 		}
 		// An old report says nothing: that disk was caught up long ago.
@@ -91,7 +91,7 @@ func (l *lead) awaitCleanReplicas(ctx context.Context, q *wire.TrackChanges) err
 		if !slices.ContainsFunc(q.Unclean, func(d wire.UUID) bool { return v.AwaitsCleanReplica(d, l.isHeard, unclean) }) {
 			break
 		}
-		if err := l.await(ctx, moved, restartLook); err != nil {
+		if err := l.Wait(ctx, moved, restartLook); err != nil {
 			return err
 		}
 	}
@@ -130,47 +130,24 @@ func (l *lead) isHeard(id ashlar.NodeID) bool {
 	return s != nil && s.heard()
 }
 
-// drivePromotions starts to replace in-sync members that do not serve by members that
-// are up to date. Its caller repeats it.
-func (l *lead) drivePromotions() {
-	v, err := l.current()
+// startPromotions starts to replace unavailable in-sync replicas with replicas that have missed no write.
+func (l *lead) startPromotions(context.Context) error {
+	v, err := l.Placement()
 	if err != nil {
-		return
+		return err
 	}
 	candidates := v.Candidates()
-	for _, id := range slices.Sorted(maps.Keys(candidates)) { // a simulation repeats
-		if l.promotions.begin(id) {
-			l.spawn(func() { defer l.promotions.end(id); l.promote(v.Nodes[id], candidates[id]) })
-		}
+	for _, id := range slices.Sorted(maps.Keys(candidates)) { // in a fixed order, for the simulation
+		err = cmp.Or(err, l.promotions.checks.Start(l, id, func() error { return l.promote(v.Nodes[id], candidates[id]) }))
 	}
-}
-
-func (p *promotions) begin(id ashlar.NodeID) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.checking[id] {
-		return false
-	}
-	if p.checking == nil {
-		p.checking = map[ashlar.NodeID]bool{}
-	}
-	p.checking[id] = true
-	return true
-}
-
-func (p *promotions) end(id ashlar.NodeID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.checking, id)
+	return err
 }
 
 // promote promotes those candidates of one node that the node confirms.
-func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) {
+func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) error {
 	var confirmed []wire.CheckReplica
 	for _, q := range candidates {
-		ctx, cancel := context.WithTimeout(l.ctx, driveCall)
-		err := l.m.cfg.RPC.Call(ctx, n.Addr, &q, &wire.Empty{})
-		cancel()
+		err := leader.CallNode(l.ctx, l, n.Addr, &q, &wire.Empty{})
 		if err == nil {
 			confirmed = append(confirmed, q)
 			continue
@@ -181,10 +158,10 @@ func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) {
 		}
 	}
 	if len(confirmed) == 0 {
-		return
+		return nil
 	}
 	l.m.log.Warn("promoting replicas that missed no write, because no in-sync replica is reachable", "peer", n.Name, "groups", len(confirmed))
-	l.logged("cannot promote up-to-date replicas", l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
-		return fmt.Sprintf("up-to-date replicas on node %s are promoted", n.Name), placement.Promote(tx, now, confirmed)
-	}))
+	return l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		return fmt.Sprintf("up-to-date replicas on node %s are promoted", n.Name), placement.Promote(tx, env.Now, confirmed)
+	})
 }

@@ -38,7 +38,7 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
 		s1.stop()
 		eventually(t, "s1 left the in-sync sets", func() bool {
-			v, err := c.leader().master.lead.Load().current()
+			v, err := c.leader().master.lead.Load().Placement()
 			return err == nil && !v.Serves(1)
 		})
 		written := wire.ReportChange{Session: s2.reg.Session, Group: 1, Epoch: ashlar.Epoch(c.status().Groups[0].Epoch)}

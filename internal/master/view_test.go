@@ -26,8 +26,11 @@ type distinctRead struct {
 	kind  key.Kind // not the whole key, because a retry may allocate a new ID
 }
 
-func (f *readFaults) install(c *Config) {
-	c.wrapReader = func(r reader) reader { return faultyReader{r, f} }
+func (f *readFaults) install(c *Config) { beforeRead(f.next)(c) }
+
+// beforeRead makes a master call f before each read of its store. An error of f fails the read.
+func beforeRead(f func(k []byte) error) func(*Config) {
+	return func(c *Config) { c.wrapReader = func(r reader) reader { return faultyReader{r, f} } }
 }
 
 // start makes every read fail once more.
@@ -51,18 +54,18 @@ func (f *readFaults) next(k []byte) error {
 
 type faultyReader struct {
 	reader
-	faults *readFaults
+	before func(k []byte) error
 }
 
 func (r faultyReader) Get(k []byte) ([]byte, bool, error) {
-	if err := r.faults.next(k); err != nil {
+	if err := r.before(k); err != nil {
 		return nil, false, err
 	}
 	return r.reader.Get(k)
 }
 
 func (r faultyReader) Scan(lo, hi []byte, reverse bool, fn func(k, v []byte) bool) error {
-	if err := r.faults.next(lo); err != nil {
+	if err := r.before(lo); err != nil {
 		return err
 	}
 	return r.reader.Scan(lo, hi, reverse, fn)
@@ -77,7 +80,7 @@ func TestAFailedReadAbortsItsView(t *testing.T) {
 			"Get":  func(tx meta.Tx) { tx.Get(key.Cluster()) },
 			"Scan": func(tx meta.Tx) { tx.Scan(key.Cluster(), nil, func(_, _ []byte) bool { return false }) },
 		} {
-			err := l.view(func(tx meta.Tx) error {
+			err := l.Read(func(tx meta.Tx) error {
 				read(tx)
 				t.Errorf("%s returned after a failed read", name)
 				return nil

@@ -52,8 +52,8 @@ func (c *viewCache) note(index uint64, ops []kv.Op) {
 	}
 }
 
-// current returns the placement state as committed. Callers must not change it.
-func (l *lead) current() (*placement.View, error) {
+// Placement implements leader.Leader.
+func (l *lead) Placement() (*placement.View, error) {
 	c := &l.views
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +61,7 @@ func (l *lead) current() (*placement.View, error) {
 	if c.view != nil && c.revision >= revision {
 		return c.view, nil
 	}
-	if err := l.view(func(tx meta.Tx) error { return c.refresh(tx, revision) }); err != nil {
+	if err := l.Read(func(tx meta.Tx) error { return c.refresh(tx, revision) }); err != nil {
 		return nil, err
 	}
 	return c.view, nil
@@ -116,11 +116,17 @@ func (c *viewCache) noteMembers(v *placement.View, x viewChange) {
 
 // changedFor returns the log index of the last change that concerns a chunkserver.
 func (l *lead) changedFor(node ashlar.NodeID) (uint64, error) {
-	if _, err := l.current(); err != nil {
+	if _, err := l.Placement(); err != nil {
 		return 0, err
 	}
 	c := &l.views
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return min(c.revision, max(c.allChanged, c.nodeChanged[node])), nil
+}
+
+// PlacementChanged implements leader.Leader.
+func (l *lead) PlacementChanged() <-chan struct{} {
+	_, changed := l.m.revision()
+	return changed
 }

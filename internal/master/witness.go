@@ -168,7 +168,7 @@ func (w *witnesses) prove(p *process) {
 		n.LeaderIsDead(uint64(p.last.Member), p.last.Life)
 	}
 	if l := w.m.lead.Load(); l != nil {
-		l.deathProven()
+		l.wakeups.Failure.Notify()
 	}
 }
 
@@ -207,14 +207,6 @@ func (w *witnesses) close() {
 	w.closed = true
 	w.mu.Unlock()
 	w.wg.Wait()
-}
-
-// deathProven makes the lookout look now.
-func (l *lead) deathProven() {
-	select {
-	case l.proof <- struct{}{}:
-	default:
-	}
 }
 
 // awaitOthers waits, briefly, while other deaths are being proven.

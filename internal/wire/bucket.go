@@ -14,9 +14,9 @@ const (
 )
 
 var (
-	_ = register[CreateBucket]()
-	_ = register[SetBucket]()
-	_ = register[DeleteBucket]()
+	_ = registerChange[CreateBucket]()
+	_ = registerChange[SetBucket]()
+	_ = registerChange[DeleteBucket]()
 	_ = register[ListBuckets]()
 	_ = register[BucketList]()
 	_ = register[DeleteBucketReply]()

@@ -19,13 +19,13 @@ const (
 
 var (
 	_ = register[BucketObject]()
-	_ = register[StageFiles]()
+	_ = registerChange[StageFiles]()
 	_ = register[StagedFiles]()
-	_ = register[PutObject]()
+	_ = registerChange[PutObject]()
 	_ = register[GetObject]()
-	_ = register[DeleteObject]()
-	_ = register[ExpireObject]()
-	_ = register[SetObject]()
+	_ = registerChange[DeleteObject]()
+	_ = registerChange[ExpireObject]()
+	_ = registerChange[SetObject]()
 	_ = register[ListObjects]()
 	_ = register[ObjectPage]()
 )

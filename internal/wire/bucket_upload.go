@@ -14,11 +14,11 @@ const (
 )
 
 var (
-	_ = register[BeginUpload]()
-	_ = register[ClaimPart]()
-	_ = register[CommitPart]()
+	_ = registerChange[BeginUpload]()
+	_ = registerChange[ClaimPart]()
+	_ = registerChange[CommitPart]()
 	_ = register[ListParts]()
-	_ = register[AbortUpload]()
+	_ = registerChange[AbortUpload]()
 	_ = register[Upload]()
 )
 

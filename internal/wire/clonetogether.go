@@ -2,7 +2,7 @@ package wire
 
 const kindCloneTogether Kind = 945
 
-var _ = register[CloneTogether]()
+var _ = registerChange[CloneTogether]()
 
 // CloneTogetherMax is the maximum number of files in a CloneTogether.
 const CloneTogetherMax = 64

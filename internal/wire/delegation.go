@@ -20,11 +20,11 @@ const (
 )
 
 var (
-	_ = register[Delegate]()
+	_ = registerChange[Delegate]()
 	_ = register[RecallDelegations]()
 	_ = register[WatchDelegations]()
 	_ = register[DelegationRecalls]()
-	_ = register[AdoptTenant]()
+	_ = registerChange[AdoptTenant]()
 	_ = register[CountDelegations]()
 	_ = register[DelegationCounts]()
 	_ = register[WatchLock]()

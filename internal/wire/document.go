@@ -9,7 +9,7 @@ const (
 )
 
 var (
-	_ = register[PutDocuments]()
+	_ = registerChange[PutDocuments]()
 	_ = register[DocumentsReply]()
 	_ = register[ListDocuments]()
 	_ = register[DocumentsPage]()

@@ -13,7 +13,7 @@ const (
 var (
 	_ = register[GetImageWriter]()
 	_ = register[ImageWriter]()
-	_ = register[SetImageWriter]()
+	_ = registerChange[SetImageWriter]()
 )
 
 // GetImageWriter reads the writer record of an image's data file. Answer: ImageWriter, which is zero if there is none.

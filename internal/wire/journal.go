@@ -14,9 +14,9 @@ const (
 )
 
 var (
-	_ = register[Journal]()
+	_ = registerChange[Journal]()
 	_ = register[JournalReply]()
-	_ = register[ReserveInodes]()
+	_ = registerChange[ReserveInodes]()
 	_ = register[ReserveInodesReply]()
 	_ = register[RaiseLeases]()
 	_ = register[RaiseLeasesReply]()

@@ -2,7 +2,7 @@ package wire
 
 const kindJournalCommit Kind = 113
 
-var _ = register[JournalCommit]()
+var _ = registerChange[JournalCommit]()
 
 // JournalCommit is a Journal followed by a Commit, in one log entry (since 0.9.0). The journal may
 // only change attributes of the file that is committed. If the leader refuses any part, it applies

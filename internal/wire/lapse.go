@@ -9,7 +9,7 @@ const (
 )
 
 var (
-	_ = register[LapseTenant]()
+	_ = registerChange[LapseTenant]()
 	_ = register[ListLapses]()
 	_ = register[LapseList]()
 )

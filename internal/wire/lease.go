@@ -18,7 +18,7 @@ var (
 	_ = register[LeaseRecalls]()
 	_ = register[ReturnLeases]()
 	_ = register[AcquireLease]()
-	_ = register[Commits]()
+	_ = registerChange[Commits]()
 	_ = register[CommitsReply]()
 	_ = register[WatchRecalls]()
 	_ = register[Recalls]()

@@ -18,12 +18,12 @@ const (
 )
 
 var (
-	_ = register[SetLock]()
+	_ = registerChange[SetLock]()
 	_ = register[LockReply]()
 	_ = register[WaitLock]()
 	_ = register[TestLock]()
 	_ = register[TestLockReply]()
-	_ = register[SetName]()
+	_ = registerChange[SetName]()
 	_ = register[NameReply]()
 	_ = register[WaitName]()
 	_ = register[WatchName]()

@@ -9,9 +9,9 @@ const (
 )
 
 var (
-	_ = register[DelegateLocks]()
+	_ = registerChange[DelegateLocks]()
 	_ = register[DelegatedLocks]()
-	_ = register[ReturnLocks]()
+	_ = registerChange[ReturnLocks]()
 )
 
 // LockDelegate is the owner of the two locks, one of each family, that stand at the masters

@@ -4,7 +4,7 @@ import "github.com/ashlarfs/ashlar"
 
 const kindReclaimLocks Kind = 223
 
-var _ = register[ReclaimLocks]()
+var _ = registerChange[ReclaimLocks]()
 
 // ReclaimLocks asks for the locks of a file that the client held in the expired session From. All
 // are granted if no lock of the file was granted since that session's locks were released;

@@ -178,3 +178,24 @@ func (m *ErrorMessage) Fields(c *Codec) {
 	Text(c, &m.Detail, 4*textMax)
 	Text(c, &m.Leader, textMax)
 }
+
+// changes has the kinds that registerChange has registered.
+var changes = map[Kind]bool{}
+
+// registerChange is register for the body of an [Operation] that changes the metadata.
+func registerChange[T any, P interface {
+	*T
+	Message
+}]() bool {
+	changes[P(new(T)).Kind()] = true
+	return register[T, P]()
+}
+
+// Changes reports whether the body of an operation changes the metadata, and therefore needs a sequence
+// number. Opening and releasing a file change only the leader's memory, so they can be repeated.
+func Changes(m Message) bool {
+	if open, ok := m.(*Open); ok {
+		return open.Truncate
+	}
+	return m != nil && changes[m.Kind()]
+}

@@ -8,7 +8,7 @@ const (
 )
 
 var (
-	_ = register[LabelTenant]()
+	_ = registerChange[LabelTenant]()
 	_ = register[FindHome]()
 )
 

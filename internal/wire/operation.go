@@ -43,11 +43,11 @@ var (
 	_ = register[Entry]()
 	_ = register[Lookup]()
 	_ = register[GetAttr]()
-	_ = register[SetAttr]()
-	_ = register[Make]()
-	_ = register[Link]()
-	_ = register[Remove]()
-	_ = register[Rename]()
+	_ = registerChange[SetAttr]()
+	_ = registerChange[Make]()
+	_ = registerChange[Link]()
+	_ = registerChange[Remove]()
+	_ = registerChange[Rename]()
 	_ = register[Readlink]()
 	_ = register[ReadlinkReply]()
 	_ = register[Readdir]()
@@ -56,22 +56,22 @@ var (
 	_ = register[Release]()
 	_ = register[GetXattr]()
 	_ = register[XattrReply]()
-	_ = register[SetXattr]()
+	_ = registerChange[SetXattr]()
 	_ = register[ListXattr]()
 	_ = register[ListXattrReply]()
-	_ = register[RemoveXattr]()
+	_ = registerChange[RemoveXattr]()
 	_ = register[StatFS]()
 	_ = register[StatFSReply]()
-	_ = register[Reserve]()
+	_ = registerChange[Reserve]()
 	_ = register[ReserveReply]()
-	_ = register[Commit]()
-	_ = register[Grow]()
+	_ = registerChange[Commit]()
+	_ = registerChange[Grow]()
 	_ = register[Access]()
 	_ = register[FindVolume]()
 	_ = register[VolumeReply]()
 	_ = register[GetGroups]()
 	_ = register[GroupsReply]()
-	_ = register[Accessed]()
+	_ = registerChange[Accessed]()
 )
 
 // Limits of lists in this conversation. nameMax is above ashlar.NameMax so
@@ -130,24 +130,6 @@ func (m *Operation) Fields(c *Codec) {
 		return
 	}
 	Any(c, &m.Body)
-}
-
-// Changes tells whether an operation body changes logged state and therefore
-// carries a sequence. Open and Release change only what the leader holds in
-// memory and are repeated freely.
-func Changes(m Message) bool {
-	switch m := m.(type) {
-	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
-		*Journal, *JournalCommit, *Replay, *ReserveInodes, *Clone, *CloneInto, *CloneTogether, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetScrub, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
-		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
-		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *ExpireObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
-		return true
-	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume, *SetImageWriter, *ReportRestore:
-		return true
-	case *Open:
-		return m.Truncate
-	}
-	return ChangesSnapshots(m)
 }
 
 // Unnamed returns the files without names that an operation has created and opened.

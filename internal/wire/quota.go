@@ -9,7 +9,7 @@ const (
 )
 
 var (
-	_ = register[SetQuota]()
+	_ = registerChange[SetQuota]()
 	_ = register[GetQuotas]()
 	_ = register[QuotasReply]()
 )

@@ -4,7 +4,7 @@ import "github.com/ashlarfs/ashlar"
 
 const kindReplay Kind = 112
 
-var _ = register[Replay]()
+var _ = registerChange[Replay]()
 
 // expectedMax is the most names, and the most inodes, that one change depends on. A rename has
 // two directories, a source and a target.

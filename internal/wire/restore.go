@@ -10,7 +10,7 @@ const (
 
 var (
 	_ = register[CheckBase]()
-	_ = register[ReportRestore]()
+	_ = registerChange[ReportRestore]()
 )
 
 // CheckBase fails with ashlar.Conflict if a recovery may have changed a snapshot since it was taken.

@@ -19,6 +19,7 @@ const (
 	RiskNodeSilent        = "node_silent"
 	RiskNodeUnreached     = "node_unreached"
 	RiskNodeOutdated      = "node_outdated"
+	RiskTaskFailing       = "task_failing"
 	RiskUpgradeUnfinished = "upgrade_unfinished"
 	RiskLinkSlow          = "link_slow"
 	RiskNodeRoom          = "node_room"

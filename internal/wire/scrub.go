@@ -17,7 +17,7 @@ const (
 )
 
 var (
-	_ = register[SetScrub]()
+	_ = registerChange[SetScrub]()
 	_ = register[NextScrub]()
 	_ = register[ScrubTask]()
 	_ = register[ReportScrub]()

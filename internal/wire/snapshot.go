@@ -14,12 +14,12 @@ const (
 )
 
 var (
-	_ = register[CreateSnapshot]()
+	_ = registerChange[CreateSnapshot]()
 	_ = register[VolumeSnapshot]()
 	_ = register[ListSnapshots]()
 	_ = register[SnapshotList]()
-	_ = register[DeleteSnapshot]()
-	_ = register[RollbackSnapshot]()
+	_ = registerChange[DeleteSnapshot]()
+	_ = registerChange[RollbackSnapshot]()
 	_ = register[ListChanges]()
 	_ = register[ChangeList]()
 )

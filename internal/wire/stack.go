@@ -18,8 +18,8 @@ const (
 )
 
 var (
-	_ = register[Clone]()
-	_ = register[CloneInto]()
+	_ = registerChange[Clone]()
+	_ = registerChange[CloneInto]()
 	_ = register[Merge]()
 	_ = register[MergeReply]()
 )

@@ -23,10 +23,10 @@ const (
 
 var (
 	_ = register[FindTenant]()
-	_ = register[TakeTenant]()
+	_ = registerChange[TakeTenant]()
 	_ = register[Tenant]()
-	_ = register[LeaveTenant]()
-	_ = register[ClearTenant]()
+	_ = registerChange[LeaveTenant]()
+	_ = registerChange[ClearTenant]()
 	_ = register[TenantAnswer]()
 	_ = register[WatchTenants]()
 	_ = register[Wanted]()
@@ -34,7 +34,7 @@ var (
 	_ = register[TenantList]()
 	_ = register[GetNotes]()
 	_ = register[Notes]()
-	_ = register[PutNotes]()
+	_ = registerChange[PutNotes]()
 	_ = register[TestShare]()
 	_ = register[TestHeld]()
 )

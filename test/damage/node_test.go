@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -128,7 +129,7 @@ func (n *node) start(delay time.Duration) (err error) {
 	n.master, err = master.Start(master.Config{
 		Name: n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, Ring: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
 		Masters: c.peers(), Server: n.server, RPC: n.client, Clock: clk, Logger: n.log, RepairAfter: repairAfter,
-		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoWitness: true, Chunkserver: true, Trash: master.TrashConfig{Retention: -1},
+		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoWitness: true, Chunkserver: true, Trash: trash.Config{Retention: -1},
 		Fatal: func(err error) { panic(fmt.Sprintf("the master of %s ended its process: %v", n.name, err)) },
 	})
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,11 +23,11 @@ const (
 )
 
 // trash returns the masters' settings for the trash.
-func (conf *Config) trash() master.TrashConfig {
+func (conf *Config) trash() trash.Config {
 	if !conf.has(withTrash) {
-		return master.TrashConfig{Retention: -1}
+		return trash.Config{Retention: -1}
 	}
-	return master.TrashConfig{Retention: trashRetention, Entries: trashEntries, Headroom: 1}
+	return trash.Config{Retention: trashRetention, Entries: trashEntries, Headroom: 1}
 }
 
 func (r *run) makeTrashTree(ctx context.Context) error {

@@ -16,7 +16,7 @@ const phraseWords = 3
 
 var (
 	// statusSourceRE matches the files that choose the advice of the status.
-	statusSourceRE = regexp.MustCompile(`^internal/(master/(status\w*|diskscrub)|monitor/health/\w+)\.go$`)
+	statusSourceRE = regexp.MustCompile(`^internal/(master/status/\w+|monitor/health/\w+)\.go$`)
 	// adviceFuncRE matches the functions that return advice.
 	adviceFuncRE = regexp.MustCompile(`Advice|^nextFor$|^whyStuck$`)
 	// awaitedRE matches the text with which a test waits for a problem.

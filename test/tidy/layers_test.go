@@ -59,6 +59,8 @@ func (l layering) position(pkg string) int {
 func (l layering) violation(pkg, target string) string {
 	from, to := l.position(pkg), l.position(target)
 	switch {
+	case within(target, "internal/master/feature") && pkg != "internal/master" && !within(pkg, "test"):
+		return "only the leader's core may import a feature"
 	case from == to || slices.Contains(l.exceptions, [2]string{pkg, target}):
 		return ""
 	case to > from:
@@ -133,6 +135,7 @@ func TestTheImportRuleRefusesViolations(t *testing.T) {
 		{".", "internal/wire"},
 		{"internal/sys/clock", "internal/wire"},
 		{"internal/master", "internal/chunkserver"},
+		{"internal/master/feature/trash", "internal/master/feature/space"},
 		{"internal/chunkserver", "internal/master/meta"},
 		{"internal/volume/file", "internal/master/meta/namespace"},
 		{"internal/gateway/nfs", "internal/monitor/health"},

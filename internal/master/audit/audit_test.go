@@ -47,7 +47,7 @@ func (s *fixture) put(host, name string, value any) {
 		b, _ = json.Marshal(value)
 	}
 	m := &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: s.versions[name], Value: b, Delete: value == nil}}}
-	after := Before(s.log(host), &s.holder, &wire.Operation{Body: m})
+	after := Documents(s.log(host), &s.holder, &wire.Operation{Body: m})
 	reply, _, _, err := document.Evaluate(&s.tx, m)
 	s.check(err)
 	s.versions[name] = reply.(*wire.DocumentsReply).Revision
@@ -132,7 +132,7 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 	o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.ClearTenant{Forget: true}}
 	for _, host := range []string{state.ExportSessions + "n1", "desk:1"} {
 		for _, gone := range []bool{false, true} {
-			s.check(Before(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
+			s.check(Evicted(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
 		}
 	}
 	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks were released")
@@ -144,7 +144,7 @@ func TestAMachineThatTakesTheNameOfAnNFSClientIsReported(t *testing.T) {
 	s.check(err)
 	for _, displaced := range []bool{false, true} {
 		o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.LabelTenant{Label: "nfs4 192.0.2.12", Displaced: displaced}}
-		s.check(Before(s.log(state.ExportSessions+"n1"), &s.holder, o)(&wire.Empty{}))
+		s.check(Displaced(s.log(state.ExportSessions+"n1"), &s.holder, o)(&wire.Empty{}))
 	}
 	s.want(`client nfs4 192.0.2.12 took over the NFS client name "Linux NFSv4.2 localhost" from 192.0.2.11, which lost its locks and open files: ` +
 		"two machines use one name; if both are running, give each a unique host name or nfs4_unique_id, and mount again")

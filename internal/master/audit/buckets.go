@@ -7,13 +7,18 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// Bucket is the Rule for creating, changing and deleting a bucket.
+func Bucket(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+	return func(reply wire.Message) error { return bucket(log, o.Body, reply, isOwn(by, log.By.Host)) }
+}
+
 // bucket adds the event of an operation on a bucket. own reports that a gateway has sent it for an
 // S3 client.
 func bucket(log event.Log, body, reply wire.Message, own bool) error {
 	if own {
 		log.Source = event.Programs // S3 clients must not push out the events of administrators
 	}
-	var d details
+	var d Details
 	switch m := body.(type) {
 	case *wire.CreateBucket:
 		var record struct {
@@ -23,12 +28,12 @@ func bucket(log event.Log, body, reply wire.Message, own bool) error {
 		for _, doc := range m.Documents.Documents {
 			_ = json.Unmarshal(doc.Value, &record) // the masters accept any bytes
 		}
-		d.addf(true, "directory %s:%s", m.Volume, wire.Clip(m.Path, valueMax))
-		d.addf(record.Owner != "", "owner %s", wire.Clip(record.Owner, valueMax))
-		d.addf(record.PublicRead, "public read")
+		d.Addf(true, "directory %s:%s", m.Volume, wire.Clip(m.Path, valueMax))
+		d.Addf(record.Owner != "", "owner %s", wire.Clip(record.Owner, valueMax))
+		d.Addf(record.PublicRead, "public read")
 		d.versioning(m.Settings.Versioning)
 		d.objectLock(&m.Settings)
-		return log.Add(d.event(wire.EventBucket, m.Name, created))
+		return log.Add(d.Event(wire.EventBucket, m.Name, created))
 	case *wire.SetBucket:
 		if m.SetVersioning {
 			d.versioning(m.Settings.Versioning)
@@ -36,28 +41,28 @@ func bucket(log event.Log, body, reply wire.Message, own bool) error {
 		if m.SetLock {
 			d.objectLock(&m.Settings)
 		}
-		return log.Add(d.event(wire.EventBucket, m.Name, changed))
+		return log.Add(d.Event(wire.EventBucket, m.Name, changed))
 	case *wire.DeleteBucket:
 		if wire.DocumentsOf(m, reply) != nil { // the last step of the removal
-			d.addf(m.Purge, "with its old versions")
-			return log.Add(d.event(wire.EventBucket, m.Name, deleted))
+			d.Addf(m.Purge, "with its old versions")
+			return log.Add(d.Event(wire.EventBucket, m.Name, deleted))
 		}
 	}
 	return nil
 }
 
-func (d *details) versioning(v wire.Versioning) {
-	d.addf(v == wire.VersioningEnabled, "versioning enabled")
-	d.addf(v == wire.VersioningSuspended, "versioning suspended")
+func (d *Details) versioning(v wire.Versioning) {
+	d.Addf(v == wire.VersioningEnabled, "versioning enabled")
+	d.Addf(v == wire.VersioningSuspended, "versioning suspended")
 }
 
-func (d *details) objectLock(s *wire.BucketSettings) {
+func (d *Details) objectLock(s *wire.BucketSettings) {
 	mode := "governance"
 	if s.DefaultMode == wire.Compliance {
 		mode = "compliance"
 	}
-	d.addf(s.ObjectLock, "object lock")
-	d.addf(s.ObjectLock && s.DefaultMode == wire.NoRetention, "no default retention")
-	d.addf(s.DefaultDays != 0, "default retention %s:%dd", mode, s.DefaultDays)
-	d.addf(s.DefaultYears != 0, "default retention %s:%dy", mode, s.DefaultYears)
+	d.Addf(s.ObjectLock, "object lock")
+	d.Addf(s.ObjectLock && s.DefaultMode == wire.NoRetention, "no default retention")
+	d.Addf(s.DefaultDays != 0, "default retention %s:%dd", mode, s.DefaultDays)
+	d.Addf(s.DefaultYears != 0, "default retention %s:%dy", mode, s.DefaultYears)
 }

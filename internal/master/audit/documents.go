@@ -103,6 +103,17 @@ type change struct {
 	was, now []byte
 }
 
+// Documents is the Rule for wire.PutDocuments.
+func Documents(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+	changes, err := changesOf(log.Tx, o.Body.(*wire.PutDocuments))
+	return func(wire.Message) error {
+		if err != nil {
+			return err
+		}
+		return documents(log, changes, isOwn(by, log.By.Host))
+	}
+}
+
 // changesOf returns what would differ after m.
 func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
 	for _, d := range m.Documents {
@@ -114,7 +125,7 @@ func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
 		if c.was, there, err = document.Value(tx, d.Name); err != nil {
 			return nil, err
 		}
-		c.subject, c.verb = c.label+d.Name[len(c.prefix):], verb(!there && c.prefix != iscsiSettings, created)
+		c.subject, c.verb = c.label+d.Name[len(c.prefix):], Verb(!there && c.prefix != iscsiSettings, created)
 		if d.Delete {
 			c.verb, c.now = deleted, nil
 		}
@@ -185,12 +196,12 @@ func (c *change) events() (out []wire.Event) {
 	if c.prefix == ownerPrefix {
 		return c.owner()
 	}
-	var d details
+	var d Details
 	if c.prefix == s3KeyPrefix && c.verb == deleted {
-		return []wire.Event{d.event(c.kind, c.subject, "revoked")}
+		return []wire.Event{d.Event(c.kind, c.subject, "revoked")}
 	}
 	if c.secret || c.verb == deleted || !json.Valid(c.now) {
-		return []wire.Event{d.event(c.kind, c.subject, c.verb)}
+		return []wire.Event{d.Event(c.kind, c.subject, c.verb)}
 	}
 	was, now := decode[map[string]json.RawMessage](c)
 	names := slices.AppendSeq(slices.Collect(maps.Keys(was)), maps.Keys(now))
@@ -198,21 +209,21 @@ func (c *change) events() (out []wire.Event) {
 	for _, name := range slices.Compact(names) {
 		switch {
 		case slices.Contains(c.long, name):
-			d.addf(now[name] == nil, "%s removed", name)
-			d.addf(now[name] != nil && !bytes.Equal(was[name], now[name]), "%s set", name)
+			d.Addf(now[name] == nil, "%s removed", name)
+			d.Addf(now[name] != nil && !bytes.Equal(was[name], now[name]), "%s set", name)
 		case !slices.Contains(c.quiet, name):
 			d.field(name, was[name], now[name])
 		}
 	}
 	if c.prefix == imagePrefix && c.verb == changed {
-		d.addf(!bytes.Equal(was["inode"], now["inode"]), "its data was replaced")
+		d.Addf(!bytes.Equal(was["inode"], now["inode"]), "its data was replaced")
 		out = c.snapshots()
 	}
 	if c.prefix == backupPrefix && c.verb == changed {
 		out = c.backupRequests()
 	}
 	if len(d) > 0 || c.verb == created {
-		out = append(out, d.event(c.kind, c.subject, c.verb))
+		out = append(out, d.Event(c.kind, c.subject, c.verb))
 	}
 	return out
 }
@@ -233,7 +244,7 @@ func show(v json.RawMessage) string {
 }
 
 // field says how a field differs: of a list, which elements do.
-func (d *details) field(name string, was, now json.RawMessage) {
+func (d *Details) field(name string, was, now json.RawMessage) {
 	from, to := show(was), show(now)
 	if from == to {
 		return
@@ -241,19 +252,19 @@ func (d *details) field(name string, was, now json.RawMessage) {
 	before := len(*d)
 	a, b := decode[[]json.RawMessage](&change{was: was, now: now})
 	for _, e := range missing(b, a, show) {
-		d.addf(true, "%s + %s", name, wire.Clip(show(e), valueMax))
+		d.Addf(true, "%s + %s", name, wire.Clip(show(e), valueMax))
 	}
 	for _, e := range missing(a, b, show) {
-		d.addf(true, "%s - %s", name, wire.Clip(show(e), valueMax))
+		d.Addf(true, "%s - %s", name, wire.Clip(show(e), valueMax))
 	}
 	switch {
 	case len(*d) > before:
 	case from == none:
-		d.addf(true, "%s %s", name, wire.Clip(to, valueMax))
+		d.Addf(true, "%s %s", name, wire.Clip(to, valueMax))
 	case from == "true" && to == none:
-		d.addf(true, "%s false", name)
+		d.Addf(true, "%s false", name)
 	default:
-		d.addf(true, "%s %s (was %s)", name, wire.Clip(to, valueMax), wire.Clip(from, valueMax))
+		d.Addf(true, "%s %s (was %s)", name, wire.Clip(to, valueMax), wire.Clip(from, valueMax))
 	}
 }
 

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// displaced is Before for a machine that may have taken over the name of another NFS 4 client.
-func displaced(log event.Log, id ashlar.SessionID, m *wire.LabelTenant) func(wire.Message) error {
-	was, err := meta.Tenants(log.Tx).Get(id)
+// Displaced is the Rule for wire.LabelTenant. A machine may have taken over the name of another NFS 4 client.
+func Displaced(log event.Log, _ *wire.Holder, o *wire.Operation) func(wire.Message) error {
+	m := o.Body.(*wire.LabelTenant)
+	was, err := meta.Tenants(log.Tx).Get(o.For.ID)
 	return func(wire.Message) error {
 		if err != nil || !m.Displaced {
 			return err
@@ -25,5 +25,16 @@ func displaced(log event.Log, id ashlar.SessionID, m *wire.LabelTenant) func(wir
 			What:  fmt.Sprintf("took over the NFS client name %q from %s, which lost its locks and open files", wire.Clip(name, valueMax), address),
 			Cause: "two machines use one name; if both are running, give each a unique host name or nfs4_unique_id, and mount again",
 		})
+	}
+}
+
+// Evicted is the Rule for wire.ClearTenant.
+func Evicted(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
+	t, err := meta.Tenants(log.Tx).Get(o.For.ID)
+	return func(reply wire.Message) error {
+		if gone, ok := reply.(*wire.TenantAnswer); err != nil || isOwn(by, log.By.Host) || !ok || !gone.Yes {
+			return err
+		}
+		return log.Add(wire.Event{Kind: wire.EventClient, Subject: t.Label, What: "evicted from " + t.At + ": its locks were released"})
 	}
 }

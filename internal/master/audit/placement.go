@@ -167,24 +167,24 @@ func ofPool(v *placement.View, p *placement.Pool) Finding {
 
 // causesOf says why a group is not whole.
 func causesOf(v *placement.View, p *placement.Pool, g *placement.Group) []string {
-	var d details
+	var d Details
 	for i, m := range g.Members {
 		switch n := v.Nodes[m.Node]; {
 		case n != nil && !n.Up:
-			d.addf(true, "node %s is down", n.Name)
+			d.Addf(true, "node %s is down", n.Name)
 		case !v.Serves(m.Disk):
-			d.addf(true, "disk %d is out of service", m.Disk)
+			d.Addf(true, "disk %d is out of service", m.Disk)
 		case v.Draining(m.Disk):
-			d.addf(true, "disk %d is being drained", m.Disk)
+			d.Addf(true, "disk %d is being drained", m.Disk)
 		case g.Seats[i].Leave:
-			d.addf(true, "disk %d is being rebalanced", m.Disk)
+			d.Addf(true, "disk %d is being rebalanced", m.Disk)
 		default:
-			d.addf(m.State != ashlar.InSync && len(g.Members) <= int(p.Replicas), "disk %d is out of date", m.Disk)
+			d.Addf(m.State != ashlar.InSync && len(g.Members) <= int(p.Replicas), "disk %d is out of date", m.Disk)
 		}
 	}
 	if shared := v.SharedDomain(p, g); shared != "" {
-		d.addf(v.Redundancy(p, g) < int(p.Replicas), "replicas share %s", shared)
+		d.Addf(v.Redundancy(p, g) < int(p.Replicas), "replicas share %s", shared)
 	}
-	d.addf(len(g.Members) < int(p.Replicas), "too few disks are assigned")
+	d.Addf(len(g.Members) < int(p.Replicas), "too few disks are assigned")
 	return d
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// snapshot is Before for the operations on volume snapshots. It adds no events for temporary snapshots, nor
+// Snapshot is the Rule for the operations on volume snapshots. It adds no events for temporary snapshots, nor
 // for the routine work of schedules and backups.
-func snapshot(log event.Log, body wire.Message, own bool) func(reply wire.Message) error {
+func Snapshot(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
 	var m wire.DeleteSnapshot
-	switch b := body.(type) {
+	switch b := o.Body.(type) {
 	case *wire.CreateSnapshot:
 		m.Volume = b.Volume
 	case *wire.DeleteSnapshot:
@@ -38,7 +38,7 @@ func snapshot(log event.Log, body wire.Message, own bool) func(reply wire.Messag
 		} else if ok {
 			s, what = taken, "rolled back to snapshot "+named.Name+"; snapshot "+taken.Name+" has the previous state"
 		}
-		if s.Session != 0 || own && s.Owner != "" {
+		if s.Session != 0 || isOwn(by, log.By.Host) && s.Owner != "" {
 			return nil
 		}
 		return log.Add(wire.Event{Kind: wire.EventVolume, Subject: v.Name, What: what})

@@ -37,7 +37,7 @@ type State interface {
 	// Read calls f with committed state.
 	Read(f func(meta.Tx) error) error
 	// Change commits the writes of f.
-	Change(ctx context.Context, f func(meta.Tx) (note string, err error)) error
+	Change(ctx context.Context, f func(meta.Tx, *meta.Env) (note string, err error)) error
 }
 
 // Table holds the recalls of one leader.
@@ -162,7 +162,7 @@ func (t *Table) recall(ctx context.Context, st State, ino ashlar.Inode) (left in
 	if err != nil || len(expired) == 0 {
 		return left, err
 	}
-	return left, st.Change(ctx, func(tx meta.Tx) (string, error) {
+	return left, st.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		_, expired, err := t.sort(tx, ino) // a gateway may have taken a client meanwhile
 		for i := 0; i < len(expired) && err == nil; i++ {
 			err = meta.Tenants(tx).Revoke(ino, expired[i])

@@ -168,7 +168,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		return changeBucket(tx, &ns, &call)
 	case *wire.CheckBase:
 		return &wire.Empty{}, "", namespace.CheckBase(tx, m)
-	case *wire.ReportRestore: // package audit adds the event
+	case *wire.ReportRestore: // the operation table adds the event
 		return &wire.Empty{}, "restore reported", nil
 	case *wire.GetImageWriter:
 		w, err := loadImageWriter(tx, m.Inode)

@@ -30,6 +30,7 @@ var runbooks = map[string]string{
 	wire.RiskNodeSilent:        "operations/node-away.md",
 	wire.RiskNodeUnreached:     "operations/node-away.md",
 	wire.RiskNodeOutdated:      "operations/upgrade.md#finish-the-upgrade",
+	wire.RiskTaskFailing:       "troubleshoot/problems.md#task_failing",
 	wire.RiskUpgradeUnfinished: "operations/upgrade.md#finish-the-upgrade",
 	wire.RiskLinkSlow:          "operations/slow.md#a-slow-link",
 	wire.RiskNodeRoom:          "troubleshoot/problems.md#node_room",

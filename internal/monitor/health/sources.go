@@ -179,7 +179,10 @@ func jobReferences(r *Report) (all []reference) {
 
 // imageMissing reports whether no image has the name POOL/IMAGE, or another image than the one with the UUID.
 func imageMissing(ctx context.Context, docs ashlar.DocumentReader, image, uuid string) (bool, error) {
-	pool, name, _ := strings.Cut(image, "/")
+	pool, name, qualified := strings.Cut(image, "/")
+	if !qualified {
+		pool, name = state.DefaultPool, image
+	}
 	name = ashlar.ImageDocument(pool, name)
 	found, _, err := docs.Documents(ctx, name)
 	if err != nil || len(found) == 0 || found[0].Name != name {

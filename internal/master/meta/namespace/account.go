@@ -195,7 +195,7 @@ func (o *op) setSize(i *Inode, size uint64) error {
 // settle writes the accounts. It comes last, and fails only on a damaged
 // record.
 func (o *op) settle() error {
-	if err := o.setMarks(); err != nil {
+	if err := o.quota().setMarks(); err != nil {
 		return err
 	}
 	if err := o.summaries().updateSummaries(); err != nil {

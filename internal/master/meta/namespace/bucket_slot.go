@@ -207,7 +207,7 @@ func (o *op) makeDirectory(parent *Inode, name string, flags uint8) (*Inode, err
 
 // removeDirectory removes an empty directory.
 func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
-	o.noteQuota(dir, false)
+	o.quota().noteQuota(dir, false)
 	o.trash().deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir)
 	o.put(parent)
 }
@@ -216,7 +216,7 @@ func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 func (b *bucketOp) prune(s *slot) error {
 	for n := len(s.dirs) - 1; n > 0; n-- {
 		dir, parent := s.dirs[n], s.dirs[n-1]
-		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.heads(dir) != nil || b.mayDelete(parent, dir) != nil {
+		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.quota().heads(dir) != nil || b.mayDelete(parent, dir) != nil {
 			break
 		}
 		if _, explicit, err := b.buckets().loadRecord(dir); err != nil || explicit {

@@ -15,11 +15,14 @@ type (
 	bucketsOp struct{ *op }
 	// summaryOp maintains the index that speeds up S3 listings of large directories.
 	summaryOp struct{ *op }
+	// quotaOp sets, moves and recounts directory quotas.
+	quotaOp struct{ *op }
 )
 
 func (o *op) trash() trashOp        { return trashOp{o} }
 func (o *op) snapshots() snapshotOp { return snapshotOp{o} }
 func (o *op) buckets() bucketsOp    { return bucketsOp{o} }
+func (o *op) quota() quotaOp        { return quotaOp{o} }
 func (o *op) summaries() summaryOp  { return summaryOp{o} }
 
 // dispatchFeatures offers a request to each feature.

@@ -227,7 +227,7 @@ func (o *op) link(m *wire.Link) (wire.Message, error) {
 	if err := o.checkUnlocked(i); err != nil {
 		return nil, err
 	}
-	if err := o.moveLink(i, dir); err != nil {
+	if err := o.quota().moveLink(i, dir); err != nil {
 		return nil, err
 	}
 	o.summaries().dropSummary(i)

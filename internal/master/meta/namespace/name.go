@@ -131,7 +131,7 @@ func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 	case i.Attr.Nlink > 0:
 		o.detach(i, dir, cookie)
 		if i.Attr.Nlink == 1 {
-			o.followHome(i)
+			o.quota().followHome(i)
 		}
 		o.put(i)
 	default:

@@ -175,7 +175,7 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 	if err := o.settle(); err != nil {
 		return nil, "", true, err
 	}
-	if err := o.logQuotaChanges(); err != nil {
+	if err := o.quota().logQuotaChanges(); err != nil {
 		return nil, "", true, err
 	}
 	if m, ok := call.Body.(*wire.Rename); ok && m.Flags&wire.RenameAcrossQuotas != 0 {
@@ -238,7 +238,7 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 	case *wire.DeleteVolume:
 		reply, err = o.deleteVolume(m)
 	case *wire.SetQuota:
-		reply, err = o.setQuota(m)
+		reply, err = o.quota().setQuota(m)
 	default:
 		return o.dispatchFeatures(body)
 	}
@@ -269,13 +269,13 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 	case *wire.GetXattrs:
 		reply, err = o.getXattrs(m)
 	case *wire.StatFS:
-		reply, err = o.statFS(m.Inode, false)
+		reply, err = o.quota().statFS(m.Inode, false)
 	case *wire.StatSpace:
-		reply, err = o.statFS(m.Inode, true)
+		reply, err = o.quota().statFS(m.Inode, true)
 	case *wire.GetAllowance:
-		reply, err = o.getAllowance(m)
+		reply, err = o.quota().getAllowance(m)
 	case *wire.GetQuotas:
-		reply, err = o.getQuotas(m)
+		reply, err = o.quota().getQuotas(m)
 	case *wire.Access:
 		reply, err = o.access(m)
 	case *wire.FindVolume:

@@ -10,7 +10,7 @@ import (
 
 // heads returns the account of the project that an inode is the directory of,
 // nil if it is of none.
-func (o *op) heads(i *Inode) *account {
+func (o quotaOp) heads(i *Inode) *account {
 	if i.Attr.Project == 0 || i.Attr.Type != ashlar.TypeDir {
 		return nil
 	}
@@ -21,7 +21,7 @@ func (o *op) heads(i *Inode) *account {
 }
 
 // recounting tells whether what belongs to a project is still being found out.
-func (o *op) recounting(project uint32) bool {
+func (o quotaOp) recounting(project uint32) bool {
 	if project == 0 {
 		return false
 	}
@@ -35,7 +35,7 @@ const projectDepth = 16
 
 // within tells whether a project is another one, or within it, and how many there
 // are from it to the volume.
-func (o *op) within(project, outer uint32) (inner bool, depth int) {
+func (o quotaOp) within(project, outer uint32) (inner bool, depth int) {
 	o.around(project, func(a *account) {
 		inner = inner || a.project == outer
 		depth++
@@ -45,7 +45,7 @@ func (o *op) within(project, outer uint32) (inner bool, depth int) {
 
 // recharge counts an inode towards another project from now on. The caller
 // writes it.
-func (o *op) recharge(i *Inode, project uint32) error {
+func (o quotaOp) recharge(i *Inode, project uint32) error {
 	o.add(i.Attr.Project, -1, -bytesOf(i))
 	if err := o.charge(project, 1, bytesOf(i)); err != nil {
 		return err
@@ -59,7 +59,7 @@ func (o *op) recharge(i *Inode, project uint32) error {
 // its project (as on ext4 and XFS, whoever moves it copies), unless it is counted
 // as a whole, being a project's, and so does a file that has other names. With
 // force both move nevertheless, and Recount charges the directory's contents later.
-func (o *op) moveTo(i, dir *Inode, force bool) error {
+func (o quotaOp) moveTo(i, dir *Inode, force bool) error {
 	o.in(dir)
 	to := dir.Attr.Project
 	if a := o.heads(i); a != nil {
@@ -92,7 +92,7 @@ func (o *op) moveTo(i, dir *Inode, force bool) error {
 
 // moveProject puts a project within another one. That can not be within itself:
 // its directory is not, but the other one's may just have come from there.
-func (o *op) moveProject(a *account, to uint32) error {
+func (o quotaOp) moveProject(a *account, to uint32) error {
 	if a.Parent == to {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (o *op) moveProject(a *account, to uint32) error {
 
 // moveLink is moveTo for another name of an inode: its first if it was made
 // without one.
-func (o *op) moveLink(i, dir *Inode) error {
+func (o quotaOp) moveLink(i, dir *Inode) error {
 	switch {
 	case i.Attr.Project == dir.Attr.Project:
 		return nil
@@ -124,7 +124,7 @@ func (o *op) moveLink(i, dir *Inode) error {
 }
 
 // renameProjects counts what a rename moves, and makes, where it will be.
-func (o *op) renameProjects(v *move) error {
+func (o quotaOp) renameProjects(v *move) error {
 	if v.has(wire.RenameWhiteout) {
 		if err := o.countNew(v.oldDir); err != nil {
 			return err
@@ -150,7 +150,7 @@ func (o *op) renameProjects(v *move) error {
 
 // setQuota evaluates wire.SetQuota. What is in a directory already is counted in
 // the background, by Recount.
-func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
+func (o quotaOp) setQuota(m *wire.SetQuota) (wire.Message, error) {
 	o.name = "set quota"
 	i, err := o.inode(m.Inode)
 	switch {
@@ -203,7 +203,7 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 }
 
 // newProject makes a directory one that is counted as a whole.
-func (o *op) newProject(i *Inode) (*account, error) {
+func (o quotaOp) newProject(i *Inode) (*account, error) {
 	if _, depth := o.within(i.Attr.Project, 0); depth >= projectDepth {
 		return nil, o.reject(ashlar.Invalid, "the maximum nesting depth of quotas would be exceeded")
 	}
@@ -223,7 +223,7 @@ func (o *op) newProject(i *Inode) (*account, error) {
 
 // retag counts an inode towards another project, whatever the limits, and marks
 // it if that concerns what is in it, for the sake of a project.
-func (o *op) retag(i *Inode, project, sake uint32) {
+func (o quotaOp) retag(i *Inode, project, sake uint32) {
 	o.add(i.Attr.Project, -1, -bytesOf(i))
 	o.add(project, 1, bytesOf(i))
 	i.Attr.Project = project
@@ -232,7 +232,7 @@ func (o *op) retag(i *Inode, project, sake uint32) {
 }
 
 // getQuotas evaluates wire.GetQuotas.
-func (o *op) getQuotas(m *wire.GetQuotas) (wire.Message, error) {
+func (o quotaOp) getQuotas(m *wire.GetQuotas) (wire.Message, error) {
 	o.name = "get quotas"
 	i, err := o.inode(m.Inode)
 	if err != nil {
@@ -262,7 +262,7 @@ func (o *op) getQuotas(m *wire.GetQuotas) (wire.Message, error) {
 
 // projects lists up to wire.QuotasMax projects of a partition that are numbered
 // above after, the volume first.
-func (o *op) projects(after uint32) (out []uint32) {
+func (o quotaOp) projects(after uint32) (out []uint32) {
 	if after == 0 {
 		out = append(out, 0)
 	}
@@ -275,7 +275,7 @@ func (o *op) projects(after uint32) (out []uint32) {
 }
 
 // listQuota adds a quota to an answer if it limits anything.
-func (o *op) listQuota(r *wire.QuotasReply, a *account, vol *Volume) {
+func (o quotaOp) listQuota(r *wire.QuotasReply, a *account, vol *Volume) {
 	if a.BytesLimit|a.InodesLimit == 0 {
 		return
 	}
@@ -295,7 +295,7 @@ func (o *op) listQuota(r *wire.QuotasReply, a *account, vol *Volume) {
 }
 
 // statFS evaluates wire.StatFS, or wire.StatSpace if diskInodes is set.
-func (o *op) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error) {
+func (o quotaOp) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error) {
 	o.name = "statfs"
 	i, err := o.inode(ino)
 	if err != nil {
@@ -325,7 +325,7 @@ func (o *op) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error) {
 }
 
 // getAllowance evaluates wire.GetAllowance.
-func (o *op) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
+func (o quotaOp) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
 	o.name = "reserve quota space"
 	i, err := o.inode(m.Inode)
 	if err != nil {

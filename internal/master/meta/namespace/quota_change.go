@@ -27,7 +27,7 @@ type QuotaLog interface {
 
 // noteQuota notes the quota of a directory that is about to be removed or renamed, if it has one.
 // The directory must still have its old name.
-func (o *op) noteQuota(i *Inode, renamed bool) {
+func (o quotaOp) noteQuota(i *Inode, renamed bool) {
 	o.in(i)
 	a := o.heads(i)
 	if a == nil {
@@ -41,7 +41,7 @@ func (o *op) noteQuota(i *Inode, renamed bool) {
 }
 
 // noteVolumeQuotas notes all quotas of a volume that is about to be deleted.
-func (o *op) noteVolumeQuotas(root *Inode, v *Volume) {
+func (o quotaOp) noteVolumeQuotas(root *Inode, v *Volume) {
 	o.in(root)
 	var quotas []Quota
 	if a := o.account(0); a != nil && a.BytesLimit|a.InodesLimit != 0 {
@@ -63,7 +63,7 @@ func (o *op) noteVolumeQuotas(root *Inode, v *Volume) {
 }
 
 // resolveMovedQuotas fills in the new paths of the directories that a rename has just moved.
-func (o *op) resolveMovedQuotas() {
+func (o quotaOp) resolveMovedQuotas() {
 	for n := range o.quotaChanges {
 		if c := &o.quotaChanges[n]; c.renamed != 0 {
 			c.MovedTo, c.renamed = FullPath(o.tx, c.renamed), 0
@@ -72,7 +72,7 @@ func (o *op) resolveMovedQuotas() {
 }
 
 // logQuotaChanges passes the noted changes to Env.Quotas.
-func (o *op) logQuotaChanges() error {
+func (o quotaOp) logQuotaChanges() error {
 	if len(o.quotaChanges) == 0 || o.env.Quotas == nil {
 		return nil
 	}

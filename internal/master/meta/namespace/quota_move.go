@@ -19,7 +19,7 @@ const countedAtOnceMax = 128
 func recountMoved(tx key.Tx, queue []marking) error {
 	for budget := countedAtOnceMax; budget > 0 && len(queue) > 0; queue = queue[1:] {
 		o := &op{tx: tx, name: "recount"}
-		n, err := o.recountDirectory(queue[0].dir, budget)
+		n, err := o.quota().recountDirectory(queue[0].dir, budget)
 		if err != nil {
 			return err
 		}
@@ -34,7 +34,7 @@ func recountMoved(tx key.Tx, queue []marking) error {
 // checkTreeFits fails with ashlar.Quota if a directory tree does not fit into a project. It changes no account.
 // Of a large tree it measures only a part, so the move may still exceed the limit. A full quota therefore
 // accepts no such tree.
-func (o *op) checkTreeFits(top *Inode, project uint32) error {
+func (o quotaOp) checkTreeFits(top *Inode, project uint32) error {
 	inodes, bytes, complete, err := o.measureTree(top)
 	if err != nil {
 		return err
@@ -55,7 +55,7 @@ func (o *op) checkTreeFits(top *Inode, project uint32) error {
 }
 
 // measureTree sums the usage of an inode and of up to measuredMax entries below it.
-func (o *op) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _ error) {
+func (o quotaOp) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _ error) {
 	queue, seen, budget := []*Inode{top}, map[ashlar.Inode]bool{}, measuredMax
 	for ; len(queue) > 0; queue = queue[1:] {
 		i := queue[0]

@@ -31,7 +31,7 @@ type marking struct {
 
 // mark has a directory that has something in it marked, for the sake of a
 // project.
-func (o *op) mark(i *Inode, sake uint32) {
+func (o quotaOp) mark(i *Inode, sake uint32) {
 	if i.Entries > 0 {
 		o.marks = append(o.marks, marking{i.Attr.Inode, sake})
 	}
@@ -39,7 +39,7 @@ func (o *op) mark(i *Inode, sake uint32) {
 
 // setMarks writes the marks. A directory that is marked already is looked at from
 // its first name on again.
-func (o *op) setMarks() error {
+func (o quotaOp) setMarks() error {
 	for _, m := range o.marks {
 		if err := o.unmark(m.dir); err != nil {
 			return err
@@ -52,7 +52,7 @@ func (o *op) setMarks() error {
 }
 
 // unmark takes a mark away.
-func (o *op) unmark(dir ashlar.Inode) error {
+func (o quotaOp) unmark(dir ashlar.Inode) error {
 	var r recount
 	ok, err := key.Load(o.tx, key.Recount(dir), &r)
 	if err != nil || !ok {
@@ -65,7 +65,7 @@ func (o *op) unmark(dir ashlar.Inode) error {
 
 // countMark counts marks for a project, which may be gone with all that was in
 // it.
-func (o *op) countMark(sake uint32, n int64) {
+func (o quotaOp) countMark(sake uint32, n int64) {
 	known := slices.ContainsFunc(o.accounts, func(a *account) bool { return a.project == sake })
 	if !known {
 		if _, known = o.tx.Get(key.Quota(o.partition, sake)); !known {
@@ -87,11 +87,11 @@ func Recount(tx key.Tx, limit int) (more bool, err error) {
 	}
 	for limit > 0 {
 		o := &op{tx: tx, name: "recount"}
-		dir, ok := o.nextRecount()
+		dir, ok := o.quota().nextRecount()
 		if !ok {
 			return false, nil
 		}
-		n, err := o.recountDirectory(dir, limit)
+		n, err := o.quota().recountDirectory(dir, limit)
 		if err == nil {
 			err = o.settle()
 		}
@@ -103,7 +103,7 @@ func Recount(tx key.Tx, limit int) (more bool, err error) {
 	return true, nil
 }
 
-func (o *op) nextRecount() (dir ashlar.Inode, ok bool) {
+func (o quotaOp) nextRecount() (dir ashlar.Inode, ok bool) {
 	lo, hi := key.Range(key.VolumePartition, key.KindRecount)
 	o.tx.Scan(lo, hi, func(k, _ []byte) bool {
 		dir, ok = ashlar.Inode(key.Tail64(k, 0)), true
@@ -112,7 +112,7 @@ func (o *op) nextRecount() (dir ashlar.Inode, ok bool) {
 	return dir, ok
 }
 
-func (o *op) recountDirectory(ino ashlar.Inode, limit int) (int, error) {
+func (o quotaOp) recountDirectory(ino ashlar.Inode, limit int) (int, error) {
 	o.partition = ashlar.PartitionOf(ino)
 	dir, err := o.inode(ino)
 	if ashlar.KindOf(err) == ashlar.Stale { // it was removed
@@ -155,7 +155,7 @@ func (o *op) recountDirectory(ino ashlar.Inode, limit int) (int, error) {
 // follow brings an inode to its directory's project, whatever the limits. Of a
 // project that seems to be within itself, a directory above has not followed yet,
 // and brings all below it here again.
-func (o *op) follow(i *Inode, project, sake uint32) {
+func (o quotaOp) follow(i *Inode, project, sake uint32) {
 	a := o.heads(i)
 	if a == nil {
 		if i.Attr.Project != project {
@@ -173,7 +173,7 @@ func (o *op) follow(i *Inode, project, sake uint32) {
 
 // followHome brings a file that has one name left, after others in other
 // projects perhaps, to the project of that one's directory. The caller writes it.
-func (o *op) followHome(i *Inode) {
+func (o quotaOp) followHome(i *Inode) {
 	home, err := o.inode(i.Parent)
 	if err != nil {
 		o.damage = err

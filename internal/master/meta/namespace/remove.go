@@ -51,7 +51,7 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 	if err := o.checkRemovable(i); err != nil {
 		return nil, err
 	}
-	o.noteQuota(i, false)
+	o.quota().noteQuota(i, false)
 	o.summaries().dropSummary(i)
 	o.trash().deleteName(dir, m.Name, d, i)
 	o.put(dir)

@@ -42,15 +42,15 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.renameHolds(v); err != nil {
 		return nil, err
 	}
-	if err := o.renameProjects(v); err != nil {
+	if err := o.quota().renameProjects(v); err != nil {
 		return nil, err
 	}
 	if err := o.whiteout(v); err != nil {
 		return nil, err
 	}
-	o.noteQuota(v.from, true)
+	o.quota().noteQuota(v.from, true)
 	if o.summaries().dropSummary(v.from); v.to != nil {
-		o.noteQuota(v.to, v.exchange())
+		o.quota().noteQuota(v.to, v.exchange())
 		o.summaries().dropSummary(v.to)
 	}
 	if v.exchange() {
@@ -66,7 +66,7 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if v.across() {
 		o.put(v.newDir)
 	}
-	o.resolveMovedQuotas()
+	o.quota().resolveMovedQuotas()
 	o.sayName(m.OldParent, m.OldName).say("to").sayName(m.NewParent, m.NewName).
 		say("inode").sayInode(v.from.Attr.Inode)
 	return o.entry(v.from), nil

@@ -217,7 +217,7 @@ func (o snapshotOp) restoreInode(past pastInode) error {
 	}
 	o.in(&i)
 	var deletion *trashEntry // has the quota of a deleted directory
-	if live != nil && live.Attr.Type == ashlar.TypeDir && live.Attr.Nlink == 0 && o.heads(live) == nil {
+	if live != nil && live.Attr.Type == ashlar.TypeDir && live.Attr.Nlink == 0 && o.quota().heads(live) == nil {
 		deletion = o.trash().lastEntry(live)
 	}
 	if live == nil {
@@ -234,7 +234,7 @@ func (o snapshotOp) restoreInode(past pastInode) error {
 			i.Entries += uint64(state.Entries)
 			i.Attr.Nlink += state.Subdirs
 		}
-		o.mark(&i, i.Attr.Project) // its entries may have come from under another quota
+		o.quota().mark(&i, i.Attr.Project) // its entries may have come from under another quota
 		o.summaries().endSummarized(ino)
 	}
 	if deletion != nil {

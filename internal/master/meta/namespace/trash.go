@@ -124,7 +124,7 @@ func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 	}
 	e := &trashEntry{Parent: dir.Attr.Inode, Name: name, MtimeBefore: mtime, MtimeAfter: dir.Attr.Mtime}
 	o.in(i)
-	if a := o.heads(i); a != nil {
+	if a := o.quota().heads(i); a != nil {
 		e.BytesLimit, e.InodesLimit = a.BytesLimit, a.InodesLimit
 	}
 	o.addDeletion(i, e, i.Attr.Type == ashlar.TypeDir || i.Attr.Nlink == 1)

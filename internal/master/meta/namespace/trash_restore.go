@@ -208,7 +208,7 @@ func (o trashOp) restoreQuota(e *trashEntry, dir *Inode) {
 	if e.BytesLimit|e.InodesLimit == 0 {
 		return
 	}
-	switch a, err := o.newProject(dir); {
+	switch a, err := o.quota().newProject(dir); {
 	case err == nil:
 		a.BytesLimit, a.InodesLimit = e.BytesLimit, e.InodesLimit
 	case ashlar.KindOf(err) == ashlar.Corrupt:

@@ -213,7 +213,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if root.Entries > 0 && !m.Force {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
-	o.noteVolumeQuotas(root, v)
+	o.quota().noteVolumeQuotas(root, v)
 	o.tx.Delete(key.Volume(id))
 	o.tx.Delete(key.VolumeName(v.Name))
 	o.say("delete volume").say(m.Name)

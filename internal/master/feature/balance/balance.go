@@ -1,0 +1,97 @@
+// Package balance administers pools, disks and nodes. It runs the planner that repairs, drains and rebalances
+// placement groups.
+package balance
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// A round examines every group. These constants space the rounds of a large cluster, so that they
+	// use a small part of one CPU. A cluster with fewer than 5000 groups gets no pause.
+	pausePerGroup = 20 * time.Microsecond
+	pauseUnit     = 100 * time.Millisecond
+	// upgradedFor is how long a probe of the masters stays valid.
+	upgradedFor = 5 * time.Second
+)
+
+type balancer struct {
+	l         leader.Leader
+	term      *leader.Term
+	handovers handovers
+	probing   atomic.Bool
+	upgraded  atomic.Pointer[clock.Time] // when all masters last responded as 0.9.0 or later does
+
+	// Only the task uses these fields.
+	planner   placement.Planner
+	resumed   bool
+	nextRound clock.Time
+}
+
+// New returns the feature for one term.
+func New(l leader.Leader) leader.Feature {
+	f := &balancer{l: l, term: l.Term(), handovers: handovers{active: map[ashlar.PGID]bool{}}}
+	return leader.Feature{
+		Operations: f.operations(),
+		Tasks:      []leader.Task{{Name: "repair and rebalance placement groups", Wake: f.term.Wakeups.Placement.Subscribe(), Step: leader.Pass(f.round)}},
+		Status:     collect,
+	}
+}
+
+// round plans and commits the next changes of the groups.
+func (f *balancer) round(ctx context.Context) error {
+	if pause := f.nextRound.Sub(f.term.Clock.Now()); pause > 0 && !clock.Sleep(ctx, f.term.Clock, pause) {
+		return ctx.Err()
+	}
+	defer f.term.Wakeups.Planned.Notify()
+	v, err := f.l.Placement()
+	if err != nil {
+		return err
+	}
+	now := f.term.Clock.Now()
+	f.nextRound = now.Add((time.Duration(len(v.Groups)) * pausePerGroup).Truncate(pauseUnit))
+	if !f.resumed {
+		f.resumed = true
+		f.resumeAll(ctx, v)
+	}
+
+	// Planning is slow, so it runs outside of a transaction. Each batch checks its changes again.
+	facts, upgraded := f.l.Facts(v), f.upgraded.Load()
+	facts.OldMasters = upgraded == nil || now.Sub(*upgraded) > upgradedFor
+	plan := f.planner.Plan(v, facts)
+	for !plan.Done() {
+		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) { return "placement", plan.Apply(tx, env.Now) })
+		if err != nil {
+			return err
+		}
+	}
+
+	// The remaining steps wait for other nodes, so they must not delay the next round.
+	if plan.Limited && f.probing.CompareAndSwap(false, true) {
+		f.l.Go(func() { defer f.probing.Store(false); f.probeMasters(ctx) })
+	}
+	for _, q := range plan.Yields {
+		if f.handovers.begin(q.Group) {
+			f.l.Go(func() { defer f.handovers.end(q.Group); f.handOver(ctx, q) })
+		}
+	}
+	return nil
+}
+
+// probeMasters checks whether all masters can lead a cluster with many groups. Such masters know GetStatusPage.
+func (f *balancer) probeMasters(ctx context.Context) {
+	asked := f.term.Clock.Now()
+	if old, unknown := leader.ProbeMasters(ctx, f.l, &wire.GetStatusPage{}, &wire.StatusReply{}); !old && !unknown {
+		f.upgraded.Store(&asked)
+		f.term.Wakeups.Placement.Notify()
+	}
+}

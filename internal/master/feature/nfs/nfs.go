@@ -1,0 +1,151 @@
+// Package nfs manages the records of NFS clients, which the protocol calls tenants, and their read delegations.
+package nfs
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/audit"
+	"github.com/ashlarfs/ashlar/internal/master/delegation"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/wanted"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// LeaseTime is how long a client record may have no gateway before its lease ends. It exceeds the
+	// NFS lease, within which a running client contacts some gateway.
+	LeaseTime = 90 * time.Second
+	// SweepEvery is how often the leader checks for expired client records.
+	SweepEvery = 5 * time.Second
+	// findWait limits FindTenant, and tenantsWait limits the watch requests.
+	findWait    = time.Second
+	tenantsWait = 30 * time.Second
+)
+
+// Sessions tracks which gateways watch for the recall of delegations.
+type Sessions interface {
+	// MarkRecalling notes that the session of an operation watches. It fails if the session is not live.
+	MarkRecalling(*wire.Operation) error
+	// AllRecalling reports whether all connected sessions of nodes watch whose names have a prefix.
+	AllRecalling(prefix string) bool
+}
+
+// Manager tracks NFS clients during one term.
+type Manager struct {
+	l        leader.Leader
+	term     *leader.Term
+	sessions Sessions
+	wanted   wanted.Table
+
+	delegations     *delegation.Table
+	gatewayPrefix   atomic.Pointer[string] // of the gateways' session names; nil until a gateway watches
+	firstWatch      leader.Signal
+	mastersSupport  atomic.Bool
+	oldMaster       atomic.Bool
+	gatewaysSupport atomic.Bool
+	lastSupported   clock.Time // only checkGateways uses it
+
+	// Only expireClients uses these fields.
+	swept    clock.Time
+	unhosted map[wire.Turn]clock.Time // since when each record has had no gateway
+	lapsed   map[wire.Lapse]lapsedClient
+}
+
+// New returns the Manager of a term.
+func New(l leader.Leader, sessions Sessions) *Manager {
+	t := l.Term()
+	return &Manager{l: l, term: t, sessions: sessions, delegations: delegation.New(t.Clock), lastSupported: t.Began}
+}
+
+// Feature declares the operations on client records and delegations, and their expiry.
+func (f *Manager) Feature() leader.Feature {
+	return leader.Feature{
+		Operations: []leader.Operation{
+			{Request: &wire.FindTenant{}, InSession: f.findClient},
+			{Request: &wire.WatchTenants{}, InSession: f.watchClients},
+			{Request: &wire.LeaveTenant{}, InSession: f.releaseClient, Audit: audit.None},
+			{Request: &wire.ClearTenant{}, InSession: f.releaseClient, Audit: audit.Evicted},
+			{Request: &wire.LabelTenant{}, Audit: audit.Displaced},
+			{Request: &wire.PutNotes{}, InSession: f.putNotes, Audit: audit.None, Wakes: &f.term.Wakeups.Closed},
+			{Request: &wire.Delegate{}, InSession: f.delegate, Audit: audit.None},
+			{Request: &wire.WatchDelegations{}, InSession: f.watchDelegations},
+			{Request: &wire.CountDelegations{}, Serve: f.countDelegations},
+		},
+		Tasks: []leader.Task{
+			{Name: "remove expired NFS clients", Every: SweepEvery, Step: leader.Pass(f.expireClients)},
+			{Name: "check the masters for NFS delegations", Every: leader.ProbeEvery, Wake: f.firstWatch.Subscribe(), Step: leader.Pass(f.probeMasters)},
+			{Name: "check the gateways for NFS delegations", Every: gatewayCheckEvery, Wake: f.firstWatch.Subscribe(), Step: leader.Pass(f.checkGateways)},
+		},
+	}
+}
+
+// findClient serves wire.FindTenant. With Want, it asks the record's gateway to release it, and waits briefly.
+func (f *Manager) findClient(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+	find := func() (wire.Message, error) { return f.l.Evaluate(ctx, by, o, nil) }
+	if !o.Body.(*wire.FindTenant).Want {
+		return find()
+	}
+	wait, cancel := f.term.WithTimeout(ctx, findWait)
+	defer cancel()
+	return f.wanted.Await(wait, o.Session, find)
+}
+
+// watchClients tells a gateway which of its records other gateways want.
+func (f *Manager) watchClients(ctx context.Context, _ *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+	ctx, cancel := f.term.WithTimeout(ctx, tenantsWait)
+	defer cancel()
+	return f.wanted.Watch(ctx, o.Session, o.Body.(*wire.WatchTenants).Known.Turns), nil
+}
+
+// releaseClient releases or clears a record, and wakes the gateways that wait for it.
+func (f *Manager) releaseClient(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+	reply, err := f.l.Evaluate(ctx, by, o, nil)
+	if err == nil {
+		f.wanted.Left(o.Session, o.For.ID)
+	}
+	return reply, err
+}
+
+// SessionEnded wakes the gateways that wait for the records of a session.
+func (f *Manager) SessionEnded(id ashlar.SessionID) { f.wanted.Left(id, 0) }
+
+// expireClients ends the leases of records that have had no gateway for LeaseTime, and sweeps the lapsed records.
+func (f *Manager) expireClients(ctx context.Context) error {
+	now, before := f.term.Clock.Now(), f.unhosted
+	if now.Sub(f.swept) > 3*SweepEvery { // the leader was stalled, so gateways may have been unable to take records
+		before = nil
+	}
+	all, err := leader.Query(f.l, func(tx meta.Tx) ([]*wire.Tenant, error) { return meta.Tenants(tx).List(0, math.MaxInt) })
+	if err != nil {
+		return err
+	}
+	f.swept, f.unhosted = now, map[wire.Turn]clock.Time{}
+	lapsed := map[wire.Turn]bool{}
+	for lapse := range f.lapsed {
+		lapsed[lapse.Turn] = true
+	}
+	var first error
+	for _, x := range all {
+		switch since, seen := before[x.Turn]; {
+		case x.Host != 0 || lapsed[x.Turn]:
+		case !seen:
+			f.unhosted[x.Turn] = now
+		case now.Sub(since) < LeaseTime:
+			f.unhosted[x.Turn] = since
+		default: // the transaction does nothing if a gateway has taken the record meanwhile
+			first = cmp.Or(first, leader.ChangeUntilDone(ctx, f.l, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
+				return meta.ExpireTenant(tx, env, x.Turn)
+			}))
+		}
+	}
+	f.lapsed, err = f.sweepLapsed(ctx, f.lapsed)
+	return cmp.Or(first, err)
+}

@@ -1,0 +1,95 @@
+package master
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/master/feature/balance"
+	"github.com/ashlarfs/ashlar/internal/master/feature/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
+	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
+	"github.com/ashlarfs/ashlar/internal/master/feature/loss"
+	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
+	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
+	"github.com/ashlarfs/ashlar/internal/master/feature/reclaim"
+	"github.com/ashlarfs/ashlar/internal/master/feature/records"
+	"github.com/ashlarfs/ashlar/internal/master/feature/releases"
+	"github.com/ashlarfs/ashlar/internal/master/feature/scrub"
+	"github.com/ashlarfs/ashlar/internal/master/feature/slow"
+	"github.com/ashlarfs/ashlar/internal/master/feature/snapshot"
+	"github.com/ashlarfs/ashlar/internal/master/feature/space"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
+	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+)
+
+// features has the features of one term. The named fields are those that the core calls.
+type features struct {
+	all []leader.Feature
+
+	buckets  *bucket.Manager
+	events   *eventlog.Log
+	keys     *keys.Manager
+	nfs      *nfs.Manager
+	reclaim  *reclaim.Reclaimer
+	records  *records.Watcher
+	releases *releases.Registry
+	slow     *slow.Monitor
+	space    *space.Tracker
+	trash    *trash.Purger
+}
+
+// newFeatures constructs and connects the features. A constructor must not read the store or start work.
+func newFeatures(l *lead) *features {
+	m, cfg := l.m, &l.m.cfg
+	f := &features{
+		buckets:  bucket.New(l),
+		events:   eventlog.New(l),
+		keys:     keys.New(l, cfg.Secret, cfg.Ring, cfg.Server.Peers),
+		nfs:      nfs.New(l, gatewaySessions{l}),
+		reclaim:  reclaim.New(l),
+		records:  records.New(l),
+		releases: releases.New(l, m.memberNames),
+		slow:     slow.New(l),
+	}
+	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
+	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
+	f.all = []leader.Feature{
+		f.releases.Feature(), // first, because an outdated master may be unable to load the others
+		{Operations: l.coreOperations(), Tasks: l.coreTasks(), Load: l.load},
+		balance.New(l),
+		f.buckets.Feature(),
+		f.events.Feature(),
+		f.keys.Feature(),
+		loss.New(l),
+		metabackup.New(l, m.store, cfg.backupPlaces(), m.memberNames, f.keys.Version),
+		f.nfs.Feature(),
+		f.reclaim.Feature(),
+		f.records.Feature(),
+		scrub.New(l),
+		f.slow.Feature(),
+		snapshot.New(l, &l.leasing),
+		f.space.Feature(),
+		f.trash.Feature(),
+		volume.New(l, l.opens.complete),
+	}
+	return f
+}
+
+// sweepEvery is the period of the core's cleanup tasks.
+const sweepEvery = 5 * time.Second
+
+// coreTasks returns the core's background work, except failure detection and fencing.
+func (l *lead) coreTasks() []leader.Task {
+	return []leader.Task{
+		leader.AfterPlanning(l.info, "promote up-to-date replicas", l.startPromotions),
+		{Name: "continue pending truncations", Wake: l.wakeups.Cuts.Subscribe(), Step: leader.Pass(l.continueCuts)},
+		{Name: "assign more placement groups to a growing file", Wake: l.grown.Subscribe(), Step: l.limitNextLayout},
+		{Name: "remove deleted files that are no longer open", Wake: l.wakeups.Closed.Subscribe(), Step: leader.Pass(l.reapOrphans)},
+		{Name: "update the list of masters", Step: leader.Pass(l.updateMembers)},
+		{Name: "measure the metadata store", Step: leader.Pass(func(context.Context) error { l.checkStoreSize(); return nil })},
+		{Name: "store the operation time", Every: sweepEvery, Step: leader.Pass(l.storeTime)},
+		{Name: "remove the records of ended sessions", Every: sweepEvery, Step: l.sweepSessions},
+		{Name: "remove the records of expired locks", Every: sweepEvery, Step: leader.Pass(l.sweepExpiredLocks)},
+	}
+}

@@ -1,0 +1,63 @@
+package master
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Chunkservers send these reports in addition to their lease renewals.
+
+// reportSpace serves wire.ReportSpace.
+func (l *lead) reportSpace(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.ReportSpace)
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	s, err := l.bySession(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	s.space = make(map[wire.UUID]wire.DiskSpace, len(q.Disks))
+	for _, d := range q.Disks {
+		s.space[d.UUID] = d
+	}
+	return &wire.Empty{}, nil
+}
+
+// usage returns the last figures of one of a chunkserver's disks, which are of the operation time at.
+func (s *server) usage(in *wire.DiskInfo, at int64) placement.Usage {
+	x := s.space[in.UUID]
+	return placement.Usage{Total: in.Total, Free: in.Free, Kept: s.kept, Reserve: x.Reserve, Inodes: x.Inodes, FreeInodes: x.FreeInodes, At: at}
+}
+
+// reportReserve serves wire.ReportReserve.
+func (l *lead) reportReserve(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.ReportReserve)
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	s, err := l.bySession(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	s.kept = q.Bytes
+	return &wire.Empty{}, nil
+}
+
+// reportCatalogs serves wire.ReportCatalogs.
+func (l *lead) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.ReportCatalogs)
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	s, err := l.bySession(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	s.catalogs = make(map[wire.UUID]ashlar.CatalogRebuild, len(q.Disks))
+	for _, d := range q.Disks {
+		s.catalogs[d.UUID] = d.CatalogRebuild
+	}
+	return &wire.Empty{}, nil
+}

@@ -1,0 +1,102 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Status warns about a pool that has less than poolLow percent free. It also warns below
+// poolFalling percent if the pool will be full within fullSoon. For the space and the inodes
+// of a single disk, the threshold is diskLow percent.
+const (
+	poolLow     = 15
+	poolFalling = 30
+	diskLow     = 10
+	fullSoon    = 7 * 24 * time.Hour
+)
+
+func below(free, total uint64, percent float64) bool {
+	return float64(free) < float64(total)*percent/100
+}
+
+// capacity adds the usable capacity to the pools of the report, and warns before it runs out.
+func (r *report) capacity() {
+	f := r.Reports
+	capacities := r.v.Capacities(f)
+	var filling []*placement.Pool
+	for i, p := range r.v.Pools {
+		c := capacities[p.ID]
+		if c.Disks == 0 || c.Partial {
+			continue
+		}
+		forecast := r.Growth[p.ID].Forecast(c.Free)
+		st := &ashlar.Capacity{Total: c.Total, Free: c.Free, Growth: forecast.Rate, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
+		r.s.Pools[i].Capacity = st
+		if r.poolFilling(p, st) {
+			filling = append(filling, p)
+		}
+	}
+	for i := range r.s.Disks {
+		st := &r.s.Disks[i]
+		r.diskInodes(st)
+		if !slices.ContainsFunc(filling, func(p *placement.Pool) bool { return r.v.Stores(p, ashlar.DiskID(st.ID)) }) {
+			r.diskFilling(st)
+		}
+	}
+}
+
+// addSpace adds the reserve and the inodes to the status of a disk. Without inodes a disk is full.
+func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
+	in := r.Disks[d.UUID]
+	st.Reserve, st.Inodes, st.FreeInodes, st.CatalogRebuild = in.Space.Reserve, in.Space.Inodes, in.Space.FreeInodes, in.Catalog
+	if st.State == healthy && st.Inodes > 0 && st.FreeInodes == 0 {
+		st.State = diskFull
+	}
+}
+
+// poolFilling warns about a pool that is running out of space, and reports whether it did.
+func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity) bool {
+	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free+r.TrashBytes[p.ID], c.Total, poolFalling)
+	if !soon && !below(c.Free, c.Total, poolLow) {
+		return false
+	}
+	what := fmt.Sprintf("pool %s is filling up: %s of %s usable space is free; %s", p.Name, config.FormatSize(c.Free), config.FormatSize(c.Total), c.Outlook())
+	if c.Free == 0 {
+		what = fmt.Sprintf("pool %s is full: writes of new data fail", p.Name)
+	}
+	r.risk(topic{kind: wire.RiskPoolFilling, subject: p.Name}, warning, what,
+		"delete files or snapshots, or add disks to the nodes that have the least free space; to compare the disks: ashlar disk list")
+	return true
+}
+
+func diskName(st *wire.DiskStatus) string {
+	return fmt.Sprintf("disk %d (%s on %s)", st.ID, st.Path, st.Node)
+}
+
+// diskFilling warns about a disk that is much fuller than its pools.
+func (r *report) diskFilling(st *wire.DiskStatus) {
+	if st.State == healthy && st.Groups > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
+		r.risk(ofDisk(wire.RiskDiskFilling, st), warning,
+			fmt.Sprintf("%s has only %s free: when it is full, writes to the files on it fail", diskName(st), config.FormatSize(st.Free)),
+			fmt.Sprintf("wait for rebalancing, remove other data from the disk's file system, or add a disk to node %s; for details: ashlar why disk %d", st.Node, st.ID))
+	}
+}
+
+// diskInodes reports a disk whose inodes run out before its bytes.
+func (r *report) diskInodes(st *wire.DiskStatus) {
+	next := fmt.Sprintf("delete small files, or enlarge the disk's file system; or add a disk with more inodes, such as one with XFS, and run: ashlar disk drain %d", st.ID)
+	switch {
+	case st.State == diskFull && st.Free > 0:
+		r.risk(ofDisk(wire.RiskDiskInodes, st), degraded,
+			fmt.Sprintf("%s is out of inodes, although it has %s free: writes of new data fail", diskName(st), config.FormatSize(st.Free)), next)
+	case st.State == healthy && below(st.FreeInodes, st.Inodes, diskLow) && st.FreeInodes < st.Free/wire.SmallFileSpace:
+		r.risk(ofDisk(wire.RiskDiskInodes, st), warning,
+			fmt.Sprintf("%s is running out of inodes: %d of %d are free", diskName(st), st.FreeInodes, st.Inodes), next)
+	}
+}

@@ -1,0 +1,30 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// masterClocks reports the masters whose clocks differ from the cluster time, including the leader.
+func (r *report) masterClocks() {
+	for _, c := range r.Clocks {
+		r.clock(c.Node, c.Ahead)
+	}
+}
+
+// clock reports a node whose clock differs from the cluster time, unless it is already reported.
+func (r *report) clock(node string, ahead time.Duration) {
+	reported := func(p wire.Risk) bool { return p.Kind == wire.RiskClockSkew && p.Node == node }
+	if ahead.Abs() <= wire.ClockSkewMax || slices.ContainsFunc(r.s.Problems, reported) {
+		return
+	}
+	where := "ahead of"
+	if ahead < 0 {
+		where = "behind"
+	}
+	r.risk(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s the cluster time", node, ahead.Abs().Round(time.Second), where),
+		fmt.Sprintf("data is safe; check NTP on %s with `timedatectl` or `chronyc tracking`; if that clock is right, check the clocks of the masters", node))
+}

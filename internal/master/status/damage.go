@@ -1,0 +1,37 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+)
+
+// lostBlocksAdvice is the way out for blocks that are damaged on every replica.
+const lostBlocksAdvice = `restore or delete the affected files (search the node logs for "no replica has an intact copy"); then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force`
+
+// damageAdvice says what to do about the damaged blocks of a disk. A drain cannot help with a block that
+// is damaged on every replica, because it would only copy the damage.
+func (r *report) damageAdvice(d *placement.Disk) string {
+	scrub := fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
+	repair := "start any node that is down and wait until its replicas are in sync, then repair the blocks from other replicas: " + scrub
+	switch {
+	case r.mayLackIntactReplica(d.ID):
+		return "the blocks may be damaged on every replica; first try to repair them: " + scrub + "; if they remain, " + lostBlocksAdvice
+	case d.Drain:
+		return repair + "; the disk is already being drained"
+	}
+	return repair + fmt.Sprintf("; then drain the disk and replace it: ashlar disk drain %d", d.ID)
+}
+
+// mayLackIntactReplica reports whether a disk is in a group whose disks all have unrepaired damage.
+func (r *report) mayLackIntactReplica(id ashlar.DiskID) bool {
+	intact := func(m ashlar.Member) bool {
+		d := r.v.Disks[m.Disk]
+		return d == nil || r.Disks[d.UUID].Damaged <= r.Disks[d.UUID].Repaired
+	}
+	return slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool {
+		return g.Index(id) >= 0 && !slices.ContainsFunc(g.Members, intact)
+	})
+}

@@ -1,0 +1,122 @@
+package status
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// diskState returns the state of a disk, given its last report.
+func (r *report) diskState(d *placement.Disk, in *Disk) string {
+	why := d.Failed
+	if why == "" && r.v.Serves(d.ID) {
+		why = in.Error // about to be recorded
+	}
+	switch {
+	case strings.HasPrefix(why, wire.StalledPrefix):
+		return diskStalled
+	case why != "":
+		return diskFailed
+	case !r.v.Serves(d.ID):
+		return diskOffline
+	case r.whyUnresponsive(d.Node) != "":
+		return nodeSilent
+	case r.v.Draining(d.ID) && r.v.Seats(d.ID) == 0:
+		return diskDrained
+	case r.v.Draining(d.ID):
+		return diskDraining
+	case in.Total > 0 && in.Free == 0:
+		return diskFull
+	}
+	return healthy
+}
+
+func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
+	in, known := r.Disks[d.UUID]
+	st := wire.DiskStatus{
+		ID: uint32(d.ID), Path: d.Path, UUID: fmt.Sprintf("%x", d.UUID[:]), State: r.diskState(d, &in), Error: d.Failed,
+		Labels: d.Labels, Total: in.Total, Free: in.Free, Chunks: in.Chunks, Groups: r.v.Seats(d.ID),
+		Damaged: in.Damaged, Repaired: in.Repaired, Inherited: in.Inherited, Age: -1,
+	}
+	r.addSpace(d, &st)
+	if st.Error == "" {
+		st.Error = in.Error
+	}
+	if d.Drain {
+		st.Drained = d.Why
+	}
+	if known {
+		st.Age = in.Age.Seconds()
+	}
+	if n := r.v.Nodes[d.Node]; n != nil {
+		st.Node = n.Name
+	}
+	return st, in
+}
+
+func (r *report) diskList() {
+	counted := map[placement.FileSystemID]bool{}
+	for _, id := range r.v.DiskIDs() {
+		d := r.v.Disks[id]
+		st, in := r.diskStatus(d)
+		if fs := r.v.FileSystem(id); r.v.Serves(id) && !counted[fs] { // an unreachable disk is no capacity
+			counted[fs] = true
+			r.s.Total += in.Total
+			r.s.Free += in.Free
+		}
+		r.diskRisks(d, &st)
+		r.s.Disks = append(r.s.Disks, st)
+	}
+}
+
+// diskRisks reports the problems of a disk.
+func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
+	name := diskName(st)
+	why := fmt.Sprintf("; for details: ashlar why disk %d", d.ID)
+	switch st.State {
+	case diskFailed:
+		r.risk(ofDisk(wire.RiskDiskFailed, st), warning, fmt.Sprintf("%s failed: %s", name, st.Error),
+			"check the kernel log; if the disk is healthy, repair and mount its file system and restart the node; "+r.lostDiskAdvice(d.ID)+why)
+	case diskStalled:
+		r.risk(ofDisk(wire.RiskDiskStalled, st), warning, fmt.Sprintf("%s %s", name, st.Error),
+			"the disk returns to service when it responds again; check the kernel log; "+r.lostDiskAdvice(d.ID)+why)
+	case diskOffline:
+		if n := r.v.Nodes[d.Node]; n != nil && n.Up && !r.isRefused(d.ID) { // otherwise another problem names the cause
+			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is offline, although its node is up",
+				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable; "+r.lostDiskAdvice(d.ID)+why)
+		}
+	case diskFull:
+		if st.Free == 0 { // otherwise it lacks inodes: see diskInodes
+			r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files or add a disk"+why)
+		}
+	case diskDraining:
+		if d.Why != "" {
+			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
+				fmt.Sprintf("replace the disk when it is empty; to keep using it: ashlar disk undrain %d%s", d.ID, why))
+		}
+	case diskDrained:
+		text := name + " is drained and empty"
+		if d.Why != "" {
+			text += ", because " + d.Why
+		}
+		r.risk(ofDisk(wire.RiskDiskDrained, st), warning, text, r.drainedAdvice(d, st))
+	}
+	own := st.Damaged - min(st.Repaired, st.Damaged)
+	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
+		own -= lost
+		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
+			lostBlocksAdvice+"; a disk may have older data in chunk files named *.old"+why)
+	}
+	if own > 0 {
+		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
+	}
+}
+
+func blocks(n uint64) string {
+	if n == 1 {
+		return "1 block"
+	}
+	return fmt.Sprintf("%d blocks", n)
+}

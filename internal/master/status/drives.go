@@ -1,0 +1,55 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// replaceKinds are the problems that may end with the replacement of a drive.
+var replaceKinds = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskDiskDamaged, wire.RiskDiskDraining, wire.RiskDiskDrained}
+
+// drives adds the drives that the nodes have recorded to the disks, and reports failing drives. It
+// must run after diskList.
+func (r *report) drives() {
+	names := map[string]string{} // of the drives, by disk number
+	for i := range r.s.Disks {
+		d := &r.s.Disks[i]
+		d.Drives = r.Drives[r.v.Disks[ashlar.DiskID(d.ID)].UUID]
+		names[fmt.Sprint(d.ID)] = driveNames(d.Drives)
+		r.smartRisk(d)
+	}
+	for i := range r.s.Problems {
+		if p := &r.s.Problems[i]; slices.Contains(replaceKinds, p.Kind) && names[p.Subject] != "" {
+			p.Next += "; the disk is on " + names[p.Subject]
+		}
+	}
+}
+
+func driveNames(drives []ashlar.Drive) string {
+	var names []string
+	for _, d := range drives {
+		names = append(names, d.String())
+	}
+	return strings.Join(names, " and ")
+}
+
+// smartRisk reports a disk whose drive predicts its own failure.
+func (r *report) smartRisk(d *wire.DiskStatus) {
+	failing := slices.DeleteFunc(slices.Clone(d.Drives), func(drive ashlar.Drive) bool { return drive.SMART != ashlar.SMARTFailing })
+	if len(failing) == 0 {
+		return
+	}
+	next := fmt.Sprintf("move the data off the disk, then replace the drive: ashlar disk drain %d --wait && ashlar disk remove %[1]d", d.ID)
+	switch id := ashlar.DiskID(d.ID); {
+	case d.Groups == 0 && (r.v.Draining(id) || !r.v.Serves(id)): // a disk in service must be drained first
+		next = fmt.Sprintf("the disk holds no data; remove it, then replace the drive: ashlar disk remove %d", d.ID)
+	case len(failing) < len(d.Drives):
+		next = "if the drive is part of a redundant array, replace it there; otherwise " + next
+	}
+	r.risk(ofDisk(wire.RiskDiskSMART, d), warning,
+		fmt.Sprintf("SMART predicts the failure of drive %s under disk %d (%s on %s): %s", driveNames(failing), d.ID, d.Path, d.Node, failing[0].SMARTDetail), next)
+}

@@ -1,0 +1,133 @@
+package status
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// States of nodes and disks.
+const (
+	nodeUp     = "up"
+	nodeSilent = "silent"
+	nodeDown   = "down"
+
+	diskFull     = "full"
+	diskDraining = "draining"
+	diskDrained  = "drained"
+	diskOffline  = "offline"
+	diskFailed   = "failed"
+	diskStalled  = "stalled"
+)
+
+// isRepairing reports whether data is being copied to a replica.
+func (r *report) isRepairing(k Replica) bool {
+	g := r.v.Group(k.Group)
+	if g == nil {
+		return false
+	}
+	i, p := g.Index(k.Disk), r.v.Pool(g.Pool)
+	return i >= 0 && g.Members[i].State == ashlar.Syncing && r.v.Serves(k.Disk) && p != nil && !p.Paused
+}
+
+// whyUnresponsive returns why a node that is marked up may have failed, or "".
+func (r *report) whyUnresponsive(id ashlar.NodeID) string {
+	switch h := r.Chunkservers[id]; {
+	case h.Disconnected:
+		return "has closed its connection"
+	case h.NeverRenewed:
+		return "has not reported since the last leader election"
+	case h.Silent > r.Dead/2:
+		return fmt.Sprintf("has not reported for %.1f s", h.Silent.Seconds())
+	}
+	return ""
+}
+
+func (r *report) nodes() {
+	for _, id := range r.v.NodeIDs() {
+		n := r.v.Nodes[id]
+		st := wire.NodeStatus{
+			ID: uint32(id), Name: n.Name, Addr: n.Addr, Rack: n.Rack, Alive: n.Up, State: nodeUp,
+			Incarnation: uint64(n.Incarnation), Drain: n.Drain,
+		}
+		if n.Up {
+			st.Silent = r.Chunkservers[id].Silent.Seconds()
+			if why := r.whyUnresponsive(id); why != "" {
+				st.State = nodeSilent
+				r.unresponsiveNode(n, why)
+			}
+			r.clock(n.Name, r.Chunkservers[id].ClockAhead)
+			r.dataDirSpace(n.Name, r.Chunkservers[id].DataDir)
+		} else {
+			st.State, st.Silent = nodeDown, time.Duration(r.Now-n.Since).Seconds()
+		}
+		if !n.Up && len(r.Refused[n.Name]) == 0 { // otherwise the node runs, and its disks are the problem
+			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
+				fmt.Sprintf("%s; %s; for details: ashlar why node %s", r.downAdvice(n.Name), r.repairOutlook(n), n.Name))
+		}
+		r.s.Nodes = append(r.s.Nodes, st)
+	}
+}
+
+// dataDirLow is the free space of a data directory below which status warns.
+// The threshold is at most a tenth of the file system.
+const dataDirLow = 512 << 20
+
+// dataDirSpace reports a node whose data directory is almost full.
+func (r *report) dataDirSpace(node string, u placement.Usage) {
+	if u.Free < min(dataDirLow, u.Total/10) {
+		r.risk(ofNode(wire.RiskNodeRoom, node), warning, fmt.Sprintf("node %s has only %d MiB free for its data directory", node, u.Free>>20),
+			"free some space on that file system: a master stops when its data directory is full, and all masters need about the same space")
+	}
+}
+
+// unresponsiveNode reports a node that may have failed, although its replicas
+// still count as available.
+func (r *report) unresponsiveNode(n *placement.Node, why string) {
+	severity := warning
+	if len(r.v.GroupsOn(n.ID)) > 0 {
+		severity = degraded
+		h := r.Chunkservers[n.ID]
+		r.s.Redundant = r.s.Redundant && !h.Disconnected && !h.NeverRenewed
+	}
+	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
+		fmt.Sprintf("the node is marked down if it does not report for %s", r.Dead))
+}
+
+// ago formats the age of an operation time.
+func (r *report) ago(t int64) string {
+	return time.Duration(r.Now - t).Round(time.Second).String()
+}
+
+// repairOutlook says when the data of a node that is down is re-replicated.
+func (r *report) repairOutlook(n *placement.Node) string {
+	after, seats := time.Duration(0), 0
+	for _, g := range r.v.GroupsOn(n.ID) {
+		for _, m := range g.Members {
+			if m.Node != n.ID {
+				continue
+			}
+			p := r.v.Pool(g.Pool)
+			if p != nil && p.Paused {
+				return fmt.Sprintf("its data is not re-replicated, because repair of pool %s is paused", p.Name)
+			}
+			if t := r.Reports.RepairTime(p); seats == 0 || t < after {
+				after = t
+			}
+			seats++
+		}
+	}
+	if seats == 0 && r.MissedRestore[n.ID] {
+		return "do not empty its disks: they were missing when the metadata was restored, and may have newer data than the cluster (see " + MissedRestorePage + ")"
+	}
+	if seats == 0 {
+		return "it holds no data"
+	}
+	if left := after - time.Duration(r.Now-n.Since); left > 0 {
+		return fmt.Sprintf("otherwise re-replication of its data starts in %s", left.Round(time.Second))
+	}
+	return "its data is being re-replicated, if other nodes can take it"
+}

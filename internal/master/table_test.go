@@ -1,0 +1,90 @@
+package master
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// dataChanges are the changes that applications cause. They need no row in the operation table.
+const dataChanges = `SetAttr Make Link Remove Rename SetXattr RemoveXattr Reserve Commit Commits Grow Accessed Journal JournalCommit
+	Replay ReserveInodes Clone CloneInto CloneTogether SetImageWriter SetLock SetName DelegateLocks ReturnLocks ReclaimLocks
+	TakeTenant AdoptTenant LapseTenant
+	StageFiles PutObject DeleteObject ExpireObject SetObject BeginUpload ClaimPart CommitPart AbortUpload`
+
+func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn, rows := c.dial("admin"), c.leader().master.lead.Load().table
+		for _, kind := range slices.Sorted(slices.Values(wire.Kinds())) {
+			m, op := wire.New(kind), rows[kind]
+			switch {
+			case !wire.Changes(m):
+				if op != nil && (op.Serve == nil && op.InSession == nil || op.Audit != nil) {
+					t.Errorf("%T has no handler, or must be registered as a change", m)
+				}
+			case op == nil && slices.Contains(strings.Fields(dataChanges), reflect.TypeOf(m).Elem().Name()):
+			case op == nil || op.Audit == nil:
+				t.Errorf("%T needs a row with an audit rule", m)
+			case strings.HasSuffix(fmt.Sprintf("%T", m), "Tenant"), kind == (&wire.PutNotes{}).Kind(): // only for an NFS client
+			case errors.Is(conn.Do(c.ctx(), root, m, nil), ashlar.Unsupported):
+				t.Errorf("nothing evaluates %T", m)
+			}
+		}
+	})
+}
+
+func TestAnOperationIsRefusedWhileANodeLacksItsCapability(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn, gateway := c.dial("admin"), new(wire.DocumentsReply)
+		c.do(conn, put("gateway/old", 0), gateway)
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			tx.Delete(key.Capability())
+			return nil
+		})
+		err := conn.Do(c.ctx(), root, put(wire.RetentionDocument, 0), &wire.DocumentsReply{})
+		if !errors.Is(err, ashlar.Version) || !strings.Contains(err.Error(), "old (release unknown)") {
+			t.Fatalf("got %v, want a refusal that names the node", err)
+		}
+		c.do(conn, &wire.PutDocuments{Documents: []wire.Document{{Name: "gateway/old", Version: gateway.Revision, Delete: true}}}, gateway)
+		c.do(conn, put(wire.RetentionDocument, 0), &wire.DocumentsReply{})
+		if active, err := leader.Query(c.leader().master, key.ActiveCapability); err != nil || active != wire.CapabilityS3Rights {
+			t.Errorf("capability %v is active: %v", active, err)
+		}
+	})
+}
+
+func TestATaskThatKeepsFailingIsAHealthProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failing atomic.Bool
+		c := newCluster(t, 1, beforeRead(func(k []byte) error {
+			if failing.Load() && key.KindOf(k) == key.KindRecount {
+				return ashlar.IO
+			}
+			return nil
+		}))
+		c.startAll()
+		a := c.administrator()
+		failing.Store(true)
+		advance(leader.FailingAfter)
+		a.Problem(wire.RiskTaskFailing, "unable to recalculate quota usage for 1m.*\n.*log of node m1 and restart")
+		c.stop("m1")
+		failing.Store(false)
+		c.start(c.peer("m1"))
+		a.Healthy(wire.RiskMastersCount)
+	})
+}
