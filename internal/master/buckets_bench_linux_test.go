@@ -67,7 +67,7 @@ func fillBucket(b *testing.B, store *kv.Store, order []int, writer string) ashla
 		do(create)
 		if done%500 == 0 || done == len(order)-1 {
 			for more := true; more; {
-				more, err = namespace.Backfill(tx, backfillMax)
+				more, err = namespace.Backfill(tx, 256)
 				must(err)
 			}
 			tx.Flush()

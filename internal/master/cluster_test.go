@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
@@ -126,7 +127,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		Name: p.Name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, FS: c.fs, Dir: filepath.Join(c.dir, p.Name),
 		Masters: slices.Clone(c.peers), Server: n.server, RPC: n.client, Logger: testLogger(p.Name),
 		Lease: 600 * time.Millisecond, Dead: 800 * time.Millisecond, Renew: 100 * time.Millisecond,
-		ConsensusTick: 20 * time.Millisecond, Replicas: 1, Trash: TrashConfig{Retention: -1},
+		ConsensusTick: 20 * time.Millisecond, Replicas: 1, Trash: trash.Config{Retention: -1},
 	}
 	if c.tune != nil {
 		c.tune(&cfg)

@@ -74,7 +74,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 
 		s2.report(func(d *wire.DiskInfo) { d.Free = 0 })
 		c.says(placement.StateDegraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
-		if s := c.status(); s.Disks[1].State != diskFull {
+		if s := c.status(); s.Disks[1].State != "full" {
 			t.Errorf("a full disk is %q", s.Disks[1].State)
 		}
 		s2.report(func(d *wire.DiskInfo) { d.Free = d.Total / 2 })

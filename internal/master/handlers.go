@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -29,10 +30,9 @@ func (m *Master) handle(s registry) {
 
 	s.HandleQuick((&wire.Operation{}).Kind(), m.quickOperation)
 
-	// Each term has its own table, but all have the same rows. A lead that never starts provides them.
-	unstarted := newLead(m, 0, 0)
-	defer unstarted.cancel()
-	for kind, op := range unstarted.table {
+	// All terms have the same rows, so the table of an empty term names the requests.
+	empty := &lead{m: &Master{cfg: Config{recovery: newRecovery()}}, info: &leader.Term{Clock: clock.Real, Wakeups: new(leader.Wakeups)}}
+	for kind, op := range newTable(newFeatures(empty).all) {
 		if op.Serve != nil {
 			s.Handle(kind, m.serveAsLeader)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
@@ -146,9 +147,9 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 			x.do(&wire.LeaveTenant{}, nil)
 		}
 		c.do(conn, &wire.Remove{Parent: dir, Name: "f"}, &wire.Entry{})
-		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 
-		advance(nfs.LeaseTime - nfs.SweepEvery)
+		advance(nfs.LeaseTime - time.Second)
+		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 		if !there() || f.Attr.Flags&ashlar.Denied == 0 {
 			t.Fatal("what a tenant has open is gone, or denies nothing")
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
@@ -57,7 +58,7 @@ func TestAJumpOfTheClockRenewsTickets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := &wallClock{Clock: clock.Real}
 		l := &lead{m: &Master{clk: clk, store: memoryStore(t)}}
-		l.m.cfg.Secret = testSecret
+		l.m.cfg.Secret, l.info = testSecret, new(leader.Term)
 		s := &clientSession{id: ashlar.SessionID(1), hello: true}
 		if l.renew(s).Ticket == nil {
 			t.Fatal("no first ticket")

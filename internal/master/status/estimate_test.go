@@ -84,7 +84,7 @@ func TestARepairEndsWhenItWasForetold(t *testing.T) {
 				said = append(said, told{now, d})
 			}
 		}
-		if len(said) == 0 && now.Sub(0) > 2*SpeedOver {
+		if len(said) == 0 && now.Sub(0) > 2*speedOver {
 			t.Errorf("seed %d: nothing was foretold in %v", seed, now.Sub(0))
 		}
 		for _, x := range said {
@@ -103,13 +103,13 @@ func TestARepairEndsWhenItWasForetold(t *testing.T) {
 func TestWhoHasMostToSendIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	grown := func(d time.Duration, rate uint64) *Speed {
-		s := &speed{}
+		s := &Speed{}
 		for at := time.Duration(0); at <= d; at += 500 * time.Millisecond {
 			s.Add(clock.Time(0).Add(at), rate*uint64(at/time.Millisecond)/1000)
 		}
 		return s
 	}
-	fast, slow, young, idle := grown(20*time.Second, 100), grown(20*time.Second, 50), grown(2*time.Second, 9), &speed{}
+	fast, slow, young, idle := grown(20*time.Second, 100), grown(20*time.Second, 50), grown(2*time.Second, 9), &Speed{}
 	for _, c := range []struct {
 		what string
 		all  []repairSource

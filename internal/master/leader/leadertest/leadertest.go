@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -34,8 +35,8 @@ type Leader struct {
 // New returns the leader of a cluster that has the default pool. Its term ends with the test.
 func New(t *testing.T) *Leader {
 	l := &Leader{t: t, Env: meta.Env{Now: 1, Opens: metatest.Opens{}, Placer: metatest.Groups(1)}, term: leader.Term{
-		Context: t.Context(), Number: 1, Began: clock.Real.Now(), Tick: time.Second,
-		Clock: clock.Real, ClusterTime: clock.Real.Wall, Log: slog.New(slog.DiscardHandler), Wakeups: new(leader.Wakeups),
+		Context: t.Context(), Number: 1, Began: clocktest.Bubble.Now(), Tick: time.Second,
+		Clock: clocktest.Bubble, ClusterTime: clocktest.Bubble.Wall, Log: slog.New(slog.DiscardHandler), Wakeups: new(leader.Wakeups),
 	}}
 	t.Cleanup(l.wg.Wait)
 	l.MustChange(func(tx meta.Tx) error { return placement.CreateDefaultPool(tx, 1, false) })
