@@ -128,7 +128,7 @@ func (c *Conn) setScrub(ctx context.Context, m *wire.SetScrub) error {
 	// An older leader could not even decode the operation.
 	if st, err := c.Status(ctx); err != nil {
 		return err
-	} else if st.Scrub == nil {
+	} else if st.Scrub == nil && st.Upgrade == nil { // only administrators see st.Scrub
 		return needsUpgrade(ashlar.E("change the scrub settings", ashlar.Unsupported, "", nil))
 	}
 	return c.wire().Do(ctx, m, nil)

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,7 +25,17 @@ type cuts struct {
 }
 
 type cutting struct {
-	ended chan struct{}
+	ended   chan struct{}
+	failure leader.LastFailure // of a step that is being retried
+}
+
+// noteFailure records an error of a cut in progress.
+func (c *cuts) noteFailure(layer ashlar.LayerID, now clock.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if k := c.active[layer]; k != nil && err != nil {
+		k.failure.Set(now, err)
+	}
 }
 
 func (c *cuts) init() { c.active = map[ashlar.LayerID]*cutting{} }
@@ -114,6 +126,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			defer end()
 			continue
 		}
+		l.cuts.noteFailure(need.Layer, l.m.clk.Now(), err)
 		l.info.LogFailure("cannot finish a truncation or snapshot of a file", err)
 		if l.Wait(l.ctx, nil, leader.RetryPause) != nil {
 			return
@@ -189,6 +202,7 @@ func (l *lead) sendCut(c *wire.Cut) {
 			if ashlar.KindOf(err) == ashlar.Busy {
 				continue // the group has made a step, and more chunks are left
 			}
+			l.cuts.noteFailure(c.Layer, l.m.clk.Now(), leader.GroupFailure(c.Group, err))
 			if !errors.Is(err, ashlar.WrongEpoch) {
 				l.m.log.Debug("cannot send a truncation or snapshot to a placement group", "pg", uint32(c.Group), "err", err)
 			}
@@ -207,9 +221,10 @@ func (l *lead) continueCuts(context.Context) error {
 		return err
 	}
 	for _, need := range pending {
-		l.cuts.join(need.Layer, func() {
+		k := l.cuts.join(need.Layer, func() {
 			l.Go(func() { defer l.cuts.end(need.Layer); l.makeCut(need, nil) })
 		})
+		err = cmp.Or(err, k.failure.Recent(l.m.clk.Now()))
 	}
-	return nil
+	return err
 }

@@ -56,8 +56,8 @@ func (l *lead) completeFences() {
 			l.info.LogFailure("cannot initialize the metadata of the new cluster", l.initCluster())
 		}
 		if l.m.node.Load().LeaseValid() {
-			l.finishFences()
-			l.releaseEnded(l.ctx)
+			l.tasks.Record("fence expired sessions", l.finishFences())
+			l.tasks.Record("release the locks of ended sessions", l.releaseEnded(l.ctx))
 		}
 		if l.Wait(l.ctx, l.nodesChanged, watchEvery) != nil {
 			return

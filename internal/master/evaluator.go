@@ -96,6 +96,7 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 // Change implements leader.Leader.
 func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
 	_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+		env.Opens = l.leasing.OpenFiles() // an earlier operation of the batch has left its session's view there
 		note, err := eval(tx, env)
 		if err != nil {
 			tx.Rollback()

@@ -89,8 +89,12 @@ func (f *fakeServer) serve(s sockets) {
 		f.snapshot(func() { f.cuts = append(f.cuts, *r.Msg.(*wire.Cut)) })
 		return &wire.Empty{}, nil
 	})
-	f.server.Handle((&wire.DeleteLayers{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-		f.snapshot(func() { f.deleted = append(f.deleted, *r.Msg.(*wire.DeleteLayers)) })
+	f.server.Handle((&wire.DeleteLayers{}).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		var h rpc.Handler
+		f.snapshot(func() { f.deleted, h = append(f.deleted, *r.Msg.(*wire.DeleteLayers)), f.optional[r.Msg.Kind()] })
+		if h != nil {
+			return h(ctx, r)
+		}
 		return &wire.Empty{}, nil
 	})
 	f.server.Handle((&wire.Merge{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -82,7 +82,7 @@ const sweepEvery = 5 * time.Second
 // coreTasks returns the core's background work, except failure detection and fencing.
 func (l *lead) coreTasks() []leader.Task {
 	return []leader.Task{
-		leader.AfterPlanning(l.info, "promote up-to-date replicas", l.startPromotions),
+		{Name: "promote up-to-date replicas", Every: sweepEvery, Wake: l.wakeups.Planning.Subscribe(), Step: leader.Pass(l.startPromotions)},
 		{Name: "continue pending truncations", Wake: l.wakeups.Cuts.Subscribe(), Step: leader.Pass(l.continueCuts)},
 		{Name: "assign more placement groups to a growing file", Wake: l.grown.Subscribe(), Step: l.limitNextLayout},
 		{Name: "remove deleted files that are no longer open", Wake: l.wakeups.Closed.Subscribe(), Step: leader.Pass(l.reapOrphans)},

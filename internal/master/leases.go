@@ -146,6 +146,7 @@ func (l *lead) recalls(ctx context.Context, q *wire.WatchLeases) (*wire.LeaseRec
 func (l *lead) ChangeCached(ctx context.Context, eval leader.Transaction) error {
 	for {
 		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+			env.Opens = l.leasing.OpenFiles() // see Change
 			note, err := eval(tx, env)
 			if err == nil {
 				err = l.leasing.BeforeBackgroundChange(tx)

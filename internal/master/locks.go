@@ -245,7 +245,7 @@ func (l *lead) inEvaluator(f func()) {
 
 // releaseEnded gives up the locks of sessions that were closed, or lost and
 // fenced.
-func (l *lead) releaseEnded(ctx context.Context) {
+func (l *lead) releaseEnded(ctx context.Context) error {
 	l.sessMu.Lock()
 	ended := make([]ashlar.SessionID, 0, len(l.ended))
 	for s := range l.ended {
@@ -258,13 +258,13 @@ func (l *lead) releaseEnded(ctx context.Context) {
 			return meta.ReleaseLocks(tx, env, s, releaseMax)
 		})
 		if err != nil {
-			l.info.LogFailure("cannot release the locks of an ended session", err)
-			return
+			return err
 		}
 		l.sessMu.Lock()
 		delete(l.ended, s)
 		l.sessMu.Unlock()
 	}
+	return nil
 }
 
 // sweepExpiredLocks deletes a batch of the records of locks that were not reclaimed in time.

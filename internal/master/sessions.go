@@ -255,7 +255,7 @@ func (l *lead) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, 
 		return nil, err
 	}
 	l.forgetSession(q.Session)
-	l.releaseEnded(ctx)
+	_ = l.releaseEnded(ctx) // completeFences retries, and reports a failure
 	return &wire.Empty{}, nil
 }
 
@@ -374,7 +374,7 @@ func later(a, b clock.Time) clock.Time {
 
 // finishFences releases what lost sessions held, once every chunkserver has
 // acknowledged the fence or was outlived (I-7).
-func (l *lead) finishFences() {
+func (l *lead) finishFences() error {
 	fences := map[ashlar.SessionID]uint64{}
 	l.sessMu.Lock()
 	for id, s := range l.sessions {
@@ -384,13 +384,13 @@ func (l *lead) finishFences() {
 	}
 	l.sessMu.Unlock()
 	if len(fences) == 0 {
-		return
+		return nil
 	}
 	// The nodes are looked at after the fences: one that registered before a
 	// fence was logged has to acknowledge it.
 	v, err := l.Placement()
 	if err != nil {
-		return
+		return err
 	}
 	acked := ^uint64(0)
 	for _, n := range v.Nodes {
@@ -405,19 +405,19 @@ func (l *lead) finishFences() {
 		if err := l.retainOrphans(id); err != nil {
 			l.info.LogFailure("cannot retain the deleted files that an expired session had open", err)
 			if !errors.Is(err, ashlar.Corrupt) { // a damaged record must not keep the locks for ever
-				return
+				return err
 			}
 		}
 		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			return "session fenced", session.FenceDone(tx, id)
 		})
 		if err != nil {
-			l.m.log.Warn("cannot record that an expired session is fenced", "err", err)
-			return
+			return err
 		}
 		l.m.log.Info("expired session is fenced and can no longer write", "session", uint64(id))
 		l.forgetSession(id)
 	}
+	return nil
 }
 
 // sweepSessions removes sessions that have ended. Tickets are judged by chunkservers,

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -14,6 +15,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -86,5 +89,31 @@ func TestATaskThatKeepsFailingIsAHealthProblem(t *testing.T) {
 		failing.Store(false)
 		c.start(c.peer("m1"))
 		a.Healthy(wire.RiskMastersCount)
+	})
+}
+
+func TestAPrimaryThatKeepsRefusingWorkIsAHealthProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		server, conn, a := c.fakeServer("s1", 1, 1), c.dial("client"), c.administrator()
+		e := c.makeFile(conn, c.makeVolume(conn), "f")
+		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
+		respond := func(err error) {
+			for _, m := range []wire.Message{&wire.Cut{}, &wire.DeleteLayers{}} {
+				server.handle(m.Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return nil, err })
+			}
+		}
+		respond(ashlar.IO)
+		c.begin(conn, &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000}, &wire.Entry{})
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			key.Store(tx, key.Deletion(e.Object.Layer+1000), &namespace.Deletion{Groups: e.Object.Layout.Segments[0].Groups})
+			return nil
+		})
+		advance(leader.FailingAfter)
+		a.Problem(wire.RiskTaskFailing, "continue pending truncations .*: placement group")
+		a.Problem(wire.RiskTaskFailing, "remove deleted data .*: placement group")
+		respond(nil)
+		a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
 	})
 }

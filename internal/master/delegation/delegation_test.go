@@ -18,11 +18,6 @@ type memory struct{ tx metatest.Mem }
 
 func (m *memory) Read(f func(meta.Tx) error) error { return f(&m.tx) }
 
-func (m *memory) Change(_ context.Context, f func(meta.Tx) (string, error)) error {
-	_, err := f(&m.tx)
-	return err
-}
-
 // stoppedClock moves only when the test says so.
 type stoppedClock struct {
 	clock.Clock
@@ -69,4 +64,9 @@ func TestTheLeaderRevokesADelegationOnlyAfterALeaseWithoutAGateway(t *testing.T)
 	if n, _ := tenants.CountDelegations(id); n != 0 || !tenants.Stands(wire.Delegation{Tenant: id, Key: 4}) || !table.Contended(ino) {
 		t.Error("the next gateway would not find a revoked delegation, or could delegate the file again")
 	}
+}
+
+func (m *memory) Change(_ context.Context, f func(meta.Tx, *meta.Env) (string, error)) error {
+	_, err := f(&m.tx, &meta.Env{})
+	return err
 }

@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -28,6 +29,15 @@ func CallNode(ctx context.Context, l Leader, addr string, request, reply wire.Me
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	return l.Call(ctx, addr, request, reply)
+}
+
+// GroupFailure returns the error that a task reports for the result of a request to a group. It is nil
+// if the group is busy or unavailable, because status reports unavailable groups.
+func GroupFailure(id ashlar.PGID, err error) error {
+	if kind := ashlar.KindOf(err); err == nil || kind.Retryable() || kind == ashlar.Busy {
+		return nil
+	}
+	return fmt.Errorf("placement group %d: %w", id, err)
 }
 
 // Primary returns a group and the address of its primary. The address is empty while the group is

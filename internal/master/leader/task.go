@@ -18,8 +18,9 @@ import (
 const (
 	// FailingAfter is how long all steps of a task must fail before that is a health problem.
 	FailingAfter = time.Minute
-	// backoffMax is the longest extra pause after a failed step.
-	backoffMax = 5 * time.Second
+	// backoffMax is the longest extra pause after a failed step. It is short, because a step that fails for
+	// one volume or group still makes progress for the others.
+	backoffMax = time.Second
 	// readyEvery is how often a due task checks whether the leader is ready.
 	readyEvery = 100 * time.Millisecond
 )
@@ -95,20 +96,22 @@ func (r *Runner) run(t Task) {
 			continue
 		}
 		more, err := t.Step(ctx)
-		r.record(t.Name, err)
+		r.Record(t.Name, err)
 		switch pause = every; {
 		case err == nil:
 			if retry.Reset(); more {
 				pause = 0
 			}
 		case !ashlar.KindOf(err).Retryable():
-			// Signals do not end this pause, so a lasting error cannot flood the log.
+			// Signals do not end this pause, so a lasting error cannot cause a busy loop.
 			retry.Wait(ctx, term.Clock)
 		}
 	}
 }
 
-func (r *Runner) record(name string, err error) {
+// Record tracks the result of a step. It logs a lasting failure once a minute.
+// Loops outside the runner call it too.
+func (r *Runner) Record(name string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {
@@ -116,12 +119,15 @@ func (r *Runner) record(name string, err error) {
 		return
 	}
 	term := r.Leader.Term()
-	term.LogFailure("cannot "+name, err)
+	now := term.Clock.Now()
 	f, again := r.failing[name]
 	if !again {
-		f = status.FailingTask{Name: name, Since: term.Clock.Now()}
+		f = status.FailingTask{Name: name, Since: now}
+		term.LogFailure("cannot "+name, err)
+	} else if now.Sub(f.Since)/FailingAfter != f.Last.Sub(f.Since)/FailingAfter {
+		term.Log.Warn("cannot "+name, "err", err, "for", now.Sub(f.Since).Round(time.Second))
 	}
-	f.Last, f.Err = term.Clock.Now(), err
+	f.Last, f.Err = now, err
 	if r.failing == nil {
 		r.failing = map[string]status.FailingTask{}
 	}

@@ -56,7 +56,7 @@ func TestAFailingWorkerBacksOffAndIsReportedUntilItSucceeds(t *testing.T) {
 				return ashlar.Corrupt
 			})
 		})})
-		if advance(leader.FailingAfter / 2); len(r.Failing()) != 0 || runs.Load() > 15 {
+		if advance(leader.FailingAfter / 2); len(r.Failing()) != 0 || runs.Load() > 40 {
 			t.Fatalf("at first: %d runs, reported %v", runs.Load(), r.Failing())
 		}
 		if advance(leader.FailingAfter); len(r.Failing()) != 1 {
@@ -65,6 +65,25 @@ func TestAFailingWorkerBacksOffAndIsReportedUntilItSucceeds(t *testing.T) {
 		repaired.Store(true)
 		if advance(15 * time.Second); len(r.Failing()) != 0 {
 			t.Errorf("after the repair: %v", r.Failing())
+		}
+	})
+}
+
+func TestALongRetryOfAWorkerIsNotAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var retry atomic.Bool
+		var workers leader.Workers[int]
+		r := leader.Runner{Leader: leadertest.New(t), Ready: func() bool { return true }}
+		r.Start(leader.Task{Step: leader.Pass(func(ctx context.Context) error {
+			return workers.Start(r.Leader, 1, func() error {
+				if retry.Swap(true) {
+					<-ctx.Done()
+				}
+				return ashlar.NotReady
+			})
+		})})
+		if advance(2 * leader.FailingAfter); len(r.Failing()) != 0 {
+			t.Errorf("reported %v", r.Failing())
 		}
 	})
 }

@@ -52,6 +52,7 @@ func (f *balancer) round(ctx context.Context) error {
 	if pause := f.nextRound.Sub(f.term.Clock.Now()); pause > 0 && !clock.Sleep(ctx, f.term.Clock, pause) {
 		return ctx.Err()
 	}
+	f.term.Wakeups.Planning.Notify()
 	defer f.term.Wakeups.Planned.Notify()
 	v, err := f.l.Placement()
 	if err != nil {

@@ -121,8 +121,7 @@ func (f *Reclaimer) deleteThese(ctx context.Context, layers []ashlar.LayerID, fa
 }
 
 // deletePage sends deletions to all groups that are not in failed, and adds the
-// groups that fail. Such a failure is not an error, because status reports
-// unavailable groups.
+// groups that fail.
 func (f *Reclaimer) deletePage(ctx context.Context, list []namespace.Deletion, failed map[ashlar.PGID]bool) (first error) {
 	byGroup := map[ashlar.PGID][]ashlar.LayerID{}
 	for _, d := range list {
@@ -153,12 +152,14 @@ func (f *Reclaimer) deletePage(ctx context.Context, list []namespace.Deletion, f
 // deleteFrom has a group delete layers for about deleteTime, and reports whether the group made
 // progress. The layers that are left get another turn after the deletions of other groups.
 func (f *Reclaimer) deleteFrom(ctx context.Context, id ashlar.PGID, layers []ashlar.LayerID) (bool, error) {
+	var failure error
 	done, ok := 0, true
 	for began := f.term.Clock.Now(); ok && done < len(layers) && f.term.Clock.Now().Sub(began) < deleteTime; {
 		step := layers[done:min(done+deleteStepMax, len(layers))]
 		if err := f.sendDeletion(ctx, id, step); err == nil {
 			done += len(step)
 		} else if ok = ashlar.KindOf(err) == ashlar.Busy; !ok {
+			failure = leader.GroupFailure(id, err)
 			f.term.Log.Debug("cannot remove deleted data from a placement group", "pg", uint32(id), "err", err)
 		}
 	}
@@ -166,7 +167,7 @@ func (f *Reclaimer) deleteFrom(ctx context.Context, id ashlar.PGID, layers []ash
 		f.queued.add(layers[done:]...)
 	}
 	if done == 0 {
-		return ok, nil
+		return ok, failure
 	}
 	return ok, f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return fmt.Sprintf("pg %d: %d layers deleted", id, done), namespace.DeletionDone(tx, id, layers[:done])

@@ -54,8 +54,8 @@ func (f *Reclaimer) mergeLayers(ctx context.Context) (progress bool, first error
 // a group must be retried.
 func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, error) {
 	for _, g := range m.Groups {
-		if !f.mergeIn(ctx, m, g) {
-			return false, nil
+		if done, err := f.mergeIn(ctx, m, g); !done {
+			return false, leader.GroupFailure(g, err)
 		}
 	}
 	v, err := f.l.Placement()
@@ -75,13 +75,13 @@ func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, erro
 // mergeIn merges a layer in one group, a few steps for each request. After a
 // change of the epoch, it starts from the first chunk, and the primary skips
 // the completed work.
-func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar.PGID) bool {
+func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar.PGID) (done bool, err error) {
 	var at wire.MergeReply
 	var epoch ashlar.Epoch
 	for ctx.Err() == nil {
 		g, addr, gone := f.cleanupPrimaryOf(id)
 		if gone {
-			return true
+			return true, nil
 		}
 		// Check the merge after reading the epoch. A later deletion of the layer then reaches this
 		// epoch's primary, which remembers it, or a later epoch, which refuses this request.
@@ -91,7 +91,7 @@ func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar
 			return ok, err
 		})
 		if err != nil || !ok || now.Into != m.Into || addr == "" {
-			return false
+			return false, err
 		}
 		if g.Epoch != epoch {
 			epoch, at = g.Epoch, wire.MergeReply{}
@@ -100,11 +100,11 @@ func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar
 		err = leader.CallNode(ctx, f.l, addr, req, &at)
 		if err != nil {
 			f.term.Log.Debug("cannot merge a snapshot layer in a placement group", "pg", uint32(id), "layer", uint64(m.Layer), "err", err)
-			return false
+			return false, err
 		}
 		if at.Done {
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return false, nil
 }

@@ -40,11 +40,14 @@ func (f *Tracker) observeGrowth(ctx context.Context) error {
 	if len(list) == 0 || now.Sub(f.growthStored) < growthStored {
 		return nil
 	}
-	f.growthStored = now
-	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+	err = f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		placement.StoreGrowth(tx, list)
 		return "", nil
 	})
+	if err == nil {
+		f.growthStored = now
+	}
+	return err
 }
 
 // loadGrowth starts a new history if the record is corrupt. A failed read aborts it, so an intact record is kept.

@@ -17,10 +17,10 @@ func (s state) Read(f func(meta.Tx) error) error {
 }
 
 // Change implements delegation.State.
-func (s state) Change(_ context.Context, f func(meta.Tx) (string, error)) error {
+func (s state) Change(_ context.Context, f func(meta.Tx, *meta.Env) (string, error)) error {
 	return s.Read(func(tx meta.Tx) error {
 		defer s.c.commit()
-		_, err := f(tx)
+		_, err := f(tx, &meta.Env{})
 		return err
 	})
 }
