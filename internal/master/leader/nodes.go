@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -59,6 +60,9 @@ func Primary(l Leader, id ashlar.PGID) (g *placement.Group, addr string, gone bo
 // ProbeMasters reports whether another master is too old to know a request, and whether one has not
 // responded. It serves the features from before 0.12.0. Newer ones use [Operation.Needs].
 func ProbeMasters(ctx context.Context, l Leader, request, reply wire.Message) (old, unknown bool) {
+	if active, err := Query(l, key.ActiveCapability); err == nil && active > 0 {
+		return false, false // no master before 0.12.0 can lead
+	}
 	group, err := l.Masters(ctx)
 	if err != nil {
 		return false, true
