@@ -42,7 +42,11 @@ func underlay(c *wire.Copy, lower *wire.FetchReply) error {
 			return errNoCopy
 		}
 	}
-	c.States, c.Sums, c.Data, c.End = make([]byte, len(c.States)), nil, nil, max(c.End, lower.End)
+	lowerEnd := lower.End
+	if bytes.HasSuffix(c.States, []byte{chunkstore.Zero}) { // a truncation has cut off the rest of the lower data
+		lowerEnd = min(lowerEnd, c.Off+uint32(bytes.LastIndexByte(c.States, chunkstore.Absent)+1)*ashlar.BlockSize)
+	}
+	c.States, c.Sums, c.Data, c.End = make([]byte, len(c.States)), nil, nil, max(c.End, lowerEnd)
 	for i := range c.States {
 		for _, l := range layers {
 			shows := c.States[i] == chunkstore.Absent

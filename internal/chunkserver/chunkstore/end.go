@@ -23,8 +23,8 @@ func (e *edit) regionEnd(i int) uint32 {
 	switch e.how {
 	case wrote:
 		end = max(end, at)
-	case cut:
-		end = min(end, at)
+	case cut: // it may have copied its last block from the layer below
+		end = min(r.checkedEnd(end), at)
 	case imported: // the blocks before and after the range stay
 		offset := func(b int) uint32 { return uint32(min(max(b-(e.r0+i)*perRegion, 0), perRegion)) * block }
 		if end <= offset(e.b1) {
@@ -32,11 +32,14 @@ func (e *edit) regionEnd(i int) uint32 {
 		}
 		end = max(end, at)
 	}
-	// A cut leaves blocks of zeros in a chunk over another.
-	if last := r.blocksEnd(); end > last || end+block <= last && !e.stacked {
-		return last
+	// The end must not lie before a block with content. Zero blocks do not count: a truncation over
+	// another layer leaves them behind the end, and they stay after a merge.
+	for b := perRegion - 1; !e.stacked && b >= 0 && uint32(b)*block >= end; b-- {
+		if s := r.state(b); s == Data || s == Lost {
+			return uint32(b+1) * block
+		}
 	}
-	return end
+	return min(end, r.blocksEnd())
 }
 
 // End returns where in the chunk the last byte that was written of [off,

@@ -179,3 +179,34 @@ func TestAChunkThatAMergeCannotRenameSurvivesARestart(t *testing.T) {
 	check(t, mergeByFolding(d))
 	shows(t, d, "after the merge", upperLayer, want)
 }
+
+// A metadata restore takes the end of a chunk as the least size of its file.
+func TestATruncationOverASnapshotKeepsItsExactEnd(t *testing.T) {
+	t.Parallel()
+	for _, folds := range []bool{false, true} {
+		for _, size := range []uint32{1000, 5000, 4 * block, 85938} {
+			d := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}.Format(t)
+			k := upperChunk(0)
+			want := func(when string) {
+				t.Helper()
+				if end, err := d.End(k, 0, chunkstoretest.Size); err != nil || end != size {
+					t.Errorf("fold %t, %s: the end is %d, want %d: %v", folds, when, end, size, err)
+				}
+			}
+			check(t, chunkstoretest.Write(d, chunkstore.Key{Group: 1, Layer: lowerLayer}, 0, bytes.Repeat([]byte{1}, 40*block), 1),
+				d.Freeze(1, lowerLayer, 2, []ashlar.LayerID{upperLayer}), d.Truncate(k, size, 1))
+			if folds {
+				check(t, d.Fold(k, 2, nil))
+			}
+			check(t, d.Take(1, lowerLayer, upperLayer, 0, wire.HiddenNone, 2, nil), d.Unstack(1, lowerLayer, upperLayer))
+			want("after the merge")
+
+			in := &wire.Copy{ChunkSize: chunkstoretest.Size, End: size}
+			var err error
+			in.States, in.Sums, in.Data, err = d.Export(k, 0, 48*block, make([]byte, 48*block))
+			k.Index++
+			check(t, err, d.Import(k, in, 3))
+			want("on a new replica")
+		}
+	}
+}

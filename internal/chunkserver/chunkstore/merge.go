@@ -83,12 +83,34 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, buf []byte, epo
 		if err != nil {
 			return err
 		}
+		if truncated, err := d.isZeroBlock(k, hi-block); err != nil {
+			return err
+		} else if truncated { // the lower chunk's data behind this gap is no longer part of the file
+			b = min(b, r.Off+r.Len)
+		}
 		in.End = max(a, b)
 		if err := d.Import(k, in, epoch); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// isZeroBlock reports whether a chunk's own block at an offset is in the state Zero.
+func (d *Disk) isZeroBlock(k Key, off uint32) (zero bool, err error) {
+	c, err := d.get(k)
+	if err != nil {
+		return false, err
+	}
+	defer d.handles.release(c)
+	if c.state.Load() != opened {
+		return false, nil
+	}
+	err = d.eachState(c, off, block, func(_, _ uint32, s State) error {
+		zero = s == Zero
+		return nil
+	})
+	return zero, err
 }
 
 // gaps returns the absent blocks of a range, neighbours joined.
