@@ -122,7 +122,7 @@ func TestWhoHasMostToSendIsWaitedFor(t *testing.T) {
 		{"one begins, and will be as fast as the others", []repairSource{{1000, fast, 0}, {3000, young, 0}}, 30 * time.Second},
 		{"one is about to begin", []repairSource{{0, fast, 0}, {3000, idle, 0}}, 30 * time.Second},
 		{"it would take for ever", []repairSource{{1 << 62, slow, 0}}, estimateMax},
-		{"what was sent is still synced", []repairSource{{1000, fast, 7 * time.Second}, {1000, fast, time.Second}}, 17 * time.Second},
+		{"the final sync takes time", []repairSource{{1000, fast, 7 * time.Second}, {1000, fast, time.Second}}, 17 * time.Second},
 		{"that is all there is to do", []repairSource{{0, idle, 7 * time.Second}, {0, fast, 0}}, 7 * time.Second},
 		{"one is synced, and one has just begun", []repairSource{{0, idle, 7 * time.Second}, {1000, young, 0}}, 0},
 	} {

@@ -87,7 +87,7 @@ func (l *loop) watch(ctx context.Context, c *Config) error {
 	return c.Watch(ctx, revision)
 }
 
-// update starts the tasks of new job versions, and cancels those of all versions that are not listed.
+// update starts the tasks of new job versions, and cancels the tasks of unlisted versions.
 func (l *loop) update(ctx context.Context, jobs []Job) {
 	listed := map[version]bool{}
 	for _, j := range jobs {

@@ -119,7 +119,7 @@ func (f *Log) listEvents(ctx context.Context, r *rpc.Request) (wire.Message, err
 	q := r.Msg.(*wire.ListEvents)
 	for wait := q.Wait; ; wait = false {
 		added := f.next()
-		if err := f.l.Confirm(ctx); err != nil { // what was acknowledged before is in the state
+		if err := f.l.Confirm(ctx); err != nil { // the store now has every acknowledged change
 			return nil, err
 		}
 		page, err := leader.Query(f.l, func(tx meta.Tx) (*wire.EventsPage, error) { return event.List(tx, q) })

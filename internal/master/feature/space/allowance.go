@@ -10,7 +10,7 @@ import (
 
 const (
 	// allowanceTime is how long a client may rely on an allowance. A new leader grants none until
-	// those of the previous leader have expired.
+	// the previous leader's allowances have expired.
 	allowanceTime = time.Second
 	// allowanceKept is how long an allowance counts against the reserve. Its data is written by then.
 	allowanceKept = 10 * time.Second
