@@ -61,6 +61,8 @@ type catalog struct {
 	dirs   map[slotKey]sums // of the directories that have chunks
 	// markers are the files by which older releases remembered missing chunks that have entries now.
 	markers []string
+	// created are the entries whose age is newChunk.
+	created []*entry
 
 	// memory is the Disk.memory of this opening.
 	memory string

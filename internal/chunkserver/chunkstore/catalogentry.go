@@ -44,6 +44,7 @@ type entry struct {
 	latest []tally // bounds that include unsynced writes; nil if there are none
 	pins   int     // open chunks that point to the entry
 	state  entryState
+	age    age
 
 	stored bool // the tables have this state
 	saving bool // a checkpoint is writing this state

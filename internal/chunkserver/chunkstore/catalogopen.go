@@ -18,8 +18,8 @@ type catalogOpening struct {
 	// upgrade says that the entries come from the inventory of an older release.
 	upgrade bool
 	// dirty are the chunks that the dirty marks cover: those named, whether or not they have a file, and
-	// the chunks in the layers named.
-	dirty []Key
+	// the new chunks in the layers named.
+	dirty map[Key]extents
 	// unlisted are the files that the catalog lacked. An operation on them was interrupted, or they were
 	// restored from a backup after their removal.
 	unlisted []Key
@@ -47,7 +47,7 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 		d.table.forget()
 		d.table.saved = false
 	}
-	o := &catalogOpening{upgrade: log != nil && v.id == 0}
+	o := &catalogOpening{upgrade: log != nil && v.id == 0, dirty: map[Key]extents{}}
 	if log == nil || o.upgrade {
 		v.id = randomID()
 		d.removeTables(d.ownTablesDir())
@@ -196,7 +196,7 @@ func (v *catalog) examine(o *catalogOpening, marks *loadedMarks) error {
 			}
 		}
 	}
-	for _, k := range slices.Concat(marks.chunks, slices.Collect(maps.Keys(marks.suspects))) {
+	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(marks.chunks)), maps.Keys(marks.suspects)) {
 		doubt(k)
 	}
 	for _, e := range v.recent.Items() {
@@ -204,14 +204,10 @@ func (v *catalog) examine(o *catalogOpening, marks *loadedMarks) error {
 			doubt(e.key)
 		}
 	}
-	o.dirty = slices.Clone(marks.chunks)
+	maps.Copy(o.dirty, marks.chunks)
 	for _, k := range slices.SortedFunc(maps.Keys(exists), compareKeys) {
-		listed, err := v.examineChunk(o, k, exists[k])
-		if err != nil {
+		if err := v.examineChunk(o, marks, k, exists[k]); err != nil {
 			return err
-		}
-		if listed && inRanges(marks.ranges, k.Layer) {
-			o.dirty = append(o.dirty, k)
 		}
 	}
 	return nil
@@ -244,29 +240,34 @@ func (d *Disk) filesIn(ranges []layerRange) (map[Key]bool, error) {
 	return out, nil
 }
 
-// examineChunk adjusts the catalog to the presence of a file, and reports whether it lists the chunk now.
-func (v *catalog) examineChunk(o *catalogOpening, k Key, exists bool) (bool, error) {
+// examineChunk adjusts the catalog to the presence of a file, and applies the range marks to the chunk.
+func (v *catalog) examineChunk(o *catalogOpening, marks *loadedMarks, k Key, exists bool) error {
 	e, err := v.lock(k)
 	defer v.unlock(e)
+	covered := exists
 	switch {
 	case err != nil:
-		return false, err
+		return err
 	case e.listed():
 		v.setMissing(e, !exists)
+		covered = marks.blanket || e.mayBeNew()
 	case exists:
 		v.put(&entry{key: k, row: row{partial: true}})
 		o.unlisted = append(o.unlisted, k)
 	case e != nil && e.state == vacant:
 		v.remove(e, true)
 	}
-	return exists || e.listed(), nil
+	if covered && inRanges(marks.ranges, k.Layer) {
+		o.dirty[k] = allExtents
+	}
+	return nil
 }
 
 // startCatalog adjusts the catalog to the dirty marks, and begins a new log.
 func (d *Disk) startCatalog(o *catalogOpening) error {
 	v := d.catalog
 	survived := v.memory != "" && v.memory == d.marks.memory // the page cache
-	keys := slices.Clone(o.dirty)
+	keys := slices.Collect(maps.Keys(o.dirty))
 	for _, suspects := range d.marks.suspects {
 		keys = slices.AppendSeq(keys, maps.Keys(suspects))
 	}
@@ -310,7 +311,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 // outlived the last opening.
 func (v *catalog) adjust(k Key, survived bool) error {
 	d := v.d
-	dirty := d.unsynced.has(k) || d.IsSuspect(k)
+	unsynced := d.unsynced.has(k)
+	s, suspect := d.marks.suspicion(k)
+	dirty := unsynced || suspect
 	e, err := v.lock(k)
 	if !e.isLive() {
 		v.unlock(e)
@@ -327,14 +330,14 @@ func (v *catalog) adjust(k Key, survived bool) error {
 	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
-	if e.epoch == 0 || lagging {
+	if e.epoch == 0 || lagging && (unsynced || s.torn != 0) {
 		e.epoch = next - 1
 	}
 	if e.header == 0 && !e.unread || lagging {
 		v.raiseHeader(e, next)
 	}
 	unsyncedName := !e.durable && !dirty // a merge renames files without marking them
-	e.partial = e.partial || dirty || !e.durable
+	e.partial = e.partial || unsynced || s.data != 0 || !e.durable
 	e.durable = e.durable || !dirty
 	v.enqueue(e)
 	if v.unlock(e); unsyncedName {

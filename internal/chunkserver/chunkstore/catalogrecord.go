@@ -182,6 +182,7 @@ func (e *entry) record() []byte {
 	switch e.state {
 	case live:
 		r.kind, r.row = recordChunk, e.row
+		r.row.partial = e.partial || e.age != established
 	case removed:
 		r.kind = recordRemoved
 	case released, vacant:

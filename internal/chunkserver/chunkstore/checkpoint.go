@@ -41,7 +41,7 @@ func (v *catalog) settled(e *entry) bool {
 	if e.state == removed {
 		return !v.isUnlisted(e.key.dir()) // a listing in progress may have seen its file
 	}
-	return e.state == live && e.durable && !e.missing
+	return e.state == live && e.durable && !e.missing && e.age == established
 }
 
 // collect returns the next changes to write, and the tables that they go to.

@@ -101,7 +101,7 @@ func (d *Disk) importBlocks(c *chunk, in *wire.Copy, epoch ashlar.Epoch, repair 
 	if err := d.space.take(e.needs(), Repair); err != nil {
 		return err
 	}
-	if err := d.prepare(c, in.ChunkSize, &in.Origin, epoch); err != nil {
+	if err := d.prepare(e, in.ChunkSize, &in.Origin); err != nil {
 		return err
 	}
 	var holes, lost []Region
@@ -167,7 +167,7 @@ func (d *Disk) discard(k Key) error {
 	defer d.handles.release(c)
 	c.wmu.Lock()
 	defer c.wmu.Unlock()
-	if err := d.markDirty(c); err != nil {
+	if err := d.markData(c, allExtents); err != nil {
 		return err
 	}
 	if err := d.removeFile(k); err != nil {
@@ -228,7 +228,7 @@ func (d *Disk) Accept(k Key, off, n uint32, epoch ashlar.Epoch) (blocks int, err
 	if blocks == 0 {
 		return 0, nil
 	}
-	if err := d.prepare(c, c.hdr.size, nil, epoch); err != nil {
+	if err := d.prepare(e, c.hdr.size, nil); err != nil {
 		return 0, err
 	}
 	d.accepted.Add(uint64(blocks))
@@ -263,8 +263,11 @@ func (d *Disk) Touch(k Key, epoch ashlar.Epoch, origin *wire.Origin) error {
 	if len(used) == 0 {
 		return nil
 	}
-	if err := d.prepare(c, c.hdr.size, origin, epoch); err != nil {
+	if err := d.markDirty(c); err != nil {
 		return err
+	}
+	if origin != nil {
+		c.restate(origin)
 	}
 	for _, r := range used {
 		e, err := d.editRecords(c, r.Off, r.Len, epoch)

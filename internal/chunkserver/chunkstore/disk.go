@@ -404,9 +404,10 @@ func (d *Disk) maintain(tick bool) {
 	if tick || d.unsynced.count() > unsyncedMax {
 		_ = d.syncLayers(d.unsynced.older(age, d.unsynced.count() > unsyncedMax))
 	}
-	if d.marks.droppable() {
-		_ = d.marks.compact()
+	if tick {
+		_ = d.marks.expire()
 	}
+	_ = d.marks.compact()
 }
 
 // Close syncs everything, marks the disk clean and lets go of it.
@@ -421,12 +422,13 @@ func (d *Disk) Close() error {
 		err = d.syncLayers(d.unsynced.layers(nil))
 	}
 	if err == nil {
+		err = d.marks.expireAll()
+	}
+	if err == nil {
 		err = d.catalog.finish()
 	}
 	if err == nil {
-		d.marks.mu.Lock()
-		err = d.marks.rewrite(map[ashlar.LayerID]*grainMark{})
-		d.marks.mu.Unlock()
+		err = d.marks.rewrite()
 	}
 	saved := false
 	if err == nil {

@@ -37,6 +37,7 @@
 //	  nameDir.syncMu    one sync of a directory
 //	  nameDir.mu        names in one directory
 //	  unsynced.mu       which chunks were written since their last sync
+//	  marks.expireMu
 //	  marks.mu, groups.order: held while their log is written anew
 //	    unsynced.mu
 //	    journal.mu

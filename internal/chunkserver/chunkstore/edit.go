@@ -120,11 +120,12 @@ func (e *edit) missing() (n uint64) {
 
 func (c *chunk) at(b int) int64 { return dataOff(c.hdr.size) + int64(b)*block }
 
-// prepare makes the chunk durably marked dirty (I-8) and gives it a file. c.wmu
+// prepare durably marks the blocks of an edit (I-8), and gives the chunk a file. c.wmu
 // must be held.
 // What a writer says of the file replaces what the header said.
-func (d *Disk) prepare(c *chunk, size uint32, origin *wire.Origin, epoch ashlar.Epoch) error {
-	err := d.markDirty(c)
+func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
+	c := e.c
+	err := d.marks.cover(c, extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block), c.f == nil)
 	if err != nil || c.state.Load() != absent {
 		if err == nil && origin != nil {
 			c.restate(origin)
@@ -140,7 +141,7 @@ func (d *Disk) prepare(c *chunk, size uint32, origin *wire.Origin, epoch ashlar.
 		return d.ioErr("create", c.key, err)
 	}
 	c.mu.Lock()
-	c.hdr = chunkHeader{cluster: d.id.cluster, key: c.key, size: size, changed: epoch}
+	c.hdr = chunkHeader{cluster: d.id.cluster, key: c.key, size: size, changed: e.epoch}
 	if origin != nil {
 		c.hdr.origin = *origin
 		c.hdr.origin.Hint = origin.Hint[max(0, len(origin.Hint)-HintMax):]
@@ -152,22 +153,6 @@ func (d *Disk) prepare(c *chunk, size uint32, origin *wire.Origin, epoch ashlar.
 	d.unborn.Delete(c.key)
 	d.handles.pages.Add(1)
 	c.state.Store(opened)
-	return nil
-}
-
-// markDirty returns when a mark of the chunk is durable. c.wmu must be held.
-func (d *Disk) markDirty(c *chunk) error {
-	c.bulk = nil
-	if c.dirty {
-		return nil
-	}
-	if d.unsynced.add(c.key) > unsyncedMax {
-		d.kick()
-	}
-	if err := d.marks.ensure(c.key, c.state.Load() == absent); err != nil {
-		return err
-	}
-	c.dirty = true
 	return nil
 }
 

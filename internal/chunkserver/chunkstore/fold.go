@@ -151,7 +151,7 @@ func (d *Disk) foldRegion(from Key, off uint32, upper *region, data []byte, epoc
 		return err
 	}
 	defer e.s.put()
-	if err := d.prepare(c, c.hdr.size, nil, epoch); err != nil {
+	if err := d.prepare(e, c.hdr.size, nil); err != nil {
 		return err
 	}
 	e.stacked = true // it becomes the upper chunk

@@ -151,25 +151,6 @@ func TestAJournalDamagedInTheMiddleIsNotTakenForATornEnd(t *testing.T) {
 	}
 }
 
-func TestDamagedMarksMakeEverythingSuspect(t *testing.T) {
-	l, err := readMarks(nil, true)
-	if err != nil || new(Disk).remembers(l, "b") || len(l.ranges) != 1 || !l.ranges[0].has(0) || !l.ranges[0].has(math.MaxUint64) || !l.ranges[0].meetsSlot(77) {
-		t.Fatalf("%+v %v", l, err)
-	}
-}
-
-func TestMarksOfAnUnknownTimeAreOfAnotherOne(t *testing.T) {
-	boot := func(s string) [][]byte { return [][]byte{(&mark{kind: markBoot, boot: s}).encode()} }
-	for _, c := range []struct {
-		then, now string
-		same      bool
-	}{{"a", "a", true}, {"a", "b", false}, {"", "", false}, {"a", "", false}} {
-		if l, err := readMarks(boot(c.then), false); err != nil || new(Disk).remembers(l, c.now) != c.same {
-			t.Errorf("%+v: %+v %v", c, l, err)
-		}
-	}
-}
-
 func memDisk(t testing.TB, m *vfs.Mem) *Disk {
 	t.Helper()
 	if ok, _ := Formatted(m, "/d"); !ok {
@@ -193,50 +174,6 @@ func put(t testing.TB, d *Disk, k Key, data string) {
 	}
 }
 
-// isMarked tells whether a chunk may have been written since its last sync.
-func (m *marks) isMarked(k Key) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, ok := m.covered(k, false)
-	return ok || m.suspects[k.Group][k] || m.d.unsynced.has(k)
-}
-
-func TestMarksAreDroppedOnceEverythingIsSynced(t *testing.T) {
-	d := memDisk(t, vfs.NewMem())
-	for i := range uint32(50) {
-		put(t, d, Key{1, 5, i}, "x")
-	}
-	if !d.marks.isMarked(Key{1, 5, 7}) {
-		t.Fatal("not marked") // I-8
-	}
-	if err := d.SyncGroup(1); err != nil {
-		t.Fatal(err)
-	}
-	d.maintain(true)
-	d.maintain(true)
-	if d.marks.isMarked(Key{1, 5, 7}) || d.unsynced.count() != 0 || d.marks.droppable() {
-		t.Error("marked and clean")
-	}
-	put(t, d, Key{1, 5, 7}, "y")
-	if !d.marks.isMarked(Key{1, 5, 7}) || d.marks.isMarked(Key{1, 5, 8}) {
-		t.Error("an overwrite marks its chunk and no other")
-	}
-}
-
-func TestCreatingFilesCostsFewMarks(t *testing.T) {
-	d := memDisk(t, vfs.NewMem())
-	for l := range ashlar.LayerID(2 * markGrain) {
-		if l%16 == 0 {
-			put(t, d, Key{1, l + 1, 0}, "x")
-		}
-	}
-	_ = d.marks.j.waitAll()
-	bodies, _, err := d.marks.j.read()
-	if err != nil || len(bodies) > 5 {
-		t.Fatalf("%d marks for 512 files: %v", len(bodies), err)
-	}
-}
-
 func TestChunksLeftUnsyncedAreSyncedInTime(t *testing.T) {
 	m := vfs.NewMem()
 	d := memDisk(t, m)
@@ -246,34 +183,6 @@ func TestChunksLeftUnsyncedAreSyncedInTime(t *testing.T) {
 	}
 	if n := d.unsynced.count(); n != 0 {
 		t.Fatalf("%d chunks are unsynced after %d ticks", n, syncTicks+1)
-	}
-}
-
-// A write that was synced here may be missing elsewhere as long as it is in
-// flight, and the table that says so does not survive a power loss.
-func TestAChunkStaysMarkedWhileAWriteToItIsInFlight(t *testing.T) {
-	d := memDisk(t, vfs.NewMem())
-	k, other := Key{1, 5, 7}, Key{1, 5, 8}
-	put(t, d, other, "x")
-	slot, err := d.inflight.Begin(k.Group, 1, 1, &wire.Inflight{Layer: k.Layer, Chunk: k.Index, Len: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	put(t, d, k, "x")
-	d.inflight.Applied(slot)
-	if err := d.SyncLayer(1, 5); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 {
-		d.maintain(true)
-	}
-	if !d.marks.isMarked(k) || d.marks.isMarked(other) || d.marks.droppable() {
-		t.Errorf("in flight: marked %v, another chunk %v, droppable %v, want true, false, false", d.marks.isMarked(k), d.marks.isMarked(other), d.marks.droppable())
-	}
-	d.inflight.Done(slot)
-	d.maintain(true)
-	if d.marks.isMarked(k) {
-		t.Error("marked when the write is on every member")
 	}
 }
 
@@ -444,7 +353,7 @@ func FuzzJournal(f *testing.F) {
 
 func FuzzMark(f *testing.F) {
 	for _, k := range []byte{markBoot, markChunk, markLayers, markSuspect, markUnsuspect} {
-		f.Add((&mark{kind: k, key: Key{1, 2, 3}, last: 4, boot: "x"}).encode())
+		f.Add((&mark{kind: k, key: Key{1, 2, 3}, flags: flagNarrow, value: 4, boot: "x"}).encode())
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeMark(b)

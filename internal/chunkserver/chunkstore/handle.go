@@ -36,6 +36,7 @@ type chunk struct {
 	entry    *entry     // in the catalog; set with f
 	bulk     *bulkSync  // wmu: covers all its changes; nil if none does
 	dirty    bool       // wmu: in unsynced, and marked
+	marked   extents    // wmu: likewise
 	headless bool       // wmu: its file has no header yet
 	restated bool       // wmu: what hdr says of the file is not in its file yet
 	// wmu: bytes written to each writebackRun of the chunk and not given to

@@ -463,12 +463,9 @@ func (t *Inflight) list(match func([]byte) bool) []InflightEntry {
 	return out
 }
 
-// each calls f with the chunk of every write that is not known to be on every
+// each calls f with the extents of every write that is not known to be on every
 // member.
-func (t *Inflight) each(f func(Key)) {
-	if t == nil { // the disk is being opened
-		return
-	}
+func (t *Inflight) each(f func(Key, extents)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -478,12 +475,8 @@ func (t *Inflight) each(f func(Key)) {
 		if s := atomic.LoadUint32(t.state(i)); s == slotFree || s == slotDone {
 			continue
 		}
-		b := t.slot(i)
-		f(Key{
-			Group: ashlar.PGID(binary.LittleEndian.Uint32(b[8:])),
-			Layer: ashlar.LayerID(binary.LittleEndian.Uint64(b[48:])),
-			Index: binary.LittleEndian.Uint32(b[12:]),
-		})
+		e, _, _, _ := decodeSlot(t.slot(i))
+		f(Key{e.Group, e.Layer, e.Chunk}, extentsOf(e.Off, e.Len))
 	}
 }
 

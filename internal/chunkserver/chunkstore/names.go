@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -117,6 +119,7 @@ func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
+	d.catalog.setNew(e)
 	return f, e, nil
 }
 
@@ -238,4 +241,28 @@ func (d *Disk) listDirectories() (out []slotKey, err error) {
 		}
 	}
 	return out, nil
+}
+
+type layerRange struct{ first, last ashlar.LayerID }
+
+func (r layerRange) has(l ashlar.LayerID) bool { return l >= r.first && l <= r.last }
+
+func inRanges(ranges []layerRange, l ashlar.LayerID) bool {
+	return slices.ContainsFunc(ranges, func(r layerRange) bool { return r.has(l) })
+}
+
+// meetsSlot tells whether any layer of the range lies in a directory.
+func (r layerRange) meetsSlot(slot uint8) bool {
+	if r.last-r.first >= fanout*fanout {
+		return true
+	}
+	for l := r.first &^ (fanout - 1); l <= r.last; l += fanout {
+		if slotOf(l) == slot {
+			return true
+		}
+		if l > math.MaxUint64-fanout {
+			break
+		}
+	}
+	return false
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -66,7 +67,7 @@ func ReadMarksFile(b []byte, name string) (*MarksFile, error) {
 	if err != nil {
 		return nil, ashlar.E("read", ashlar.Corrupt, name, err)
 	}
-	out.Dirty = l.chunks
+	out.Dirty = slices.SortedFunc(maps.Keys(l.chunks), compareKeys)
 	for _, r := range l.ranges {
 		out.Ranges = append(out.Ranges, [2]ashlar.LayerID{r.first, r.last})
 	}

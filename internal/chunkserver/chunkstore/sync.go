@@ -7,9 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
-	"golang.org/x/sync/errgroup"
 )
 
 // unsynced is which chunks were written since they were last synced, by
@@ -20,14 +21,15 @@ type unsynced struct {
 	groups map[ashlar.PGID]map[ashlar.LayerID]*layerSync
 	n      int
 	tick   uint64
+	synced map[Key]extents // synced or removed since the last takeActivity
 
 	progress atomic.Int64 // the clock.Time at which the sync of a chunk last finished
 }
 
 // layerSync is the unsynced chunks of one object in one group.
 type layerSync struct {
-	chunks  map[uint32]struct{} // written and not taken by a run
-	taken   map[uint32]struct{} // being synced by running
+	chunks  map[uint32]extents // written and not taken by a run
+	taken   map[uint32]extents // being synced by running
 	running *syncRun
 	next    *syncRun // waits for running; whoever comes now joins it
 	since   uint64   // tick of the oldest write
@@ -44,10 +46,12 @@ type layerKey struct {
 	layer ashlar.LayerID
 }
 
-func (u *unsynced) init() { u.groups = map[ashlar.PGID]map[ashlar.LayerID]*layerSync{} }
+func (u *unsynced) init() {
+	u.groups, u.synced = map[ashlar.PGID]map[ashlar.LayerID]*layerSync{}, map[Key]extents{}
+}
 
 // add notes that a chunk is about to be written.
-func (u *unsynced) add(k Key) (total int) {
+func (u *unsynced) add(k Key, x extents) (total int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	layers := u.groups[k.Group]
@@ -61,12 +65,12 @@ func (u *unsynced) add(k Key) (total int) {
 		layers[k.Layer] = ls
 	}
 	if ls.chunks == nil {
-		ls.chunks = map[uint32]struct{}{}
+		ls.chunks = map[uint32]extents{}
 	}
 	if _, ok := ls.chunks[k.Index]; !ok {
-		ls.chunks[k.Index] = struct{}{}
 		u.n++
 	}
+	ls.chunks[k.Index] |= x
 	return u.n
 }
 
@@ -98,6 +102,25 @@ func (u *unsynced) each(f func(Key)) {
 			}
 		}
 	}
+}
+
+// takeActivity returns the extents that are unsynced, and those that were synced since its last call.
+func (u *unsynced) takeActivity() (pending, synced map[Key]extents) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	pending = make(map[Key]extents, u.n)
+	for g, layers := range u.groups {
+		for l, ls := range layers {
+			for i, x := range ls.chunks {
+				pending[Key{g, l, i}] = x
+			}
+			for i, x := range ls.taken {
+				pending[Key{g, l, i}] |= x
+			}
+		}
+	}
+	synced, u.synced = u.synced, map[Key]extents{}
+	return pending, synced
 }
 
 func (u *unsynced) count() int {
@@ -150,7 +173,8 @@ func (u *unsynced) drop(k Key) {
 	if ls == nil {
 		return
 	}
-	if _, ok := ls.chunks[k.Index]; ok {
+	if x, ok := ls.chunks[k.Index]; ok {
+		u.synced[k] |= x
 		delete(ls.chunks, k.Index)
 		u.n--
 	}
@@ -221,6 +245,9 @@ func (d *Disk) syncOne(g ashlar.PGID, l ashlar.LayerID) error {
 	if run.err == nil {
 		u.n -= len(ls.taken)
 	}
+	for i, x := range ls.taken {
+		u.synced[Key{g, l, i}] |= x
+	}
 	ls.running, ls.taken = nil, nil
 	u.tidy(g, l, ls)
 	u.mu.Unlock()
@@ -229,7 +256,7 @@ func (d *Disk) syncOne(g ashlar.PGID, l ashlar.LayerID) error {
 }
 
 // syncChunks syncs the files of chunks and then their directory, and logs that in the catalog.
-func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]struct{}) error {
+func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]extents) error {
 	keys := make([]Key, 0, len(indexes))
 	for i := range indexes {
 		keys = append(keys, Key{g, l, i})
@@ -296,7 +323,7 @@ func (d *Disk) syncChunk(k Key) error {
 	}
 	defer d.handles.release(c)
 	// A write from here on enters the chunk among the unsynced again.
-	c.dirty = false
+	c.dirty, c.marked = false, 0
 	if c.headless { // its first write failed
 		d.unborn.Store(k, true)
 	}
@@ -323,6 +350,7 @@ func (d *Disk) openForSync(c *chunk) (vfs.File, *entry, []tally) {
 		return nil, nil, nil
 	}
 	defer d.handles.evictIfSole(c)
+	c.dirty, c.marked = false, 0
 	entry, bounds := d.catalog.awaitingSync(c.key)
 	if entry == nil {
 		return nil, nil, nil

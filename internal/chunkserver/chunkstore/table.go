@@ -29,6 +29,10 @@ type table struct {
 	region vfs.Region
 	b      []byte // all of it
 	saved  bool   // it was read from the file that a clean stop leaves
+	// cleanStop says that the last opening provably synced all its writes. found is the name that the
+	// table had then. Damage to other files changes neither.
+	cleanStop bool
+	found     string
 
 	mu sync.Mutex
 }
@@ -66,6 +70,7 @@ func (d *Disk) openTable() error {
 	case savedBy(left, d.id.owner-1): // it is newer than what is in memory
 		d.table.restore(left)
 		d.table.saved = d.table.name() != ""
+		d.table.cleanStop = d.table.saved && !isZero(left[tableOpeningOff:tableSumEnd])
 	case d.table.name() == "":
 		d.log.Warn("the table of in-flight writes is damaged or outdated; recovering the disk as after a power loss", "file", inflightName)
 		d.table.restore(left)
@@ -80,7 +85,19 @@ func (d *Disk) openTable() error {
 		clear(d.table.b)
 		copy(d.table.b, want.Encode())
 	}
+	d.table.found = d.table.name()
 	return nil
+}
+
+// interrupted returns the extents of the writes that the last process began and did not finish.
+func (t *table) interrupted() map[Key]extents {
+	out := map[Key]extents{}
+	for i := range slotCount {
+		if e, _, _, ok := decodeSlot(t.b[slotsOff+i*slotSize:]); ok && !e.Applied {
+			out[Key{e.Group, e.Layer, e.Chunk}] |= extentsOf(e.Off, e.Len)
+		}
+	}
+	return out
 }
 
 // savedBy reports whether b is the undamaged table that an opening of the disk saved. Older

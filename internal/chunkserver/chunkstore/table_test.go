@@ -112,7 +112,7 @@ func TestTheTableOfAnEarlierReleaseIsReadOnce(t *testing.T) {
 	d.table.forget()
 	must(t, vfs.ReplaceFile(m, "/d/inflight", d.table.b))
 	d.marks.memory = "b" // as it named the time
-	must(t, d.marks.compact())
+	must(t, d.marks.rewrite())
 	must(t, d.Abandon())
 	for range 2 {
 		d = openIn(t, m, "/d")

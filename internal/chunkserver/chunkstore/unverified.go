@@ -15,7 +15,7 @@ func unverifiedKey(g ashlar.PGID) Key { return Key{Group: g} }
 // markUnverified marks every group of a disk that is being opened.
 func (d *Disk) markUnverified() {
 	for _, r := range d.Groups() {
-		d.marks.addSuspect(unverifiedKey(r.Config.ID))
+		d.marks.addSuspect(unverifiedKey(r.Config.ID), suspicion{})
 	}
 }
 

@@ -190,7 +190,7 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 	if err != nil {
 		return err
 	}
-	if err := d.prepare(c, w.ChunkSize, &w.Origin, w.Epoch); err != nil {
+	if err := d.prepare(e, w.ChunkSize, &w.Origin); err != nil {
 		return err
 	}
 	at := c.at(e.b0)
@@ -324,7 +324,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 		}
 		e.set(b, state, 0)
 	}
-	if err := d.prepare(e.c, size, origin, e.epoch); err != nil {
+	if err := d.prepare(e, size, origin); err != nil {
 		return err
 	}
 	for _, x := range edges[:n] {

@@ -1,0 +1,103 @@
+package chunkstore
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// suspicion says which data of a suspect chunk is in doubt. Its header and records always are.
+type suspicion struct {
+	data extents // may differ from the other replicas
+	torn extents // the part of data in which a write may have been interrupted
+}
+
+func (s suspicion) plus(o suspicion) suspicion { return suspicion{s.data | o.data, s.torn | o.torn} }
+
+func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
+	if s.data != s.torn {
+		bodies = append(bodies, encodeChunkMark(markSuspect, flagNotTorn, k, s.data))
+		if s.torn == 0 {
+			return bodies
+		}
+	}
+	return append(bodies, encodeChunkMark(markSuspect, 0, k, s.torn))
+}
+
+// addSuspect may be called only while the disk is being opened.
+func (m *marks) addSuspect(k Key, s suspicion) {
+	if m.suspects[k.Group] == nil {
+		m.suspects[k.Group] = map[Key]suspicion{}
+	}
+	m.suspects[k.Group][k] = m.suspects[k.Group][k].plus(s)
+}
+
+func (m *marks) suspicion(k Key) (s suspicion, ok bool) {
+	m.suspectMu.RLock()
+	defer m.suspectMu.RUnlock()
+	s, ok = m.suspects[k.Group][k]
+	return s, ok
+}
+
+// Suspect returns the chunks of a group that were dirty when power was lost:
+// they may be torn, or lack writes, and are served only after they were
+// compared with other members (I-8). Some may have no file; a chunk that was
+// made since its last sync and lost as a whole may not be listed, and is found
+// missing when lists of chunks are compared.
+func (d *Disk) Suspect(g ashlar.PGID) []wire.ChunkKey {
+	d.marks.suspectMu.RLock()
+	defer d.marks.suspectMu.RUnlock()
+	out := make([]wire.ChunkKey, 0, len(d.marks.suspects[g]))
+	for k := range d.marks.suspects[g] {
+		if k != unverifiedKey(g) {
+			out = append(out, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+		}
+	}
+	slices.SortFunc(out, compareChunkKeys)
+	return out
+}
+
+// IsSuspect reports whether Suspect returns a chunk.
+func (d *Disk) IsSuspect(k Key) bool {
+	_, ok := d.marks.suspicion(k)
+	return ok
+}
+
+// SuspectRanges returns the ranges of a chunk whose data may be torn or lack writes. There are none if
+// only its header or records are suspect. The ranges may extend beyond the end of the chunk.
+func (d *Disk) SuspectRanges(k Key) []Region {
+	s, _ := d.marks.suspicion(k)
+	return s.data.ranges()
+}
+
+// MayBeTorn returns the part of SuspectRanges in which an interrupted write can explain a checksum
+// mismatch. Elsewhere a mismatch is damage.
+func (d *Disk) MayBeTorn(k Key) []Region {
+	s, _ := d.marks.suspicion(k)
+	return s.torn.ranges()
+}
+
+// ClearSuspect records that chunks were verified. If that changed a chunk, its suspect ranges stay
+// marked until it is synced. The record becomes durable within a tick.
+func (d *Disk) ClearSuspect(keys ...Key) {
+	m := d.marks
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, k := range keys {
+		s, ok := m.suspects[k.Group][k]
+		if !ok {
+			continue
+		}
+		if _, unborn := d.unborn.Load(k); unborn { // without a mark it would count as damaged
+			m.set(k, allExtents)
+		} else if d.unsynced.has(k) {
+			d.unsynced.add(k, s.data)
+			m.set(k, m.chunks[k].marked|s.data)
+		}
+		m.j.add((&mark{kind: markUnsuspect, key: k}).encode())
+		m.suspectMu.Lock()
+		delete(m.suspects[k.Group], k)
+		m.suspectMu.Unlock()
+	}
+}
