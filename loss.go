@@ -2,6 +2,7 @@ package ashlar
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 )
 
@@ -93,4 +94,33 @@ type AffectedFile struct {
 	// Outdated counts the bytes in groups that continue with an older replica. They may read as
 	// older contents or as zeros.
 	Outdated uint64 `json:"bytes_outdated"`
+}
+
+// Damage lists the files with blocks that Ashlar could not repair. Conn.Damage in package admin
+// returns it. Since 0.12.0.
+type Damage struct {
+	Files []DamagedFile `json:"files"` // in the order of their inodes
+	// Incomplete is set if further files are affected. Either the masters are still searching for
+	// their names, or the list has reached its limit.
+	Incomplete bool `json:"incomplete"`
+}
+
+// DamagedFile is a file, image or snapshot with blocks that Ashlar could not repair. A file with
+// hard links appears under one name.
+type DamagedFile struct {
+	FileName
+	Inode Inode `json:"inode"` // identifies the file for an acknowledgment
+	// Unreadable counts the blocks that have no valid copy on a reachable disk. Reading them fails. A
+	// block that was shared with a snapshot or clone counts for all of them until it is freed.
+	Unreadable uint64 `json:"blocks_unreadable"`
+	// Awaits lists the absent disks that may have a valid copy of unreadable blocks.
+	Awaits []DiskID `json:"awaited_disks,omitempty"`
+	// Ambiguous is a lower bound of the blocks that were accepted with mismatched checksums after a
+	// power loss. Each holds either a partial unsynced write or damaged data.
+	Ambiguous uint64 `json:"blocks_ambiguous"`
+}
+
+// Text returns the name of the file in one line, or its inode if it has no name.
+func (f *DamagedFile) Text() string {
+	return cmp.Or(f.FileName.Text(), fmt.Sprintf("inode %d", uint64(f.Inode)))
 }

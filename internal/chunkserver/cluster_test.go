@@ -60,6 +60,7 @@ type fakeLeader struct {
 
 	scrubTask    wire.ScrubTask // that every disk gets
 	scrubReports []wire.ReportScrub
+	health       fakeHealth
 }
 
 type fakeNode struct {
@@ -147,6 +148,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	}
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
+	}
+	if served, err := f.serveHealth(req, reply); served {
+		return err
 	}
 	if m, ok := req.(*wire.CheckWrite); ok {
 		if m.Layer == f.shared {

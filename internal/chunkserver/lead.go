@@ -37,6 +37,7 @@ func (t *seat) adopt(a *replication.Action) {
 		if errors.Is(err, ashlar.WrongEpoch) {
 			return
 		}
+		t.l.health.noteFailure(t.group, err)
 		if ctx.Err() == nil && t.l.s.clk.Now().Sub(began) > memberTimeout {
 			t.failed(a.Disk, a.Epoch, err)
 		}

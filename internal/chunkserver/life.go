@@ -66,6 +66,7 @@ type life struct {
 	estimates estimates // of catch-ups of groups led here
 	silences  silences  // of their members
 	sizes     sizes
+	health    healthReporter
 }
 
 // errLost ends a life.
@@ -198,6 +199,7 @@ func (l *life) serve() error {
 		go l.reportDevices()
 	}
 	loops.Go(l.refusedLoop)
+	l.spawn(func() { l.health.run(l) })
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })
 		l.spawn(func() { l.scrubLoop(d) })

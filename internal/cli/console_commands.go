@@ -153,10 +153,12 @@ var offers = map[string]offer{
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
-	"lost accept":  {grant: destroys, flags: "use-older discard-older yes"},
-	"lost forget":  {grant: destroys},
-	"lost history": {grant: shows},
-	"lost list":    {grant: confides, fixed: map[string]string{"limit": "1000"}},
+	"lost accept":      {grant: destroys, flags: "use-older discard-older yes"},
+	"lost acknowledge": {grant: destroys},
+	"lost blocks":      {grant: shows},
+	"lost forget":      {grant: destroys},
+	"lost history":     {grant: shows},
+	"lost list":        {grant: confides, fixed: map[string]string{"limit": "1000"}},
 
 	"metadata backup": {grant: operates},
 	"metadata list":   {grant: shows},

@@ -84,6 +84,7 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	flags := flag.NewFlagSet("ashlar", flag.ContinueOnError)
 	replicas, writeMin, domain := flags.Uint("replicas", 0, ""), flags.Uint("write-min", 0, ""), flags.String("domain", "", "")
 	role, wait := flags.String("role", "", ""), flags.Bool("wait", false, "")
+	all := flags.Bool("all", false, "")
 	if i := slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
 		if err := flags.Parse(args[i:]); err != nil {
 			return err
@@ -101,6 +102,8 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 			return err
 		}
 		return conn.WaitDiskDrained(ctx, ashlar.DiskID(disk), nil)
+	case command == "lost" && object == "acknowledge" && *all:
+		return conn.AcknowledgeAllAmbiguous(ctx)
 	case command == "repair resume":
 		return conn.ResumeRepair(ctx, object)
 	case command == "disk remove":

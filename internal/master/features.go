@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/master/feature/balance"
 	"github.com/ashlarfs/ashlar/internal/master/feature/bucket"
+	"github.com/ashlarfs/ashlar/internal/master/feature/damage"
 	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
 	"github.com/ashlarfs/ashlar/internal/master/feature/loss"
@@ -59,6 +60,7 @@ func newFeatures(l *lead) *features {
 		{Operations: l.coreOperations(), Tasks: l.coreTasks(), Load: l.load},
 		balance.New(l),
 		f.buckets.Feature(),
+		damage.New(l),
 		f.events.Feature(),
 		f.keys.Feature(),
 		loss.New(l),

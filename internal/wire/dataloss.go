@@ -68,13 +68,17 @@ func CodeLoss(c *Codec, l *ashlar.Loss) {
 	U64(c, &l.Files)
 }
 
-// CodeAffectedFile codes a file, in messages and in the masters' store.
-func CodeAffectedFile(c *Codec, f *ashlar.AffectedFile) {
+func codeFileName(c *Codec, f *ashlar.FileName) {
 	Text(c, &f.Type, ashlar.NameMax)
 	Text(c, (*string)(&f.Path), fileNameMax)
 	Text(c, &f.Image, fileNameMax)
 	Text(c, &f.Object, fileNameMax)
 	Text(c, &f.Version, ashlar.NameMax)
+}
+
+// CodeAffectedFile codes a file, in messages and in the masters' store.
+func CodeAffectedFile(c *Codec, f *ashlar.AffectedFile) {
+	codeFileName(c, &f.FileName)
 	U64(c, &f.Inode)
 	U64(c, &f.Size)
 	U64(c, &f.Unavailable)

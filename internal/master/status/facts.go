@@ -50,6 +50,9 @@ type Facts struct {
 	Latencies      Latencies
 	Scrubs         *placement.Scrubs
 
+	Stalled               map[ashlar.PGID]wire.StalledGroup
+	Unreadable, Ambiguous DamagedFiles
+
 	Volumes           []Volume
 	Trashes           []namespace.TrashInfo
 	TrashBytes        map[uint32]uint64 // by pool

@@ -83,6 +83,8 @@ func Report(f *Facts, page *wire.GetStatusPage) *wire.Status {
 	r.capacity()
 	r.repair()
 	r.groups()
+	r.stalledGroups()
+	r.damagedFiles()
 	r.domains()
 	r.slowness()
 	r.trash()

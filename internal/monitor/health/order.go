@@ -32,6 +32,7 @@ var causes = map[string][]string{
 	wire.RiskDiskDrained:       {wire.RiskDiskDamaged},
 	wire.RiskBlocksLost:        {wire.RiskDiskDamaged},
 	wire.RiskGroupsUnavailable: replicasAway,
+	wire.RiskGroupsStalled:     slices.Concat(replicasAway, []string{wire.RiskDiskFull}),
 	wire.RiskGroupsReadOnly:    replicasAway,
 	wire.RiskGroupsOneCopy:     slices.Concat(replicasAway, []string{wire.RiskDomainShared}),
 	wire.RiskGroupsDegraded:    slices.Concat(replicasAway, []string{wire.RiskDomainShared}),

@@ -1,0 +1,51 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Damage lists the files and images that have unreadable or ambiguous blocks, by their current names.
+// It needs masters of 0.12.0 or later.
+func (c *Conn) Damage(ctx context.Context) (*ashlar.Damage, error) {
+	list := &ashlar.Damage{Files: []ashlar.DamagedFile{}}
+	for m := new(wire.ListDamaged); ; {
+		var page wire.DamagedFiles
+		if err := c.callDamage(ctx, m, &page); err != nil {
+			return nil, err
+		}
+		list.Files, list.Incomplete = append(list.Files, page.Files...), list.Incomplete || page.Incomplete
+		if len(page.Files) == 0 {
+			return list, nil
+		}
+		m.After = page.Files[len(page.Files)-1].Inode
+	}
+}
+
+// AcknowledgeAmbiguous ends the warning about the ambiguous blocks of some files. It changes no data.
+func (c *Conn) AcknowledgeAmbiguous(ctx context.Context, files []ashlar.Inode) error {
+	for batch := range slices.Chunk(files, wire.DamagedFilesMax) {
+		if err := c.callDamage(ctx, &wire.AcknowledgeFiles{Inodes: batch}, &wire.Empty{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AcknowledgeAllAmbiguous is [Conn.AcknowledgeAmbiguous] for all files, including unlisted ones.
+func (c *Conn) AcknowledgeAllAmbiguous(ctx context.Context) error {
+	return c.callDamage(ctx, &wire.AcknowledgeFiles{All: true}, &wire.Empty{})
+}
+
+func (c *Conn) callDamage(ctx context.Context, request, reply wire.Message) error {
+	err := c.wire().Call(ctx, request, reply)
+	if errors.Is(err, ashlar.Unsupported) {
+		return cmderr.Hintf(err, "upgrade all masters to 0.12.0 or later first")
+	}
+	return err
+}

@@ -1,0 +1,99 @@
+package chunkserver
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// fakeHealth is the part of a fakeLeader that deals with damage.
+type fakeHealth struct {
+	older     bool // the leader is older than 0.12.0
+	removed   []ashlar.DiskID
+	last      wire.ReportHealth
+	ambiguous []wire.ReportAmbiguous
+	events    []wire.Event
+}
+
+// serveHealth serves the requests of health.go. f.mu must be held.
+func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err error) {
+	h := &f.health
+	switch m := req.(type) {
+	case *wire.ReportEvent:
+		h.events = append(h.events, m.Event)
+		return true, nil
+	case *wire.GetStatus:
+		var st wire.Status
+		for id := range f.nodes {
+			if !slices.Contains(h.removed, id) {
+				st.Disks = append(st.Disks, wire.DiskStatus{ID: uint32(id)})
+			}
+		}
+		return true, reply.(*wire.StatusReply).Set(&st)
+	case *wire.ReportHealth:
+		h.last = *m
+	case *wire.ReportAmbiguous:
+		h.ambiguous = append(h.ambiguous, *m)
+	case *wire.FindRemovedDisks:
+		reply.(*wire.RemovedDisks).Disks = slices.DeleteFunc(slices.Clone(m.Disks), func(id ashlar.DiskID) bool { return h.older || !slices.Contains(h.removed, id) })
+	default:
+		return false, nil
+	}
+	if h.older {
+		err = ashlar.Unsupported
+	}
+	return true, err
+}
+
+func (c *testbed) health() (h fakeHealth) {
+	c.leader.locked(func() { h = c.leader.health })
+	return h
+}
+
+func TestAPrimaryReportsAGroupUntilItServesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ready atomic.Bool
+		c := newTestbedWith(t, 2, func(n *node) {
+			n.intercept = func(m wire.Message) error {
+				if _, ok := m.(*wire.Adopt); ok && !ready.Load() {
+					return ashlar.NotReady
+				}
+				return nil
+			}
+		})
+		c.leader.locked(func() { c.leader.ignore = true })
+		began := time.Now()
+		c.makeGroup(1, 0, 1)
+		c.eventually("the report", func() bool { return len(c.health().last.Stalled) == 1 })
+		if g := c.health().last.Stalled[0]; time.Since(began) < stalledAfter || !strings.Contains(g.Cause, "record the new epoch; last error: ") {
+			t.Errorf("got %+v after %v", g, time.Since(began))
+		}
+		ready.Store(true)
+		c.change(1, func(*ashlar.Group) {})
+		c.eventually("the report is withdrawn", func() bool { return len(c.health().last.Stalled) == 0 })
+	})
+}
+
+func TestAnOlderLeaderDoesNotPreventTheAcceptanceOfBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.leader.locked(func() { c.leader.health = fakeHealth{older: true, removed: []ashlar.DiskID{2}} })
+		l := c.nodes[0].cs.life.Load()
+		if got, err := l.removedDisks(t.Context(), []ashlar.DiskID{1, 2}); err != nil || !slices.Equal(got, []ashlar.DiskID{2}) {
+			t.Errorf("the removed disks are %v: %v", got, err)
+		}
+		if err := l.reportAmbiguous(t.Context(), chunkstore.Key{Group: 1, Layer: 5}, wire.Origin{Hint: "main:/f"}, 1); err != nil {
+			t.Fatal(err)
+		}
+		c.eventually("the event", func() bool {
+			return slices.ContainsFunc(c.health().events, func(e wire.Event) bool { return e.Subject == "main:/f" })
+		})
+	})
+}

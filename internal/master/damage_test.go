@@ -1,0 +1,159 @@
+package master
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// damageTest is a cluster with one file, whose chunkserver reports damage.
+type damageTest struct {
+	*cluster
+	server *fakeServer
+	conn   *masterconn.Conn
+	dir    ashlar.Inode
+	file   *wire.Entry
+}
+
+func newDamageTest(t *testing.T) *damageTest {
+	c := &damageTest{cluster: newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })}
+	c.startAll()
+	c.server, c.conn = c.fakeServer("s1", 1, 1), c.dial("client")
+	c.fakeServer("s2", 1, 2)
+	c.dir = c.makeVolume(c.conn)
+	c.file = c.makeFile(c.conn, c.dir, "f")
+	return c
+}
+
+func (c *damageTest) send(request, reply wire.Message) {
+	c.t.Helper()
+	if err := c.server.leader.Call(c.ctx(), request, reply); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *damageTest) reportHealth(m wire.ReportHealth) {
+	m.Session = c.server.reg.Session
+	c.send(&m, nil)
+}
+
+func (c *damageTest) reportAmbiguous(layer ashlar.LayerID, chunk uint32) {
+	c.send(&wire.ReportAmbiguous{Session: c.server.reg.Session, Chunk: wire.ChunkKey{Layer: layer, Index: chunk}, Blocks: 2}, nil)
+}
+
+func (c *damageTest) listed() []ashlar.DamagedFile {
+	c.t.Helper()
+	list, err := c.adminConn().Damage(c.ctx())
+	if err != nil || list.Incomplete {
+		c.t.Fatalf("got %+v, %v; want a complete list", list, err)
+	}
+	return list.Files
+}
+
+func TestAmbiguousBlocksAreListedByCurrentPathUntilTheyAreAcknowledged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		for _, chunk := range []uint32{0, 1, 0} {
+			c.reportAmbiguous(c.file.Object.Layer, chunk)
+		}
+		c.do(c.conn, &wire.Rename{OldParent: c.dir, OldName: "f", NewParent: c.dir, NewName: "renamed"}, nil)
+		name := c.status().Leader
+		c.stop(name)
+		c.start(c.peer(name))
+
+		a := c.administrator()
+		problem := a.Problem(wire.RiskBlocksAmbiguous, "damaged in [a-z]+:/renamed\n")
+		if files := c.listed(); len(files) != 1 || files[0].Ambiguous != 4 {
+			t.Errorf("got %+v, want one file with 4 blocks", files)
+		}
+		a.Follow(problem.Next, "lost acknowledge")
+		a.Healthy()
+	})
+}
+
+func TestAnAcknowledgmentOrDeletionEndsTheWarningForOneFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		var closed wire.Entry
+		for i := range wire.DamagedFilesMax + 2 {
+			c.do(c.conn, &wire.Make{Parent: c.dir, Name: fmt.Sprint(i), Type: ashlar.TypeFile}, &closed)
+			c.reportAmbiguous(ashlar.LayerID(closed.Attr.Inode+1), 0)
+		}
+		c.reportAmbiguous(c.file.Object.Layer, 0)
+		if err := c.adminConn().AcknowledgeAmbiguous(c.ctx(), []ashlar.Inode{c.file.Attr.Inode}); err != nil {
+			t.Fatal(err)
+		}
+		c.do(c.conn, &wire.Remove{Parent: c.dir, Name: "0"}, nil)
+		advance(time.Minute)
+		if files := c.listed(); len(files) != wire.DamagedFilesMax+1 || !strings.HasSuffix(files[0].Text(), ":/1") {
+			t.Errorf("got %+v, want all files from 1 on", files)
+		}
+	})
+}
+
+func TestDamagedFilesAreFoundWithoutAChunkHeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, e := newDamageTest(t), new(wire.Entry)
+		ino, first := c.file.Attr.Inode, c.file.Object
+		c.do(c.conn, &wire.Commit{Inode: ino, Layer: first.Layer, Gen: first.Gen, Size: 10000}, e)
+		c.do(c.conn, &wire.Clone{Source: ino, Parent: c.dir, Name: "clone"}, e)
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: first.Layer, Blocks: 1}}})
+		a := c.administrator()
+		a.Problem(wire.RiskBlocksLost, ":/f, [a-z]+:/clone\n")
+
+		c.do(c.conn, &wire.SetAttr{Inode: ino, Valid: wire.SetSize}, &wire.Entry{})
+		c.do(c.conn, &wire.Clone{Source: c.makeFile(c.conn, c.dir, "empty").Attr.Inode, Parent: c.dir, Name: "f", Replace: true}, e)
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: e.Object.Layer, Blocks: 1}}})
+		c.reportAmbiguous(e.Object.Layer, 0)
+		c.reportAmbiguous(e.Object.Layer+1000, 0) // of no file
+		a.Problem(wire.RiskBlocksLost, "in [a-z]+:/f\n")
+		a.Problem(wire.RiskBlocksAmbiguous, "in [a-z]+:/f\n")
+	})
+}
+
+func TestAdviceForUnreadableBlocksNamesTheAwaitedDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		a, absent := c.administrator(), c.fakeServer("s3", 1, 3)
+		absent.stop()
+		wantRemoved := func(want ...ashlar.DiskID) {
+			t.Helper()
+			var got wire.RemovedDisks
+			if c.send(&wire.FindRemovedDisks{Disks: slices.Concat(c.server.reg.Disks, absent.reg.Disks)}, &got); !slices.Equal(got.Disks, want) {
+				t.Errorf("the removed disks are %v, want %v", got.Disks, want)
+			}
+		}
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3, Awaits: absent.reg.Disks}}})
+		if next := a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3").Next; strings.Contains(next, "disk drain") {
+			a.Follow(next, "disk drain")
+		}
+		wantRemoved()
+		a.Follow(a.Problem(wire.RiskBlocksLost, "disk remove").Next, "disk remove")
+		wantRemoved(absent.reg.Disks...)
+		a.Problem(wire.RiskBlocksLost, ":/f\noverwrite, restore or delete")
+		c.reportHealth(wire.ReportHealth{})
+		a.Healthy(wire.RiskNodeDown)
+	})
+}
+
+func TestAdviceForAStalledGroupEndsWithTheRestartOfItsPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		a := c.administrator()
+		c.reportHealth(wire.ReportHealth{Stalled: []wire.StalledGroup{{Group: c.file.Object.Layout.AllGroups()[0], Seconds: 20, Cause: "a cause"}}})
+		a.Problem(wire.RiskGroupsStalled, "for 20s: a cause\n.*restart that node")
+		if health := c.status().Health; health != "unavailable" {
+			t.Errorf("the health is %s", health)
+		}
+		c.server.stop()
+		c.fakeServerAt("s1", c.server.addr, 2, 1)
+		a.Healthy()
+	})
+}

@@ -1,0 +1,60 @@
+package status
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// FilesNamed is the number of files that a problem names.
+const FilesNamed = 5
+
+// DamagedFiles lists the files that have one kind of damage.
+type DamagedFiles struct {
+	Files      []ashlar.DamagedFile // only the first FilesNamed have names
+	Incomplete bool                 // further files are affected
+	Awaits     []ashlar.DiskID      // absent disks that may have valid copies
+}
+
+func (d *DamagedFiles) isEmpty() bool { return len(d.Files) == 0 && !d.Incomplete }
+
+// text names the first files, and counts the others.
+func (d *DamagedFiles) text() string {
+	var parts []string
+	for _, f := range d.Files[:min(len(d.Files), FilesNamed)] {
+		quoted := strconv.Quote(f.Text()) // a name may contain control characters
+		parts = append(parts, wire.Clip(quoted[1:len(quoted)-1], ashlar.NameMax))
+	}
+	if more := len(d.Files) - FilesNamed; more > 0 {
+		parts = append(parts, fmt.Sprintf("%d more files", more))
+	}
+	if d.Incomplete {
+		parts = append(parts, "files that are not listed")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// damagedFiles reports the files with unreadable or ambiguous blocks.
+func (r *report) damagedFiles() {
+	if !r.Unreadable.isEmpty() {
+		r.risk(topic{kind: wire.RiskBlocksLost}, degraded, "blocks with no intact replica cannot be read in "+r.Unreadable.text(),
+			r.unreadableAdvice()+"; to list the files: ashlar lost blocks")
+	}
+	if !r.Ambiguous.isEmpty() {
+		r.risk(topic{kind: wire.RiskBlocksAmbiguous}, warning, "a power loss left blocks that are either partly written or damaged in "+r.Ambiguous.text(),
+			"verify, restore or delete the files that `ashlar lost blocks` lists; to then end this warning: ashlar lost acknowledge --all")
+	}
+}
+
+func (r *report) unreadableAdvice() string {
+	for _, id := range r.Unreadable.Awaits {
+		if d := r.v.Disks[id]; d != nil && !r.v.Serves(id) {
+			st, _ := r.diskStatus(d)
+			return fmt.Sprintf("bring back %s, which may have an intact copy; only if it is permanently lost: %s", diskName(&st), r.lostDiskAdvice(id))
+		}
+	}
+	return "overwrite, restore or delete the affected files and their snapshots; then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force"
+}
