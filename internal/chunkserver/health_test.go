@@ -20,9 +20,11 @@ type fakeHealth struct {
 	last      wire.ReportHealth
 	ambiguous []wire.ReportAmbiguous
 	events    []wire.Event
+
+	deleted, freed []ashlar.LayerID
 }
 
-// serveHealth serves the requests of health.go. f.mu must be held.
+// serveHealth serves the requests about damage and deleted layers. f.mu must be held.
 func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err error) {
 	h := &f.health
 	switch m := req.(type) {
@@ -37,6 +39,10 @@ func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err erro
 			}
 		}
 		return true, reply.(*wire.StatusReply).Set(&st)
+	case *wire.FindDeletedLayers:
+		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(h.deleted, id) })
+	case *wire.FreeLayers:
+		h.freed = append(h.freed, m.Layers...)
 	case *wire.ReportHealth:
 		h.last = *m
 	case *wire.ReportAmbiguous:

@@ -202,7 +202,7 @@ func (l *life) serve() error {
 	l.spawn(func() { l.health.run(l) })
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })
-		l.spawn(func() { l.scrubLoop(d) })
+		l.spawn(func() { scrubNode(l).RunAutomatic(l.ctx, d.number(), d.failed) })
 		l.spawn(func() { l.auditLoop(d) })
 	}
 	loops.Wait()

@@ -368,6 +368,7 @@ func (t *seat) noteTake(m *wire.Merge) error {
 
 // merge makes one step here. Regions get the next epoch, as those of a cut.
 func (t *seat) merge(m *wire.Merge) error {
+	t.scrubs.NoteMerge(m.Layer, m.Into)
 	t.noteOrder(m.Epoch)
 	d := t.d.store
 	origin := &m.Origin

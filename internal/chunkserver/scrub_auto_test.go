@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -21,7 +22,7 @@ func TestTheAutomaticScrubBeginsAtItsCursorAndKeepsToItsBandwidth(t *testing.T) 
 		c.nodes[1].spoil(0)
 		f := c.leader
 		f.mu.Lock()
-		f.scrubTask = wire.ScrubTask{Group: 1, Pass: 3, From: wire.ChunkKey{Layer: 5, Index: verified}, Bandwidth: perSecond * scrubChunkCost}
+		f.scrubTask = wire.ScrubTask{Group: 1, Pass: 3, From: wire.ChunkKey{Layer: 5, Index: verified}, Bandwidth: perSecond * scrub.ChunkCost}
 		f.mu.Unlock()
 		member := c.nodes[1].cs.disks[0]
 		notYet := time.Now() // the last time at which the scrub had surely not begun
@@ -50,6 +51,31 @@ func TestTheAutomaticScrubBeginsAtItsCursorAndKeepsToItsBandwidth(t *testing.T) 
 		}
 		if slices.Sort(last.Verified); last.Pass != 3 || !slices.Equal(last.Verified, []ashlar.DiskID{1, 2}) {
 			t.Errorf("the last report is %+v", last)
+		}
+	})
+}
+
+func TestTheAutomaticScrubFollowsChunksThatAMergeRenames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		const chunks = 12
+		for i := range uint32(chunks) {
+			c.mustWrite(1, 5, i, 0, pattern(4096, 1))
+		}
+		c.nodes[1].spoil(0)
+		member := c.nodes[1].cs.disks[0]
+		c.leader.locked(func() { c.leader.scrubTask = wire.ScrubTask{Group: 1, Pass: 1, Bandwidth: scrub.ChunkCost} })
+		c.eventually("the scrub begins", func() bool { return member.info().Repaired > 1 })
+		c.freeze(5, 6, 7)
+		c.remove(7)
+		c.merge(5, 6)
+		c.eventually("the scrub ends", func() (done bool) {
+			c.leader.locked(func() { done = c.leader.scrubTask.Group == 0 })
+			return done
+		})
+		if got := member.info().Repaired; got != chunks {
+			t.Errorf("%d blocks were repaired, want %d", got, chunks)
 		}
 	})
 }

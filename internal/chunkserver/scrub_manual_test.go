@@ -10,11 +10,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // scrubbedChunks is the number of chunks in each group of an interruptedScrub.
-const scrubbedChunks = 3 * scrubParallel
+const scrubbedChunks = 3 * scrub.Parallel
 
 // interruptedScrub has two groups on three nodes, with their primaries on n1. Each chunk has a damaged
 // block on n3.
@@ -54,7 +55,7 @@ func (c *interruptedScrub) run(t *testing.T, interrupt func(), others func(wire.
 	first := c.groupNow(1).Epoch
 	seat := c.nodes[0].cs.life.Load().primary(1)
 	intercept := func(m wire.Message) error {
-		if q, ok := m.(*wire.ChunkSums); ok && q.Group == 1 && q.Epoch == first && q.Chunk >= scrubParallel {
+		if q, ok := m.(*wire.ChunkSums); ok && q.Group == 1 && q.Epoch == first && q.Chunk >= scrub.Parallel {
 			once.Do(func() {
 				interrupt()
 				_ = seat.until(t.Context(), func(g *replication.Group) (bool, error) { return g.Epoch() > first, nil }) // it fails if the seat is closed
@@ -130,7 +131,7 @@ func TestAManualScrubCountsTheChunksThatAnOlderPrimaryCannotScrub(t *testing.T) 
 			}
 			return nil
 		})
-		if rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != scrubbedChunks-scrubParallel {
+		if rep.Chunks != scrubbedChunks+scrub.Parallel || rep.Skipped != scrubbedChunks-scrub.Parallel {
 			t.Errorf("the scrub ended with %+v, want all but the first step of group 1 skipped", rep)
 		}
 		c.leader.locked(func() {
@@ -150,7 +151,7 @@ func TestAManualScrubSkipsNothingOfADeletedGroup(t *testing.T) {
 				c.leader.bump()
 			})
 		}
-		if rep := c.run(t, remove, accept); rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != 0 {
+		if rep := c.run(t, remove, accept); rep.Chunks != scrubbedChunks+scrub.Parallel || rep.Skipped != 0 {
 			t.Errorf("the scrub ended with %+v", rep)
 		}
 	})
@@ -171,5 +172,24 @@ func TestAManualScrubIncludesAGroupThatWasJustHandedOver(t *testing.T) {
 		}
 		seat.mu.Unlock()
 		c.wantComplete(t, c.scrubOn(t, c.nodes[0]), 1, 2, 3)
+	})
+}
+
+func TestAScrubReportsTheChunksAndRecordsOfDeletedLayers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		for _, layer := range []ashlar.LayerID{3, 4, 5} {
+			c.mustWrite(1, layer, 0, 0, pattern(4096, 1))
+		}
+		c.freeze(5, 6, 7)
+		if err := c.nodes[1].cs.disks[0].store.SetStacks(1, []wire.Stacked{{Layer: 9, Parent: 8}}); err != nil {
+			t.Fatal(err)
+		}
+		c.leader.locked(func() { c.leader.health.deleted = []ashlar.LayerID{3, 5, 7, 9} })
+		c.scrubOn(t, c.nodes[0])
+		if got, want := c.health().freed, []ashlar.LayerID{3, 7, 9}; !slices.Equal(got, want) {
+			t.Errorf("the scrub freed %v, want %v", got, want)
+		}
 	})
 }

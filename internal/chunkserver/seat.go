@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/localread"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -43,6 +44,7 @@ type seat struct {
 	renewal renewal
 	yielded clock.Time // when it last agreed to hand over the primary's role; 0 for never
 	permits permits
+	scrubs  scrub.Tracker
 
 	// pass is that of the last Catchup in its epoch; copying counts what is
 	// being changed for one.
@@ -294,6 +296,9 @@ func (t *seat) record(e ashlar.Epoch) {
 	}
 	rec, _ := t.d.store.Group(t.group)
 	rec.Config, rec.Adopted = cfg, e
+	if cfg.Primary() != cfg.Index(t.d.number()) {
+		t.scrubs.NoteDemotion()
+	}
 	if at := cfg.Index(t.d.number()); at >= 0 && cfg.Members[at].State == ashlar.InSync {
 		rec.LastInSync = e
 	}

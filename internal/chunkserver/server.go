@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -158,7 +159,8 @@ type Server struct {
 	synced atomic.Uint64 // bytes sent to syncing members
 	beside besideHost
 
-	scrub scrubber
+	scrub  scrub.Manual
+	events atomic.Uint64 // sent to the event log
 }
 
 // Start opens the identity and the disks, sets the handlers on the server and

@@ -170,7 +170,7 @@ func (f *Reclaimer) deleteFrom(ctx context.Context, id ashlar.PGID, layers []ash
 		return ok, failure
 	}
 	return ok, f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		return fmt.Sprintf("pg %d: %d layers deleted", id, done), namespace.DeletionDone(tx, id, layers[:done])
+		return fmt.Sprintf("pg %d: %d layers deleted", id, done), cmp.Or(namespace.RecordDeleted(tx, layers[:done]), namespace.DeletionDone(tx, id, layers[:done]))
 	})
 }
 

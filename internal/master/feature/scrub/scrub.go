@@ -1,4 +1,5 @@
 // Package scrub schedules the scrub of the data disks. The primaries ask for work, and report their progress.
+// It also frees the deleted layers that they find.
 package scrub
 
 import (
@@ -25,14 +26,21 @@ type scheduler struct {
 // New returns the feature for one term.
 func New(l leader.Leader) leader.Feature {
 	f := &scheduler{l: l, term: l.Term()}
+	left := &leftovers{l: l, waiting: map[ashlar.LayerID][]ashlar.PGID{}}
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.SetScrub{}, Apply: leader.Apply(setScrub), Audit: audit.Event(setScrubEvent)},
 			{Request: &wire.NextScrub{}, Serve: f.nextScrub, NodesOnly: true},
 			{Request: &wire.ReportScrub{}, Serve: f.reportScrub, NodesOnly: true},
+			{Request: &wire.FindDeletedLayers{}, Serve: left.findDeleted, NodesOnly: true},
+			{Request: &wire.FreeLayers{}, Serve: left.add, NodesOnly: true},
 		},
-		Tasks: []leader.Task{leader.AfterPlanning(f.term, "schedule the scrub of new placement groups", f.scheduleScrubs)},
+		Tasks: []leader.Task{
+			leader.AfterPlanning(f.term, "schedule the scrub of new placement groups", f.scheduleScrubs),
+			{Name: "free the deleted data that a scrub has found", Step: leader.Pass(left.free)},
+		},
 		Status: func(tx meta.Tx, facts *status.Facts) (err error) {
+			facts.Deleting += uint64(left.count())
 			facts.Scrubs, err = facts.Placement.Scrubs(tx, facts.ClusterTime)
 			return err
 		},

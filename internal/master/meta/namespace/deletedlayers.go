@@ -1,0 +1,87 @@
+package namespace
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The masters record each deleted layer in a bitmap. A layer that the metadata merely lacks may belong
+// to a pending clone, or to history that a restore has lost.
+//
+// The pages of the bitmap share a fixed number of slots, like the lines of a direct-mapped cache. A
+// forgotten deletion can only leak space.
+const (
+	layersPerPage = 1024
+	deletedSlots  = 1 << 17
+)
+
+// deletedPage is a page of the bitmap of deleted layers.
+type deletedPage struct {
+	number uint64
+	bits   [layersPerPage / 8]byte
+}
+
+// Fields implements key.Record.
+func (p *deletedPage) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &p.number)
+	wire.Fixed(c, p.bits[:])
+}
+
+func (p *deletedPage) key() []byte                { return key.DeletedLayers(uint32(p.number % deletedSlots)) }
+func (p *deletedPage) has(id ashlar.LayerID) bool { return p.bits[id%layersPerPage/8]&(1<<(id%8)) != 0 }
+func (p *deletedPage) add(id ashlar.LayerID)      { p.bits[id%layersPerPage/8] |= 1 << (id % 8) }
+
+// loadDeletedPage returns the page of a layer. It is empty if another page occupies its slot.
+func loadDeletedPage(tx key.Tx, id ashlar.LayerID) (deletedPage, error) {
+	empty, stored := deletedPage{number: uint64(id / layersPerPage)}, deletedPage{}
+	if _, err := key.Load(tx, empty.key(), &stored); err != nil || stored.number != empty.number {
+		return empty, err
+	}
+	return stored, nil
+}
+
+// RecordDeleted records that the leader has deleted layers. If they are sorted, it writes each page once.
+func RecordDeleted(tx key.Tx, layers []ashlar.LayerID) error {
+	for len(layers) > 0 {
+		page, err := loadDeletedPage(tx, layers[0])
+		if err != nil {
+			return err
+		}
+		before := page
+		for ; len(layers) > 0 && uint64(layers[0]/layersPerPage) == page.number; layers = layers[1:] {
+			page.add(layers[0])
+		}
+		if page != before {
+			key.Store(tx, page.key(), &page)
+		}
+	}
+	return nil
+}
+
+// WasDeleted reports whether the deletion of a layer is recorded. It detects the layers
+// that a repeated merge or a replayed file creation uses again. Only [SearchOwners] detects those that
+// a metadata restore has given to a file.
+func WasDeleted(tx key.Tx, id ashlar.LayerID) (bool, error) {
+	if page, err := loadDeletedPage(tx, id); err != nil || !page.has(id) {
+		return false, err
+	}
+	_, stacked := tx.Get(key.Layer(id))
+	owners, err := LayerOwners(tx, id)
+	return err == nil && !stacked && len(owners) == 0, err
+}
+
+// RepeatDeletion queues the deletion of a layer in some groups, if [WasDeleted] holds for it.
+func RepeatDeletion(tx key.Tx, id ashlar.LayerID, groups []ashlar.PGID) error {
+	if deleted, err := WasDeleted(tx, id); !deleted {
+		return err
+	}
+	var d Deletion
+	if _, err := key.Load(tx, key.Deletion(id), &d); err != nil {
+		return err
+	}
+	d.Groups = union(d.Groups, groups)
+	key.Store(tx, key.Deletion(id), &d)
+	return nil
+}
