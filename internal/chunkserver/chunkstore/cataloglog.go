@@ -55,6 +55,14 @@ func (v *catalog) enqueue(e *entry) {
 	}
 }
 
+// clearQueuedEntries undoes enqueue for all entries. v.mu must be held.
+func (v *catalog) clearQueuedEntries() {
+	for _, e := range v.queue.entries {
+		e.queued = false
+	}
+	v.queue.entries = nil
+}
+
 // enqueueGroup has the state of a group logged by the next flush. v.mu must be held.
 func (v *catalog) enqueueGroup(id ashlar.PGID) {
 	if g := v.group(id); !g.queued {

@@ -15,6 +15,7 @@ import (
 
 // catalogOpening is what the first steps of opening a catalog have found, for the later ones.
 type catalogOpening struct {
+	log *replayed // nil if there is no usable one
 	// upgrade says that the entries come from the inventory of an older release.
 	upgrade bool
 	// dirty are the chunks that the dirty marks cover: those named, whether or not they have a file, and
@@ -47,7 +48,7 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 		d.table.forget()
 		d.table.saved = false
 	}
-	o := &catalogOpening{upgrade: log != nil && v.id == 0, dirty: map[Key]extents{}}
+	o := &catalogOpening{log: log, upgrade: log != nil && v.id == 0, dirty: map[Key]extents{}}
 	if log == nil || o.upgrade {
 		v.id = randomID()
 		d.removeTables(d.ownTablesDir())
@@ -170,6 +171,7 @@ func (v *catalog) restoreEntries(log *replayed) error {
 			v.put(e)
 		}
 	}
+	v.clearQueuedEntries() // the log has them
 	return nil
 }
 
@@ -283,16 +285,13 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 		}
 	}
 	v.memory = d.marks.memory
-	if err := v.flush(); err != nil { // empties the queue: there is no log yet
-		return err
-	}
 	if err := v.rewrite(); err != nil {
 		return err
 	}
-	if v.started = true; v.log.absent { // there is no space for a new log, and the old one is not continued
-		if err := v.log.remove(); err != nil {
-			return err
-		}
+	if v.started = true; !v.log.absent {
+		v.takeQueue() // the new log has these changes
+	} else if err := v.resume(o.log); err != nil {
+		return err
 	}
 	if d.id.catalog != v.id {
 		// Without its flag, an older release rebuilds its inventory from the files.

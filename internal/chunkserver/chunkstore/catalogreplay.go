@@ -16,6 +16,8 @@ type replayed struct {
 	deletions []groupChange
 	groups    map[ashlar.PGID]groupState
 	records   int
+	nonce     uint32
+	size      int64
 	last      uint32 // number of the last frame that counts
 	// torn says that something follows that frame. It was partly written at a power loss, or is damaged.
 	torn bool
@@ -30,9 +32,9 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file has a truncated or damaged header"))
 	}
 	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}}
-	nonce := binary.LittleEndian.Uint32(b[64:])
+	r.nonce, r.size = binary.LittleEndian.Uint32(b[64:]), int64(len(b)+7)&^7
 	for at := catalogStart; at < len(b); {
-		records, number, n := decodeFrame(b[at:], nonce)
+		records, number, n := decodeFrame(b[at:], r.nonce)
 		if n == 0 {
 			r.torn, at = true, at+8
 			continue

@@ -406,6 +406,7 @@ func (d *Disk) maintain(tick bool) {
 	}
 	if tick {
 		_ = d.marks.expire()
+		_ = d.restoreMirrors()
 	}
 	_ = d.marks.compact()
 }
@@ -428,7 +429,9 @@ func (d *Disk) Close() error {
 		err = d.catalog.finish()
 	}
 	if err == nil {
-		err = d.marks.rewrite()
+		if err = d.marks.rewrite(); ashlar.KindOf(err) == ashlar.NoSpace {
+			err = d.marks.noteCatalog(true)
+		}
 	}
 	saved := false
 	if err == nil {

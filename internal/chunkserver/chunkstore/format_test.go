@@ -337,7 +337,8 @@ func FuzzJournal(f *testing.F) {
 	b, _ = appendFrame(b, [][]byte{(&mark{kind: markChunk}).encode()}, 0, 1, frameMax)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		bodies, _, err := decodeJournal(b, h, "log")
+		file := decodeJournal(b, h, "log")
+		bodies, err := file.bodies, file.err
 		if err != nil {
 			return
 		}

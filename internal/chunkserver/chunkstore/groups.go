@@ -187,7 +187,7 @@ func (d *Disk) openGroups() error {
 		}
 		s.apply(e)
 	}
-	return s.rewrite()
+	return s.j.resume(s.rewrite(), nil)
 }
 
 func groupsHeader(c ashlar.ClusterID) header.Header {

@@ -95,13 +95,13 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	return id, nil
 }
 
-// write replaces the identity file and then its mirror. Without free space it removes the mirror.
+// write replaces the identity file and then its mirror. It removes a mirror that it has no space to update.
 func (id *identity) write(fsys vfs.FS, dir string) error {
 	name, b := path.Join(dir, identityName), id.encode()
-	if err := vfs.ReplaceFile(fsys, name, b); err != nil {
+	if err := replaceSector(fsys, name, b); err != nil {
 		return err
 	}
-	if err := vfs.ReplaceFile(fsys, name+MirrorSuffix, b); !isNoSpace(err) {
+	if err := replaceSector(fsys, name+MirrorSuffix, b); !isNoSpace(err) {
 		return err
 	}
 	return removeMirror(fsys, name+MirrorSuffix)

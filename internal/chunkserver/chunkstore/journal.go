@@ -36,8 +36,7 @@ const (
 	journalVersion = 1
 	journalStart   = 512
 	frameHead      = 16
-	// journalPrealloc is how much of a journal is zeroed ahead, so that
-	// appending changes no metadata.
+	// journalPrealloc is the least size of a journal's file.
 	journalPrealloc = 256 << 10
 	// journalMax is the largest journal that is read, in bytes.
 	journalMax = 1 << 30
@@ -52,23 +51,32 @@ const (
 // rewritten as a whole to forget what no longer matters. Its owner keeps the
 // state that the records add up to.
 type journal struct {
-	fs      vfs.FS
-	path    string
-	head    header.Header
-	fail    func(error) error
-	mirror  *mirror // nil for none
-	mu      sync.Mutex
-	idle    *sync.Cond // signalled when flushing ends
-	f       vfs.File
-	off     int64
-	nonce   uint32
+	fs     vfs.FS
+	path   string
+	head   header.Header
+	fail   func(error) error
+	mirror *mirror // nil for none
+	mu     sync.Mutex
+	idle   *sync.Cond // signalled when flushing ends
+	f      vfs.File
+	journalEnd
 	pending [][]byte
-	number  uint32 // of the last frame begun
 	durable uint64 // ticket up to which all is durable
 	ticket  uint64 // of what is pending
 	busy    bool   // a flush is running
 	err     error
 }
+
+// journalEnd is the position at which a journal continues.
+type journalEnd struct {
+	off    int64
+	nonce  uint32
+	number uint32 // of the last frame begun
+}
+
+// journalSize returns how much is allocated for a journal that begins with b. That lasts until the next
+// rewrite, so appending changes no metadata and needs no space.
+func journalSize(b []byte) int64 { return max(journalPrealloc, 2*int64(len(b))+journalPrealloc/4) }
 
 func newJournal(fsys vfs.FS, name string, head header.Header, fail func(error) error) *journal {
 	j := &journal{fs: fsys, path: name, head: head, fail: fail, ticket: 1}
@@ -82,18 +90,19 @@ func (j *journal) read() (bodies [][]byte, damaged bool, err error) {
 	f := j.readFile(j.path)
 	if j.mirror != nil {
 		f = j.mirror.choose(j.path, f, j.readFile(j.mirror.path))
+		if j.f == nil && !j.mirror.ahead {
+			j.journalEnd = f.end
+		}
 	}
 	return f.bodies, f.damaged, f.err
 }
 
-func (j *journal) readFile(name string) (f journalFile) {
+func (j *journal) readFile(name string) journalFile {
 	b, err := readWhole(j.fs, name, journalMax)
 	if err != nil {
 		return journalFile{err: err}
 	}
-	f.bodies, f.damaged, f.err = decodeJournal(b, j.head, name)
-	f.stamp, _ = decodeStamp(b) // decodeJournal has checked it
-	return f
+	return decodeJournal(b, j.head, name)
 }
 
 // readWhole reads a file of at most limit bytes.
@@ -117,15 +126,16 @@ func readWhole(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 	return b, nil
 }
 
-func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, damaged bool, err error) {
+func decodeJournal(b []byte, want header.Header, name string) (f journalFile) {
 	if _, err := header.Decode(b, want, name); err != nil {
-		return nil, false, err
+		return journalFile{err: err}
 	}
 	if len(b) < journalStart || checksum.Of(b[64:72]) != binary.LittleEndian.Uint32(b[72:]) {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a truncated or damaged header"))
+		return journalFile{err: ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a truncated or damaged header"))}
 	}
-	if _, ok := decodeStamp(b); !ok {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a checksum mismatch in its header"))
+	var ok bool
+	if f.stamp, ok = decodeStamp(b); !ok {
+		return journalFile{err: ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a checksum mismatch in its header"))}
 	}
 	nonce, born := binary.LittleEndian.Uint32(b[64:]), binary.LittleEndian.Uint32(b[68:])
 	last, at := uint32(0), journalStart
@@ -134,20 +144,21 @@ func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, 
 		if n == 0 || number != last+1 {
 			break
 		}
-		if bodies, err = splitRecords(bodies, records); err != nil {
-			return nil, false, ashlar.E("read", ashlar.Corrupt, name, err)
+		var err error
+		if f.bodies, err = splitRecords(f.bodies, records); err != nil {
+			return journalFile{err: ashlar.E("read", ashlar.Corrupt, name, err)}
 		}
 		last, at = number, at+n
 	}
-	if last < born {
-		return bodies, true, nil
+	f.damaged = last < born
+	for rest := b[at:]; len(rest) >= frameHead && !f.damaged; rest = rest[8:] {
+		_, number, n := decodeFrame(rest, nonce)
+		f.damaged = n > 0 && number > last
 	}
-	for ; at+frameHead <= len(b); at += 8 {
-		if _, number, n := decodeFrame(b[at:], nonce); n > 0 && number > last {
-			return bodies, true, nil
-		}
+	if !f.damaged {
+		f.end = journalEnd{int64(at+7) &^ 7, nonce, last}
 	}
-	return bodies, false, nil
+	return f
 }
 
 // decodeFrame returns the frame that b begins with and its length, 0 if there
@@ -250,13 +261,7 @@ func (j *journal) flush() {
 	}
 	f, off := j.f, j.off
 	j.mu.Unlock()
-	_, err := f.WriteAt(b, off)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err == nil {
-		err = j.mirror.append(b, off)
-	}
+	err := j.writeFrame(f, b, off)
 	if err != nil {
 		err = j.fail(err)
 	}
@@ -267,6 +272,26 @@ func (j *journal) flush() {
 		j.durable = ticket
 	}
 	j.idle.Broadcast()
+}
+
+// writeFrame makes a frame durable. If the files cannot grow, it gives up the mirror and uses its space.
+func (j *journal) writeFrame(f vfs.File, b []byte, off int64) error {
+	_, err := f.WriteAt(b, off)
+	if isNoSpace(err) && j.mirror != nil && !hasSize(j.fs, j.path, off+int64(len(b))) {
+		if err = j.mirror.remove(j.fs); err == nil {
+			_, err = f.WriteAt(b, off)
+		}
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err != nil {
+		return err
+	}
+	if err = j.mirror.append(b, off); isNoSpace(err) {
+		return j.mirror.remove(j.fs)
+	}
+	return err
 }
 
 // size returns how long the log is.
@@ -302,26 +327,38 @@ func (j *journal) rewrite(bodies [][]byte) error {
 		m.stamp.rewrite++
 		m.stamp.encode(b)
 	}
-	f, err := vfs.Replace(j.fs, j.path, b, journalPrealloc)
-	if err != nil && isNoSpace(err) && j.f != nil {
+	if intact, err := j.replaceFiles(b); intact {
 		return ashlar.E("rewrite journal", ashlar.NoSpace, j.path, err)
-	}
-	if err != nil {
+	} else if err != nil {
 		j.err = j.fail(err)
 		return j.err
 	}
-	j.nonce = binary.LittleEndian.Uint32(nonce[:])
-	if j.f != nil {
-		j.f.Close() // replaced and unlinked: nothing in it matters
-	}
-	j.f, j.off, j.number = f, int64(len(b)), number
-	if err := j.mirror.replace(j.fs, b); err != nil {
-		j.err = j.fail(err)
-		return j.err
-	}
+	j.journalEnd = journalEnd{int64(len(b)), binary.LittleEndian.Uint32(nonce[:]), number}
 	j.pending, j.durable, j.ticket = nil, j.ticket, j.ticket+1
 	j.idle.Broadcast()
 	return nil
+}
+
+// replaceFiles gives the journal and its mirror new content. intact says that there was no space, and that
+// the journal is unchanged. j.mu must be held.
+func (j *journal) replaceFiles(b []byte) (intact bool, err error) {
+	f, err := vfs.Replace(j.fs, j.path, b, journalSize(b))
+	switch {
+	case isNoSpace(err) && j.fitsInPlace(int64(len(b))):
+		return j.overwriteFiles(b)
+	case err != nil:
+		return isNoSpace(err), err
+	}
+	j.use(f)
+	return false, j.mirror.replace(j.fs, b)
+}
+
+// use makes f the file that frames are appended to.
+func (j *journal) use(f vfs.File) {
+	if j.f != nil {
+		_ = j.f.Close() // its content was replaced
+	}
+	j.f = f
 }
 
 // sealJournal fills in what stands between the header and the frames.

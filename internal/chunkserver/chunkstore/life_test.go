@@ -62,12 +62,11 @@ func TestARegistrationKeepsItsNumberUntilItIsAnswered(t *testing.T) {
 	}
 }
 
-// A disk that is full for everybody else's files can not be given a number. It keeps the
-// last, and goes on.
+// A full copy-on-write file system cannot even overwrite the identity.
 func TestAFullDiskKeepsItsNumber(t *testing.T) {
 	var full atomic.Bool
 	place := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
-		if full.Load() && strings.HasSuffix(op.Path, "disk.tmp") {
+		if full.Load() && op.Kind == errfs.Write && strings.HasPrefix(op.Path, "/disk/disk") {
 			return syscall.ENOSPC
 		}
 		return nil

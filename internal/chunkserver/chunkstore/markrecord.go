@@ -148,8 +148,9 @@ func readMarks(bodies [][]byte, damaged bool) (*loadedMarks, error) {
 func (l *loadedMarks) apply(m *mark) {
 	expired := m.flags&flagExpired != 0
 	switch m.kind {
-	case markBoot:
-		l.memory = m.boot
+	case markBoot: // the same frame repeats the marks that still count
+		l.memory, l.ranges, l.blanket = m.boot, nil, false
+		clear(l.chunks)
 	case markChunk:
 		if expired {
 			delete(l.chunks, m.key)

@@ -242,6 +242,15 @@ func (m *marks) compact() error {
 func (m *marks) rewrite() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.j.rewrite(m.records()); err != nil {
+		return err
+	}
+	m.base = m.j.size()
+	return nil
+}
+
+// records encodes the current marks. m.mu must be held, or m not shared yet.
+func (m *marks) records() [][]byte {
 	bodies := [][]byte{(&mark{kind: markBoot, boot: m.memory}).encode()}
 	for k, c := range m.chunks {
 		bodies = append(bodies, encodeChunkMark(markChunk, 0, k, c.marked))
@@ -254,11 +263,7 @@ func (m *marks) rewrite() error {
 			bodies = s.appendRecords(bodies, k)
 		}
 	}
-	if err := m.j.rewrite(append(bodies, m.catalogMark())); err != nil {
-		return err
-	}
-	m.base = m.j.size()
-	return nil
+	return append(bodies, m.catalogMark())
 }
 
 // catalogMark encodes how far the catalog's log is synced.

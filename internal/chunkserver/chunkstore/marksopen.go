@@ -104,7 +104,10 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	if m.memory, err = d.memory(boot, hex.EncodeToString(name)); err != nil {
 		return err
 	}
-	if err := m.rewrite(); err != nil {
+	if err = m.rewrite(); err != nil && !loaded.damaged {
+		err = m.j.resume(err, m.records())
+	}
+	if err != nil {
 		return err
 	}
 	return d.openInflight(name)

@@ -82,6 +82,7 @@ type mirror struct {
 	stamp stamp // of the last rewrite
 	log   *slog.Logger
 	f     vfs.File // nil if there was no space for it
+	ahead bool     // when it was read, it had records that the journal lacked
 }
 
 // mirroredJournal returns a journal of the disk, with its mirror.
@@ -96,6 +97,7 @@ type journalFile struct {
 	bodies  [][]byte
 	damaged bool
 	stamp   stamp
+	end     journalEnd
 	err     error
 }
 
@@ -110,7 +112,7 @@ func (m *mirror) check(f journalFile, name string) journalFile {
 // choose returns what the journal holds, given its two files.
 func (m *mirror) choose(name string, main, second journalFile) journalFile {
 	main, second = m.check(main, name), m.check(second, m.path)
-	if !m.supersedes(second, main) {
+	if m.ahead = m.supersedes(second, main); !m.ahead {
 		return main
 	}
 	if m.mode == mirrorUnsynced {
@@ -157,9 +159,15 @@ func (m *mirror) replace(fsys vfs.FS, b []byte) (err error) {
 		return nil
 	}
 	_ = m.close() // the file is replaced or removed: nothing in it matters
-	if m.f, err = vfs.Replace(fsys, m.path, b, journalPrealloc); !isNoSpace(err) {
+	if m.f, err = vfs.Replace(fsys, m.path, b, journalSize(b)); !isNoSpace(err) {
 		return err
 	}
+	return removeMirror(fsys, m.path)
+}
+
+// remove durably removes the mirror until the next rewrite.
+func (m *mirror) remove(fsys vfs.FS) error {
+	_ = m.close() // nothing in it matters
 	return removeMirror(fsys, m.path)
 }
 

@@ -134,7 +134,7 @@ func TestAMirrorIsIgnoredAfterADowngrade(t *testing.T) {
 func TestADiskOpensWithoutSpaceForMirrors(t *testing.T) {
 	m, _ := changedDisk(t, "/d/groups", freeze(t))
 	d := openIn(t, errfs.Wrap(m, func(op errfs.Op) error {
-		if strings.HasSuffix(op.Path, ".mirror.tmp") && op.Kind&errfs.Write != 0 {
+		if strings.Contains(op.Path, MirrorSuffix) && op.Kind&errfs.Write != 0 {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -51,7 +51,8 @@ type MarksFile struct {
 
 // ReadMarksFile reads the file "marks".
 func ReadMarksFile(b []byte, name string) (*MarksFile, error) {
-	bodies, damaged, err := decodeJournal(b, header.Header{Magic: marksMagic, Version: journalVersion}, name)
+	file := decodeJournal(b, header.Header{Magic: marksMagic, Version: journalVersion}, name)
+	bodies, damaged, err := file.bodies, file.damaged, file.err
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +101,8 @@ type GroupsFile struct {
 
 // ReadGroupsFile reads the file "groups".
 func ReadGroupsFile(b []byte, name string) (*GroupsFile, error) {
-	bodies, damaged, err := decodeJournal(b, groupsHeader(ashlar.ClusterID{}), name)
+	file := decodeJournal(b, groupsHeader(ashlar.ClusterID{}), name)
+	bodies, damaged, err := file.bodies, file.damaged, file.err
 	if err != nil {
 		return nil, err
 	}

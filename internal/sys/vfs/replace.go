@@ -28,6 +28,9 @@ func Replace(fsys FS, name string, b []byte, prealloc int64) (File, error) {
 	}
 	if err != nil {
 		f.Close()
+		if Judge(err) == Full {
+			_ = fsys.Remove(tmp) // it may hold the last free blocks
+		}
 		return nil, err
 	}
 	return f, nil
