@@ -469,3 +469,21 @@ func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
 		t.Errorf("wrong data: truncated data shows again: %v", err)
 	}
 }
+
+func TestAStaleHeaderHidesNoChange(t *testing.T) {
+	for _, tc := range []struct {
+		stale   int
+		rebuilt bool
+	}{{512, false}, {pageSize, false}, {512, true}} {
+		x := newCataloged(t)
+		must(t, x.d.Close())
+		if x.patch(x.name(), 0, x.old[:tc.stale]); tc.rebuilt {
+			must(t, x.fs.Remove("/disk/"+catalogLogName))
+		}
+		x.open()
+		info, _, err := x.d.Info(x.key)
+		if listed, _ := x.d.ChangedEpoch(x.key); err != nil || info.ChangedEpoch != 2 || listed != 2 {
+			t.Errorf("%+v: changed in epoch %d and listed under %d, want 2: %v", tc, info.ChangedEpoch, listed, err)
+		}
+	}
+}

@@ -188,10 +188,10 @@ func (v *catalog) absent(k Key) (expected bool) {
 
 // knowledge is a copy of what the catalog has on a chunk.
 type knowledge struct {
-	bounds  []tally
-	exact   bool // no other record was ever written
-	epoch   ashlar.Epoch
-	changed bool
+	bounds        []tally
+	exact         bool // no other record was ever written
+	epoch, header ashlar.Epoch
+	changed       bool
 }
 
 // mayHave reports whether the record of a region may have been written.
@@ -207,7 +207,7 @@ func (v *catalog) about(k Key) knowledge {
 	if !e.isLive() {
 		return knowledge{}
 	}
-	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, changed: e.opening == v.d.id.owner}
+	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, header: e.header, changed: e.opening == v.d.id.owner}
 }
 
 // changing logs that the header of a chunk is about to get an epoch. After a crash of the process,

@@ -347,6 +347,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	d.sound(c.key, headerBlock, headerBlock+1)
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
+	c.correctEpoch(d.catalog.about(c.key))
 	if needed, partial := d.catalog.needsSurvey(entry); needed {
 		_ = d.survey(c, partial) // whoever needs an unreadable page is told
 	}
@@ -362,6 +363,35 @@ func (d *Disk) open(c *chunk) error {
 	d.handles.pages.Add(1)
 	c.state.Store(opened)
 	return nil
+}
+
+// correctEpoch raises the epoch of a header that the disk has returned in an older version. Otherwise a
+// resynchronization would skip the chunk. The catalog has an upper bound, and the records have the exact
+// epoch. c.wmu must be held.
+func (c *chunk) correctEpoch(known knowledge) {
+	if known.exact && known.header <= c.hdr.changed {
+		return
+	}
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	epoch, bound := c.hdr.changed, max(known.header, known.epoch)
+	raw, err := readPages(c.f, s.bytes(c.pageCount()*pageSize))
+	if err != nil {
+		epoch = max(epoch, bound)
+	}
+	for page := range len(raw) / pageSize {
+		p := c.decodePage(page, raw[page*pageSize:], known.bounds)
+		if p.damaged {
+			epoch = max(epoch, bound)
+			continue
+		}
+		for i := range p.regions {
+			if e := p.regions[i].epoch; e != ^ashlar.Epoch(0) {
+				epoch = max(epoch, e)
+			}
+		}
+	}
+	c.hdr.changed, c.restated = epoch, epoch > c.hdr.changed
 }
 
 // hadHeader tells whether a header was written to a chunk's file, whatever is there now:
