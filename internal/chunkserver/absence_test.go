@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -183,7 +181,7 @@ func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
 }
 
 // The returning member missed a write to the chunk. Its old data is neither served nor destroyed.
-func TestAnOutdatedReplicaIsSetAsideWhenThePrimaryLostItsOwn(t *testing.T) {
+func TestAnOutdatedReplicaIsKeptWhenThePrimaryLostItsOwn(t *testing.T) {
 	for name, lose := range losses {
 		runInBubble(t, name, func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
@@ -203,8 +201,7 @@ func TestAnOutdatedReplicaIsSetAsideWhenThePrimaryLostItsOwn(t *testing.T) {
 				t.Errorf("read of a lost write: %v", err)
 			}
 			files := chunkFiles(t, away.fs, "disk/chunks")
-			i := slices.IndexFunc(files, func(name string) bool { return strings.HasSuffix(name, ".old") })
-			if i < 0 || !bytes.Contains(wholeFile(t, away.fs, files[i]), old) {
+			if !bytes.Contains(wholeFile(t, away.fs, files[0]), old) {
 				t.Errorf("the old data is in none of %v", files)
 			}
 		})

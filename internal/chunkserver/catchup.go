@@ -62,12 +62,12 @@ type catchup struct {
 	unsynced backlog
 	// sentAsLost are the chunks that the member was told are lost on every replica.
 	sentAsLost []chunkstore.Key
-	// damaged is where blocks are that no in-sync member has whole, since when.
-	damaged struct {
-		chunk wire.ChunkKey
-		off   uint32
-		since clock.Time
-	}
+	// damaged has the time at which unresolved blocks were first met in a chunk.
+	damaged map[chunkstore.Key]clock.Time
+	// extra are the chunks that the member is to remove when all copying is done.
+	extra []wire.ChunkKey
+	// memberFull says that the last attempt has failed for lack of space on the member.
+	memberFull bool
 }
 
 func newCatchups(l *life) *catchups {
@@ -80,7 +80,7 @@ func (q *catchups) add(t *seat, a *replication.Action) {
 	copies, pool := t.sm.Config().Count(ashlar.InSync), t.sm.Config().Pool
 	t.mu.Unlock()
 	c := &catchup{t: t, member: a.Disk, epoch: a.Epoch, barrier: a.Committed, attach: a.Num, copies: copies, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
-	c.unit, c.done = copyUnit, map[wire.ChunkKey]bool{}
+	c.unit, c.done, c.damaged = copyUnit, map[wire.ChunkKey]bool{}, map[chunkstore.Key]clock.Time{}
 	totals, _ := t.d.store.Totals(t.group)
 	q.l.estimates.waits(seatKey{c.member, t.group}, totals.Bytes)
 	q.mu.Lock()
@@ -156,6 +156,7 @@ func (c *catchup) run() (paused bool) {
 	}()
 	for pause := newBackoff(); c.ctx.Err() == nil; {
 		err := c.all()
+		c.memberFull = errors.Is(err, ashlar.NoSpace)
 		if err == nil {
 			l.s.log.Info("resynchronized a replica", "group", c.t.group, "disk", c.member, "incremental", !c.full)
 			err = c.reportSynced()

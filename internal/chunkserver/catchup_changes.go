@@ -62,6 +62,9 @@ func (c *catchup) sendChanges(need *needs) (reason string, err error) {
 			return "", err
 		}
 	}
+	if err := c.removeExtra(); err != nil {
+		return "", err
+	}
 	if same, err = c.sameNames(); err != nil || !same {
 		return "the replicas still have different chunks after the listed changes were sent", err
 	}

@@ -12,18 +12,20 @@ import (
 // This file decides which chunks a catch-up copies and removes. It has the full comparison, and the
 // steps that this shares with the incremental catch-up (catchup_changes.go).
 
-// removeMax is the number of chunks that one RemoveChunks names.
-const removeMax = 64
-
 // chunks brings the member's chunks up to date.
 func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 	t, need := c.t, newNeeds(rep)
-	need.ranges = c.unsettled(rep.Ranges)
+	need.ranges, need.inFlight = c.unsettled(rep.Ranges)
 	if err := c.rescue(need); err != nil {
 		return err
 	}
 	if need.unverified, err = c.mustCompare(need); err != nil {
 		return err
+	}
+	if c.memberFull && !c.older {
+		if err := c.makeSpace(need); err != nil {
+			return err
+		}
 	}
 	if need.since > 0 && !c.full {
 		reason, err := c.sendChanges(need)
@@ -41,21 +43,25 @@ func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 	if c.older {
 		return c.compareByLists(need)
 	}
-	return c.compareAll(need)
+	if err := c.compareAll(need); err != nil {
+		return err
+	}
+	return c.removeExtra()
 }
 
 // unsettled returns the ranges of those writes in flight that may differ between the replicas.
-func (c *catchup) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunkstore.Region {
-	ranges := map[wire.ChunkKey][]chunkstore.Region{}
+func (c *catchup) unsettled(writes []wire.Inflight) (ranges map[wire.ChunkKey][]chunkstore.Region, inFlight map[wire.ChunkKey]bool) {
+	ranges, inFlight = map[wire.ChunkKey][]chunkstore.Region{}, map[wire.ChunkKey]bool{}
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for i := range writes {
 		if f := &writes[i]; !c.t.sm.Settled(f) {
 			k := wire.ChunkKey{Layer: f.Layer, Index: f.Chunk}
 			ranges[k] = append(ranges[k], chunkstore.Region{Off: f.Off, Len: f.Len})
+			inFlight[k] = inFlight[k] || f.Session != 0
 		}
 	}
-	return ranges
+	return ranges, inFlight
 }
 
 // estimateAll notes how much a full comparison will send.
@@ -111,43 +117,18 @@ func (c *catchup) compareAll(need *needs) error {
 	}
 }
 
-// reconcile makes some chunks the same on the member. missing are those that the member does not have.
+// reconcile sends some chunks, and notes those that the member is to remove.
+// missing are the chunks that the member does not have.
 func (c *catchup) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	extra := slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return missing[k] || c.has(k) })
 	if err := c.relabelOver(extra, need.latest()); err != nil {
 		return err
 	}
-	for len(extra) > 0 {
-		n, err := c.remove(extra[:min(len(extra), removeMax)])
-		if err != nil {
-			return err
-		}
-		extra = extra[n:]
-	}
+	c.extra = append(c.extra, extra...)
 	return c.sendChunks(slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return !c.has(k) }), missing, need)
 }
 
 func (c *catchup) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
-
-// remove has the member remove some of the first chunks, and returns how many it has dealt with.
-// A chunk that a client has created again meanwhile stays.
-func (c *catchup) remove(keys []wire.ChunkKey) (n int, err error) {
-	err = c.holding(keys, false, func() error {
-		if n = slices.IndexFunc(keys, c.has); n == 0 {
-			n = 1
-			return nil
-		} else if n > 0 {
-			keys = keys[:n]
-		}
-		var rep wire.StepReply
-		if err := c.call(&wire.RemoveChunks{Attempt: c.attempt(), Chunks: keys}, &rep); err != nil {
-			return err
-		}
-		n = int(rep.Done)
-		return c.checkProgress(n, len(keys))
-	})
-	return n, err
-}
 
 // holding calls f while no chunk of keys can be written, or, unless shared, read.
 func (c *catchup) holding(keys []wire.ChunkKey, shared bool, f func() error) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -39,14 +40,9 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 		need = &lacks{behind: lack{whole: true}, missing: need.missing, repeated: need.repeated}
 	}
 	if info.Damaged {
-		err := c.t.guarded(c.epoch, func() error { return c.t.mendHeader(c.ctx, k, c.epoch) })
-		if errors.Is(err, ashlar.Corrupt) && c.waited(k, 0) {
-			if need.missing {
-				return c.forsake(k)
-			}
-			if err = c.headerOfOld(k); chunkstore.FileGone(err) {
-				return c.forsake(k)
-			}
+		err := c.t.guarded(c.epoch, func() error { return c.repairer().Header(c.ctx, k) })
+		if errors.Is(err, ashlar.Corrupt) && c.waited(k) {
+			return c.sendUnreadable(k)
 		}
 		if err != nil {
 			return err
@@ -137,9 +133,8 @@ func (c *catchup) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunk
 	return false, nil
 }
 
-// forsake has the member note that nobody can read a chunk. What it has of it, which may
-// be old, it sets aside.
-func (c *catchup) forsake(k chunkstore.Key) error {
+// sendUnreadable makes reads of a chunk fail on the member, as they do here.
+func (c *catchup) sendUnreadable(k chunkstore.Key) error {
 	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
 	err := c.call(&wire.Copy{
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
@@ -148,16 +143,6 @@ func (c *catchup) forsake(k chunkstore.Key) error {
 		c.sentAsLost = append(c.sentAsLost, k)
 	}
 	return err
-}
-
-// headerOfOld mends the header of a chunk by what members say that are brought up to
-// date: its size is the same, and what it holds is here. If its file is gone it is not,
-// and that is the error: what they have may be older, or all there is.
-func (c *catchup) headerOfOld(k chunkstore.Key) error {
-	if _, _, err := c.t.d.store.Sums(k); chunkstore.FileGone(err) {
-		return err
-	}
-	return c.t.mendHeaderFrom(c.ctx, &source{members: c.t.others(c.epoch, ashlar.Syncing)}, k, c.epoch)
 }
 
 // unborn empties a chunk on the member of which there is a file here and no more: its
@@ -188,14 +173,14 @@ func (c *catchup) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Regio
 		if err != nil {
 			return nil, err
 		}
-		out = clip(rs, 0, need.split)
+		out = chunkstore.Clip(rs, 0, need.split)
 	}
 	if need.split < math.MaxUint32 {
 		rs, err := c.lacking(k, need.behind)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, clip(rs, need.split, math.MaxUint32)...)
+		out = append(out, chunkstore.Clip(rs, need.split, math.MaxUint32)...)
 	}
 	return out, nil
 }
@@ -213,7 +198,7 @@ func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error)
 	}
 	if !l.whole {
 		changed, err := t.d.store.ChangedRegions(k, l.since)
-		if err != nil || size(changed) < size(all) {
+		if err != nil || chunkstore.Size(changed) < chunkstore.Size(all) {
 			return changed, err
 		}
 	}
@@ -228,34 +213,58 @@ func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error)
 // were written here. A region that neither side has written is left out, because its copy would take
 // a request, and a record in the member's file.
 func (c *catchup) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
-	if c.older || len(used) == 0 || size(used) == uint64(chunkSize) {
+	if c.older || len(used) == 0 || chunkstore.Size(used) == uint64(chunkSize) {
 		return []chunkstore.Region{{Len: chunkSize}}, nil
 	}
 	var theirs wire.WrittenRegions
 	if err := c.call(&wire.GetWrittenRegions{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}}, &theirs); err != nil {
 		return nil, err
 	}
-	return clip(flagged(flagRegions(theirs.Written, used)), 0, chunkSize), nil
+	return chunkstore.Clip(flagged(flagRegions(theirs.Written, used)), 0, chunkSize), nil
 }
 
-// waited tells whether what is damaged at a place had time to become readable, here or
-// on a member that returns. Each place has its own: of a disk that can not be read at all
-// for a while little is given up.
-func (c *catchup) waited(k chunkstore.Key, off uint32) bool {
-	now, d := c.t.l.s.clk.Now(), &c.damaged
-	if at := (wire.ChunkKey{Layer: k.Layer, Index: k.Index}); d.since == 0 || d.chunk != at || d.off != off {
-		d.chunk, d.off, d.since = at, off, now
+// repairer returns a Repairer that gives up on no block before the member has been asked for it.
+func (c *catchup) repairer() *repair.Repairer {
+	r := c.t.repairer(c.epoch)
+	r.Needed, r.Patient = c.member, false
+	return r
+}
+
+// waited reports whether the damage of a chunk has had time to pass. A disk that fails all reads for a
+// while then leaves few blocks unresolved.
+func (c *catchup) waited(k chunkstore.Key) bool {
+	now := c.t.l.s.clk.Now()
+	if _, ok := c.damaged[k]; !ok {
+		c.damaged[k] = now
 	}
-	return now.Sub(d.since) >= c.t.l.s.cfg.patience
+	return now.Sub(c.damaged[k]) >= c.t.l.s.cfg.patience
+}
+
+// copyDamaged is the part of copyRange for a range with damage.
+func (c *catchup) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
+	var own *wire.Blocks
+	err = c.t.guarded(c.epoch, func() (err error) { own, err = c.repairer().Read(c.ctx, k, at); return err })
+	if err != nil || own.ChunkSize == 0 {
+		return false, err
+	}
+	if chunkstore.LostIn(own) != nil && !c.waited(k) {
+		return false, ashlar.E("resynchronize", ashlar.Corrupt, k.String(), errors.New("no reachable replica has an intact copy of some blocks"))
+	}
+	m := &wire.StoreBlocks{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Done: done, Blocks: *own}
+	if err := repair.Send(m, func(m wire.Message) error { return c.call(m, nil) }); err != nil {
+		return errors.Is(err, ashlar.Corrupt), err
+	}
+	for _, b := range own.List {
+		c.sent(m.Chunk, len(b.Data))
+	}
+	return false, nil
 }
 
 // errSmallerUnit says that a large unit has damage. Damage is dealt with in the smallest units.
 var errSmallerUnit = errors.New("the range must be copied in smaller units")
 
-// copyRange sends one range as it is now; with it the chunk is done up to done.
-// Damage here is mended first, from a member that has a good copy. What none has is
-// copied as lost, after a while. Refused says
-// that the member has to have all of the chunk.
+// copyRange sends one range as it is now, after which the chunk is complete up
+// to done. refused says that the member needs all of the chunk.
 func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
 	t := c.t
 	s := span(k.Layer, k.Index, off, n, true)
@@ -263,18 +272,13 @@ func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool
 		return false, err
 	}
 	defer t.unlock(s)
-	var m *wire.Copy
-	export := func() (err error) { m, err = t.export(k.Layer, k.Index, off, n, c.epoch); return err }
-	err = export()
+	m, err := t.export(k.Layer, k.Index, off, n, c.epoch)
 	if err != nil && n > copyUnit && c.unit > copyUnit {
 		c.unit = copyUnit
 		return false, errSmallerUnit
 	}
 	if damage(err) != nil {
-		err = t.guarded(c.epoch, func() error { return t.mended(c.ctx, c.epoch, export) })
-	}
-	if errors.Is(err, ashlar.Corrupt) && c.waited(k, off) {
-		m, err = t.salvage(c.ctx, k, off, n, c.epoch)
+		return c.copyDamaged(k, chunkstore.Region{Off: off, Len: n}, done)
 	}
 	if err != nil || m.ChunkSize == 0 { // deleted meanwhile, there too
 		return false, err

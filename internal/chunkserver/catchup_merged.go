@@ -66,7 +66,7 @@ func (c *catchup) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 // touchUnlessNewer is relabel for a chunk whose written regions are known.
 func (c *catchup) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
 	changed, err := c.t.d.store.ChangedRegions(k, since)
-	if err != nil || size(changed) == size(used) {
+	if err != nil || chunkstore.Size(changed) == chunkstore.Size(used) {
 		return err
 	}
 	return c.t.guarded(c.epoch, func() error { return c.t.d.store.Touch(k, c.epoch, nil) })

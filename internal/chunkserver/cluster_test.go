@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime/pprof"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ var (
 // fakeLeader is the masters: it numbers nodes and disks, changes epochs as
 // members are reported, and hands out groups and fences.
 type fakeLeader struct {
+	describesLayers atomic.Bool // it answers FindLayerFile
+
 	history history
 
 	mu       sync.Mutex
@@ -156,6 +159,10 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		if m.Layer == f.shared {
 			return ashlar.WrongGeneration
 		}
+		return nil
+	}
+	if file, ok := reply.(*wire.LayerFile); ok && f.describesLayers.Load() {
+		file.ChunkSize = testChunk
 		return nil
 	}
 	if m, ok := req.(*wire.GetGroups); ok {

@@ -41,7 +41,7 @@ func (s *Server) follow(ctx context.Context, o order, member func(*seat) error, 
 		if err != nil {
 			return nil, err
 		}
-		return nil, t.guarded(o.epoch, func() error { return member(t) })
+		return nil, t.execute(o.epoch, func() error { return member(t) })
 	}
 	ctx, cancel := l.within(ctx)
 	defer cancel()
@@ -99,6 +99,11 @@ func (t *seat) cut(m *wire.Cut) error {
 		return t.d.store.Freeze(m.Group, m.Layer, m.Gen, m.Heads)
 	}
 	if m.Truncate {
+		for _, c := range m.Cuts {
+			if err := repairEdge(t, m, c); err != nil {
+				return err
+			}
+		}
 		t.noteOrder(m.Epoch)
 		err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime)
 		if errors.Is(err, chunkstore.ErrUnfinished) {
@@ -113,6 +118,22 @@ func (t *seat) cut(m *wire.Cut) error {
 	}
 	t.unfinished.CompareAndDelete(m.Layer, partialRemoval{m.Gen, m.From})
 	return nil
+}
+
+// repairEdge repairs the block in which a truncation ends. An unresolved block is truncated by its repair.
+func repairEdge(t *seat, m *wire.Cut, c wire.ChunkCut) error {
+	if c.Len%ashlar.BlockSize == 0 {
+		return nil
+	}
+	k, buf := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, make([]byte, ashlar.BlockSize)
+	err := t.withRepair(t.job(t.d.number(), m.Epoch), m.Epoch, func() error {
+		_, _, err := t.d.store.Read(k, c.Len-c.Len%ashlar.BlockSize, ashlar.BlockSize, buf)
+		return err
+	})
+	if ashlar.KindOf(err).Retryable() {
+		return err
+	}
+	return nil // the truncation meets any other error again
 }
 
 // partialRemoval is a truncation or deletion between two of its steps. Some of the chunks from an index
@@ -240,7 +261,7 @@ func (t *seat) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.
 			errs[i] = err
 		})
 	}
-	errs[len(members)] = t.guarded(e, local)
+	errs[len(members)] = t.execute(e, local)
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		kind := ashlar.Busy // every member has made a step
@@ -292,4 +313,11 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 		return nil, nil
 	}
 	return nil, t.awaitGrant(ctx, m.Epoch, granted)
+}
+
+// noteOrder is called before a truncation or a step of a merge in epoch e.
+func (t *seat) noteOrder(e ashlar.Epoch) {
+	if len(t.others(e, ashlar.Offline)) > 0 {
+		t.orderMissed.Store(true)
+	}
 }

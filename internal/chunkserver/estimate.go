@@ -164,7 +164,7 @@ func (c *catchup) lackingBytes(ck wire.ChunkKey, need *needs) (n uint64) {
 		return 0
 	}
 	states, _, _ := c.t.d.store.Sums(k)
-	for _, r := range clip(regions, 0, uint32(len(states))*ashlar.BlockSize) {
+	for _, r := range chunkstore.Clip(regions, 0, uint32(len(states))*ashlar.BlockSize) {
 		n += uint64(bytes.Count(states[r.Off/ashlar.BlockSize:(r.Off+r.Len)/ashlar.BlockSize], []byte{chunkstore.Data}))
 	}
 	return n * ashlar.BlockSize

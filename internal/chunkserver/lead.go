@@ -64,10 +64,11 @@ func (t *seat) equalise(a *replication.Action) {
 	for off := lo; off < end; off += ashlar.IOMax {
 		n := min(end-off, ashlar.IOMax)
 		for pause := newBackoff(); ctx.Err() == nil; {
-			patient := t.l.s.clk.Now().Sub(began) < vetPatience
+			patient := t.l.s.clk.Now().Sub(began) < startPatience
 			if err := t.equaliseRange(ctx, a.Epoch, f, off, n, patient); err == nil {
 				break
 			} else if ctx.Err() == nil {
+				t.l.health.noteFailure(t.group, err)
 				t.l.s.log.Warn("cannot reconcile an interrupted write across the replicas; retrying", "group", t.group, "epoch", a.Epoch, "err", err)
 			}
 			pause.Wait(ctx, t.l.s.clk)
@@ -77,60 +78,27 @@ func (t *seat) equalise(a *replication.Action) {
 
 func (t *seat) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
 	k := chunkstore.Key{Group: t.group, Layer: f.Layer, Index: f.Chunk}
-	peers := t.peers(e)
+	r, peers := t.repairer(e), t.peers(e)
+	r.Settling, r.Patient = true, patient
 	if len(peers) > 0 {
-		// What shows here from the layer below a member may have merged: then it has it in
-		// this chunk alone.
-		err := t.mended(ctx, e, func() error { return t.d.store.Fill(k, off, n, e) })
-		if err != nil && !errors.Is(err, ashlar.Corrupt) {
+		// Another replica may have merged the lower layer, and then has its data only in this chunk.
+		if err := unlessDamage(r.Do(ctx, func() error { return t.d.store.Fill(k, off, n, e) })); err != nil {
 			return err
 		}
 	}
-	info, exists, err := t.d.store.Info(k)
-	if err != nil {
-		return err
+	own, err := r.Read(ctx, k, chunkstore.Region{Off: off, Len: n})
+	if err != nil || len(own.List) == 0 {
+		return unlessDamage(err) // no in-sync replica can read the chunk
 	}
-	if exists && !info.Damaged && off >= info.ChunkSize {
-		return nil
-	}
-	// Cut short by a crash here, it is mended: another member's copy does as
-	// well, because the write was acknowledged to nobody. One that can not be
-	// asked now is asked again, and then those that return.
-	var c *wire.Copy
-	export := func() (err error) { c, err = t.export(f.Layer, f.Chunk, off, n, e); return err }
-	err = t.mended(ctx, e, export)
-	if errors.Is(err, ashlar.Corrupt) {
-		var bad []chunkstore.Region
-		if _, bad, err = t.d.store.Verify(k); err != nil {
-			return err
-		}
-		var blocks int
-		if blocks, err = t.settle(ctx, k, clip(bad, off, off+n), e, patient); err == nil {
-			if blocks > 0 {
-				t.l.s.log.Warn("an interrupted write left blocks with mismatched checksums; their current contents were accepted", "chunk", k.String(), "blocks", blocks, "disk", t.d.path)
-			}
-			err = export()
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if exists {
-		if err := t.d.store.Import(k, c, e); err != nil {
+	if own.ChunkSize != 0 {
+		if err := unlessDamage(t.d.store.Store(k, own, false, e)); err != nil {
 			return err
 		}
 	}
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, d := range peers {
-		wg.Go(func() {
-			m := *c
-			m.Disk = d
-			if !exists { // then it must not exist there either
-				m.ChunkSize, m.Replace, m.States = ashlar.ChunkSizeMin, true, nil
-			}
-			errs[i] = t.call(ctx, d, e, &m, nil)
-		})
+		wg.Go(func() { errs[i] = r.PushBlocks(ctx, k, d, own) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -138,13 +106,6 @@ func (t *seat) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflig
 
 // export reads blocks of the local disk as a Copy under an epoch.
 func (t *seat) export(layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch) (*wire.Copy, error) {
-	return t.exportBy(t.d.store.Export, layer, chunk, off, n, e)
-}
-
-// exporter reads blocks of a disk: chunkstore's Export, or Salvage.
-type exporter func(k chunkstore.Key, off, n uint32, dst []byte) (states []byte, sums []uint32, data []byte, err error)
-
-func (t *seat) exportBy(read exporter, layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch) (*wire.Copy, error) {
 	k := chunkstore.Key{Group: t.group, Layer: layer, Index: chunk}
 	c := &wire.Copy{Group: t.group, Epoch: e, Layer: layer, Chunk: chunk, Off: off}
 	info, ok, err := t.d.store.Info(k)
@@ -161,7 +122,7 @@ func (t *seat) exportBy(read exporter, layer ashlar.LayerID, chunk, off, n uint3
 	if n == 0 {
 		return c, nil
 	}
-	if c.States, c.Sums, c.Data, err = read(k, off, n, make([]byte, n)); err != nil {
+	if c.States, c.Sums, c.Data, err = t.d.store.Export(k, off, n, make([]byte, n)); err != nil {
 		return nil, err
 	}
 	c.End, err = t.d.store.End(k, off, n)

@@ -48,7 +48,7 @@ type life struct {
 	gone     map[ashlar.PGID]bool // that had seats here, and have none
 	revision uint64
 	news     chan struct{} // closed and replaced at every watch answer
-	deleting map[seatKey]bool
+	deleting map[seatKey]*replaced
 
 	// fences are the sessions that are lost; read by gates under a seat's mutex.
 	fences atomic.Pointer[map[ashlar.SessionID]bool]
@@ -82,7 +82,7 @@ func (s *Server) register() (*life, error) {
 	l := &life{
 		s: s, inc: ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1), lease: lease{clk: s.clk},
 		disks: map[ashlar.DiskID]*disk{}, seats: map[seatKey]*seat{}, byGroup: map[ashlar.PGID][]*seat{}, gone: map[ashlar.PGID]bool{},
-		news: make(chan struct{}), deleting: map[seatKey]bool{},
+		news: make(chan struct{}), deleting: map[seatKey]*replaced{},
 	}
 	if err := l.chooseDisks(); err != nil {
 		return nil, err
@@ -405,7 +405,11 @@ func (l *life) seat(k seatKey, make bool) *seat {
 		return t
 	}
 	d := l.disks[k.disk]
-	if d == nil || d.failed() != nil || l.ending || l.deleting[k] {
+	if r := l.deleting[k]; r != nil {
+		r.cancel() // the next attempt finds it ended
+		return nil
+	}
+	if d == nil || d.failed() != nil || l.ending {
 		return nil
 	}
 	t := newSeat(l, d, k)
@@ -452,12 +456,14 @@ func (l *life) dropUnlisted(listed map[seatKey]bool, sent clock.Time) {
 			// One that a primary's Adopt made, or put into a newer epoch, after
 			// this answer was asked for is not known to be unlisted.
 			young := t != nil && !t.unlistedSince(sent)
-			busy := l.deleting[k]
+			busy := l.deleting[k] != nil
 			if listed[k] || young || busy {
 				l.mu.Unlock()
 				continue
 			}
-			l.deleting[k] = true
+			old := &replaced{l: l, d: d, group: k.group}
+			old.ctx, old.cancel = context.WithCancel(l.ctx)
+			l.deleting[k] = old
 			l.mu.Unlock()
 			l.remove(k)
 			started := l.spawn(func() {
@@ -465,8 +471,8 @@ func (l *life) dropUnlisted(listed map[seatKey]bool, sent clock.Time) {
 					t.close(ashlar.WrongEpoch)
 					t.wait()
 				}
-				l.s.log.Info("deleting the data of a placement group that is no longer assigned to this disk", "group", k.group, "disk", d.path)
-				if err := d.store.DeleteGroup(k.group); err != nil {
+				defer old.cancel()
+				if err := old.retire(); err != nil {
 					l.s.log.Warn("cannot delete the data of a placement group that is no longer assigned to this disk", "group", k.group, "err", err)
 				}
 				l.mu.Lock()
@@ -532,6 +538,7 @@ func (l *life) commitLoop() {
 		for _, t := range l.all() {
 			t.commitIdle()
 			t.renewIfDue()
+			t.repairs.poll()
 		}
 	}
 }

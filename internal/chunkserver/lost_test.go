@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -203,7 +202,7 @@ func TestAChunkThatNobodyCanReadKeepsNothingElseFromBeingCopied(t *testing.T) {
 
 // The file of a chunk is gone from the last disk, and one that returns has it, perhaps as
 // it was long ago. That is not served, nor destroyed, and everything else is copied.
-func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
+func TestAnOutdatedChunkIsKeptButNotServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 		c.makeGroup(1, 0, 1)
@@ -224,19 +223,8 @@ func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
 				t.Fatalf("what nobody has for sure is read: %x, %v", b[:min(len(b), 8)], err)
 			}
 		}
-		aside := slices.DeleteFunc(chunkFiles(t, c.nodes[1].fs, "disk/chunks"), func(p string) bool { return !strings.HasSuffix(p, ".old") })
-		if len(aside) != 1 {
-			t.Fatalf("%d files are set aside", len(aside))
-		}
-		f, err := c.nodes[1].fs.Open(aside[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		size, err := f.Size()
-		b := make([]byte, size)
-		if _, rerr := f.ReadAt(b, 0); err != nil || rerr != nil || !bytes.Contains(b, old) {
-			t.Errorf("what was set aside is not what it had: %v, %v", err, rerr)
+		if fs := c.nodes[1].fs; !bytes.Contains(wholeFile(t, fs, chunkFiles(t, fs, "disk/chunks")[0]), old) {
+			t.Error("the older version was destroyed")
 		}
 	})
 }

@@ -205,10 +205,10 @@ func (t *seat) repairBeforeMerge(ctx context.Context, m *wire.Merge, at *wire.Me
 	for i, ck := range keys {
 		k := t.key(ck)
 		if info, _, _ := t.d.store.Info(k); info.Damaged || damaged[i] {
-			t.repairLocked(k, m.Epoch)
+			_, _ = t.repairChunk(t.job(t.d.number(), m.Epoch), k, m.Epoch) // the next lines check the result
 		}
 		if info, _, err := t.d.store.Info(k); err != nil || info.Damaged {
-			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errNoCopy))
+			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errors.New("no replica has an intact header")))
 		}
 	}
 	return nil
@@ -262,7 +262,7 @@ func (t *seat) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 		return nil
 	}
 	// Ranges that are filled here are not skipped, because another member may lack them.
-	if rest := clip(o.Lower, off, ashlar.ChunkSizeMax); len(rest) > 0 {
+	if rest := chunkstore.Clip(o.Lower, off, ashlar.ChunkSizeMax); len(rest) > 0 {
 		last := rest[len(rest)-1]
 		s.Step, s.Off, s.Len = wire.MergeFill, rest[0].Off, min(mergeUnit, last.Off+last.Len-rest[0].Off)
 		s.next, s.bytes = wire.MergeReply{Chunk: s.Chunk, Off: s.Off + s.Len}, overlap(o.Shown, s.Off, s.Len)
@@ -278,7 +278,7 @@ func (t *seat) mergeOnAll(ctx context.Context, m *wire.Merge) error {
 		return &c
 	}
 	local := func() error {
-		return t.mended(t.job(t.d.number(), m.Epoch), m.Epoch, func() error { return t.merge(m) })
+		return t.withRepair(t.job(t.d.number(), m.Epoch), m.Epoch, func() error { return t.merge(m) })
 	}
 	gone := func() bool { // nothing may be made of a layer that was deleted, or is about to be
 		t.mu.Lock()

@@ -34,6 +34,8 @@ type needs struct {
 	mark    wire.CatchupMark
 	// ranges are those that the member had in flight, and that may differ.
 	ranges map[wire.ChunkKey][]chunkstore.Region
+	// inFlight are the chunks of those ranges that are writes, and not marked extents.
+	inFlight map[wire.ChunkKey]bool
 	// unverified says that the member may lack writes of the epoch since itself.
 	unverified bool
 }
@@ -80,16 +82,6 @@ func (n *lacks) nothing(changed ashlar.Epoch) bool {
 	return !n.missing && (n.split == 0 || has(n.before)) && (n.split == math.MaxUint32 || has(n.behind))
 }
 
-// clip returns what of regions is in [lo, hi).
-func clip(rs []chunkstore.Region, lo, hi uint32) (out []chunkstore.Region) {
-	for _, r := range rs {
-		if from, to := max(r.Off, lo), min(r.Off+r.Len, hi); from < to {
-			out = append(out, chunkstore.Region{Off: from, Len: to - from})
-		}
-	}
-	return out
-}
-
 // overlap is how much of [off, off+n) is in regions.
 func overlap(rs []chunkstore.Region, off, n uint32) (bytes uint32) {
 	for _, r := range rs {
@@ -99,13 +91,6 @@ func overlap(rs []chunkstore.Region, off, n uint32) (bytes uint32) {
 		}
 	}
 	return bytes
-}
-
-func size(rs []chunkstore.Region) (n uint64) {
-	for _, r := range rs {
-		n += uint64(r.Len)
-	}
-	return n
 }
 
 // flagRegions sets the flag of each region in rs. It extends flags as far as that needs.
@@ -140,6 +125,14 @@ func merge(regions, extra []chunkstore.Region) []chunkstore.Region {
 		off := r.Off / b * b
 		end := (uint64(r.Off) + uint64(r.Len) + b - 1) / b * b
 		out = append(out, chunkstore.Region{Off: off, Len: uint32(min(end, ashlar.ChunkSizeMax)) - off})
+	}
+	return out
+}
+
+// intersect returns the parts of a that lie in b.
+func intersect(a, b []chunkstore.Region) (out []chunkstore.Region) {
+	for _, r := range b {
+		out = append(out, chunkstore.Clip(a, r.Off, r.Off+r.Len)...)
 	}
 	return out
 }

@@ -50,7 +50,7 @@ func (t *seat) read(ctx context.Context, m *wire.Read, buf []byte) (sums []uint3
 	sums, zero, err = t.readUnder(m, buf)
 	t.unlock(s)
 	if damage(err) != nil {
-		sums, zero, err = t.readMended(ctx, m, buf)
+		sums, zero, err = t.readRepaired(ctx, m, buf)
 	}
 	if err != nil {
 		return nil, false, err
@@ -93,20 +93,17 @@ func (t *seat) gateHole(l ashlar.LayerID) error {
 	return nil
 }
 
-// readMended fetches damaged blocks from another member of the same epoch,
-// with writes kept out, and reads again.
-func (t *seat) readMended(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
+// readRepaired repairs the damaged blocks of a read while writes wait, and reads
+// again.
+func (t *seat) readRepaired(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, false)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
 		return nil, false, err
 	}
 	defer t.unlock(s)
-	own := t.job(t.d.number(), m.Epoch) // a newer epoch must not wait for the mending
-	err = t.guarded(m.Epoch, func() error {
-		return t.mended(own, m.Epoch, func() (err error) {
-			sums, zero, err = t.readUnder(m, buf)
-			return err
-		})
+	err = t.execute(m.Epoch, func() (err error) {
+		sums, zero, err = t.readUnder(m, buf)
+		return err
 	})
 	return sums, zero, err
 }

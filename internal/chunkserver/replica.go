@@ -65,7 +65,9 @@ func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Mess
 		case replication.Refused:
 			return nil, ashlar.E("replicate", ashlar.KindOf(err), t.subject(), nil)
 		case replication.Do:
-			err = t.store(&m.Write, m.Write.Epoch, claim)
+			if err = t.store(&m.Write, m.Write.Epoch, claim); damage(err) != nil {
+				err = storeOverDamage(t, &m.Write, m.Write.Epoch)
+			}
 			t.step(nil, func(g *replication.Group) { g.NoteApplied(note, err) })
 			close(wait)
 			return nil, err
@@ -172,7 +174,7 @@ func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Messag
 		})
 		rec, _ := t.d.store.Group(m.Group)
 		rep.Since = rec.LastInSync
-		rep.Whole = append(rep.Whole, t.d.store.Suspect(m.Group)...)
+		addSuspects(t, rep)
 		if len(rep.Whole) > wire.ChunkListMax { // too many to name: everything
 			rep.Since, rep.Whole = 0, nil
 		}
@@ -182,6 +184,22 @@ func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Messag
 		return nil, err
 	}
 	return rep, nil
+}
+
+// addSuspects asks for the data that a power loss may have damaged. A marked extent is named like a
+// write in flight that has no session.
+func addSuspects(t *seat, rep *wire.CatchupReply) {
+	store := t.d.store
+	for _, k := range store.Suspect(t.group) {
+		extents := store.SuspectRanges(t.key(k))
+		if !store.Unverified(t.group) || chunkstore.Size(extents) >= store.DataSize(t.key(k)) || len(rep.Ranges)+len(extents) > wire.InflightMax {
+			rep.Whole = append(rep.Whole, k)
+			continue
+		}
+		for _, r := range extents {
+			rep.Ranges = append(rep.Ranges, wire.Inflight{Layer: k.Layer, Chunk: k.Index, Off: r.Off, Len: r.Len})
+		}
+	}
 }
 
 // lacks returns the objects whose generation is lower here: their cuts were
@@ -226,34 +244,40 @@ func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, er
 // storeCopy carries out a Copy.
 func (t *seat) storeCopy(m *wire.Copy) error {
 	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	if len(m.States) == 0 && !m.Replace {
+	switch {
+	case len(m.States) == 0 && !m.Replace:
 		return t.d.store.SetOrigin(k, &m.Origin)
+	case m.ChunkSize == 0 && !m.Replace:
+		return receive(t, m, func() error { return t.d.store.MarkUnreadable(k, m.Epoch) })
 	}
+	return receive(t, m, func() error { return t.d.store.Import(k, m, m.Epoch) })
+}
+
+func (s *Server) handleStoreBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.StoreBlocks)
+	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: m.Chunk.Layer, Chunk: m.Chunk.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
+	m.Blocks.Awaited = slices.DeleteFunc(m.Blocks.Awaited, func(d ashlar.DiskID) bool { return d == m.Disk })
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		store := func() error { return t.d.store.Store(t.key(m.Chunk), &m.Blocks, m.Moved, m.Epoch) }
+		return nil, t.inPass(m.Epoch, m.Pass, func() error { return receive(t, head, store) })
+	})
+}
+
+// receive stores blocks from the primary, and notes the progress of a resynchronization.
+func receive(t *seat, m *wire.Copy, store func() error) error {
+	at := wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}
 	if m.Pass != 0 {
-		if err := t.announceCatchup(m.Epoch); err != nil {
+		err := t.announceCatchup(m.Epoch)
+		if err == nil && !m.Replace && m.ChunkSize != 0 {
+			err = t.wantsAll(t.key(at), m)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	if m.ChunkSize == 0 && !m.Replace {
-		err := t.d.store.Forsake(k, m.Epoch)
-		if err == nil {
-			t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, 0)
-		}
-		return err
-	}
-	if m.Pass != 0 && !m.Replace {
-		if err := t.wantsAll(k, m); err != nil {
-			return err
-		}
-	}
-	if slices.Contains(m.States, chunkstore.Lost) {
-		if err := t.d.store.Preserve(k, m); err != nil {
-			return err
-		}
-	}
-	err := t.d.store.Import(k, m, m.Epoch)
+	err := t.withRepair(t.job(t.d.number(), m.Epoch), m.Epoch, store)
 	if err == nil && m.Pass != 0 {
-		t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, m.Done)
+		t.reached(m.Epoch, at, m.Done)
 		t.received(len(m.Data))
 	}
 	return err
@@ -302,7 +326,6 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 		}
 		t.d.store.SetVerified(m.Group)
 		t.d.store.ConfirmInventory(m.Group)
-		t.verifyIncomplete()
 		t.reached(m.Epoch, lastChunk, 0)
 		t.mu.Lock()
 		t.vetted = true

@@ -5,7 +5,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -19,11 +18,11 @@ func (t *seat) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, error
 	if err == nil && len(bad) == 0 {
 		same := true
 		for _, m := range t.peers(e) {
-			d, origin, header, err := t.differences(ctx, k, m, e)
-			if err == nil && !header {
-				result.Origins[m] = *origin
+			c, err := t.repairer(e).Compare(ctx, k, m)
+			if err == nil {
+				result.Origins[m] = c.Origin
 			}
-			same = same && err == nil && !header && len(d) == 0
+			same = same && err == nil && c.Equal()
 		}
 		if info, ok, err := t.d.store.Info(k); err == nil && ok {
 			result.Origins[t.d.number()] = info.Origin
@@ -32,19 +31,13 @@ func (t *seat) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, error
 			return result, nil
 		}
 	}
-	s := &replication.Span{Layer: k.Layer, Chunk: k.Index, End: ashlar.ChunkSizeMax}
-	if err := t.lock(ctx, e, s); err != nil {
-		return result, err
-	}
-	defer t.unlock(s)
-	var found tally
-	err = t.guarded(e, func() error { return t.repair(ctx, k, e, &found) })
-	if err != nil && ctx.Err() == nil {
-		t.logUnrepaired(k, err)
+	found, err := t.repairChunk(ctx, k, e)
+	if unlessDamage(err) != nil && ctx.Err() == nil {
+		t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "disk", t.d.path, "err", err)
 	}
 	if ctx.Err() != nil || ashlar.KindOf(err).Retryable() {
 		return result, cmp.Or(ctx.Err(), err)
 	}
-	result.Damaged, result.Repaired = found.damaged.Load(), found.repaired.Load()
+	result.Damaged, result.Repaired = found.Damaged, found.Repaired
 	return result, nil
 }

@@ -71,7 +71,7 @@ type seat struct {
 	taken      sync.Map // the chunk indexes of the last step of a merge, by its upper layer
 	takeSize   takeSize
 
-	refilling map[chunkstore.Key]bool // to be made whole on all members
+	repairs repairQueue
 
 	beside  *localread.Slot // for processes that read the files themselves; nil until one asked
 	changes uint64          // of the files, that beside tells of
@@ -115,7 +115,8 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 		equalising: make(chan struct{}, equaliseParallel),
 		vetted:     !d.needsVetting(k.group),
 	}
-	rec, _ := d.store.Group(k.group)
+	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
+	rec := lastMembership(d.store, k.group)
 	t.before, t.lostPower = rec.LastInSync, d.store.Unverified(k.group)
 	for _, m := range rec.Config.Members {
 		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
@@ -250,8 +251,7 @@ func (t *seat) perform(a *replication.Action) {
 		run(func() { t.resolve(&act) })
 	case replication.ActServe:
 		t.l.s.log.Info("serving a placement group as its primary", "group", t.group, "epoch", act.Epoch, "disk", t.d.path)
-		t.vet(act.Epoch)
-		t.restoreIncomplete(act.Epoch)
+		(&recovery{t: t, epoch: act.Epoch}).start()
 	case replication.ActCatchup:
 		run(func() { t.l.queue.add(t, &act) })
 	case replication.ActReport:
@@ -294,7 +294,7 @@ func (t *seat) record(e ashlar.Epoch) {
 	if cfg.Epoch != e {
 		return
 	}
-	rec, _ := t.d.store.Group(t.group)
+	rec := lastMembership(t.d.store, t.group)
 	rec.Config, rec.Adopted = cfg, e
 	if cfg.Primary() != cfg.Index(t.d.number()) {
 		t.scrubs.NoteDemotion()

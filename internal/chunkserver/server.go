@@ -123,7 +123,7 @@ type Config struct {
 	// audit is how often each disk is searched for deleted chunk files, 0 for auditDefault.
 	audit time.Duration
 	// patience is how long a catch-up waits for a member that may have blocks which are
-	// damaged on all that are in-sync, before it copies them as lost; 0 for vetPatience.
+	// damaged on all that are in-sync, before it copies them as lost; 0 for startPatience.
 	patience time.Duration
 }
 
@@ -185,7 +185,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		c.audit = auditDefault
 	}
 	if c.patience == 0 {
-		c.patience = vetPatience
+		c.patience = startPatience
 	}
 	if len(c.Disks) == 0 || len(c.Disks) > wire.DisksMax {
 		return nil, ashlar.E("start chunkserver", ashlar.Invalid, c.Name, fmt.Errorf("%d disks are configured, but a chunkserver needs between 1 and %d", len(c.Disks), wire.DisksMax))

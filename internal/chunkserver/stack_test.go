@@ -135,7 +135,7 @@ func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 		m := &wire.Read{Address: c.address(&g, 5, 0), Len: 4096}
 		wantKind(t, c.once(1, m, &wire.ReadReply{}), ashlar.WrongGeneration)
 		wantKind(t, c.once(1, &wire.Runs{Address: m.Address, Len: testChunk}, &wire.RunsReply{}), ashlar.WrongGeneration)
-		_, _, err := c.nodes[0].cs.life.Load().all()[0].readMended(t.Context(), m, make([]byte, 4096))
+		_, _, err := c.nodes[0].cs.life.Load().all()[0].readRepaired(t.Context(), m, make([]byte, 4096))
 		wantKind(t, err, ashlar.WrongGeneration)
 	})
 }
@@ -233,7 +233,7 @@ func TestWhatAMemberHasMergedIsLeftThere(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := c.nodes[0].cs.life.Load().all()[0]
-		if err := s.repair(t.Context(), chunkstore.Key{Group: 1, Layer: 10}, g.Epoch, &tally{}); err != nil {
+		if _, err := s.repairChunk(t.Context(), chunkstore.Key{Group: 1, Layer: 10}, g.Epoch); err != nil {
 			t.Fatal(err)
 		}
 		for lead := range c.nodes {

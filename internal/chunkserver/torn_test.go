@@ -277,9 +277,9 @@ func (c *testbed) served(t *testing.T, chunks uint32, mayForget bool) {
 }
 
 // accepted counts the blocks that were torn everywhere.
-func (c *testbed) accepted() (n uint64) {
-	for _, nd := range c.nodes {
-		n += nd.cs.disks[0].store.Accepted()
+func (c *testbed) accepted() (n uint32) {
+	for _, r := range c.health().ambiguous {
+		n += r.Blocks
 	}
 	return n
 }

@@ -100,8 +100,8 @@ func (t *seat) announce(ctx context.Context, e ashlar.Epoch) error {
 	})
 }
 
-// announceCatchup returns when a catch-up may modify this replica. A catch-up deletes before
-// it copies, for example after half a merge, so the replica must stop counting as up to date.
+// announceCatchup returns when a catch-up may modify this replica. An interrupted catch-up
+// can leave half a merge, so the replica must stop counting as up to date.
 func (t *seat) announceCatchup(e ashlar.Epoch) error { return t.announce(t.job(t.d.number(), e), e) }
 
 // handleCheckReplica confirms that a member still holds exactly what it held when it left

@@ -146,11 +146,12 @@ func (t *seat) sound(ctx context.Context, w *wire.Write) error {
 		}
 		buf := rpc.GetBuffer(b)
 		_, _, err := t.d.store.Read(k, off, b, buf)
-		if damage(err) != nil {
-			_, _, err = t.readMended(ctx, &wire.Read{Address: w.Address, Off: off, Len: b}, buf)
+		damaged := damage(err) != nil
+		if damaged {
+			_, _, err = t.readRepaired(ctx, &wire.Read{Address: w.Address, Off: off, Len: b}, buf)
 		}
 		rpc.PutBuffer(buf)
-		if errors.Is(err, ashlar.Corrupt) {
+		if damaged && err != nil {
 			return err // any other is found again where it is dealt with
 		}
 	}
@@ -217,15 +218,26 @@ func (t *seat) apply(a *replication.Action) {
 		err = t.awaitRoom(a, t.store(w, a.Epoch, chunkstore.Ordered))
 	}
 	if damage(err) != nil {
-		// A block written in part is damaged. The others' is the old one or
-		// the new one; either will do under this write.
-		err = t.mended(t.job(a.Disk, a.Epoch), a.Epoch, func() error { return t.store(w, a.Epoch, chunkstore.Ordered) })
+		err = storeOverDamage(t, w, a.Epoch)
 	}
 	if err != nil {
 		t.l.s.log.Error("a write failed on the primary's disk", "group", t.group, "disk", t.d.path, "err", err)
 	}
 	a.Op.Wait.(*waiter).used()
 	t.step(nil, func(g *replication.Group) { g.Applied(a.Op, a.Epoch, err) })
+}
+
+// storeOverDamage applies an ordered write that has met damage. Another replica's block may be from
+// before or after the write, and either will do. If a partly written block has no source, the primary
+// leaves that block unresolved, because a failure would stop the group (I-17).
+func storeOverDamage(t *seat, w *wire.Write, e ashlar.Epoch) error {
+	r := t.repairer(e)
+	r.Write, r.Patient = w, false
+	err := r.Do(t.job(t.d.number(), e), func() error { return t.store(w, e, chunkstore.Ordered) })
+	if r.Primary && ashlar.KindOf(err) == ashlar.Corrupt {
+		return t.store(w, e, chunkstore.Forced)
+	}
+	return err
 }
 
 // store writes to the local disk, durably if asked to.
@@ -326,7 +338,7 @@ func (d *delivery) finish() {
 			if err := t.supply(a.Disk, w, a.Epoch); err != nil && d.ctx.Err() == nil {
 				t.failed(a.Disk, a.Epoch, err)
 			}
-			t.refill(chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, a.Epoch)
+			t.repairs.add(chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk})
 		case errors.Is(err, ashlar.IO), errors.Is(err, ashlar.NoSpace): // not even in its reserve
 			t.failed(a.Disk, a.Epoch, err)
 		}
@@ -347,8 +359,8 @@ func (d *delivery) once() error {
 	return d.t.patiently(d.ctx, d.a.Disk, d.a.Epoch, p.Wait)
 }
 
-// supply gives a member the blocks that a write touches in part: its own are
-// damaged.
+// supply gives a member the blocks that a write changes in part. A member
+// before 0.12.0 does not fetch them itself.
 func (t *seat) supply(d ashlar.DiskID, w *wire.Write, e ashlar.Epoch) error {
 	const b = ashlar.BlockSize
 	for _, off := range []uint32{w.Off / b * b, (w.Off + w.Len - 1) / b * b} {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -221,7 +222,16 @@ func TestARepairedChunkIsWholeAndKeepsItsEpoch(t *testing.T) {
 			lose(x)
 			x.open()
 			in := &wire.Copy{ChunkSize: catalogedSize, States: bytes.Repeat([]byte{Data}, len(x.want)/block), Data: x.want, Sums: checksum.Append(nil, 0, x.want)}
-			must(t, x.d.Repair(x.key, in, 9))
+			blocks, err := Unpack(in)
+			must(t, err)
+			must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 9))
+			for list := range slices.Chunk(blocks.List, ashlar.IOMax/block) {
+				was, err := x.d.Inspect(x.key, blocks.Off, uint32(len(list))*block)
+				must(t, err)
+				blocks.List = list
+				must(t, x.d.Repair(x.key, was.List, blocks, 9))
+				blocks.Off += ashlar.IOMax
+			}
 			must(t, x.d.Close())
 			x.open()
 			if _, bad, err := x.d.Verify(x.key); err != nil || len(bad) > 0 || x.damagedRegions() > 0 || x.d.ContentEpoch(x.key) != 2 {

@@ -287,7 +287,7 @@ func TestAfterTheProcessDiedWhatItLeftDirtyIsSyncedOnDemand(t *testing.T) {
 	}
 }
 
-func TestAcceptTakesATornBlockAsRead(t *testing.T) {
+func TestInspectReturnsADamagedBlockAsItIs(t *testing.T) {
 	m := vfs.NewMem()
 	p := chunkstoretest.Place{FS: m, Dir: "/disk"}
 	d := p.Format(t)
@@ -301,11 +301,8 @@ func TestAcceptTakesATornBlockAsRead(t *testing.T) {
 	if !errors.As(err, &damage) || fmt.Sprint(damage.Regions) != "[{4096 4096}]" || d.Damaged() == 0 {
 		t.Fatalf("%v", err)
 	}
-	if n, err := d.Accept(k, 0, 3*block, 2); n != 1 || err != nil {
-		t.Fatalf("accepted %d: %v", n, err)
-	}
-	if got := chunkstoretest.MustRead(t, d, k, 0, 3*block); got[block] != 0 || got[block+1] != 1 {
-		t.Fatal("not as it is on the disk")
+	if got, err := d.Inspect(k, block, block); err != nil || !got.List[0].Is(wire.BlockKnown) || got.List[0].Data[0] != 0 || got.List[0].Data[1] != 1 {
+		t.Fatalf("the damaged bytes and their fingerprint are not returned: %v", err)
 	}
 }
 

@@ -133,7 +133,7 @@ func (d *Disk) remove(k Key) error {
 	d.healed.Add(d.rot.gone(k))
 	d.unsynced.drop(k)
 	d.ClearSuspect(k)
-	return nil
+	return d.unresolved.remove(k)
 }
 
 // removeAll unlinks chunks; durable after syncDir.

@@ -114,12 +114,12 @@ type Disk struct {
 	space       space
 	audit       audit
 
-	damaged   atomic.Uint64
-	inherited atomic.Uint64 // of those
-	healed    atomic.Uint64
-	rot       rot
-	accepted  atomic.Uint64
-	modified  atomic.Bool // since TakeWritten
+	damaged    atomic.Uint64
+	inherited  atomic.Uint64 // of those
+	healed     atomic.Uint64
+	rot        rot
+	unresolved Unresolved
+	modified   atomic.Bool // since TakeWritten
 
 	idMu  sync.Mutex // writes of the identity
 	kicks chan struct{}
@@ -177,6 +177,9 @@ func (d *Disk) start(c *Config) error {
 		err = d.openGroups()
 	}
 	if err == nil {
+		err = d.unresolved.load(d)
+	}
+	if err == nil {
 		err = d.openTable()
 	}
 	var loaded *loadedMarks
@@ -226,9 +229,6 @@ func (d *Disk) Healed() uint64 { return d.healed.Load() }
 // Inherited returns how many of those that Damaged counts came damaged from another
 // disk, of which nobody had a good copy: they tell nothing of this one.
 func (d *Disk) Inherited() uint64 { return d.inherited.Load() }
-
-// Accepted counts the blocks that Accept took as they were read.
-func (d *Disk) Accepted() uint64 { return d.accepted.Load() }
 
 // TakeWritten reports whether a chunk was written since the last call.
 func (d *Disk) TakeWritten() bool { return d.modified.Swap(false) }

@@ -9,10 +9,11 @@ import (
 
 // scratch is the memory of one operation.
 type scratch struct {
-	regs []region
-	buf  []byte
-	edit edit
-	view view
+	regs   []region
+	buf    []byte
+	edit   edit
+	view   view
+	strict bool // for view
 }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -26,7 +27,7 @@ func (s *scratch) bytes(n int) []byte {
 
 func (s *scratch) put() {
 	s.regs = s.regs[:0]
-	s.edit, s.view = edit{}, view{}
+	s.edit, s.view, s.strict = edit{}, view{}, false
 	scratches.Put(s)
 }
 
@@ -43,6 +44,9 @@ type edit struct {
 	s      *scratch
 	// repair says that the edit restores damaged blocks, and does not change the content.
 	repair bool
+	// forced says that the edit continues past damaged blocks. lost lists them.
+	forced bool
+	lost   []int
 	// below is the chunk that shows where this one is absent, if stacked.
 	below   Key
 	stacked bool
@@ -88,8 +92,11 @@ func (d *Disk) editRecords(c *chunk, off, n uint32, epoch ashlar.Epoch) (*edit, 
 func (e *edit) state(b int) State { return e.regs[b/perRegion-e.r0].state(b % perRegion) }
 func (e *edit) sum(b int) uint32  { return e.regs[b/perRegion-e.r0].sums[b%perRegion] }
 
-// isEmpty tells whether a block is Lost and there is nothing in its place.
-func (e *edit) isEmpty(b int) bool { return e.state(b) == Lost && e.sum(b) == noData }
+// setData records that a block has the content p, whose CRC-32C is sum.
+func (e *edit) setData(b int, sum uint32, p []byte) {
+	e.set(b, Data, sum)
+	e.regs[b/perRegion-e.r0].hashes[b%perRegion] = hashOf(p)
+}
 
 // set changes the record of a block.
 func (e *edit) set(b int, s State, sum uint32) {
@@ -162,8 +169,12 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 // than needed: it goes first, or in the same write. c.wmu must be held.
 func (d *Disk) commit(e *edit) error {
 	c := e.c
+	for _, b := range e.lost {
+		e.setUnresolved(b, wire.Block{})
+	}
 	for i := range e.regs {
 		e.regs[i].epoch = e.epoch
+		e.regs[i].setAge(e.regs[i].age()) // as it is stored
 		e.regs[i].end = e.regionEnd(i)
 		e.regs[i].version = max(1, e.regs[i].version+1)
 	}
@@ -214,8 +225,10 @@ func (d *Disk) commit(e *edit) error {
 	c.hdr.changed = hdr.changed
 	c.cache(e.r0, e.regs)
 	c.mu.Unlock()
-	if e.how != kept {
-		d.sound(c.key, e.b0, e.b1)
+	if e.how != kept && d.rot.known.Load() != 0 {
+		for _, r := range blocksWhere(e.b0, e.b1, func(b int) bool { return e.state(b) != Lost }) {
+			d.sound(c.key, int(r.Off/block), int((r.Off+r.Len)/block))
+		}
 	}
 	return d.noteWritten(e)
 }

@@ -179,6 +179,7 @@ func (d *Disk) foldRegion(from Key, off uint32, upper *region, data []byte, epoc
 			holes = addRegion(holes, at, block)
 		}
 		e.set(e.b0+i, upper.state(i), upper.sums[i])
+		e.regs[0].hashes[i] = upper.hashes[i]
 	}
 	for _, r := range runs {
 		if _, err := c.f.WriteAt(data[:r.Len], c.at(int(r.Off/block))); err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"math/bits"
 
 	"github.com/ashlarfs/ashlar"
@@ -47,13 +48,14 @@ import (
 //
 //	  0  sums      16 x u32, CRC-32C of each block, padded with zeros to 4 KiB
 //	 64  states    u32, two bits a block, block 0 lowest: see State
-//	 68  reserved  u32, zero
+//	 68  age       u16, epoch - since + 1, or 0: see region
+//	 70  cut       u16, see region
 //	 72  epoch     u64, of the region's last change
 //	 80  end       u32, of the last byte written in the region
 //	 84  fresh     u16, a bit a block, block 0 lowest: see fresh.go
-//	 86  reserved  u16, zero
+//	 86  torn      u16, a bit a block, block 0 lowest
 //	 88  version   u32, raised by every change of the region; 0 is read as 1
-//	 92  reserved  32 bytes, zero
+//	 92  hashes    16 x u16, see wire.Fingerprint
 //	124  crc       u32, CRC-32C of bytes 0-123, begun with s xor 2654435761 r,
 //	               where s is the CRC-32C of group u32, layer u64, index u32
 //	               and r the region's number
@@ -86,7 +88,7 @@ const (
 	Absent State = 0 // never written here: the parent's, zeros if there is none
 	Data   State = 1
 	Zero   State = 2
-	Lost   State = 3 // its record was damaged: reading it is an error
+	Lost   State = 3 // unresolved: reading it is an error
 )
 
 // dataOff returns where the data of a chunk begins in its file.
@@ -159,9 +161,9 @@ func (h *chunkHeader) decodeOrigin(b []byte) {
 	}
 }
 
-// errForsaken is of a header without a chunk size: no copy had one that could be read
+// errPlaceholder is of a header without a chunk size: no copy had one that could be read
 // when this one was made.
-var errForsaken = errors.New("the chunk is marked as damaged, because no replica had a readable header when it was copied to this disk")
+var errPlaceholder = errors.New("the chunk is marked as damaged, because no replica had a readable header when it was copied to this disk")
 
 // decodeChunkHeader reads the header of a chunk of a cluster. A hint that is
 // damaged, or was being changed when power was lost, is dropped: it is only a
@@ -189,7 +191,7 @@ func decodeChunkHeader(b []byte, cluster ashlar.ClusterID, name string) (chunkHe
 	h.changed = ashlar.Epoch(le.Uint64(b[96:]))
 	n := int(le.Uint16(b[86:]))
 	if h.size == 0 {
-		return h, ashlar.E("read header of", ashlar.Corrupt, name, errForsaken)
+		return h, ashlar.E("read header of", ashlar.Corrupt, name, errPlaceholder)
 	}
 	if !validChunkSize(h.size) || n > HintMax || le.Uint16(b[84:]) != 0 {
 		return bad("the chunk header has invalid fields: chunk size %d, name hint of %d bytes, shard %d", h.size, n, le.Uint16(b[84:]))
@@ -209,11 +211,40 @@ type region struct {
 	fresh  uint16 // blocks that may have no data yet, a bit each
 	// version counts the changes of the record on this disk. It is 0 only if the record is blank.
 	version uint32
+	hashes  [perRegion]uint16
+
+	// These fields describe the Lost blocks.
+	torn  uint16       // wire.BlockTorn, a bit each
+	cut   uint16       // where in the region one of them was truncated, or 0
+	since ashlar.Epoch // none has changed after this epoch; 0 if that is not recorded
 }
 
-// lostRegion stands for a damaged record. Its epoch makes it count as changed.
-func lostRegion(version uint32) region {
-	return region{states: allLost, epoch: ^ashlar.Epoch(0), version: version}
+// unknownEpoch is the epoch of a damaged record. It makes the region count as changed.
+const unknownEpoch = ^ashlar.Epoch(0)
+
+// lostRegion stands for a damaged record. sum is badRecord or noData.
+func lostRegion(version, sum uint32) region {
+	r := region{states: allLost, epoch: unknownEpoch, version: version}
+	for i := range r.sums {
+		r.sums[i] = sum
+	}
+	return r
+}
+
+func (r *region) hasLost() bool { return r.states&(r.states>>1)&dataBits != 0 }
+
+// age encodes since.
+func (r *region) age() uint16 {
+	if r.since == 0 || r.since > r.epoch || r.epoch-r.since >= math.MaxUint16 || !r.hasLost() {
+		return 0
+	}
+	return uint16(r.epoch-r.since) + 1
+}
+
+func (r *region) setAge(age uint16) {
+	if r.since = 0; age != 0 && ashlar.Epoch(age) <= r.epoch {
+		r.since = r.epoch - ashlar.Epoch(age) + 1
+	}
 }
 
 // blocksEnd returns where the last block that is not absent ends.
@@ -234,18 +265,22 @@ func (r *region) checkedEnd(end uint32) uint32 {
 
 func (r *region) state(block int) State { return State(r.states >> (2 * block) & 3) }
 
-func (r *region) set(block int, s State, sum uint32) {
-	r.states = r.states&^(3<<(2*block)) | uint32(s)<<(2*block)
-	r.sums[block] = sum
+func (r *region) set(i int, s State, sum uint32) {
+	r.states = r.states&^(3<<(2*i)) | uint32(s)<<(2*i)
+	r.sums[i], r.hashes[i] = sum, 0
+	if r.torn &^= 1 << i; int(r.cut/block) == i {
+		r.cut = 0
+	}
 }
 
 // allLost is the states of a region whose record is damaged.
 const allLost = ^uint32(0)
 
-// noData is the checksum of a Lost block in whose place there is nothing either: it came
-// so from another disk, or its chunk's file was gone. Of one whose record was damaged it
-// is 0, and its data may be there.
-const noData = 1
+// A Lost block keeps the checksum of its content. If that is unknown, it has one of these.
+const (
+	badRecord = 0 // the record failed its checksum, and the bytes may be intact
+	noData    = 1 // the bytes are missing, or may be outdated
+)
 
 // recordSalt begins the checksum of a chunk's records, so that a record which
 // strayed from another chunk is not believed.
@@ -268,13 +303,15 @@ func (r *region) encode(b []byte, salt uint32, index int) {
 	le := binary.LittleEndian
 	for i, s := range r.sums {
 		le.PutUint32(b[4*i:], s)
+		le.PutUint16(b[92+2*i:], r.hashes[i])
 	}
 	le.PutUint32(b[64:], r.states)
-	le.PutUint32(b[68:], 0)
+	le.PutUint16(b[68:], r.age())
+	le.PutUint16(b[70:], r.cut)
 	le.PutUint64(b[72:], uint64(r.epoch))
 	le.PutUint32(b[80:], r.end)
 	le.PutUint16(b[84:], r.fresh)
-	clear(b[86:124])
+	le.PutUint16(b[86:], r.torn)
 	le.PutUint32(b[88:], r.version)
 	le.PutUint32(b[124:], recordSum(salt, index, b))
 }
@@ -287,16 +324,17 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	}
 	le := binary.LittleEndian
 	if recordSum(salt, index, b) != le.Uint32(b[124:]) {
-		*r = lostRegion(1)
+		*r = lostRegion(1, badRecord)
 		return false
 	}
 	for i := range r.sums {
-		r.sums[i] = le.Uint32(b[4*i:])
+		r.sums[i], r.hashes[i] = le.Uint32(b[4*i:]), le.Uint16(b[92+2*i:])
 	}
 	r.states = le.Uint32(b[64:])
 	r.epoch = ashlar.Epoch(le.Uint64(b[72:]))
 	r.end = r.checkedEnd(le.Uint32(b[80:]))
-	r.fresh = le.Uint16(b[84:])
+	r.setAge(le.Uint16(b[68:]))
+	r.cut, r.fresh, r.torn = le.Uint16(b[70:]), le.Uint16(b[84:]), le.Uint16(b[86:])
 	r.version = max(1, le.Uint32(b[88:]))
 	return true
 }

@@ -10,17 +10,12 @@ import (
 // The first data of a block over another layer may reach the disk in part, or not
 // at all, when its record does. Then neither the old content would be there nor the
 // new. So the record says that the block is fresh: one that is torn by a power loss
-// is made Absent again, and what was there before shows from below (Accept, I-8).
+// is made Absent again, and what was there before shows from below (I-8).
 //
 // That is right until the data is durable. No record is written anew because of
 // that. Instead chunk.fresh has the blocks that were fresh since the last sync; one
 // that is so by its record alone is hardened before it is changed next: then it may
 // be torn again, and what was synced of it must not be taken for nothing.
-
-// isFresh tells whether the record of a block says that it may have no data yet.
-func (e *edit) isFresh(b int) bool {
-	return e.regs[b/perRegion-e.r0].fresh>>(b%perRegion)&1 != 0
-}
 
 // within returns which blocks of a region, the i-th of the edit, it changes.
 func (e *edit) within(i int) uint16 {
@@ -101,7 +96,7 @@ func (d *Disk) harden(e *edit) error {
 
 // hardenable returns the regions with fresh blocks, as they are to be once their data
 // is durable. In a chunk that lost power only those count which are whole: the others
-// are what Accept is for. c.wmu must be held.
+// may be torn. c.wmu must be held.
 func (d *Disk) hardenable(c *chunk) (out []hardened) {
 	c.mu.RLock()
 	for page, p := range c.pages {
@@ -118,7 +113,7 @@ func (d *Disk) hardenable(c *chunk) (out []hardened) {
 	c.mu.RUnlock()
 	if !d.IsSuspect(c.key) {
 		for i := range out {
-			out[i].fresh = 0
+			out[i].fresh &= out[i].torn
 		}
 		return out
 	}

@@ -51,7 +51,7 @@ type GroupRecord struct {
 	Config ashlar.Group
 	// LastInSync is the last epoch in which this disk was in-sync, 0 if none.
 	LastInSync ashlar.Epoch
-	// Adopted is the last epoch that this disk recorded for its primary.
+	// Adopted is the last epoch that this disk recorded for its primary, or 0 if the replica was replaced.
 	Adopted ashlar.Epoch
 }
 

@@ -2,13 +2,17 @@ package chunkstore
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path"
+	"slices"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -73,7 +77,11 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	if _, err := f.ReadAt(b, recordsOff); err != nil && !errors.Is(err, io.EOF) {
 		return d.ioErr("read records of", c.key, err)
 	}
-	lost, known := region{states: allLost, epoch: epoch}, d.catalog.about(c.key)
+	if _, stacked := d.Stacked(c.key.Group, c.key.Layer); stacked {
+		c.adoptRenamedRecords(f, b, size)
+	}
+	lost, known := lostRegion(1, noData), d.catalog.about(c.key)
+	lost.epoch, lost.since = epoch, known.epoch
 	for i := 0; i < len(b); i += recordSize {
 		if isZero(b[i:i+recordSize]) && known.mayHave(i/recordSize) {
 			lost.encode(b[i:], c.salt, i/recordSize)
@@ -86,6 +94,47 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 		return d.lose(err)
 	}
 	return nil
+}
+
+// adoptRenamedRecords corrects the checksums of the records b, if a merge has renamed their file.
+// These checksums depend on the original name, which only the damaged header had. A CRC is linear, so
+// they all differ from the expected ones by one value. A record that matches its data reveals the value.
+func (c *chunk) adoptRenamedRecords(f vfs.File, b []byte, size uint32) {
+	le, p := binary.LittleEndian, make([]byte, block)
+	n, _ := f.ReadAt(p, 0)
+	if _, err := decodeChunkHeader(p[:n], ashlar.ClusterID{}, ""); err == nil { // the file of another chunk
+		return
+	}
+	record := func(i int) []byte { return b[i*recordSize:][:recordSize] }
+	difference := func(i int) uint32 { return le.Uint32(record(i)[124:]) ^ recordSum(c.salt, i, record(i)) }
+	matchesData := func(i int) bool {
+		r := region{states: le.Uint32(record(i)[64:])}
+		for j := range perRegion {
+			var sum uint32
+			if r.state(j) == Data {
+				n, _ := f.ReadAt(p, dataOff(size)+int64(i*perRegion+j)*block)
+				sum = checksum.Padded(p[:n])
+			}
+			if sum != le.Uint32(record(i)[4*j:]) {
+				return false
+			}
+		}
+		return r.states&dataBits != 0 && !r.hasLost()
+	}
+	var common uint32
+	for i := range len(b) / recordSize {
+		if difference(i) == 0 { // the file was not renamed
+			return
+		}
+		if common == 0 && matchesData(i) {
+			common = difference(i)
+		}
+	}
+	for i := range len(b) / recordSize {
+		if difference(i) == common {
+			le.PutUint32(record(i)[124:], recordSum(c.salt, i, record(i)))
+		}
+	}
 }
 
 // vanished is what is said of a chunk whose file is gone, which nobody removed through
@@ -125,15 +174,16 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 	regions := int(h.size / ashlar.RegionSize)
 	b := make([]byte, recordOff(regions))
 	h.encode(b)
-	lost := region{states: allLost, epoch: h.changed}
-	for i := range lost.sums {
-		lost.sums[i] = noData
-	}
-	known, end := d.catalog.about(c.key), 0
+	lost, known, end := lostRegion(1, noData), d.catalog.about(c.key), 0
+	lost.epoch, lost.since = h.changed, known.epoch
 	for i := range regions {
 		if known.mayHave(i) {
+			page, _ := metaPageOf(i)
+			if first, _, _ := pageRegions(page); end <= first { // the page must meet its bound
+				lost.version = boundOf(known.bounds, page).versions
+			}
 			lost.encode(b[recordOff(i):], c.salt, i)
-			end = i + 1
+			end, lost.version = i+1, 1
 		}
 	}
 	err := d.place(c.key, b[:recordOff(end)])
@@ -143,13 +193,12 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 	return err
 }
 
-// asideSuffix is of the name of a chunk's file that was set aside.
-const asideSuffix = ".old"
-
-// Forsake makes a chunk one with a damaged header: so it is on every other disk, and an
-// absent one would read as zeros. RestoreHeader undoes it. A copy that is here, and may be
-// an old one, is set aside for whoever wants to see what the chunk once held.
-func (d *Disk) Forsake(k Key, epoch ashlar.Epoch) error {
+// MarkUnreadable makes all reads of a chunk fail, because the primary cannot read its header. A chunk
+// that exists keeps its bytes. Any other gets a header that counts as damaged, until RestoreHeader.
+func (d *Disk) MarkUnreadable(k Key, epoch ashlar.Epoch) error {
+	if err := d.unresolved.Add(k, nil); err != nil {
+		return err
+	}
 	c, err := d.lockForWrite(k)
 	if HeaderDamaged(err) {
 		return nil
@@ -158,89 +207,21 @@ func (d *Disk) Forsake(k Key, epoch ashlar.Epoch) error {
 		return err
 	}
 	defer d.unlock(c)
-	if err := d.markDirty(c); err != nil {
+	if c.state.Load() == opened {
+		all := &wire.Blocks{ChunkSize: c.hdr.size, List: slices.Repeat([]wire.Block{{State: Lost}}, int(c.hdr.size/block))}
+		_, err := (&importer{d: d, key: k, in: all, epoch: epoch}).store(c)
 		return err
 	}
-	if c.state.Load() != absent {
-		if err := d.setAside(c); err != nil {
-			return err
-		}
+	if err := d.markDirty(c); err != nil {
+		return err
 	}
 	b := make([]byte, recordsOff)
 	(&chunkHeader{cluster: d.id.cluster, key: k, changed: epoch}).encode(b)
 	if err := d.place(k, b); err != nil {
 		return err
 	}
-	d.handles.forget(c) // who comes next reads it
+	d.handles.forget(c) // the next user reads the file
 	return d.catalog.changing(k, epoch, false)
-}
-
-// setAside gives a chunk's file a name that is none of a chunk. c.wmu must be held.
-func (d *Disk) setAside(c *chunk) error {
-	nd := d.nameDir(c.key.Group, slotOf(c.key.Layer))
-	nd.mu.Lock()
-	defer nd.mu.Unlock()
-	name := nd.path + "/" + chunkName(c.key)
-	if err := d.fs.Rename(name, name+asideSuffix); err != nil {
-		return d.ioErr("set aside", c.key, err)
-	}
-	nd.changes++
-	d.healed.Add(d.rot.gone(c.key))
-	d.log.Warn("the only replica of a chunk may be outdated; its file was renamed and kept for manual recovery", "chunk", c.key.String(), "file", name+asideSuffix)
-	return nil
-}
-
-// Preserve sets a copy of a chunk aside if an import is about to replace blocks that have data here
-// by Lost ones. The data may be old, but it is all that is left. A copy that exists is kept.
-func (d *Disk) Preserve(k Key, in *wire.Copy) error {
-	states, _, err := d.Sums(k)
-	if err != nil {
-		return nil // nothing here can be read either
-	}
-	first, loses := int(in.Off/block), false
-	for i, s := range in.States {
-		loses = loses || s == Lost && first+i < len(states) && states[first+i] == Data
-	}
-	name := d.chunkPath(k)
-	if _, err := d.fs.Stat(name + asideSuffix); !loses || err == nil {
-		return nil
-	}
-	err = d.copyFile(name, name+remadeSuffix)
-	if err == nil {
-		err = d.fs.Rename(name+remadeSuffix, name+asideSuffix)
-	}
-	if err == nil {
-		err = d.fs.SyncDir(path.Dir(name))
-	}
-	if err != nil {
-		return d.ioErr("set aside", k, err)
-	}
-	d.log.Warn("blocks are lost on every in-sync replica; an older version of the chunk was kept in a separate file", "chunk", k.String(), "file", name+asideSuffix)
-	return nil
-}
-
-// copyFile makes a sparse copy of a file durable, but for its name. Unreadable parts become zeros.
-func (d *Disk) copyFile(from, to string) error {
-	src, err := d.fs.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := d.fs.Create(to)
-	if err != nil {
-		return err
-	}
-	size, err := src.Size()
-	b := make([]byte, ashlar.RegionSize)
-	for off := int64(0); off < size && err == nil; off += int64(len(b)) {
-		if n, _ := src.ReadAt(b, off); !bytes.Equal(b[:n], emptyRegion[:n]) {
-			_, err = dst.WriteAt(b[:n], off)
-		}
-	}
-	if err == nil {
-		err = dst.Sync()
-	}
-	return errors.Join(err, dst.Close())
 }
 
 // place makes the file of a chunk, which has its name once it is whole.
@@ -294,4 +275,35 @@ func HeaderDamaged(err error) bool {
 func FileGone(err error) bool {
 	var damage *Damage
 	return errors.As(err, &damage) && damage.Header && errors.Is(damage.Err, fs.ErrNotExist)
+}
+
+// HeaderUnreadable reports whether an error says that the disk could not read the header of a chunk.
+// The header may be intact.
+func HeaderUnreadable(err error) bool {
+	var damage *Damage
+	return errors.As(err, &damage) && damage.Header && errors.Is(damage.Err, syscall.EIO)
+}
+
+// copyFile makes a sparse copy of a file durable, but for its name. Unreadable parts become zeros.
+func (d *Disk) copyFile(from, to string) error {
+	src, err := d.fs.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := d.fs.Create(to)
+	if err != nil {
+		return err
+	}
+	size, err := src.Size()
+	b := make([]byte, ashlar.RegionSize)
+	for off := int64(0); off < size && err == nil; off += int64(len(b)) {
+		if n, _ := src.ReadAt(b, off); !bytes.Equal(b[:n], emptyRegion[:n]) {
+			_, err = dst.WriteAt(b[:n], off)
+		}
+	}
+	if err == nil {
+		err = dst.Sync()
+	}
+	return errors.Join(err, dst.Close())
 }

@@ -87,3 +87,6 @@ func (d *Disk) Info(key Key) (ChunkInfo, bool, error) {
 	defer c.mu.RUnlock()
 	return ChunkInfo{Key: key, ChangedEpoch: c.hdr.changed, ChunkSize: c.hdr.size, Origin: c.hdr.origin}, true, nil
 }
+
+// DataSize returns the size of a chunk's data according to the catalog.
+func (d *Disk) DataSize(k Key) uint64 { return blocksOf(d.catalog.about(k).bounds) * block }

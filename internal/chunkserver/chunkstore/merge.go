@@ -264,6 +264,9 @@ func (d *Disk) renameChunk(from, into Key) error {
 			return d.lose(err)
 		}
 	}
+	if err := d.unresolved.renaming(from, into); err != nil {
+		return err
+	}
 	if err := d.moveFile(from, into); err != nil {
 		return d.ioErr("rename", from, err)
 	}

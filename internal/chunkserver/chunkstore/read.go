@@ -111,7 +111,10 @@ type view struct {
 	b0, b1 int
 	r0     int
 	regs   []region
+	strict bool // the hashes are verified too
 }
+
+func (v *view) hash(b int) uint16 { return v.regs[b/perRegion-v.r0].hashes[b%perRegion] }
 
 func (v *view) state(b int) State { return v.regs[b/perRegion-v.r0].state(b % perRegion) }
 func (v *view) sum(b int) uint32  { return v.regs[b/perRegion-v.r0].sums[b%perRegion] }
@@ -195,11 +198,12 @@ func (d *Disk) view(c *chunk, off, n uint32, dst []byte, s *scratch) (*view, err
 	return v, ashlar.E("read chunk", ashlar.Corrupt, c.key.String(), &Damage{Key: c.key, Regions: bad, Records: v.hasLost()})
 }
 
-// whose tells damaged blocks of this disk from those that came so from another.
+// whose separates new damage from unresolved blocks, which may have come from
+// another disk.
 func (v *view) whose(bad []Region) (own, came []Region) {
 	for _, r := range bad {
 		for off := r.Off; off < r.Off+r.Len; off += block {
-			if b := int(off / block); v.state(b) == Lost && v.sum(b) == noData {
+			if b := int(off / block); v.state(b) == Lost && v.sum(b) != badRecord {
 				came = addRegion(came, off, block)
 			} else {
 				own = addRegion(own, off, block)
@@ -216,7 +220,7 @@ const nowStep = 64 << 10
 // tryView is a try at view. now is a read of what is in memory, nil to wait.
 func (d *Disk) tryView(c *chunk, off, n uint32, dst []byte, s *scratch, now func([]byte, int64) bool) (v *view, bad []Region, err error) {
 	v = &s.view
-	*v = view{b0: int(off / block), b1: int((off + n) / block)}
+	*v = view{b0: int(off / block), b1: int((off + n) / block), strict: s.strict}
 	v.r0 = v.b0 / perRegion
 	s.regs, err = d.records(c, v.r0, (v.b1-1)/perRegion, s.regs[:0])
 	if err != nil {
@@ -271,7 +275,7 @@ func (d *Disk) readRun(c *chunk, v *view, b int, p []byte, bad []Region) []Regio
 // check appends those of the blocks from b on, read into p, that are damaged.
 func (v *view) check(b int, p []byte, bad []Region) []Region {
 	for i := 0; i < len(p); i += block {
-		if checksum.Of(p[i:i+block]) != v.sum(b+i/block) {
+		if at := b + i/block; checksum.Of(p[i:i+block]) != v.sum(at) || v.strict && !hashMatches(v.hash(at), p[i:i+block]) {
 			bad = addRegion(bad, uint32(b*block+i), block)
 		}
 	}
@@ -283,15 +287,6 @@ func (v *view) check(b int, p []byte, bad []Region) []Region {
 // into dst. Damage is an error, as in Read. Beyond the end of the chunk and in
 // a chunk that is not there, blocks are absent.
 func (d *Disk) Export(k Key, off, n uint32, dst []byte) (states []byte, sums []uint32, data []byte, err error) {
-	return d.export(k, off, n, dst, false)
-}
-
-// Salvage is Export of blocks that nobody has whole: damaged ones are Lost.
-func (d *Disk) Salvage(k Key, off, n uint32, dst []byte) (states []byte, sums []uint32, data []byte, err error) {
-	return d.export(k, off, n, dst, true)
-}
-
-func (d *Disk) export(k Key, off, n uint32, dst []byte, asItIs bool) (states []byte, sums []uint32, data []byte, err error) {
 	if err := d.checkRange("export chunk", k, off, n, dst); err != nil {
 		return nil, nil, nil, err
 	}
@@ -306,23 +301,14 @@ func (d *Disk) export(k Key, off, n uint32, dst []byte, asItIs bool) (states []b
 	}
 	s := scratches.Get().(*scratch)
 	defer s.put()
+	s.strict = true // the copy gets a new hash
 	v, err := d.view(c, off, min(n, c.hdr.size-off), dst, s)
-	var damage *Damage
-	if errors.As(err, &damage) && v != nil && asItIs {
-		for _, r := range damage.Regions {
-			for b := r.Off / block; b < (r.Off+r.Len)/block; b++ {
-				states[int(b)-v.b0] = Lost
-			}
-		}
-	} else if err != nil {
+	if err != nil {
 		return nil, nil, nil, err
 	}
 	at := 0
 	for b := v.b0; b < v.b1; b++ {
 		i := b - v.b0
-		if states[i] == Lost {
-			continue
-		}
 		states[i] = v.state(b)
 		if states[i] == Data {
 			sums = append(sums, v.sum(b))
@@ -379,9 +365,10 @@ func (d *Disk) Sums(k Key) (states []byte, sums []uint32, err error) {
 	return states[:end], sums[:end], nil
 }
 
-// Digest returns a checksum of the states and checksums of a chunk's blocks, without reading
-// the data. Replicas with the same content have the same digest. whole is false if the header
-// or a record is damaged.
+// Digest returns a checksum of the states and fingerprints of a chunk's blocks,
+// without reading the data. Replicas with the same content have the same
+// digest, unless a release before 0.12.0 wrote only one of them. whole is false
+// if the header or a record is damaged.
 func (d *Disk) Digest(k Key) (digest uint32, whole bool, err error) {
 	regs, err := d.allRecords(k)
 	if ashlar.KindOf(err) == ashlar.Corrupt {
@@ -390,15 +377,17 @@ func (d *Disk) Digest(k Key) (digest uint32, whole bool, err error) {
 	var b []byte
 	for i := range regs {
 		r := &regs[i]
-		if r.states&(r.states>>1)&0x55555555 != 0 { // a block is Lost
+		if r.hasLost() {
 			return 0, false, nil
 		}
 		if r.states == 0 {
 			continue
 		}
 		b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b[:0], uint32(i)), r.states)
-		for _, sum := range r.sums {
-			b = binary.LittleEndian.AppendUint32(b, sum)
+		for j, sum := range r.sums {
+			if b = binary.LittleEndian.AppendUint32(b, sum); r.hashes[j] != 0 {
+				b = binary.LittleEndian.AppendUint16(b, r.hashes[j])
+			}
 		}
 		digest = checksum.Update(digest, b)
 	}
@@ -476,6 +465,7 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 	}
 	s := scratches.Get().(*scratch)
 	defer s.put()
+	s.strict = true
 	buf := s.bytes(int(min(verifyStep, c.hdr.size)))
 	for off := uint32(0); off < c.hdr.size; off += uint32(len(buf)) {
 		first := int(off / ashlar.RegionSize)

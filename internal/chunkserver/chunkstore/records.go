@@ -239,3 +239,28 @@ func (d *Disk) matchesFile(c *chunk) bool {
 	}
 	return true
 }
+
+// replaceUnreadablePages gives up the pages of a range's records that the disk cannot read. The next
+// commit rewrites them, which makes a drive remap a bad sector. c.wmu must be held.
+func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
+	lo, _ := metaPageOf(int(off / ashlar.RegionSize))
+	hi, _ := metaPageOf(int((off + n - 1) / ashlar.RegionSize))
+	for page := lo; page <= hi; page++ {
+		if _, err := d.page(c, page); err == nil {
+			continue
+		}
+		p := &metaPage{damaged: true, stale: true}
+		first, n, _ := pageRegions(page)
+		for i := range min(n, c.regions()-first) {
+			p.regions[i] = lostRegion(1, badRecord)
+		}
+		p.enforce(boundOf(d.catalog.about(c.key).bounds, page), false)
+		c.mu.Lock()
+		if c.pages[page] == nil {
+			c.pages[page] = p
+			d.handles.pages.Add(1)
+			d.noteDamage(c, p)
+		}
+		c.mu.Unlock()
+	}
+}

@@ -40,6 +40,8 @@ const (
 	// Ordered is a write that other replicas may have applied already, or that has a space
 	// reservation. Repairs leave some of the reserve for it.
 	Ordered
+	// Forced is an Ordered write that also succeeds if it changes a part of a damaged block. That block is lost.
+	Forced
 )
 
 // amount is a quantity of both resources of a file system.
@@ -150,7 +152,7 @@ func (s *space) left(c Claim) amount {
 	switch c {
 	case Repair:
 		share = repairShare
-	case Ordered:
+	case Ordered, Forced:
 		share = orderedShare
 	}
 	return amount{s.reserve.bytes / share, s.reserve.inodes / share}

@@ -2,13 +2,16 @@ package chunkstore_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/crashtest"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -54,7 +57,7 @@ func vet(t *testing.T, d *chunkstore.Disk, at string) {
 			t.Errorf("%s: %v", at, err)
 		}
 		for _, r := range bad {
-			if _, err := d.Accept(k, r.Off, r.Len, 3); err != nil {
+			if err := (&repair.Repairer{Store: d, Log: slog.New(slog.DiscardHandler), Cluster: alone{}, Epoch: 3, Primary: true}).Blocks(context.Background(), k, []chunkstore.Region{r}); err != nil {
 				t.Errorf("%s: %v", at, err)
 			}
 		}
@@ -232,3 +235,8 @@ func TestMergedLayersAreRemembered(t *testing.T) {
 		t.Errorf("%d old merges are known, want the last %d", left, keep)
 	}
 }
+
+// alone is the cluster of a disk that has the only replica.
+type alone struct{ repair.Cluster }
+
+func (alone) ReportAmbiguous(context.Context, chunkstore.Key, wire.Origin, int) error { return nil }

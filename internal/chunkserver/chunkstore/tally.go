@@ -85,8 +85,8 @@ func (p *metaPage) enforce(bound tally, sound bool) bool {
 	if bound.written&^found.written != 0 || sound && found.shortfall(bound) > 0 {
 		p.stale = true
 		for i := range p.regions {
-			if r := &p.regions[i]; (bound.written|found.written)>>i&1 != 0 && r.states != allLost {
-				*r = lostRegion(max(1, r.version))
+			if r := &p.regions[i]; (bound.written|found.written)>>i&1 != 0 {
+				*r = lostRegion(max(1, r.version), noData)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -71,7 +72,7 @@ func (e *Damage) Error() string {
 // headerDamage counts a chunk whose header can not be believed, and returns the
 // error of it.
 func (d *Disk) headerDamage(c *chunk, err error) error {
-	if n := d.spoilt(c, Region{headerBlock * block, block}); errors.Is(err, errForsaken) {
+	if n := d.spoilt(c, Region{headerBlock * block, block}); errors.Is(err, errPlaceholder) {
 		d.inherited.Add(n)
 	}
 	return headerError(c.key, err)
@@ -82,8 +83,19 @@ func headerError(k Key, err error) error {
 		&Damage{Key: k, Regions: []Region{{0, ashlar.ChunkSizeMax}}, Header: true, Err: err})
 }
 
-// old fills p with a block as it is, verified.
+// old fills p with a block of which an edit changes a part.
 func (d *Disk) old(e *edit, b int, p []byte) error {
+	err := e.verified(d, b, p)
+	if !e.forced || ashlar.KindOf(err) != ashlar.Corrupt {
+		return err
+	}
+	e.lost = append(e.lost, b)
+	clear(p)
+	return d.unresolved.Add(e.c.key, nil)
+}
+
+// verified fills p with the present content of a block.
+func (e *edit) verified(d *Disk, b int, p []byte) error {
 	switch e.state(b) {
 	case Absent:
 		if !e.stacked {
@@ -108,7 +120,7 @@ func (d *Disk) old(e *edit, b int, p []byte) error {
 		}
 	}
 	bad := Region{uint32(b) * block, block}
-	if n := d.spoilt(e.c, bad); e.isEmpty(b) {
+	if n := d.spoilt(e.c, bad); e.state(b) == Lost && e.sum(b) != badRecord {
 		d.inherited.Add(n)
 	}
 	return ashlar.E("write chunk", ashlar.Corrupt, e.c.key.String(), &Damage{Key: e.c.key, Regions: []Region{bad}})
@@ -182,7 +194,7 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 		return err
 	}
 	defer e.s.put()
-	e.how, e.end = wrote, uint64(w.Off)+uint64(w.Len)
+	e.how, e.end, e.forced = wrote, uint64(w.Off)+uint64(w.Len), w.Claim == Forced
 	if err := d.space.take(e.needs(), w.Claim); err != nil {
 		return err
 	}
@@ -225,7 +237,7 @@ func (d *Disk) gather(e *edit, w *Write) (pieces [3][]byte, err error) {
 	head, tail := int(w.Off%block), int((w.Off+w.Len)%block)
 	if head == 0 && tail == 0 {
 		for b := e.b0; b < e.b1; b++ {
-			e.set(b, Data, w.Sums[b-e.b0])
+			e.setData(b, w.Sums[b-e.b0], w.Data[(b-e.b0)*block:][:block])
 		}
 		pieces[0] = w.Data
 		return pieces, nil
@@ -258,11 +270,11 @@ func (d *Disk) gather(e *edit, w *Write) (pieces [3][]byte, err error) {
 	for b := e.b0; b < e.b1; b++ {
 		switch {
 		case b == e.b0 && firstPart:
-			e.set(b, Data, checksum.Of(buf[:block]))
+			e.setData(b, checksum.Of(buf[:block]), buf[:block])
 		case b == e.b1-1 && lastPart:
-			e.set(b, Data, checksum.Of(buf[len(buf)-block:]))
+			e.setData(b, checksum.Of(buf[len(buf)-block:]), buf[len(buf)-block:])
 		default:
-			e.set(b, Data, w.Sums[b-e.b0])
+			e.setData(b, w.Sums[b-e.b0], w.Data[(b-e.b0)*block-head:][:block])
 		}
 	}
 	first, last := 0, len(buf)
@@ -287,7 +299,7 @@ func (d *Disk) writeZero(c *chunk, w *Write) error {
 		return err
 	}
 	defer e.s.put()
-	e.how, e.end = wrote, uint64(w.Off)+uint64(w.Len)
+	e.how, e.end, e.forced = wrote, uint64(w.Off)+uint64(w.Len), w.Claim == Forced
 	return d.zeroRange(e, w.Off, w.Off+w.Len, Zero, w.ChunkSize, &w.Origin)
 }
 
@@ -296,27 +308,35 @@ func (d *Disk) writeZero(c *chunk, w *Write) error {
 // too.
 func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, origin *wire.Origin) error {
 	var edges [2]struct {
-		b int
-		p []byte
+		b    int
+		p    []byte
+		late bool // it is written after its record
 	}
 	n := 0
 	var holes []Region
-	buf := e.s.bytes(2 * block)
 	for b := e.b0; b < e.b1; b++ {
 		lo, hi := max(off, uint32(b)*block)-uint32(b)*block, min(uint64(end), uint64(b+1)*block)-uint64(b)*block
 		was := e.state(b)
 		if (lo > 0 || hi < block) && (was == Data || was == Lost || was == Absent && e.stacked) {
-			p := buf[n*block : (n+1)*block]
+			p := make([]byte, block) // commit uses the scratch buffer
 			if err := d.old(e, b, p); err != nil {
-				return err
+				if e.how == cut {
+					err = e.truncateDamaged(d, b, uint16(lo), err)
+				}
+				if err != nil {
+					return err
+				}
+				continue
 			}
 			clear(p[lo:hi])
-			edges[n].b, edges[n].p = b, p
+			// No write in flight explains a truncation that was killed. Its repetition can restore the
+			// block only from the old bytes and the new fingerprint.
+			edges[n].b, edges[n].p, edges[n].late = b, p, e.how == cut && was == Data
 			n++
-			e.set(b, Data, checksum.Of(p))
+			e.setData(b, checksum.Of(p), p)
 			continue
 		}
-		if was == Data {
+		if was == Data || was == Lost {
 			holes = addRegion(holes, uint32(b)*block, block)
 		}
 		if lo > 0 || hi < block {
@@ -327,16 +347,25 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	if err := d.prepare(e, size, origin); err != nil {
 		return err
 	}
-	for _, x := range edges[:n] {
-		if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b)); err != nil {
-			return d.ioErr("write", e.c.key, err)
+	writeEdges := func(late bool) error {
+		for _, x := range edges[:n] {
+			if x.late != late {
+				continue
+			}
+			if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b)); err != nil {
+				return d.ioErr("write", e.c.key, err)
+			}
 		}
+		return nil
+	}
+	if err := writeEdges(false); err != nil {
+		return err
 	}
 	// The record goes first: until it says so, the data is still asked for.
 	if err := d.commit(e); err != nil {
 		return err
 	}
-	return d.punch(e.c, holes)
+	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
 }
 
 // punch gives the room of blocks that hold no data any more back.
@@ -347,12 +376,4 @@ func (d *Disk) punch(c *chunk, holes []Region) error {
 		}
 	}
 	return nil
-}
-
-func addRegion(rs []Region, off, n uint32) []Region {
-	if i := len(rs) - 1; i >= 0 && rs[i].Off+rs[i].Len == off {
-		rs[i].Len += n
-		return rs
-	}
-	return append(rs, Region{off, n})
 }

@@ -42,6 +42,7 @@ func New(l leader.Leader, opensKnown func() bool) leader.Feature {
 			{Request: &wire.SetQuota{}, Audit: audit.Event(setQuotaEvent), Wakes: changed},
 			{Request: &wire.GetQuotas{}, Serve: f.getQuotas},
 			{Request: &wire.Origins{}, Serve: f.origins, NodesOnly: true},
+			{Request: &wire.FindLayerFile{}, Serve: f.findLayerFile, NodesOnly: true},
 		},
 		Tasks: []leader.Task{
 			{Name: "remove the files of deleted volumes", Wake: changed.Subscribe(), Step: erase},
@@ -95,5 +96,11 @@ func (f *manager) origins(_ context.Context, r *rpc.Request) (wire.Message, erro
 			}
 		}
 		return out, nil
+	})
+}
+
+func (f *manager) findLayerFile(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	return leader.Query(f.l, func(tx meta.Tx) (wire.Message, error) {
+		return namespace.FindLayerFile(tx, r.Msg.(*wire.FindLayerFile))
 	})
 }

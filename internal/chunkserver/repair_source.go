@@ -4,60 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file has both sides of the request by which a primary gets blocks for its own repair.
+// This file supplies blocks for the repair of another replica. Only releases before 0.12.0 send
+// Fetch and FetchIntact.
 
 // fetchMax is the most data of a Fetch, in bytes.
 const fetchMax = ashlar.IOMax
-
-// fetch asks the members of a source in turn for blocks, until use accepts a reply. The error is
-// NotReady if a member that could not be asked may have them, and Corrupt if none has.
-func (t *seat) fetch(ctx context.Context, from *source, k chunkstore.Key, off, n uint32, e ashlar.Epoch, use func(*wire.FetchReply) error) error {
-	last := errNoCopy
-	for _, m := range from.members {
-		var rep wire.FetchReply
-		err := t.fetchFrom(ctx, &wire.Fetch{Disk: m, Group: t.group, Epoch: e, Since: from.since, Layer: k.Layer, Chunk: k.Index, Off: off, Len: n}, &rep)
-		if err == nil {
-			err = use(&rep)
-		}
-		if err == nil {
-			return nil
-		}
-		if !ashlar.KindOf(last).Retryable() {
-			last = err
-		}
-	}
-	if kind := ashlar.KindOf(last); ctx.Err() != nil || kind.Retryable() {
-		return ashlar.E("mend", ashlar.NotReady, k.String(), last)
-	}
-	return ashlar.E("mend", ashlar.Corrupt, k.String(), last)
-}
-
-// fetchFrom asks one member.
-func (t *seat) fetchFrom(ctx context.Context, f *wire.Fetch, rep *wire.FetchReply) error {
-	ctx, cancel := context.WithTimeout(ctx, memberSlow)
-	defer cancel()
-	req := wire.Message(f)
-	if f.Since != 0 && t.mayHaveMissedSync(f.Disk) {
-		req = &wire.FetchIntact{Fetch: *f}
-	}
-	return t.l.s.cfg.RPC.Call(ctx, t.addr(f.Disk), req, rep)
-}
-
-// mayHaveMissedSync reports whether a sync may have been acknowledged without a syncing member.
-// If that member lost power, its chunk can be older than the synced content, although it received
-// every write. Only a member that was in sync until this replica lost power is sure to have
-// missed none. Chunks that had unsynced writes here get a later epoch before they are served.
-func (t *seat) mayHaveMissedSync(m ashlar.DiskID) bool {
-	return !t.lostPower || !slices.Contains(t.lastPeers, m)
-}
 
 func fetchedKey(f *wire.Fetch) chunkstore.Key {
 	return chunkstore.Key{Group: f.Group, Layer: f.Layer, Index: f.Chunk}
@@ -71,7 +30,7 @@ func (s *Server) handleFetch(_ context.Context, r *rpc.Request) (wire.Message, e
 		return nil, err
 	}
 	defer l.leave()
-	return t.readForRepair(r, m)
+	return answerFetch(t, r, m)
 }
 
 // handleFetchIntact serves wire.FetchIntact.
@@ -86,11 +45,11 @@ func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Mess
 	if store.IsSuspect(k) || store.Unverified(m.Group) && !store.Has(k) {
 		return nil, ashlar.E("fetch", ashlar.Stale, k.String(), errors.New("this replica may have lost unsynced writes, so it cannot be the source of a repair"))
 	}
-	return t.readForRepair(r, &m.Fetch)
+	return answerFetch(t, r, &m.Fetch)
 }
 
-// readForRepair reads the blocks that a primary asks for.
-func (t *seat) readForRepair(r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
+// answerFetch reads the blocks that a primary asks for.
+func answerFetch(t *seat, r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
 	if m.Len > fetchMax {
 		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("the request for %d bytes of chunk data exceeds the size limit (a bug or version"+
 			" mismatch in the sender)", m.Len))
@@ -114,4 +73,34 @@ func (t *seat) readForRepair(r *rpc.Request, m *wire.Fetch) (wire.Message, error
 		return nil, err
 	}
 	return rep, nil
+}
+
+// asSource answers a request for blocks by f.
+func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Message, error)) (wire.Message, error) {
+	if m.Epoch != 0 {
+		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *seat) (wire.Message, error) { return f(t.d.store) })
+	}
+	l, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	if d := l.disks[m.Disk]; d != nil {
+		return f(d.store)
+	}
+	return nil, ashlar.E("read blocks", ashlar.NotReady, fmt.Sprintf("disk %d", m.Disk), errors.New("the disk is not in service on this node"))
+}
+
+func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ReadBlocks)
+	return s.asSource(m, func(store *chunkstore.Disk) (wire.Message, error) {
+		return store.Inspect(chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index}, m.Off, m.Len)
+	})
+}
+
+func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.FindMovedBlocks)
+	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {
+		return &wire.ChunkKeysReply{Chunks: repair.FindMoved(store, m)}, store.Failed()
+	})
 }

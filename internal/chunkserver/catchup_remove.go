@@ -1,0 +1,88 @@
+package chunkserver
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A chunk that only the member has may hold the last intact copy of a block that a merge has moved
+// here. The member therefore removes chunks only after the data here was verified (I-16).
+
+// removeMax is the number of chunks that one RemoveChunks names.
+const removeMax = 64
+
+// removeExtra removes the chunks in c.extra from the member, once its copies are durable.
+func (c *catchup) removeExtra() error {
+	if len(c.extra) == 0 {
+		return nil
+	}
+	if err := c.syncCopies(); err != nil {
+		return err
+	}
+	sortKeys(c.extra)
+	for c.extra = slices.Compact(c.extra); len(c.extra) > 0; {
+		n, err := c.remove(c.extra[:min(len(c.extra), removeMax)])
+		if err == nil && n == 0 { // a client has created it again, on the member over the old chunk
+			from := c.from
+			c.copied = 0
+			n, err = 1, c.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil)
+			c.from, c.copied = from, 0
+		}
+		if err != nil {
+			return err
+		}
+		c.extra = c.extra[n:]
+	}
+	return nil
+}
+
+// remove has the member remove some of the first chunks, and returns how many. It stops at a
+// chunk that a client has created again meanwhile.
+func (c *catchup) remove(keys []wire.ChunkKey) (n int, err error) {
+	err = c.holding(keys, false, func() error {
+		if n = slices.IndexFunc(keys, c.has); n == 0 {
+			return nil
+		} else if n > 0 {
+			keys = keys[:n]
+		}
+		var rep wire.StepReply
+		if err := c.call(&wire.RemoveChunks{Attempt: c.attempt(), Chunks: keys}, &rep); err != nil {
+			return err
+		}
+		n = int(rep.Done)
+		return c.checkProgress(n, len(keys))
+	})
+	return n, err
+}
+
+// makeSpace lets a full member remove chunks before it receives others. The chunks that have changed
+// here are verified and repaired first.
+func (c *catchup) makeSpace(need *needs) error {
+	t := c.t
+	extra, err := t.onlyOn(c.member, c.epoch)
+	if err != nil || len(extra) == 0 {
+		return err
+	}
+	if err := c.relabelOver(extra, need.latest()); err != nil {
+		return err
+	}
+	r := c.repairer()
+	err = t.eachPage(wire.ChunkKey{}, lastChunk, func(keys []wire.ChunkKey) error {
+		for _, ck := range keys {
+			k := t.key(ck)
+			if epoch, known := t.d.store.ChangedEpoch(k); known && epoch <= need.since {
+				continue
+			}
+			if err := unlessDamage(t.withChunk(c.ctx, k, c.epoch, func() error { return r.Chunk(c.ctx, k) })); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	c.extra = append(c.extra, extra...)
+	return c.removeExtra()
+}

@@ -1,0 +1,267 @@
+package chunkstore
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file stores blocks that come from another replica or layer. They may use most of the reserve of
+// a full disk.
+
+// Import stores a Copy. Replace first makes the whole chunk absent, and the chunk must not be served
+// until all of it is imported.
+func (d *Disk) Import(k Key, in *wire.Copy, epoch ashlar.Epoch) error {
+	blocks, err := Unpack(in)
+	if err != nil {
+		return ashlar.E("import chunk", ashlar.Invalid, k.String(), err)
+	}
+	return (&importer{d: d, key: k, in: blocks, epoch: epoch, replace: in.Replace}).run()
+}
+
+// Store stores blocks that Inspect has returned. moved says that they come from another layer.
+// Otherwise an unresolved block leaves the bytes in its place, because they may be the last copy.
+// Store and Import rewrite a damaged header.
+func (d *Disk) Store(k Key, in *wire.Blocks, moved bool, epoch ashlar.Epoch) error {
+	return (&importer{d: d, key: k, in: in, epoch: epoch, moved: moved}).run()
+}
+
+// ErrChanged says that blocks have changed since they were inspected.
+var ErrChanged = errors.New("the blocks have changed during their repair")
+
+// Repair replaces the blocks was, which Inspect has returned, or fails with ErrChanged. It therefore
+// never overwrites a newer write. It does not raise the ContentEpoch.
+func (d *Disk) Repair(k Key, was []wire.Block, in *wire.Blocks, epoch ashlar.Epoch) error {
+	return (&importer{d: d, key: k, in: in, epoch: epoch, was: was}).run()
+}
+
+// Unpack returns the blocks of a Copy.
+func Unpack(in *wire.Copy) (*wire.Blocks, error) {
+	if n := bytes.Count(in.States, []byte{Data}); len(in.Sums) != n || len(in.Data) != n*block {
+		return nil, fmt.Errorf("the message lists %d data blocks, but has %d checksums and %d bytes of data (a bug or version mismatch in the sender)", n, len(in.Sums), len(in.Data))
+	}
+	out, at := &wire.Blocks{ChunkSize: in.ChunkSize, Origin: in.Origin, Off: in.Off, End: in.End, List: make([]wire.Block, len(in.States))}, 0
+	for i, s := range in.States {
+		if out.List[i].State = s; s == Data {
+			out.List[i].Sum, out.List[i].Data = in.Sums[at], in.Data[at*block:][:block]
+			at++
+		}
+	}
+	return out, nil
+}
+
+// CheckBlocks verifies blocks that another node has sent.
+func CheckBlocks(k Key, list []wire.Block) error {
+	for i := range list {
+		switch b := &list[i]; {
+		case b.State > Lost || b.Keep >= block || len(b.Data) != 0 && len(b.Data) != block:
+			return ashlar.E("import chunk", ashlar.Invalid, k.String(), fmt.Errorf("block %d of the received data is malformed (a bug or version mismatch in the sender)", i))
+		case b.State == Data && !Matches(b.Fingerprint, b.Data):
+			return ashlar.E("import chunk", ashlar.Corrupt, k.String(), fmt.Errorf("checksum mismatch in block %d of the received data", i))
+		}
+	}
+	return nil
+}
+
+// importer is one call of Import, Store or Repair.
+type importer struct {
+	d              *Disk
+	key            Key
+	in             *wire.Blocks
+	epoch          ashlar.Epoch
+	replace, moved bool
+	was            []wire.Block // nil unless it is a repair
+}
+
+func (p *importer) run() error {
+	d, k, in := p.d, p.key, p.in
+	if !validChunkSize(in.ChunkSize) || in.Off%block != 0 || uint64(in.Off)+uint64(len(in.List))*block > uint64(in.ChunkSize) {
+		return ashlar.E("import chunk", ashlar.Invalid, k.String(),
+			fmt.Errorf("invalid range of %d blocks at offset %d for chunk size %d (a bug or version mismatch in the sender)", len(in.List), in.Off, in.ChunkSize))
+	}
+	err := CheckBlocks(k, in.List)
+	if err == nil && p.replace {
+		err = d.replace(k, in.ChunkSize, p.epoch)
+	}
+	if err != nil || len(in.List) == 0 {
+		return err
+	}
+	c, err := d.lockForWrite(k)
+	if HeaderDamaged(err) {
+		if err = d.RestoreHeader(k, in.ChunkSize, in.Origin, p.epoch); err == nil {
+			c, err = d.lockForWrite(k)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	defer d.handles.release(c)
+	var lo, n int64
+	written, err := p.store(c)
+	if err == nil && written > 0 { // or a whole group is left for the sync at its end
+		lo, n = c.written(in.Off, written)
+	}
+	if c.wmu.Unlock(); n > 0 {
+		_ = c.f.Writeback(lo, n) // only a hint; Sync reports errors
+	}
+	return err
+}
+
+// begin checks that the blocks may be stored, and starts the edit. c.wmu must be held.
+func (p *importer) begin(c *chunk) (*edit, error) {
+	d, in := p.d, p.in
+	if c.state.Load() == opened && c.hdr.size != in.ChunkSize {
+		return nil, ashlar.E("import chunk", ashlar.Invalid, p.key.String(),
+			fmt.Errorf("the request has chunk size %d, but the stored chunk has size %d (a bug or version mismatch in the sender)", in.ChunkSize, c.hdr.size))
+	}
+	lost := LostIn(in)
+	if p.was != nil {
+		now := &wire.Blocks{Off: in.Off, List: make([]wire.Block, len(in.List))}
+		if c.state.Load() == opened {
+			c.inspect(d, now)
+		}
+		same := func(a, b wire.Block) bool {
+			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep
+		}
+		if !slices.EqualFunc(p.was, now.List, same) {
+			return nil, ashlar.E("repair chunk", ashlar.NotReady, p.key.String(), ErrChanged)
+		}
+		if len(lost) == 0 && c.state.Load() == opened {
+			c.replaceUnreadablePages(d, in.Off, uint32(len(in.List))*block)
+		}
+	}
+	if len(lost) > 0 {
+		if err := d.unresolved.Add(p.key, in.Awaited); err != nil {
+			return nil, err
+		}
+	}
+	return d.edit(c, in.Off, uint32(len(in.List))*block, p.epoch)
+}
+
+// store writes the data and then the records. It returns the size of the data. c.wmu must be held.
+func (p *importer) store(c *chunk) (written uint32, err error) {
+	d, in := p.d, p.in
+	e, err := p.begin(c)
+	if err != nil {
+		return 0, err
+	}
+	defer e.s.put()
+	e.how, e.end, e.repair = imported, uint64(in.End), p.was != nil
+	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
+	writes := func(b int) bool {
+		x := &in.List[b-e.b0]
+		return x.State == Data || x.State == Lost && len(x.Data) > 0 && !e.repair && (p.moved || x.Is(wire.BlockTorn) || !occupied(b))
+	}
+	runs := blocksWhere(e.b0, e.b1, writes)
+	holes := blocksWhere(e.b0, e.b1, func(b int) bool { return occupied(b) && !writes(b) && in.List[b-e.b0].State != Lost })
+	need := e.needs()
+	need.bytes = Size(blocksWhere(e.b0, e.b1, func(b int) bool { return writes(b) && e.state(b) != Data }))
+	if err := d.space.take(need, Repair); err != nil {
+		return 0, err
+	}
+	if e.repair && p.was[0].State == Lost { // if this write is torn, the blocks are merely damaged again
+		err = d.markDirty(c)
+	} else {
+		err = d.prepare(e, in.ChunkSize, &in.Origin)
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, r := range runs {
+		first := int(r.Off / block)
+		if _, err := c.f.WriteAt(joined(in.List[first-e.b0:][:r.Len/block], e.s), c.at(first)); err != nil {
+			return 0, d.writeFailed(e, err)
+		}
+	}
+	for i, x := range in.List {
+		switch b := e.b0 + i; x.State {
+		case Data:
+			e.setData(b, x.Sum, x.Data)
+		case Lost:
+			if !e.repair && !writes(b) && !(x.Is(wire.BlockBadRecord) && len(x.Data) > 0 && c.holds(b, checksum.Of(x.Data), make([]byte, block))) { // these flags describe the sender's bytes
+				x.Flags &^= wire.BlockBadRecord | wire.BlockTorn
+			}
+			if p.moved { // these describe the other layer
+				x.Since, x.Flags = 0, x.Flags&^wire.BlockFresh
+			}
+			e.setUnresolved(b, x)
+		default:
+			e.set(b, x.State, 0)
+		}
+	}
+	if err := d.commit(e); err != nil {
+		return 0, err
+	}
+	d.inherited.Add(d.spoilt(c, LostIn(in)...))
+	return uint32(Size(runs)), d.punch(c, holes)
+}
+
+// joined returns the bytes of blocks in one slice. It copies them only if they are not adjacent.
+func joined(list []wire.Block, s *scratch) []byte {
+	n, first := len(list)*block, list[0].Data
+	adjacent := cap(first) >= n
+	for i := 1; adjacent && i < len(list); i++ {
+		adjacent = &first[:n][i*block] == &list[i].Data[0]
+	}
+	if adjacent {
+		return first[:n]
+	}
+	out := s.bytes(n)
+	for i := range list {
+		copy(out[i*block:], list[i].Data)
+	}
+	return out
+}
+
+// setUnresolved makes a block Lost, and records what is needed to recognize its content later.
+func (e *edit) setUnresolved(b int, x wire.Block) {
+	r, i := &e.regs[b/perRegion-e.r0], b%perRegion
+	e.set(b, Lost, noData)
+	if x.Keep != 0 && r.cut != 0 { // the record has space for one truncation
+		x = wire.Block{}
+	} else if x.Keep != 0 {
+		r.cut = uint16(i*block) + x.Keep
+	}
+	r.since = max(r.since, cmp.Or(x.Since, e.epoch))
+	switch {
+	case x.Is(wire.BlockKnown) && x.Sum > noData:
+		r.sums[i], r.hashes[i] = x.Sum, x.Hash
+	case x.Is(wire.BlockBadRecord):
+		r.sums[i] = badRecord
+	}
+	if x.Is(wire.BlockTorn) {
+		if r.torn |= 1 << i; x.Is(wire.BlockFresh) {
+			r.fresh |= 1 << i
+		}
+	}
+}
+
+// truncateDamaged truncates a block that could not be read. The block becomes unresolved, and its
+// repair zeroes the bytes from keep on.
+func (e *edit) truncateDamaged(d *Disk, b int, keep uint16, cause error) error {
+	var damage *Damage
+	if !errors.As(cause, &damage) || damage.Header {
+		return cause
+	}
+	var x wire.Block
+	if damage.Key == e.c.key {
+		x = e.regs[b/perRegion-e.r0].damaged(b % perRegion)
+		x.Since = cmp.Or(x.Since, d.ContentEpoch(e.c.key))
+	} else {
+		lower, err := d.allRecords(damage.Key)
+		if err != nil || b/perRegion >= len(lower) {
+			return cause
+		}
+		x = lower[b/perRegion].damaged(b % perRegion)
+		x.Flags, x.Since = x.Flags&wire.BlockKnown, 0
+	}
+	x.Keep = min(keep, cmp.Or(x.Keep, keep))
+	e.setUnresolved(b, x)
+	return d.unresolved.Add(e.c.key, d.unresolved.Awaited(damage.Key))
+}

@@ -1,0 +1,136 @@
+package chunkserver
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+)
+
+// startPatience is how long a primary that has just started waits for other replicas.
+const startPatience = 5 * time.Second
+
+// needsVetting reports whether a group on this disk may differ from the acknowledged data.
+func (d *disk) needsVetting(g ashlar.PGID) bool {
+	return d.store.Unverified(g) || len(d.store.Suspect(g)) > 0
+}
+
+// recovery verifies what a power loss may have damaged, before a primary serves (I-8).
+type recovery struct {
+	t     *seat
+	epoch ashlar.Epoch
+}
+
+func (v *recovery) start() {
+	t := v.t
+	t.mu.Lock()
+	cfg, done := t.sm.Config(), t.vetted
+	complete := cfg.Count(ashlar.InSync) == len(cfg.Members)
+	t.mu.Unlock()
+	if complete { // no member is left that could return with more
+		t.d.store.ConfirmInventory(t.group)
+	}
+	if !done {
+		t.l.spawn(v.run)
+	}
+	t.repairs.poll()
+}
+
+func (v *recovery) run() {
+	t, clk := v.t, v.t.l.s.clk
+	ctx, began := t.job(t.d.number(), v.epoch), clk.Now()
+	for pause := newBackoff(); ; pause.Wait(ctx, clk) {
+		err := v.attempt(ctx, clk.Now().Sub(began) < startPatience)
+		if ctx.Err() != nil || t.d.failed() != nil {
+			return
+		}
+		if err == nil {
+			break
+		}
+		t.l.health.noteFailure(t.group, err)
+		t.l.s.log.Warn("cannot verify the chunks that may have lost unsynced writes; retrying", "group", t.group, "err", err)
+	}
+	t.d.store.SetVerified(t.group)
+	t.mu.Lock()
+	t.vetted = true
+	t.mu.Unlock()
+	t.changed()
+}
+
+// attempt verifies all suspect chunks. If patient is set, it fails while a replica cannot be asked.
+func (v *recovery) attempt(ctx context.Context, patient bool) error {
+	t, e := v.t, v.epoch
+	// Clients will read what is left here, so a member that kept more no longer equals it.
+	if err := t.announce(ctx, e); err != nil {
+		return err
+	}
+	if err := t.recordLoss(e); err != nil {
+		return err
+	}
+	r := t.repairer(e)
+	r.Patient = patient
+	for _, m := range t.lastPeers {
+		if err := v.fillHoles(ctx, r, m); err != nil && (patient || t.d.failed() != nil) {
+			return err
+		}
+	}
+	for _, k := range t.d.store.Suspect(t.group) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// A chunk whose records cannot be read stays suspect.
+		if err := unlessDamage(t.guarded(e, func() error { return v.verify(ctx, r, t.key(k)) })); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fillHoles copies the blocks that only another replica has. The catalog may lack the last second, so a
+// hole in a marked extent, or a missing chunk, may be a loss of synced data (I-11).
+func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) error {
+	t, store := v.t, v.t.d.store
+	if !store.Unverified(t.group) || t.before == 0 || t.memberOn(m).Disk == 0 {
+		return nil
+	}
+	if current, err := r.WasInSync(ctx, t.group, m, t.before); !current {
+		return err
+	}
+	keys, err := t.onlyOn(m, v.epoch)
+	if err != nil {
+		return err
+	}
+	for _, ck := range append(keys, store.Suspect(t.group)...) {
+		k := t.key(ck)
+		holes, err := store.Holes(k)
+		if store.Has(k) {
+			holes = intersect(holes, store.SuspectRanges(k))
+		}
+		if err == nil {
+			err = t.guarded(v.epoch, func() error { return r.FillHoles(ctx, k, m, holes) })
+		}
+		if unlessDamage(err) != nil { // damage is repaired when the chunk is verified
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {
+	store := v.t.d.store
+	var written []chunkstore.Region
+	if err := r.Do(ctx, func() (err error) { written, err = store.ChangedRegions(k, 0); return err }); err != nil {
+		return err
+	}
+	if err := unlessDamage(r.Blocks(ctx, k, intersect(written, store.SuspectRanges(k)))); err != nil {
+		return err
+	}
+	// The chunk may be valid and yet lack a write that another replica has kept.
+	if err := store.TouchSuspect(k, v.epoch); err != nil {
+		return err
+	}
+	store.ClearSuspect(k)
+	return nil
+}

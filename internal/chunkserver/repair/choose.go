@@ -1,0 +1,225 @@
+// Package repair restores the damaged blocks of one replica from any copy that is provably right.
+// Choose makes every such decision, and a Repairer collects the copies and stores the result.
+// See docs/internals/protocol/repair.md.
+package repair
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Copy is what a replica has at the position of a damaged block.
+type Copy struct {
+	wire.Block
+	InSync     bool
+	LastInSync ashlar.Epoch
+	// MissedNoSync says that the replica stayed in sync until the damaged one lost power.
+	MissedNoSync bool
+	// Place says which layer the copy is in.
+	Place Place
+}
+
+// Place is the layer of a Copy, as seen from the damaged block.
+type Place uint8
+
+// The places of a Copy.
+const (
+	SameLayer Place = iota
+	// MergedLayer is a layer from which a merge has taken the chunk on one of the two replicas.
+	MergedLayer
+	OtherLayer
+)
+
+// Evidence is all that is known about one damaged block.
+type Evidence struct {
+	Own    wire.Block
+	Copies []Copy
+	// Primary says that the damaged replica is the primary. No other may choose between versions.
+	Primary bool
+	// Ordered says that any write to the block in flight elsewhere is also in flight here.
+	Ordered bool
+	// Layered says that an absent block shows a lower layer.
+	Layered bool
+	// Final says that no more copies will be collected now. Complete says that no disk is missing either.
+	Final, Complete bool
+}
+
+// Verdict says why a content was chosen.
+type Verdict uint8
+
+// The verdicts of Choose.
+const (
+	// Unresolved means that no content is provably right. Nothing may be overwritten.
+	Unresolved Verdict = iota
+	// Restored is the current content, or a version that a power loss may leave.
+	Restored
+	// Torn is the result of an interrupted write.
+	Torn
+	// Ambiguous is either the result of an interrupted write, or damage. It must be reported.
+	Ambiguous
+)
+
+// Choice is the content that a block is to have.
+type Choice struct {
+	Verdict Verdict
+	State   chunkstore.State
+	Data    []byte
+	// Source is the index of the copy whose record describes the content, or -1 for the block's own.
+	Source int
+}
+
+// Choose returns the content of a damaged block (I-15). The first rule that applies decides.
+func Choose(e *Evidence) Choice {
+	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted} {
+		if c := rule(); c.Verdict != Unresolved {
+			c.Data = truncated(c.Data, e.Own.Keep)
+			return c
+		}
+	}
+	return Choice{Source: -1}
+}
+
+// current reports whether a copy's replica has missed no acknowledged change of the block.
+func (e *Evidence) current(c *Copy) bool {
+	switch {
+	case c.Place != SameLayer:
+		return false
+	case c.InSync && !c.Is(wire.BlockSuspect):
+		return e.Ordered || !c.Is(wire.BlockInFlight)
+	case !e.Primary || e.Own.Since == 0 || c.LastInSync < e.Own.Since:
+		return false
+	}
+	// The Since of a torn block is the epoch of the power loss.
+	return !c.Is(wire.BlockSuspect) || c.MissedNoSync || e.Own.Is(wire.BlockTorn)
+}
+
+// overrules reports whether a copy counts for more than the block's own record. A replica that is not
+// in sync may have been rolled back, so it never contradicts a reliable record.
+func (e *Evidence) overrules(c *Copy) bool {
+	reliable := e.Own.Is(wire.BlockKnown) && !e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) && e.Own.Keep == 0
+	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && chunkstore.Matches(e.Own.Fingerprint, c.Data))
+}
+
+// sameBytes reports whether another disk has independently stored the bytes that this one has.
+func (e *Evidence) sameBytes(c *Copy) bool {
+	return c.Place == SameLayer && !c.Is(wire.BlockRecorded) && len(c.Data) > 0 && bytes.Equal(c.Data, e.Own.Data)
+}
+
+// first returns the first copy that meets a condition.
+func (e *Evidence) first(ok func(*Copy) bool) Choice {
+	for i := range e.Copies {
+		if c := &e.Copies[i]; ok(c) {
+			return Choice{Restored, c.State, c.Data, i}
+		}
+	}
+	return Choice{}
+}
+
+func (e *Evidence) currentContent() Choice {
+	return e.first(func(c *Copy) bool {
+		return (c.State == chunkstore.Data || c.State == chunkstore.Zero) && e.overrules(c)
+	})
+}
+
+// currentHole does not apply to a truncated block, because the lower layer would show its old end.
+func (e *Evidence) currentHole() Choice {
+	return e.first(func(c *Copy) bool {
+		return c.State == chunkstore.Absent && !(e.Layered && e.Own.Keep != 0) && e.overrules(c)
+	})
+}
+
+// byFingerprint looks for bytes that match the block's own record, or that of a current replica.
+func (e *Evidence) byFingerprint() Choice {
+	if e.Own.Is(wire.BlockTorn) && !e.Primary {
+		return Choice{}
+	}
+	if p := e.matching(&e.Own); p != nil {
+		return Choice{Restored, chunkstore.Data, p, -1}
+	}
+	for i := range e.Copies {
+		if c := &e.Copies[i]; e.overrules(c) && (e.Primary || !c.Is(wire.BlockTorn)) {
+			if p := e.matching(&c.Block); p != nil {
+				return Choice{Restored, chunkstore.Data, p, i}
+			}
+		}
+	}
+	return Choice{}
+}
+
+// matching returns the bytes with the fingerprint of a damaged block, unless different bytes have it too.
+// Without a hash, an older version in another layer could match.
+func (e *Evidence) matching(b *wire.Block) (found []byte) {
+	if !b.Is(wire.BlockKnown) {
+		return nil
+	}
+	for _, c := range append(slices.Clip(e.Copies), Copy{Block: e.Own}) {
+		p := truncated(c.Data, b.Keep)
+		if c.Place == OtherLayer && b.Hash == 0 || !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p) {
+			continue
+		}
+		if found != nil && !bytes.Equal(found, p) {
+			return nil
+		}
+		found = p
+	}
+	return found
+}
+
+// withoutRecord keeps the bytes under a damaged record if another replica confirms them. A change that
+// the other replica missed would have changed the bytes here.
+func (e *Evidence) withoutRecord() Choice {
+	if e.Own.Is(wire.BlockUnwritten) {
+		return Choice{Restored, chunkstore.Absent, nil, -1}
+	}
+	if !e.Own.Is(wire.BlockBadRecord) || !e.Primary {
+		return Choice{}
+	}
+	c := e.first(func(c *Copy) bool {
+		if isZeros(e.Own.Data) && (c.State != chunkstore.Data || e.Layered) { // they may be a hole
+			return c.Place == SameLayer && c.State != chunkstore.Lost && !e.Layered
+		}
+		return e.sameBytes(c) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
+	})
+	if c.State == chunkstore.Lost {
+		c.State, c.Data = chunkstore.Data, e.Own.Data
+	}
+	return c
+}
+
+// interrupted accepts the bytes that an interrupted write has left (I-8).
+func (e *Evidence) interrupted() Choice {
+	own, c := &e.Own, Choice{Torn, chunkstore.Data, e.Own.Data, -1}
+	switch {
+	case !e.Primary || !e.Final || len(own.Data) == 0 || !own.Is(wire.BlockKnown|wire.BlockBadRecord):
+		return Choice{}
+	case own.Is(wire.BlockInterrupted):
+	case !own.Is(wire.BlockTorn):
+		return Choice{}
+	case e.first(func(c *Copy) bool { return e.current(c) && e.sameBytes(c) }).Verdict != Unresolved:
+	case e.Complete:
+		c.Verdict = Ambiguous
+	default:
+		return Choice{}
+	}
+	// The part that was not written must show the lower layer, so the whole write is undone.
+	if own.Keep == 0 && (own.Is(wire.BlockFresh) || own.Is(wire.BlockBadRecord) && e.Layered && isZeros(own.Data)) {
+		c.State, c.Data = chunkstore.Absent, nil
+	}
+	return c
+}
+
+var zeros [ashlar.BlockSize]byte
+
+func isZeros(p []byte) bool { return bytes.Equal(p, zeros[:]) }
+
+// truncated returns a block with zeros from keep on. keep 0 leaves it whole.
+func truncated(p []byte, keep uint16) []byte {
+	if keep == 0 || len(p) == 0 {
+		return p
+	}
+	return slices.Concat(p[:keep], zeros[keep:])
+}

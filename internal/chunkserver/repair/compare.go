@@ -1,0 +1,240 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file compares a chunk on the primary with the other replicas.
+
+// Comparison says how another replica's chunk differs.
+type Comparison struct {
+	Origin wire.Origin // in its header
+	header bool        // its header is damaged
+	blocks []difference
+}
+
+// difference is the condition of one block on the other replica.
+type difference uint8
+
+const (
+	same difference = iota
+	// damaged is a block that fails its checksum there.
+	damaged
+	// unfinished is a block that an interrupted deletion or merge explains. It is no sign of a bad disk.
+	unfinished
+	diverged
+)
+
+// Equal reports whether nothing differs.
+func (c *Comparison) Equal() bool { return !c.header && c.ranges(damaged, unfinished, diverged) == nil }
+
+func (c *Comparison) ranges(kinds ...difference) []chunkstore.Region {
+	return where(0, len(c.blocks), func(i int) bool { return slices.Contains(kinds, c.blocks[i]) })
+}
+
+// Compare has a replica verify a chunk, and compares its records with those here. It ignores the
+// blocks that are unresolved here.
+func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
+	states, sums, err := r.Store.Sums(k)
+	if err != nil {
+		return nil, err
+	}
+	var rep wire.ChunkSumsReply
+	if err := r.Cluster.Call(ctx, disk, &wire.ChunkSums{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index}, &rep); err != nil || rep.Header {
+		return &Comparison{header: true}, err
+	}
+	at := func(states []byte, sums []uint32, i int) (state byte, sum uint32) {
+		if i < len(states) {
+			state = states[i]
+		}
+		if i < len(sums) && state == chunkstore.Data {
+			sum = sums[i]
+		}
+		return state, sum
+	}
+	stack, _ := r.Store.Stacked(k.Group, k.Layer)
+	c := &Comparison{Origin: rep.Origin, blocks: make([]difference, max(len(states), len(rep.States)))}
+	for i := range c.blocks {
+		own, ownSum := at(states, sums, i)
+		switch state, sum := at(rep.States, rep.Sums, i); {
+		case own == chunkstore.Lost, own == state && ownSum == sum, own == chunkstore.Absent && stack.Parent != 0 && r.shows(k, i, state, sum):
+		case state == chunkstore.Lost:
+			c.blocks[i] = damaged
+		case len(rep.States) == 0 || state == chunkstore.Absent && stack.Parent != 0:
+			c.blocks[i] = unfinished
+		default:
+			c.blocks[i] = diverged
+		}
+	}
+	return c, nil
+}
+
+// shows reports whether a block that is absent here shows the same content from a lower layer. The
+// other replica has then merged the layers.
+func (r *Repairer) shows(k chunkstore.Key, b int, state byte, sum uint32) bool {
+	sums, zero, err := r.Store.Read(k, uint32(b)*block, block, make([]byte, block))
+	if err != nil || zero {
+		return err == nil && state == chunkstore.Zero
+	}
+	return state == chunkstore.Data && sums[0] == sum
+}
+
+// AllReplicas repairs a chunk here, and then makes it equal on all in-sync replicas. The caller must be
+// the primary, and must keep writes out.
+func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
+	left := r.Chunk(ctx, k)
+	if left != nil && !errors.Is(left, errNoCopy) {
+		return left
+	}
+	blank, err := r.Store.Unrecorded(k)
+	if err != nil {
+		return err
+	}
+	peers := slices.DeleteFunc(slices.Clone(r.Peers), func(p Peer) bool { return !p.inSync() })
+	listed, before := r.Store.Has(k), r.Repaired
+	for _, p := range peers {
+		if err := r.FillHoles(ctx, k, p.Disk, blank); err != nil {
+			return err
+		}
+	}
+	if listed { // an interrupted deletion leaves a chunk that only some replicas list
+		r.Differed += r.Repaired - before
+	}
+	for _, p := range peers {
+		if err := r.overwrite(ctx, k, p.Disk); err != nil {
+			return err
+		}
+	}
+	return left
+}
+
+// overwrite durably gives a replica the valid blocks that it lacks.
+func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) error {
+	c, err := r.Compare(ctx, k, disk)
+	if err == nil && c.header { // any copy rewrites it
+		r.Damaged++
+		if err = r.Push(ctx, k, disk, chunkstore.Region{Len: block}); err == nil {
+			r.Repaired++
+			r.Log.Warn("repaired a damaged chunk header", "chunk", k.String(), "replica", disk)
+			c, err = r.Compare(ctx, k, disk)
+		}
+	}
+	if err != nil || c.Equal() {
+		return err
+	}
+	for at := range pieces(c.ranges(damaged, unfinished, diverged)) {
+		r.Log.Warn("blocks differ between replicas; overwriting them with the primary's data", "chunk", k.String(), "off", at.Off, "bytes", at.Len, "replica", disk)
+		r.Damaged += uint64(at.Len / block)
+		if err := r.Push(ctx, k, disk, at); err != nil {
+			return err
+		}
+		r.Repaired += uint64(at.Len / block)
+	}
+	r.Differed += chunkstore.Size(c.ranges(diverged)) / block
+	if err := r.Cluster.Call(ctx, disk, &wire.ReplicaSync{Disk: disk, Address: wire.Address{Group: k.Group, Epoch: r.Epoch, Layer: k.Layer}}, nil); err != nil {
+		return err
+	}
+	_, err = r.Compare(ctx, k, disk) // its disk then counts the damage as repaired
+	return err
+}
+
+// Read returns at most ashlar.IOMax bytes of a chunk, for another replica or layer. A block in the
+// result is Lost only if no reachable replica has it.
+func (r *Repairer) Read(ctx context.Context, k chunkstore.Key, at chunkstore.Region) (*wire.Blocks, error) {
+	var searched []chunkstore.Region
+	for range attemptsMax {
+		own, err := r.Store.Inspect(k, at.Off, at.Len)
+		if err != nil {
+			return nil, err
+		}
+		lost := chunkstore.LostIn(own)
+		switch {
+		case lost != nil && own.ChunkSize == 0:
+			err = r.Header(ctx, k)
+			defer r.Cluster.Schedule(k)
+		case lost == nil || slices.Equal(lost, searched):
+			return own, nil
+		default:
+			if err, searched = r.Blocks(ctx, k, lost), nil; errors.Is(err, errNoCopy) {
+				err, searched = nil, lost
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, ashlar.E("repair", ashlar.NotReady, k.String(), errors.New("the disk keeps returning damaged blocks"))
+}
+
+// Push overwrites at most ashlar.IOMax bytes of a chunk on an in-sync replica.
+func (r *Repairer) Push(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region) error {
+	own, err := r.Read(ctx, k, at)
+	if err != nil {
+		return err
+	}
+	return r.PushBlocks(ctx, k, disk, own)
+}
+
+// PushBlocks is Push of the result of Read. If the chunk does not exist here, it is emptied there.
+func (r *Repairer) PushBlocks(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, own *wire.Blocks) error {
+	call := func(m wire.Message) error { return r.Cluster.Call(ctx, disk, m, nil) }
+	if own.ChunkSize == 0 {
+		return call(&wire.Copy{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index, ChunkSize: ashlar.ChunkSizeMin, Replace: true})
+	}
+	return Send(&wire.StoreBlocks{Attempt: wire.Attempt{Disk: disk, Group: k.Group, Epoch: r.Epoch}, Chunk: name(k), Blocks: *own}, call)
+}
+
+func (r *Repairer) peer(disk ashlar.DiskID) Peer {
+	if i := slices.IndexFunc(r.Peers, func(p Peer) bool { return p.Disk == disk }); i >= 0 {
+		return r.Peers[i]
+	}
+	return Peer{Member: ashlar.Member{Disk: disk, State: ashlar.Offline}}
+}
+
+// WasInSync reports whether a replica was in sync in an epoch, or later.
+func (r *Repairer) WasInSync(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID, since ashlar.Epoch) (bool, error) {
+	k := chunkstore.Key{Group: g} // layer 0 has no chunks
+	if theirs := r.read(ctx, r.peer(disk), k, chunkstore.Region{Len: block}, since); theirs != nil {
+		return theirs.LastInSync >= since, nil
+	}
+	return false, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
+}
+
+// FillHoles copies a replica's valid blocks into holes for which no record here vouches (I-11). It
+// overwrites no data. The caller keeps writes out.
+func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region) error {
+	if len(holes) == 0 {
+		return nil
+	}
+	c, err := r.Compare(ctx, k, disk)
+	if err != nil {
+		return err
+	}
+	var missing []chunkstore.Region
+	for _, d := range c.ranges(diverged) {
+		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
+	}
+	for at := range pieces(missing) {
+		theirs := r.read(ctx, r.peer(disk), k, at, 0)
+		if theirs == nil || theirs.ChunkSize == 0 {
+			return ashlar.E("repair", ashlar.NotReady, k.String(), r.silent[disk])
+		}
+		r.Damaged += uint64(len(theirs.List))
+		if err := r.Store.Repair(k, make([]wire.Block, len(theirs.List)), theirs, r.Epoch); err != nil {
+			return err
+		}
+		r.Repaired += uint64(len(theirs.List))
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", chunkstore.Size(missing)/block)
+	return r.Store.SyncLayer(k.Group, k.Layer)
+}

@@ -1,0 +1,88 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Header rewrites a damaged chunk header. A header says nothing about the content, so any replica's
+// will do, and so will the masters' description of the file. If the chunk's file is gone, its blocks
+// are damaged afterwards.
+func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
+	_, _, cause := r.Store.Sums(k)
+	if !chunkstore.HeaderDamaged(cause) {
+		return nil
+	}
+	r.Damaged++
+	file, deleted := r.headerOfPeers(ctx, k, cause)
+	if deleted {
+		r.Repaired++
+		return r.Store.ForgetMissing(k)
+	}
+	if err := r.unanswered(k); file == nil && err != nil {
+		return err
+	}
+	if file == nil && !chunkstore.HeaderUnreadable(cause) {
+		file = r.headerOfFile(ctx, k)
+	}
+	if file == nil {
+		if !r.Store.Unresolved().Has(k) {
+			r.Log.Error("cannot read a chunk header, and no reachable replica has an intact header; the chunk is unreadable", "chunk", k.String(), "err", cause)
+		}
+		return cmp.Or(ctx.Err(), r.Store.Unresolved().Add(k, r.absent()), r.unresolved(k))
+	}
+	if err := r.Store.RestoreHeader(k, file.ChunkSize, file.Origin, r.Epoch); err != nil {
+		return err
+	}
+	r.Repaired++
+	r.Log.Warn("repaired a damaged chunk header", "chunk", k.String())
+	return nil
+}
+
+// headerOfPeers returns another replica's header. deleted says that the file is gone here, and that
+// the current replicas do not know the chunk. This catalog has then lost the record of its deletion.
+func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause error) (file *wire.LayerFile, deleted bool) {
+	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
+	known := false
+	for _, p := range r.Peers {
+		// A read error may pass, and a new header can cost the records. Only an in-sync replica is sure to replace them.
+		if !p.inSync() && chunkstore.HeaderUnreadable(cause) {
+			continue
+		}
+		theirs := r.readMerged(ctx, p, k, chunkstore.Region{Len: block}, e.Own.Since)
+		if theirs == nil || len(theirs.List) == 0 {
+			known = known || p.inSync()
+			continue
+		}
+		if theirs.ChunkSize != 0 {
+			if file = (&wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}); p.inSync() {
+				return file, false
+			}
+		}
+		if c := (Copy{Block: theirs.List[0], InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync}); e.current(&c) {
+			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent
+		}
+	}
+	merged := r.Store.WasWritten(k) && r.Store.HasOver(k.Group, k.Layer) // the others may have it in another layer
+	return file, deleted && !known && !merged && chunkstore.FileGone(cause)
+}
+
+// headerOfFile returns a header by the write in progress or by the masters, or nil.
+func (r *Repairer) headerOfFile(ctx context.Context, k chunkstore.Key) *wire.LayerFile {
+	if w := r.Write; w != nil {
+		return &wire.LayerFile{ChunkSize: w.ChunkSize, Origin: w.Origin}
+	}
+	for q := (&wire.FindLayerFile{Layer: k.Layer, Chunk: k.Index}); ; {
+		file := new(wire.LayerFile)
+		switch err := r.Cluster.AskLeader(ctx, q, file); {
+		case err == nil && file.ChunkSize != 0:
+			return file
+		case err != nil || len(file.Cursor) == 0:
+			return nil
+		}
+		q.Cursor = file.Cursor
+	}
+}

@@ -1,0 +1,237 @@
+package repair
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The model explores every history of one block on two or three replicas. Replica 0 is the primary.
+// All versions of the block have the same CRC-32C.
+
+const (
+	versions = 3
+	// Further values of a record or of the bytes.
+	mixed   = versions     // parts of two versions
+	gone    = versions + 1 // with the file
+	garbage = versions + 2 // plus the number of the replica
+)
+
+var contents = func() (out [garbage + 3][]byte) {
+	for i := range out {
+		if out[i] = bytes.Repeat([]byte{byte(i + 1)}, block); i < versions {
+			binary.LittleEndian.PutUint32(out[i][block-4:], checksum.Of(out[i][:block-4]))
+		}
+	}
+	out[gone] = nil
+	return out
+}()
+
+type modelReplica struct {
+	record, bytes, synced uint8
+	left                  uint8 // the last epoch in which it was in sync; 0 while it is
+	suspect               bool
+}
+
+type model struct {
+	replicas       [3]modelReplica
+	n              int
+	latest, synced uint8 // versions
+	epoch, changed uint8
+	faults         int
+}
+
+// afterPowerLoss returns what a power loss may leave of a replica. Marks outlive their sync.
+func afterPowerLoss(r modelReplica, latest uint8) (out []modelReplica) {
+	r.suspect = true
+	out = append(out, r)
+	for record := r.synced; record <= latest && r.synced < latest && r.record == latest && r.bytes == latest; record++ {
+		for b := r.synced; b <= mixed; b++ {
+			if x := r; b <= latest || b == mixed {
+				x.record, x.bytes = record, b
+				out = append(out, x)
+			}
+		}
+	}
+	return out
+}
+
+func (m model) next() (out []model) {
+	add := func(f func(*model)) {
+		x := m
+		f(&x)
+		out = append(out, x)
+	}
+	inSync := func(x *model, f func(*modelReplica)) {
+		for i := range x.n {
+			if x.replicas[i].left == 0 {
+				f(&x.replicas[i])
+			}
+		}
+	}
+	for i := 0; i < m.n && m.faults < 3; i++ {
+		if m.replicas[i].bytes != gone {
+			add(func(x *model) { x.replicas[i].bytes, x.faults = garbage+uint8(i), x.faults+1 })
+			add(func(x *model) { x.replicas[i].record, x.faults = garbage, x.faults+1 })
+			add(func(x *model) { x.replicas[i].record, x.replicas[i].bytes, x.faults = gone, gone, x.faults+1 })
+		}
+	}
+	if m.replicas[0].suspect { // no client is served before the repair
+		return out
+	}
+	if m.latest < versions-1 {
+		add(func(x *model) {
+			x.latest, x.changed = x.latest+1, x.epoch
+			inSync(x, func(r *modelReplica) { r.record, r.bytes = x.latest, x.latest })
+		})
+	}
+	add(func(x *model) { x.changed = x.epoch }) // another block of the chunk is written
+	add(func(x *model) { inSync(x, func(r *modelReplica) { r.synced, x.synced = x.latest, x.latest }) })
+	everywhere := []model{m}
+	for i, r := range m.replicas[:m.n] {
+		if r.left != 0 {
+			continue
+		}
+		r.left = m.epoch
+		var more []model
+		for _, after := range afterPowerLoss(r, m.latest) {
+			for _, x := range everywhere {
+				x.replicas[i] = after
+				more = append(more, x)
+			}
+		}
+		everywhere = more
+		for _, after := range append(afterPowerLoss(r, m.latest), r) {
+			if i > 0 {
+				add(func(x *model) { x.replicas[i], x.epoch = after, x.epoch+1 })
+			}
+		}
+	}
+	return append(out, everywhere...)
+}
+
+func (r modelReplica) block() wire.Block {
+	b := wire.Block{State: chunkstore.Lost, Data: contents[r.bytes]}
+	switch {
+	case r.record == garbage:
+		b.Flags = wire.BlockBadRecord
+	case r.record == gone:
+	case r.record == r.bytes:
+		b.State = chunkstore.Data
+	default:
+		b.Flags, b.Fingerprint = wire.BlockKnown, chunkstore.FingerprintOf(contents[r.record])
+	}
+	if r.suspect {
+		if b.Flags |= wire.BlockSuspect; b.State == chunkstore.Lost {
+			b.Flags |= wire.BlockTorn
+		}
+	}
+	return b
+}
+
+// check repairs the primary while the replicas in a bit mask are reachable, and returns a broken promise.
+func (m model) check(reachable int, weaken func(*Evidence)) string {
+	own := m.replicas[0]
+	e := &Evidence{Own: own.block(), Primary: true, Ordered: true, Final: true, Complete: reachable == 1<<m.n-1}
+	oldest := m.latest
+	if e.Own.Since = ashlar.Epoch(m.changed); own.suspect {
+		e.Own.Since, oldest = ashlar.Epoch(m.epoch), m.synced
+	}
+	var identified, present, anywhere bool // the latest version
+	for i, r := range m.replicas[:m.n] {
+		anywhere = anywhere || r.bytes == own.record && r.bytes < versions
+		if reachable>>i&1 == 0 {
+			continue
+		}
+		present = present || r.bytes == m.latest
+		identified = identified || r.record == m.latest && (i == 0 || r.left == 0 || !own.suspect && !r.suspect && r.left >= m.changed)
+		if i > 0 {
+			e.Copies = append(e.Copies, Copy{Block: r.block(), InSync: r.left == 0, LastInSync: ashlar.Epoch(cmp.Or(r.left, m.epoch))})
+		}
+	}
+	weaken(e)
+	c := Choose(e)
+	got := uint8(slices.IndexFunc(contents[:], func(p []byte) bool { return bytes.Equal(p, c.Data) }))
+	switch {
+	case c.Verdict == Unresolved && identified && present:
+		return "an intact copy is not used"
+	case c.Verdict == Unresolved && m.faults == 0 && reachable == 1<<m.n-1:
+		return "a power cut needs an administrator"
+	case c.Verdict == Ambiguous && (anywhere || !own.suspect):
+		return "damage is accepted although that can be avoided"
+	case c.Verdict != Unresolved && c.Verdict != Ambiguous && (got < oldest || got > m.latest) && (got != mixed || oldest == m.latest):
+		return "wrong bytes are returned"
+	}
+	return ""
+}
+
+// damagedStates returns the reachable states in which the primary's block is damaged.
+func damagedStates(replicas int) (out []model) {
+	first := model{n: replicas, epoch: 1, changed: 1}
+	seen := map[model]bool{first: true}
+	for queue := []model{first}; len(queue) > 0; queue = queue[1:] {
+		if r := queue[0].replicas[0]; r.record != r.bytes || r.record >= versions {
+			out = append(out, queue[0])
+		}
+		for _, m := range queue[0].next() {
+			if !seen[m] {
+				seen[m], queue = true, append(queue, m)
+			}
+		}
+	}
+	return out
+}
+
+func firstViolation(states []model, weaken func(*Evidence)) string {
+	for _, m := range states {
+		for reachable := 1; reachable < 1<<m.n; reachable += 2 {
+			if fault := m.check(reachable, weaken); fault != "" {
+				return fmt.Sprintf("%s: %+v, reachable %03b", fault, m, reachable)
+			}
+		}
+	}
+	return ""
+}
+
+// I-15, I-16
+func TestChooseKeepsThePromisesInEveryHistory(t *testing.T) {
+	for _, replicas := range []int{2, 3} {
+		states := damagedStates(replicas)
+		t.Logf("%d replicas: %d states", replicas, len(states))
+		if fault := firstViolation(states, func(*Evidence) {}); fault != "" {
+			t.Error(fault)
+		}
+	}
+}
+
+func TestTheModelNeedsEachKindOfEvidence(t *testing.T) {
+	eachCopy := func(f func(*Copy)) func(*Evidence) {
+		return func(e *Evidence) {
+			for i := range e.Copies {
+				f(&e.Copies[i])
+			}
+		}
+	}
+	states := damagedStates(2)
+	for name, weaken := range map[string]func(*Evidence){
+		"hash":          func(e *Evidence) { e.Own.Hash = 0 },
+		"fingerprint":   func(e *Evidence) { e.Own.Flags &^= wire.BlockKnown },
+		"absent disks":  func(e *Evidence) { e.Complete = true },
+		"marked extent": func(e *Evidence) { e.Own.Flags |= wire.BlockTorn },
+		"epoch":         eachCopy(func(c *Copy) { c.LastInSync = math.MaxUint64 }),
+		"missed sync":   eachCopy(func(c *Copy) { c.MissedNoSync = true }),
+	} {
+		if firstViolation(states, weaken) == "" {
+			t.Errorf("no promise is broken without the %s", name)
+		}
+	}
+}

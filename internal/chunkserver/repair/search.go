@@ -1,0 +1,225 @@
+package repair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// search collects the copies of a run of damaged blocks.
+type search struct {
+	r        *Repairer
+	key      chunkstore.Key
+	own      *wire.Blocks
+	evidence []Evidence
+	choices  []Choice
+	sources  []source // one for each copy of a block
+}
+
+type source struct {
+	end      uint32
+	replaced bool
+}
+
+func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
+	s := &search{r: r, key: k, own: own, choices: make([]Choice, len(own.List))}
+	stack, _ := r.Store.Stacked(k.Group, k.Layer)
+	content := r.contentEpoch(k)
+	for _, b := range own.List {
+		if !r.Settling {
+			b.Flags &^= wire.BlockInterrupted
+		}
+		switch {
+		case b.Is(wire.BlockTorn) && !b.Is(wire.BlockRecorded):
+			b.Since = r.Before
+		case !b.Is(wire.BlockTorn) && content != 0:
+			b.Since = min(content, cmp.Or(b.Since, content))
+		}
+		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
+	}
+	return s
+}
+
+func (s *search) region() chunkstore.Region {
+	return chunkstore.Region{Off: s.own.Off, Len: uint32(len(s.own.List)) * block}
+}
+
+// choose decides by the copies so far, and reports whether every block has a content.
+func (s *search) choose() bool {
+	for i := range s.evidence {
+		s.choices[i] = Choose(&s.evidence[i])
+	}
+	return s.count(Unresolved) == 0
+}
+
+func (s *search) count(v Verdict) (n int) {
+	for _, c := range s.choices {
+		if c.Verdict == v {
+			n++
+		}
+	}
+	return n
+}
+
+// lacks reports whether an unresolved block has any of the flags.
+func (s *search) lacks(f wire.BlockFlags) bool {
+	return where(0, len(s.choices), func(i int) bool { return s.choices[i].Verdict == Unresolved && s.evidence[i].Own.Is(f) }) != nil
+}
+
+// run asks the in-sync replicas, then the others, and then looks in other layers.
+func (s *search) run(ctx context.Context) error {
+	r := s.r
+	for _, inSync := range []bool{true, false} {
+		for _, p := range r.Peers {
+			if p.inSync() == inSync {
+				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since))
+			}
+		}
+		if s.choose() {
+			return nil
+		}
+	}
+	if s.lacks(wire.BlockKnown) {
+		s.searchLayers(ctx)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	final := !slices.ContainsFunc(r.Peers, func(p Peer) bool { return r.silent[p.Disk] != nil && (p.inSync() || r.Patient) })
+	complete := final && r.Primary && s.lacks(wire.BlockTorn) && s.noDiskMissing(ctx)
+	for i := range s.evidence {
+		s.evidence[i].Final, s.evidence[i].Complete = final, complete
+	}
+	s.choose()
+	return nil
+}
+
+// add adds a replica's blocks, unless they are nil.
+func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
+	if theirs == nil {
+		return
+	}
+	frozen := s.r.Store.HasOver(s.key.Group, s.key.Layer)
+	s.sources = append(s.sources, source{theirs.End, p.Replaced})
+	for i := range s.evidence {
+		e := &s.evidence[i]
+		c := Copy{Block: wire.Block{State: chunkstore.Lost}, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync, Place: place}
+		// A missing chunk stands for holes only if its first write may not have arrived (I-11).
+		if i < len(theirs.List) && (theirs.ChunkSize != 0 || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
+			c.Block = theirs.List[i]
+		}
+		e.Copies = append(e.Copies, c)
+	}
+}
+
+// searchLayers adds the copies that a merge or a truncation has left in other layers.
+func (s *search) searchLayers(ctx context.Context) {
+	r, k := s.r, s.key
+	q := &wire.FindMovedBlocks{ReadBlocks: *r.request(Peer{}, k, s.region()), Layers: relatedLayers(r.Store, k)}
+	for _, b := range s.own.List {
+		q.Sums = append(q.Sums, b.Sum)
+	}
+	for _, found := range FindMoved(r.Store, q) {
+		blocks, _ := r.Store.Inspect(inLayer(k, found.Layer), q.Off, q.Len) // storing the result reports a failed disk
+		s.add(Peer{Replaced: true}, OtherLayer, blocks)
+	}
+	for _, g := range r.Store.Generations(k.Group) {
+		if g.Gen == wire.GenerationMerged {
+			q.Layers = append(q.Layers, g.Layer)
+		}
+	}
+	q.Layers = q.Layers[:min(len(q.Layers), wire.GensMax)]
+	over := r.Store.NearestOver(k.Group, k.Layer, 2)
+	for _, p := range r.Peers {
+		var reply wire.ChunkKeysReply
+		q.ReadBlocks = *r.request(p, k, s.region())
+		if errors.Is(r.ask(ctx, p, q, &reply), ashlar.Unsupported) && len(over) == 2 {
+			reply.Chunks = []wire.ChunkKey{name(inLayer(k, over[1]))}
+		}
+		for _, found := range reply.Chunks {
+			other, place := inLayer(k, found.Layer), OtherLayer
+			if s.mergedWith(other, over) {
+				place = MergedLayer
+			}
+			s.add(p, place, r.read(ctx, p, other, s.region(), 0))
+		}
+	}
+}
+
+// mergedWith reports whether a merge may have moved the blocks between this chunk and another.
+func (s *search) mergedWith(other chunkstore.Key, over []ashlar.LayerID) bool {
+	store := s.r.Store
+	lower, merging := s.r.halfMerged(s.key)
+	return len(over) == 2 && over[1] == other.Layer || merging && lower == other || store.Generation(other.Group, other.Layer) == wire.GenerationMerged
+}
+
+// noDiskMissing reports whether every disk that may have the blocks has answered or was given up.
+func (s *search) noDiskMissing(ctx context.Context) bool {
+	answered := s.r.answered()
+	missing := slices.DeleteFunc(slices.Concat(s.r.absent(), s.own.Awaited), func(d ashlar.DiskID) bool { return slices.Contains(answered, d) })
+	if len(missing) == 0 {
+		return true
+	}
+	removed, err := s.r.Cluster.RemovedDisks(ctx, missing)
+	return err == nil && !slices.ContainsFunc(missing, func(d ashlar.DiskID) bool { return !slices.Contains(removed, d) })
+}
+
+// store makes the choices take effect.
+func (s *search) store(ctx context.Context) error {
+	r, k := s.r, s.key
+	if n := s.count(Ambiguous); n > 0 {
+		if err := r.Cluster.ReportAmbiguous(ctx, k, s.own.Origin, n); err != nil {
+			return ashlar.E("repair", ashlar.NotReady, k.String(), err)
+		}
+	}
+	left := s.count(Unresolved)
+	if left > 0 {
+		if !r.Store.Unresolved().Has(k) {
+			r.Log.Error("no reachable replica has an intact copy of some blocks; reads of them fail until a disk with a copy returns",
+				"file", s.own.Hint, "inode", s.own.Owner, "chunk", k.String(), "blocks", left)
+		}
+		if err := r.Store.Unresolved().Add(k, r.absent()); err != nil {
+			return err
+		}
+	}
+	if left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
+		if err := r.Store.Repair(k, s.own.List, s.result(), r.Epoch); errors.Is(err, ashlar.Corrupt) {
+			left = len(s.choices) // the records cannot be read
+		} else if err != nil {
+			return err
+		}
+	}
+	r.Damaged += uint64(len(s.choices))
+	r.Repaired += uint64(len(s.choices) - left)
+	r.Accepted += uint64(s.count(Torn) + s.count(Ambiguous))
+	for i, e := range s.evidence {
+		for j, c := range e.Copies {
+			if s.choices[i].Verdict == Unresolved && !e.Own.Is(wire.BlockKnown) && s.sources[j].replaced && c.Place == SameLayer && c.State == chunkstore.Data {
+				r.Unproven++
+			}
+		}
+	}
+	return nil
+}
+
+// result returns the chosen blocks.
+func (s *search) result() *wire.Blocks {
+	out := &wire.Blocks{ChunkSize: s.own.ChunkSize, Origin: s.own.Origin, Off: s.own.Off}
+	for i, c := range s.choices {
+		b, end := s.evidence[i].Own, s.own.End
+		if c.Source >= 0 && b.Keep == 0 {
+			end = s.sources[c.Source].end
+		}
+		if c.Verdict != Unresolved {
+			b = wire.Block{State: c.State, Data: c.Data, Fingerprint: chunkstore.FingerprintOf(c.Data)}
+		}
+		out.List = append(out.List, b)
+		out.End = max(out.End, min(end, out.Off+uint32(i+1)*block))
+	}
+	return out
+}

@@ -1,0 +1,104 @@
+package chunkserver
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Unresolved blocks are retried in each new epoch, and after a pause. The pause is retryShare times
+// as long as the last attempt, within these bounds.
+const (
+	retryShare         = 100
+	unresolvedRetryMin = 5 * time.Second
+	unresolvedRetryMax = 10 * time.Minute
+)
+
+// repairQueue repairs the known damage of an in-sync replica in the background, one chunk at a time.
+type repairQueue struct {
+	t *seat
+
+	mu      sync.Mutex
+	pending map[wire.ChunkKey]bool // chunks with more damage than a request has met
+	running bool
+	epoch   ashlar.Epoch // of the last run
+	due     clock.Time   // of the next retry
+}
+
+func (q *repairQueue) add(k chunkstore.Key) {
+	q.mu.Lock()
+	q.pending[wire.ChunkKey{Layer: k.Layer, Index: k.Index}] = true
+	q.mu.Unlock()
+	q.poll()
+}
+
+// poll starts a run if there may be work.
+func (q *repairQueue) poll() {
+	t := q.t
+	t.mu.Lock()
+	cfg, phase := t.sm.Config(), t.sm.Phase()
+	e, at := cfg.Epoch, cfg.Index(t.d.number())
+	ready := t.vetted && (phase == replication.Serving || phase == replication.Following && at >= 0 && cfg.Members[at].State == ashlar.InSync)
+	t.mu.Unlock()
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	retry := e != q.epoch || t.d.store.Unresolved().Count(t.group) > 0 && !t.l.s.clk.Now().Before(q.due)
+	if !ready || q.running || !retry && len(q.pending) == 0 {
+		return
+	}
+	pending, newEpoch := q.pending, e != q.epoch
+	q.pending, q.epoch = map[wire.ChunkKey]bool{}, e
+	q.running = t.l.spawn(func() {
+		if newEpoch {
+			maps.Copy(pending, setOf(t.d.store.Incomplete(t.group)))
+		}
+		q.run(e, pending, retry)
+	})
+}
+
+func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry bool) {
+	t, clk := q.t, q.t.l.s.clk
+	ctx, began := t.job(t.d.number(), e), clk.Now()
+	keys := slices.Collect(maps.Keys(pending))
+	for _, c := range t.d.store.Unresolved().In(t.group) {
+		if retry && !pending[c.ChunkKey] {
+			keys = append(keys, c.ChunkKey)
+		}
+	}
+	sortKeys(keys)
+	for _, k := range keys {
+		if ctx.Err() != nil {
+			break
+		}
+		if err := unlessDamage(q.repair(ctx, t.key(k), e, pending[k])); err != nil && ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
+			t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", t.key(k).String(), "disk", t.d.path, "err", err)
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.running = false; retry && len(keys) > 0 {
+		q.due = clk.Now().Add(min(max(retryShare*clk.Now().Sub(began), unresolvedRetryMin), unresolvedRetryMax))
+	}
+}
+
+// repair repairs the unresolved blocks of a chunk, or all of it. The primary passes the result on.
+func (q *repairQueue) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, all bool) error {
+	t, r := q.t, q.t.repairer(e)
+	if !all || !r.Primary {
+		r.Ordered, r.Patient = false, false // no request waits
+		if err := t.guarded(e, func() error { return r.Retry(ctx, k) }); !r.Primary || err != nil && r.Repaired == 0 {
+			return err
+		}
+	}
+	_, err := t.repairChunk(ctx, k, e)
+	return err
+}

@@ -1,0 +1,118 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A replica that was replaced while its disk was absent may have the only intact copy of a block. The
+// disk therefore deletes it only after the group's primary has looked for its unresolved blocks there (I-16).
+
+// offerEvery is the longest pause between two offers of a replaced replica.
+const offerEvery = 10 * time.Second
+
+// replaced is a replica that the masters no longer list.
+type replaced struct {
+	l     *life
+	d     *disk
+	group ashlar.PGID
+	// ctx ends when the masters give the group to the disk again.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// retire deletes the replica as soon as it is no longer needed.
+func (r *replaced) retire() error {
+	l, store := r.l, r.d.store
+	for pause := (backoff.Backoff{Min: retryMin, Max: offerEvery}); r.ctx.Err() == nil && r.d.failed() == nil; pause.Wait(r.ctx, l.s.clk) {
+		err := r.offer()
+		if err == nil {
+			l.s.log.Info("deleting the data of a placement group that is no longer assigned to this disk", "group", r.group, "disk", r.d.path)
+			return store.DeleteGroup(r.group)
+		}
+		if rec, _ := store.Group(r.group); rec.Adopted != 0 {
+			l.s.log.Info("keeping a replaced replica as a source of repairs", "group", r.group, "disk", r.d.path, "reason", err)
+			rec.Adopted = 0
+			if err := store.SetGroup(rec); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// offer returns nil if the replica may be deleted.
+func (r *replaced) offer() error {
+	s := r.l.s
+	if totals, known := r.d.store.Totals(r.group); known && totals.Chunks == 0 {
+		return nil
+	}
+	var rep wire.GroupsReply
+	if err := s.cfg.Leader.Call(r.ctx, &wire.GetGroups{Groups: []ashlar.PGID{r.group}}, &rep); err != nil || len(rep.Groups) == 0 {
+		return err
+	}
+	g := &rep.Groups[0]
+	if g.Primary() < 0 {
+		return errors.New("the placement group has no primary")
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, memberPatience)
+	defer cancel()
+	err := s.cfg.RPC.Call(ctx, g.Members[g.Primary()].Addr, &wire.OfferReplica{Disk: r.d.number(), Group: r.group, Addr: s.cfg.Addr}, nil)
+	if errors.Is(err, ashlar.Unsupported) { // a primary before 0.12.0 cannot use it
+		return nil
+	}
+	return err
+}
+
+// handleOfferReplica repairs the unresolved blocks of a group from a replaced replica.
+func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.Message, error) {
+	m := req.Msg.(*wire.OfferReplica)
+	l, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	refuse := func(reason string) (wire.Message, error) {
+		return nil, ashlar.E("release replica", ashlar.Busy, fmt.Sprintf("pg %d", m.Group), errors.New(reason))
+	}
+	t := l.primary(m.Group)
+	if t == nil || t.ready(t.epoch()) != nil {
+		return refuse("the node is not the serving primary of the placement group")
+	}
+	e := t.epoch()
+	ctx, r := t.job(t.d.number(), e), t.repairer(e)
+	r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: m.Disk, Addr: m.Addr}, Replaced: true})
+	r.Needed, r.Patient = m.Disk, false
+	for _, c := range t.d.store.Unresolved().In(t.group) {
+		k := t.key(c.ChunkKey)
+		if err := unlessDamage(t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case r.Unproven > 0:
+		return refuse("the replica has a version of blocks that are lost on the other replicas")
+	case len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0:
+		return refuse("the placement group has not regained its redundancy") // copying may still find damage
+	}
+	return nil, t.still(e)
+}
+
+// lastMembership returns the record with which a replica joins its group. A replaced replica counts as
+// new, because an accepted loss may have taken the group back to an earlier state since.
+func lastMembership(store *chunkstore.Disk, g ashlar.PGID) chunkstore.GroupRecord {
+	rec, _ := store.Group(g)
+	if rec.Adopted == 0 {
+		rec.LastInSync = 0
+	}
+	return rec
+}

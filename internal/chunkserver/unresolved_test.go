@@ -1,0 +1,200 @@
+package chunkserver
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const testDataOff = 64 << 10
+
+// damagedTestbed returns a group whose replicas have 64 KiB of synced data in chunk 0 of layer 5.
+func damagedTestbed(t *testing.T, nodes int, members ...int) (*testbed, []byte) {
+	c := newTestbedWith(t, nodes, func(n *node) { n.patience = time.Millisecond })
+	c.makeGroup(1, members...)
+	want := make([]byte, 64<<10)
+	rand.NewChaCha8([32]byte{}).Read(want)
+	c.mustWrite(1, 5, 0, 0, want)
+	c.mustSync(5)
+	return c, want
+}
+
+func (c *testbed) leave(i int) {
+	c.nodes[i].stop()
+	c.dead(i)
+}
+
+func (c *testbed) rejoin(i, inSync int) {
+	c.nodes[i].start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == inSync })
+}
+
+func (c *testbed) wantUnreadable(layer ashlar.LayerID, block uint32) {
+	c.tb.Helper()
+	if _, err := c.read(1, layer, 0, block*4096, 4096); ashlar.KindOf(err) != ashlar.Corrupt {
+		c.tb.Fatalf("read of block %d: %v, want damage", block, err)
+	}
+}
+
+// wantStored waits until nodes have the content of chunk 0, without a read by a client.
+func (c *testbed) wantStored(layer ashlar.LayerID, want []byte, nodes ...int) {
+	c.tb.Helper()
+	for _, i := range nodes {
+		c.eventually(c.nodes[i].name+" has the data", func() bool {
+			store := c.nodes[i].cs.disks[0].store
+			got, err := chunkstoretest.Read(store, chunkstore.Key{Group: 1, Layer: layer}, 0, uint32(len(want)))
+			return err == nil && bytes.Equal(got, want) && store.Unresolved().Count(1) == 0
+		})
+	}
+}
+
+// I-15
+func TestAnOlderBlockWithTheSameCRCIsNoSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		selfChecked := func(seed byte) []byte {
+			p := pattern(4092, seed)
+			return binary.LittleEndian.AppendUint32(p, checksum.Of(p))
+		}
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.mustWrite(1, 5, 0, 0, slices.Concat(selfChecked(1), selfChecked(2)))
+		c.leave(1)
+		c.mustWrite(1, 5, 0, 0, selfChecked(3))
+		c.nodes[0].spoil(0, 1)
+		c.rejoin(1, 2)
+		for i := range c.nodes {
+			c.first(1, i)
+			c.wantUnreadable(5, 0)
+			c.mustRead(1, 5, 0, 4096, selfChecked(2))
+		}
+	})
+}
+
+// I-16
+func TestAReplacedReplicaRepairsItsSuccessorBeforeItIsDeleted(t *testing.T) {
+	for name, damage := range map[string]func(*testing.T, *node){
+		"bad sector":    func(_ *testing.T, n *node) { n.spoil(3) },
+		"vanished file": func(t *testing.T, n *node) { n.unlink(t) },
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 3, 0, 1)
+			c.leader.describesLayers.Store(true)
+			c.leave(1)
+			damage(t, c.nodes[0])
+			c.change(1, func(g *ashlar.Group) {
+				g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
+			})
+			c.eventually("rebuilt", func() bool { return c.inSync(1) == 2 })
+			c.leave(0)
+			c.nodes[2].stop()
+			c.nodes[2].start()
+			c.nodes[1].start()
+			c.wantStored(5, want, 2)
+			c.rejoin(0, 2)
+			c.wantStored(5, want, 0)
+			c.eventually("deleted", func() bool { return c.nodes[1].cs.disks[0].store.Chunks() == 0 })
+		})
+	}
+}
+
+// I-16, I-17
+func TestATruncationInADamagedBlockEnds(t *testing.T) {
+	for _, layer := range []ashlar.LayerID{5, 10} {
+		for victim, name := range []string{"primary", "member", "last replica"} {
+			runInBubble(t, fmt.Sprintf("%s, layer %d", name, layer), func(t *testing.T) {
+				c, want := damagedTestbed(t, 2, 0, 1)
+				if layer != 5 {
+					c.freeze(5, 10, 11)
+				}
+				if victim == 2 {
+					c.leave(1)
+				}
+				c.nodes[victim%2].spoil(3)
+				const length = 3*4096 + 100
+				c.cutBy(0, &wire.Cut{Group: 1, Layer: layer, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: length}}})
+				if clear(want[length:]); victim == 2 {
+					c.rejoin(1, 2)
+				}
+				c.wantStored(layer, want, 0, 1)
+			})
+		}
+	}
+}
+
+// I-15, I-16
+func TestDamageInAMarkedExtentWaitsForTheOtherReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		c.nodes[0].spoil(3)
+		for _, n := range c.nodes {
+			n.kill()
+			n.boot = "boot 2"
+		}
+		c.dead(1)
+		c.nodes[0].start()
+		c.wantUnreadable(5, 3)
+		c.mustRead(1, 5, 0, 0, want[:3*4096])
+		c.rejoin(1, 2)
+		c.wantStored(5, want, 0, 1)
+	})
+}
+
+// I-16
+func TestAReturningReplicaSuppliesABlockThatAMergeHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.freeze(5, 10, 11)
+		c.remove(11)
+		c.merge(5, 10)
+		c.nodes[0].spoil(3)
+		c.rejoin(1, 2)
+		c.wantStored(10, want, 0, 1)
+	})
+}
+
+// I-16
+func TestTheRecordOfOneReplicaIdentifiesTheBytesOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.nodes[0].close(t)
+		c.nodes[0].overwrite(t, 1152, pattern(128, 9))
+		c.nodes[1].overwrite(t, testDataOff, pattern(sectorBytes, 9))
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// I-16, I-17
+func TestAChunkWithoutAnyHeaderIsStillUsable(t *testing.T) {
+	for _, how := range []string{"read", "write", "read after a merge"} {
+		runInBubble(t, how, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			layer := ashlar.LayerID(5)
+			if how == "read after a merge" {
+				c.freeze(5, 10, 11)
+				c.remove(11)
+				c.merge(5, 10)
+				layer = 10
+			}
+			for _, n := range c.nodes {
+				n.damageHeader(t)
+			}
+			if c.leader.describesLayers.Store(how != "write"); how == "write" {
+				c.mustWrite(1, 5, 0, 0, want[:4096])
+			}
+			c.mustRead(1, layer, 0, 0, want)
+			c.wantStored(layer, want, 0, 1)
+		})
+	}
+}

@@ -1,0 +1,227 @@
+package wire
+
+import "github.com/ashlarfs/ashlar"
+
+// The messages of repair, since 0.12.0. See docs/internals/protocol/repair.md.
+const (
+	kindReadBlocks      Kind = 1100
+	kindBlocks          Kind = 1101
+	kindStoreBlocks     Kind = 1102
+	kindFindMovedBlocks Kind = 1103
+	kindOfferReplica    Kind = 1104
+	kindFindLayerFile   Kind = 1105
+	kindLayerFile       Kind = 1106
+)
+
+var (
+	_ = register[ReadBlocks]()
+	_ = register[Blocks]()
+	_ = register[StoreBlocks]()
+	_ = register[FindMovedBlocks]()
+	_ = register[OfferReplica]()
+	_ = register[FindLayerFile]()
+	_ = register[LayerFile]()
+)
+
+// AwaitedMax is the most disks that the unresolved blocks of a chunk wait for.
+const AwaitedMax = 256
+
+// Fingerprint identifies the content of a block. A CRC-32C alone does not, because all blocks that
+// end with their own CRC-32C have the same one.
+type Fingerprint struct {
+	Sum  uint32 // CRC-32C
+	Hash uint16 // 0 if a release before 0.12.0 wrote the block
+}
+
+// BlockFlags describe a Block.
+type BlockFlags uint16
+
+// The first two flags apply to any block. The others apply to a damaged block.
+const (
+	// BlockSuspect means that a power loss may have undone writes to the block.
+	BlockSuspect BlockFlags = 1 << iota
+	// BlockInFlight means that a write to the block is not known to be on all replicas.
+	BlockInFlight
+	// BlockKnown means that the fingerprint is that of the lost content.
+	BlockKnown
+	// BlockBadRecord means that the record failed its checksum. Nothing is known against the bytes.
+	BlockBadRecord
+	// BlockUnwritten means that the catalog proves that the block was never written.
+	BlockUnwritten
+	// BlockTorn means that a power loss may have interrupted a write to the block.
+	BlockTorn
+	// BlockInterrupted means that a process began to write the block and did not finish.
+	BlockInterrupted
+	// BlockFresh means that such a write was the first one over a lower layer.
+	BlockFresh
+	// BlockRecorded means that the block is stored as unresolved. Its bytes may be another replica's.
+	BlockRecorded
+)
+
+// Block is all that one replica has of a block.
+type Block struct {
+	State byte // chunkstore.State; Lost for every kind of damage
+	Flags BlockFlags
+	Fingerprint
+	// Since is an epoch after which a damaged block has not changed, or 0 if none is known.
+	Since ashlar.Epoch
+	// Keep is the length to which a damaged block was truncated after it got its fingerprint, or 0.
+	Keep uint16
+	// Data has the stored bytes, also of a damaged block. It is empty if there are none.
+	Data []byte
+}
+
+// Is reports whether the block has any of the flags.
+func (b *Block) Is(f BlockFlags) bool { return b.Flags&f != 0 }
+
+func codeBlock(c *Codec, b *Block) {
+	U8(c, &b.State)
+	U16(c, &b.Flags)
+	U32(c, &b.Sum)
+	U16(c, &b.Hash)
+	U64(c, &b.Since)
+	U16(c, &b.Keep)
+	Blob(c, &b.Data, ashlar.BlockSize)
+}
+
+// ReadBlocks asks a replica for whole blocks of a chunk, whatever their condition. Epoch is 0 for a
+// replica that has been replaced. Answer: Blocks.
+type ReadBlocks struct {
+	Disk     ashlar.DiskID
+	Group    ashlar.PGID
+	Epoch    ashlar.Epoch
+	Chunk    ChunkKey
+	Off, Len uint32
+}
+
+// Kind implements Message.
+func (*ReadBlocks) Kind() Kind { return kindReadBlocks }
+
+// Fields implements Message.
+func (m *ReadBlocks) Fields(c *Codec) {
+	U32(c, &m.Disk)
+	U32(c, &m.Group)
+	U64(c, &m.Epoch)
+	CodeChunkKey(c, &m.Chunk)
+	U32(c, &m.Off)
+	U32(c, &m.Len)
+}
+
+// Blocks is a range of a chunk on one replica.
+type Blocks struct {
+	ChunkSize uint32 // 0 if the chunk does not exist, or its header is damaged
+	Origin
+	LastInSync ashlar.Epoch // of the replica
+	Off, End   uint32       // as in Copy
+	List       []Block
+	// Awaited are the absent disks that may have the chunk's unresolved blocks.
+	Awaited []ashlar.DiskID
+}
+
+// Kind implements Message.
+func (*Blocks) Kind() Kind { return kindBlocks }
+
+// Fields implements Message.
+func (m *Blocks) Fields(c *Codec) {
+	U32(c, &m.ChunkSize)
+	m.Origin.fields(c)
+	U64(c, &m.LastInSync)
+	U32(c, &m.Off)
+	U32(c, &m.End)
+	List(c, &m.List, SumsMax, codeBlock)
+	U32s(c, &m.Awaited, AwaitedMax)
+}
+
+// StoreBlocks is a Copy that also carries what is known of unresolved blocks. Answer: Empty.
+type StoreBlocks struct {
+	Attempt
+	Chunk ChunkKey
+	Done  uint32 // as in Copy
+	// Moved says that the blocks come from another layer.
+	Moved  bool
+	Blocks Blocks
+}
+
+// Kind implements Message.
+func (*StoreBlocks) Kind() Kind { return kindStoreBlocks }
+
+// Fields implements Message.
+func (m *StoreBlocks) Fields(c *Codec) {
+	m.Attempt.fields(c)
+	CodeChunkKey(c, &m.Chunk)
+	U32(c, &m.Done)
+	Bool(c, &m.Moved)
+	m.Blocks.Fields(c)
+}
+
+// FindMovedBlocks asks a replica for other layers in which a block of a range has the given CRC-32C.
+// The replica searches the chunk's stack and Layers. Answer: ChunkKeysReply.
+type FindMovedBlocks struct {
+	ReadBlocks
+	Sums   []uint32 // one for each block
+	Layers []ashlar.LayerID
+}
+
+// Kind implements Message.
+func (*FindMovedBlocks) Kind() Kind { return kindFindMovedBlocks }
+
+// Fields implements Message.
+func (m *FindMovedBlocks) Fields(c *Codec) {
+	m.ReadBlocks.Fields(c)
+	U32s(c, &m.Sums, SumsMax)
+	U64s(c, &m.Layers, GensMax)
+}
+
+// OfferReplica offers a replaced replica to the group's primary as a source of repairs. Answer: Empty
+// if the replica may be deleted.
+type OfferReplica struct {
+	Disk  ashlar.DiskID
+	Group ashlar.PGID
+	Addr  string // of the sender
+}
+
+// Kind implements Message.
+func (*OfferReplica) Kind() Kind { return kindOfferReplica }
+
+// Fields implements Message.
+func (m *OfferReplica) Fields(c *Codec) {
+	U32(c, &m.Disk)
+	U32(c, &m.Group)
+	Text(c, &m.Addr, textMax)
+}
+
+// FindLayerFile asks the leader for the header of a chunk that no replica can read. Answer: LayerFile.
+type FindLayerFile struct {
+	Layer  ashlar.LayerID
+	Chunk  uint32
+	Cursor []byte // from the last answer
+}
+
+const layerCursorMax = 4096
+
+// Kind implements Message.
+func (*FindLayerFile) Kind() Kind { return kindFindLayerFile }
+
+// Fields implements Message.
+func (m *FindLayerFile) Fields(c *Codec) {
+	U64(c, &m.Layer)
+	U32(c, &m.Chunk)
+	Blob(c, &m.Cursor, layerCursorMax)
+}
+
+// LayerFile describes a file that uses a layer.
+type LayerFile struct {
+	ChunkSize uint32 // 0 if none was found
+	Origin
+	Cursor []byte // empty if the search has ended
+}
+
+// Kind implements Message.
+func (*LayerFile) Kind() Kind { return kindLayerFile }
+
+// Fields implements Message.
+func (m *LayerFile) Fields(c *Codec) {
+	U32(c, &m.ChunkSize)
+	m.Origin.fields(c)
+	Blob(c, &m.Cursor, layerCursorMax)
+}
