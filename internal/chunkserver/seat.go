@@ -311,6 +311,7 @@ func (t *seat) record(e ashlar.Epoch) {
 		t.d.store.ForgetDeletions(t.group, e-1)
 	}
 	t.step(nil, func(g *replication.Group) { g.Recorded(e) })
+	t.repairs.poll()
 }
 
 // close ends the seat: writes fail with err once the disk is quiet.
