@@ -10,14 +10,19 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// The examples need a cluster, so they have no output for go test to check. This test runs them.
-func TestExamplesRunOnACluster(t *testing.T) {
+func startCluster(t *testing.T) *harness.Fixture {
 	f := harness.NewFixture(t)
 	if f.Binary == "" {
 		f.Binary = filepath.Join(f.Dir, "ashlar")
 		f.Check(harness.Build(f.Ctx, "cmd/ashlar", f.Binary))
 	}
 	f.Up()
+	return f
+}
+
+// The examples need a cluster, so they have no output for go test to check. This test runs them.
+func TestExamplesRunOnACluster(t *testing.T) {
+	f := startCluster(t)
 	t.Setenv("ASHLAR_CLUSTER", f.ClientFile())
 
 	ExampleDial()

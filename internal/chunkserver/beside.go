@@ -6,7 +6,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -118,6 +120,17 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 	if slot == nil {
 		return rep, nil
 	}
+	if e, _ := t.d.store.Stacked(t.group, m.Layer); e.Parent != 0 {
+		writes := span(m.Layer, m.Chunk, 0, ashlar.ChunkSizeMax, true) // those that have started do not revoke the file
+		if err := t.lock(ctx, m.Epoch, writes); err != nil {
+			return nil, err
+		}
+		defer t.unlock(writes)
+		var allowed bool
+		if t.step(nil, func(*replication.Group) { allowed = t.lowerReads.allow(m.Layer, s.clk.Now()) }); !allowed {
+			return rep, nil
+		}
+	}
 	rep.Slot, rep.Files = slot.Index(), slot.Files() // before it is looked for: it may change meanwhile
 	if err := t.gateRead(&m.Address); err != nil {
 		return nil, err
@@ -147,10 +160,45 @@ func (t *seat) tellBeside() {
 		return
 	}
 	still, changes := t.sm.Still()
+	changes += t.lowerReads.revocations
 	t.beside.Set(still, changes != t.changes)
 	t.changes = changes
 	if t.sm.Phase() == replication.Closed {
 		t.d.beside.give(t.beside)
 		t.beside = nil
+	}
+}
+
+const (
+	lowerReadsMax = 1024
+	// lowerReadsPause is how long a stacked layer has no direct reads after a write has revoked them.
+	lowerReadsPause = time.Minute
+)
+
+// lowerReads lists the stacked layers with direct reads. Their clients may have the file of a lower
+// layer, so the next write revokes the group's files. seat.mu guards it.
+type lowerReads struct {
+	pausedUntil map[ashlar.LayerID]clock.Time // 0 while clients may have files
+	revocations uint64
+}
+
+// allow reports whether a layer may be read directly, and lists it.
+func (r *lowerReads) allow(l ashlar.LayerID, now clock.Time) bool {
+	if until := r.pausedUntil[l]; until != 0 && now.Before(until) {
+		return false
+	}
+	if len(r.pausedUntil) == lowerReadsMax {
+		r.pausedUntil, r.revocations = nil, r.revocations+1
+	}
+	if r.pausedUntil == nil {
+		r.pausedUntil = map[ashlar.LayerID]clock.Time{}
+	}
+	r.pausedUntil[l] = 0
+	return true
+}
+
+func (r *lowerReads) beforeWrite(l ashlar.LayerID, clk clock.Clock) {
+	if until, ok := r.pausedUntil[l]; ok && until == 0 {
+		r.pausedUntil[l], r.revocations = clk.Now().Add(lowerReadsPause), r.revocations+1
 	}
 }

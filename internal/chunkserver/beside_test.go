@@ -128,6 +128,26 @@ func TestWhoReadsBesideThePrimaryReadsWhatItWouldAnswer(t *testing.T) {
 	}
 }
 
+func TestAWriteRevokesADirectReadOfALowerLayer(t *testing.T) {
+	t.Parallel()
+	c := onFiles(t, 1, func(*node) {})
+	c.makeGroup(1, 0)
+	c.mustWrite(1, 4, 0, 0, pattern(4096, 1))
+	c.freeze(4, 5)
+	x, err := c.visit(t, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.wants(t, pattern(4096, 1))
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+	if x.read() != nil {
+		t.Error("a direct read has returned overwritten data")
+	}
+	if c.nodes[0].cs.disks[0].store.Beside(chunkstore.Key{Group: 1, Layer: 5}, new(wire.FilesBeside)) {
+		t.Error("one file is offered for a chunk that is in two layers")
+	}
+}
+
 func TestNothingIsReadBesideAPrimaryThatMayNotAnswer(t *testing.T) {
 	t.Parallel()
 	for _, what := range []string{"the session is fenced", "the lease is over", "there is another epoch", "the disk is lost", "the node has stopped"} {

@@ -229,6 +229,9 @@ func (c *catchup) all() error {
 		return err
 	}
 	t.l.estimates.sentAll(seatKey{c.member, t.group}, t.l.s.clk.Now())
+	if err := c.sendHidden(differing); err != nil {
+		return err
+	}
 	if err := c.dropDeleted(differing); err != nil {
 		return err
 	}

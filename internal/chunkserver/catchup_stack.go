@@ -2,6 +2,8 @@ package chunkserver
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"iter"
 	"math"
 	"slices"
@@ -9,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -123,6 +126,33 @@ func (c *catchup) sendStacks(stacks []wire.Stacked) error {
 		}
 	}
 	return nil
+}
+
+// sendHidden repeats the wire.StepUnhide that the member may have missed. The member must have removed
+// the trimmed chunks by now.
+func (c *catchup) sendHidden(ranges []wire.LayerRange) error {
+	var stacks []wire.Stacked
+	for rec := range c.t.layerRecords(ranges...) {
+		// A record that is read after the freeze includes all truncations.
+		if store := c.t.d.store; rec.Stack.Parent != 0 && (rec.Gen == wire.GenerationMerged || store.HasOver(c.t.group, rec.Layer)) {
+			e, _ := store.Stacked(c.t.group, rec.Layer)
+			stacks = append(stacks, e)
+		}
+	}
+	for page := range slices.Chunk(stacks, wire.GensMax) {
+		// No layer is merged down while a node of an older release can answer.
+		if err := c.call(&wire.SetHidden{Attempt: c.attempt(), Stacks: page}, nil); err != nil && !errors.Is(err, ashlar.Unsupported) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Server) handleSetHidden(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.SetHidden)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		return nil, t.inPass(m.Epoch, m.Pass, func() error { return t.d.store.SetHidden(t.group, m.Stacks) })
+	})
 }
 
 // dropDeleted has the member delete its records of the layers in ranges that were deleted without it.

@@ -54,7 +54,7 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 func (t *seat) deleteLayers(layers []ashlar.LayerID) error {
 	err := t.d.store.DeleteLayers(t.group, layers, removalTime)
 	for _, l := range layers {
-		t.taken.Delete(l)
+		t.merger.taken.Delete(l)
 		if err != nil {
 			t.unfinished.Store(l, partialRemoval{gen: math.MaxUint64})
 		} else {

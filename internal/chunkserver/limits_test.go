@@ -49,7 +49,7 @@ func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
 			c.merge(l, l+10)
 		}
 		c.mustRead(1, 60, 0, 0, data)
-		if n := c.nodes[0].cs.life.Load().primary(1).expireTombstones(); n != 1 {
+		if n := c.nodes[0].cs.life.Load().primary(1).merger.expireTombstones(); n != 1 {
 			t.Errorf("%d merged layers are remembered", n)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,68 +17,153 @@ import (
 )
 
 const (
-	// mergeUnit is how much of a chunk is filled at a time: writes to it wait
-	// meanwhile.
-	mergeUnit = 1 << 20
-	// takeMax is the most chunks that change their layer in one step. The clients of all layers
-	// in which they show wait meanwhile, so steps that take longer than takeTime get fewer chunks.
+	// takeMax is the most chunks in one step of a merge. The clients of all layers in which they
+	// show wait meanwhile, so steps that take longer than takeTime get fewer chunks.
 	takeMax  = 8
 	takeTime = 250 * time.Millisecond
-	// mergeTime is how long one request of the masters is worked on: then it is
-	// answered how far that came.
+	// mergeTime is how long the primary works on one request of the leader.
 	mergeTime = time.Second
 )
 
-// handleMerge makes some steps of the merge of a frozen layer into the only one
-// over it. Each is made on every member by itself, so that it does not matter
-// what one of them did in an earlier epoch; if one fails the masters begin anew.
-func (s *Server) handleMerge(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Merge)
-	merge := func(t *seat) error { return t.merge(m) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, merge, func(ctx context.Context, t *seat) (wire.Message, error) {
-		return t.mergeSome(ctx, m)
+// merger has the state and the operations that a replica's upward and downward merges share.
+// See docs/internals/protocol/layers.md.
+type merger struct {
+	t        *seat
+	stepSize takeSize
+	taken    sync.Map // the chunk indexes of the last step of an upward merge, by its upper layer
+}
+
+func (s *Server) handleMeasureLayer(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.MeasureLayer)
+	return s.follow(ctx, order{0, m.Group, m.Epoch, m.Term}, nil, func(_ context.Context, t *seat) (wire.Message, error) {
+		return chunkstore.MeasureLayer(t.d.store, m.Group, m.Layer, m.Limit)
 	})
 }
 
-// mergeSome has every member make steps of a merge, for a while.
-func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, error) {
-	s := t.l.s
-	if len(t.others(m.Epoch, ashlar.Syncing)) > 0 {
-		// A catch-up looks for chunks in the order of layers, and would miss one that
-		// goes from a layer before it to one behind it.
-		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("cannot merge snapshot data while a replica of the placement group is being resynchronized"))
+// admit fails if a merge must wait. removed is the layer that gets a tombstone, or 0.
+func (g *merger) admit(e ashlar.Epoch, removed ashlar.LayerID) error {
+	t := g.t
+	if len(t.others(e, ashlar.Syncing)) > 0 { // a resynchronization would miss data that moves behind its cursor
+		return ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("cannot merge snapshot data while a replica of the placement group is being resynchronized"))
 	}
-	if t.expireTombstones() >= s.cfg.Limits.TombstonesMax {
-		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges of snapshot data; the"+
+	if removed != 0 && g.expireTombstones() >= t.l.s.cfg.Limits.TombstonesMax && t.d.store.Generation(t.group, removed) != wire.GenerationMerged {
+		return ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges of snapshot data; the"+
 			" request will be retried later"))
 	}
-	if err := t.mergesAway(ctx, m); err != nil {
-		return nil, err
-	}
-	at := wire.MergeReply{Chunk: m.Chunk, Off: m.Off}
-	defer t.merging(m.Epoch, &at)()
-	for began := s.clk.Now(); s.clk.Now().Sub(began) < mergeTime; {
-		if err := t.repairBeforeMerge(ctx, m, &at); err != nil {
-			return nil, err
-		}
-		stepBegan := s.clk.Now()
-		step, err := t.advanceMerge(ctx, m, &at)
-		t.takeSize.adapt(s.clk.Now().Sub(stepBegan))
-		if err == nil && t.gateHole(m.Into) != nil {
-			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("cannot merge snapshot data, because the destination layer (the newer copy-on-write data)"+
-				" was deleted or is itself being merged"))
+	return nil
+}
+
+// repeat calls step, which advances at, for about mergeTime. It obeys the repair bandwidth.
+func (g *merger) repeat(ctx context.Context, at *wire.MergeReply, step func() (copied uint64, err error)) (wire.Message, error) {
+	t, clk := g.t, g.t.l.s.clk
+	for began := clk.Now(); !at.Done && clk.Now().Sub(began) < mergeTime; {
+		copied, err := step()
+		if err == nil && !at.Done {
+			err = t.d.spend(ctx, t.pool(), int(copied))
 		}
 		if err != nil {
 			return nil, err
 		}
-		if at = step.next; at.Done {
+	}
+	return at, nil
+}
+
+// exclusively calls f while all requests wait that use the two layers of a merge.
+func (g *merger) exclusively(ctx context.Context, e ashlar.Epoch, lower, upper ashlar.LayerID, f func() error) error {
+	t := g.t
+	if err := t.announce(ctx, e); err != nil {
+		return err
+	}
+	var spans []*replication.Span
+	for {
+		over := t.d.store.NearestOver(t.group, upper, spansMax)
+		spans = layerSpans(append(over, lower)...)
+		if err := t.lockAll(ctx, e, spans); err != nil {
+			return err
+		}
+		if slices.Equal(over, t.d.store.NearestOver(t.group, upper, spansMax)) {
 			break
 		}
-		if err := t.d.spend(ctx, t.pool(), int(step.bytes)); err != nil { // and let clients go first
-			return nil, err
+		t.unlockAll(spans) // a freeze has added layers
+	}
+	defer t.unlockAll(spans)
+	if err := g.checkExists(upper); err != nil {
+		return err
+	}
+	began := t.l.s.clk.Now()
+	defer func() { g.stepSize.adapt(t.l.s.clk.Now().Sub(began)) }()
+	return f()
+}
+
+// despiteDamage makes a step on this replica. Each attempt that fails records the unresolved blocks of
+// one chunk, which the next attempt moves with the others (I-17).
+func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
+	t := g.t
+	ctx, unresolved := t.job(t.d.number(), e), t.d.store.Unresolved()
+	for range 2*takeMax + 1 {
+		var delay *chunkstore.MoveDelayed
+		if err = t.withRepair(ctx, e, step); errors.As(err, &delay) && len(delay.Awaited) > 0 {
+			removed, _ := t.l.removedDisks(ctx, delay.Awaited) // the leader repeats the merge
+			return cmp.Or(unresolved.Asked(delay.Key, removed), err)
+		}
+		if delay != nil || ashlar.KindOf(err) != ashlar.Corrupt {
+			break
 		}
 	}
-	return &at, nil
+	return err
+}
+
+// mayDiffer reports whether an interrupted merge explains differences between the replicas of a layer.
+func (g *merger) mayDiffer(l ashlar.LayerID) bool {
+	store := g.t.d.store
+	return len(store.NearestOver(g.t.group, l, 2)) == 2 || store.Generation(g.t.group, l) == wire.GenerationMerged
+}
+
+// checkExists fails if a layer was deleted in this epoch. A late request must not recreate it.
+func (g *merger) checkExists(l ashlar.LayerID) error {
+	if g.t.gateHole(l) != nil {
+		return ashlar.E("merge", ashlar.Stale, g.t.subject(), errors.New("cannot merge snapshot data, because one of the layers was deleted or is part of a later merge"))
+	}
+	return nil
+}
+
+// expireTombstones forgets the merged layers that no client can name any more, and returns how
+// many are left.
+func (g *merger) expireTombstones() int {
+	l := &g.t.l.s.cfg.Limits
+	return g.t.d.store.ExpireTombstones(g.t.group, l.TombstonesKept, l.TombstoneAge)
+}
+
+// commitWrites tells all replicas that the earlier writes are complete. The next primary would otherwise
+// repeat a write that is noted as in flight, although its chunk has moved.
+func (g *merger) commitWrites(ctx context.Context, e ashlar.Epoch) error {
+	t, all := g.t, &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+	if err := t.lock(ctx, e, all); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	n, members := t.sm.Committed(), t.sm.Members()
+	t.mu.Unlock()
+	t.unlock(all)
+	for _, d := range members {
+		m := &wire.ReplicaCommit{Disk: d, Group: t.group, Epoch: e, Committed: n}
+		if err := t.call(t.job(d, e), d, e, m, nil); err != nil {
+			return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
+		}
+	}
+	return nil
+}
+
+// syncLayer syncs a layer on all replicas.
+func (g *merger) syncLayer(e ashlar.Epoch, l ashlar.LayerID) error {
+	t := g.t
+	t.mu.Lock()
+	members := t.sm.Members()
+	t.mu.Unlock()
+	if err := t.syncOnce(e, members, &wire.Address{Group: t.group, Epoch: e, Layer: l}); err != nil {
+		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
+	}
+	return nil
 }
 
 // takeSize is the number of chunks in the next step of a merge. The zero value is takeMax.
@@ -95,307 +181,8 @@ func (s *takeSize) adapt(took time.Duration) {
 	}
 }
 
-// mergeStep is one step of a merge.
-type mergeStep struct {
-	wire.Merge
-	next  wire.MergeReply // where the merge continues
-	bytes uint32          // of data that the step copies
-}
-
-// advanceMerge makes the next step on every member. If a disk is full, it discards the blocks of the
-// lower chunk that no longer show, and continues by filling. A merge therefore needs space for
-// only one unit.
-func (t *seat) advanceMerge(ctx context.Context, m *wire.Merge, at *wire.MergeReply) (*mergeStep, error) {
-	step, err := t.nextMerge(m, at, true)
-	if err != nil {
-		return nil, err
-	}
-	if err := t.mergeOnAll(ctx, &step.Merge); !errors.Is(err, ashlar.NoSpace) {
-		return step, err
-	}
-	discard := *m
-	discard.Step, discard.Len = wire.MergeTake, wire.MergeSynced
-	discard.Chunk, discard.Until, discard.Off = at.Chunk, at.Chunk, at.Off
-	if err := t.mergeOnAll(ctx, &discard); err != nil {
-		return nil, err
-	}
-	if step, err = t.nextMerge(m, at, false); err != nil {
-		return nil, err
-	}
-	return step, t.mergeOnAll(ctx, &step.Merge)
-}
-
-// expireTombstones forgets the merged layers that no client can name any more, and returns how
-// many are left.
-func (t *seat) expireTombstones() int {
-	l := &t.l.s.cfg.Limits
-	return t.d.store.ExpireTombstones(t.group, l.TombstonesKept, l.TombstoneAge)
-}
-
-// mergesAway sees to it that nothing is merged into a layer any more which is merged itself, and
-// so as good as deleted: a request that nobody waits for any more may have a step under way, and
-// would go on. What that brought after the chunks were looked through would go with the layer.
-func (t *seat) mergesAway(ctx context.Context, m *wire.Merge) error {
-	if t.gateHole(m.Layer) != nil {
-		return nil
-	}
-	if err := t.settled(ctx, m.Epoch); err != nil {
-		return err
-	}
-	spans := layerSpans(m.Layer)
-	if err := t.lockAll(ctx, m.Epoch, spans); err != nil {
-		return err
-	}
-	defer t.unlockAll(spans)
-	t.noteDeleted([]ashlar.LayerID{m.Layer})
-	return nil
-}
-
-// settled has every member know that all have the writes that were begun before. What one of them
-// still noted as in flight would be made equal by the next primary: if that had merged the chunk
-// already, by removing it where it was not merged yet.
-func (t *seat) settled(ctx context.Context, e ashlar.Epoch) error {
-	all := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := t.lock(ctx, e, all); err != nil {
-		return err
-	}
-	t.mu.Lock()
-	n, members := t.sm.Committed(), t.sm.Members()
-	t.mu.Unlock()
-	t.unlock(all)
-	for _, d := range members {
-		m := &wire.ReplicaCommit{Disk: d, Group: t.group, Epoch: e, Committed: n}
-		if err := t.call(t.job(d, e), d, e, m, nil); err != nil {
-			return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
-		}
-	}
-	return nil
-}
-
 func (t *seat) pool() uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sm.Config().Pool
-}
-
-// repairBeforeMerge repairs the headers and records of the next chunks of the lower layer. Once
-// one member has renamed such a chunk, the other could not be repaired from it under the old name.
-func (t *seat) repairBeforeMerge(ctx context.Context, m *wire.Merge, at *wire.MergeReply) error {
-	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, takeMax)
-	upper, _ := t.d.store.Stacked(m.Group, m.Into)
-	list = slices.DeleteFunc(list, func(i uint32) bool { return i >= upper.Hidden }) // those are only removed
-	if err != nil || len(list) == 0 || at.Off > 0 {
-		return err
-	}
-	keys := make([]wire.ChunkKey, len(list))
-	for i, index := range list {
-		keys[i] = wire.ChunkKey{Layer: m.Layer, Index: index}
-	}
-	damaged := make([]bool, len(keys))
-	for _, d := range t.peers(m.Epoch) {
-		var rep wire.ChunkDigestsReply
-		// The step itself reports a member that does not answer. An older release has no digests.
-		if t.call(ctx, d, m.Epoch, &wire.ChunkDigests{Disk: d, Group: t.group, Epoch: m.Epoch, Chunks: keys}, &rep) != nil {
-			continue
-		}
-		for i := range min(len(keys), len(rep.Digests)) {
-			damaged[i] = damaged[i] || rep.Digests[i].Damaged
-		}
-	}
-	for i, ck := range keys {
-		k := t.key(ck)
-		if info, _, _ := t.d.store.Info(k); info.Damaged || damaged[i] {
-			_, _ = t.repairChunk(t.job(t.d.number(), m.Epoch), k, m.Epoch) // the next lines check the result
-		}
-		if info, _, err := t.d.store.Info(k); err != nil || info.Damaged {
-			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errors.New("no replica has an intact header")))
-		}
-	}
-	return nil
-}
-
-// nextMerge chooses the step at a position, by the chunks on this disk. Chunks that only the lower
-// layer has are taken together, up to the next chunk that both layers have.
-func (t *seat) nextMerge(m *wire.Merge, at *wire.MergeReply, mayFold bool) (*mergeStep, error) {
-	s := &mergeStep{Merge: *m}
-	s.Step, s.Chunk, s.Until, s.Off, s.Len = wire.MergeTake, at.Chunk, wire.HiddenNone, 0, 0
-	n := t.takeSize.chunks()
-	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, n)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case at.Chunk == wire.HiddenNone: // all members have everything, so that it does not matter which have ended it
-		s.Step = wire.MergeEnd
-	case len(list) == n:
-		s.Until = list[n-1] + 1
-	}
-	for _, i := range list {
-		_, both, err := t.d.store.Info(chunkstore.Key{Group: m.Group, Layer: m.Into, Index: i})
-		if err != nil {
-			return nil, err
-		}
-		if both && i == at.Chunk {
-			return s, t.planOverlap(s, at.Off, mayFold)
-		}
-		if both { // those before it first: a member may have some that are not here any more
-			s.Until = i
-			break
-		}
-	}
-	s.next = wire.MergeReply{Chunk: s.Until, Done: s.Step == wire.MergeEnd}
-	return s, nil
-}
-
-// planOverlap completes a step for a chunk that both layers have, and that is filled up to off. A
-// chunk with few changes is folded in one step. Any other is filled in units, and then taken.
-func (t *seat) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
-	s.Until, s.next = s.Chunk+1, wire.MergeReply{Chunk: s.Chunk + 1}
-	o, err := t.d.store.Overlap(chunkstore.Key{Group: s.Group, Layer: s.Into, Index: s.Chunk})
-	switch {
-	case errors.Is(err, ashlar.Corrupt):
-		return nil // the step repairs the damage, and fills the chunk
-	case err != nil:
-		return err
-	case mayFold && off == 0 && o.Folds():
-		s.Len, s.bytes = wire.MergeSynced, o.Changed
-		return nil
-	}
-	// Ranges that are filled here are not skipped, because another member may lack them.
-	if rest := chunkstore.Clip(o.Lower, off, ashlar.ChunkSizeMax); len(rest) > 0 {
-		last := rest[len(rest)-1]
-		s.Step, s.Off, s.Len = wire.MergeFill, rest[0].Off, min(mergeUnit, last.Off+last.Len-rest[0].Off)
-		s.next, s.bytes = wire.MergeReply{Chunk: s.Chunk, Off: s.Off + s.Len}, overlap(o.Shown, s.Off, s.Len)
-	}
-	return nil
-}
-
-// mergeOnAll makes one step on every member.
-func (t *seat) mergeOnAll(ctx context.Context, m *wire.Merge) error {
-	remote := func(d ashlar.DiskID) wire.Message {
-		c := *m
-		c.Disk = d
-		return &c
-	}
-	local := func() error {
-		return t.withRepair(t.job(t.d.number(), m.Epoch), m.Epoch, func() error { return t.merge(m) })
-	}
-	gone := func() bool { // nothing may be made of a layer that was deleted, or is about to be
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		return t.isDeleted(m.Into)
-	}
-	if m.Step == wire.MergeFill { // what is read stays the same
-		span := &replication.Span{Layer: m.Into, Chunk: m.Chunk, Off: m.Off, End: m.Off + m.Len, Shared: true}
-		return t.onAll(ctx, m.Epoch, []*replication.Span{span}, gone, local, remote)
-	}
-	if m.Len == wire.MergeSynced || m.Step == wire.MergeEnd {
-		// These steps sync the upper layer. Most of that is done here, while clients continue.
-		if err := t.syncUpper(m); err != nil {
-			return err
-		}
-	}
-	// Who reads a layer over these goes through them; a scrub looks at both.
-	for {
-		over, cloned := t.d.store.NearestOver(m.Group, m.Into, spansMax), false
-		done := func() bool {
-			cloned = !slices.Equal(over, t.d.store.NearestOver(m.Group, m.Into, spansMax))
-			return cloned || gone()
-		}
-		var err error
-		if spans := layerSpans(append(over, m.Layer)...); m.Len == wire.MergeSynced {
-			err = t.syncedOnAll(ctx, m, spans, done, local, remote)
-		} else {
-			err = t.onAll(ctx, m.Epoch, spans, done, local, remote)
-		}
-		if err != nil || !cloned {
-			return err
-		}
-	}
-}
-
-// syncedOnAll is onAll for a step with wire.MergeSynced. It syncs the upper layer on all members
-// first. The primary makes the step last: it chooses the steps by its own disk, and would
-// otherwise skip a chunk that a full member could not merge.
-func (t *seat) syncedOnAll(ctx context.Context, m *wire.Merge, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
-	if err := t.announce(ctx, m.Epoch); err != nil {
-		return err
-	}
-	if err := t.lockAll(ctx, m.Epoch, spans); err != nil {
-		return err
-	}
-	defer t.unlockAll(spans)
-	if done() {
-		return t.still(m.Epoch)
-	}
-	if err := t.syncUpper(m); err != nil {
-		return err
-	}
-	if err := t.onMembers(m.Epoch, func() error { return nil }, remote); err != nil {
-		return err
-	}
-	if err := t.guarded(m.Epoch, local); err != nil {
-		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
-	}
-	return t.still(m.Epoch)
-}
-
-// syncUpper syncs the upper layer of a merge on all members.
-func (t *seat) syncUpper(m *wire.Merge) error {
-	t.mu.Lock()
-	members := t.sm.Members()
-	t.mu.Unlock()
-	if err := t.syncOnce(m.Epoch, members, &wire.Address{Group: m.Group, Epoch: m.Epoch, Layer: m.Into}); err != nil {
-		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
-	}
-	return nil
-}
-
-// noteTake is called before a step takes chunks. A step begins only when all members have made the
-// earlier ones, so the chunks of the step before are merged everywhere.
-func (t *seat) noteTake(m *wire.Merge) error {
-	before, _ := t.taken.Load(m.Into)
-	chunks, _ := before.([]uint32)
-	for _, i := range chunks {
-		if i < m.Chunk {
-			t.d.store.MergedEverywhere(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
-		}
-	}
-	chunks, err := t.d.store.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
-	t.taken.Store(m.Into, append(chunks, m.Chunk)) // a fold has already removed the lower chunk
-	return err
-}
-
-// merge makes one step here. Regions get the next epoch, as those of a cut.
-func (t *seat) merge(m *wire.Merge) error {
-	t.scrubs.NoteMerge(m.Layer, m.Into)
-	t.noteOrder(m.Epoch)
-	d := t.d.store
-	origin := &m.Origin
-	if origin.Owner == 0 {
-		origin = nil
-	}
-	k := chunkstore.Key{Group: m.Group, Layer: m.Into, Index: m.Chunk}
-	e, _ := d.Stacked(m.Group, m.Into)
-	switch synced := m.Step == wire.MergeTake && m.Len == wire.MergeSynced; {
-	case e.Parent != m.Layer && m.Step != wire.MergeEnd:
-		return nil // done before
-	case m.Step == wire.MergeFill:
-		return d.Fill(k, m.Off, m.Len, m.Epoch+1)
-	case synced && m.Until == m.Chunk:
-		return d.DiscardCovered(k, m.Off, m.Epoch+1)
-	case synced:
-		if err := d.Fold(k, m.Epoch+1, origin); err != nil {
-			return err
-		}
-	}
-	if err := t.noteTake(m); err != nil {
-		return err
-	}
-	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil || m.Step == wire.MergeTake {
-		return err
-	}
-	t.taken.Delete(m.Into)
-	t.expireTombstones()
-	return d.Unstack(m.Group, m.Layer, m.Into)
 }

@@ -41,7 +41,7 @@ func TestAMergeIsChargedForTheDataThatItCopies(t *testing.T) {
 			want := c.snapshotAndChange(x.before, 0, x.changed)
 			s, charged := c.nodes[0].cs.life.Load().primary(1), 0
 			for at := (wire.MergeReply{}); !at.Done; {
-				step, err := s.advanceMerge(t.Context(), &wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, &at)
+				step, err := upwardMerge{&s.merger}.advance(t.Context(), &wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, &at)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -158,7 +158,7 @@ func TestAWriteIsDurableEverywhereBeforeAnyReplicaDiscardsWhatItCovers(t *testin
 		m := &wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10, Step: wire.MergeTake, Len: wire.MergeSynced}
 		remote := func(d ashlar.DiskID) wire.Message { step := *m; step.Disk = d; return &step }
 		notHere := func() error { return nil }
-		if err := s.syncedOnAll(t.Context(), m, layerSpans(5, 10), func() bool { return false }, notHere, remote); err != nil {
+		if err := (upwardMerge{&s.merger}).syncedOnAll(m, notHere, remote); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.nodes {

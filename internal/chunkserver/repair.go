@@ -49,7 +49,9 @@ func (t *seat) repairer(e ashlar.Epoch) *repair.Repairer {
 func (t *seat) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
 	r := t.repairer(e)
 	err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
-	t.d.differed.Add(r.Differed)
+	if !t.merger.mayDiffer(k.Layer) {
+		t.d.differed.Add(r.Differed)
+	}
 	return r.Counts, err
 }
 

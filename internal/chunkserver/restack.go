@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -15,12 +16,14 @@ import (
 // handleRestoreStacks prepares an outdated replica for taking over its group. The replica has its data
 // in layers that were frozen or merged since. It now records them below the layers that the files use.
 // It needs no registration, because the masters refuse a restored disk until the loss is accepted.
-func (s *Server) handleRestoreStacks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (s *Server) handleRestoreStacks(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.RestoreStacks)
 	w, err := s.workingDisk(m.Disk)
 	if err != nil {
 		return nil, err
 	}
+	s.restacking.Lock()
+	defer s.restacking.Unlock()
 	d, reply := w.store, new(wire.LayerPage)
 	rec, ok := d.Group(m.Group)
 	if !ok {
@@ -28,6 +31,9 @@ func (s *Server) handleRestoreStacks(_ context.Context, r *rpc.Request) (wire.Me
 	}
 	if rec.Config.Epoch > m.Epoch {
 		return nil, ashlar.E("restore layers", ashlar.Conflict, fmt.Sprintf("pg %d", m.Group), errors.New("the group has changed since the plan was made"))
+	}
+	if err := repeatMergesDown(ctx, d, m, rec.Config.Epoch); err != nil {
+		return nil, err
 	}
 	var stacks []wire.Stacked
 	var frozen []wire.ObjectGen
@@ -71,7 +77,7 @@ func unmergedLayers(d *chunkstore.Disk, g ashlar.PGID, a *wire.Ancestry) (layers
 		if err != nil {
 			return nil, err
 		}
-		if _, stacked := d.Stacked(g, id); stacked || len(chunks) > 0 {
+		if _, stacked := d.Stacked(g, id); id < a.Layer && (stacked || len(chunks) > 0) {
 			layers = append(layers, id)
 		}
 	}
@@ -84,4 +90,83 @@ func unmergedLayers(d *chunkstore.Disk, g ashlar.PGID, a *wire.Ancestry) (layers
 	slices.Sort(layers)
 	slices.Reverse(layers)
 	return layers, nil
+}
+
+// repeatMergesDown makes the downward merges that a request names or implies.
+func repeatMergesDown(ctx context.Context, d *chunkstore.Disk, m *wire.RestoreStacks, e ashlar.Epoch) error {
+	targets, seen := map[ashlar.LayerID]ashlar.LayerID{}, map[ashlar.LayerID]bool{}
+	for _, a := range m.Layers {
+		for _, id := range a.Merged {
+			if id > a.Layer {
+				targets[id] = a.Layer
+			}
+		}
+		// A restore of the metadata drops the history. A layer that two others need cannot have moved up.
+		unmerged, err := unmergedLayers(d, m.Group, &a)
+		if err != nil {
+			return err
+		}
+		for _, id := range unmerged {
+			if seen[id] && a.Parent != 0 {
+				targets[id] = a.Parent
+			}
+			seen[id] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(targets)) {
+		if err := repeatMergeDown(ctx, &chunkstore.Merger{Disk: d, Group: m.Group, Lower: targets[id], Upper: id, Epoch: e, LastReplica: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// repeatMergeDown makes a downward merge that an outdated replica has missed. No other replica is left
+// to wait for. After a timeout, the next request continues the merge.
+func repeatMergeDown(ctx context.Context, m *chunkstore.Merger) error {
+	d := m.Disk
+	chunks, err := d.ChunksOf(m.Group, m.Upper, 0, 1)
+	if _, stacked := d.Stacked(m.Group, m.Upper); err != nil || !stacked && len(chunks) == 0 && !d.HasOver(m.Group, m.Upper) {
+		return err
+	}
+	if e, _ := d.Stacked(m.Group, m.Upper); e.Parent > m.Lower && e.Parent < m.Upper { // the history lacks that layer
+		between := *m
+		between.Upper = e.Parent
+		if err := repeatMergeDown(ctx, &between); err != nil {
+			return err
+		}
+	}
+	steps := []func() error{
+		m.Begin,
+		func() error { return m.Trim(0, chunkstore.NoTimeLimit) },
+		m.Unhide,
+		func() error { return moveAllDown(ctx, m) },
+		m.Relink,
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return d.DeleteLayer(m.Group, m.Upper)
+}
+
+func moveAllDown(ctx context.Context, m *chunkstore.Merger) error {
+	for from := wire.LayerOffset(0); from < wire.LayerEnd && ctx.Err() == nil; {
+		to, _, err := m.Plan(from, takeMax, mergeUnit)
+		if err == nil {
+			err = m.Copy(from, to)
+		}
+		if err == nil {
+			err = m.Disk.SyncLayer(m.Group, m.Lower)
+		}
+		if err == nil {
+			err = m.Release(wire.OffsetIn(from.Chunk(), 0), to)
+		}
+		if err != nil {
+			return err
+		}
+		from = to
+	}
+	return ctx.Err()
 }

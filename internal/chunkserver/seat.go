@@ -68,13 +68,13 @@ type seat struct {
 	deletedEpoch ashlar.Epoch
 
 	unfinished sync.Map // partialRemoval by layer
-	taken      sync.Map // the chunk indexes of the last step of a merge, by its upper layer
-	takeSize   takeSize
+	merger     merger
 
 	repairs repairQueue
 
-	beside  *localread.Slot // for processes that read the files themselves; nil until one asked
-	changes uint64          // of the files, that beside tells of
+	beside     *localread.Slot // for processes that read the files themselves; nil until one asked
+	changes    uint64          // of the files, that beside tells of
+	lowerReads lowerReads
 
 	work       sync.WaitGroup // actions being carried out
 	equalising chan struct{}  // one for each range being made equal
@@ -117,6 +117,7 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	}
 	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
 	rec := lastMembership(d.store, k.group)
+	t.merger.t = t
 	t.before, t.lostPower = rec.LastInSync, d.store.Unverified(k.group)
 	for _, m := range rec.Config.Members {
 		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
@@ -145,6 +146,7 @@ func (t *seat) gate(op *replication.Op) error {
 		return ashlar.Stale
 	}
 	t.noteCut(op.Write.Layer, op.Write.Gen)
+	t.lowerReads.beforeWrite(op.Write.Layer, t.l.s.clk)
 	return t.permitted(op.Write)
 }
 

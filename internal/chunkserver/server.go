@@ -155,9 +155,10 @@ type Server struct {
 	// written before power was lost.
 	firstSession atomic.Uint64
 	// term is the latest of a leader that this process has heard of.
-	term   atomic.Uint64
-	synced atomic.Uint64 // bytes sent to syncing members
-	beside besideHost
+	term       atomic.Uint64
+	synced     atomic.Uint64 // bytes sent to syncing members
+	beside     besideHost
+	restacking sync.Mutex // serializes wire.RestoreStacks
 
 	scrub  scrub.Manual
 	events atomic.Uint64 // sent to the event log

@@ -39,8 +39,16 @@ func (c *testbed) asMaster(ctx context.Context, addr string, req, reply wire.Mes
 	return ashlar.NotReady
 }
 
-// merge merges a layer into another, as the masters have it done.
+// merge merges a layer up into another, as the masters have it done.
 func (c *testbed) merge(l, into ashlar.LayerID) {
+	c.tb.Helper()
+	c.runMerge(func(e ashlar.Epoch, at wire.MergeReply) wire.Message {
+		return &wire.Merge{Group: 1, Epoch: e, Layer: l, Into: into, Chunk: at.Chunk, Off: at.Off, Term: 1}
+	})
+	c.remove(l)
+}
+
+func (c *testbed) runMerge(request func(ashlar.Epoch, wire.MergeReply) wire.Message) {
 	c.tb.Helper()
 	var at wire.MergeReply
 	var epoch ashlar.Epoch
@@ -49,14 +57,12 @@ func (c *testbed) merge(l, into ashlar.LayerID) {
 			if g.Epoch != epoch {
 				epoch, at = g.Epoch, wire.MergeReply{}
 			}
-			m := &wire.Merge{Group: 1, Epoch: epoch, Layer: l, Into: into, Chunk: at.Chunk, Off: at.Off, Term: 1}
-			return c.asMaster(ctx, addr, m, &at)
+			return c.asMaster(ctx, addr, request(epoch, at), &at)
 		})
 		if err != nil {
 			c.tb.Fatal(err)
 		}
 	}
-	c.remove(l)
 }
 
 func (c *testbed) remove(layers ...ashlar.LayerID) {
@@ -181,7 +187,7 @@ func TestAMergeEndsWhenAllMembersHaveEverything(t *testing.T) {
 		c.freeze(5, 10, 11)
 		s, at := c.nodes[0].cs.life.Load().all()[0], &wire.MergeReply{}
 		for _, want := range []uint8{wire.MergeTake, wire.MergeEnd} {
-			step, err := s.nextMerge(&wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, at, true)
+			step, err := upwardMerge{&s.merger}.plan(&wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, at, true)
 			if err != nil || step.Step != want || step.next.Done != (want == wire.MergeEnd) {
 				t.Fatalf("step %+v: %v", step, err)
 			}
@@ -255,7 +261,7 @@ func TestAWriteBeforeAMergeIsNotMadeEqualAfterIt(t *testing.T) {
 		c.remove(11)
 		g := c.groupNow(1)
 		m := wire.Merge{Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1, Term: 1}
-		if err := c.nodes[0].cs.life.Load().all()[0].mergesAway(t.Context(), &m); err != nil {
+		if err := (upwardMerge{&c.nodes[0].cs.life.Load().all()[0].merger}).closeLower(t.Context(), &m); err != nil {
 			t.Fatal(err)
 		}
 		m.Disk = g.Members[1].Disk

@@ -28,7 +28,7 @@ const (
 	ChunkPageMax = 2048
 )
 
-// GenerationMerged is the generation of a layer that was merged into the layer over it.
+// GenerationMerged is the generation of a layer that was merged into another, or is being merged down.
 const GenerationMerged = ^ashlar.Generation(0)
 
 // GetNodeContents asks a chunkserver for its disks and their groups. Answer: NodeContents.

@@ -28,14 +28,16 @@ const (
 	CapabilityS3Rights Capability = iota + 1
 	// CapabilityImageWriters covers the record of an image's last writer and unsynced writes.
 	CapabilityImageWriters
+	// CapabilityMergeDown covers downward merges and base layers.
+	CapabilityMergeDown
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityImageWriters
+	LatestCapability = CapabilityMergeDown
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityImageWriters {
+	if c <= CapabilityMergeDown {
 		return "0.12.0"
 	}
 	return "a later release"

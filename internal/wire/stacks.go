@@ -43,7 +43,7 @@ func (m *ListStacks) Fields(c *Codec) {
 type Ancestry struct {
 	Layer  ashlar.LayerID
 	Parent ashlar.LayerID   // the layer below it now, or 0
-	Merged []ashlar.LayerID // the layers between the two, which were merged into Layer
+	Merged []ashlar.LayerID // the layers that were merged up or down into Layer, in ascending order
 }
 
 // RestoreStacks makes an outdated replica record the freezes that it has missed. It is safe to repeat,

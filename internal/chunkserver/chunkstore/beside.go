@@ -11,15 +11,29 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Beside tells by what another process of the machine reads a chunk's file (internal/sys/localread), if
-// that shows all that is to be read of it.
+// Beside describes a chunk's file for a direct read by another process (internal/sys/localread). In a
+// stack, only one layer may have the chunk. A write to k's layer can outdate the file of a lower layer.
 func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
+	if _, stacked := d.under(k); stacked {
+		var found []Key
+		for more := true; more && len(found) < 2; k, more = d.under(k) {
+			if _, ok, err := d.Info(k); err != nil {
+				return false
+			} else if ok {
+				found = append(found, k)
+			}
+		}
+		if len(found) != 1 {
+			return false
+		}
+		k = found[0]
+	}
 	c, err := d.get(k)
 	if err != nil {
 		return false
 	}
 	defer d.handles.release(c)
-	if _, stacked := d.under(k); stacked || c.state.Load() != opened {
+	if c.state.Load() != opened {
 		return false
 	}
 	fd, ok := vfs.Descriptor(c.f)

@@ -132,6 +132,7 @@ func (d *Disk) remove(k Key) error {
 	d.handles.forget(c)
 	d.healed.Add(d.rot.gone(k))
 	d.unsynced.drop(k)
+	d.unreadable.Delete(k)
 	d.ClearSuspect(k)
 	return d.unresolved.remove(k)
 }

@@ -110,6 +110,7 @@ type Disk struct {
 	dirs        dirs
 	handles     handles
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
+	unreadable  sync.Map // by Key, the clock.Time at which a read error first delayed a merge
 	deleting    sync.Map // by ashlar.PGID: groups that DeleteGroup is removing
 	space       space
 	audit       audit

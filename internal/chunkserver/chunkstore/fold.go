@@ -1,6 +1,8 @@
 package chunkstore
 
 import (
+	"cmp"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -54,9 +56,12 @@ func (d *Disk) Overlap(k Key) (*Overlap, error) {
 type blockRecord struct {
 	state State
 	sum   uint32
+	used  uint32 // bytes of the block before the end of the region
 }
 
-func (r *region) block(i int) blockRecord { return blockRecord{r.state(i), r.sums[i]} }
+func (r *region) block(i int) blockRecord {
+	return blockRecord{r.state(i), r.sums[i], min(r.end-min(r.end, uint32(i)*block), block)}
+}
 
 // eachPair calls f for each block of a chunk and the block below it, if both chunks exist.
 func (d *Disk) eachPair(k Key, f func(off uint32, lower, upper blockRecord)) error {
@@ -98,6 +103,9 @@ func (d *Disk) Fold(k Key, epoch ashlar.Epoch, origin *wire.Origin) error {
 func (d *Disk) fold(from, into Key, epoch ashlar.Epoch, origin *wire.Origin) error {
 	o, err := d.Overlap(into)
 	if err != nil || !o.Folds() {
+		return err
+	}
+	if err := cmp.Or(checkMovable(d, from), d.requireFiles([]Key{from})); err != nil {
 		return err
 	}
 	if err := d.space.take(amount{bytes: uint64(o.growth)}, Repair); err != nil {
@@ -207,40 +215,9 @@ func foldedEnd(lower, upper *region) uint32 {
 // must have completed Fill up to that offset. Nobody may use the layer meanwhile.
 func (d *Disk) DiscardCovered(k Key, filled uint32, epoch ashlar.Epoch) error {
 	from, ok := d.under(k)
-	if !ok || d.IsSuspect(k) || d.IsSuspect(from) {
+	if !ok {
 		return nil
 	}
-	var covered []Region
-	err := d.eachPair(k, func(off uint32, lower, upper blockRecord) {
-		if lower.state == Data && (upper.state == Data || upper.state == Zero) && (off < filled || upper != lower) {
-			covered = addRegion(covered, off, block)
-		}
-	})
-	if err != nil || len(covered) == 0 {
-		return err
-	}
-	if err := d.syncOne(k.Group, k.Layer); err != nil {
-		return err
-	}
-	for _, r := range covered {
-		if err := d.discardRange(from, r, epoch); err != nil {
-			return err
-		}
-	}
-	return d.syncOne(from.Group, from.Layer) // some file systems free blocks only at a commit
-}
-
-// discardRange makes whole blocks of a chunk absent.
-func (d *Disk) discardRange(k Key, r Region, epoch ashlar.Epoch) error {
-	c, err := d.lockForWrite(k)
-	if err != nil {
-		return err
-	}
-	defer d.unlock(c)
-	e, err := d.edit(c, r.Off, r.Len, epoch)
-	if err != nil {
-		return err
-	}
-	defer e.s.put()
-	return d.zeroRange(e, r.Off, r.Off+r.Len, Absent, c.hdr.size, nil)
+	m := Merger{Disk: d, Group: k.Group, Lower: from.Layer, Upper: k.Layer, Epoch: epoch}
+	return m.pruneChunk(k.Index, filled)
 }

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -8,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A frozen layer with only one layer over it is merged into that layer. A chunk that both layers
+// An upward merge moves a frozen layer into its only child. A chunk that both layers
 // have is merged by Fold (fold.go), or by Fill and then Take. Take renames the files of the other
 // chunks, and Unstack ends the merge. Every step may be repeated after a crash. The data that a
 // reader of the upper layer sees never changes.
@@ -37,12 +38,12 @@ func (d *Disk) Fill(k Key, off, n uint32, epoch ashlar.Epoch) error {
 	if err := d.written(from, off, n, func(off, n uint32) { present = addRegion(present, off, n) }); err != nil || len(present) == 0 {
 		return err
 	}
-	buf, done := make([]byte, fillUnit), uint32(0)
+	done := uint32(0)
 	last := present[len(present)-1]
 	for _, r := range present {
 		for at := max(r.Off, done); at < r.Off+r.Len; at = done {
 			done = min(at+fillUnit, last.Off+last.Len)
-			if err := d.fill(k, from, &info, at, done-at, buf, epoch); err != nil {
+			if err := d.fill(k, from, &info, at, done-at, epoch); err != nil {
 				return err
 			}
 		}
@@ -51,7 +52,7 @@ func (d *Disk) Fill(k Key, off, n uint32, epoch ashlar.Epoch) error {
 }
 
 // fill is Fill of one unit.
-func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, buf []byte, epoch ashlar.Epoch) error {
+func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, epoch ashlar.Epoch) error {
 	gaps, err := d.gaps(k, off, n)
 	if err != nil || len(gaps) == 0 {
 		return err
@@ -65,11 +66,14 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, buf []byte, epo
 		origin = own.Origin
 	}
 	for _, r := range gaps {
-		in := &wire.Copy{ChunkSize: size, Origin: origin, Off: r.Off}
-		if in.States, in.Sums, in.Data, err = d.Export(from, r.Off, r.Len, buf); err != nil {
+		in, err := d.Inspect(from, r.Off, r.Len)
+		if err == nil {
+			err = checkMovableBlocks(d, from, in)
+		}
+		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(in.States, func(s State) bool { return s != Absent }) {
+		if !slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State != Absent }) {
 			continue
 		}
 		// The end is told of whole regions, which may have more behind this part.
@@ -88,8 +92,8 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, buf []byte, epo
 		} else if truncated { // the lower chunk's data behind this gap is no longer part of the file
 			b = min(b, r.Off+r.Len)
 		}
-		in.End = max(a, b)
-		if err := d.Import(k, in, epoch); err != nil {
+		in.End, in.Origin = max(a, b), origin
+		if err := d.Store(k, in, true, epoch); err != nil {
 			return err
 		}
 	}
@@ -223,6 +227,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("the chunk may have lost writes in a power loss, and has not been verified against"+
 			" the other replicas"))
 	}
+	if err := cmp.Or(checkMovable(d, from), checkMovable(d, into)); err != nil {
+		return false, err
+	}
 	if _, ok, err := d.Info(into); err != nil || ok {
 		if err == nil {
 			err = d.Fill(into, 0, info.ChunkSize, epoch)
@@ -235,6 +242,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 		}
 		if err == nil {
 			err = d.syncDir(into.Group, slotOf(into.Layer))
+		}
+		if err == nil {
+			err = d.requireFiles([]Key{into})
 		}
 		if err == nil {
 			err = d.remove(from)

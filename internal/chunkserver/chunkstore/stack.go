@@ -120,6 +120,21 @@ func (d *Disk) SetStacks(g ashlar.PGID, list []wire.Stacked) error {
 	return d.groups.put(entries...)
 }
 
+// SetHidden durably replaces Hidden in the records that have the given parents. The layers must be
+// frozen, because a concurrent truncation would be undone.
+func (d *Disk) SetHidden(g ashlar.PGID, list []wire.Stacked) error {
+	var entries []groupEntry
+	for _, e := range list {
+		if old, ok := d.Stacked(g, e.Layer); ok && old.Parent == e.Parent && old != e {
+			entries = append(entries, groupEntry{kind: groupStack, group: g, layer: e.Layer, stack: e})
+		}
+	}
+	if len(entries) == 0 {
+		return d.SetStacks(g, nil) // an earlier call may not be durable yet
+	}
+	return d.groups.put(entries...)
+}
+
 // Freeze syncs a layer that is not written any more, puts layers over it, and then
 // records its generation. The sync comes first because a snapshot must not change at a
 // power loss. A layer that lies over something already stays where it is: the

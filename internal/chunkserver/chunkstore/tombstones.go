@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// merged is the generation of a layer that was merged into the one over it. It stays as a
+// merged is the generation of a layer that was merged into another. It stays as a
 // tombstone when the layer is deleted. A client that still names the layer is then refused and
 // asks where the data is now (I-10). Without the tombstone the layer would look empty.
 const merged = wire.GenerationMerged

@@ -259,7 +259,7 @@ func (w *world) background(a args) (string, bool) {
 		var ms []namespace.Merging
 		ms, _, err = namespace.Merges(&w.mem, 0, 100)
 		for _, m := range ms {
-			out += fmt.Sprintf("layer %d into %d groups %v\n", short(m.Layer), short(m.Into), m.Groups)
+			out += fmt.Sprintf("layer %d into %d groups %v\n", short(m.Layer), short(m.Child), m.Groups)
 		}
 	case "merged":
 		var m namespace.Merging

@@ -159,7 +159,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 		l := new(namespace.Layer)
 		must(key.Decode(v, l))
 		c.layers[ashlar.LayerID(key.Tail64(k, 0))] = l
-	case key.KindMerge:
+	case key.KindMerge, key.KindBase:
 		c.merging[ashlar.LayerID(key.Tail64(k, 0))] = true
 	case key.KindRecount:
 		c.marked[ashlar.Inode(key.Tail64(k, 0))] = true

@@ -310,6 +310,7 @@ func (r *Run) storeLayers() {
 	r.eachMeta(key.VolumePartition, key.KindLayer, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachMeta(key.VolumePartition, key.KindMerge, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachMeta(key.VolumePartition, key.KindMerged, func(k, _ []byte) { r.Meta.Delete(k) })
+	r.eachMeta(key.VolumePartition, key.KindBase, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachLayer(func(id ashlar.LayerID, l *layer) {
 		if r.mergedAway(id, l) {
 			if l.present() {

@@ -50,12 +50,27 @@ func (f *Reclaimer) mergeLayers(ctx context.Context) (progress bool, first error
 	return progress && f.l.Wait(ctx, nil, leader.RetryPause) == nil, first
 }
 
-// merge merges a layer in all its groups, and records that. It returns false if
-// a group must be retried.
+// merge makes a merge in all its groups, and records that. It returns false if the merge must be retried.
 func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, error) {
+	if ok, err := f.beginMerge(ctx, m); !ok {
+		return false, err
+	}
+	epochs := map[ashlar.PGID]ashlar.Epoch{}
+	var first error
 	for _, g := range m.Groups {
-		if done, err := f.mergeIn(ctx, m, g); !done {
-			return false, leader.GroupFailure(g, err)
+		if epoch, done, err := f.mergeIn(ctx, m, g); done {
+			epochs[g] = epoch
+		} else if first = cmp.Or(first, leader.GroupFailure(g, err)); ashlar.KindOf(err) == ashlar.Timeout {
+			break // further groups on that node would delay the other merges
+		}
+	}
+	if len(epochs) < len(m.Groups) {
+		return false, first
+	}
+	for id, epoch := range epochs {
+		// After an accepted loss, an older replica may have taken over that still needs the child.
+		if g, addr, gone := leader.Primary(f.l, id); m.Method == namespace.MergeDown && !gone && (addr == "" || g.Epoch != epoch) {
+			return false, nil
 		}
 	}
 	v, err := f.l.Placement()
@@ -67,7 +82,7 @@ func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, erro
 		return g != nil && g.Count(ashlar.InSync) < len(g.Members)
 	}
 	err = f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		return fmt.Sprintf("layer %d is merged into %d", m.Layer, m.Into), namespace.MergeDone(tx, m, lags)
+		return fmt.Sprintf("merge of layers %d and %d is done", m.Layer, m.Child), namespace.MergeDone(tx, m, lags)
 	})
 	return err == nil, err
 }
@@ -75,13 +90,12 @@ func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, erro
 // mergeIn merges a layer in one group, a few steps for each request. After a
 // change of the epoch, it starts from the first chunk, and the primary skips
 // the completed work.
-func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar.PGID) (done bool, err error) {
+func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar.PGID) (epoch ashlar.Epoch, done bool, err error) {
 	var at wire.MergeReply
-	var epoch ashlar.Epoch
 	for ctx.Err() == nil {
 		g, addr, gone := f.cleanupPrimaryOf(id)
 		if gone {
-			return true, nil
+			return epoch, true, nil
 		}
 		// Check the merge after reading the epoch. A later deletion of the layer then reaches this
 		// epoch's primary, which remembers it, or a later epoch, which refuses this request.
@@ -90,21 +104,27 @@ func (f *Reclaimer) mergeIn(ctx context.Context, m *namespace.Merging, id ashlar
 			now, ok, err = namespace.MergeOf(tx, m.Layer)
 			return ok, err
 		})
-		if err != nil || !ok || now.Into != m.Into || addr == "" {
-			return false, err
+		if err != nil || !ok || !now.Same(m) || addr == "" {
+			return 0, false, err
 		}
 		if g.Epoch != epoch {
 			epoch, at = g.Epoch, wire.MergeReply{}
 		}
-		req := &wire.Merge{Group: id, Epoch: epoch, Layer: m.Layer, Into: m.Into, Chunk: at.Chunk, Off: at.Off, Term: f.term.Number, Origin: now.Origin}
+		var req wire.Message = &wire.Merge{Group: id, Epoch: epoch, Layer: m.Layer, Into: m.Child, Chunk: at.Chunk, Off: at.Off, Term: f.term.Number, Origin: now.Origin}
+		if m.Method != namespace.MergeUp {
+			req = &wire.MergeDown{
+				Group: id, Epoch: epoch, Term: f.term.Number, Lower: m.Layer, Upper: m.Child,
+				Prune: m.Method == namespace.MergePrune, From: wire.OffsetIn(at.Chunk, at.Off),
+			}
+		}
 		err = leader.CallNode(ctx, f.l, addr, req, &at)
 		if err != nil {
 			f.term.Log.Debug("cannot merge a snapshot layer in a placement group", "pg", uint32(id), "layer", uint64(m.Layer), "err", err)
-			return false, err
+			return 0, false, err
 		}
 		if at.Done {
-			return true, nil
+			return epoch, true, nil
 		}
 	}
-	return false, nil
+	return 0, false, nil
 }

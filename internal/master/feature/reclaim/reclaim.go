@@ -37,6 +37,7 @@ func (f *Reclaimer) Feature() leader.Feature {
 		Tasks: []leader.Task{
 			{Name: "remove deleted data from the disks", Every: leader.RetryPause, Step: leader.Pass(f.deleteLayers)},
 			{Name: "merge snapshot layers", Every: mergesIdle, Step: f.mergeLayers},
+			{Name: "free overwritten data of deleted snapshots", Every: basesEvery, Step: leader.Pass(f.checkBases)},
 		},
 		Status: func(tx meta.Tx, facts *status.Facts) error {
 			deletions, err := namespace.Deletions(tx, 0, countedMax)

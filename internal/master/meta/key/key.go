@@ -137,6 +137,7 @@ const (
 	KindLayer    Kind = 0x4c // layer that lies in a stack -> its place there
 	KindMerge    Kind = 0x4d // frozen layer that shows in one other alone
 	KindMerged   Kind = 0x4e // layer -> the layers that were merged into it while a replica was out of sync
+	KindBase     Kind = 0x4f // pruned layer whose only child is writable
 	KindLock     Kind = 0x50 // inode, class, session, owner -> locked ranges
 	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
 	KindShare    Kind = 0x52 // inode -> how tenants have it open
@@ -425,7 +426,10 @@ func Layer(layer ashlar.LayerID) []byte { return u64key(KindLayer, layer, 0) }
 // Merged lists the layers that were merged into a layer while a replica was out of sync.
 func Merged(layer ashlar.LayerID) []byte { return u64key(KindMerged, layer, 0) }
 
-// Merge marks a frozen layer that is to be merged into the one over it.
+// Base marks a pruned layer whose only child is writable.
+func Base(layer ashlar.LayerID) []byte { return u64key(KindBase, layer, 0) }
+
+// Merge marks a frozen layer that is to be merged with its only child.
 func Merge(layer ashlar.LayerID) []byte { return u64key(KindMerge, layer, 0) }
 
 // Reaping marks a directory of a deleted volume.

@@ -29,7 +29,7 @@ var shapes = map[Kind]shape{
 	KindCookie: {"cookie", "88"}, KindLink: {"link", "888"}, KindXattr: {"xattr", "8s"},
 	KindOrphan: {"orphan", "8"}, KindDeletion: {"deletion", "8"}, KindCut: {"cut", "8"},
 	KindReaping: {"reaping", "8"}, KindLock: {"lock", "8188"}, KindLocker: {"locker", "88"},
-	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"},
+	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"}, KindBase: {"base", "8"},
 	KindEvents: {"events", ""}, KindEvent: {"event", "8"}, KindSource: {"source", "8"},
 	KindSourceEvent: {"source-event", "88"}, KindCondition: {"condition", "s"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"}, KindSessionKey: {"session-key", "8"}, KindReserved: {"reserved", "x8"},

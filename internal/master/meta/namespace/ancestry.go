@@ -41,19 +41,19 @@ func takeHistory(tx key.Tx, id ashlar.LayerID) (h mergeHistory, err error) {
 	return h, err
 }
 
-// recordMerge adds a finished merge to the history of its upper layer. It deletes that history if
+// recordMerge adds a finished merge to the history of the layer that stays. It deletes that history if
 // no group lags, which means that every replica has made all these merges.
-func recordMerge(tx key.Tx, m *Merging, owner ashlar.Inode, lags func(ashlar.PGID) bool) error {
+func recordMerge(tx key.Tx, m *Merging, stays, goes ashlar.LayerID, owner ashlar.Inode, lags func(ashlar.PGID) bool) error {
 	lower, lowerErr := takeHistory(tx, m.Layer)
-	upper, upperErr := takeHistory(tx, m.Into)
+	upper, upperErr := takeHistory(tx, m.Child)
 	if err := errors.Join(lowerErr, upperErr); err != nil {
 		return err
 	}
-	h := mergeHistory{Inode: owner, Layers: union(lower.Layers, upper.Layers, []ashlar.LayerID{m.Layer})}
+	h := mergeHistory{Inode: owner, Layers: union(lower.Layers, upper.Layers, []ashlar.LayerID{goes})}
 	h.Groups = slices.DeleteFunc(union(lower.Groups, upper.Groups, m.Groups), func(g ashlar.PGID) bool { return !lags(g) })
 	if len(h.Groups) > 0 {
 		h.Layers = h.Layers[:min(len(h.Layers), wire.MergedLayersMax)] // a lagging replica has only the oldest
-		key.Store(tx, key.Merged(m.Into), &h)
+		key.Store(tx, key.Merged(stays), &h)
 	}
 	return nil
 }

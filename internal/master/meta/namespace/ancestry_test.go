@@ -16,19 +16,20 @@ func TestTheAncestriesOfManyLayersComeInPagesAndOnlyOnce(t *testing.T) {
 	base := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 1)
 	want := map[ashlar.LayerID]string{}
 	for i := range ashlar.LayerID(files) { // every other file keeps a snapshot below the merged layer
-		m := &Merging{Layer: base + 4*i + 1, Into: base + 4*i + 2, Groups: groups}
+		m := &Merging{Layer: base + 4*i + 1, Child: base + 4*i + 2, Groups: groups}
 		var parent ashlar.LayerID
 		if i%2 == 0 {
 			parent = m.Layer - 1
-			key.Store(tx, key.Layer(parent), &Layer{Children: []ashlar.LayerID{m.Layer, m.Into + 1}, Groups: groups})
+			key.Store(tx, key.Layer(parent), &Layer{Children: []ashlar.LayerID{m.Layer, m.Child + 1}, Groups: groups})
 		}
-		key.Store(tx, key.Layer(m.Layer), &Layer{Parent: parent, Children: []ashlar.LayerID{m.Into}, Groups: groups})
-		key.Store(tx, key.Layer(m.Into), &Layer{Parent: m.Layer})
+		key.Store(tx, key.Layer(m.Layer), &Layer{Parent: parent, Children: []ashlar.LayerID{m.Child}, Groups: groups})
+		key.Store(tx, key.Layer(m.Child), &Layer{Parent: m.Layer})
+		key.StoreMark(tx, key.Merge(m.Layer))
 		if err := MergeDone(tx, m, func(g ashlar.PGID) bool { return g == 1 }); err != nil {
 			t.Fatal(err)
 		}
 		tx.Commit()
-		want[m.Into] = fmt.Sprint(parent, []ashlar.LayerID{m.Layer})
+		want[m.Child] = fmt.Sprint(parent, []ashlar.LayerID{m.Layer})
 	}
 	for cursor := []byte{}; cursor != nil; {
 		page, next, err := Ancestries(tx, map[ashlar.PGID]bool{1: true}, cursor)

@@ -12,7 +12,7 @@ import (
 func records() []key.Record {
 	return []key.Record{
 		&Inode{}, &Dentry{}, &Listed{}, &Xattr{}, &Volume{}, &Usage{}, &Deletion{}, &cutRecord{},
-		&Quota{}, &recount{}, &Bucket{}, &hold{}, &oldVersion{}, &upload{}, &part{}, &deletedPage{},
+		&Quota{}, &recount{}, &Bucket{}, &hold{}, &oldVersion{}, &upload{}, &part{}, &deletedPage{}, &mergeRecord{},
 	}
 }
 
@@ -27,7 +27,7 @@ func FuzzRecords(f *testing.F) {
 		&Xattr{Value: []byte("v")}, &Volume{Name: "main", Policy: ashlar.DefaultPolicy}, &Usage{Inodes: 1},
 		&Deletion{Groups: []ashlar.PGID{1, 2}}, &cutRecord{Inode: 1, Gen: 2, Size: 3},
 		&Quota{Usage: Usage{Inodes: 1, BytesLimit: 5}, Dir: 7, Parent: 2}, &recount{Project: 1, Cookie: 9},
-		&Bucket{ID: 1, Root: 2}, &hold{Entries: 1}, &oldVersion{ID: 1}, &upload{SlotSize: 5}, &part{Claimed: 5}, &deletedPage{number: 3},
+		&Bucket{ID: 1, Root: 2}, &hold{Entries: 1}, &oldVersion{ID: 1}, &upload{SlotSize: 5}, &part{Claimed: 5}, &deletedPage{number: 3}, &mergeRecord{MergeUndecided, 7},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeDir}, Entries: 1, NextCookie: 4},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeSymlink}, Target: "t"},
 	} {

@@ -1,0 +1,76 @@
+package chunkstore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file decides when damaged blocks may move to another layer (I-16). They move with their bytes and
+// fingerprints, after a repair has recorded them as unresolved.
+
+// readErrorPatience is how long a block stays in its layer because a read error may pass.
+const readErrorPatience = time.Minute
+
+// MoveDelayed says that a merge must leave a chunk in its layer for now. It is the detail of an error of
+// kind Corrupt.
+type MoveDelayed struct {
+	Key Key
+	// Awaited are the absent disks that can repair the chunk only under this name. It is empty after a read error.
+	Awaited []ashlar.DiskID
+}
+
+// Error implements error.
+func (e *MoveDelayed) Error() string {
+	if len(e.Awaited) == 0 {
+		return "the disk cannot read a block, and no other replica has it"
+	}
+	return fmt.Sprintf("the chunk is damaged, and waits for the disks %v", e.Awaited)
+}
+
+// checkMovable fails if the records of a chunk need a repair before a merge.
+func checkMovable(d *Disk, k Key) error {
+	regs, err := d.allRecords(k)
+	if err != nil || !slices.ContainsFunc(regs, func(r region) bool { return r.hasLost() }) {
+		return err
+	}
+	lost := func(match func(wire.Block) bool) []Region {
+		return blocksWhere(0, len(regs)*perRegion, func(b int) bool {
+			r := &regs[b/perRegion]
+			return r.state(b%perRegion) == Lost && match(r.damaged(b%perRegion))
+		})
+	}
+	if found := lost(func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }); found != nil {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: found, Records: true})
+	}
+	// Without a reliable fingerprint, even the state of the block is unknown.
+	if awaited := d.unresolved.Awaited(k); awaited != nil && lost(func(b wire.Block) bool { return !b.Is(wire.BlockKnown) || b.Is(wire.BlockTorn) }) != nil {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, awaited})
+	}
+	return nil
+}
+
+// checkMovableBlocks is checkMovable for the result of Inspect.
+func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
+	if LostIn(in) == nil {
+		return nil
+	}
+	if slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && !b.Is(wire.BlockRecorded) }) {
+		_, bad, err := d.Verify(k) // one repair then covers the whole chunk
+		if len(bad) == 0 {
+			bad = LostIn(in)
+		}
+		return cmp.Or(err, error(ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})))
+	}
+	if slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.Is(wire.BlockKnown) && len(b.Data) == 0 }) {
+		if since, _ := d.unreadable.LoadOrStore(k, d.clk.Now()); d.clk.Now().Sub(since.(clock.Time)) < readErrorPatience {
+			return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
+		}
+	}
+	return checkMovable(d, k)
+}

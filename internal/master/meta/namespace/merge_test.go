@@ -1,0 +1,98 @@
+package namespace
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// stackFixture is a file with the frozen layers 1 and 2, the top layer 4, and the snapshots 3 and 5.
+type stackFixture struct {
+	*testing.T
+	op
+}
+
+func testLayer(n uint64) ashlar.LayerID {
+	return ashlar.InPartition[ashlar.LayerID](key.VolumePartition, n)
+}
+
+func newStackFixture(t *testing.T, active wire.Capability) *stackFixture {
+	f := &stackFixture{t, op{tx: new(metatest.Mem)}}
+	key.StoreNumber(f.tx, key.Capability(), uint64(active))
+	f.snapshot(1, 2, 7)
+	f.snapshot(2, 4, 7, 8)
+	return f
+}
+
+func (f *stackFixture) check(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *stackFixture) snapshot(layer, top uint64, groups ...ashlar.PGID) {
+	i := &Inode{Object: wire.Object{Layer: testLayer(layer), Layout: ashlar.Layout{Segments: []ashlar.Segment{{Groups: groups}}}}}
+	f.check(f.stack(i, []ashlar.LayerID{testLayer(top), testLayer(top + 1)}, 0))
+}
+
+func (f *stackFixture) wantMerges(n int) []Merging {
+	f.Helper()
+	list, _, err := Merges(f.tx, 0, 10)
+	if err != nil || len(list) != n {
+		f.Fatalf("merges %+v, %v; want %d", list, err, n)
+	}
+	return list
+}
+
+func (f *stackFixture) begin(m *Merging, method MergeMethod) bool {
+	ok, err := BeginMerge(f.tx, m, method)
+	f.check(err)
+	return ok
+}
+
+func TestAMergeIsAPlainMarkUntilTheUpgradeIsFinished(t *testing.T) {
+	f := newStackFixture(t, wire.CapabilityMergeDown-1)
+	f.check(f.drop(testLayer(3), nil))
+	if v, _ := f.tx.Get(key.Merge(testLayer(1))); string(v) != "\x01" || f.wantMerges(1)[0].Method != MergeUp {
+		t.Errorf("the record is %x", v)
+	}
+}
+
+func TestAMergeWaitsForTheDeletionOfItsSnapshot(t *testing.T) {
+	f := newStackFixture(t, wire.CapabilityMergeDown)
+	f.check(f.drop(testLayer(3), []ashlar.PGID{7}))
+	f.wantMerges(0)
+	f.check(DeletionDone(f.tx, 7, []ashlar.LayerID{testLayer(3)}))
+	f.wantMerges(1)
+}
+
+func TestDeletingAllSnapshotsLeavesABaseLayerUntilTheNextSnapshot(t *testing.T) {
+	f, lags := newStackFixture(t, wire.CapabilityMergeDown), func(ashlar.PGID) bool { return true }
+	f.check(errors.Join(f.drop(testLayer(3), nil), f.drop(testLayer(5), nil)))
+	list := f.wantMerges(2)
+	if !f.begin(&list[0], MergeDown) || f.begin(&list[1], MergePrune) {
+		t.Fatal("exactly one of two adjacent merges must begin")
+	}
+	f.check(MergeDone(f.tx, &list[0], lags))
+	m := f.wantMerges(1)[0]
+	if m.Layer != testLayer(1) || m.Child != testLayer(4) || len(m.Groups) != 2 || !f.begin(&m, MergePrune) {
+		t.Fatalf("the next merge is %+v", m)
+	}
+	page, _, err := Ancestries(f.tx, map[ashlar.PGID]bool{8: true}, nil)
+	if err != nil || len(page[8]) != 2 || !slices.Equal(page[8][0].Merged, []ashlar.LayerID{testLayer(2)}) {
+		t.Errorf("an outdated replica is sent %v, %v", page, err)
+	}
+	f.check(MergeDone(f.tx, &m, lags))
+	f.wantMerges(0)
+	if bases, _, err := Bases(f.tx, 0, 10); err != nil || len(bases) != 1 {
+		t.Errorf("base layers %+v, %v", bases, err)
+	}
+	f.snapshot(4, 6, 7, 8)
+	f.wantMerges(1)
+}

@@ -1,0 +1,140 @@
+package wire
+
+import "github.com/ashlarfs/ashlar"
+
+// The messages of CapabilityMergeDown. See docs/internals/protocol/layers.md.
+const (
+	kindMeasureLayer Kind = 1120
+	kindLayerSize    Kind = 1121
+	kindMergeDown    Kind = 1122
+	kindSetHidden    Kind = 1123
+)
+
+var (
+	_ = register[MeasureLayer]()
+	_ = register[LayerSize]()
+	_ = register[MergeDown]()
+	_ = register[SetHidden]()
+)
+
+// MeasureLayer asks a primary for the size of a layer, according to its catalog. Answer: LayerSize.
+type MeasureLayer struct {
+	Group ashlar.PGID
+	Epoch ashlar.Epoch
+	Term  uint64 // as in Cut
+	Layer ashlar.LayerID
+	Limit uint64 // the count stops at this Cost
+}
+
+// Kind implements Message.
+func (*MeasureLayer) Kind() Kind { return kindMeasureLayer }
+
+// Fields implements Message.
+func (m *MeasureLayer) Fields(c *Codec) {
+	U32(c, &m.Group)
+	U64(c, &m.Epoch)
+	U64(c, &m.Term)
+	U64(c, &m.Layer)
+	U64(c, &m.Limit)
+}
+
+// LayerSize describes a layer, without the layers below it.
+type LayerSize struct {
+	// Cost estimates the work of moving the layer, in bytes.
+	Cost uint64
+	// Coverage grows when data or zeros are written to new places in the layer.
+	Coverage uint64
+	// HidesChunks says that a truncation has hidden chunks of the layer below.
+	HidesChunks bool
+	// Tombstone says that the layer has GenerationMerged.
+	Tombstone bool
+}
+
+// Kind implements Message.
+func (*LayerSize) Kind() Kind { return kindLayerSize }
+
+// Fields implements Message.
+func (m *LayerSize) Fields(c *Codec) {
+	U64(c, &m.Cost)
+	U64(c, &m.Coverage)
+	Bool(c, &m.HidesChunks)
+	Bool(c, &m.Tombstone)
+}
+
+// LayerOffset is a position in a layer: a chunk index and an offset in that chunk.
+type LayerOffset uint64
+
+// LayerEnd is after every chunk.
+const LayerEnd = LayerOffset(HiddenNone) << 32
+
+// OffsetIn returns the position of an offset in a chunk.
+func OffsetIn(chunk, off uint32) LayerOffset { return LayerOffset(chunk)<<32 | LayerOffset(off) }
+
+// Chunk returns the chunk index.
+func (o LayerOffset) Chunk() uint32 { return uint32(o >> 32) }
+
+// Off returns the offset in the chunk.
+func (o LayerOffset) Off() uint32 { return uint32(o) }
+
+// MergeStep is a step of MergeDown.
+type MergeStep uint8
+
+// The steps of MergeDown.
+const (
+	StepTrim    MergeStep = iota + 1 // remove the lower chunks that the upper layer hides
+	StepUnhide                       // let the whole lower layer show
+	StepCopy                         // copy the upper blocks in [From, To) into the lower layer
+	StepRelease                      // remove the upper blocks in [From, To)
+	StepRelink                       // put the upper layer's children on the lower layer
+	StepPrune                        // remove the lower blocks in [From, To) that the upper layer covers
+)
+
+// MergeDown merges the frozen layer Upper into Lower, whose only child it is. The leader repeats it
+// with From set to the last answer (MergeReply), and starts from 0 in a new epoch. The primary sends
+// each Step to the other replicas, with Disk set. Answer then: Empty.
+type MergeDown struct {
+	Disk         ashlar.DiskID
+	Group        ashlar.PGID
+	Epoch        ashlar.Epoch
+	Term         uint64 // as in Cut
+	Lower, Upper ashlar.LayerID
+	// Prune says that Upper is writable and stays. Only the unused blocks of Lower are freed.
+	Prune    bool
+	Step     MergeStep
+	From, To LayerOffset
+	Gen      ashlar.Generation // that StepTrim gives to Lower
+}
+
+// Kind implements Message.
+func (*MergeDown) Kind() Kind { return kindMergeDown }
+
+// Fields implements Message.
+func (m *MergeDown) Fields(c *Codec) {
+	U32(c, &m.Disk)
+	U32(c, &m.Group)
+	U64(c, &m.Epoch)
+	U64(c, &m.Term)
+	U64(c, &m.Lower)
+	U64(c, &m.Upper)
+	Bool(c, &m.Prune)
+	U8(c, &m.Step)
+	U64(c, &m.From)
+	U64(c, &m.To)
+	U64(c, &m.Gen)
+}
+
+// SetHidden gives a syncing replica the primary's Stacked.Hidden of frozen layers. Unlike Catchup, it
+// can raise that index. Answer: Empty.
+type SetHidden struct {
+	Attempt
+	Stacks []Stacked
+}
+
+// Kind implements Message.
+func (*SetHidden) Kind() Kind { return kindSetHidden }
+
+// Fields implements Message.
+func (m *SetHidden) Fields(c *Codec) {
+	m.fields(c)
+	List(c, &m.Stacks, GensMax, CodeStacked)
+}
