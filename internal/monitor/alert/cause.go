@@ -42,7 +42,7 @@ func levelOf(p wire.Risk) level {
 var (
 	nodeAway = []string{wire.RiskNodeDown, wire.RiskMasterDown, wire.RiskNodeSilent, wire.RiskGatewaySilent}
 	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskRefused, wire.RiskDiskOffline}
-	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
+	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsStalled, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
 	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies}
 )
 

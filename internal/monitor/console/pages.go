@@ -58,6 +58,10 @@ var pages = []*page{
 			title: "Lost data", command: "lost history", every: seldom, empty: "No loss of data is recorded.",
 			actions: []action{{"List unavailable files", "lost list"}}, each: []action{{"Files", "lost list: {loss}"}},
 		},
+		{
+			title: "Damaged files", command: "lost blocks", every: seldom, empty: "No file has unreadable or ambiguous blocks.",
+			actions: []action{{"Acknowledge", "lost acknowledge"}},
+		},
 	}},
 	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Change", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
 		{title: "Policy and groups", command: "pool info: {}"},

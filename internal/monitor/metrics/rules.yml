@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: "Some data in pool {{ $labels.pool }} is unavailable for reading or writing."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
+      - alert: AshlarGroupsStalled
+        expr: max by (cluster) (ashlar_problem{kind="groups_stalled"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some placement groups serve no requests, although their primaries are up."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/troubleshoot/problems.md#groups_stalled"
       - alert: AshlarOneCopyLeft
         expr: max by (cluster, subject) (ashlar_problem{kind="groups_one_copy"}) > 0
         for: 15m
@@ -58,7 +65,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some blocks have no intact replica and cannot be read."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#damage"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lost-data.md#unreadable-blocks"
       - alert: AshlarDiskErrors
         expr: sum by (cluster, instance, path) (increase(ashlar_disk_errors_total[1h])) > 0
         for: 1m

@@ -129,7 +129,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 	}
 
 	// Without its thresholds a rule has numbers though all is well, unless it is of a problem that is not there.
-	thresholds := regexp.MustCompile(` (==|<|>) [\d.]+( \* \d+)?|\{kind="blocks_lost"\}|\{kind!~.*\}`)
+	thresholds := regexp.MustCompile(` (==|<|>) [\d.]+( \* \d+)?|\{kind="(blocks_lost|groups_stalled)"\}|\{kind!~.*\}`)
 	for _, m := range regexp.MustCompile(`expr: (.*)`).FindAllStringSubmatch(c.Ashlar("monitoring", "print", "rules"), -1) {
 		want(thresholds.ReplaceAllString(m[1], ""))
 	}

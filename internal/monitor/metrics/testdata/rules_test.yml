@@ -92,7 +92,17 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, cluster: a}
-            exp_annotations: {summary: "Some blocks have no intact replica and cannot be read.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#damage"}
+            exp_annotations: {summary: "Some blocks have no intact replica and cannot be read.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lost-data.md#unreadable-blocks"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_problem{cluster="a",kind="groups_stalled"}', values: 1x300}
+    alert_rule_test:
+      - {alertname: AshlarGroupsStalled, eval_time: 0m}
+      - alertname: AshlarGroupsStalled
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: a}
+            exp_annotations: {summary: "Some placement groups serve no requests, although their primaries are up.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/troubleshoot/problems.md#groups_stalled"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_disk_errors_total{instance="n1",path="/a"}', values: 0 1x300}
