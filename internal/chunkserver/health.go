@@ -58,10 +58,12 @@ func (h *healthReporter) noteFailure(g ashlar.PGID, err error) {
 
 // run repeats the report while there are problems, so that a new leader learns them too.
 func (h *healthReporter) run(l *life) {
+	var unreadable unreadableCounter
 	for reported := false; clock.Sleep(l.ctx, l.s.clk, healthEvery); {
 		replicas := slices.DeleteFunc(l.all(), func(t *seat) bool { return t.d.failed() != nil })
 		slices.SortFunc(replicas, func(a, b *seat) int { return cmp.Compare(a.group, b.group) })
 		m := &wire.ReportHealth{Session: l.session, Stalled: h.stalledGroups(replicas, l.s.clk.Now())}
+		m.Unreadable, m.Truncated = unreadable.layers(replicas, l.s.clk.Now())
 		problems := len(m.Stalled)+len(m.Unreadable) > 0
 		if !problems && !reported {
 			continue

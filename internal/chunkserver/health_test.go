@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -101,5 +102,26 @@ func TestAnOlderLeaderDoesNotPreventTheAcceptanceOfBlocks(t *testing.T) {
 		c.eventually("the event", func() bool {
 			return slices.ContainsFunc(c.health().events, func(e wire.Event) bool { return e.Subject == "main:/f" })
 		})
+	})
+}
+
+func TestUnreadableBlocksAreReportedUntilTheAwaitedDiskRepairsThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.nodes[0].spoil(3, 9)
+		c.wantUnreadable(5, 3)
+		c.wantUnreadable(5, 9)
+		want := []wire.UnreadableLayer{{Layer: 5, Blocks: 2, Awaits: []ashlar.DiskID{2}}}
+		reported := func() bool { return reflect.DeepEqual(c.health().last.Unreadable, want) }
+		c.eventually("the report", reported)
+
+		c.nodes[0].stop()
+		c.leader.locked(func() { c.leader.health.last = wire.ReportHealth{} })
+		c.nodes[0].start()
+		c.eventually("the report after a restart", reported)
+
+		c.rejoin(1, 2)
+		c.eventually("the report is withdrawn", func() bool { return len(c.health().last.Unreadable) == 0 })
 	})
 }

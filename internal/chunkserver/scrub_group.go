@@ -84,3 +84,10 @@ func (g scrubGroup) LastLayer() (last ashlar.LayerID, err error) {
 	}
 	return last, nil
 }
+
+func (g scrubGroup) UnresolvedLayers() (layers []ashlar.LayerID) {
+	for _, c := range g.t.d.store.Unresolved().In(g.t.group) {
+		layers = append(layers, c.Layer)
+	}
+	return layers
+}

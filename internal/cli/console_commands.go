@@ -154,7 +154,7 @@ var offers = map[string]offer{
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
 	"lost accept":      {grant: destroys, flags: "use-older discard-older yes"},
-	"lost acknowledge": {grant: destroys},
+	"lost acknowledge": {grant: destroys, flags: "all"},
 	"lost blocks":      {grant: shows},
 	"lost forget":      {grant: destroys},
 	"lost history":     {grant: shows},

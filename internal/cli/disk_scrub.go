@@ -100,7 +100,7 @@ func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 	}
 	if waited && bad > 0 {
 		return hintf(failf(ashlar.Corrupt, "the scrub found %d damaged blocks that could not be repaired", bad),
-			"start any nodes that are down and scrub again; if the damage remains, restore or delete the affected files (search the node logs for \"no replica has an intact copy\"); then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force")
+			"start any nodes that are down and scrub again; if the damage remains, restore or delete the affected files, which `ashlar lost blocks` lists; then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force")
 	}
 	if waited && broken != "" {
 		return hintf(failf(ashlar.Unreachable, "the scrub of node %s was interrupted: the node restarted, or lost its connection to the masters", broken), "run the scrub again")

@@ -131,7 +131,7 @@ func TestAdviceForUnreadableBlocksNamesTheAwaitedDisk(t *testing.T) {
 			}
 		}
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3, Awaits: absent.reg.Disks}}})
-		if next := a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3").Next; strings.Contains(next, "disk drain") {
+		if next := a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy").Next; strings.Contains(next, "disk drain") {
 			a.Follow(next, "disk drain")
 		}
 		wantRemoved()

@@ -12,7 +12,7 @@ import (
 
 // freeDeletedLayers has the masters repeat the deletion of layers that a replica still has. Such
 // layers return from a replica that missed their deletion, if the primary has lost its catalog.
-func freeDeletedLayers(ctx context.Context, n *Node, r replicas, damaged []ashlar.LayerID) error {
+func freeDeletedLayers(ctx context.Context, n *Node, r replicas) error {
 	deleted := map[ashlar.LayerID]bool{}
 	ask := func(layers []ashlar.LayerID) error {
 		for batch := range slices.Chunk(layers, wire.DeletedLayersMax) {
@@ -37,7 +37,7 @@ func freeDeletedLayers(ctx context.Context, n *Node, r replicas, damaged []ashla
 		return err
 	}
 	// A layer that was merged away may have the only valid copy of a damaged block.
-	if slices.ContainsFunc(damaged, func(id ashlar.LayerID) bool { return !deleted[id] }) {
+	if slices.ContainsFunc(r.group.UnresolvedLayers(), func(id ashlar.LayerID) bool { return !deleted[id] }) {
 		return nil
 	}
 	keepVisible(deleted, parents)

@@ -21,9 +21,8 @@ type pass struct {
 	group   Group
 	number  uint64
 	cursor  *cursor
-	page    []wire.ChunkKey  // the next chunks to verify
-	skipped bool             // a chunk was left unverified
-	damaged []ashlar.LayerID // the layers with blocks that could not be repaired
+	page    []wire.ChunkKey // the next chunks to verify
+	skipped bool            // a chunk was left unverified
 	done    bool
 
 	// Tracker.resume resets these fields.
@@ -119,10 +118,7 @@ func (p *pass) advance(results []Result, errs []error) {
 		}
 		p.counts.chunks.Add(1)
 		p.counts.bytes.Add(r.Bytes)
-		if r.Damaged > r.Repaired {
-			p.counts.damaged.Add(r.Damaged - r.Repaired)
-			p.damaged = append(p.damaged, p.page[0].Layer)
-		}
+		p.counts.damaged.Add(r.Damaged - min(r.Repaired, r.Damaged))
 		p.pop()
 	}
 }
@@ -176,7 +172,7 @@ func (p *pass) findHorizon(r replicas) error {
 // finish frees the deleted layers. That comes last, because a repair may need their blocks.
 func (p *pass) finish(ctx context.Context, r replicas) error {
 	if !p.skipped {
-		err := freeDeletedLayers(ctx, p.node, r, p.damaged)
+		err := freeDeletedLayers(ctx, p.node, r)
 		if epoch, _ := p.group.Serving(); err != nil && epoch != r.epoch {
 			return err
 		}

@@ -20,10 +20,10 @@ import (
 // fakeGroup has one replica. Each chunk has a value that identifies its data across renames.
 type fakeGroup struct {
 	Group
-	tracker        Tracker
-	deleted, freed []ashlar.LayerID
-	stacks         []wire.Stacked
-	check          func(wire.ChunkKey) (Result, error) // runs before each comparison, with mu held
+	tracker                    Tracker
+	deleted, freed, unresolved []ashlar.LayerID
+	stacks                     []wire.Stacked
+	check                      func(wire.ChunkKey) (Result, error) // runs before each comparison, with mu held
 
 	mu      sync.Mutex
 	epoch   ashlar.Epoch
@@ -47,6 +47,7 @@ func (g *fakeGroup) Tracker() *Tracker                        { return &g.tracke
 func (g *fakeGroup) Serving() (ashlar.Epoch, []ashlar.DiskID) { return g.epoch, []ashlar.DiskID{1} }
 func (g *fakeGroup) Owner(wire.ChunkKey) ashlar.Inode         { return 0 }
 func (g *fakeGroup) LastLayer() (ashlar.LayerID, error)       { return 0, nil }
+func (g *fakeGroup) UnresolvedLayers() []ashlar.LayerID       { return g.unresolved }
 func (g *fakeGroup) Has(k wire.ChunkKey) bool                 { _, ok := g.chunks[k]; return ok }
 
 func (g *fakeGroup) Layers(ashlar.DiskID, ashlar.Epoch) ([]wire.Stacked, error) { return g.stacks, nil }
@@ -175,7 +176,7 @@ func TestAPassFreesOnlyDeletedLayersThatNothingNeeds(t *testing.T) {
 		g.check = func(k wire.ChunkKey) (r Result, err error) {
 			switch k.Layer {
 			case tc.damaged:
-				r.Damaged = 1
+				g.unresolved = append(g.unresolved, k.Layer)
 			case tc.failing:
 				err = ashlar.NotReady
 			}

@@ -42,6 +42,8 @@ type Group interface {
 	Owner(wire.ChunkKey) ashlar.Inode
 	// LastLayer returns the highest layer that has a chunk or a record.
 	LastLayer() (ashlar.LayerID, error)
+	// UnresolvedLayers returns the layers that have blocks without a known valid copy.
+	UnresolvedLayers() []ashlar.LayerID
 	// YieldToClients waits briefly while the disk serves clients.
 	YieldToClients(context.Context)
 }

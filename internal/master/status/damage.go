@@ -9,7 +9,8 @@ import (
 )
 
 // lostBlocksAdvice is the way out for blocks that are damaged on every replica.
-const lostBlocksAdvice = `restore or delete the affected files (search the node logs for "no replica has an intact copy"); then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force`
+const lostBlocksAdvice = "overwrite, restore or delete the affected files, which `ashlar lost blocks` lists; " +
+	"then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force; for an image: ashlar trash empty --image IMAGE --force"
 
 // damageAdvice says what to do about the damaged blocks of a disk. A drain cannot help with a block that
 // is damaged on every replica, because it would only copy the damage.
@@ -17,7 +18,7 @@ func (r *report) damageAdvice(d *placement.Disk) string {
 	scrub := fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
 	repair := "start any node that is down and wait until its replicas are in sync, then repair the blocks from other replicas: " + scrub
 	switch {
-	case r.mayLackIntactReplica(d.ID):
+	case r.mayLackIntactReplica(d.ID) && len(r.Unreadable.Awaits) == 0:
 		return "the blocks may be damaged on every replica; first try to repair them: " + scrub + "; if they remain, " + lostBlocksAdvice
 	case d.Drain:
 		return repair + "; the disk is already being drained"

@@ -107,7 +107,7 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
 		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
-			lostBlocksAdvice+"; a disk may have older data in chunk files named *.old"+why)
+			r.unreadableAdvice()+why)
 	}
 	if own > 0 {
 		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)

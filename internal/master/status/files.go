@@ -41,7 +41,7 @@ func (d *DamagedFiles) text() string {
 func (r *report) damagedFiles() {
 	if !r.Unreadable.isEmpty() {
 		r.risk(topic{kind: wire.RiskBlocksLost}, degraded, "blocks with no intact replica cannot be read in "+r.Unreadable.text(),
-			r.unreadableAdvice()+"; to list the files: ashlar lost blocks")
+			r.unreadableAdvice())
 	}
 	if !r.Ambiguous.isEmpty() {
 		r.risk(topic{kind: wire.RiskBlocksAmbiguous}, warning, "a power loss left blocks that are either partly written or damaged in "+r.Ambiguous.text(),
@@ -53,8 +53,8 @@ func (r *report) unreadableAdvice() string {
 	for _, id := range r.Unreadable.Awaits {
 		if d := r.v.Disks[id]; d != nil && !r.v.Serves(id) {
 			st, _ := r.diskStatus(d)
-			return fmt.Sprintf("bring back %s, which may have an intact copy; only if it is permanently lost: %s", diskName(&st), r.lostDiskAdvice(id))
+			return fmt.Sprintf("bring back %s, which may have an intact copy; `ashlar lost blocks` lists the files; only if the disk is permanently lost: %s", diskName(&st), r.lostDiskAdvice(id))
 		}
 	}
-	return "overwrite, restore or delete the affected files and their snapshots; then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force"
+	return lostBlocksAdvice
 }
