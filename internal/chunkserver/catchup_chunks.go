@@ -15,7 +15,7 @@ import (
 // chunks brings the member's chunks up to date.
 func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 	t, need := c.t, newNeeds(rep)
-	need.ranges, need.inFlight = c.unsettled(rep.Ranges)
+	need.ranges = c.unsettled(rep.Ranges)
 	if err := c.rescue(need); err != nil {
 		return err
 	}
@@ -50,18 +50,17 @@ func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 }
 
 // unsettled returns the ranges of those writes in flight that may differ between the replicas.
-func (c *catchup) unsettled(writes []wire.Inflight) (ranges map[wire.ChunkKey][]chunkstore.Region, inFlight map[wire.ChunkKey]bool) {
-	ranges, inFlight = map[wire.ChunkKey][]chunkstore.Region{}, map[wire.ChunkKey]bool{}
+func (c *catchup) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunkstore.Region {
+	ranges := map[wire.ChunkKey][]chunkstore.Region{}
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
 	for i := range writes {
 		if f := &writes[i]; !c.t.sm.Settled(f) {
 			k := wire.ChunkKey{Layer: f.Layer, Index: f.Chunk}
 			ranges[k] = append(ranges[k], chunkstore.Region{Off: f.Off, Len: f.Len})
-			inFlight[k] = inFlight[k] || f.Session != 0
 		}
 	}
-	return ranges, inFlight
+	return ranges
 }
 
 // estimateAll notes how much a full comparison will send.

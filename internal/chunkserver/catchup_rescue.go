@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -58,39 +59,29 @@ func (c *catchup) rescue(need *needs) error {
 		return err
 	}
 	for _, k := range keys {
-		// A higher generation proves a truncation. A write in flight was never acknowledged.
-		if _, cut := need.cut[k.Layer]; cut || need.inFlight[k] {
+		// A higher generation proves a truncation.
+		if _, cut := need.cut[k.Layer]; cut {
 			continue
 		}
-		if err := c.rescueChunk(t.key(k)); err != nil {
+		if err := rescueChunk(c.ctx, c.t, c.repairer(), c.member, t.key(k)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *catchup) rescueChunk(k chunkstore.Key) error {
-	t := c.t
-	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, false)
-	if err := t.lock(c.ctx, c.epoch, s); err != nil {
+// rescueChunk copies a member's chunk to all in-sync replicas.
+func rescueChunk(ctx context.Context, t *seat, r *repair.Repairer, member ashlar.DiskID, k chunkstore.Key) error {
+	if err := t.announce(ctx, r.Epoch); err != nil {
 		return err
 	}
-	defer t.unlock(s)
-	t.mu.Lock()
-	deleted := t.isDeleted(k.Layer)
-	t.mu.Unlock()
-	if deleted || t.d.store.Has(k) {
-		return nil
-	}
-	if err := t.announce(c.ctx, c.epoch); err != nil {
-		return err
-	}
-	all := []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}
-	return t.guarded(c.epoch, func() error {
-		r := c.repairer()
-		if err := r.FillHoles(c.ctx, k, c.member, all); err != nil {
+	return t.withChunk(ctx, k, r.Epoch, func() error {
+		if t.gateHole(k.Layer) != nil || t.d.store.Has(k) {
+			return nil
+		}
+		if err := r.FillHoles(ctx, k, member, []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}); err != nil {
 			return err
 		}
-		return unlessDamage(r.AllReplicas(c.ctx, k))
+		return unlessDamage(r.AllReplicas(ctx, k))
 	})
 }

@@ -34,8 +34,6 @@ type needs struct {
 	mark    wire.CatchupMark
 	// ranges are those that the member had in flight, and that may differ.
 	ranges map[wire.ChunkKey][]chunkstore.Region
-	// inFlight are the chunks of those ranges that are writes, and not marked extents.
-	inFlight map[wire.ChunkKey]bool
 	// unverified says that the member may lack writes of the epoch since itself.
 	unverified bool
 }

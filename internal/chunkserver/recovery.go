@@ -2,11 +2,13 @@ package chunkserver
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // startPatience is how long a primary that has just started waits for other replicas.
@@ -76,6 +78,11 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 			return err
 		}
 	}
+	for _, p := range r.Peers {
+		if err := v.rescue(ctx, r, p.Disk); err != nil && (patient || t.d.failed() != nil) {
+			return err
+		}
+	}
 	for _, k := range t.d.store.Suspect(t.group) {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -116,6 +123,27 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 		}
 	}
 	return nil
+}
+
+// rescue copies the chunks that a rebuilt catalog lacks, before a client takes them for holes. Layers
+// whose records differ may have been truncated, and are left to the resynchronization.
+func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) error {
+	t, store := v.t, v.t.d.store
+	if !store.InventoryRebuilt(t.group) {
+		return nil
+	}
+	if complete, err := r.WasInSync(ctx, t.group, m, 1); !complete {
+		return err
+	}
+	keys, err := t.onlyOn(m, v.epoch)
+	for i := 0; err == nil && i < len(keys); i++ {
+		layer, theirs := wire.LayerRange{First: keys[i].Layer, Last: keys[i].Layer}, new(wire.DigestLayersReply)
+		err = t.call(ctx, m, v.epoch, &wire.DigestLayers{Attempt: wire.Attempt{Disk: m, Group: t.group, Epoch: v.epoch}, Ranges: []wire.LayerRange{layer}}, theirs)
+		if err == nil && slices.Contains(theirs.Digests, store.LayerDigest(t.group, layer)) {
+			err = rescueChunk(ctx, t, r, m, t.key(keys[i]))
+		}
+	}
+	return err
 }
 
 func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {

@@ -113,7 +113,7 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	t := &seat{
 		l: l, d: d, group: k.group, made: l.s.clk.Now(), news: make(chan struct{}), jobs: map[ashlar.DiskID]*job{},
 		equalising: make(chan struct{}, equaliseParallel),
-		vetted:     !d.needsVetting(k.group),
+		vetted:     !d.needsVetting(k.group) && !d.store.InventoryRebuilt(k.group),
 	}
 	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
 	rec := lastMembership(d.store, k.group)

@@ -198,3 +198,34 @@ func TestAChunkWithoutAnyHeaderIsStillUsable(t *testing.T) {
 		})
 	}
 }
+
+// I-11, I-15
+func TestARebuiltCatalogServesNoHoleForALostFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.nodes[1].spoil(15)
+		c.leave(1)
+		c.mustRead(1, 5, 0, 0, want)
+		last := c.nodes[0]
+		last.stop()
+		last.remove(t, "disk/catalog.log", chunkFiles(t, last.fs, "disk/chunks")[0])
+		last.start()
+		c.nodes[1].start()
+		c.mustRead(1, 5, 0, 0, want[:15*4096])
+		c.wantUnreadable(5, 15)
+	})
+}
+
+// I-16
+func TestAnOutdatedReplicaConfirmsTheBytesUnderAZeroedRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.mustWrite(1, 5, 0, 15*4096, pattern(4096, 2))
+		c.nodes[0].stop()
+		c.nodes[0].overwrite(t, 1152, make([]byte, 128))
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		c.mustRead(1, 5, 0, 0, want[:15*4096])
+	})
+}

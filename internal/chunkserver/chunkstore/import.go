@@ -156,7 +156,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
 	writes := func(b int) bool {
 		x := &in.List[b-e.b0]
-		return x.State == Data || x.State == Lost && len(x.Data) > 0 && !e.repair && (p.moved || x.Is(wire.BlockTorn) || !occupied(b))
+		return x.State == Data || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || !e.repair && (p.moved || x.Is(wire.BlockTorn)))
 	}
 	runs := blocksWhere(e.b0, e.b1, writes)
 	holes := blocksWhere(e.b0, e.b1, func(b int) bool { return occupied(b) && !writes(b) && in.List[b-e.b0].State != Lost })

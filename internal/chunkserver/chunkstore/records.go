@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/bits"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -46,7 +47,20 @@ func (c *chunk) decodePage(page int, b []byte, bounds []tally) *metaPage {
 func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	p := &metaPage{}
 	sound := p.decode(b, page, c.regions(), c.salt)
+	blank := boundOf(bounds, page).written &^ p.tally().written
 	p.damaged = !p.enforce(boundOf(bounds, page), sound) || !sound
+	// Data under a blank record shows that records were lost, and that the file is not an older one.
+	first, _, _ := pageRegions(page)
+	for ; blank != 0; blank &= blank - 1 {
+		if c.hasDataAt(c.at((first + bits.TrailingZeros32(blank)) * perRegion)) {
+			for i, r := range p.regions {
+				if r.version != 0 {
+					p.regions[i] = lostRegion(r.version, badRecord)
+				}
+			}
+			break
+		}
+	}
 	return p
 }
 

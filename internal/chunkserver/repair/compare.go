@@ -207,7 +207,7 @@ func (r *Repairer) WasInSync(ctx context.Context, g ashlar.PGID, disk ashlar.Dis
 	return false, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
 }
 
-// FillHoles copies a replica's valid blocks into holes for which no record here vouches (I-11). It
+// FillHoles copies a replica's blocks into holes for which no record here vouches (I-11). It
 // overwrites no data. The caller keeps writes out.
 func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region) error {
 	if len(holes) == 0 {
@@ -217,24 +217,37 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	if err != nil {
 		return err
 	}
+	whole := !r.Store.Has(k)
+	if c.header && whole && r.Store.InventoryRebuilt(k.Group) {
+		return r.Store.MarkUnreadable(k, r.Epoch)
+	}
 	var missing []chunkstore.Region
-	for _, d := range c.ranges(diverged) {
+	for _, d := range c.ranges(diverged, damaged) {
 		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
 	}
+	before := r.Damaged
 	for at := range pieces(missing) {
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), r.silent[disk])
 		}
-		r.Damaged += uint64(len(theirs.List))
-		if err := r.Store.Repair(k, make([]wire.Block, len(theirs.List)), theirs, r.Epoch); err != nil {
-			return err
+		// A damaged block is copied too if it was surely written, or a read would return zeros.
+		written := func(i int) bool {
+			b := &theirs.List[i]
+			return b.State != chunkstore.Lost || !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten) && (whole || b.Is(wire.BlockKnown))
 		}
-		r.Repaired += uint64(len(theirs.List))
+		for _, run := range where(at.Off, len(theirs.List), written) {
+			in := part(theirs, run)
+			if err := r.Store.Repair(k, make([]wire.Block, len(in.List)), in, r.Epoch); err != nil {
+				return err
+			}
+			r.Damaged += uint64(len(in.List))
+			r.Repaired += uint64(len(in.List)) - chunkstore.Size(chunkstore.LostIn(in))/block
+		}
 	}
-	if len(missing) == 0 {
+	if r.Damaged == before {
 		return nil
 	}
-	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", chunkstore.Size(missing)/block)
+	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", r.Damaged-before)
 	return r.Store.SyncLayer(k.Group, k.Layer)
 }
