@@ -78,6 +78,9 @@ func (m *Master) firstMembers() []consensus.Member {
 	return out
 }
 
+// initialCapability is active in a new cluster. The simulation lowers it to test unfinished upgrades.
+const initialCapability = int(wire.LatestCapability)
+
 // initCluster writes the first records of a new cluster.
 func (l *lead) initCluster() error {
 	return l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
@@ -85,7 +88,7 @@ func (l *lead) initCluster() error {
 			return "", err
 		}
 		meta.InitCluster(tx, &meta.Cluster{ID: l.m.cfg.Cluster, History: 1, Created: env.Now})
-		if _, err := upgrade.Activate(tx, wire.LatestCapability, nil); err != nil {
+		if _, err := upgrade.Activate(tx, wire.Capability(initialCapability), nil); err != nil {
 			return "", err
 		}
 		return "new cluster", placement.CreateDefaultPool(tx, uint8(l.m.cfg.Replicas), len(l.m.cfg.Masters) > 1)

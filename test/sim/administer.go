@@ -150,7 +150,7 @@ func (c *Cluster) newPath() string {
 
 // insertDisk gives a stopped machine an empty disk.
 func (m *Machine) insertDisk(path string) error {
-	d := newDisk(m.name, path, newRand(m.c.conf.Seed, m.name+path+m.bootID()), m.c.trace)
+	d := newDisk(m.name, path, newRand(m.c.conf.Seed, m.name+path+m.bootID()), m.c)
 	m.attach(d)
 	return errors.Join(d.mem.MkdirAll(path), d.mem.SyncDir("/"))
 }

@@ -45,8 +45,7 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	} else if vfs.MakeDir(d.mem, dir) != nil {
 		return nil // the disk is full, and the catalogs stay on their own disks
 	}
-	// Without its catalog, a disk cannot notice that chunks were damaged too.
-	if rng.IntN(2) == 0 || exCatalogSpared.applies(slices.ContainsFunc([]string{rot, zero, misdirect, stale, vanish, decay}, run.has)) {
+	if rng.IntN(2) == 0 {
 		return nil
 	}
 	var names []string
@@ -55,8 +54,7 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	}
 	kind := []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
 	where, err := d.Damage(kind, names, nil)
-	m.c.catalogDamaged = true
-	m.c.trace.add("damage of a catalog on %s: %s %s", m.name, kind, where)
+	m.c.noteDamage("of a catalog on %s: %s %s", m.name, kind, where)
 	return err
 }
 

@@ -31,7 +31,7 @@ const (
 	thinkMax     = 40 * time.Millisecond
 	fullLoad     = 3               // workloads that a run has at most before clients think longer
 	slowThink    = 3 * time.Second // while the run only waits for the cluster
-	workersMax   = 32              // of a process
+	workersMax   = 40              // of a process
 	unansweredIn = 12              // changes with an unknown outcome, per key of the history, at which clients only read it
 )
 
@@ -130,6 +130,9 @@ func (k *client) close() error {
 		if errors.Is(err, object.ErrUnsyncedLost) && (exOutageReported.applies(k.c.outageSince(0)) || exErrorsAfterDiskFault.applies(k.c.conf.has(onDisk))) {
 			err = nil
 		}
+		if exIntactCopyAway.applies(reportsDamage(err) && k.c.survival.AnyDamaged()) { // an append met a damaged block
+			err = nil
+		}
 		if exOutOfSpace.applies(errors.Is(err, ashlar.NoSpace) && k.c.conf.has(onDisk)) { // an unsynced write met a full disk
 			err = nil
 		}
@@ -181,6 +184,7 @@ var workloads = []struct {
 	{withBackupJobs, (*worker).runBackupJob},
 	{withSchedules, (*worker).runSchedules},
 	{withNBD, (*worker).runVirtualMachine},
+	{withRotation, (*worker).rotateSnapshots},
 }
 
 // run starts the client's workers.
@@ -219,9 +223,7 @@ func (w *worker) think() bool {
 	for end := time.Now().Add(slowThink); w.c.slow && !isClosed(w.stop) && time.Now().Before(end); {
 		w.linger(slowThink / 10)
 	}
-	for exScrubPausesClients.applies(w.c.idle() && !isClosed(w.stop)) {
-		w.linger(slowThink)
-	}
+
 	return !isClosed(w.stop)
 }
 

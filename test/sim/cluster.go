@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/test/model/names"
 	"github.com/ashlarfs/ashlar/test/sim/harddisk"
 	"github.com/ashlarfs/ashlar/test/sim/limits"
+	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
 
 // Config is the shape of a cluster. Everything is drawn from the seed by
@@ -98,8 +99,6 @@ type Cluster struct {
 	backupStore store.Memory
 	nbd         nbdDisk
 
-	catalogDamaged bool // a disk may have lost its records of deletions
-
 	replicaReads int // blocks that were read from one replica alone
 
 	chunkserverStarts int                 // processes with that role that were started
@@ -110,11 +109,14 @@ type Cluster struct {
 	origin      time.Time // from which the times of faults count; it moves while a fault waits
 	load        int       // how many workloads the run has
 	slow        bool      // the run only waits for the cluster, so clients work less
-	idleFrom    time.Time // when the clients stop working; zero for never
 	lastOutage  int64     // when power last failed, in a run in which that may lose unsynced data
 	disksFailed bool      // some disk has returned errors, or had no free space
 	clockJumped bool      // some wall clock was set ahead
-	damages     []string  // where stored data was damaged
+
+	survival    *survival.Tracker
+	damages     []string // where stored data was damaged
+	readsFailed bool     // some disk has failed reads, or returned wrong bits
+	recovered   bool     // the cluster has recovered from the faults that met working clients
 }
 
 // newCluster makes the machines of a configuration; nothing runs yet.
@@ -125,6 +127,7 @@ func newCluster(conf Config) *Cluster {
 		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: standbyService{renamed: make(chan string)},
 		s3: newS3State(),
 	}
+	c.survival = c.newTracker()
 	for _, l := range workloads {
 		if conf.has(l.feature) {
 			c.load++
@@ -149,7 +152,7 @@ func newCluster(conf Config) *Cluster {
 			if j == 0 {
 				path = "/data"
 			}
-			d := newDisk(m.name, path, rand.New(rand.NewPCG(conf.Seed, uint64(16*i+j+100))), c.trace)
+			d := newDisk(m.name, path, rand.New(rand.NewPCG(conf.Seed, uint64(16*i+j+100))), c)
 			if err := errors.Join(d.mem.MkdirAll(path), d.mem.SyncDir("/")); err != nil {
 				panic(err) // an empty disk takes a directory
 			}
@@ -167,14 +170,6 @@ func (c *Cluster) slowDown() (resume func()) {
 	c.slow = true
 	return func() { c.slow = false }
 }
-
-// idleAfter has the clients stop working after a while, until the returned function is called.
-func (c *Cluster) idleAfter(d time.Duration) (resume func()) {
-	c.idleFrom = time.Now().Add(d)
-	return func() { c.idleFrom = time.Time{} }
-}
-
-func (c *Cluster) idle() bool { return !c.idleFrom.IsZero() && time.Now().After(c.idleFrom) }
 
 // lastNode is shared by all clusters of a run, because the runtime holds the number of a killed
 // process for ever.

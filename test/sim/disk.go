@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/test/sim/harddisk"
+	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
 
 // Times of a disk.
@@ -27,14 +28,16 @@ const (
 type Disk struct {
 	host, path string
 	trace      *Trace
+	survival   *survival.Tracker
 	model      *harddisk.Disk // nil unless it is a hard disk
 
-	mu      sync.Mutex
-	rng     *rand.Rand
-	mem     *vfs.Mem
-	trouble Trouble
-	damaged bool // it has returned errors or wrong bytes, or lost data
-	calls   diskCalls
+	mu       sync.Mutex
+	rng      *rand.Rand
+	mem      *vfs.Mem
+	trouble  Trouble
+	damaged  bool            // it has returned errors or wrong bytes, or lost data
+	vanished map[string]bool // the files that a fault has removed
+	calls    diskCalls
 }
 
 // Trouble is what is wrong with a disk. Rates are of a thousand operations.
@@ -48,8 +51,18 @@ type Trouble struct {
 	FlipRead                   int  // a bit of what is read is wrong
 }
 
-func newDisk(host, path string, rng *rand.Rand, trace *Trace) *Disk {
-	return &Disk{host: host, path: path, trace: trace, rng: rng, mem: vfs.NewMem()}
+func newDisk(host, path string, rng *rand.Rand, c *Cluster) *Disk {
+	return &Disk{host: host, path: path, trace: c.trace, survival: c.survival, rng: rng, mem: vfs.NewMem(), vanished: map[string]bool{}}
+}
+
+// Chunks implements survival.Disk.
+func (d *Disk) Chunks() (vfs.FS, string) { return d.mem, d.path + "/chunks" }
+
+// setContents replaces the contents of the disk because of a fault.
+func (d *Disk) setContents(mem *vfs.Mem) {
+	if err := d.survival.Fail(d, func() error { d.mem = mem; return nil }); err != nil {
+		panic(err) // reads of a vfs.Mem do not fail
+	}
 }
 
 // FS returns the disk as a process sees it.
@@ -108,7 +121,7 @@ func (d *Disk) ReleaseLocks() { d.mem.ReleaseLocks() }
 func (d *Disk) PowerLoss() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.mem = d.mem.CrashClone(d.rng)
+	d.setContents(d.mem.CrashClone(d.rng))
 	if d.model != nil {
 		d.model.PowerLoss()
 	}
@@ -118,7 +131,7 @@ func (d *Disk) PowerLoss() {
 func (d *Disk) Replace() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.mem = vfs.NewMem()
+	d.setContents(vfs.NewMem())
 	d.trouble = Trouble{}
 }
 
@@ -142,6 +155,11 @@ func (d *Disk) inject(op errfs.Op) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.calls.add(op)
+	if op.Kind&errfs.Write != 0 && d.vanished[op.Path] {
+		if _, err := d.mem.Stat(op.Path); err != nil {
+			d.survival.LoseWrite(op.Path)
+		}
+	}
 	t := &d.trouble
 	once := func(rate int) bool { return rate > 0 && d.rng.IntN(1000) < rate }
 	switch {

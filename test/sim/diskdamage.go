@@ -137,7 +137,7 @@ func (d *Disk) pickSector(name string, earlier *vfs.Mem) (s sector, ok bool, err
 	return s, ok, err
 }
 
-// Damage damages a sector in each of a few of the named files, or removes files, and describes
+// Damage damages a sector in each of up to 32 of the named files, or removes files, and describes
 // the damage. A stale sector comes from the earlier image.
 func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where string, err error) {
 	names = slices.Clone(names)
@@ -145,7 +145,7 @@ func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where stri
 	if kind == vanish && len(names) > 0 {
 		return d.remove(names[:[]int{1, 1 + d.rng.IntN(len(names)), len(names)}[d.rng.IntN(3)]])
 	}
-	left := 1 << d.rng.IntN(4)
+	left := 1 << d.rng.IntN(6)
 	for i, name := range names {
 		s, ok, err := d.pickSector(name, earlier)
 		if err != nil {
@@ -165,7 +165,7 @@ func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where stri
 			s.data = readSector(d.mem, names[(i+1)%len(names)], s)
 		}
 		where += fmt.Sprintf("%s at %d; ", name, s.off)
-		if err := d.mem.Overwrite(name, s.data, s.off); err != nil {
+		if err := d.survival.Damage(d, name, func() error { return d.mem.Overwrite(name, s.data, s.off) }); err != nil {
 			return "", err
 		}
 		if left--; left == 0 {
@@ -177,7 +177,8 @@ func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where stri
 
 func (d *Disk) remove(names []string) (_ string, err error) {
 	for _, name := range names {
-		err = errors.Join(err, d.mem.Remove(name), d.mem.SyncDir(path.Dir(name)))
+		d.vanished[name] = true
+		err = errors.Join(err, d.survival.Damage(d, name, func() error { return d.mem.Remove(name) }), d.mem.SyncDir(path.Dir(name)))
 	}
 	return fmt.Sprint(names), err
 }

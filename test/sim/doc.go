@@ -28,7 +28,7 @@
 // consensus packets; connections are reset; disks err, stall, fill up and flip
 // bits, and what a sync failed to write is not written by the next; clocks of the
 // day jump, and lease clocks run at different rates. Machines stop cleanly, in turn or
-// all together. Stored data is damaged, removed or rolled back on one disk at a time (damage.go).
+// all together. Stored data is damaged, removed or rolled back (damage.go).
 //
 // # Hard disks
 //
@@ -48,7 +48,8 @@
 // keys with mounts (package s3work).
 //
 // One oracle knows every file, image and snapshot (oracle.go). A snapshot never changes. At the
-// end each replica alone has the right data, and no healthy disk is drained.
+// end each replica alone has the right data, and no healthy disk is drained. Only blocks whose
+// last copy the faults have destroyed may be unreadable (promises.go).
 //
 // exemptions.go lists the faults that are avoided and the checks that are relaxed.
 //

@@ -8,12 +8,8 @@ import (
 	"time"
 )
 
-const (
-	// cutBefore is how long before it is killed a client may be cut off.
-	cutBefore = 200 * time.Millisecond
-	// damagesMax is how many faults of a run destroy stored data. Each needs a repair.
-	damagesMax = 3
-)
+// cutBefore is how long before it is killed a client may be cut off.
+const cutBefore = 200 * time.Millisecond
 
 // dice draws the parts of faults.
 type dice struct {
@@ -69,7 +65,7 @@ var drawers = map[string]struct {
 	clientKills: {3, killedClient}, clientPauses: {3, pausedClient}, failover: {1, pausedActiveHost},
 
 	rot: {1, ofChunks}, zero: {1, ofChunks}, misdirect: {1, ofChunks}, stale: {1, ofChunks}, vanish: {1, ofChunks},
-	lose: {1, ofChunks}, rollback: {1, ofChunks}, decay: {1, ofOldChunks},
+	lose: {1, ofChunks}, rollback: {1, ofChunks}, journals: {1, ofChunks}, decay: {4, badSectors}, decayInOutage: {2, badSectorsInOutage},
 	masterDamage: {1, ofMaster}, masterLoss: {1, ofMaster}, masterRestore: {1, ofMaster},
 	absent: {1, absentMachine}, restore: {1, ofAllMasters}, refound: {1, ofAllMasters},
 	survive: {1, drawSurvivor},
@@ -94,18 +90,14 @@ func draw(conf Config) Schedule {
 		out = append(out, drawActions(conf.dice(withActions))...)
 	}
 	slices.SortStableFunc(out, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
-	damages, masters := 0, 0
+	masters := 0
 	return slices.DeleteFunc(out, func(f Fault) bool {
-		if !f.destroys() {
+		if !f.destroys() || f.Disk > 0 {
 			return false
 		}
 		// Damage of a master can stay unnoticed, so a second one could be a second failure.
-		if f.Disk == 0 {
-			masters++
-			return exOneDamagedMaster.applies(masters > 1)
-		}
-		damages++
-		return exDamageDropped.applies(damages > damagesMax)
+		masters++
+		return exOneDamagedMaster.applies(masters > 1)
 	})
 }
 
@@ -178,8 +170,19 @@ func ofChunks(d dice, kind string) Schedule {
 	return Schedule{d.damage(kind, d.chunkserver(), 1+d.IntN(d.conf.DisksEach))}
 }
 
-func ofOldChunks(d dice, _ string) Schedule {
-	return Schedule{{At: d.at(), Kind: d.oneOf(rot, zero, misdirect, vanish), Who: d.chunkserver(), Disk: 1, Arg: anyTime}}
+// badSectors draws damage of chunks that restarts no node.
+func badSectors(d dice, _ string) Schedule {
+	kind := d.oneOf(rot, rot, zero, zero, misdirect, vanish)
+	return Schedule{{At: d.at(), Kind: kind, Who: d.chunkserver(), Disk: 1 + d.IntN(d.conf.DisksEach), Arg: whileRunning}}
+}
+
+// badSectorsInOutage draws an outage, and damage shortly before or during it. Half of the outages last
+// longer than the short repair-after.
+func badSectorsInOutage(d dice, name string) Schedule {
+	outage := Fault{At: d.at(), Kind: d.oneOf(stop, kill, power, isolate), Who: d.chunkserver(), For: d.between(time.Second, 15*time.Second)}
+	damage := badSectors(d, name)[0]
+	damage.At = min(max(0, outage.At+d.between(-2*time.Second, outage.For/2)), faultsFor)
+	return Schedule{damage, outage}
 }
 
 func ofMaster(d dice, name string) Schedule {

@@ -56,8 +56,7 @@ func (r *run) injectAll() error {
 		if r.hitsServer(f) {
 			err = repaired()
 		}
-		if err == nil && f.destroys() && f.Arg != anyTime {
-			f.isolation().count()
+		if err == nil && exOneLossAtATime.applies(f.isolated()) {
 			err = r.awaitRedundancy(f.String())
 		}
 		if err != nil {
@@ -65,10 +64,6 @@ func (r *run) injectAll() error {
 		}
 		r.c.origin = time.Now().Add(-f.At)
 		switch {
-		case f.Arg == anyTime:
-			if err := r.decay(f); err != nil {
-				return err
-			}
 		case actions[f.Kind] != nil:
 			if err := r.act(f); err != nil {
 				return err
@@ -77,8 +72,15 @@ func (r *run) injectAll() error {
 		case f.Kind == failover:
 			r.failOver(f)
 			r.c.origin = time.Now().Add(-f.At)
-		case f.destroys():
+		case f.isolated():
 			repaired = r.startDestroying(f)
+		case f.destroys():
+			done := r.startDestroying(f)
+			r.during(f, func() {
+				if err := done(); err != nil {
+					r.admin.wrong("%w", err)
+				}
+			})
 		default:
 			r.mu.Lock()
 			r.inject(f)
@@ -108,6 +110,9 @@ func (r *run) hitsServer(f Fault) bool {
 		m := r.c.byName[name]
 		return name == "" || name == leader || m != nil && (m.roles.master || m.roles.chunkserver)
 	}
+	if f.destroys() && !f.isolated() {
+		return f.Arg != whileRunning
+	}
 	switch f.Kind {
 	case move, bounce, unseen, setting, failover:
 		return false
@@ -122,12 +127,7 @@ func (r *run) awaitRedundancy(before string) error {
 	defer r.c.slowDown()()
 	r.awaitEndOfFaults()
 	recovered := func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }
-	err := eventually(repairTimeout, recovered)
-	if err == nil && r.unscrubbed {
-		r.unscrubbed = false
-		err = errors.Join(r.scrubUntilClean(), eventually(repairTimeout, recovered))
-	}
-	if err != nil {
+	if err := eventually(repairTimeout, recovered); err != nil {
 		return fmt.Errorf("before %s: %w", before, err)
 	}
 	return nil
@@ -193,7 +193,7 @@ func (r *run) finalFaults() error {
 		case f.Kind == absent:
 			err = r.withoutOne(f, m)
 		default:
-			f.isolation().count()
+			exOneLossAtATime.applies(f.isolated())
 			err = r.destroy(f, m)
 		}
 		if err != nil {

@@ -57,65 +57,23 @@ func (e *exemption) applies(condition bool) bool {
 // tolerate counts an error that does not fail the run, and reports whether there was one.
 func tolerate(err error) bool {
 	return exRequestTimeout.applies(errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, ashlar.Timeout)) ||
-		exRequestError.applies(err != nil)
+		exIntactCopyAway.applies(errors.Is(err, ashlar.Corrupt)) || exRequestError.applies(err != nil)
 }
 
 // Known faults: damage of stored data.
 var (
-	exDamageAlone = knownFault("damage-alone",
-		"Damage of sectors and chunk files waits for full redundancy, and faults of servers wait for its repair.",
-		"Recovery can overwrite or delete the intact replica when damage meets an outage.")
-	exDamageDropped = knownFault("damage-dropped",
-		"A run drops all but three faults that destroy chunks, and a second decay before a scrub.",
-		"Damage is never left to accumulate.")
 	exDamageNarrowed = knownFault("damage-narrowed",
 		"Damage spares sectors of zeros, and stale sectors and restored disks are only seconds old.",
 		unproven)
-	exScrubAfterDamage = knownFault("scrub-after-damage",
-		"A scrub repairs damage before the run continues, in as many passes as it needs.",
-		"Unrepaired damage can stop a truncation, a merge or a whole placement group.")
 	exRestartAfterDamage = knownFault("restart-after-damage",
 		"A node is restarted after damage of its master's directory, or of a disk's identity and journals.",
 		"A running node does not verify all of these files, so the damage would meet the next fault.")
 	exDamagedDiskReplaced = knownFault("damaged-disk-replaced",
 		"A disk that does not serve after damage of its identity or journals is replaced by an empty disk.",
 		"Its intact chunks are no source for a repair.")
-	exDecayOnlyOldChunks = knownFault("decay-only-old-chunks",
-		"Damage during other faults hits only files that were stored before the first fault and never change.",
-		"Dirty marks and merges make recovery discard an intact copy.")
-	exDecaySparesRepaired = knownFault("decay-spares-repaired",
-		"Damage during other faults spares chunks that were damaged before.",
-		"A repair sets a dirty mark, so a power loss then disqualifies the intact copy.")
-	exDecayAfterScrub = knownFault("decay-after-scrub",
-		"The old chunks are scrubbed before the first fault.",
-		"The first scrub sets a dirty mark, so a power loss then disqualifies the intact copy.")
-	exDecayAfterMarksExpire = knownFault("decay-after-marks-expire",
-		"The first fault waits until the old chunks have lost their dirty marks.",
-		"A dirty mark outlives its sync, so a power loss disqualifies the intact copy.")
-	exDecayInodeGap = knownFault("decay-inode-gap",
-		"Later files get inode numbers far from the old chunks' numbers.",
-		"A new chunk sets the dirty marks of all files with nearby inode numbers.")
-	exDecayWithoutRebuild = knownFault("decay-without-rebuild",
-		"A run with damage during other faults never rebuilds the replicas of an absent node.",
-		"The returning node would delete the last intact copy.")
-	exCatalogSpared = knownFault("catalog-spared",
-		"Catalogs are not damaged in a run that may damage chunks.",
-		"A disk without its catalog does not notice missing or outdated chunks.")
 	exCatalogIncomplete = knownFault("catalog-incomplete",
 		"The check of a catalog skips damaged chunks, and totals and changes that the catalog does not know.",
 		unproven)
-	exLeftoverLayers = knownFault("leftover-layers",
-		"Records of deleted layers may remain in a run that has damaged a catalog.",
-		"The records of deletions are lost with the catalog, and the space leaks.")
-	exScrubRepeated = knownFault("scrub-repeated",
-		"A scrub is repeated if it has skipped chunks, or if replicas have changed meanwhile.",
-		"A scrub misses the chunks that a merge renames, and groups that move.")
-	exScrubExtraTime = knownFault("scrub-extra-time",
-		"A scrub has five times as long on hard disks, and any pass may continue while it makes progress.",
-		"Passes that skip chunks must be repeated in full.")
-	exScrubPausesClients = knownFault("scrub-pauses-clients",
-		"The clients stop working if hard disks have had no clean scrub for three minutes.",
-		"Frequent snapshots can keep a scrub from ever completing.")
 	exRestartAfterDiskFault = knownFault("restart-after-disk-fault",
 		"A chunkserver is restarted after a disk of its node was full, read-only, failing or very slow to sync.",
 		"Recovery without a restart is not checked, although it is promised for hung disks and for masters.")
@@ -123,8 +81,8 @@ var (
 		"A node may fail to start, or end itself, during other faults than damage. It is started again.",
 		"A node can fail as a whole because of one full or failing disk.")
 	exRequestError = knownFault("request-error",
-		"While faults are injected, a client's request may fail with any error, including a read of intact data.",
-		"Damage and recovery can fail requests for undamaged blocks.")
+		"While faults are injected, a client's request may fail with any error that does not report damage.",
+		unproven)
 	exSizeNotExact = knownFault("size-not-exact",
 		"An unchanging file may be longer than its last checked block.",
 		"The oracle does not know exact sizes, which a metadata restore does not keep.")
@@ -219,7 +177,7 @@ var (
 // Permitted: faults.
 var (
 	exOneLossAtATime = permitted("one-loss-at-a-time",
-		"The loss or rollback of a disk, and damage of a master, overlap with no other fault of a server.",
+		"The loss or rollback of a disk, and damage of its journals or of a master, overlap with no outage of another server.",
 		"The guarantee requires that the cluster was fully redundant before the failure")
 	exOneDamagedMaster = permitted("one-damaged-master",
 		"A run damages at most one master.",
@@ -252,6 +210,15 @@ var (
 	exRequestTimeout = permitted("request-timeout",
 		"While faults are injected, a request may time out. A change may then take effect or not.",
 		"A write that has timed out may still be applied")
+	exIntactCopyAway = permitted("intact-copy-away",
+		"While faults are injected, a request for a damaged block may fail.",
+		"Reading the damaged blocks fails with `EIO` until a disk with an intact copy returns")
+	exLastCopyDestroyed = permitted("last-copy-destroyed",
+		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
+		"If any disk still has a block's current content, Ashlar keeps it")
+	exAmbiguousBlock = permitted("ambiguous-block",
+		"A destroyed block may have wrong bytes if the product has reported it as either torn or damaged.",
+		"The block is then accepted as it is, and `ashlar status` lists its file.")
 	exTotalPowerLoss = permitted("total-power-loss",
 		"Unsynced data may be lost when all machines lose power.",
 		"If all nodes lose power, you can lose the data that was written within the")

@@ -204,4 +204,8 @@ func (n nfsNotes) Hold(key string, shared bool) func() {
 }
 
 // Wrong implements nfswork.Notes.
-func (n nfsNotes) Wrong(err error) { n.wrong("%s at %v: %w", n.name, n.c.trace.Now(), err) }
+func (n nfsNotes) Wrong(err error) {
+	if !n.c.damageExplains(err) {
+		n.wrong("%s at %v: %w", n.name, n.c.trace.Now(), err)
+	}
+}

@@ -288,13 +288,13 @@ func (k *client) endFiles() error {
 	defer cancel()
 	w := &worker{client: k, id: k.number(), rng: k.rng}
 	for _, d := range k.c.documents {
-		if err := w.readDocument(ctx, d); err != nil {
+		if err := w.readDocument(ctx, d); k.c.unlessDamaged(err) != nil {
 			return err
 		}
 	}
 	for f := range sharedFiles {
 		for b := range sharedBlocks {
-			if err := w.readShared(ctx, f, b); err != nil {
+			if err := w.readShared(ctx, f, b); k.c.unlessDamaged(err) != nil {
 				return err
 			}
 		}
@@ -315,7 +315,7 @@ func (k *client) endFiles() error {
 	p := make([]byte, a.Size+recordSize)
 	n, err := h.ReadAt(ctx, p, 0)
 	if err != nil {
-		return err
+		return k.c.unlessDamaged(err)
 	}
 	return k.c.journal.judge(p[:n])
 }

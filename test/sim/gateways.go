@@ -234,7 +234,7 @@ func (r *run) readDisk() error {
 		}
 		d := r.newInitiator(0, r.rec, m.name)
 		for block := range diskBlocks + 1 {
-			if err := eventually(repairTimeout, func() error { return d.read(block) }); err != nil {
+			if err := eventually(repairTimeout, func() error { return r.c.unlessDamaged(d.read(block)) }); err != nil {
 				return fmt.Errorf("read of %s through %s at the end: %w", diskKey(block), m.name, err)
 			}
 		}

@@ -259,6 +259,8 @@ func (i *initiator) ask(all []*asking) {
 
 var errNotDone = errors.New("the gateway did not do it")
 
+var errMedium = errors.New("medium error")
+
 // take notes an answer.
 func (i *initiator) take(a *asking, r *iscsitest.Result) {
 	switch {
@@ -271,6 +273,9 @@ func (i *initiator) take(a *asking, r *iscsitest.Result) {
 		a.done, a.Differs = true, true
 	default:
 		a.failure = fmt.Errorf("%w: status %d sense %x", errNotDone, r.Status, r.Sense)
+		if senseKey(r) == mediumError {
+			a.failure = errors.Join(a.failure, errMedium)
+		}
 		i.end(a, a.failure)
 		return
 	}
@@ -324,6 +329,7 @@ const (
 	opWrite           = 0x8a
 	opCompareAndWrite = 0x89
 	forceUnitAccess   = 0x08
+	mediumError       = 0x3
 	unitAttention     = 0x6
 	miscompare        = 0xe
 )

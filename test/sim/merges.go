@@ -42,7 +42,7 @@ func (w *worker) changeAndMerge() {
 	write := func(numbers []int) (err error) {
 		for _, n := range numbers {
 			off := uint64(n) * history.BlockSize
-			blocks[off] = blockOf(w.value())
+			blocks[off] = pageOf(w.value())
 			err = errors.Join(err, h.WriteAt(ctx, blocks[off], off))
 		}
 		return errors.Join(err, h.Sync(ctx, false))

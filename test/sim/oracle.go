@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
 
 // The oracle knows every file, image and snapshot of a run as an item. Clients read items at
@@ -42,7 +43,8 @@ type item struct {
 	// A snapshot's first read counts as a read of its source between these two times.
 	call, taken int64
 
-	removed bool // or its removal has begun
+	removed    bool // or its removal has begun
+	unreadable bool // the last read met damage
 }
 
 // spaced returns n offsets.
@@ -104,25 +106,41 @@ func (w *worker) readItem(ctx context.Context, it *item) ([][]byte, error) {
 	var blocks [][]byte
 	for i, off := range it.offsets {
 		b, call := make([]byte, history.BlockSize), w.now()
-		if err := w.store.ReadAt(ctx, ref, b, off); err != nil {
+		switch err := w.store.ReadAt(ctx, ref, b, off); {
+		case err == nil && exAmbiguousBlock.applies(w.c.survival.Ambiguous(blockAt(ref, off))):
+		case err == nil:
+			w.judge(it, ref, i, b, call)
+			blocks = append(blocks, b)
+		case reportsDamage(err):
+			if at := blockAt(ref, off); !it.removed && !w.c.mayBeUnreadable(at) {
+				w.wrong("%s is unreadable at offset %d at %v, but no fault explains that for %v: %w", it.name, off, w.c.trace.Now(), at, err)
+			}
+		default:
 			return nil, fmt.Errorf("read %s at offset %d: %w", it.name, off, err)
 		}
-		w.judge(it, i, b, call)
-		blocks = append(blocks, b)
+	}
+	if it.unreadable = len(blocks) < len(it.offsets); it.unreadable {
+		return nil, fmt.Errorf("read %s: %w", it.name, errUnreadable)
 	}
 	return blocks, nil
 }
 
+// blockAt returns the position of a block that a chunkserver was asked for.
+func blockAt(ref *object.Ref, off uint64) survival.Block {
+	x, _ := ref.Layout.Locate(off, history.BlockSize) // the request has located it
+	return survival.BlockAt(x, ref.Layout.ChunkSize)
+}
+
 // judge checks one block of an item, which was read from call until now.
-func (w *worker) judge(it *item, i int, b []byte, call int64) {
+func (w *worker) judge(it *item, ref *object.Ref, i int, b []byte, call int64) {
 	o := history.Op{Client: w.id, Kind: history.BlockRead, Key: fmt.Sprintf("%s/%d", it.key, i), Call: call, Return: w.now()}
 	switch {
 	case it.removed:
 		return
 	case it.blocks[i] != nil:
 		if !bytes.Equal(b, it.blocks[i]) {
-			w.wrong("%s has changed: at %v block %d holds the values %v instead of %v",
-				it.name, w.c.trace.Now(), i, history.Values(b), history.Values(it.blocks[i]))
+			w.wrong("%s has changed: at %v block %d (layer %x, %v) holds the values %v instead of %v",
+				it.name, w.c.trace.Now(), i, uint64(ref.Layer), blockAt(ref, it.offsets[i]), history.Values(b), history.Values(it.blocks[i]))
 		}
 		return
 	case it.frozen:
@@ -154,18 +172,19 @@ func (w *worker) removeItem(ctx context.Context, it *item) {
 }
 
 // eachItem has the administrator visit the items. While clients work, it leaves out items that
-// may change: a client that writes them may hold data in its cache.
+// may change: a client that writes them may hold data in its cache. It also leaves out items with
+// destroyed blocks, which only readItems checks.
 func (r *run) eachItem(visit func(context.Context, *worker, *item) error) error {
 	defer setNode(setNode(r.admin.node))
 	w := &worker{client: r.admin, rng: r.admin.rng}
 	for _, it := range r.c.items {
-		if it.removed || exAccessWithoutLease.applies(!it.frozen && !r.idle) {
+		if it.removed || it.unreadable || exAccessWithoutLease.applies(!it.frozen && !r.idle) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
 		err := visit(ctx, w, it)
 		cancel()
-		if err != nil {
+		if err != nil && !errors.Is(err, errUnreadable) {
 			return err
 		}
 	}
@@ -174,6 +193,9 @@ func (r *run) eachItem(visit func(context.Context, *worker, *item) error) error 
 
 // readItems reads every item through the cluster.
 func (r *run) readItems() error {
+	for _, it := range r.c.items {
+		it.unreadable = false
+	}
 	return r.eachItem(func(ctx context.Context, w *worker, it *item) error {
 		_, err := w.readItem(ctx, it)
 		return err

@@ -42,7 +42,7 @@ func (w *worker) usePrivate() {
 		exSyncAcrossOutage.applies(err == nil)
 	case want == nil && errors.Is(err, ashlar.OutcomeUnknown): // the create was with the masters when the session ended
 		exRequestError.count()
-	case exSnapshotDropsAppends.applies(errors.Is(err, errFrozenMeanwhile)):
+	case exSnapshotDropsAppends.applies(errors.Is(err, errFrozenMeanwhile)), w.c.damageExplains(err):
 	case err == nil && !bytes.Equal(got, want):
 		w.wrong("%s has %d bytes at %v that differ from the %d written, and no call reported an error", name, len(got), w.c.trace.Now(), len(want))
 	case err != nil && !exExpiredOrphan.applies(expired) && !exErrorsAfterDiskFault.applies(w.c.disksFailed):

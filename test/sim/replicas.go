@@ -53,7 +53,9 @@ func (r *run) checkReplicas(st *wire.Status, blocks []placedBlock) (err error) {
 		if len(groups) == 0 {
 			continue
 		}
-		if derr := r.checkDisk(r.c.byName[s.Node], s.Path, groups, blocks); derr != nil {
+		m := r.c.byName[s.Node]
+		d := m.disks[slices.IndexFunc(m.disks, func(d *Disk) bool { return d.path == s.Path })]
+		if derr := errors.Join(r.c.survival.CheckRepaired(d, groups), r.checkDisk(m, s.Path, groups, blocks)); derr != nil {
 			err = errors.Join(err, fmt.Errorf("replica on %s of %s alone: %w", s.Path, s.Node, derr))
 		}
 	}
@@ -83,9 +85,5 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 			break
 		}
 	}
-	// A primary that has lost the record of a deletion must fetch the data from a replica that missed it (I-11).
-	if left := checkStacks(d, groups); left != nil && !exLeftoverLayers.applies(r.c.catalogDamaged) {
-		err = errors.Join(err, left)
-	}
-	return errors.Join(err, checkCatalog(d, groups), d.Close())
+	return errors.Join(err, checkStacks(d, groups), checkCatalog(d, groups), d.Close())
 }

@@ -44,6 +44,7 @@ type Result struct {
 	Took     time.Duration // virtual
 	Repaired time.Duration // virtual, from the last fault to full redundancy
 
+	Damaged, Destroyed   int // blocks or whole chunks
 	Snapshots, Rollbacks int // of volumes, that were checked
 }
 
@@ -61,12 +62,10 @@ type run struct {
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
 
-	serverFaults    int             // faults of masters and chunkservers that are not over
-	lastServerFault time.Time       // when one was last over
-	injected        bool            // all faults but the final ones have begun
-	oldChunks       map[string]bool // the base names of the chunk files of the first stored files
-	unscrubbed      bool            // some of those were damaged since the last scrub
-	idle            bool            // the clients have finished
+	serverFaults    int       // faults of masters and chunkservers that are not over
+	lastServerFault time.Time // when one was last over
+	injected        bool      // all faults but the final ones have begun
+	idle            bool      // the clients have finished
 }
 
 // Run runs a configuration under a schedule, in a bubble of synctest, and
@@ -77,7 +76,8 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res := &Result{}
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
-		r.setup, r.startSilence, r.startScrub, r.startBackups, r.disturb, func() error { return r.settle(res) }, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
+		r.setup, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.disturb, func() error { return r.settle(res) },
+		r.checkRecovery, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
 		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endTrash, r.endScrub,
 		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.flushMasters,
 		r.stopAndCheckReplicas, r.checkSnapshotLeftovers,
@@ -88,6 +88,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	}
 	res.Locks, res.Replicas = int(r.c.lockUses.Load()), r.c.replicaReads
 	res.Lost, res.Snapshots, res.Rollbacks = r.c.disasters, r.c.snapshots.judged, r.c.snapshots.rollbacks
+	res.Damaged, res.Destroyed = r.c.survival.Counts()
 	res.Hash, res.Events = r.c.trace.Sum()
 	res.Took, res.Afresh = r.c.trace.Now(), int(r.c.afresh.Load())
 	res.Paths, res.S3 = r.c.takeovers.sum(), r.recordGivenUp()
@@ -104,7 +105,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 		x := &r.c.torn[i]
 		outage := func(o history.Op) bool { return o.Kind == history.PowerLoss && strings.HasPrefix(x.key, o.Key) }
 		allDark := func(f Fault) bool { return f.Kind == dark || f.Kind == darkAfter }
-		if terr := x.judge(ops, slices.ContainsFunc(ops, outage) || slices.ContainsFunc(schedule, allDark)); terr != nil {
+		if terr := x.judge(ops, slices.ContainsFunc(ops, outage) || slices.ContainsFunc(schedule, allDark)); terr != nil && !exAmbiguousBlock.applies(r.c.survival.AnyAmbiguous()) {
 			r.c.errs = append(r.c.errs, terr)
 		}
 	}
@@ -231,7 +232,7 @@ func (r *run) readAll() error {
 	defer setNode(setNode(r.admin.node))
 	w := &worker{client: r.admin, rng: r.admin.rng}
 	names := w.newNames(w.conn)
-	for range 2 {
+	for pass := range 2 {
 		if err := r.readItems(); err != nil {
 			return fmt.Errorf("at the end: %w", err)
 		}
@@ -241,55 +242,12 @@ func (r *run) readAll() error {
 		if err != nil {
 			return fmt.Errorf("read of names at the end: %w", err)
 		}
-		if err := r.scrub(); err != nil {
+		check := r.scrub
+		if pass == 0 && r.c.survival.AnyDamaged() {
+			check = r.repairByScrub
+		}
+		if err := check(); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// scrub compares all members and returns what differed.
-func (r *run) scrub() error {
-	defer setNode(setNode(r.admin.node))
-	for _, m := range r.c.machines {
-		if !m.roles.chunkserver {
-			continue
-		}
-		var rep wire.ScrubReply
-		ask := func(start bool) error {
-			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-			defer cancel()
-			return r.admin.rpc.Call(ctx, m.addr, &wire.Scrub{Start: start}, &rep)
-		}
-		// The first connection may be one that the machine has forgotten.
-		if err := eventually(readTimeout, func() error { return ask(true) }); err != nil {
-			return fmt.Errorf("scrub %s: %w", m.name, err)
-		}
-		finished := func() error {
-			if err := ask(false); err != nil {
-				return err
-			}
-			if rep.Running {
-				return errors.New("still running")
-			}
-			if exScrubRepeated.applies(rep.Skipped > 0 && rep.Damaged == 0) {
-				return errors.Join(fmt.Errorf("chunks were not compared: %+v", rep), ask(true))
-			}
-			return nil
-		}
-		// On hard disks one pass can take longer than the timeout, so it may continue while it makes progress.
-		before := rep
-		err := eventually(repairTimeout, finished)
-		for err != nil && rep.Running && rep.Passes == before.Passes && rep.Chunks > before.Chunks {
-			exScrubExtraTime.count()
-			before = rep
-			err = eventually(repairTimeout, finished)
-		}
-		if err != nil {
-			return fmt.Errorf("scrub %s: %w", m.name, err)
-		}
-		if rep.Damaged > 0 {
-			return fmt.Errorf("scrub of %s: %+v", m.name, rep)
 		}
 	}
 	return nil

@@ -209,7 +209,11 @@ func (r *run) endS3() error {
 	for _, k := range r.c.s3.clients {
 		k.workers[0].onS3().Disconnect()
 	}
-	if err := r.asS3Client(repairTimeout, (*s3work.Worker).ReadAll); err != nil {
+	within, destroyed := repairTimeout, r.c.survival.AnyDestroyed()
+	if destroyed { // S3 reports damage like any other failure of a server
+		within = noticeTime
+	}
+	if err := r.asS3Client(within, (*s3work.Worker).ReadAll); err != nil && !exLastCopyDestroyed.applies(destroyed) {
 		return fmt.Errorf("S3 at the end: %w", err)
 	}
 	if exClockSkipsS3Checks.applies(r.c.clockJumped) { // a leader whose clock is ahead keeps abandoned files for that much longer

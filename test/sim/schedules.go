@@ -42,7 +42,7 @@ func (w *worker) withService(name string, serve func(context.Context, *sdk.Clien
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	wg.Go(func() { serve(ctx, c) })
-	for !isClosed(w.stop) && !w.c.idle() {
+	for !isClosed(w.stop) {
 		step()
 	}
 }

@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -60,4 +62,57 @@ func (r *run) endScrub() error {
 		return err
 	}
 	return r.administer(&wire.SetScrub{Off: true})
+}
+
+// repairByScrub runs the one scrub that may find damage. The masters may then drain the damaged disks.
+func (r *run) repairByScrub() error {
+	_, err := r.runScrub()
+	return errors.Join(err, r.awaitRedundancy("the last scrub"))
+}
+
+// scrub fails if a scrub finds damage, or replicas that differ.
+func (r *run) scrub() error {
+	damaged, err := r.runScrub()
+	if err == nil && damaged > 0 && !exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
+		return fmt.Errorf("a scrub finds %d damaged blocks", damaged)
+	}
+	return err
+}
+
+// runScrub runs one pass on all chunkservers at once, as "ashlar scrub" does. It must skip no chunk.
+func (r *run) runScrub() (damaged uint64, err error) {
+	servers := slices.DeleteFunc(slices.Clone(r.c.machines), func(m *Machine) bool { return !m.roles.chunkserver })
+	for _, m := range servers {
+		// The first connection may be one that the machine has forgotten.
+		start := func() error { return r.ask(m, &wire.Scrub{Start: true}, new(wire.ScrubReply)) }
+		if err := eventually(repairTimeout, start); err != nil {
+			return 0, fmt.Errorf("start the scrub of %s: %w", m.name, err)
+		}
+	}
+	for _, m := range servers {
+		rep, err := r.awaitScrub(m)
+		if err == nil && rep.Skipped > 0 {
+			err = errors.New("it has skipped chunks")
+		}
+		if err != nil {
+			return 0, fmt.Errorf("scrub of %s: %w: %+v", m.name, err, rep)
+		}
+		damaged += rep.Damaged
+	}
+	return damaged, r.awaitMerges() // it queues the deletion of leftover layers
+}
+
+// awaitScrub returns the result of a machine's pass. It fails if the pass stops making progress.
+func (r *run) awaitScrub(m *Machine) (rep wire.ScrubReply, err error) {
+	for rep.Running = true; rep.Running && err == nil; {
+		verified := rep.Chunks
+		err = eventually(repairTimeout, func() error {
+			err := r.ask(m, &wire.Scrub{}, &rep)
+			if err == nil && rep.Running && rep.Chunks == verified {
+				return errors.New("it makes no progress")
+			}
+			return err
+		})
+	}
+	return rep, err
 }

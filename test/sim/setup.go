@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/names"
@@ -38,19 +36,7 @@ func (r *run) setup() error {
 	if err := eventually(setupTimeout, r.redundant); err != nil {
 		return fmt.Errorf("before any fault: %w", err)
 	}
-	err := errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
-	if r.c.conf.has(decay) {
-		// The first scrub of a chunk updates its header, which sets a dirty mark like any write.
-		if err == nil {
-			exDecayAfterScrub.count()
-			err = r.scrub()
-		}
-		// A chunk keeps its dirty mark for a while. After a power loss, a replica with that mark is no
-		// source for a repair, so damage of the other replica would be a second failure.
-		exDecayAfterMarksExpire.count()
-		time.Sleep(2 * chunkstore.WriteBackAge)
-	}
-	return err
+	return errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
 }
 
 // makeVolume makes the volume and the files and directories of all workloads.
@@ -61,17 +47,8 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &r.c.volume); err != nil {
 		return fmt.Errorf("make volume: %w", err)
 	}
-	if err := errors.Join(r.makeDirs(ctx), r.storeFiles(storedFiles), r.noteOldChunks()); err != nil {
+	if err := errors.Join(r.makeDirs(ctx), r.storeFiles(storedFiles)); err != nil {
 		return err
-	}
-	if r.c.conf.has(decay) {
-		// A new chunk gives a dirty mark to all chunks with nearby inode numbers. Keep later files away
-		// from the old ones.
-		exDecayInodeGap.count()
-		gap := &wire.ReserveInodes{Inode: r.c.archive, N: wire.ReserveInodesMax}
-		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, gap, new(wire.ReserveInodesReply)); err != nil {
-			return fmt.Errorf("skip inode numbers: %w", err)
-		}
 	}
 	steps := []func(context.Context) error{r.makeObjects, r.makeShared, r.makeLeased, r.makeDocuments}
 	if r.c.conf.has("trees") {

@@ -33,7 +33,8 @@ const (
 	clientKills   = "client-kill"
 	clientPauses  = "client-pause" // longer than a session lasts
 	stuckDisks    = "stuck"
-	decay         = "decay" // damage of old chunks during other faults
+	decay         = "decay" // repeated damage of chunks
+	decayInOutage = "decay-in-outage"
 	masterDamage  = "master-damage"
 	masterLoss    = "master-lose"
 	masterRestore = "master-rollback"
@@ -50,14 +51,14 @@ var percent = map[string]int{
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 	withMerges: 35, withChurn: 30, withInodes: 50, withQuotaMoves: 20, withLarge: 20, withSmallFiles: 35, withStreams: 15,
 	withVolumeSnapshots: 35, withRollbacks: 20,
-	withBackupJobs: 15, withSchedules: 15, withNBD: 35,
+	withBackupJobs: 15, withSchedules: 15, withNBD: 35, withRotation: 40, withUpgrade: 15,
 
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, failover: 50, stuckDisks: 25,
 	shareRack: 15, crawl: 12,
 
 	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
-	decay: 25, absent: 15, restore: 10, refound: 10, survive: 10,
+	journals: 12, decay: 25, decayInOutage: 25, absent: 15, restore: 10, refound: 10, survive: 10,
 }
 
 // Force overrides the draw of a seed. Both fields are lists of features and faults, separated
@@ -111,9 +112,6 @@ func Shape(seed uint64, force Force) (Config, error) {
 	if conf.has(withNFS) {
 		conf.Mounters = serverAddresses + 1
 	}
-	if exDecayWithoutRebuild.applies(conf.has(decay)) {
-		conf.RepairAfter = time.Hour // to give up the only undamaged replica would be a second failure
-	}
 	if conf.has(withLimits) || conf.has("idle-image") {
 		conf.Tables.TombstonesKept = 1 // only their age protects the other tombstones
 	}
@@ -129,6 +127,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 	if conf.has(withLarge) {
 		conf.shrinkSegments()
 	}
+	conf.setInitialCapability()
 	return conf, err
 }
 

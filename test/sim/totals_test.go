@@ -38,6 +38,8 @@ var surely = map[string]struct {
 	"abandoned": {70, "an S3 gateway read a change after its client had hung up"},
 	"snapshots": {30, "the counters in a volume snapshot were checked"},
 	"rollbacks": {70, "a volume was rolled back"},
+	"damaged":   {20, "a chunk was damaged"},
+	"destroyed": {70, "faults destroyed the last copy of a block"},
 	"disasters": {30, "a failure domain was destroyed while the status said ok"},
 }
 

@@ -38,7 +38,7 @@ func (r *run) endVolumeSnapshots() error {
 		for _, s := range r.c.snapshots.taken {
 			v, err := c.Volume(ctx, s.Volume)
 			if err == nil && !s.deleted {
-				err = w.rereadSnapshot(v.WithContext(ctx), s)
+				err = r.c.unlessDamaged(w.rereadSnapshot(v.WithContext(ctx), s))
 			}
 			if err == nil && s.counted != nil {
 				r.c.snapshots.judged++

@@ -77,7 +77,7 @@ func (w *worker) rollBackVolume() {
 		err = errors.Join(err, f.Close())
 	}
 	w.c.trace.add("client %d leaves volume %s: %v", w.id, name, err)
-	if err != nil && r.intact() && !exRequestError.applies(errors.Is(err, errNoSnapshot)) {
+	if w.c.unlessDamaged(err) != nil && r.intact() && !exRequestError.applies(errors.Is(err, errNoSnapshot)) {
 		w.wrong("volume %s, which only client %d uses, at %v: %w", name, w.id, w.c.trace.Now(), err)
 	}
 }

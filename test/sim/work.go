@@ -100,7 +100,7 @@ func (c *Cluster) takeWork() (w work) {
 	return w
 }
 
-// observedLeader notes the replicas that a chunkserver reports as failed.
+// observedLeader notes the replicas that a chunkserver reports as failed, and its ambiguous blocks.
 type observedLeader struct {
 	*masterconn.Leader
 	c *Cluster
@@ -108,8 +108,13 @@ type observedLeader struct {
 
 // Call implements chunkserver.Leader.
 func (l observedLeader) Call(ctx context.Context, req, reply wire.Message) error {
-	if m, ok := req.(*wire.ReportMember); ok {
+	switch m := req.(type) {
+	case *wire.ReportMember:
 		l.c.dropped = append(l.c.dropped, *m)
+	case *wire.ReportAmbiguous:
+		if err := l.c.survival.ReportAmbiguous(m.Chunk.Layer, m.Chunk.Index); err != nil {
+			return err
+		}
 	}
 	return l.Leader.Call(ctx, req, reply)
 }

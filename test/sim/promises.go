@@ -1,0 +1,92 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/sim/survival"
+)
+
+// This file decides which errors damage may cause. Package survival knows what the faults have damaged
+// and destroyed. Reads of the oracle's items are judged block by block. Other requests do not show which
+// block they have met, so checkReplicas finally verifies their chunks on the disks.
+
+// errUnreadable says that readItem has judged all blocks of an item, and that some are damaged.
+var errUnreadable = fmt.Errorf("some blocks are %w", ashlar.Corrupt)
+
+func (c *Cluster) newTracker() *survival.Tracker {
+	disks := func() (all []survival.Disk) {
+		for _, m := range c.machines {
+			for _, d := range m.disks[1:] {
+				all = append(all, d)
+			}
+		}
+		return all
+	}
+	return survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
+}
+
+// noteDamage adds an event that a failed run prints.
+func (c *Cluster) noteDamage(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	c.trace.add("damage %s", text)
+	c.damages = append(c.damages, fmt.Sprintf("at %v %.500s", c.trace.Now(), text))
+}
+
+// reportsDamage reports whether a request has failed because of a damaged block.
+func reportsDamage(err error) bool {
+	return errors.Is(err, ashlar.Corrupt) || errors.Is(err, nfstest.ErrIO) || errors.Is(err, errMedium)
+}
+
+// allReachable reports whether the faults are over and all machines run.
+func (c *Cluster) allReachable() bool {
+	return c.recovered && !slices.ContainsFunc(c.machines, func(m *Machine) bool { return m.proc == nil })
+}
+
+// mayBeUnreadable reports whether a read of an item's block may report damage now.
+func (c *Cluster) mayBeUnreadable(b survival.Block) bool {
+	switch {
+	case exLastCopyDestroyed.applies(c.survival.Destroyed(b)):
+		return true
+	case c.allReachable():
+		return false
+	}
+	return exIntactCopyAway.applies(c.survival.Damaged(b) || c.readsFailed)
+}
+
+// damageExplains is mayBeUnreadable for a failed request whose blocks are unknown.
+func (c *Cluster) damageExplains(err error) bool {
+	if !reportsDamage(err) {
+		return false
+	}
+	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
+}
+
+// unlessDamaged returns err, or nil if damage explains it.
+func (c *Cluster) unlessDamaged(err error) error {
+	if c.damageExplains(err) {
+		return nil
+	}
+	return err
+}
+
+// checkRecovery runs after the faults and before any manual scrub. Merges and deletions must finish, and
+// every block must be readable unless the faults have destroyed it. In half of the runs it does not read,
+// because a read repairs the damage that the final faults are to meet.
+func (r *run) checkRecovery() error {
+	c := r.c
+	c.recovered = true
+	if !c.survival.AnyDamaged() {
+		if n := exIntactCopyAway.hits.Load(); n > 0 && !c.disksFailed && !c.outageSince(0) {
+			return fmt.Errorf("%d requests have reported damage, but no fault has caused any", n)
+		}
+		return nil
+	}
+	if err := r.awaitMerges(); err != nil || newRand(c.conf.Seed, "first reads").IntN(2) == 0 {
+		return err
+	}
+	return r.readItems()
+}

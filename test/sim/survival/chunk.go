@@ -1,0 +1,160 @@
+package survival
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"hash/fnv"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// This file decodes chunk files as docs/internals/format/chunk.md specifies them. It does not use the
+// product's decoder, so a fault of that decoder cannot hide damage.
+
+const (
+	blockSize    = 4096
+	regionBlocks = 16
+	regionSize   = regionBlocks * blockSize
+	recordsStart = 1152
+	recordSize   = 128
+	// metadataSize covers the header and the records for the first 31 MiB. No workload writes more of a chunk.
+	metadataSize = 64 << 10
+
+	stateData = 1
+	stateLost = 3
+)
+
+var (
+	le         = binary.LittleEndian
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+)
+
+// dataStart returns the offset of the first block in a chunk file.
+func dataStart(chunkSize uint32) int64 {
+	end := recordsStart + recordSize*int64(chunkSize/regionSize)
+	return (end + regionSize - 1) / regionSize * regionSize
+}
+
+// content identifies the bytes of a block. A CRC alone does not.
+type content struct {
+	hash uint64
+	crc  uint32
+}
+
+// record is the part of a region record that replicas have in common.
+type record struct {
+	sums   [regionBlocks]uint32
+	states uint32
+	epoch  uint64
+}
+
+// chunkFile is the decoded content of a file.
+type chunkFile struct {
+	chunkSize uint32            // 0 if the header is invalid
+	metadata  uint64            // a hash of the header and of all records
+	records   map[int64]record  // the valid records, by region
+	invalid   bool              // the header or a record is invalid
+	blocks    map[int64]content // the blocks that are not all zeros, by file offset
+}
+
+func hashOf(b []byte) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write(b) // a hash never fails
+	return h.Sum64()
+}
+
+// hasChecksum reports whether b ends with the CRC-32C of its other bytes.
+func hasChecksum(b []byte, seed uint32) bool {
+	n := len(b) - crc32.Size
+	return crc32.Update(seed, castagnoli, b[:n]) == le.Uint32(b[n:])
+}
+
+// decoder reuses its buffer, because a simulation runs without the garbage collector.
+type decoder struct{ buf [metadataSize]byte }
+
+func (d *decoder) decode(fsys vfs.FS, name string, p place) (*chunkFile, error) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	c := &chunkFile{records: map[int64]record{}, blocks: map[int64]content{}}
+	for off, n := int64(0), metadataSize; n == metadataSize; off += metadataSize {
+		if n, err = f.ReadAt(d.buf[:], off); err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+		clear(d.buf[n:])
+		if off == 0 {
+			c.decodeMetadata(d.buf[:], p)
+			continue
+		}
+		for at := 0; at < n; at += blockSize {
+			if b := d.buf[at : at+blockSize]; [blockSize]byte(b) != [blockSize]byte{} {
+				c.blocks[off+int64(at)] = content{hashOf(b), crc32.Checksum(b, castagnoli)}
+			}
+		}
+	}
+	return c, nil
+}
+
+func (c *chunkFile) decodeMetadata(b []byte, p place) {
+	c.metadata = hashOf(b[:128])
+	group, index, layer, size := b[64:68], b[68:72], b[72:80], le.Uint32(b[80:])
+	if !hasChecksum(b[:64], 0) || !hasChecksum(b[64:128], 0) || size == 0 || p != (place{ashlar.PGID(le.Uint32(group)), le.Uint32(index)}) {
+		c.invalid = true
+		return
+	}
+	c.chunkSize = size
+	seed := crc32.Checksum(slices.Concat(group, layer, index), castagnoli)
+	for region := range min(size/regionSize, (metadataSize-recordsStart)/recordSize) {
+		raw := b[recordsStart+region*recordSize:][:recordSize]
+		if [recordSize]byte(raw) == [recordSize]byte{} {
+			continue
+		}
+		c.metadata += hashOf(raw)
+		if !hasChecksum(raw, seed^2654435761*region) {
+			c.invalid = true
+			continue
+		}
+		r := record{states: le.Uint32(raw[64:]), epoch: le.Uint64(raw[72:])}
+		for i := range r.sums {
+			r.sums[i] = le.Uint32(raw[4*i:])
+		}
+		c.records[int64(region)] = r
+	}
+}
+
+// hasRecordsOf reports whether c is a replica that has missed no change of the other file.
+func (c *chunkFile) hasRecordsOf(other *chunkFile) bool {
+	for region, want := range other.records {
+		if got := c.records[region]; got.sums != want.sums || got.states != want.states || got.epoch < want.epoch {
+			return false
+		}
+	}
+	return !c.invalid
+}
+
+// unreadable returns the file offsets of the blocks that are marked lost or do not match their checksums.
+func (c *chunkFile) unreadable() (offsets []int64) {
+	for _, region := range slices.Sorted(maps.Keys(c.records)) {
+		r := c.records[region]
+		for i, sum := range r.sums {
+			off := dataStart(c.chunkSize) + region*regionSize + int64(i)*blockSize
+			got, ok := c.blocks[off]
+			if !ok {
+				got.crc = crcOfZeros
+			}
+			if state := r.states >> (2 * i) & 3; state == stateLost || state == stateData && got.crc != sum {
+				offsets = append(offsets, off)
+			}
+		}
+	}
+	return offsets
+}
+
+var crcOfZeros = crc32.Checksum(make([]byte, blockSize), castagnoli)

@@ -1,0 +1,284 @@
+// Package survival decides from the contents of simulated disks which blocks must survive the injected faults.
+//
+// A Tracker compares the chunk files of a disk immediately before and after each fault. The fault has
+// destroyed a block if it has changed bytes that no disk has any more. It has destroyed a whole chunk if
+// it has changed records that no other replica has. The product does not run during the comparison, so a
+// copy that the product deletes or overwrites never counts as destroyed.
+//
+// Merges move blocks between layers, so a Block names no layer. The verdict for a block therefore also
+// applies to the blocks of other files at the same position in the same placement group.
+package survival
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// Disk is a chunk disk. A fault may replace its file system.
+type Disk interface {
+	// Chunks returns the file system and the directory of the chunk files.
+	Chunks() (fsys vfs.FS, dir string)
+}
+
+// place is the name of a chunk without its layer.
+type place struct {
+	group ashlar.PGID
+	index uint32
+}
+
+// placeOf parses a path that ends with GROUP/XX/LAYER.INDEX.
+func placeOf(name string) (place, bool) {
+	group, gerr := strconv.ParseUint(path.Base(path.Dir(path.Dir(name))), 16, 32)
+	index, ierr := strconv.ParseUint(strings.TrimPrefix(path.Ext(name), "."), 16, 32)
+	return place{ashlar.PGID(group), uint32(index)}, gerr == nil && ierr == nil
+}
+
+// Block is the position of a block.
+type Block struct {
+	place
+	offset int64 // in the chunk file, or wholeChunk
+}
+
+const wholeChunk = -1
+
+// BlockAt returns the block in which an extent begins.
+func BlockAt(x ashlar.Extent, chunkSize uint32) Block {
+	return Block{place{x.Group, x.Chunk}, dataStart(chunkSize) + int64(x.Off/blockSize*blockSize)}
+}
+
+// String names the block as the paths of chunk files do.
+func (b Block) String() string {
+	s := fmt.Sprintf("%08x/*/*.%08x", uint32(b.group), b.index)
+	if b.offset == wholeChunk {
+		return s
+	}
+	return fmt.Sprint(s, " at ", b.offset)
+}
+
+type blockSet map[Block]bool
+
+func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk}] }
+
+// Tracker records the blocks that faults have damaged or destroyed. It is not safe for concurrent use.
+type Tracker struct {
+	disks     func() []Disk
+	report    func(Block)
+	watched   []place // with any damage so far
+	damaged   blockSet
+	destroyed blockSet
+	ambiguous map[place]bool
+	garbage   map[content]bool // the bytes that damage has left in blocks
+	decoder   decoder
+}
+
+// NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
+func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
+	return &Tracker{disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: map[place]bool{}, garbage: map[content]bool{}}
+}
+
+// Damaged reports whether a fault has damaged any copy of a block.
+func (t *Tracker) Damaged(b Block) bool { return t.damaged.has(b) }
+
+// Destroyed reports whether faults have destroyed the last copy of a block, or the last record of it.
+func (t *Tracker) Destroyed(b Block) bool { return t.destroyed.has(b) }
+
+// AnyDamaged reports whether a chunk file was damaged.
+func (t *Tracker) AnyDamaged() bool { return len(t.watched) > 0 }
+
+// AnyDestroyed reports whether a block was destroyed.
+func (t *Tracker) AnyDestroyed() bool { return len(t.destroyed) > 0 }
+
+// Counts returns the numbers of damaged and of destroyed blocks. A whole chunk counts as one.
+func (t *Tracker) Counts() (damaged, destroyed int) { return len(t.damaged), len(t.destroyed) }
+
+// Damage runs a fault that changes or removes one file.
+func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
+	p, ok := placeOf(name)
+	if !ok {
+		return fault()
+	}
+	if !slices.Contains(t.watched, p) {
+		t.watched = append(t.watched, p)
+	}
+	return t.compare(d, []place{p}, fault, func(b Block, now content) bool {
+		t.damaged[b], t.garbage[now] = true, true
+		return true
+	})
+}
+
+// Fail runs a fault of a whole disk, such as a power loss or a replacement. That fault counts only
+// for blocks that were damaged before. On its own it must not make any block unreadable.
+func (t *Tracker) Fail(d Disk, fault func() error) error {
+	return t.compare(d, t.watched, fault, func(b Block, _ content) bool { return t.Damaged(b) })
+}
+
+// LoseWrite records a write to an open file that a fault has removed. No directory leads to the
+// written data, and another replica need not have received it.
+func (t *Tracker) LoseWrite(name string) {
+	if p, ok := placeOf(name); ok {
+		t.destroy(Block{p, wholeChunk})
+	}
+}
+
+// ReportAmbiguous notes that the product is about to accept blocks of a chunk that may be either torn
+// or damaged. The report counts only if faults have destroyed an unreadable block of that chunk.
+func (t *Tracker) ReportAmbiguous(layer ashlar.LayerID, index uint32) error {
+	replicas, err := t.read(t.disks(), slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return p.index != index }))
+	for _, r := range replicas {
+		destroyed := func(off int64) bool { return t.Destroyed(Block{r.place, off}) }
+		if strings.HasPrefix(path.Base(r.name), fmt.Sprintf("%016x", uint64(layer))) && slices.ContainsFunc(append(r.unreadable(), wholeChunk), destroyed) {
+			t.ambiguous[r.place] = true
+		}
+	}
+	return err
+}
+
+// Ambiguous reports whether a block is destroyed, and the product has reported that it may have wrong bytes.
+func (t *Tracker) Ambiguous(b Block) bool { return t.Destroyed(b) && t.ambiguous[b.place] }
+
+// AnyAmbiguous reports whether Ambiguous is true for any block.
+func (t *Tracker) AnyAmbiguous() bool { return len(t.ambiguous) > 0 }
+
+func (t *Tracker) destroy(b Block) {
+	if !t.Destroyed(b) {
+		t.destroyed[b] = true
+		t.report(b)
+	}
+}
+
+// compare runs a fault, and calls counts for each block that it has changed at the places.
+func (t *Tracker) compare(d Disk, places []place, fault func() error, counts func(Block, content) bool) error {
+	before, err := t.read([]Disk{d}, places)
+	if err = errors.Join(err, fault()); err != nil {
+		return err
+	}
+	after, err := t.read([]Disk{d}, places)
+	if err != nil {
+		return err
+	}
+	for _, old := range before {
+		now := new(chunkFile)
+		if i := slices.IndexFunc(after, func(r replica) bool { return r.name == old.name }); i >= 0 {
+			now = after[i].chunkFile
+		}
+		changed := slices.DeleteFunc(old.changesIn(now), func(b Block) bool {
+			worthless := t.garbage[old.blocks[b.offset]] && slices.Contains(old.unreadable(), b.offset)
+			return !counts(b, now.blocks[b.offset]) || worthless
+		})
+		if len(changed) == 0 {
+			continue
+		}
+		remaining, err := t.read(t.disks(), []place{old.place})
+		if err != nil {
+			return err
+		}
+		for _, b := range changed {
+			if !slices.ContainsFunc(remaining, func(r replica) bool { return r.preserves(old, b) }) {
+				t.destroy(b)
+			}
+		}
+	}
+	return nil
+}
+
+// CheckRepaired fails if a disk still has damage in the given groups, other than destroyed blocks.
+func (t *Tracker) CheckRepaired(d Disk, groups map[ashlar.PGID]bool) error {
+	replicas, err := t.read([]Disk{d}, slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return !groups[p.group] }))
+	for _, r := range replicas {
+		if r.invalid && !t.Destroyed(Block{r.place, wholeChunk}) {
+			return fmt.Errorf("%s has an invalid header or record, although the faults left an intact copy", r.name)
+		}
+		for _, off := range r.unreadable() {
+			if !t.Destroyed(Block{r.place, off}) {
+				return fmt.Errorf("%s is unreadable at %d, although the faults left an intact copy", r.name, off)
+			}
+		}
+	}
+	return err
+}
+
+// replica is a chunk file on one disk.
+type replica struct {
+	*chunkFile
+	place
+	disk Disk
+	name string // relative to the directory of chunk files
+}
+
+// changesIn returns the blocks that differ in a later state of the file.
+func (r replica) changesIn(now *chunkFile) (changed []Block) {
+	if now.metadata != r.metadata {
+		changed = append(changed, Block{r.place, wholeChunk})
+	}
+	for _, off := range slices.Sorted(maps.Keys(r.blocks)) {
+		if now.blocks[off] != r.blocks[off] {
+			changed = append(changed, Block{r.place, off})
+		}
+	}
+	return changed
+}
+
+// preserves reports whether r has the bytes or the records that another file has lost.
+func (r replica) preserves(old replica, b Block) bool {
+	if b.offset == wholeChunk {
+		return r.disk != old.disk && r.name == old.name && r.hasRecordsOf(old.chunkFile)
+	}
+	return r.blocks[b.offset] == old.blocks[b.offset]
+}
+
+// read decodes the files of all layers at the places.
+func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err error) {
+	var groups []ashlar.PGID
+	for _, p := range places {
+		if !slices.Contains(groups, p.group) {
+			groups = append(groups, p.group)
+		}
+	}
+	for _, d := range disks {
+		fsys, dir := d.Chunks()
+		names, err := listChunks(fsys, dir, groups)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if p, ok := placeOf(name); ok && slices.Contains(places, p) {
+				c, err := t.decoder.decode(fsys, dir+"/"+name, p)
+				if err != nil {
+					return nil, err
+				}
+				replicas = append(replicas, replica{c, p, d, name})
+			}
+		}
+	}
+	return replicas, nil
+}
+
+// listChunks returns the relative paths of the groups' files.
+func listChunks(fsys vfs.FS, dir string, groups []ashlar.PGID) (names []string, err error) {
+	for _, g := range groups {
+		group := fmt.Sprintf("%08x", uint32(g))
+		subdirs, err := fsys.List(path.Join(dir, group))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		for _, sub := range subdirs {
+			files, err := fsys.List(path.Join(dir, group, sub))
+			if err != nil {
+				return nil, err
+			}
+			for _, file := range files {
+				names = append(names, path.Join(group, sub, file))
+			}
+		}
+	}
+	return names, nil
+}

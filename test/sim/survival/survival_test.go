@@ -1,0 +1,105 @@
+package survival
+
+import (
+	"bytes"
+	"errors"
+	"hash/crc32"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+const (
+	chunkName  = "/disk/chunks/00000007/00/0000000000000009.00000002"
+	firstBlock = 64 << 10 // its offset in the file
+)
+
+type memDisk struct{ *vfs.Mem }
+
+func (d memDisk) Chunks() (vfs.FS, string) { return d.Mem, "/disk/chunks" }
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// newDisk has the product write a chunk with one block for each letter. All blocks have the same CRC-32C.
+func newDisk(t *testing.T, letters string, epoch ashlar.Epoch) memDisk {
+	mem, cluster := vfs.NewMem(), ashlar.ClusterID{1}
+	must(t, mem.MkdirAll("/disk"), chunkstore.Format(mem, "/disk", cluster))
+	d, err := chunkstore.Open(chunkstore.Config{FS: mem, Dir: "/disk", Cluster: cluster, BootID: "boot", Engine: pebbleenv.NewEngine(1 << 20)})
+	must(t, err)
+	for i, letter := range []byte(letters) {
+		b := bytes.Repeat([]byte{letter}, blockSize-crc32.Size)
+		b = le.AppendUint32(b, crc32.Checksum(b, castagnoli))
+		must(t, d.Write(chunkstore.Key{Group: 7, Layer: 9, Index: 2}, &chunkstore.Write{
+			Off: uint32(i * blockSize), Len: blockSize, Data: b, Sums: []uint32{crc32.Checksum(b, castagnoli)}, ChunkSize: regionSize, Epoch: epoch,
+		}))
+	}
+	must(t, d.Close())
+	return memDisk{mem}
+}
+
+type step func(*Tracker, []Disk) error
+
+func rot(disk int, off int64) step {
+	return func(t *Tracker, disks []Disk) error {
+		d := disks[disk].(memDisk)
+		return t.Damage(d, chunkName, func() error { return d.Overwrite(chunkName, []byte("rot"), off) })
+	}
+}
+
+func productDeletes(disk int) step {
+	return func(_ *Tracker, disks []Disk) error { return disks[disk].(memDisk).Remove(chunkName) }
+}
+
+func lose(disk int) step {
+	return func(t *Tracker, disks []Disk) error {
+		return t.Fail(disks[disk], func() error { return productDeletes(disk)(t, disks) })
+	}
+}
+
+func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
+	const current, outdated = 2, 1 // epochs
+	for name, c := range map[string]struct {
+		second    string // the first disk has "ab"
+		epoch     ashlar.Epoch
+		steps     []step
+		destroyed [2]bool
+		repaired  bool // the first disk needs no repair
+	}{
+		"no fault":                      {"ab", current, nil, [2]bool{}, true},
+		"one copy":                      {"ab", current, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"one copy twice":                {"ab", current, []step{rot(0, firstBlock), rot(0, firstBlock+512)}, [2]bool{}, false},
+		"both copies":                   {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock)}, [2]bool{true}, true},
+		"different blocks":              {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock+blockSize)}, [2]bool{}, false},
+		"a record and the other copy":   {"ab", current, []step{rot(0, recordsStart), rot(1, firstBlock)}, [2]bool{}, false},
+		"a record and the other header": {"ab", current, []step{rot(0, recordsStart), rot(1, 70)}, [2]bool{true, true}, true},
+		"outdated replica has it":       {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"outdated replica lacks it":     {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
+		"only current record":           {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"the other disk is lost":        {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
+		"the product deletes it":        {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disks := []Disk{newDisk(t, "ab", current), newDisk(t, c.second, c.epoch)}
+			tracker := NewTracker(func() []Disk { return disks }, func(b Block) { t.Log("destroyed", b) })
+			for _, s := range c.steps {
+				must(t, s(tracker, disks))
+			}
+			for i, want := range c.destroyed {
+				if b := BlockAt(ashlar.Extent{Group: 7, Chunk: 2, Off: uint32(i * blockSize)}, regionSize); tracker.Destroyed(b) != want {
+					t.Errorf("block %d: destroyed is %v", i, !want)
+				}
+			}
+			if err := tracker.CheckRepaired(disks[0], map[ashlar.PGID]bool{7: true}); (err == nil) != c.repaired {
+				t.Errorf("the check of the first disk returns %v", err)
+			}
+		})
+	}
+}

@@ -1,0 +1,34 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/sim/limits"
+)
+
+// withUpgrade starts the cluster without the capabilities that change the data path and its recovery, as
+// before "ashlar upgrade finish". All nodes run the current code.
+const withUpgrade = "upgrade"
+
+// setInitialCapability overrides the draw of the feature limits.
+func (conf *Config) setInitialCapability() {
+	const name = "master.initialCapability"
+	if conf.Limits == nil {
+		conf.Limits = limits.Values{}
+	}
+	if delete(conf.Limits, name); conf.has(withUpgrade) {
+		conf.Limits[name] = int64(wire.CapabilityImageWriters)
+	}
+}
+
+// startUpgrade has half of the runs finish the upgrade during the faults.
+func (r *run) startUpgrade() error {
+	if d := r.c.conf.dice(withUpgrade); r.c.conf.has(withUpgrade) && d.IntN(2) == 0 {
+		r.ends.Go(func() {
+			time.Sleep(d.at())
+			r.askAdmin(&wire.Activate{})
+		})
+	}
+	return nil
+}
