@@ -4,7 +4,7 @@
 // reaches it through a switch that delays every frame. With -one-machine there is no such network.
 //
 // A regression fails the run. A missed target fails it only with -bars. `make bench` runs the
-// command, and docs/reference/performance.md explains the figures. It needs root.
+// command, and docs/internals/benchmarks.md explains the figures. It needs root.
 package main
 
 import (

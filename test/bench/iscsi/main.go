@@ -1,6 +1,6 @@
 // Command iscsi puts the same load on LUNs of Ashlar and of tgt, in turn, in
 // one run, and prints tables of medians and ratios. `make test-long STAGE=bench-iscsi` runs it;
-// docs/reference/performance.md says what the figures mean. It fails on a regression from the previous
+// docs/internals/benchmarks.md says what the figures mean. It fails on a regression from the previous
 // commit. With -bars it also fails if a target is missed.
 //
 // tgt serves files on the local disk (bs-type rdwr), without a second copy.

@@ -1,7 +1,7 @@
 // Command nfs has one client of NFS 4.1 do the same work at a gateway and at other servers that
 // export a mount of the same volume, in turn, in one run, and prints a table of medians and ratios.
 // Then it measures the memory of a gateway with many clients. `make test-long STAGE=bench-nfs` runs it;
-// docs/reference/performance.md says what the figures mean. It fails on a regression from the
+// docs/internals/benchmarks.md says what the figures mean. It fails on a regression from the
 // previous commit, and with -bars also if a target is missed.
 //
 // It needs root: all of it runs in namespaces of its own, and ends with them.

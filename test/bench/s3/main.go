@@ -1,7 +1,7 @@
 // Command s3 runs one load generator against Ashlar's S3 gateway, MinIO and SeaweedFS in turn, and
 // prints a table of medians and ratios. It also compares a cluster with two replicas with a mount of
 // the same cluster, and reports which servers sync a PUT. `make test-long STAGE=bench-s3` runs it, and
-// docs/reference/performance.md explains the figures. It fails on a regression from the previous
+// docs/internals/benchmarks.md explains the figures. It fails on a regression from the previous
 // commit. With -bars it also fails if a target is missed.
 //
 // It needs root. All servers run in a private network namespace that has only a loopback interface.
