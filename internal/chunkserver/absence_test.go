@@ -59,7 +59,7 @@ func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
 	for name, lose := range losses {
 		for alone := range 2 {
 			runInBubble(t, fmt.Sprintf("%s, read from member %d", name, alone), func(t *testing.T) {
-				c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond })
+				c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond; n.c.leader.unfinished.Store(true) })
 				c.makeGroup(1, 0, 1)
 				want := pattern(512<<10, 1)
 				c.mustWrite(1, 5, 0, 0, want)
@@ -184,7 +184,7 @@ func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
 func TestAnOutdatedReplicaIsKeptWhenThePrimaryLostItsOwn(t *testing.T) {
 	for name, lose := range losses {
 		runInBubble(t, name, func(t *testing.T) {
-			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond; n.c.leader.unfinished.Store(true) })
 			c.makeGroup(1, 0, 1)
 			old := pattern(512<<10, 1)
 			c.mustWrite(1, 5, 0, 0, old)

@@ -30,6 +30,7 @@ var (
 // members are reported, and hands out groups and fences.
 type fakeLeader struct {
 	describesLayers atomic.Bool // it answers FindLayerFile
+	unfinished      atomic.Bool // the upgrade is not finished, so disks store no content digests
 
 	history history
 
@@ -141,6 +142,10 @@ type client struct {
 
 func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	f := c.fakeLeader
+	if active, ok := reply.(*wire.ActiveCapability); ok && !f.unfinished.Load() {
+		active.Capability = wire.LatestCapability
+		return nil
+	}
 	if m, ok := req.(*wire.CheckPositions); ok {
 		return f.history.check(m, reply.(*wire.PositionReply))
 	}

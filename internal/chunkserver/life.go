@@ -199,6 +199,7 @@ func (l *life) serve() error {
 		go l.reportDevices()
 	}
 	loops.Go(l.refusedLoop)
+	loops.Go(l.enableDigests)
 	l.spawn(func() { l.health.run(l) })
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })

@@ -43,6 +43,9 @@ func (c *Codec) Fail(format string, args ...any) {
 	}
 }
 
+// More reports whether a decoder has input left.
+func (c *Codec) More() bool { return c.reading && len(c.b) > 0 }
+
 // Finish returns the first error, or one if input is left over.
 func (c *Codec) Finish() error {
 	if c.err == nil && c.reading && len(c.b) != 0 {

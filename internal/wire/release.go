@@ -10,12 +10,17 @@ const (
 	kindGetBuild Kind = 1000
 	kindBuild    Kind = 1001
 	kindActivate Kind = 1002
+
+	kindGetCapability    Kind = 1140
+	kindActiveCapability Kind = 1141
 )
 
 var (
 	_ = register[GetBuild]()
 	_ = register[Build]()
 	_ = register[Activate]()
+	_ = register[GetCapability]()
+	_ = register[ActiveCapability]()
 )
 
 // Capability is a rule or format that works only if every node knows it. Capabilities are ordered:
@@ -30,14 +35,16 @@ const (
 	CapabilityImageWriters
 	// CapabilityMergeDown covers downward merges and base layers.
 	CapabilityMergeDown
+	// CapabilityContentDigests covers the content digests in the catalogs of disks.
+	CapabilityContentDigests
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityMergeDown
+	LatestCapability = CapabilityContentDigests
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityMergeDown {
+	if c <= CapabilityContentDigests {
 		return "0.12.0"
 	}
 	return "a later release"
@@ -101,3 +108,23 @@ func (*Activate) Kind() Kind { return kindActivate }
 
 // Fields implements Message.
 func (m *Activate) Fields(c *Codec) { U8(c, &m.Capability) }
+
+// GetCapability asks the leader for the cluster's active capability. Answer: ActiveCapability.
+type GetCapability struct{}
+
+// Kind implements Message.
+func (*GetCapability) Kind() Kind { return kindGetCapability }
+
+// Fields implements Message.
+func (*GetCapability) Fields(*Codec) {}
+
+// ActiveCapability is the capability that all nodes must have.
+type ActiveCapability struct {
+	Capability Capability
+}
+
+// Kind implements Message.
+func (*ActiveCapability) Kind() Kind { return kindActiveCapability }
+
+// Fields implements Message.
+func (m *ActiveCapability) Fields(c *Codec) { U8(c, &m.Capability) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
@@ -35,7 +36,8 @@ type catalog struct {
 	id  uint64 // random; the disk's identity has it too
 	log catalogLog
 	// started says that the disk is open. No checkpoint is made before.
-	started bool
+	started   bool
+	digesting atomic.Bool // see EnableDigests
 
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time

@@ -14,9 +14,10 @@ type row struct {
 	epoch ashlar.Epoch
 	// header is at least the changed epoch in the chunk's header; 0 if that is unknown.
 	header   ashlar.Epoch
-	opening  uint64  // the Disk.Owner in which the content last changed
-	modified uint64  // time of the last write that was synced, in seconds since 1970
-	synced   []tally // by page
+	opening  uint64   // the Disk.Owner in which the content last changed
+	modified uint64   // time of the last write that was synced, in seconds since 1970
+	synced   []tally  // by page
+	digests  []uint64 // by page, 0 if unknown; see ContentDigest
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed
@@ -225,8 +226,9 @@ func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {
 }
 
 // wrote notes that pages of a chunk were written, with a change of its content in epoch unless
-// that is 0. It reports whether the log must be flushed. c.wmu must be held.
-func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch) (flush bool) {
+// that is 0. same says that the blocks were only repaired or relabeled. It reports whether the log must
+// be flushed. c.wmu must be held.
+func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, same bool) (flush bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	e := c.entry
@@ -234,6 +236,11 @@ func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch) 
 		return false
 	}
 	v.raise(e, first, pages)
+	for page := first; page < first+len(pages); page++ {
+		if c.undigested |= 1 << page; !same {
+			v.setDigest(e, page, 0)
+		}
+	}
 	flush = c.hdr.changed > e.header
 	v.raiseHeader(e, c.hdr.changed)
 	if epoch != 0 {

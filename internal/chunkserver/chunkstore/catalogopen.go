@@ -280,7 +280,7 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 	}
 	slices.SortFunc(keys, compareKeys)
 	for _, k := range slices.Compact(keys) {
-		if err := v.adjust(k, survived); err != nil {
+		if err := v.adjust(k, o.dirty[k], survived); err != nil {
 			return err
 		}
 	}
@@ -308,7 +308,7 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 
 // adjust makes an entry safe to use after the disk was opened. survived says that the page cache
 // outlived the last opening.
-func (v *catalog) adjust(k Key, survived bool) error {
+func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 	d := v.d
 	unsynced := d.unsynced.has(k)
 	s, suspect := d.marks.suspicion(k)
@@ -325,18 +325,19 @@ func (v *catalog) adjust(k Key, survived bool) error {
 	}
 	if !e.durable && !survived {
 		v.setBounds(e, nil, nil)
-		e.epoch = 0
+		e.epoch, e.digests = 0, nil
 	}
+	v.clearDigests(e, marked|s.data)
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
-	if e.epoch == 0 || lagging && (unsynced || s.torn != 0) {
+	if e.epoch == 0 || lagging && (unsynced && marked != 0 || s.torn != 0) {
 		e.epoch = next - 1
 	}
 	if e.header == 0 && !e.unread || lagging {
 		v.raiseHeader(e, next)
 	}
 	unsyncedName := !e.durable && !dirty // a merge renames files without marking them
-	e.partial = e.partial || unsynced || s.data != 0 || !e.durable
+	e.partial = e.partial || marked|s.data != 0 || !e.durable
 	e.durable = e.durable || !dirty
 	v.enqueue(e)
 	if v.unlock(e); unsyncedName {

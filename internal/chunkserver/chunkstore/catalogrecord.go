@@ -124,6 +124,9 @@ func (r *row) fields(c *wire.Codec) {
 		wire.U32(c, &t.versions)
 		wire.U16(c, &t.blocks)
 	})
+	if c.More() || len(r.digests) > 0 {
+		wire.U64s(c, &r.digests, pagesMost)
+	}
 }
 
 // inventoryFields reads a record of an older release. Until the file is read, every written region

@@ -56,7 +56,7 @@ func (v *catalog) collect() (*checkpoint, *tables) {
 		if e := item.entry; !e.stored && v.settled(e) {
 			e.saving = true
 			saved := entry{key: e.key, row: e.row, state: e.state}
-			saved.synced = slices.Clone(e.synced)
+			saved.synced, saved.digests = slices.Clone(e.synced), slices.Clone(e.digests)
 			c.entries, c.rows = append(c.entries, e), append(c.rows, saved)
 		}
 		return len(c.entries) < checkpointMax

@@ -154,7 +154,10 @@ func Open(c Config) (*Disk, error) {
 	d.unsynced.init()
 	d.dirs.m = map[slotKey]*nameDir{}
 	d.handles.init(c.Handles, d.lose)
-	d.handles.unpin = func(e *entry) { d.catalog.unpin(e) }
+	d.handles.closed = func(c *chunk) {
+		d.catalog.updateDigests(c)
+		d.catalog.unpin(c.entry)
+	}
 	if err := d.start(&c); err != nil {
 		_ = d.release(false) // why it did not start is the error that matters
 		if ashlar.KindOf(err) != ashlar.Other {

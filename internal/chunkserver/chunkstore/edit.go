@@ -44,6 +44,8 @@ type edit struct {
 	s      *scratch
 	// repair says that the edit restores damaged blocks, and does not change the content.
 	repair bool
+	// marked says that prepare was called. Otherwise the edit only relabels records.
+	marked bool
 	// forced says that the edit continues past damaged blocks. lost lists them.
 	forced bool
 	lost   []int
@@ -132,6 +134,7 @@ func (c *chunk) at(b int) int64 { return dataOff(c.hdr.size) + int64(b)*block }
 // What a writer says of the file replaces what the header said.
 func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	c := e.c
+	e.marked = true
 	err := d.marks.cover(c, extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block), c.f == nil)
 	if err != nil || c.state.Load() != absent {
 		if err == nil && origin != nil {

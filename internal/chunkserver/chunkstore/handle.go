@@ -42,6 +42,8 @@ type chunk struct {
 	// wmu: bytes written to each writebackRun of the chunk and not given to
 	// Writeback; nil if there are none
 	unbacked []uint32
+	// wmu: a bit for each page of records that was written since updateDigests
+	undigested uint64
 
 	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
 
@@ -53,8 +55,8 @@ type chunk struct {
 // handles is the table of chunks in use and recently used, with a limit. It
 // holds chunks that have no file too, so that reading holes costs nothing.
 type handles struct {
-	lose  func(error) error // Disk.lose
-	unpin func(*entry)      // catalog.unpin
+	lose   func(error) error // Disk.lose
+	closed func(*chunk)      // is called for each chunk whose file was closed
 
 	mu      sync.Mutex
 	m       map[Key]*chunk
@@ -228,7 +230,7 @@ func (h *handles) close(c *chunk) {
 	h.pages.Add(-c.cachedPages())
 	if c.f != nil {
 		c.f.Close() // it is synced, or flushed, or removed
-		h.unpin(c.entry)
+		h.closed(c)
 	}
 }
 

@@ -60,6 +60,11 @@ func TestAFullDiskOpensForReadsAndDeletions(t *testing.T) {
 					}
 					must(t, errors.Join(x.d.BeginLife(), x.d.LifeKnown(), x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: epoch + 1}})))
 				}
+				for _, name := range []string{identityName, marksName, groupsName} {
+					if mirrors && !hasSize(x.fs, "/disk/"+name+MirrorSuffix, 1) {
+						t.Errorf("%s has lost its mirror", name)
+					}
+				}
 				if must(t, x.d.DeleteLayer(1, 5)); hasSize(x.fs, x.name(), 0) {
 					t.Error("the deleted chunk has a file")
 				}

@@ -327,6 +327,7 @@ func (d *Disk) syncChunk(k Key) error {
 	if c.headless { // its first write failed
 		d.unborn.Store(k, true)
 	}
+	d.catalog.updateDigests(c)
 	f, entry := c.f, c.entry
 	bounds := d.catalog.unsyncedBounds(entry)
 	c.unbacked, c.fresh = nil, nil

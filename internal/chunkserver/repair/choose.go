@@ -19,6 +19,8 @@ type Copy struct {
 	LastInSync ashlar.Epoch
 	// MissedNoSync says that the replica stayed in sync until the damaged one lost power.
 	MissedNoSync bool
+	// Proven says that the copy matches a content digest in the damaged replica's catalog.
+	Proven bool
 	// Place says which layer the copy is in.
 	Place Place
 }
@@ -88,6 +90,8 @@ func (e *Evidence) current(c *Copy) bool {
 	switch {
 	case c.Place != SameLayer:
 		return false
+	case c.Proven:
+		return true
 	case c.InSync && !c.Is(wire.BlockSuspect):
 		return e.Ordered || !c.Is(wire.BlockInFlight)
 	case !e.Primary || e.Own.Since == 0 || c.LastInSync < e.Own.Since:

@@ -84,6 +84,7 @@ func (s *search) run(ctx context.Context) error {
 			return nil
 		}
 	}
+	s.proveByDigests(ctx)
 	if s.lacks(wire.BlockKnown) {
 		s.searchLayers(ctx)
 	}

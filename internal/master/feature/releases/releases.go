@@ -36,8 +36,11 @@ func New(l leader.Leader, masters func() []string) *Registry {
 // Feature declares the activation of capabilities. It keeps an outdated master from leading.
 func (f *Registry) Feature() leader.Feature {
 	return leader.Feature{
-		Operations: []leader.Operation{{Request: &wire.Activate{}, Serve: f.activate}},
-		Tasks:      []leader.Task{{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)}},
+		Operations: []leader.Operation{
+			{Request: &wire.Activate{}, Serve: f.activate},
+			{Request: &wire.GetCapability{}, Serve: f.activeCapability, NodesOnly: true},
+		},
+		Tasks: []leader.Task{{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)}},
 		Load: func(tx meta.Tx) error {
 			f.releases.Announce(f.term.Leader, wire.ThisBuild())
 			return upgrade.Check(tx, f.term.Leader, wire.ThisBuild())
@@ -92,6 +95,12 @@ func (f *Registry) saveReleases(ctx context.Context) error {
 		}
 		return "releases of the nodes", err
 	})
+}
+
+// activeCapability serves wire.GetCapability.
+func (f *Registry) activeCapability(context.Context, *rpc.Request) (wire.Message, error) {
+	c, err := leader.Query(f.l, func(tx meta.Tx) (wire.Capability, error) { return key.ActiveCapability(tx) })
+	return &wire.ActiveCapability{Capability: c}, err
 }
 
 // activate serves wire.Activate.

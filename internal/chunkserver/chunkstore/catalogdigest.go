@@ -1,0 +1,116 @@
+package chunkstore
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"math/bits"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ContentDigest identifies the current content of the blocks that one page of records describes. It
+// proves that another replica has that content when the records here are gone.
+//
+// A change of the content clears the digest in the catalog, and the next sync stores a new one. After a
+// crash the digests of the marked extents are cleared. So a digest is never outdated.
+type ContentDigest struct {
+	Region
+	sum uint64
+}
+
+// Matches reports whether blocks, which start at the digest's offset, have that content.
+func (d ContentDigest) Matches(blocks []wire.Block) bool {
+	regions := make([]region, (len(blocks)+perRegion-1)/perRegion)
+	for i, b := range blocks {
+		if b.State == Data { // an older release sends no hash
+			b.Fingerprint = FingerprintOf(b.Data)
+		} else if b.State == Lost && b.Is(wire.BlockKnown) && b.Keep == 0 {
+			b.State = Data
+		}
+		r := &regions[i/perRegion]
+		r.set(i%perRegion, b.State, b.Sum)
+		r.hashes[i%perRegion] = b.Hash
+	}
+	return digestOf(regions) == d.sum
+}
+
+// digestOf hashes the states and fingerprints of a page. It returns 0 if they do not identify its content.
+func digestOf(regions []region) uint64 {
+	le, b := binary.LittleEndian, make([]byte, 0, pageSize)
+	for i := range regions {
+		r := &regions[i]
+		if r.states == 0 {
+			continue
+		}
+		b = le.AppendUint32(append(b, byte(i)), r.states)
+		for j := range perRegion {
+			switch s := r.state(j); {
+			case s == Lost, s == Data && r.hashes[j] == 0:
+				return 0
+			case s == Data:
+				b = le.AppendUint16(le.AppendUint32(b, r.sums[j]), r.hashes[j])
+			}
+		}
+	}
+	sum := sha256.Sum256(b)
+	return max(1, le.Uint64(sum[:]))
+}
+
+// pageData returns the range of a chunk that a page of records describes.
+func pageData(page int) Region {
+	first, n, _ := pageRegions(page)
+	return Region{uint32(first) * ashlar.RegionSize, uint32(min(n, regionsMost-first)) * ashlar.RegionSize}
+}
+
+// EnableDigests lets the disk store content digests. Releases before 0.12.0 cannot read such a catalog.
+func (d *Disk) EnableDigests() { d.catalog.digesting.Store(true) }
+
+// ContentDigests returns the digests that the catalog has for a chunk.
+func (d *Disk) ContentDigests(k Key) (out []ContentDigest) {
+	e, _ := d.catalog.lock(k) // the caller's next step reports a failed disk
+	defer d.catalog.unlock(e)
+	if !e.isLive() {
+		return nil
+	}
+	for page, sum := range e.digests {
+		if sum != 0 {
+			out = append(out, ContentDigest{pageData(page), sum})
+		}
+	}
+	return out
+}
+
+// setDigest changes the digest of a page. v.mu must be held.
+func (v *catalog) setDigest(e *entry, page int, sum uint64) {
+	if n := page + 1 - len(e.digests); n > 0 && sum != 0 {
+		e.digests = append(e.digests, make([]uint64, n)...)
+	}
+	if page < len(e.digests) && e.digests[page] != sum {
+		e.digests[page] = sum
+		v.enqueue(e)
+	}
+}
+
+// clearDigests clears the digests that overlap extents. v.mu must be held.
+func (v *catalog) clearDigests(e *entry, x extents) {
+	for page := range e.digests {
+		if r := pageData(page); x&extentsOf(r.Off, r.Len) != 0 {
+			v.setDigest(e, page, 0)
+		}
+	}
+}
+
+// updateDigests stores the digests of the pages that were written. c.wmu must be held, or c unused.
+func (v *catalog) updateDigests(c *chunk) {
+	for ; c.undigested != 0 && v.digesting.Load(); c.undigested &= c.undigested - 1 {
+		page := bits.TrailingZeros64(c.undigested)
+		sum, t := digestOf(c.pages[page].regions[:]), c.pages[page].tally()
+		v.mu.Lock()
+		// If c is being closed, another handle may have changed the page.
+		if e := c.entry; sum != 0 && e.isLive() && boundOf(e.bounds(), page) == t {
+			v.setDigest(e, page, sum)
+		}
+		v.mu.Unlock()
+	}
+}

@@ -1,0 +1,71 @@
+package chunkstore
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// firstBlocks returns the blocks of the chunk's first page of records.
+func (x *cataloged) firstBlocks() (out []wire.Block) {
+	for off := uint32(0); off < pageData(0).Len; off += ashlar.RegionSize {
+		in, err := x.d.Inspect(x.key, off, ashlar.RegionSize)
+		must(x.t, err)
+		out = append(out, in.List...)
+	}
+	return out
+}
+
+func (x *cataloged) proves(blocks []wire.Block) bool {
+	return slices.ContainsFunc(x.d.ContentDigests(x.key), func(d ContentDigest) bool { return d.Off == 0 && d.Matches(blocks) })
+}
+
+func TestADigestOutlivesTheChunkFile(t *testing.T) {
+	x := newCataloged(t)
+	old := x.firstBlocks()
+	if x.proves(old) {
+		t.Error("the catalog has a digest that an older release cannot read")
+	}
+	x.d.EnableDigests()
+	x.write(0, block, 3)
+	current := x.firstBlocks()
+	x.checkpoint()
+	must(t, errors.Join(x.d.Close(), x.fs.Remove(x.name())))
+	x.open()
+	x.d.EnableDigests()
+	must(t, errors.Join(x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 4), x.d.Touch(x.key, 4, nil)))
+	x.write(pageData(1).Off, block, 4)
+	if !x.proves(current) || x.proves(old) {
+		t.Errorf("the digest matches the current content: %v, and the old content: %v", x.proves(current), x.proves(old))
+	}
+}
+
+// I-15
+func TestADigestNeverMatchesOverwrittenContent(t *testing.T) {
+	for name, then := range map[string]func(*cataloged){
+		"running": func(*cataloged) {},
+		"killed":  func(x *cataloged) { must(x.t, x.d.Abandon()); x.open() },
+		"power loss after a sync": func(x *cataloged) {
+			must(x.t, errors.Join(x.d.SyncGroup(1), x.d.Abandon()))
+			x.fs = x.fs.CrashClone(nil)
+			x.open()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newCataloged(t)
+			x.d.EnableDigests()
+			x.write(0, block, 3)
+			old := x.firstBlocks()
+			if must(t, x.d.marks.expireAll()); !x.proves(old) {
+				t.Fatal("a sync has stored no digest")
+			}
+			must(t, x.d.Write(x.key, &Write{Len: block, Zero: true, ChunkSize: catalogedSize, Epoch: 3}))
+			if then(x); x.proves(old) {
+				t.Error("the digest matches the old content")
+			}
+		})
+	}
+}

@@ -1,0 +1,94 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// proveByDigests adds a Proven copy for the blocks whose content matches a digest of this replica.
+func (s *search) proveByDigests(ctx context.Context) {
+	for _, d := range s.r.Store.ContentDigests(s.key) {
+		waiting := s.awaitingProof(d.Region)
+		if len(waiting) == 0 {
+			continue
+		}
+		content := s.r.findContent(ctx, s.key, d)
+		if content == nil {
+			continue
+		}
+		s.add(Peer{}, SameLayer, &wire.Blocks{End: content.End})
+		for _, i := range waiting {
+			if at := int(s.own.Off/block) + i - int(d.Off/block); at < len(content.List) {
+				s.evidence[i].Copies[len(s.sources)-1] = Copy{Block: content.List[at], Proven: true}
+			}
+		}
+	}
+}
+
+// awaitingProof returns the unresolved blocks in a range that have no fingerprint, but bytes or a copy.
+func (s *search) awaitingProof(r chunkstore.Region) (out []int) {
+	usable := func(c Copy) bool { return !unknown(c.Block) }
+	for i, e := range s.evidence {
+		at := s.own.Off + uint32(i)*block
+		if at >= r.Off && at < r.Off+r.Len && s.choices[i].Verdict == Unresolved && unknown(e.Own) && (len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, usable)) {
+			out = append(out, i)
+		}
+	}
+	return out
+}
+
+// findContent returns blocks that match a digest, or nil. For the blocks
+// without a fingerprint, it tries those of each other replica, and then the
+// bytes that are stored here.
+func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
+	own := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks {
+		blocks, _ := r.Store.Inspect(k, at.Off, at.Len) // storing the result reports a failed disk
+		return blocks
+	})
+	for _, p := range r.Peers {
+		theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
+		for i, b := range own.List[:min(len(own.List), len(theirs.List))] {
+			if !unknown(b) {
+				theirs.List[i] = b
+			}
+		}
+		if d.Matches(theirs.List) {
+			return theirs
+		}
+	}
+	for i, b := range own.List {
+		switch {
+		case !unknown(b):
+		case len(b.Data) == 0 || isZeros(b.Data):
+			own.List[i] = wire.Block{State: chunkstore.Absent}
+		default:
+			own.List[i], own.End = wire.Block{State: chunkstore.Data, Data: b.Data}, max(own.End, d.Off+uint32(i+1)*block)
+		}
+	}
+	if d.Matches(own.List) {
+		return own
+	}
+	return nil
+}
+
+// unknown reports whether a block is damaged and has no fingerprint.
+func unknown(b wire.Block) bool { return b.State == chunkstore.Lost && !b.Is(wire.BlockKnown) }
+
+// readAll reads a range in pieces, until the chunk ends or read returns nil.
+func readAll(r chunkstore.Region, read func(chunkstore.Region) *wire.Blocks) *wire.Blocks {
+	all := &wire.Blocks{Off: r.Off}
+	for at := range pieces([]chunkstore.Region{r}) {
+		piece := read(at)
+		if piece == nil {
+			break
+		}
+		all.List, all.End = append(all.List, piece.List...), max(all.End, piece.End)
+		if at.Off+at.Len >= piece.ChunkSize {
+			break
+		}
+	}
+	return all
+}
