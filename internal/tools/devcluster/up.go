@@ -374,7 +374,7 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 		lacks = nil
 		ok := 0
 		for _, d := range st.Disks {
-			if d.State == "ok" {
+			if d.State == "ok" || d.State == "full" {
 				ok++
 			}
 		}
