@@ -1,14 +1,18 @@
 package master
 
 import (
+	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -111,5 +115,47 @@ func TestAFileThatIsOnlyCachedCanBeReplaced(t *testing.T) {
 				t.Fatalf("open %v: %v, %+v", open, err, e.Attr)
 			}
 		}
+	})
+}
+
+func TestABaseLayerIsPrunedAgainAndFinallyMergedAsItsFileIsRewritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		server, conn := c.fakeServer("s1", 1, 1), c.dial("client")
+		dir := c.makeVolume(conn)
+		e := c.makeFile(conn, dir, "f")
+		base := e.Object.Layer
+		var written, prunes atomic.Uint64
+		measured := make(chan struct{})
+		server.handle((&wire.MeasureLayer{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+			if r.Msg.(*wire.MeasureLayer).Layer == base {
+				return &wire.LayerSize{Cost: 1 << 30}, nil
+			}
+			size := &wire.LayerSize{Cost: written.Load(), Coverage: written.Load()}
+			select {
+			case measured <- struct{}{}:
+			default:
+			}
+			return size, nil
+		})
+		server.handle((&wire.MergeDown{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+			if prunes.Add(1); !r.Msg.(*wire.MergeDown).Prune {
+				t.Error("a writable layer is merged down")
+			}
+			return &wire.MergeReply{Done: true}, nil
+		})
+		has := func(k []byte) bool { ok, _ := leader.Exists(c.leader().master, k); return ok }
+		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: base, Gen: e.Object.Gen, Size: 10000}, e)
+		c.do(conn, &wire.Clone{Source: e.Attr.Inode, Parent: dir, Name: "g"}, &wire.Entry{})
+		c.do(conn, &wire.Remove{Parent: dir, Name: "g"}, &wire.Entry{})
+		eventually(t, "the first pruning", func() bool { return has(key.Base(base)) })
+		first := prunes.Load()
+		written.Store(1 << 20)
+		<-measured
+		eventually(t, "the second pruning", func() bool { return prunes.Load() == 2*first && has(key.Base(base)) })
+		written.Store(1 << 29)
+		<-measured
+		eventually(t, "the upward merge", func() bool { return !has(key.Layer(base)) && !has(key.Base(base)) })
 	})
 }

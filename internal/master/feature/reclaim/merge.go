@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,23 +56,8 @@ func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, erro
 	if ok, err := f.beginMerge(ctx, m); !ok {
 		return false, err
 	}
-	epochs := map[ashlar.PGID]ashlar.Epoch{}
-	var first error
-	for _, g := range m.Groups {
-		if epoch, done, err := f.mergeIn(ctx, m, g); done {
-			epochs[g] = epoch
-		} else if first = cmp.Or(first, leader.GroupFailure(g, err)); ashlar.KindOf(err) == ashlar.Timeout {
-			break // further groups on that node would delay the other merges
-		}
-	}
-	if len(epochs) < len(m.Groups) {
-		return false, first
-	}
-	for id, epoch := range epochs {
-		// After an accepted loss, an older replica may have taken over that still needs the child.
-		if g, addr, gone := leader.Primary(f.l, id); m.Method == namespace.MergeDown && !gone && (addr == "" || g.Epoch != epoch) {
-			return false, nil
-		}
+	if done, err := f.mergeInAll(ctx, m); !done {
+		return false, err
 	}
 	v, err := f.l.Placement()
 	if err != nil {
@@ -85,6 +71,27 @@ func (f *Reclaimer) merge(ctx context.Context, m *namespace.Merging) (bool, erro
 		return fmt.Sprintf("merge of layers %d and %d is done", m.Layer, m.Child), namespace.MergeDone(tx, m, lags)
 	})
 	return err == nil, err
+}
+
+// mergeInAll makes a merge in all its groups. It repeats a downward merge in each group whose epoch has
+// changed meanwhile. After an accepted loss, an older replica may have taken over that still needs the child.
+func (f *Reclaimer) mergeInAll(ctx context.Context, m *namespace.Merging) (done bool, first error) {
+	epochs := map[ashlar.PGID]ashlar.Epoch{}
+	unchanged := func(id ashlar.PGID) bool {
+		g, addr, gone := leader.Primary(f.l, id)
+		return m.Method != namespace.MergeDown || gone || addr != "" && g.Epoch == epochs[id]
+	}
+	done = true
+	for left := m.Groups; done && len(left) > 0; left = slices.DeleteFunc(slices.Clone(m.Groups), unchanged) {
+		for _, id := range left {
+			epoch, ok, err := f.mergeIn(ctx, m, id)
+			epochs[id], done, first = epoch, done && ok, cmp.Or(first, leader.GroupFailure(id, err))
+			if ashlar.KindOf(err) == ashlar.Timeout {
+				break // further groups on that node would delay the other merges
+			}
+		}
+	}
+	return done, first
 }
 
 // mergeIn merges a layer in one group, a few steps for each request. After a
