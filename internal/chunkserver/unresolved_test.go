@@ -2,10 +2,14 @@ package chunkserver
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -228,4 +233,55 @@ func TestAnOutdatedReplicaConfirmsTheBytesUnderAZeroedRecord(t *testing.T) {
 		c.rejoin(1, 2)
 		c.mustRead(1, 5, 0, 0, want[:15*4096])
 	})
+}
+
+// A drive fails reads of a bad sector until it is overwritten. I-16, I-17
+func TestAnUnreadablePageOfRecordsIsRewritten(t *testing.T) {
+	const size, bytes = 4 << 20, 64 << 10
+	for page, off := range []uint32{0, 2 << 20} {
+		for _, peer := range []string{"in sync", "outdated"} {
+			runInBubble(t, fmt.Sprintf("page %d, peer %s", page, peer), func(t *testing.T) {
+				var bad atomic.Bool
+				c := newTestbedWith(t, 2, func(n *node) {
+					n.patience = time.Millisecond
+					n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+						lo, end := int64(page)*4096, op.Off+int64(op.Len)
+						switch {
+						case !bad.Load() || n.name != "n1" || !strings.HasSuffix(op.Path, "5.00000000") || op.Kind&(errfs.Read|errfs.Write) == 0 || end <= lo || op.Off >= lo+4096:
+						case op.Kind&errfs.Write != 0 && op.Off <= lo && end >= lo+4096:
+							bad.Store(false)
+						default:
+							return syscall.EIO
+						}
+						return nil
+					})
+				})
+				c.makeGroup(1, 0, 1)
+				write := func(off uint32, data []byte) {
+					err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+						w := c.makeWrite(g, 5, 0, off, data, c.nextSeq())
+						w.ChunkSize = size
+						return c.client.Call(ctx, addr, w, nil)
+					})
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				want := pattern(bytes, 1)
+				write(off, want)
+				if peer == "outdated" {
+					c.leave(1)
+					write(size-4096, pattern(4096, 2))
+				}
+				c.nodes[0].close(t)
+				if bad.Store(true); peer == "outdated" {
+					c.rejoin(1, 2)
+				}
+				c.mustRead(1, 5, 0, off, want)
+				if err := c.nodes[0].cs.disks[0].failed(); err != nil || bad.Load() {
+					t.Errorf("the sector is still bad, or the disk has failed: %v", err)
+				}
+			})
+		}
+	}
 }

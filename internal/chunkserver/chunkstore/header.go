@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -73,10 +72,18 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 // loseZeros makes the blocks Lost whose records may have been zeroed, durably: the
 // header must not be there before. c.wmu must be held.
 func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) error {
-	b := make([]byte, recordSize*int(size/ashlar.RegionSize))
-	if _, err := f.ReadAt(b, recordsOff); err != nil && !errors.Is(err, io.EOF) {
-		return d.ioErr("read records of", c.key, err)
+	// Whole pages are written, because writing a part of a bad sector's page would have to read it.
+	end := recordOff(int(size / ashlar.RegionSize))
+	pages := make([]byte, (end+pageSize-1)/pageSize*pageSize)
+	for page := range len(pages) / pageSize {
+		p := pages[page*pageSize:][:pageSize]
+		if err := readPage(f, page, p); errors.Is(err, errBadSector) {
+			copy(p, bytes.Repeat([]byte{0xff}, pageSize)) // fails all checksums
+		} else if err != nil {
+			return headerError(c.key, err)
+		}
 	}
+	b := pages[recordsOff:end]
 	if _, stacked := d.Stacked(c.key.Group, c.key.Layer); stacked {
 		c.adoptRenamedRecords(f, b, size)
 	}
@@ -87,7 +94,7 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 			lost.encode(b[i:], c.salt, i/recordSize)
 		}
 	}
-	if _, err := f.WriteAt(b, recordsOff); err != nil {
+	if _, err := f.WriteAt(pages, 0); err != nil {
 		return d.ioErr("write records of", c.key, err)
 	}
 	if err := f.Sync(); err != nil {

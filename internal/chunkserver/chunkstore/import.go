@@ -132,7 +132,7 @@ func (p *importer) begin(c *chunk) (*edit, error) {
 		if !slices.EqualFunc(p.was, now.List, same) {
 			return nil, ashlar.E("repair chunk", ashlar.NotReady, p.key.String(), ErrChanged)
 		}
-		if len(lost) == 0 && c.state.Load() == opened {
+		if Size(lost) < uint64(len(in.List))*block && c.state.Load() == opened {
 			c.replaceUnreadablePages(d, in.Off, uint32(len(in.List))*block)
 		}
 	}

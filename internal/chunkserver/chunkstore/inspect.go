@@ -99,7 +99,7 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 	for i := 0; i < len(out.List); {
 		index := (first + i) / perRegion
 		end := min(len(out.List), (index+1)*perRegion-first)
-		r := lostRegion(0, noData)
+		r := lostRegion(0, badRecord)
 		if regs, err := d.records(c, index, index, nil); err == nil {
 			r = regs[0]
 		}

@@ -426,7 +426,7 @@ func (d *Disk) allRecords(k Key) ([]region, error) {
 // since, in units of ashlar.RegionSize, neighbours joined. A region whose
 // record is damaged counts as changed.
 func (d *Disk) ChangedRegions(k Key, since ashlar.Epoch) ([]Region, error) {
-	regs, err := d.allRecords(k)
+	regs, err := readableRecords(d, k)
 	if err != nil {
 		return nil, err
 	}

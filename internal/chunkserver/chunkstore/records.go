@@ -260,7 +260,7 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 	lo, _ := metaPageOf(int(off / ashlar.RegionSize))
 	hi, _ := metaPageOf(int((off + n - 1) / ashlar.RegionSize))
 	for page := lo; page <= hi; page++ {
-		if _, err := d.page(c, page); err == nil {
+		if _, err := d.page(c, page); err == nil || !errors.Is(readPage(c.f, page, make([]byte, pageSize)), errBadSector) {
 			continue
 		}
 		p := &metaPage{damaged: true, stale: true}
@@ -277,4 +277,45 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 		}
 		c.mu.Unlock()
 	}
+}
+
+// badSectorReads is how often a page is read before its content is given up.
+const badSectorReads = 6
+
+var errBadSector = errors.New("the disk cannot read one page of the file, although it reads others")
+
+// readPage reads a page of a chunk file. It distinguishes a bad sector from errors that may pass.
+func readPage(f io.ReaderAt, page int, p []byte) error {
+	for range badSectorReads {
+		if _, err := readPages(io.NewSectionReader(f, int64(page)*pageSize, pageSize), p); err == nil {
+			return nil
+		}
+		if _, err := f.ReadAt(p, int64(page)*pageSize+dataAlign); err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+	}
+	return errBadSector
+}
+
+// readableRecords is allRecords in which an unreadable page has damaged records.
+func readableRecords(d *Disk, k Key) ([]region, error) {
+	regs, err := d.allRecords(k)
+	if ashlar.KindOf(err) != ashlar.Corrupt {
+		return regs, err
+	}
+	c, err := d.get(k)
+	if err != nil {
+		return nil, err
+	}
+	defer d.handles.release(c)
+	for page := 0; c.state.Load() == opened && page < c.pageCount(); page++ {
+		first, n, _ := pageRegions(page)
+		n = min(n, c.regions()-first)
+		some, err := d.records(c, first, first+n-1, nil)
+		if err != nil {
+			some = slices.Repeat([]region{lostRegion(1, badRecord)}, n)
+		}
+		regs = append(regs, some...)
+	}
+	return regs, nil
 }

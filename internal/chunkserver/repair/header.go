@@ -25,7 +25,7 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 	if err := r.unanswered(k); file == nil && err != nil {
 		return err
 	}
-	if file == nil && !chunkstore.HeaderUnreadable(cause) {
+	if file == nil && !chunkstore.HeaderUnreadable(cause) { // a new header would cost the records in its page
 		file = r.headerOfFile(ctx, k)
 	}
 	if file == nil {
@@ -48,10 +48,6 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
 	known := false
 	for _, p := range r.Peers {
-		// A read error may pass, and a new header can cost the records. Only an in-sync replica is sure to replace them.
-		if !p.inSync() && chunkstore.HeaderUnreadable(cause) {
-			continue
-		}
 		theirs := r.readMerged(ctx, p, k, chunkstore.Region{Len: block}, e.Own.Since)
 		if theirs == nil || len(theirs.List) == 0 {
 			known = known || p.inSync()
