@@ -217,7 +217,7 @@ var (
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")
 	exAmbiguousBlock = permitted("ambiguous-block",
-		"A destroyed block may have wrong bytes if the product has reported it as either torn or damaged.",
+		"A damaged block without a valid copy may have wrong bytes if the product has reported it as either torn or damaged.",
 		"The block is then accepted as it is, and `ashlar status` lists its file.")
 	exTotalPowerLoss = permitted("total-power-loss",
 		"Unsynced data may be lost when all machines lose power.",

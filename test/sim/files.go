@@ -317,7 +317,10 @@ func (k *client) endFiles() error {
 	if err != nil {
 		return k.c.unlessDamaged(err)
 	}
-	return k.c.journal.judge(p[:n])
+	if err := k.c.journal.judge(p[:n]); err != nil && !exAmbiguousBlock.applies(k.c.survival.AnyAmbiguous()) {
+		return err
+	}
+	return nil
 }
 
 // judge compares what the journal has with what was appended: every record that

@@ -75,14 +75,14 @@ type Tracker struct {
 	watched   []place // with any damage so far
 	damaged   blockSet
 	destroyed blockSet
-	ambiguous map[place]bool
+	ambiguous blockSet
 	garbage   map[content]bool // the bytes that damage has left in blocks
 	decoder   decoder
 }
 
 // NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
-	return &Tracker{disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: map[place]bool{}, garbage: map[content]bool{}}
+	return &Tracker{disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{}}
 }
 
 // Damaged reports whether a fault has damaged any copy of a block.
@@ -130,20 +130,23 @@ func (t *Tracker) LoseWrite(name string) {
 }
 
 // ReportAmbiguous notes that the product is about to accept blocks of a chunk that may be either torn
-// or damaged. The report counts only if faults have destroyed an unreadable block of that chunk.
+// or damaged. The report counts only for destroyed blocks, and for damaged blocks that are invalid on every replica.
 func (t *Tracker) ReportAmbiguous(layer ashlar.LayerID, index uint32) error {
-	replicas, err := t.read(t.disks(), slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return p.index != index }))
+	replicas, err := t.read(t.disks(), t.watched)
+	replicas = slices.DeleteFunc(replicas, func(r replica) bool { return path.Base(r.name) != fmt.Sprintf("%016x.%08x", uint64(layer), index) })
 	for _, r := range replicas {
-		destroyed := func(off int64) bool { return t.Destroyed(Block{r.place, off}) }
-		if strings.HasPrefix(path.Base(r.name), fmt.Sprintf("%016x", uint64(layer))) && slices.ContainsFunc(append(r.unreadable(), wholeChunk), destroyed) {
-			t.ambiguous[r.place] = true
+		for _, off := range append(r.unreadable(), wholeChunk) {
+			valid := func(other replica) bool { return !other.invalid && !slices.Contains(other.unreadable(), off) }
+			if b := (Block{r.place, off}); t.Destroyed(b) || t.Damaged(b) && !slices.ContainsFunc(replicas, valid) {
+				t.ambiguous[b] = true
+			}
 		}
 	}
 	return err
 }
 
-// Ambiguous reports whether a block is destroyed, and the product has reported that it may have wrong bytes.
-func (t *Tracker) Ambiguous(b Block) bool { return t.Destroyed(b) && t.ambiguous[b.place] }
+// Ambiguous reports whether the product has rightly reported that a damaged block may have wrong bytes.
+func (t *Tracker) Ambiguous(b Block) bool { return t.ambiguous.has(b) }
 
 // AnyAmbiguous reports whether Ambiguous is true for any block.
 func (t *Tracker) AnyAmbiguous() bool { return len(t.ambiguous) > 0 }

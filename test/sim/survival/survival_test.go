@@ -103,3 +103,19 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		})
 	}
 }
+
+func TestAReportOfAmbiguityCountsOnlyWithoutAValidCopy(t *testing.T) {
+	second := newDisk(t, "ab", 1)
+	disks := []Disk{newDisk(t, "ab", 1), second}
+	tracker := NewTracker(func() []Disk { return disks }, func(b Block) { t.Error("destroyed", b) })
+	must(t, rot(0, firstBlock)(tracker, disks), tracker.ReportAmbiguous(9, 2))
+	if tracker.AnyAmbiguous() {
+		t.Error("the report counts although the second disk has a valid copy")
+	}
+	must(t, second.Overwrite(chunkName, []byte("torn"), firstBlock), tracker.ReportAmbiguous(9, 2))
+	for i, want := range []bool{true, false} {
+		if tracker.Ambiguous(Block{place{7, 2}, firstBlock + int64(i)*blockSize}) != want {
+			t.Errorf("block %d: ambiguous is %v", i, !want)
+		}
+	}
+}
