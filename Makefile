@@ -13,10 +13,10 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD  := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 RUNNER := $(BUILD) run ./test/runner $(if $(AREA),-area '$(AREA)') $(if $(FOR),-for $(FOR))
 
-.PHONY: help build run test test-full test-long stress stages bench lint deps check man dist clean
+.PHONY: help build run test test-full test-long stress stages bench lint deps check man screenshots dist clean
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 11
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 13
 
 build: ## build bin/ashlar
 	$(BUILD) build -ldflags '$(LDFLAGS)' -o $(ASHLAR) ./cmd/ashlar
@@ -61,6 +61,10 @@ check: ## check formatting, vet, other platforms and the repository's rules
 
 man: build ## write manual pages to docs/man
 	$(ASHLAR) man docs/man
+
+screenshots: ## regenerate the pictures of the console (needs chromium and fonts-inter)
+	$(BUILD) test -tags integration -count 1 -timeout 30m ./test/integration/console -run TasksOfTheManual \
+		-screenshots '$(CURDIR)/docs/operations' -chart-history $(or $(FOR),10m)
 
 dist: build ## build packages and a container image in dist/ (VERSION=1.2.3)
 	packaging/build.sh $(ASHLAR) dist
