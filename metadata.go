@@ -15,6 +15,28 @@ type MetadataBackupStatus struct {
 	Copies   int       `json:"copies"`             // number of its verified copies
 	Error    string    `json:"error,omitempty"`    // why the last attempt failed, completely or in part
 	Running  bool      `json:"running"`            // a backup is in progress
+
+	// Archive is nil if the leader is older than 0.12.0.
+	Archive *MetadataArchiveStatus `json:"archive,omitempty"`
+	// CleanupHeld reports that no space is freed, because the last restore was inexact.
+	CleanupHeld bool `json:"cleanup_held"`
+}
+
+// The states of the log archive.
+const (
+	ArchiveOff = "off" // it starts with the first backup after an upgrade is finished
+	ArchiveOK  = "ok"  // a restore would lose only the last moments
+	ArchiveGap = "gap" // a restore would lose the changes after the gap
+)
+
+// MetadataArchiveStatus describes the archive of the changes since the metadata backups.
+type MetadataArchiveStatus struct {
+	State string   `json:"state"`           // one of the Archive constants
+	Index uint64   `json:"index"`           // last Raft log entry that follows the newest backup without a gap
+	Lag   uint64   `json:"lag_entries"`     // number of later entries
+	Bytes uint64   `json:"bytes"`           // size of the largest copy
+	Disks []string `json:"disks,omitempty"` // NODE:PATH of each disk with all changes since the newest backup
+	Error string   `json:"error,omitempty"` // the cause of a gap
 }
 
 // MetadataBackup is one backup of the masters' metadata.
@@ -25,6 +47,10 @@ type MetadataBackup struct {
 	Time    time.Time `json:"time,omitzero"`     // time of the metadata
 	History uint32    `json:"history"`           // see Status.History
 	Index   uint64    `json:"index"`             // last Raft log entry that the backup contains
+
+	// Only a listing sets the following two fields.
+	Archived   uint64 `json:"archived_entries"` // number of later log entries that a restore would replay
+	ArchiveGap bool   `json:"archive_gap"`      // the archive has further entries after a gap
 
 	Copies []MetadataCopy `json:"copies"` // the files that hold the backup
 }
@@ -59,6 +85,12 @@ type MetadataRestore struct {
 	Time    time.Time `json:"time"`             // time of the restore
 	History uint32    `json:"history"`          // the cluster's new Status.History
 
+	Replayed uint64 `json:"replayed_entries"` // number of log entries that came from the archive
+	// Exact reports that the metadata has every snapshot, truncation and deletion that has reached the
+	// disks. Otherwise files are matched to their data by inference, and cleanup is held.
+	Exact        bool   `json:"exact"`
+	InexactCause string `json:"inexact_cause,omitempty"` // why Exact is false
+
 	Damaged      []MetadataCopy `json:"damaged,omitempty"`       // copies that were tried and are unusable
 	Disks        int            `json:"disks"`                   // data disks that responded
 	MissingDisks []string       `json:"missing_disks,omitempty"` // data disks that did not respond
@@ -79,7 +111,7 @@ const (
 	ChangeDeleted     = "deleted"     // the disks have no data for the file
 	ChangeSnapshotted = "snapshotted" // the file was the source of a snapshot or clone
 	ChangeRecovered   = "recovered"   // the data belonged to no file and is now in lost+found
-	ChangeIncomplete  = "incomplete"  // the newest data of the file may be on a missing disk
+	ChangeIncomplete  = "incomplete"  // the newest data of the file may be on a missing disk, or a snapshot lacks data
 )
 
 // ChangedFile is a file or image whose data on the disks was newer than the restored metadata.

@@ -104,3 +104,9 @@ func (c *Conn) ChangedFiles(ctx context.Context, each func(ashlar.ChangedFile) e
 		q.From += uint64(len(page.Files))
 	}
 }
+
+// ReleaseCleanup lets the cluster free space again after an inexact restore of the metadata. It does
+// nothing if cleanup is not held.
+func (c *Conn) ReleaseCleanup(ctx context.Context) error {
+	return c.wire().Call(ctx, &wire.ReleaseCleanup{}, nil)
+}

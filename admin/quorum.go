@@ -27,7 +27,7 @@ type ForcedQuorum struct {
 	Master string `json:"master"`
 	// LastChange is the time of the newest metadata change that this master has applied.
 	LastChange time.Time `json:"last_change"`
-	// MissingChanges is the least number of later changes, according to the disks that respond.
+	// MissingChanges is the least number of later changes that are not archived, according to the disks that respond.
 	MissingChanges uint64 `json:"missing_changes"`
 	// DroppedMasters are the names of the other masters, which are removed from the cluster.
 	DroppedMasters []string `json:"dropped_masters"`
@@ -45,7 +45,7 @@ func (c *Conn) PlanForceQuorum(ctx context.Context, master string) (*ForcedQuoru
 
 // ForceQuorum restarts a cluster that has permanently lost a majority of its masters. The given
 // master, a name or an address, becomes the only master. Metadata changes that it has not received
-// are lost. Use [Conn.AddMaster] afterwards to return to three masters.
+// are lost, unless they are archived. Use [Conn.AddMaster] afterwards to return to three masters.
 //
 // ForceQuorum fails with [ashlar.Busy] if the cluster has a leader, if a majority of the masters
 // responds, or if another master that responds has newer metadata. It compares the metadata with all

@@ -146,6 +146,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		active.Capability = wire.LatestCapability
 		return nil
 	}
+	if _, ok := req.(*wire.ExchangePositions); ok {
+		return ashlar.Unsupported
+	}
 	if m, ok := req.(*wire.CheckPositions); ok {
 		return f.history.check(m, reply.(*wire.PositionReply))
 	}

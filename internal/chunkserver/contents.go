@@ -73,3 +73,14 @@ func (s *Server) handleListChunks(_ context.Context, r *rpc.Request) (wire.Messa
 	}
 	return out, w.store.Failed()
 }
+
+func (s *Server) handleGetContentEnd(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.GetContentEnd)
+	w, err := s.workingDisk(m.Disk)
+	if err != nil {
+		return nil, err
+	}
+	k := chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index}
+	summary, _ := w.store.Summary(k)
+	return &wire.ContentEnd{End: w.store.ContentEnd(k), Modified: summary.Modified}, nil
+}

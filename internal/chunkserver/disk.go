@@ -171,6 +171,7 @@ func (d *disk) open(w *watch, fresh bool) error {
 		_, _ = d.audit(store) // an error has lost the disk
 		d.look(store)
 		w.position = d.s.loadPosition(w.fs, store)
+		w.archive = newLogArchive(w.fs, store, d.s.cfg.Cluster)
 		if err = w.holds(store); err != nil {
 			err = errors.Join(err, store.Abandon())
 		} else {

@@ -30,11 +30,13 @@ import (
 //	72  index   u64
 //	80  nonce   u64
 //	88  crc     u32, CRC-32C of bytes 64-87
+//	92  the required position, in the same form; its CRC-32C covers bytes 64-87 and 92-115
 const (
 	// PositionName is the name of the file in a disk's directory.
 	PositionName    = "position"
 	positionVersion = 1
-	positionSize    = header.Size + 28
+	positionSize    = header.Size + 28 // before 0.12.0
+	positionsSize   = positionSize + 28
 )
 
 // PositionMagic is the magic of that file.
@@ -49,10 +51,24 @@ const (
 	positionCall = 5 * time.Second
 )
 
-func encodePosition(cluster ashlar.ClusterID, p wire.Position) []byte {
-	c := wire.Encoder(header.Header{Magic: PositionMagic, Version: positionVersion, Cluster: cluster}.Encode())
-	wire.CodePosition(c, &p)
-	return binary.LittleEndian.AppendUint32(c.Bytes(), checksum.Of(c.Bytes()[header.Size:]))
+func encodePositions(cluster ashlar.ClusterID, p wire.LeaderPositions) []byte {
+	b, summed := header.Header{Magic: PositionMagic, Version: positionVersion, Cluster: cluster}.Encode(), wire.Encoder(nil)
+	for _, at := range []wire.Position{p.Current, p.Required} {
+		start := len(summed.Bytes())
+		wire.CodePosition(summed, &at)
+		b = binary.LittleEndian.AppendUint32(append(b, summed.Bytes()[start:]...), checksum.Of(summed.Bytes()))
+	}
+	return b
+}
+
+// requiredPosition returns the required position in a valid position file. If an older release has
+// written the file last, the current position is required.
+func requiredPosition(b []byte, cluster ashlar.ClusterID, current wire.Position) wire.Position {
+	p := wire.LeaderPositions{Current: current}
+	if wire.CodePosition(wire.Decoder(b[positionSize:]), &p.Required); !slices.Equal(b, encodePositions(cluster, p)) {
+		return current
+	}
+	return p.Required
 }
 
 // ReadPositionFile decodes a disk's position file. Errors are of kind Corrupt or Version.
@@ -85,7 +101,7 @@ type positionFile struct {
 	writing sync.Mutex
 
 	mu      sync.Mutex
-	latest  wire.Position
+	latest  wire.LeaderPositions
 	written chan struct{} // closed when latest is written; nil if it is already
 }
 
@@ -97,13 +113,13 @@ func (s *Server) loadPosition(fsys vfs.FS, store *chunkstore.Disk) *positionFile
 	}
 	f, err := fsys.Open(p.name)
 	if err == nil {
-		b := make([]byte, positionSize)
+		b := make([]byte, positionsSize)
 		n, rerr := f.ReadAt(b, 0)
 		if err = errors.Join(eofIsNil(rerr), f.Close()); err == nil && n > 0 {
 			var cluster ashlar.ClusterID
 			var at wire.Position
-			if cluster, at, err = ReadPositionFile(b[:n], p.name); cluster == p.cluster {
-				p.latest = at
+			if cluster, at, err = ReadPositionFile(b[:n], p.name); err == nil && cluster == p.cluster {
+				p.latest = wire.LeaderPositions{Current: at, Required: requiredPosition(b[:n], cluster, at)}
 			}
 		}
 	}
@@ -113,7 +129,9 @@ func (s *Server) loadPosition(fsys vfs.FS, store *chunkstore.Disk) *positionFile
 	return p
 }
 
-func (p *positionFile) get() wire.Position {
+func (p *positionFile) get() wire.Position { return p.record().Current }
+
+func (p *positionFile) record() wire.LeaderPositions {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.latest
@@ -121,11 +139,18 @@ func (p *positionFile) get() wire.Position {
 
 // advance has a newer position written. It returns a channel that is closed
 // when the write has ended, or nil if there is nothing to wait for.
-func (p *positionFile) advance(to wire.Position, replace bool) <-chan struct{} {
+func (p *positionFile) advance(to *wire.LeaderPositions, replace bool) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if to != p.latest && (replace || cmp.Or(cmp.Compare(to.Term, p.latest.Term), cmp.Compare(to.Index, p.latest.Index)) > 0) {
-		p.latest = to
+	next := p.latest
+	if replace || to.Current.After(next.Current) {
+		next.Current = to.Current
+	}
+	if to.Required.After(next.Required) || next.Required.After(next.Current) {
+		next.Required, next.Unarchived = to.Required, next.Unarchived || to.Unarchived
+	}
+	if next != p.latest {
+		p.latest = next
 		if p.written == nil {
 			p.written = make(chan struct{})
 			p.wake <- struct{}{}
@@ -148,7 +173,7 @@ func (s *Server) keepPosition(w *watch) {
 			}
 			p.mu.Lock()
 			at, written := p.latest, p.written
-			p.written = nil
+			p.written, p.latest.Unarchived = nil, false
 			p.mu.Unlock()
 			err := p.write(at)
 			close(written)
@@ -177,18 +202,21 @@ func (s *Server) keepPosition(w *watch) {
 	})
 }
 
-func (p *positionFile) write(at wire.Position) error {
+// write syncs at once if the log archive has a gap, because a restore learns of the gap only from this file.
+func (p *positionFile) write(at wire.LeaderPositions) error {
 	f, created, err := p.fs.OpenOrCreate(p.name)
 	if err != nil {
 		return err
 	}
 	p.writing.Lock()
-	_, err = f.WriteAt(encodePosition(p.cluster, at), 0)
+	_, err = f.WriteAt(encodePositions(p.cluster, at), 0)
 	p.writing.Unlock()
 	p.dirty.Store(true)
 	if err == nil && (created || !p.synced) {
 		err = errors.Join(f.Sync(), p.fs.SyncDir(path.Dir(p.name)))
 		p.synced = err == nil
+	} else if err == nil && at.Unarchived {
+		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
 }
@@ -201,7 +229,7 @@ func (p *positionFile) rewrite() error {
 		return err
 	}
 	p.writing.Lock()
-	_, err = f.WriteAt(encodePosition(p.cluster, p.get()), 0)
+	_, err = f.WriteAt(encodePositions(p.cluster, p.record()), 0)
 	p.writing.Unlock()
 	if err == nil {
 		p.dirty.Store(false)
@@ -244,8 +272,8 @@ func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration)
 	ctx, cancel := context.WithTimeout(ctx, positionCall)
 	defer cancel()
 	have, open := s.admittedPositions()
-	var reply wire.PositionReply
-	if err := s.cfg.Leader.Call(ctx, &wire.CheckPositions{DiskPositions: have}, &reply); err != nil {
+	reply, err := s.askPositions(ctx, have)
+	if err != nil {
 		if ashlar.KindOf(err) == ashlar.Unsupported { // the leader is of an earlier release
 			return nil
 		}
@@ -258,7 +286,7 @@ func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration)
 		}
 		// The leader has accepted the old position, even one of another history on an unused disk.
 		replace := w.position.get() == have.Disks[i].Position
-		if written := w.position.advance(reply.Position, replace); written != nil && w.over.Err() == nil {
+		if written := w.position.advance(reply, replace); written != nil && w.over.Err() == nil {
 			writes = append(writes, written)
 		}
 	}
@@ -271,6 +299,17 @@ func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration)
 		}
 	}
 	return nil
+}
+
+// askPositions returns the leader's positions. A leader before 0.12.0 may require its whole log.
+func (s *Server) askPositions(ctx context.Context, have wire.DiskPositions) (*wire.LeaderPositions, error) {
+	reply := new(wire.LeaderPositions)
+	if err := s.cfg.Leader.Call(ctx, &wire.ExchangePositions{DiskPositions: have}, reply); ashlar.KindOf(err) != ashlar.Unsupported {
+		return reply, err
+	}
+	var old wire.PositionReply
+	err := s.cfg.Leader.Call(ctx, &wire.CheckPositions{DiskPositions: have}, &old)
+	return &wire.LeaderPositions{Current: old.Position, Required: old.Position}, err
 }
 
 // confirmMasters is exchangePositions before a step that must not happen under

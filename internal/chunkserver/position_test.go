@@ -111,14 +111,29 @@ func TestTheFirstPositionIsSyncedEvenIfTheFileExists(t *testing.T) {
 }
 
 func FuzzReadPositionFile(f *testing.F) {
-	f.Add(encodePosition(testCluster, wire.Position{Term: 1, Index: 2, Nonce: 3}))
+	f.Add(encodePositions(testCluster, wire.LeaderPositions{Current: wire.Position{Term: 1, Index: 2, Nonce: 3}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		cluster, p, err := ReadPositionFile(b, "f")
 		if err != nil {
 			return
 		}
-		if _, again, err := ReadPositionFile(encodePosition(cluster, p), "f"); err != nil || again != p {
+		if _, again, err := ReadPositionFile(encodePositions(cluster, wire.LeaderPositions{Current: p, Required: requiredPosition(b, cluster, p)}), "f"); err != nil || again != p {
 			t.Fatalf("%v reads back as %v: %v", p, again, err)
 		}
 	})
+}
+
+func TestAPositionFromAnOlderReleaseIsRequiredAsAWhole(t *testing.T) {
+	p := wire.LeaderPositions{Current: wire.Position{Term: 1, Index: 9}, Required: wire.Position{Term: 1, Index: 5}}
+	file := encodePositions(testCluster, p)
+	if got := requiredPosition(file, testCluster, p.Current); got != p.Required {
+		t.Errorf("got %v, want %v", got, p.Required)
+	}
+	p.Current.Index++
+	copy(file, encodePositions(testCluster, p)[:positionSize])
+	for _, b := range [][]byte{file, file[:positionSize]} {
+		if got := requiredPosition(b, testCluster, p.Current); got != p.Current {
+			t.Errorf("a file of %d bytes requires %v, want %v", len(b), got, p.Current)
+		}
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/watchfs"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
 
 // When a disk that does not answer is given up.
@@ -55,6 +56,7 @@ type watch struct {
 	left    atomic.Bool // somebody closes the store, or has
 	// position is set before the store is used.
 	position *positionFile
+	archive  *backupfile.Log
 	latency  diskLatency
 
 	mu    sync.Mutex

@@ -160,10 +160,11 @@ var offers = map[string]offer{
 	"lost history":     {grant: shows},
 	"lost list":        {grant: confides, fixed: map[string]string{"limit": "1000"}},
 
-	"metadata backup": {grant: operates},
-	"metadata list":   {grant: shows},
-	"metadata set":    {grant: changes, flags: "interval keep"},
-	"metadata status": {grant: shows},
+	"metadata backup":          {grant: operates},
+	"metadata release-cleanup": {grant: destroys},
+	"metadata list":            {grant: shows},
+	"metadata set":             {grant: changes, flags: "interval keep"},
+	"metadata status":          {grant: shows},
 
 	"node add":     {grant: changes, flags: "learner"},
 	"node drain":   {grant: operates},

@@ -22,8 +22,8 @@ func newMetadataCmd(g *global) *cobra.Command {
 	return newNoun("metadata", "back up and restore the masters' metadata",
 		`The metadata holds the names and attributes of all files, and the cluster's
 configuration. The leader backs it up every hour to three data disks, and
-verifies each copy. If all masters lose their metadata, you restore it from a
-backup.
+archives every later change there within a second. If all masters lose their
+metadata, you restore it from a backup and the log archive.
 
 A metadata backup contains no file data. To restore one, you also need the
 files client.toml and secret from /etc/ashlar. Keep them outside the cluster.`,
@@ -31,7 +31,7 @@ files client.toml and secret from /etc/ashlar. Keep them outside the cluster.`,
   ashlar metadata fetch --out /backup
   ashlar metadata restore`,
 		newMetadataStatusCmd(g), newMetadataListCmd(g), newMetadataBackupCmd(g), newMetadataSetCmd(g),
-		newMetadataVerifyCmd(g), newMetadataFetchCmd(g), newMetadataRestoreCmd(g), newMetadataChangesCmd(g))
+		newMetadataVerifyCmd(g), newMetadataFetchCmd(g), newMetadataRestoreCmd(g), newMetadataChangesCmd(g), newMetadataReleaseCmd(g))
 }
 
 // withSteps runs work with a progress bar for each of its steps.
@@ -59,7 +59,7 @@ func newMetadataStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the newest metadata backup and the settings",
 		Long: `Shows the newest verified backup of the metadata, why the last attempt failed
-if it did, and the settings of automatic backups.
+if it did, the settings of automatic backups, and the state of the log archive.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar metadata status\n  ashlar metadata status -json",
@@ -94,6 +94,18 @@ func printMetadataStatus(g *global, s *ashlar.MetadataBackupStatus) error {
 	if g.printTable(t); s.Error != "" {
 		g.sayf("the last backup failed: %s", s.Error)
 	}
+	switch a := s.Archive; {
+	case a == nil:
+	case a.State == ashlar.ArchiveOff:
+		g.sayf("log archive: off; it starts with the next backup, unless an upgrade is unfinished")
+	case a.State == ashlar.ArchiveGap:
+		g.sayf("log archive: gap after entry %d: %s", a.Index, a.Error)
+	default:
+		g.sayf("log archive: %s, up to entry %d (%d behind), %s, complete copies: %d", a.State, a.Index, a.Lag, size(a.Bytes), len(a.Disks))
+	}
+	if s.CleanupHeld {
+		g.sayf("cleanup: held since the last restore")
+	}
 	return nil
 }
 
@@ -102,7 +114,8 @@ func newMetadataListCmd(g *global) *cobra.Command {
 		Use: "list", Short: "list the metadata backups and their copies",
 		Long: `Lists every copy of a metadata backup on the data disks that respond, and in
 the extra directory. The newest backup is first. The command also works without
-a leader, as long as one master is running.
+a leader, as long as one master is running. The state includes the number of
+archived log entries that a restore of the backup would replay.
 
 The command reads only the header of each file. To check all of a backup, run
 "ashlar metadata verify".
@@ -119,19 +132,30 @@ The command reads only the header of each file. To check all of a backup, run
 				if g.json {
 					return printJSON(g.Out, append([]ashlar.MetadataBackup{}, all...))
 				}
-				printCopies(g, "stored", all...)
+				printCopies(g, storedState, all...)
 				return nil
 			})
 		},
 	}
 }
 
-// printCopies prints a row for each copy. good is the state of a copy without an error.
-func printCopies(g *global, good string, backups ...ashlar.MetadataBackup) {
+// storedState describes a listed backup and the part of the log archive that follows it.
+func storedState(b *ashlar.MetadataBackup) string {
+	switch {
+	case b.ArchiveGap:
+		return fmt.Sprintf("stored, log entries: %d before a gap", b.Archived)
+	case b.Archived > 0:
+		return fmt.Sprintf("stored, log entries: %d", b.Archived)
+	}
+	return "stored"
+}
+
+// printCopies prints a row for each copy. good returns the state of a copy without an error.
+func printCopies(g *global, good func(*ashlar.MetadataBackup) string, backups ...ashlar.MetadataBackup) {
 	t := table.New("backup", "taken", "size", "copy", "state")
 	for _, b := range backups {
 		for _, at := range b.Copies {
-			state := table.State(table.SeverityOf("ok"), good)
+			state := table.State(table.SeverityOf("ok"), good(&b))
 			if at.Error != "" {
 				state = table.State(table.SeverityOf("failed"), "unusable: "+at.Error)
 			}
@@ -145,7 +169,7 @@ func printVerified(g *global, b *ashlar.MetadataBackup) error {
 	if g.json {
 		return printJSON(g.Out, b)
 	}
-	printCopies(g, "verified", *b)
+	printCopies(g, func(*ashlar.MetadataBackup) string { return "verified" }, *b)
 	return nil
 }
 

@@ -24,17 +24,18 @@ func newMetadataRestoreCmd(g *global) *cobra.Command {
 	var o admin.RestoreMetadata
 	c := &cobra.Command{
 		Use: "restore [BACKUP|FILE]", Short: "restore the metadata after all masters have lost it",
-		Long: `Restores the metadata from a backup, and reconciles it with the data disks. All
+		Long: `Restores the metadata from a backup, and replays the log archive on it. All
 nodes must be running, and every master must have an empty directory. The
 command refuses to run if a master has metadata.
 
 The default is the newest intact backup on the data disks. The command names
 each damaged copy that it skips. A FILE is first copied to a data disk.
 
-Files keep their newest data. The data of files that were created after the
-backup goes to lost+found in their volume. All other changes since the backup
-are lost, such as renames, attributes and configuration. All client sessions
-and locks end, and unfinished S3 uploads are aborted.
+With a complete archive, you lose at most the last second of metadata changes.
+Otherwise you lose the changes after its end, and no space is freed until you
+run "ashlar metadata release-cleanup". Files keep their newest data, and data
+without a name goes to lost+found in its volume. All client sessions and locks
+end, and unfinished S3 uploads are aborted.
 
 Without --accept-data-loss, the command only verifies the backup and reports
 what it would do. After the restore, "ashlar metadata changes" lists the files
@@ -106,6 +107,11 @@ func printRestore(g *global, r *ashlar.MetadataRestore) {
 		verb = "restored"
 	}
 	g.sayf("%s %s, as of %s", verb, r.Source, utcTime(r.AsOf))
+	if r.Exact {
+		g.sayf("log archive: %d entries replayed; the restore is exact", r.Replayed)
+	} else if r.InexactCause != "" {
+		g.sayf("log archive: %d entries replayed; the restore is inexact, because %s", r.Replayed, r.InexactCause)
+	}
 	g.sayf("data disks: %d responded, %d missing", r.Disks, len(r.MissingDisks))
 	for _, d := range r.MissingDisks {
 		g.sayf("  missing: %s", d)
@@ -138,7 +144,8 @@ of the last restore. A file with several names is listed once for each name.
                reads as zeros
   snapshotted  a snapshot or clone was taken of the file
   recovered    the data belonged to no file, and is now in lost+found
-  incomplete   the newest data may have been on a missing disk
+  incomplete   the newest data may have been on a missing disk, or a snapshot
+               has files whose data is gone
 
 With -json, the command prints one JSON object for each line of the list.
 
@@ -183,4 +190,31 @@ func runMetadataChanges(ctx context.Context, g *global, a *admin.Conn, kinds []s
 	}
 	printRestore(g, r)
 	return nil
+}
+
+func newMetadataReleaseCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "release-cleanup", Short: "free space again after an inexact metadata restore",
+		Long: `Ends the hold on cleanup. After a restore without a complete log archive, the
+cluster deletes no data from the disks, merges no snapshot layers, and lets
+nothing in the trash expire. The data of a file that the restore has matched
+wrongly therefore stays on the disks.
+
+First check the files that "ashlar metadata changes" lists, and the trash. The
+command does nothing if cleanup is not held.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar metadata release-cleanup\n  ashlar metadata release-cleanup -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := g.admin(func(a *admin.Conn) error { return a.ReleaseCleanup(c.Context()) }); err != nil {
+				return err
+			}
+			if g.json {
+				return printJSON(g.Out, map[string]bool{"cleanup_held": false})
+			}
+			g.sayf("cleanup is released")
+			return nil
+		},
+	}
 }

@@ -18,8 +18,8 @@ func newNodeForceQuorumCmd(g *global) *cobra.Command {
 		Use: "force-quorum MASTER", Short: "restart the cluster from one surviving master",
 		Long: `Restarts a cluster that has permanently lost a majority of its masters. MASTER,
 a name or HOST:PORT, becomes the only master. It must be running. Metadata
-changes that it has not received are lost. If the other masters can be started,
-start them instead: that loses nothing.
+changes are lost if neither it nor the log archive on the data disks has them.
+If the other masters can be started, start them instead: that loses nothing.
 
 Without --accept-data-loss, the command only shows what may be lost, and fails.
 It refuses to run if the cluster has a leader, if a majority of the masters
@@ -76,7 +76,7 @@ func runForceQuorum(ctx context.Context, g *global, a *admin.Conn, master string
 }
 
 func printForcedQuorum(g *global, p *admin.ForcedQuorum) {
-	missing := "none that the responding disks know of"
+	missing := "none that the responding disks know of and have not archived"
 	if p.MissingChanges > 0 {
 		missing = fmt.Sprintf("at least %d, which will be lost", p.MissingChanges)
 	}
@@ -88,6 +88,6 @@ func printForcedQuorum(g *global, p *admin.ForcedQuorum) {
 	if len(p.SilentNodes) > 0 {
 		g.sayf("silent chunkservers:  %s (start them first if their disks still exist, or the cluster continues without their newer data)", strings.Join(p.SilentNodes, ", "))
 	}
-	g.sayf("Changes that %s has not received are lost. Newer files move to lost+found, deleted files return empty,\n"+
+	g.sayf("Changes that neither %s nor the log archive has are lost. Newer files move to lost+found, deleted files return empty,\n"+
 		"and newer renames and settings are undone. All clients lose their locks and unsynced writes.", p.Master)
 }

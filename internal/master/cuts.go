@@ -195,7 +195,7 @@ func (l *lead) sendCut(c *wire.Cut) {
 		if addr != "" {
 			m := *c
 			m.Epoch, m.Term = g.Epoch, l.term
-			err := leader.CallNode(l.ctx, l, addr, &m, &wire.Empty{})
+			err := leader.CallNode(l.ctx, l.features.archive.ForCuts(), addr, &m, &wire.Empty{})
 			if err == nil {
 				return
 			}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/feature/balance"
 	"github.com/ashlarfs/ashlar/internal/master/feature/bucket"
 	"github.com/ashlarfs/ashlar/internal/master/feature/damage"
 	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
+	"github.com/ashlarfs/ashlar/internal/master/feature/logarchive"
 	"github.com/ashlarfs/ashlar/internal/master/feature/loss"
 	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
 	"github.com/ashlarfs/ashlar/internal/master/feature/nfs"
@@ -22,12 +24,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // features has the features of one term. The named fields are those that the core calls.
 type features struct {
 	all []leader.Feature
 
+	archive  *logarchive.Archiver
 	buckets  *bucket.Manager
 	events   *eventlog.Log
 	keys     *keys.Manager
@@ -43,12 +47,14 @@ type features struct {
 // newFeatures constructs and connects the features. A constructor must not read the store or start work.
 func newFeatures(l *lead) *features {
 	m, cfg := l.m, &l.m.cfg
+	archive := logarchive.New(l, appliedLog{l})
 	f := &features{
+		archive:  archive,
 		buckets:  bucket.New(l),
 		events:   eventlog.New(l),
 		keys:     keys.New(l, cfg.Secret, cfg.Ring, cfg.Server.Peers),
 		nfs:      nfs.New(l, gatewaySessions{l}),
-		reclaim:  reclaim.New(l),
+		reclaim:  reclaim.New(archive.ForCleanup()),
 		records:  records.New(l),
 		releases: releases.New(l, m.memberNames),
 		slow:     slow.New(l),
@@ -58,13 +64,14 @@ func newFeatures(l *lead) *features {
 	f.all = []leader.Feature{
 		f.releases.Feature(), // first, because an outdated master may be unable to load the others
 		{Operations: l.coreOperations(), Tasks: l.coreTasks(), Load: l.load},
+		archive.Feature(),
 		balance.New(l),
 		f.buckets.Feature(),
 		damage.New(l),
 		f.events.Feature(),
 		f.keys.Feature(),
 		loss.New(l),
-		metabackup.New(l, m.store, cfg.backupPlaces(), m.memberNames, f.keys.Version),
+		metabackup.New(l, m.store, archive, cfg.backupPlaces(), m.memberNames, f.keys.Version),
 		f.nfs.Feature(),
 		f.reclaim.Feature(),
 		f.records.Feature(),
@@ -76,6 +83,17 @@ func newFeatures(l *lead) *features {
 		volume.New(l, l.opens.complete),
 	}
 	return f
+}
+
+// appliedLog implements logarchive.Log.
+type appliedLog struct{ l *lead }
+
+func (a appliedLog) Position() wire.Position {
+	return wire.Position{Term: a.l.term, Index: a.l.m.store.Applied(), Nonce: a.l.record.Nonce}
+}
+
+func (a appliedLog) Committed(lo, hi, maxBytes uint64) []consensus.Entry {
+	return a.l.m.node.Load().Committed(lo, hi, maxBytes)
 }
 
 // sweepEvery is the period of the core's cleanup tasks.

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
 
 // A forced quorum restores the cluster from the metadata of one master. That metadata may be older than the
@@ -37,7 +38,11 @@ func (r *Role) forceQuorum(ctx context.Context, req *rpc.Request) (wire.Message,
 	if err := m.checkQuorumLost(ctx, r.describe(ctx, t)); err != nil {
 		return nil, refuse(ashlar.Busy, err)
 	}
-	losses, err := m.forcedLosses(ctx)
+	plan, err := m.planReplay(ctx)
+	if err != nil {
+		return nil, err
+	}
+	losses, err := m.forcedLosses(ctx, plan.reached)
 	if err != nil || q.DryRun {
 		return losses, err
 	}
@@ -52,11 +57,19 @@ func (r *Role) forceQuorum(ctx context.Context, req *rpc.Request) (wire.Message,
 		j.Progress("copying the metadata", 0, 0)
 		dir := path.Join(c.Dir, forcedDir)
 		defer func() { _ = c.FS.RemoveAll(dir) }() // otherwise the next attempt does
-		checkpoint, err := c.checkpointWholeLog(ctx, dir)
+		o := restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true, progress: j.Progress}
+		checkpoint, err := c.checkpointLog(ctx, dir, plan.committed, &o)
 		if err != nil {
 			return err
 		}
-		_, err = c.restartFrom(ctx, checkpoint, restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true, progress: j.Progress})
+		if plan.backup != "" {
+			if newer, err := c.unpackNewest(ctx, plan.backup, path.Join(dir, restoreDir), &o); err == nil {
+				checkpoint = newer
+			} else {
+				c.Logger.Warn("cannot use a metadata backup that is newer than this master", "err", err)
+			}
+		}
+		_, err = c.restartFrom(ctx, checkpoint, o)
 		return err
 	})
 }
@@ -112,8 +125,36 @@ func (m *Master) checkQuorumLost(ctx context.Context, own *wire.Membership) erro
 	return nil
 }
 
-// forcedLosses returns what a restart from this master gives up.
-func (m *Master) forcedLosses(ctx context.Context) (*wire.ForcedQuorum, error) {
+// replayPlan says how far the data disks can bring a surviving master.
+type replayPlan struct {
+	committed uint64 // the last entry that the master has applied
+	backup    string // a backup that leads further than the master's own metadata, or ""
+	reached   uint64 // the last entry after the replay
+}
+
+func (m *Master) planReplay(ctx context.Context) (p replayPlan, err error) {
+	var addrs []string
+	cluster, err := leader.Query(m, func(tx meta.Tx) (*meta.Cluster, error) {
+		addrs = m.cfg.nodeAddrs(tx)
+		return meta.LoadCluster(tx)
+	})
+	if p.committed = m.store.Applied(); err != nil || cluster == nil {
+		return p, err
+	}
+	addrs = addrsOf(m.cfg.reachNodes(ctx, addrs))
+	archive := backupfile.FindLogs(ctx, m.cfg.RPC.Call, addrs)
+	p.reached, _ = archive.Extent(cluster.History, p.committed)
+	for _, b := range m.cfg.backupPlaces().Backups(ctx, addrs) {
+		if b.History == uint32(cluster.History) && b.Index > p.reached {
+			p.backup = b.ID
+			p.reached, _ = archive.Extent(cluster.History, b.Index)
+		}
+	}
+	return p, nil
+}
+
+// forcedLosses returns what a restart from this master gives up, if the disks have the log up to an entry.
+func (m *Master) forcedLosses(ctx context.Context, archived uint64) (*wire.ForcedQuorum, error) {
 	node := m.node.Load()
 	st, err := node.Status(ctx)
 	if err != nil {
@@ -140,17 +181,19 @@ func (m *Master) forcedLosses(ctx context.Context) (*wire.ForcedQuorum, error) {
 		return nil, err
 	}
 	if newest != nil {
-		if at := newest.disk.Position; contradicted || at.Term > st.LastTerm || at.Index > st.Last {
+		if at := newest.disk.Position; archived > st.Last {
+			out.Missing = max(at.Index, archived) - archived
+		} else if contradicted || at.Term > st.LastTerm || at.Index > st.Last {
 			out.Missing = max(at.Index, st.Last+1) - st.Last
 		}
 	}
 	return out, nil
 }
 
-// checkpointWholeLog makes a checkpoint of a stopped master's metadata below dir, and returns its path. The
-// checkpoint includes every entry of the log, because the lost masters may have committed entries without telling
-// this one. The master's own files do not change, so it is still a valid member if the restart fails.
-func (c *Config) checkpointWholeLog(ctx context.Context, dir string) (checkpoint string, err error) {
+// checkpointLog makes a checkpoint of a stopped master's metadata below dir, and returns its path. The
+// checkpoint ends at a committed entry, and o gets the rest of the log. The master's own files do not
+// change, so it is still a valid member if the restart fails.
+func (c *Config) checkpointLog(ctx context.Context, dir string, committed uint64, o *restartOptions) (checkpoint string, err error) {
 	if err := errors.Join(c.FS.RemoveAll(dir), c.FS.MkdirAll(dir)); err != nil {
 		return "", err
 	}
@@ -177,6 +220,8 @@ func (c *Config) checkpointWholeLog(ctx context.Context, dir string) (checkpoint
 		if err != nil || len(entries) == 0 {
 			return err
 		}
-		return (&machine{store: store, log: c.Logger, ctx: ctx, moved: make(chan struct{})}).Apply(entries)
+		n := min(max(committed, store.Applied())-store.Applied(), uint64(len(entries)))
+		o.uncommitted = entries[n:]
+		return c.applyEntries(ctx, store, entries[:n])
 	})
 }

@@ -66,6 +66,7 @@ func (l *lead) coreOperations() []leader.Operation {
 
 		// Chunkservers.
 		{Request: &wire.Register{}, Serve: l.register, NodesOnly: true},
+		{Request: &wire.ExchangePositions{}, Serve: l.checkPositions, NodesOnly: true},
 		{Request: &wire.CheckPositions{}, Serve: l.checkPositions, NodesOnly: true},
 		{Request: &wire.CheckDisks{}, Serve: l.checkDisks, NodesOnly: true},
 		{Request: &wire.ServerRenew{}, Serve: l.serverRenew, NodesOnly: true},

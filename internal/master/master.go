@@ -43,6 +43,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/feature/logarchive"
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
@@ -310,6 +311,7 @@ func (m *Master) boot(id *identity, founder bool) error {
 	c := m.cfg.consensusConfig()
 	c.ID, c.Bootstrap, c.Limited = id.ID, id.First, !founder
 	c.TickInterval, c.ElectionTicks, c.SnapshotThresholdBytes = m.cfg.ConsensusTick, m.cfg.ElectionTicks, m.cfg.SnapshotThresholdBytes
+	c.TailBytesMin = logarchive.BacklogBytes
 	c.Transport, c.Machine, c.MembersChanged, c.Dropped, c.Logger = m.trans, (*machine)(m), m.membersChanged, m.dropped, m.log
 	c.Verify = func(dir string) error { return kv.Verify(m.cfg.storeOptions(), dir) }
 	node, err := consensus.Start(c)

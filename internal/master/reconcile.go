@@ -27,6 +27,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
 
 // This file starts a new group of masters from metadata that may be older than the data disks. All
@@ -51,6 +52,8 @@ type restartOptions struct {
 	backup  string
 	damaged []ashlar.MetadataCopy
 	asOf    int64 // time of the metadata; 0 means the time of its last change
+	// uncommitted is the end of a surviving master's log.
+	uncommitted []consensus.Entry
 
 	check          bool   // change nothing, and do not compare the files
 	withoutMissing bool   // continue although disks do not respond
@@ -67,6 +70,9 @@ type reconciliation struct {
 	tx     *stagedTx
 	nodes  []*reachedNode
 	report ashlar.MetadataRestore
+
+	archive    *backupfile.LogReader
+	archiveEnd uint64 // the newest archived entry of the metadata's history, or 0
 
 	oldTerm, oldIndex uint64 // the end of the metadata's history
 	term, index       uint64 // the beginning of the new log
@@ -93,7 +99,7 @@ func (c *Config) restartFrom(ctx context.Context, dir string, o restartOptions) 
 	if o.progress == nil {
 		o.progress = func(string, uint64, uint64) {}
 	}
-	r := &reconciliation{restartOptions: o, c: c, tx: newStagedTx(ctx, store), oldIndex: store.Applied()}
+	r := &reconciliation{restartOptions: o, c: c, tx: newStagedTx(ctx, store)}
 	result := path.Join(staging, "result")
 	members, err := r.run(ctx)
 	if err == nil && !o.check {
@@ -139,17 +145,17 @@ func (r *reconciliation) install(dir string, members []consensus.Member) error {
 // run makes all changes to the staged metadata. It returns the members of the new group.
 func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	tx := r.tx
+	r.report = ashlar.MetadataRestore{Source: r.why, Backup: r.backup, Damaged: r.damaged}
+	if err := r.catchUp(ctx); err != nil {
+		return nil, err
+	}
 	last, err := meta.Time(tx)
 	if err != nil {
 		return nil, err
 	}
 	now := max(r.c.Clock.Wall(), last)
 	r.asOf = cmp.Or(r.asOf, last)
-	r.report = ashlar.MetadataRestore{Source: r.why, Backup: r.backup, Damaged: r.damaged, AsOf: time.Unix(0, r.asOf).UTC(), Time: time.Unix(0, now).UTC()}
-	r.progress("asking the chunkservers", 0, 0)
-	if err := r.askNodes(ctx); err != nil {
-		return nil, err
-	}
+	r.report.AsOf, r.report.Time = time.Unix(0, r.asOf).UTC(), time.Unix(0, now).UTC()
 	firstLayer, _, err := key.LoadNumber(tx, key.Counter(key.VolumePartition, key.CounterID))
 	if err != nil {
 		return nil, err
@@ -161,6 +167,8 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	if err := errors.Join(r.beginHistory(), r.keepTrust(now), session.EndAll(tx)); err != nil {
 		return nil, err
 	}
+	r.report.InexactCause = r.inexactCause()
+	r.report.Exact = r.report.InexactCause == ""
 	groups, err := r.placeGroups(now, ashlar.PGID(firstGroup))
 	if err != nil || r.check {
 		return nil, errors.Join(err, tx.Flush())
@@ -175,12 +183,17 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	}
 	r.report.Applied = true
 	members := r.newMembers(now)
-	return members, errors.Join(r.noteTrash(), r.record(now), tx.Flush())
+	return members, errors.Join(r.holdCleanup(), r.record(now), tx.Flush())
 }
 
-// noteTrash warns of entries in the trash. Restoring an entry changes nothing on the disks, so the
-// reconciliation cannot tell which entries were in use again.
-func (r *reconciliation) noteTrash() error {
+// holdCleanup stops all cleanup after an inexact restore. It also warns of entries in the trash, because
+// the disks do not show which entries were in use again.
+func (r *reconciliation) holdCleanup() error {
+	if r.report.Exact {
+		return nil
+	}
+	key.StoreMark(r.tx, key.CleanupHold())
+	r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup`")
 	all, err := namespace.Trashes(r.tx)
 	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
 		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +
@@ -197,11 +210,7 @@ func (r *reconciliation) beginHistory() error {
 	if err != nil || cluster == nil {
 		return ashlar.E("reconcile metadata", ashlar.Corrupt, r.why, errors.Join(errors.New("the metadata has no record of its cluster"), err))
 	}
-	lo, hi := key.Range(0, key.KindTerm)
-	tx.Scan(lo, hi, func(k, _ []byte) bool {
-		r.oldTerm = key.Tail64(k, 0)
-		return true
-	})
+	r.oldTerm = lastTerm(tx)
 	// With this record, a position beyond the metadata's last entry contradicts the history.
 	key.Store(tx, key.Term(r.oldTerm+1), &termRecord{Start: r.oldIndex + 1, Nonce: rand.Uint64()})
 	term, index := r.oldTerm, r.oldIndex

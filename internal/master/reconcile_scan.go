@@ -134,17 +134,43 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 		inodes += v.Inodes
 	}
 	run := reconcile.New(reconcile.Config{
-		Meta: r.tx, Scratch: newStagedTx(ctx, scratch), Groups: groups, FirstNew: firstNew, Behind: r.behind, Now: now,
-		Dir:      []string{"lost+found", fmt.Sprint("restore-", r.report.History)},
-		Progress: func(files uint64) { r.progress("comparing the files", files, max(files, inodes)) },
+		Meta: r.tx, Scratch: newStagedTx(ctx, scratch), Groups: groups, FirstNew: firstNew, Behind: r.behind, Exact: r.report.Exact, Now: now,
+		ContentEnd: func(g *placement.GroupSource, c *wire.ChunkSummary) (uint32, error) { return r.contentEnd(ctx, g, c) },
+		Dir:        []string{"lost+found", fmt.Sprint("restore-", r.report.History)},
+		Progress:   func(files uint64) { r.progress("comparing the files", files, max(files, inodes)) },
 	})
 	if err := r.scanDisks(ctx, run, groups); err != nil {
 		return err
 	}
+	if r.report.Exact && !run.Exact {
+		r.report.Exact, r.report.InexactCause = false, "the disks have a snapshot that the log archive lacks"
+	}
 	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
-		r.note("`ashlar metadata changes` lists volume snapshots as written; if you deleted such a snapshot after this metadata was saved, delete it again; the others are intact")
+		r.note("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, delete it again")
 	}
 	return err
+}
+
+// contentEnd implements reconcile.Config.ContentEnd. A write changes all in-sync replicas, and a repair only one.
+func (r *reconciliation) contentEnd(ctx context.Context, g *placement.GroupSource, c *wire.ChunkSummary) (end uint32, _ error) {
+	for _, n := range r.nodes {
+		for _, d := range n.Disks {
+			if d.UUID != g.Disk && !slices.Contains(g.Peers, d.UUID) {
+				continue
+			}
+			var reply wire.ContentEnd
+			switch err := r.ask(ctx, n, &wire.GetContentEnd{Disk: d.UUID, Group: g.ID, Chunk: c.ChunkKey}, &reply); {
+			case ashlar.KindOf(err) == ashlar.Unsupported: // a node before 0.12.0 knows only the stored end
+				reply.End = c.End
+			case err != nil:
+				return 0, err
+			case r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(n.lag+reconcile.CommitDelay):
+				return 0, nil
+			}
+			end = max(end, reply.End)
+		}
+	}
+	return end, nil
 }
 
 // diskScan passes the contents of the disks to a run.
@@ -158,10 +184,12 @@ type diskScan struct {
 func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, groups []placement.GroupSource) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s, byDisk := &diskScan{reconciliation: r, run: run}, map[wire.UUID][]ashlar.PGID{}
+	s, byDisk := &diskScan{reconciliation: r, run: run}, map[wire.UUID][]*placement.GroupSource{}
 	for _, g := range groups {
 		if g.Node != nil {
-			byDisk[g.Disk] = append(byDisk[g.Disk], g.ID)
+			for _, disk := range append([]wire.UUID{g.Disk}, g.Peers...) {
+				byDisk[disk] = append(byDisk[disk], &g)
+			}
 			s.total++
 		}
 	}
@@ -173,8 +201,8 @@ func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, grou
 			wg.Go(func() {
 				defer func() { <-slots }()
 				for _, g := range byDisk[d.UUID] {
-					if err := s.group(ctx, n, d.UUID, g); err != nil {
-						cancel(fmt.Errorf("cannot read pg %d on disk %s:%s: %w", g, n.Name, d.Path, err))
+					if err := s.replica(ctx, n, d.UUID, g); err != nil {
+						cancel(fmt.Errorf("cannot read pg %d on disk %s:%s: %w", g.ID, n.Name, d.Path, err))
 						return
 					}
 				}
@@ -185,13 +213,21 @@ func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, grou
 	return context.Cause(ctx)
 }
 
-func (s *diskScan) group(ctx context.Context, n *reachedNode, disk wire.UUID, g ashlar.PGID) error {
+// replica reads the generations of an in-sync replica. It reads everything else only from the group's source.
+func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, source *placement.GroupSource) error {
+	g, add := source.ID, s.run.AddLayers
+	if disk != source.Disk {
+		add = s.run.AddPeerLayers
+	}
 	for q, more := (&wire.ListLayers{Disk: disk, Group: g}), true; more; q.From += wire.LayerPageMax {
 		var page wire.LayerPage
-		if err := s.page(ctx, n, q, &page, func() error { return s.run.AddLayers(g, &page) }); err != nil {
+		if err := s.page(ctx, n, q, &page, func() error { return add(g, &page) }); err != nil {
 			return err
 		}
 		more = max(len(page.Generations), len(page.Stacks)) == wire.LayerPageMax
+	}
+	if disk != source.Disk {
+		return nil
 	}
 	since := s.asOf - int64(n.lag+fileClockTick)
 	for q := (&wire.ListChunks{Disk: disk, Group: g}); ; {
@@ -211,20 +247,24 @@ func (s *diskScan) group(ctx context.Context, n *reachedNode, disk wire.UUID, g 
 	}
 }
 
-// page asks for a page and then calls use, with s.mu held. It outlasts a short outage of the node.
+// page asks for a page and then calls use, with s.mu held.
 func (s *diskScan) page(ctx context.Context, n *reachedNode, req, reply wire.Message, use func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, pageAsk)
-	defer cancel()
-	for {
-		err := s.c.RPC.Call(ctx, n.addr, req, reply)
-		if err == nil {
-			break
-		}
-		if !ashlar.KindOf(err).Retryable() || !clock.Sleep(ctx, s.c.Clock, joinAsk) {
-			return err
-		}
+	if err := s.ask(ctx, n, req, reply); err != nil {
+		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return use()
+}
+
+// ask sends a request to a node. It outlasts a short outage of the node.
+func (r *reconciliation) ask(ctx context.Context, n *reachedNode, req, reply wire.Message) error {
+	ctx, cancel := context.WithTimeout(ctx, pageAsk)
+	defer cancel()
+	for {
+		err := r.c.RPC.Call(ctx, n.addr, req, reply)
+		if err == nil || !ashlar.KindOf(err).Retryable() || !clock.Sleep(ctx, r.c.Clock, joinAsk) {
+			return err
+		}
+	}
 }

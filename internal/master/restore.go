@@ -207,9 +207,10 @@ func (c *Config) unpack(ctx context.Context, id string, at ashlar.MetadataCopy, 
 	if err := store.Apply(batch.Ops(), max(file.Info.Index, store.Applied()+1)); err != nil {
 		return "", err
 	}
-	o.why, o.backup, o.asOf = "the backup "+id+" on "+at.String(), id, file.Info.Time
 	checkpoint = path.Join(dir, "checkpoint")
-	_, err = store.Checkpoint(checkpoint)
+	if _, err = store.Checkpoint(checkpoint); err == nil {
+		o.why, o.backup, o.asOf = "the backup "+id+" on "+at.String(), id, file.Info.Time
+	}
 	return checkpoint, err
 }
 

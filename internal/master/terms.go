@@ -118,7 +118,7 @@ func knowsDisk(tx meta.Tx, d *wire.DiskPosition) bool {
 	return ok
 }
 
-// checkPositions serves wire.CheckPositions.
+// checkPositions serves wire.ExchangePositions and wire.CheckPositions.
 func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	ready, err := leader.Query(l, func(tx meta.Tx) (bool, error) {
 		_, inUse := tx.Get(key.Positions())
@@ -137,14 +137,14 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 			return nil, err
 		}
 	}
-	now := wire.Position{Term: l.term, Index: l.m.store.Applied(), Nonce: l.record.Nonce}
-	q := r.Msg.(*wire.CheckPositions)
+	now := l.features.archive.Positions()
+	q, reply := positionExchange(r.Msg, now)
 	var behind *behindError
 	var missed error // of a disk that missed a restore
 	registered := false
 	err = l.Read(func(tx meta.Tx) error {
 		for _, d := range q.Disks {
-			foreign, err := isForeign(tx, d.Position, now.Index)
+			foreign, err := isForeign(tx, d.Position, now.Current.Index)
 			if err != nil {
 				return err
 			}
@@ -178,11 +178,19 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	case behind == nil && missed != nil:
 		return nil, missed
 	case behind == nil:
-		return &wire.PositionReply{Position: now}, nil
+		return reply, nil
 	case registered:
 		l.m.fail(behind)
 		return nil, ashlar.E("check disks", ashlar.Fenced, "", fmt.Errorf("%w; %s", behind, behindNext))
 	}
 	return nil, ashlar.E("check disks", ashlar.Fenced, behind.disk.Path, fmt.Errorf(
 		"the masters do not know this disk or the metadata that it belongs to; empty the disk if you do not need its data, or see %s", rebuildPage))
+}
+
+// positionExchange returns the positions in a request, and the reply that its kind expects.
+func positionExchange(request wire.Message, now *wire.LeaderPositions) (*wire.DiskPositions, wire.Message) {
+	if old, ok := request.(*wire.CheckPositions); ok {
+		return &old.DiskPositions, &wire.PositionReply{Position: now.Current}
+	}
+	return &request.(*wire.ExchangePositions).DiskPositions, now
 }

@@ -33,6 +33,11 @@ type Position struct {
 	Nonce uint64
 }
 
+// After reports whether p is later in the log than q.
+func (p Position) After(q Position) bool {
+	return p.Term > q.Term || p.Term == q.Term && p.Index > q.Index
+}
+
 // CodePosition codes a Position.
 func CodePosition(c *Codec, p *Position) {
 	U64(c, &p.Term)

@@ -37,14 +37,16 @@ const (
 	CapabilityMergeDown
 	// CapabilityContentDigests covers the content digests in the catalogs of disks.
 	CapabilityContentDigests
+	// CapabilityLogArchive covers the archive of the Raft log on the data disks.
+	CapabilityLogArchive
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityContentDigests
+	LatestCapability = CapabilityLogArchive
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityContentDigests {
+	if c <= CapabilityLogArchive {
 		return "0.12.0"
 	}
 	return "a later release"

@@ -15,6 +15,8 @@ const (
 	RiskMastersShareRack  = "masters_share_rack"
 	RiskBackupFailed      = "metadata_backup_failed"
 	RiskBackupOverdue     = "metadata_backup_overdue"
+	RiskArchiveGap        = "metadata_archive_gap"
+	RiskCleanupHeld       = "cleanup_held"
 	RiskNodeDown          = "node_down"
 	RiskNodeSilent        = "node_silent"
 	RiskNodeUnreached     = "node_unreached"

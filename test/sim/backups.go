@@ -2,10 +2,12 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -23,7 +26,9 @@ const (
 	withBackups    = "backups"
 	backupInterval = 3 * time.Second
 	backupsKept    = 100
-	backupsPruned  = 5 // at most, between listing the backups and stopping the masters
+
+	// withoutArchive also destroys the log archive, so the restore must infer the layers of the files.
+	withoutArchive = "archive-lost"
 )
 
 // ask sends a request as the administrator to the master of a machine, once.
@@ -52,12 +57,11 @@ func (r *run) startBackups() error {
 	return r.askLeader(&wire.SetMetadataBackup{SetInterval: true, Interval: int64(backupInterval), Keep: backupsKept}, &wire.Empty{})
 }
 
-// restoreBackup restores an old backup. Every item must keep its data, under its inode or in lost+found.
+// restoreBackup destroys all masters while clients work, and restores a backup.
 func (r *run) restoreBackup() error {
 	if !r.c.conf.has(withBackups) {
 		return nil
 	}
-	exIdleClusterOnly.count()
 	before := map[*item][][]byte{}
 	err := r.eachItem(func(ctx context.Context, w *worker, it *item) (err error) {
 		before[it], err = w.readItem(ctx, it)
@@ -66,63 +70,68 @@ func (r *run) restoreBackup() error {
 	if err != nil {
 		return err
 	}
-	backups, err := r.findableBackups()
-	if err != nil || len(backups) == 0 {
-		return errors.Join(errors.New("no backup of the metadata was taken"), err)
-	}
-	if err := r.restoreMasters(r.c.masters(), make([]*vfs.Mem, r.c.conf.Masters)); err != nil {
+	check, err := r.newReplayCheck(withBackups)
+	if err != nil {
 		return err
 	}
-	if err := startAndWait(r.c.machines, noticeTime); err != nil {
+	st, err := r.status()
+	if err != nil {
 		return err
 	}
-	// Most backups are from the idle end of the run, so prefer the older ones.
-	oldest := len(backups) - 1 - r.admin.rng.IntN(min(len(backups), int(faultsFor/backupInterval)))
-	for i := oldest; ; i-- {
-		if err = r.restoreOne(backups[i].ID); err == nil || i == 0 || !errors.Is(err, errCopiesUnusable) && !errors.Is(err, errDiskDestroyed) {
-			break
-		}
-		exRestoreNewerBackup.count()
+	exact := st.MetadataBackup.Archive.State != ashlar.ArchiveOff && !r.c.conf.has(withoutArchive)
+	if err := check.loseMasters(func() error { return r.restoreMasters(r.c.masters(), make([]*vfs.Mem, r.c.conf.Masters)) }); err != nil {
+		return err
 	}
-	// The backup may have pool settings under which the cluster does not repair itself.
-	if err = errors.Join(err, r.restorePool(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent), r.awaitMerges()); err != nil {
+	if err := cmp.Or(r.loseArchives(), startAndWait(r.c.machines, noticeTime), r.restoreAny(exact)); err != nil {
 		return fmt.Errorf("restore of the metadata: %w", err)
 	}
-	return errors.Join(r.checkRestored(before), r.scrub())
+	// The backup may have pool settings under which the cluster does not repair itself.
+	err = errors.Join(r.restorePool(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent))
+	if err = cmp.Or(err, r.askLeader(&wire.ReleaseCleanup{}, &wire.Empty{}), r.awaitMerges()); err != nil {
+		return fmt.Errorf("after the restore of the metadata: %w", err)
+	}
+	if exRestoreWithoutArchive.applies(!exact) {
+		return errors.Join(r.checkInferred(before), r.scrub())
+	}
+	return errors.Join(check.verify(), r.scrub())
 }
 
-// findableBackups returns the backups that a restore will find, newest first. Without metadata,
-// it knows only the masters' nodes and the nodes that have replicas.
-func (r *run) findableBackups() (backups []ashlar.MetadataBackup, err error) {
-	var status *wire.Status
-	if err := eventually(repairTimeout, func() (err error) { status, err = r.status(); return err }); err != nil {
-		return nil, err
+func (r *run) loseArchives() (err error) {
+	for _, m := range r.c.machines {
+		for _, d := range m.disks {
+			if r.c.conf.has(withoutArchive) {
+				err = errors.Join(err, d.mem.RemoveAll(path.Join(d.path, backupfile.LogDirName)))
+			}
+		}
 	}
-	known := map[string]bool{}
-	for _, m := range r.c.masters() {
-		known[m.name] = true
-	}
-	for _, d := range status.Disks {
-		known[d.Node] = known[d.Node] || d.Groups > 0
-	}
+	return err
+}
+
+// restoreAny restores a random backup that an empty master lists. With exact, it takes a backup that the
+// archive continues. The newest backup always qualifies.
+func (r *run) restoreAny(exact bool) error {
 	var list wire.MetadataBackups
-	if err := errors.Join(r.askLeader(&wire.ListMetadataBackups{}, &list), json.Unmarshal(list.JSON, &backups)); err != nil {
-		return nil, err
+	var backups []ashlar.MetadataBackup
+	err := eventually(readTimeout, func() error { return r.ask(r.c.masters()[0], &wire.ListMetadataBackups{}, &list) })
+	if err = errors.Join(err, json.Unmarshal(list.JSON, &backups)); err != nil || len(backups) == 0 {
+		return errors.Join(errors.New("no backup is listed"), err)
 	}
-	// In a long run, the leader may prune the oldest backups after it has listed them.
-	if exRestoreNewerBackup.applies(len(backups) > backupsKept-backupsPruned) {
-		backups = backups[:backupsKept-backupsPruned]
+	backups = slices.DeleteFunc(backups, func(b ashlar.MetadataBackup) bool { return b.History == 0 })
+	// Without the archive, only the newest backup knows of a disk that was given up.
+	n := 1
+	for n < len(backups) && backups[n].History == backups[0].History && !backups[n].ArchiveGap && (exact || !r.c.conf.has(withLoss)) {
+		n++
 	}
-	return slices.DeleteFunc(backups, func(b ashlar.MetadataBackup) bool {
-		return exRestoreFindableBackup.applies(!slices.ContainsFunc(b.Copies, func(c ashlar.MetadataCopy) bool { return known[c.Node] }))
-	}), nil
+	// Most backups are from the idle end of the run, so prefer the older ones.
+	for i := n - 1 - r.admin.rng.IntN(min(n, int(faultsFor/backupInterval))); ; i-- {
+		if err := r.restoreOne(backups[i].ID); i == 0 || !errors.Is(err, errCopiesUnusable) {
+			return err
+		}
+	}
 }
 
-// These errors are correct refusals of a backup. A newer backup must then be restorable.
-var (
-	errCopiesUnusable = errors.New("faults have damaged every copy of the backup")
-	errDiskDestroyed  = errors.New("the backup has groups whose last replica was destroyed later")
-)
+// errCopiesUnusable is a correct refusal of an older backup.
+var errCopiesUnusable = errors.New("faults have damaged every copy of the backup")
 
 func (r *run) restoreOne(id string) error {
 	q := &wire.RestoreMetadata{Nonce: r.c.random(), Backup: id, Apply: true}
@@ -132,8 +141,6 @@ func (r *run) restoreOne(id string) error {
 		switch {
 		case err != nil && strings.Contains(err.Error(), "every copy is unusable"):
 			return errors.Join(errCopiesUnusable, err)
-		case err != nil && r.c.conf.has(withLoss) && strings.Contains(err.Error(), "these data disks do not respond"):
-			return errors.Join(errDiskDestroyed, err)
 		case err != nil && ashlar.KindOf(err) == ashlar.Unreachable: // a connection from before the restart
 			time.Sleep(time.Second)
 		case err != nil || len(state.Result) > 0:
@@ -143,9 +150,9 @@ func (r *run) restoreOne(id string) error {
 	}
 }
 
-// checkRestored compares the items with their contents before the restore. Afterwards the oracle
+// checkInferred compares the items with their contents before an inexact restore. Afterwards the oracle
 // knows each item by the inode that has its data.
-func (r *run) checkRestored(before map[*item][][]byte) error {
+func (r *run) checkInferred(before map[*item][][]byte) error {
 	var recovered []ashlar.Inode
 	emptied := map[ashlar.Inode]bool{}
 	for q := new(wire.ListChangedFiles); ; {
@@ -164,9 +171,7 @@ func (r *run) checkRestored(before map[*item][][]byte) error {
 		q.From += uint64(len(page.Files))
 	}
 	return r.eachItem(func(_ context.Context, w *worker, it *item) error {
-		if exRestoreIgnoresNames.applies(it.dir != 0) {
-			it.dir = 0
-		}
+		it.dir, it.size = 0, 0
 		same, err := w.hasBlocks(it.inode, it.offsets, before[it])
 		if gone := errors.Is(err, ashlar.Stale); !gone && !emptied[it.inode] {
 			if err == nil && !same {
@@ -179,17 +184,16 @@ func (r *run) checkRestored(before map[*item][][]byte) error {
 		}
 		it.removed = true
 		for _, ino := range recovered {
-			if same, err := w.hasBlocks(ino, it.offsets, before[it]); exRestoreLostFound.applies(same) || err != nil {
+			if same, err := w.hasBlocks(ino, it.offsets, before[it]); same || err != nil {
 				return err
 			}
 		}
-		if same, err := w.removedSourceHas(it, before[it]); exRestoreLosesClone.applies(same) || err != nil {
+		if same, err := w.removedSourceHas(it, before[it]); same || err != nil {
 			return err
 		}
 		if slices.ContainsFunc(before[it], func(b []byte) bool { return !bytes.Equal(b, zeros[:len(b)]) }) {
 			return fmt.Errorf("the data of %s is nowhere after the restore", it.name)
 		}
-		exRestoreLosesZeros.count()
 		return nil
 	})
 }
@@ -227,6 +231,5 @@ func (w *worker) hasBlocks(ino ashlar.Inode, offsets []uint64, blocks [][]byte) 
 			return false, nil
 		}
 	}
-	exRestoreIgnoresSize.applies(err == nil && size != offsets[len(offsets)-1]+history.BlockSize)
 	return err == nil, err
 }

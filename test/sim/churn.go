@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -70,11 +69,6 @@ func (w *worker) churn() {
 		w.c.trace.add("client %d changes %s: %v", w.id, f.name, err)
 		if tolerate(err) || exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 			continue
-		}
-		// A restore of the metadata cannot know of a hole at the end of a file.
-		for !slices.ContainsFunc(f.blocks[len(f.blocks)-1], func(b byte) bool { return b != 0 }) {
-			exRestoreTrailingHole.count()
-			f.blocks = f.blocks[:len(f.blocks)-1]
 		}
 		it := &item{name: f.name, dir: w.c.archive, inode: f.h.Inode(), blocks: f.blocks, frozen: true}
 		for i := range f.blocks {

@@ -177,11 +177,13 @@ func (r *run) finalFaults() error {
 		if !f.final() {
 			continue
 		}
-		exIdleClusterOnly.count()
-		if err := errors.Join(r.awaitRedundancy(f.String()), r.awaitMerges()); err != nil {
+		err := r.awaitRedundancy(f.String())
+		if err == nil && exIdleClusterOnly.applies(f.Kind != survive) {
+			err = r.awaitMerges()
+		}
+		if err != nil {
 			return err
 		}
-		var err error
 		switch m := r.resolve(&f); {
 		case f.Kind == restore:
 			err = r.restoreAllMasters(f)

@@ -83,43 +83,13 @@ var (
 	exRequestError = knownFault("request-error",
 		"While faults are injected, a client's request may fail with any error that does not report damage.",
 		unproven)
-	exSizeNotExact = knownFault("size-not-exact",
-		"An unchanging file may be longer than its last checked block.",
-		"The oracle does not know exact sizes, which a metadata restore does not keep.")
 )
 
 // Known faults: recovery of the metadata.
 var (
 	exIdleClusterOnly = knownFault("idle-cluster-only",
-		"Metadata restores, forced quorums, lost groups, and losses during a shutdown wait until clients and merges have finished.",
+		"Rollbacks of masters, lost groups, and losses during a shutdown wait until clients and merges have finished.",
 		"Recovery infers the state of unfinished operations from the disks.")
-	exRestoreWithoutSnapshots = knownFault("restore-without-snapshots",
-		"All volume snapshots are deleted before a metadata restore.",
-		"A restore can delete the snapshots of a volume.")
-	exRestoreIgnoresSize = knownFault("restore-ignores-size",
-		"After a metadata restore, a file may end before a checked block of zeros, or after its last checked block.",
-		"A restore guesses sizes from the chunks.")
-	exRestoreIgnoresNames = knownFault("restore-ignores-names",
-		"After a metadata restore, no name is checked, even if it is older than the backup.",
-		unproven)
-	exRestoreTrailingHole = knownFault("restore-trailing-hole",
-		"A hole at the end of a truncated file is not checked, in any run.",
-		"A restore ends a file at its last data.")
-	exRestoreLosesClone = knownFault("restore-loses-clone",
-		"After a metadata restore, a clone may be missing if its deleted source is back with the same data.",
-		"A restore cannot tell an unwritten clone from its source.")
-	exRestoreLosesZeros = knownFault("restore-loses-zeros",
-		"After a metadata restore, a file may be missing if its checked blocks are zeros.",
-		"A restore finds newer files only by their chunks.")
-	exRestoreFindableBackup = knownFault("restore-findable-backup",
-		"A backup is not chosen if its copies are only on nodes without masters and replicas.",
-		"A restore does not find those nodes.")
-	exRestoreNewerBackup = knownFault("restore-newer-backup",
-		"A newer backup is used if the chosen one is about to be pruned, has no usable copy, or needs a destroyed disk.",
-		"A restore does not know of a loss that was accepted later. The simulation does not verify why copies are unusable.")
-	exSurvivorMissesLittle = knownFault("survivor-misses-little",
-		"Before a forced quorum, the surviving master misses only the creation of one file, which is not checked.",
-		"A forced quorum guesses the missing changes, as a restore does.")
 	exRefoundOnlyChunkservers = knownFault("refound-only-chunkservers",
 		"Only masters that also have chunk disks are started with empty directories.",
 		"A majority of empty masters without chunk disks would create a new cluster.")
@@ -270,7 +240,7 @@ var (
 	exAcceptedLoss = permitted("accepted-loss",
 		"A file that an accepted loss lists may be unreadable or outdated.",
 		"You lose all file and image data in that group.")
-	exRestoreLostFound = permitted("restore-lost-found",
-		"After a metadata restore, the data of a file may be in lost+found.",
+	exRestoreWithoutArchive = permitted("restore-without-archive",
+		"After a metadata restore without a log archive, only the data of files is checked, and it may have another name.",
 		"File contents survive, and newer files go to `lost+found`.")
 )

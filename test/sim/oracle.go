@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +41,7 @@ type item struct {
 	// first read of each block sets it.
 	frozen bool
 	blocks [][]byte
+	size   uint64 // of a frozen item; the first read sets it unless it is known
 	// A snapshot's first read counts as a read of its source between these two times.
 	call, taken int64
 
@@ -102,7 +104,11 @@ func (w *worker) readItem(ctx context.Context, it *item) ([][]byte, error) {
 	if it.frozen && !it.removed && size < it.offsets[len(it.offsets)-1]+history.BlockSize {
 		w.wrong("%s has only %d bytes at %v", it.name, size, w.c.trace.Now())
 	}
-	exSizeNotExact.applies(it.frozen && size > it.offsets[len(it.offsets)-1]+history.BlockSize)
+	if it.frozen && !it.removed {
+		if it.size = cmp.Or(it.size, size); size != it.size {
+			w.wrong("%s has %d bytes instead of %d at %v", it.name, size, it.size, w.c.trace.Now())
+		}
+	}
 	var blocks [][]byte
 	for i, off := range it.offsets {
 		b, call := make([]byte, history.BlockSize), w.now()

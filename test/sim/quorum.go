@@ -1,13 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -24,25 +24,30 @@ func drawSurvivor(d dice, kind string) Schedule {
 }
 
 // forceQuorum lets the survivor fall behind, takes the metadata of the other masters, and restarts the cluster
-// from the survivor. The others then return with their old metadata, and are added again. The survivor lacks only
-// a file that the checks do not know, so all other data must still be there.
+// from the survivor. The others then return with their old metadata, and are added again. The log archive must
+// supply everything that the survivor has missed.
 func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 	if err := eventually(repairTimeout, r.mastersCurrent); err != nil {
 		return err
 	}
-	r.admin.pause(true)
-	exSurvivorMissesLittle.count()
-	survivor.kill()
-	err := r.command(f.For, func(_ context.Context, _ *sdk.Client, v *sdk.Volume) error {
-		_, err := readHole(v, "without-survivor")
+	if err := r.askLeader(&wire.Activate{}, &wire.Empty{}); err != nil {
 		return err
-	})
-	r.c.trace.add("wrote without the survivor: %v", err) // it fails if too few replicas are left
+	}
+	check, err := r.newReplayCheck(survive)
+	if err != nil {
+		return err
+	}
+	r.admin.pause(true)
+	survivor.kill()
 	time.Sleep(f.For)
 
 	others := slices.DeleteFunc(slices.Clone(r.c.masters()), func(m *Machine) bool { return m == survivor })
-	old, err := backUpMasters(others)
-	if err = errors.Join(err, r.restoreMasters(others, make([]*vfs.Mem, len(others)))); err != nil {
+	var old []*vfs.Mem
+	err = check.loseMasters(func() (err error) {
+		old, err = backUpMasters(others)
+		return errors.Join(err, r.restoreMasters(others, make([]*vfs.Mem, len(others))))
+	})
+	if err != nil {
 		return err
 	}
 	if err := startAndWait(r.c.machines, noticeTime); err != nil {
@@ -62,7 +67,7 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 			return fmt.Errorf("add master %s: %w", m.name, err)
 		}
 	}
-	return r.repairMaster(survivor, false)
+	return cmp.Or(r.repairMaster(survivor, false), check.verify())
 }
 
 // askToForce sends the request from the survivor's own machine, because the administrator's client is paused.

@@ -25,7 +25,7 @@ func (r *run) makeCountersDir(ctx context.Context) (err error) {
 }
 
 // endVolumeSnapshots rereads all snapshots in a new session after the last fault, judges their counters,
-// and deletes them.
+// and deletes them unless a metadata restore follows.
 func (r *run) endVolumeSnapshots() error {
 	if !r.c.conf.takesVolumeSnapshots() {
 		return nil
@@ -50,10 +50,9 @@ func (r *run) endVolumeSnapshots() error {
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil || r.c.conf.has(withBackups) {
 		return err
 	}
-	exRestoreWithoutSnapshots.applies(r.c.conf.has(withBackups))
 	return r.deleteVolumeSnapshots()
 }
 

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
@@ -45,7 +46,48 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 	}
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
 	s.End, s.Cover = c.Extent()
+	// A merge can leave the stored end behind the zero blocks of a truncation.
+	if s.End > 0 && s.End%block == 0 && c.State(int(s.End/block)-1) == Zero {
+		s.End = c.contentEnd()
+	}
 	return s, true
+}
+
+// ContentEnd returns the offset after the last byte of a chunk that is not zero. It is 0 if the chunk is
+// unreadable. The disk must serve no writes.
+func (d *Disk) ContentEnd(k Key) uint32 {
+	f, err := d.fs.Open(d.chunkPath(k))
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	c, err := OpenChunkFile(f, d.chunkPath(k))
+	if err != nil {
+		return 0
+	}
+	return c.contentEnd()
+}
+
+// contentEnd implements ContentEnd. A damaged block counts up to the stored end if that is inside the
+// block, and otherwise as one byte.
+func (c *ChunkFile) contentEnd() uint32 {
+	p := make([]byte, block)
+	for b := c.Regions()*perRegion - 1; b >= 0; b-- {
+		_, stored, ok := c.Region(b / perRegion)
+		if state := c.State(b); !ok || state == Absent || state == Zero {
+			continue
+		}
+		n := uint32(1)
+		if c.ReadBlock(b, p) {
+			n = uint32(len(bytes.TrimRight(p, "\x00")))
+		} else if int(stored/block) == b%perRegion {
+			n = max(n, stored%block)
+		}
+		if n > 0 {
+			return uint32(b)*block + n
+		}
+	}
+	return 0
 }
 
 // History returns the highest history number of the cluster that the disk has seen.

@@ -29,7 +29,7 @@ func (n *Node) runAppend() {
 		jobs = n.appendq.take(jobs)
 		err := n.appendJobs(jobs)
 		if err == nil {
-			err = n.storage.evict(n.hard.Commit, n.cfg.SnapshotThresholdBytes/keepFraction)
+			err = n.storage.evict(n.hard.Commit, max(n.cfg.SnapshotThresholdBytes/keepFraction, n.cfg.TailBytesMin))
 		}
 		if err != nil {
 			n.fail(err)

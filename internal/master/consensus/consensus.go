@@ -66,6 +66,8 @@ type Config struct {
 	// SnapshotThresholdBytes is the size of the log at which the store is
 	// flushed and the log cut; 0 means 64 MiB.
 	SnapshotThresholdBytes int64
+	// TailBytesMin is the least size of the cache of recent entries, which outlasts a compaction of the log.
+	TailBytesMin int64
 	// SegmentBytes is the size of a log segment; 0 means wal.SegmentDefault.
 	SegmentBytes int64
 	// Logger receives reports; nil discards them.

@@ -27,7 +27,24 @@ func EntriesAfter(fsys vfs.FS, dir string, index uint64) ([]Entry, error) {
 	if err != nil {
 		return nil, logError(err)
 	}
-	var out []Entry
+	return exportEntries(entries), nil
+}
+
+// Committed returns about maxBytes of the entries from lo to hi, which the caller knows to be committed.
+// The result is empty if this member no longer has the entry lo, or cannot read it.
+func (n *Node) Committed(lo, hi, maxBytes uint64) []Entry {
+	last, _ := n.storage.LastIndex() // a MemoryStorage returns no error
+	if hi = min(hi, last); lo > hi {
+		return nil
+	}
+	entries, err := n.storage.tail.Entries(lo, hi+1, maxBytes)
+	if err != nil {
+		entries, _ = n.storage.disk.Read(lo, hi+1, maxBytes)
+	}
+	return exportEntries(entries)
+}
+
+func exportEntries(entries []*raftpb.Entry) (out []Entry) {
 	for _, e := range entries {
 		entry := Entry{Index: e.GetIndex(), Term: e.GetTerm()}
 		if e.GetType() == raftpb.EntryNormal && len(e.Data) > 0 {
@@ -35,5 +52,5 @@ func EntriesAfter(fsys vfs.FS, dir string, index uint64) ([]Entry, error) {
 		}
 		out = append(out, entry)
 	}
-	return out, nil
+	return out
 }

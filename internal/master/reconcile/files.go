@@ -7,69 +7,11 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// matchFiles gives each file of the metadata the layer that holds its data now.
-func (r *Run) matchFiles() {
-	var compared uint64
-	r.eachMeta(key.VolumePartition, key.KindInode, func(k, v []byte) {
-		i := new(namespace.Inode)
-		r.check(key.Decode(v, i))
-		if i.Attr.Inode = ashlar.Inode(key.Tail64(k, 0)); i.Attr.Type == ashlar.TypeFile && r.err == nil {
-			r.matchFile(i)
-		}
-		compared++
-		r.Progress(compared)
-	})
-	// A file whose layer and parent are both gone comes last, so that it takes no layer from a closer relative.
-	lo, hi := deferredTable.all()
-	r.each(r.Scratch, lo, hi, func(k, _ []byte) {
-		i, ino := new(namespace.Inode), ashlar.Inode(number(k, 0))
-		_, err := key.Load(r.Meta, key.Inode(ino), i)
-		r.check(err)
-		i.Attr.Inode = ino
-		r.update(i, r.successor(i, namespace.StackMax))
-	})
-}
-
-func (r *Run) matchFile(i *namespace.Inode) {
-	ino, id := i.Attr.Inode, i.Object.Layer
-	l := r.layer(id)
-	if r.cutIsUnfinished(i, l) {
-		r.take(id, ino)
-		return
-	}
-	if r.staysInTrash(i, l) {
-		return
-	}
-	if namespace.IsHolder(i) {
-		if r.takenBy(id) == ino { // this run has made it
-			return
-		}
-		var err error
-		i.Attr.Mtime, err = namespace.ModifiedInSnapshots(r.Meta, i)
-		r.check(err)
-		r.update(i, r.holderTop(i))
-		return
-	}
-	if _, inVolume := r.images[i.Volume]; inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 {
-		// The masters would delete this temporary file, although it may have got a name since.
-		if r.live(id, l) || i.Cutting {
-			r.protectSnapshots(i, 0)
-			r.replaceLayer(i, 0)
-		}
-		return
-	}
-	top := cmp.Or(r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.successor(i, 1))
-	if top == 0 && r.storedLayer(id).Parent != 0 {
-		key.StoreMark(r.Scratch, deferredTable.key(uint64(ino)))
-		return
-	}
-	r.update(i, top)
-}
-
-// cutIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach a group.
+// cutIsUnfinished reports whether a truncation or freeze of the metadata has yet to reach an in-sync replica.
 // The file cannot have changed since, and the leader continues the operation.
 func (r *Run) cutIsUnfinished(i *namespace.Inode, l *layer) bool {
 	if !i.Cutting {
@@ -78,233 +20,21 @@ func (r *Run) cutIsUnfinished(i *namespace.Inode, l *layer) bool {
 	gen, _, heads, err := namespace.PendingCut(r.Meta, i)
 	r.check(err)
 	unfinished := slices.ContainsFunc(i.Object.Layout.AllGroups(), func(g ashlar.PGID) bool {
-		return r.groups[g] != nil && r.unavailable(g) || l.in(g).present() && l.in(g).gen < gen
+		source, p := r.groups[g], l.in(g)
+		switch {
+		case source == nil:
+			return false
+		case source.Unavailable:
+			return true
+		case source.Node == nil && !p.present(), !r.Exact && !p.present(): // the layer may have been deleted since
+			return false
+		}
+		return p.gen < gen || p.gen == gen && r.peersAt(i.Object.Layer, g, gen) < uint64(len(source.Peers))
 	})
 	if unfinished {
 		r.forgetHeads(i.Object.Layer, heads)
 	}
 	return unfinished
-}
-
-// frozenTop returns the top layer of a file whose pending freeze has finished since, or 0.
-func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
-	if !i.Cutting {
-		return 0
-	}
-	_, _, heads, err := namespace.PendingCut(r.Meta, i)
-	if r.check(err); len(heads) == 0 {
-		return 0
-	}
-	return r.follow(heads[0], i.Attr.Inode, true)
-}
-
-// follow returns a top layer at or over a layer that a file may have, or 0. A freeze gives the lower
-// of its two new layers to the source. Unless own is set, the layer's chunks must not name another file.
-func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.LayerID {
-	l := r.layer(id)
-	if !r.live(id, l) || r.takenBy(id) != 0 || !own && l.owner != 0 && l.owner != ino {
-		return 0
-	}
-	children := r.children(id)
-	if len(children) == 0 || r.unfinishedFreeze(id, l) != nil {
-		return id
-	}
-	for _, c := range children {
-		if top := r.follow(c, ino, false); top != 0 {
-			return top
-		}
-	}
-	return 0
-}
-
-// ownedTop returns the top layer over the newest layer whose chunks name a file, or 0. It finds a file
-// that was rewritten from the start, or whose layer was merged.
-func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
-	for _, id := range slices.Backward(r.linked(ownerTable, uint64(i.Attr.Inode))) {
-		if r.isClone(id, i.Object.Layer) {
-			continue
-		}
-		if top := r.follow(id, i.Attr.Inode, true); top != 0 {
-			return top
-		}
-	}
-	return 0
-}
-
-// isClone reports whether a layer belongs to a clone of the file that had the layer source. The
-// chunks of a clone can name its source.
-func (r *Run) isClone(id, source ashlar.LayerID) bool {
-	branched := false
-	for id > source {
-		parent := r.layer(id).parent()
-		if parent >= id {
-			return false
-		}
-		branched = branched || slices.Contains(r.children(parent), id-1)
-		id = parent
-	}
-	return id == source && branched
-}
-
-// successor finds the layer into which the unwritten top layer of a file was merged. That is a new
-// layer over one of the file's lower layers, of which it tries up to depth.
-func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
-	for id := r.storedLayer(i.Object.Layer).Parent; id != 0 && depth > 0; id, depth = r.storedLayer(id).Parent, depth-1 {
-		for _, c := range r.children(id) {
-			if c < r.FirstNew {
-				continue
-			}
-			if top := r.follow(c, i.Attr.Inode, false); top != 0 {
-				return top
-			}
-		}
-		if r.live(id, r.layer(id)) {
-			break // the file's data includes this layer
-		}
-	}
-	return 0
-}
-
-// trail is what happened on the way from a file's old top layer to its new one.
-type trail struct {
-	written   int64 // time of the last write, or 0
-	newer     bool  // a layer over the old one was written
-	truncated bool
-	frozen    bool
-	complete  bool // no layer of the way is gone
-}
-
-func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
-	for id := top; id >= i.Object.Layer; {
-		l, gen := r.layer(id), ashlar.Generation(1)
-		if t.complete = id == i.Object.Layer; t.complete {
-			gen = i.Object.Gen
-		}
-		if len(r.children(id)) > 0 {
-			gen, t.frozen = gen+1, true
-		}
-		t.frozen = t.frozen || !t.complete && slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
-		t.truncated = t.truncated || l.gen() > gen && l.gen() != wire.GenerationMerged
-		written := l.written
-		if l.noted != i.Attr.Mtime || r.images[i.Volume] && id == i.Object.Layer { // a write to an image leaves its mtime
-			written = max(written, l.noted)
-		}
-		t.written, t.newer = max(t.written, written), t.newer || written != 0 && !t.complete
-		if parent := l.parent(); parent < id {
-			id = parent
-		} else {
-			break
-		}
-	}
-	return t
-}
-
-// update gives a file its new top layer. With 0, the disks have no data of the file.
-func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
-	if top == 0 {
-		r.updateEmpty(i)
-		return
-	}
-	l, t := r.layer(top), r.trailOf(i, top)
-	if i.Attr.IsWriteOnce() {
-		t.written = 0 // only a repair can have written its chunks
-	}
-	c := &namespace.Content{Object: wire.Object{Layer: top, Gen: l.gen(), Layout: i.Object.Layout}, Size: i.Attr.Size}
-	r.continueFreeze(c, l)
-	r.take(top, i.Attr.Inode)
-	if top == i.Object.Layer {
-		c.Object.Gen = max(c.Object.Gen, i.Object.Gen)
-	}
-	chunks := r.chunks(top)
-	if top != i.Object.Layer || t.truncated {
-		chunks = r.visible(top)
-	}
-	c.Object.Layout = r.layoutOf(chunks, i.Object.Layout, l.groups())
-	end := dataEnd(&c.Object.Layout, chunks, i.Attr.Size)
-	// Without its old layer, a written file may have been truncated at any time.
-	t.truncated = t.truncated || !t.complete && t.written != 0 && (!t.frozen || end < c.Size)
-	if t.truncated && !r.images[i.Volume] && !slices.ContainsFunc(c.Object.Layout.AllGroups(), r.unavailable) {
-		c.Size = r.sizeAfterCut(i, l)
-	}
-	if end > i.Attr.Size && t.written == 0 {
-		t.written = i.Attr.Mtime
-	}
-	c.Size = max(c.Size, end)
-	var changes []string
-	if t.written != 0 {
-		c.Size = r.growImage(i.Attr.Inode, c.Size)
-		changes = append(changes, ashlar.ChangeWritten)
-	}
-	if t.truncated {
-		changes = append(changes, ashlar.ChangeTruncated)
-	}
-	if len(changes) > 0 {
-		c.Modified = cmp.Or(t.written, r.Now)
-		// Data behind the file's end proves no later write: a client that was killed can have left it.
-		if t.complete && !t.newer && !t.truncated {
-			r.doubtSnapshots(i)
-		} else {
-			r.protectSnapshots(i, top)
-		}
-	}
-	if t.frozen {
-		changes = append(changes, ashlar.ChangeSnapshotted)
-	}
-	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
-		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
-	}
-	r.report(i, c.Size, changes)
-}
-
-// sizeAfterCut returns the size that the last truncation gave a file, if the metadata knows it, or 0.
-func (r *Run) sizeAfterCut(i *namespace.Inode, top *layer) uint64 {
-	if !i.Cutting {
-		return 0
-	}
-	gen, size, heads, err := namespace.PendingCut(r.Meta, i)
-	if r.check(err); len(heads) > 0 || gen != top.gen() {
-		return 0
-	}
-	return size
-}
-
-// continueFreeze has the leader finish a freeze of the top layer that has reached only some groups.
-func (r *Run) continueFreeze(c *namespace.Content, l *layer) {
-	if c.Heads = r.unfinishedFreeze(c.Object.Layer, l); c.Heads != nil {
-		r.forgetHeads(c.Object.Layer, c.Heads)
-		c.Object.Gen = max(c.Object.Gen, 2) - 1
-	}
-}
-
-// updateEmpty handles a file of which the disks have no data. It was deleted or emptied, or it
-// never had any.
-func (r *Run) updateEmpty(i *namespace.Inode) {
-	id, layout, size := i.Object.Layer, &i.Object.Layout, i.Attr.Size
-	l := r.layer(id)
-	hadData := r.storedLayer(id).Parent != 0 || len(r.children(id)) > 0 || l.gen() == wire.GenerationMerged
-	sparse := len(layout.Segments) == 0 || layout.Limit > 0 && size > uint64(layout.Limit)*uint64(layout.ChunkSize)
-	unknown := slices.ContainsFunc(layout.AllGroups(), r.unavailable)
-	kind := ashlar.ChangeDeleted
-	if !hadData && l.gen() > i.Object.Gen {
-		kind = ashlar.ChangeTruncated
-	} else if !hadData && (size == 0 || sparse || unknown || !r.Behind) {
-		if i.Cutting {
-			r.replaceLayer(i, size)
-		}
-		r.report(i, size, nil)
-		return
-	}
-	if !r.images[i.Volume] { // zeros must not pass for the file's data
-		size = 0
-	}
-	if hadData || kind != ashlar.ChangeDeleted {
-		r.protectSnapshots(i, 0)
-	} else if r.keepSnapshots(i); namespace.IsHolder(i) {
-		r.report(i, i.Attr.Size, []string{kind})
-		return
-	}
-	r.replaceLayer(i, size)
-	r.report(i, size, []string{kind})
 }
 
 // replaceLayer gives a file a new layer without data. The old layer is not deleted.
@@ -334,27 +64,74 @@ func (r *Run) recoverLayers() {
 		if !r.live(id, l) || r.takenBy(id) != 0 || len(r.children(id)) > 0 && r.unfinishedFreeze(id, l) == nil {
 			return
 		}
-		i := slices.IndexFunc(l.parts, func(p part) bool { return r.groups[p.group] != nil })
-		if i < 0 {
+		if r.Exact && (l.parent() != 0 || !l.hasChunks() || len(r.children(id))+len(r.storedLayer(id).Children) > 0) {
+			return // the metadata knows of every freeze, so the layer is frozen or was deleted
+		}
+		if r.poolOf(l) == nil {
 			return // all of its groups were given up
 		}
-		pool, chunks := r.groups[l.parts[i].group].Pool, r.visible(id)
-		f := &namespace.Recovered{Pool: pool.ID, Dir: append(slices.Clone(r.Dir), "files")}
-		if !l.hasChunks() {
-			f.Dir[len(r.Dir)] = "snapshots"
-		}
-		f.Object = wire.Object{Layer: id, Gen: l.gen()}
-		f.Object.Layout = r.layoutOf(chunks, ashlar.Layout{ChunkSize: ashlar.ChunkSizeFile}, l.groups())
-		f.Size = dataEnd(&f.Object.Layout, chunks, ashlar.ImageSizeMax)
-		r.continueFreeze(&f.Content, l)
-		for _, c := range chunks { // those of the top layer come first
-			if f.Modified = max(f.Modified, cmp.Or(c.Origin.Mtime, c.Modified)); f.Origin.Hint == "" {
-				f.Origin = c.Origin
-			}
-		}
-		ino, err := namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
-		r.check(err)
-		r.take(id, ino)
-		r.noteChange(ashlar.ChangedFile{Inode: uint64(ino), Changes: []string{ashlar.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
+		chunks, c := r.visible(id), namespace.Content{Object: wire.Object{Layer: id, Gen: l.gen()}}
+		c.Object.Layout = r.layoutOf(chunks, ashlar.Layout{ChunkSize: ashlar.ChunkSizeFile}, l.groups())
+		c.Size = dataEnd(&c.Object.Layout, chunks, ashlar.ImageSizeMax)
+		r.continueFreeze(&c, l)
+		r.addRecovered(c, chunks)
 	})
+}
+
+// poolOf returns the pool of a layer, or nil if no existing group has the layer.
+func (r *Run) poolOf(l *layer) *placement.Pool {
+	for _, p := range l.parts {
+		if g := r.groups[p.group]; g != nil {
+			return g.Pool
+		}
+	}
+	return nil
+}
+
+// addRecovered creates a file in lost+found for a top layer that has a pool. The chunks are those that show in it.
+func (r *Run) addRecovered(content namespace.Content, chunks []chunk) {
+	l := r.layer(content.Object.Layer)
+	pool := r.poolOf(l)
+	f := &namespace.Recovered{Content: content, Pool: pool.ID, Dir: append(slices.Clone(r.Dir), "files")}
+	if !l.hasChunks() {
+		f.Dir[len(r.Dir)] = "snapshots"
+	}
+	for _, c := range chunks { // those of the top layer come first
+		if f.Modified = max(f.Modified, cmp.Or(c.Origin.Mtime, c.Modified)); f.Origin.Hint == "" {
+			f.Origin = c.Origin
+		}
+	}
+	ino, err := namespace.AddRecovered(r.Meta, r.Now, pool.Name, f)
+	r.check(err)
+	r.take(content.Object.Layer, ino)
+	r.noteChange(ashlar.ChangedFile{Inode: uint64(ino), Changes: []string{ashlar.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
+}
+
+// eachFile calls fn with the regular files of the metadata, except those that this run has created.
+func (r *Run) eachFile(fn func(*namespace.Inode)) {
+	var compared uint64
+	r.eachMeta(key.VolumePartition, key.KindInode, func(k, v []byte) {
+		i := new(namespace.Inode)
+		r.check(key.Decode(v, i))
+		i.Attr.Inode = ashlar.Inode(key.Tail64(k, 0))
+		if i.Attr.Type == ashlar.TypeFile && r.takenBy(i.Object.Layer) != i.Attr.Inode && r.err == nil {
+			fn(i)
+		}
+		compared++
+		r.Progress(compared)
+	})
+}
+
+func (r *Run) inode(ino ashlar.Inode) *namespace.Inode {
+	i := new(namespace.Inode)
+	_, err := key.Load(r.Meta, key.Inode(ino), i)
+	r.check(err)
+	i.Attr.Inode = ino
+	return i
+}
+
+// isTemporary reports whether the masters would delete a file without a name. It may have got a name since.
+func (r *Run) isTemporary(i *namespace.Inode) bool {
+	_, inVolume := r.images[i.Volume]
+	return inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 && !namespace.IsHolder(i) && !namespace.IsTrashed(r.Meta, i.Attr.Inode)
 }

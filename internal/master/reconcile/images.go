@@ -2,11 +2,14 @@ package reconcile
 
 import (
 	"encoding/json"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -63,4 +66,29 @@ func (r *Run) storeImageSize(name string, size uint64) error {
 	}
 	_, _, _, err = document.Evaluate(r.Meta, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: doc.Version, Value: value}}})
 	return err
+}
+
+// imageName returns the name of the description for the path of an image's file, or "" for any other path.
+func imageName(path string) string {
+	volume, file, _ := strings.Cut(path, ":/")
+	pool, ok := ashlar.ImagePool(volume)
+	if uuid := strings.LastIndexByte(file, '.'); ok && uuid > 0 {
+		return ashlar.ImageDocument(pool, file[:uuid])
+	}
+	return ""
+}
+
+// rolledBackTop returns the top layer of the newest file that has replaced the file of an image, or 0. A
+// rollback gives an image a clone of its snapshot as a new file, whose chunks record the image's name.
+func (r *Run) rolledBackTop(i *namespace.Inode) ashlar.LayerID {
+	ino, ok := r.newImages[r.imageOf[i.Attr.Inode].document]
+	if !ok {
+		return 0
+	}
+	for _, id := range slices.Backward(r.linked(ownerTable, uint64(ino))) {
+		if top := r.follow(id, ino, true); top != 0 {
+			return top
+		}
+	}
+	return 0
 }

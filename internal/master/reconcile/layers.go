@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -9,6 +10,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// CommitDelay is how long after a write its client is expected to have reported the file's size.
+const CommitDelay = 5 * time.Second
 
 // layer is what the disks hold of one layer. The zero value is a layer that they do not know.
 type layer struct {
@@ -19,6 +23,8 @@ type layer struct {
 	// noted replaces written for the chunks that a scrub or merge has touched since. It is the
 	// file's modification time that the masters reported then.
 	noted int64
+	// recent says that a chunk was written or copied after the metadata, or within CommitDelay before it.
+	recent bool
 }
 
 // part is what one placement group holds of a layer.
@@ -44,6 +50,7 @@ func (l *layer) Fields(c *wire.Codec) {
 	wire.U64(c, &l.owner)
 	wire.I64(c, &l.written)
 	wire.I64(c, &l.noted)
+	wire.Bool(c, &l.recent)
 }
 
 // in returns the part of a group, or the zero value.
@@ -141,8 +148,26 @@ func (r *Run) AddLayers(g ashlar.PGID, page *wire.LayerPage) error {
 	}
 	for _, s := range page.Stacks {
 		r.addStacked(g, s)
+		r.Exact = r.Exact && s.Layer < r.FirstNew
 	}
 	return r.flush()
+}
+
+// AddPeerLayers takes in the generations that one of a group's Peers records.
+func (r *Run) AddPeerLayers(g ashlar.PGID, page *wire.LayerPage) error {
+	for _, o := range page.Generations {
+		if _, pending := r.Meta.Get(key.Cut(o.Layer)); pending {
+			key.StoreNumber(r.Scratch, peerTable.key(uint64(o.Layer), uint64(g), uint64(o.Gen)), r.peersAt(o.Layer, g, o.Gen)+1)
+		}
+	}
+	return r.flush()
+}
+
+// peersAt returns how many of a group's Peers record a generation for a layer with a pending cut.
+func (r *Run) peersAt(id ashlar.LayerID, g ashlar.PGID, gen ashlar.Generation) uint64 {
+	n, _, err := key.LoadNumber(r.Scratch, peerTable.key(uint64(id), uint64(g), uint64(gen)))
+	r.check(err)
+	return n
 }
 
 func (r *Run) addStacked(g ashlar.PGID, s wire.Stacked) {
@@ -156,8 +181,12 @@ func (r *Run) addStacked(g ashlar.PGID, s wire.Stacked) {
 func (r *Run) AddChunks(g ashlar.PGID, chunks []wire.ChunkSummary, since int64) error {
 	for _, c := range chunks {
 		key.Store(r.Scratch, chunkTable.key(uint64(c.Layer), uint64(g), uint64(c.Index)), &chunk{c, g})
+		if name := imageName(c.Origin.Hint); name != "" && ashlar.LayerID(c.Origin.Owner) >= r.FirstNew {
+			r.newImages[name] = max(r.newImages[name], c.Origin.Owner)
+		}
 		r.editLayer(c.Layer, func(l *layer) {
 			l.edit(g).hasChunks = true
+			l.recent = l.recent || c.Origin.Mtime == 0 && c.Modified > since-int64(CommitDelay)
 			if c.Origin.Owner != 0 {
 				l.owner = max(l.owner, c.Origin.Owner) // a clone has a higher number than its source
 			}

@@ -11,7 +11,7 @@ import (
 )
 
 // visible returns the chunks that show in a top layer, with its own chunks first. The end of each is
-// that of the data that shows.
+// that of the data that shows, and its layer is the layer that has this end.
 func (r *Run) visible(top ashlar.LayerID) (out []chunk) {
 	type view struct {
 		layer  ashlar.LayerID // the next that shows in the group
@@ -30,6 +30,9 @@ func (r *Run) visible(top ashlar.LayerID) (out []chunk) {
 			if i, ok := at[c.Index]; !ok {
 				at[c.Index], out = len(out), append(out, c)
 			} else if upper := &out[i]; upper.Size != 0 {
+				if min(c.End, upper.Cover) > upper.End {
+					upper.Layer = c.Layer
+				}
 				upper.End, upper.Cover = max(upper.End, min(c.End, upper.Cover)), min(upper.Cover, c.Cover)
 			}
 		}
@@ -175,4 +178,20 @@ func dataEnd(l *ashlar.Layout, chunks []chunk, limit uint64) (end uint64) {
 		end = max(end, min(set+(last/unit*width+n%width)*unit+last%unit+1, bound))
 	}
 	return end
+}
+
+// grownSize returns the size of a file that had size bytes. The file grows only if a chunk has a byte
+// beyond that size that is not zero, because the stored end of a chunk can be too high.
+func (r *Run) grownSize(l *ashlar.Layout, chunks []chunk, size uint64) uint64 {
+	for _, c := range chunks {
+		if dataEnd(l, []chunk{c}, size) <= size || r.err != nil {
+			continue
+		}
+		end, err := r.ContentEnd(r.groups[c.group], &c.ChunkSummary)
+		r.check(err)
+		if c.End = min(c.End, end); dataEnd(l, []chunk{c}, size) > size {
+			return dataEnd(l, chunks, size)
+		}
+	}
+	return size
 }

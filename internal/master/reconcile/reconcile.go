@@ -2,6 +2,9 @@
 // The disks are the authority for data, and the metadata for names. It deletes no data: a layer that
 // belongs to no file becomes a file in lost+found. docs/internals/protocol/backup.md has the rules.
 //
+// After a complete replay of the log archive, the metadata has the layer of every file (exact.go).
+// Otherwise the layers are inferred from the disks (infer.go, snapshots.go and trash.go).
+//
 // The caller passes in what the disks hold, and then calls Finish. Everything is kept in a scratch
 // store, so the memory that a run needs grows only with the number of chunks in one file.
 package reconcile
@@ -38,7 +41,13 @@ type Config struct {
 	// Behind says that a disk has seen a log entry that the metadata lacks. Otherwise no data was
 	// deleted since, because a disk records the log's position before it deletes data.
 	Behind bool
-	Now    int64
+	// Exact says that the metadata has every freeze, truncation, merge and deletion that the disks have made.
+	// AddLayers clears it if a group has a newer freeze.
+	Exact bool
+	Now   int64
+	// ContentEnd returns the offset after the last byte of a chunk that is not zero. With Exact, it
+	// returns 0 for a chunk that no client has written since CommitDelay before the metadata.
+	ContentEnd func(*placement.GroupSource, *wire.ChunkSummary) (uint32, error)
 	// Dir is the path of the directory, in each volume, that receives data without a file.
 	Dir []string
 	// Progress is called with the number of files that were compared.
@@ -48,15 +57,17 @@ type Config struct {
 // Run is one reconciliation. It is not safe for concurrent use.
 type Run struct {
 	Config
-	groups  map[ashlar.PGID]*placement.GroupSource
-	pools   map[uint32][]ashlar.PGID // groups by pool
-	images  map[ashlar.VolumeID]bool // by volume: whether it holds images
-	imageOf map[ashlar.Inode]image   // by the file that holds its data
-	counts  map[string]uint64
-	// snapshots has the kind of change of the volume snapshots that are deleted or in doubt, by path.
-	snapshots map[string]string
-	doubted   map[ashlar.VolumeID]bool // volumes whose snapshots doubtSnapshots has listed
-	err       error                    // the first; it ends the run at the next flush
+	groups    map[ashlar.PGID]*placement.GroupSource
+	pools     map[uint32][]ashlar.PGID // groups by pool
+	images    map[ashlar.VolumeID]bool // by volume: whether it holds images
+	imageOf   map[ashlar.Inode]image   // by the file that holds its data
+	newImages map[string]ashlar.Inode  // the newest file that the metadata lacks, by imageName
+	counts    map[string]uint64
+	// snapshots has the kind of change of the volume snapshots that are incomplete or in doubt, by path.
+	snapshots  map[string]string
+	doubted    map[ashlar.VolumeID]bool // volumes whose snapshots doubtSnapshots has listed
+	unreadable *ashlar.Layout           // for the lost data of snapshots
+	err        error                    // the first; it ends the run at the next flush
 }
 
 // New begins a run.
@@ -64,7 +75,7 @@ func New(c Config) *Run {
 	r := &Run{
 		Config: c, groups: map[ashlar.PGID]*placement.GroupSource{}, pools: map[uint32][]ashlar.PGID{},
 		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{},
-		snapshots: map[string]string{}, doubted: map[ashlar.VolumeID]bool{},
+		snapshots: map[string]string{}, doubted: map[ashlar.VolumeID]bool{}, newImages: map[string]ashlar.Inode{},
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]
@@ -83,11 +94,15 @@ func (r *Run) Finish() (map[string]uint64, error) {
 	}
 	r.indexImages()
 	r.indexLayers()
-	r.dropLeftOvers()
-	r.matchFiles()
-	r.releaseNewLayers()
-	r.recoverLayers()
-	r.storeLayers()
+	if r.Exact {
+		r.eachFile(r.catchUp)
+		r.recoverLayers()
+	} else {
+		r.dropLeftOvers()
+		r.matchFiles()
+		r.recoverLayers()
+		r.storeLayers()
+	}
 	for more := true; more && r.flush() == nil; {
 		more, err = namespace.AbortUpload(r.Meta, r.Now) // their data is in lost+found by now
 		r.check(err)
@@ -96,10 +111,8 @@ func (r *Run) Finish() (map[string]uint64, error) {
 	return r.counts, r.flush()
 }
 
-// DoubtsSnapshots reports whether Finish has kept a volume snapshot that may show newer data.
-func (r *Run) DoubtsSnapshots() bool {
-	return slices.Contains(slices.Collect(maps.Values(r.snapshots)), ashlar.ChangeWritten)
-}
+// DoubtsSnapshots reports whether Finish has listed a volume snapshot.
+func (r *Run) DoubtsSnapshots() bool { return len(r.snapshots) > 0 }
 
 func (r *Run) check(err error) {
 	if r.err == nil {
@@ -146,7 +159,8 @@ const (
 	childTable    table = 'k' // layer, a layer over it
 	ownerTable    table = 'o' // inode, a new layer whose chunks name it
 	takenTable    table = 't' // top layer -> the inode that has it
-	deferredTable table = 'd' // inode whose top layer is gone
+	deferredTable table = 'd' // pass, inode whose top layer is gone
+	peerTable     table = 'p' // layer with a pending cut, group, generation -> the number of peers that record it
 	changeTable   table = 'f' // inode -> change
 )
 

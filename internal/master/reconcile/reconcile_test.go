@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
@@ -18,7 +19,7 @@ import (
 
 const (
 	chunkSize = ashlar.ChunkSizeMin
-	backedUp  = 1000 // the time of the metadata
+	backedUp  = int64(time.Hour) // the time of the metadata
 )
 
 type memTx struct{ metatest.Mem }
@@ -37,12 +38,16 @@ type world struct {
 	firstNew ashlar.LayerID
 	layers   map[ashlar.PGID]*wire.LayerPage
 	chunks   map[ashlar.PGID][]wire.ChunkSummary
+
+	exact      bool
+	contentEnd uint32          // of all chunks; 0 for their stored end
+	peer       *wire.LayerPage // of a second replica of group 1
 }
 
 func newWorld(t *testing.T) *world {
 	w := &world{T: t, layers: map[ashlar.PGID]*wire.LayerPage{}, chunks: map[ashlar.PGID][]wire.ChunkSummary{}}
 	for g := ashlar.PGID(1); g <= 6; g++ {
-		w.groups, w.layers[g] = append(w.groups, placement.GroupSource{ID: g, Pool: &placement.Pool{ID: 1, Name: "default"}}), new(wire.LayerPage)
+		w.groups, w.layers[g] = append(w.groups, placement.GroupSource{ID: g, Node: new(wire.NodeContents), Pool: &placement.Pool{ID: 1, Name: "default"}}), new(wire.LayerPage)
 	}
 	key.StoreNumber(&w.meta, key.PoolName("default"), uint32(1))
 	w.root = w.do(&wire.SetVolume{Name: "v", Policy: ashlar.Policy{ChunkSize: chunkSize, StripeWidth: 2, StripeUnit: chunkSize}}).(*wire.VolumeReply).Root
@@ -120,7 +125,14 @@ func (w *world) stack(g ashlar.PGID, parent ashlar.LayerID, over ...ashlar.Layer
 // reconcile runs, and checks the counts of changes.
 func (w *world) reconcile(want map[string]uint64) {
 	w.Helper()
-	r := New(Config{Meta: &w.meta, Scratch: new(memTx), Groups: w.groups, FirstNew: w.firstNew, Behind: true, Now: 2 * backedUp, Dir: []string{"found"}, Progress: func(uint64) {}})
+	r := New(Config{Meta: &w.meta, Scratch: new(memTx), Groups: w.groups, FirstNew: w.firstNew, Behind: true, Now: 2 * backedUp, Dir: []string{"found"}, Progress: func(uint64) {},
+		Exact: w.exact, ContentEnd: func(_ *placement.GroupSource, c *wire.ChunkSummary) (uint32, error) {
+			return cmp.Or(w.contentEnd, c.End), nil
+		}})
+	if w.peer != nil {
+		w.groups[0].Peers = []wire.UUID{{1}}
+		w.ok(r.AddPeerLayers(1, w.peer))
+	}
 	for g, page := range w.layers {
 		w.ok(cmp.Or(r.AddLayers(g, page), r.AddChunks(g, w.chunks[g], backedUp)))
 	}
@@ -294,4 +306,19 @@ func TestAnImageGrowsToTheDataThatWasWrittenAfterAResize(t *testing.T) {
 	if w.ok(err); string(got) != fmt.Sprintf(description, f.Attr.Inode, 4096) {
 		t.Fatalf("the image's description is %s", got)
 	}
+}
+
+// After the backup, the source was deleted. The clone was frozen, and its layer was merged downwards.
+func TestADeletedFileDoesNotTakeTheLayerOfItsMergedClone(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("f", 10)
+	clone := &wire.Clone{Source: f.Attr.Inode, Parent: w.root, Name: "clone"}
+	w.beginCut(clone)
+	w.do(clone)
+	head := w.backUp()
+	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
+	w.gen(1, w.lookup("clone").Object.Layer, wire.GenerationMerged)
+	w.stack(1, f.Object.Layer, head)
+	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1})
+	w.want(w.lookup("clone"), head, 1, 10)
 }

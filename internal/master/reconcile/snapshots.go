@@ -5,38 +5,100 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // protectSnapshots is called before a file gets data that differs from what the metadata knew. top is
-// its new top layer, or 0. Volume snapshots that have the old data keep it if the disks still do.
-// Otherwise they are deleted, because a snapshot must never show newer data.
+// its new top layer, or 0. The volume snapshots that share the old data get the layer that has it now.
 func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
-	if !namespace.IsHolder(i) {
-		if !namespace.SharesData(r.Meta, i.Attr.Inode) {
-			return
-		}
-		if old := r.unchangedTop(i, i.Object.Layer, top); old != 0 {
-			if r.trailOf(i, old).written != 0 {
-				r.doubtSnapshots(i)
-			}
-			object := wire.Object{Layer: old, Gen: r.layer(old).gen(), Layout: i.Object.Layout}
-			if old == i.Object.Layer {
-				object.Gen = max(object.Gen, i.Object.Gen)
-			}
-			holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, object)
-			r.check(err)
-			r.take(old, holder)
-			return
+	if !namespace.SharesData(r.Meta, i.Attr.Inode) {
+		return
+	}
+	old := r.snapshotTop(i, i.Attr.Inode, top)
+	if old == 0 && top != 0 && r.mayBeMerged(i, top) { // the file was deleted, and has taken the snapshots' layer
+		r.doubtSnapshots(i)
+		return
+	}
+	r.giveToSnapshots(i, r.snapshotObject(i, old))
+}
+
+// snapshotTop returns a free top layer with the data that the metadata knows of a file or of its holder, or 0.
+func (r *Run) snapshotTop(i *namespace.Inode, file ashlar.Inode, except ashlar.LayerID) ashlar.LayerID {
+	if top := r.unchangedTop(i, i.Object.Layer, except); top != 0 {
+		return top
+	}
+	// After a merge, the data is in a newer layer that names the file, or shows in a new layer over a lower layer.
+	candidates := r.linked(ownerTable, uint64(file))
+	for id := r.storedLayer(i.Object.Layer).Parent; id != 0; id = r.storedLayer(id).Parent {
+		if candidates = append(candidates, r.children(id)...); r.live(id, r.layer(id)) {
+			break
 		}
 	}
-	paths, err := namespace.DeleteSnapshotsWith(r.Meta, r.Now, i)
+	slices.Sort(candidates) // the first freeze has kept the oldest data
+	for _, id := range candidates {
+		top := r.unwrittenTop(id, except)
+		if id >= r.FirstNew && top != 0 && r.mayBeMerged(i, top) {
+			return top
+		}
+	}
+	return 0
+}
+
+// unwrittenTop returns a free top layer that shows the same data as a layer, or 0.
+func (r *Run) unwrittenTop(id, except ashlar.LayerID) ashlar.LayerID {
+	l, children := r.layer(id), r.children(id)
+	if id == except || r.takenBy(id) != 0 || !r.live(id, l) || r.unfinishedFreeze(id, l) != nil {
+		return 0
+	}
+	if len(children) == 0 {
+		return id
+	}
+	for _, c := range slices.Backward(children) {
+		if top := r.unwrittenTop(c, except); top != 0 && !r.layer(c).hasChunks() {
+			return top
+		}
+	}
+	return 0
+}
+
+// mayBeMerged reports whether a top layer can show the data of a file whose own layer was merged away.
+func (r *Run) mayBeMerged(i *namespace.Inode, top ashlar.LayerID) bool {
+	id := i.Object.Layer
+	if old := r.layer(id); r.live(id, old) && old.gen() != wire.GenerationMerged || r.layer(top).gen() > 1 {
+		return false
+	}
+	chunks, layout := r.visible(top), &i.Object.Layout
+	return !slices.ContainsFunc(chunks, func(c chunk) bool { return !locates(layout, &c) }) &&
+		dataEnd(layout, chunks, i.Attr.Size) >= i.Attr.Size && r.grownSize(layout, chunks, i.Attr.Size) == i.Attr.Size
+}
+
+// snapshotObject returns the object for the snapshots that have the data of a file or holder, and lists them
+// unless the data is surely unchanged. With top 0 the data is gone, and reads of the object fail.
+func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object {
+	if top != 0 {
+		if t := r.trailOf(i, top); t.written != 0 || !t.complete {
+			r.doubtSnapshots(i)
+		}
+		object := wire.Object{Layer: top, Gen: r.layer(top).gen(), Layout: i.Object.Layout}
+		if top == i.Object.Layer {
+			object.Gen = max(object.Gen, i.Object.Gen)
+		}
+		return object
+	}
+	paths, err := namespace.SnapshotPathsWith(r.Meta, i)
 	r.check(err)
 	for _, path := range paths {
-		r.snapshots[path] = ashlar.ChangeDeleted
+		r.snapshots[path] = ashlar.ChangeIncomplete
 	}
+	if r.unreadable == nil {
+		layout, err := namespace.UnreadableLayout(r.Meta)
+		r.check(err)
+		r.unreadable = &layout
+	}
+	id, err := namespace.NewLayer(r.Meta)
+	r.check(err)
+	return wire.Object{Layer: id, Gen: 1, Layout: *r.unreadable}
 }
 
 // doubtSnapshots is called for a file whose chunks are newer than the metadata. A repair or a rebalancing makes
@@ -55,42 +117,39 @@ func (r *Run) doubtSnapshots(i *namespace.Inode) {
 	}
 }
 
-// keepSnapshots is protectSnapshots for a file without chunks that may never have been written. Such a
-// file must not cost the volume its snapshots, so they keep the empty layer.
-func (r *Run) keepSnapshots(i *namespace.Inode) {
-	if !namespace.IsHolder(i) && namespace.SharesData(r.Meta, i.Attr.Inode) {
-		holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, i.Object)
+// giveToSnapshots gives an object to the snapshots that share the data of a live file, if there are any.
+func (r *Run) giveToSnapshots(i *namespace.Inode, object wire.Object) {
+	if namespace.SharesData(r.Meta, i.Attr.Inode) {
+		holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, object)
 		r.check(err)
-		r.take(i.Object.Layer, holder)
+		r.take(object.Layer, holder)
 	}
 }
 
-// holderTop returns the top layer of a holder, or 0. Unlike a file, a holder takes no layer that may
-// belong to a newer clone. That clone would be missing from lost+found, and be deleted with the snapshot.
-func (r *Run) holderTop(holder *namespace.Inode) ashlar.LayerID {
-	id := holder.Object.Layer
-	if r.follow(id, holder.Attr.Inode, true) == id {
-		return id
+// matchHolder finds the layer of a holder. The size of a holder never changes.
+func (r *Run) matchHolder(i *namespace.Inode) {
+	var err error
+	i.Attr.Mtime, err = namespace.ModifiedInSnapshots(r.Meta, i)
+	r.check(err)
+	id, l := i.Object.Layer, r.layer(i.Object.Layer)
+	top := id
+	if r.follow(id, i.Attr.Inode, true) != id {
+		top = r.snapshotTop(i, i.Parent, 0)
 	}
-	return r.unchangedTop(holder, id, 0)
-}
-
-// releaseNewLayers takes the layers that are newer than the metadata from holders whose snapshots are
-// being deleted. The disks do not say whether a freeze made such a layer for a snapshot or for a clone.
-// A clone must not be deleted with the snapshots, so recoverLayers gives it a name.
-func (r *Run) releaseNewLayers() {
-	_, hi := takenTable.all()
-	r.each(r.Scratch, takenTable.key(uint64(r.FirstNew)), hi, func(k, _ []byte) {
-		i, ino := new(namespace.Inode), r.takenBy(ashlar.LayerID(number(k, 0)))
-		_, err := key.Load(r.Meta, key.Inode(ino), i)
-		r.check(err)
-		i.Attr.Inode = ino
-		unused, err := namespace.IsUnusedHolder(r.Meta, i)
-		if r.check(err); unused && !i.Cutting {
-			r.Scratch.Delete(k)
-			r.replaceLayer(i, i.Attr.Size)
-		}
-	})
+	var changes []string
+	if top == 0 && (r.hadData(id, l) || r.expectsChunks(i)) {
+		changes = []string{ashlar.ChangeDeleted}
+	}
+	if top == 0 && !r.hadData(id, l) { // the file may never have been written
+		top = id
+	}
+	c := &namespace.Content{Object: r.snapshotObject(i, top), Size: i.Attr.Size}
+	r.continueFreeze(c, r.layer(c.Object.Layer))
+	r.take(c.Object.Layer, i.Attr.Inode)
+	if top != id || i.Cutting || c.Heads != nil || c.Object.Gen != i.Object.Gen {
+		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+	}
+	r.report(i, c.Size, changes)
 }
 
 // unchangedTop returns a free top layer, at or over a layer, that adds nothing to the layer that the
@@ -107,9 +166,7 @@ func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar
 	if len(children) == 0 {
 		return id
 	}
-	if len(children) < wire.HeadsMax { // a merge may have begun to move data between the layers
-		return 0
-	}
+
 	for _, c := range slices.Backward(children) {
 		if top := r.unchangedTop(i, c, except); top != 0 {
 			return top

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -37,13 +36,18 @@ func (w *world) withSnapshot(m wire.Message) *wire.VolumeSnapshot {
 // wantInSnapshot checks the data that a snapshot has of a file.
 func (w *world) wantInSnapshot(s *wire.VolumeSnapshot, f *wire.Entry, layer ashlar.LayerID, size uint64) {
 	w.Helper()
+	w.want(w.inSnapshot(s, f), layer, 1, size)
+}
+
+func (w *world) inSnapshot(s *wire.VolumeSnapshot, f *wire.Entry) *wire.Entry {
+	w.Helper()
 	value, ok, err := namespace.GetInSnapshot(&w.meta, key.Inode(ashlar.InPartition[ashlar.Inode](ashlar.PartitionOf(s.Root), uint64(f.Attr.Inode))))
 	if w.ok(err); !ok {
 		w.Fatalf("snapshot %s lacks the file", s.Name)
 	}
 	var i namespace.Inode
 	w.ok(key.Decode(value, &i))
-	w.want(&wire.Entry{Attr: i.Attr, Object: i.Object}, layer, 1, size)
+	return &wire.Entry{Attr: i.Attr, Object: i.Object}
 }
 
 func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
@@ -60,7 +64,7 @@ func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
 	w.wantInSnapshot(s, f, head+1, 10)
 }
 
-func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
+func TestASnapshotWhoseDataIsGoneIsKeptAndListed(t *testing.T) {
 	w := newWorld(t)
 	kept := w.file("kept", 10)
 	first := w.snapshot("first")
@@ -69,12 +73,15 @@ func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 	w.snapshot("second")
 	w.do(&wire.Remove{Parent: w.root, Name: "gone"})
 	written := w.file("written", 10)
-	w.snapshot("third")
+	third := w.snapshot("third")
 	w.backUp()
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
 	w.gen(1, written.Object.Layer, 2)
 	w.chunk(1, written.Object.Layer, 0, 20, written.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 2}) // a snapshot and a holder
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeIncomplete: 1})
+	if _, lost := w.meta.Get(key.LostGroup(w.inSnapshot(third, written).Object.Layout.AllGroups()[0])); !lost {
+		t.Error("the overwritten file is readable in the snapshot")
+	}
 	w.wantInSnapshot(first, kept, kept.Object.Layer, 10)
 	var listed []string
 	lo, hi := key.Range(0, key.KindChanged)
@@ -88,7 +95,7 @@ func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 		t.Errorf("the restore lists %q", listed)
 	}
 	list := w.do(&wire.ListSnapshots{Volume: namespace.VolumeOfInode(&w.meta, w.root)}).(*wire.SnapshotList)
-	if len(list.List) != 2 || list.List[0].Name != "first" || list.List[1].Name != "second" {
+	if len(list.List) != 3 {
 		t.Errorf("the snapshots are %+v", list.List)
 	}
 }
@@ -106,7 +113,7 @@ func TestCopiedChunksCostNoSnapshot(t *testing.T) {
 	w.gen(1, files[2].Object.Layer, 2)
 	w.stack(1, files[2].Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, files[2].Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 4, ashlar.ChangeSnapshotted: 1}) // the files and the snapshot
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1}) // the live files and the snapshot
 	w.wantInSnapshot(s, files[0], files[0].Object.Layer, 10)
 	w.wantInSnapshot(s, files[1], files[1].Object.Layer, 10)
 	w.wantInSnapshot(s, files[2], head+1, 10)
@@ -127,7 +134,7 @@ func TestDataBehindTheEndOfAFileCostsNoSnapshot(t *testing.T) {
 			for _, f := range files {
 				w.chunk(1, f.Object.Layer, 0, 20, f.Attr.Inode, modified)
 			}
-			w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3}) // the files and the snapshot
+			w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2}) // the live file and the snapshot
 			for _, f := range files {
 				w.wantInSnapshot(s, f, f.Object.Layer, 10)
 			}
@@ -151,38 +158,26 @@ func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
 	w.wantInSnapshot(s, written, written.Object.Layer, 10)
 }
 
-// A file was cloned out of a snapshot after the backup. The snapshot was then deleted.
-func TestAHolderDoesNotTakeTheLayerOfANewerClone(t *testing.T) {
-	w := newWorld(t)
-	f := w.file("f", 10)
-	w.snapshot("monday")
-	w.do(&wire.Remove{Parent: w.root, Name: "f"})
-	clone := w.backUp() + 1
-	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1)
-	w.gen(1, f.Object.Layer, 2)
-	w.stack(1, f.Object.Layer, clone)
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1, ashlar.ChangeDeleted: 2}) // the snapshot and its holder
-}
-
-// The snapshot was deleted after the backup. One of its files was then cloned and written.
-func TestANewerCloneIsNotDeletedWithASnapshotOfItsSource(t *testing.T) {
-	w := newWorld(t)
-	source, other := w.file("source", 10), w.file("other", 10)
-	w.snapshot("monday")
-	head := w.backUp()
-	w.chunk(1, source.Object.Layer, 0, 10, source.Attr.Inode, backedUp-1)
-	w.gen(1, source.Object.Layer, 2)
-	w.stack(1, source.Object.Layer, head, head+1)
-	w.chunk(1, head, 0, 20, source.Attr.Inode, backedUp+1)
-	w.gen(1, other.Object.Layer, 2)
-	w.chunk(1, other.Object.Layer, 0, 20, other.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{
-		ashlar.ChangeWritten: 2, ashlar.ChangeTruncated: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1,
-	})
-	var clone namespace.Layer
-	_, err := key.Load(&w.meta, key.Layer(head+1), &clone)
-	if w.ok(err); !strings.HasPrefix(namespace.FullPath(&w.meta, clone.Inode), "v:/found/") {
-		t.Errorf("the layer of the clone belongs to inode %d, which was not recovered", clone.Inode)
+// After the backup, the file was appended to and then rewritten.
+func TestASnapshotKeepsItsDataThroughAMergeAfterTheBackup(t *testing.T) {
+	for _, merged := range []bool{false, true} {
+		w := newWorld(t)
+		f := w.file("f", 10)
+		s := w.snapshot("monday")
+		held := w.backUp() + 1
+		want := map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1}
+		if merged {
+			w.chunk(1, held, 0, 10, f.Attr.Inode, backedUp+1)
+			want[ashlar.ChangeWritten]++ // the snapshot is in doubt
+		} else {
+			w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1)
+			w.gen(1, f.Object.Layer, 2)
+			w.stack(1, f.Object.Layer, held)
+		}
+		w.chunk(1, held+1, 0, 4, f.Attr.Inode, backedUp+1)
+		w.reconcile(want)
+		w.want(w.lookup("f"), held+1, 1, 4)
+		w.wantInSnapshot(s, f, held, 10)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -189,6 +190,14 @@ func (r *report) metadataBackup() {
 	if s.Error != "" {
 		r.risk(topic{kind: wire.RiskBackupFailed}, warning, "the last metadata backup failed: "+s.Error,
 			"free some space, or repair the disk or directory, and then run `ashlar metadata backup`")
+	}
+	if a := s.Archive; a != nil && a.State == ashlar.ArchiveGap && s.Last != "" {
+		r.risk(topic{kind: wire.RiskArchiveGap}, warning, "the archive of the metadata log has a gap: "+a.Error,
+			"free some space or repair the disks if they cannot be written, and then run `ashlar metadata backup`")
+	}
+	if s.CleanupHeld {
+		r.risk(topic{kind: wire.RiskCleanupHeld}, warning, "no space is freed, because cleanup is held after an inexact metadata restore",
+			"check the files that `ashlar metadata changes` lists, and then run `ashlar metadata release-cleanup`")
 	}
 	if r.BackupOverdue {
 		newest := "there is no backup of the metadata"

@@ -25,6 +25,8 @@ var runbooks = map[string]string{
 	wire.RiskMastersCount:      "operations/nodes.md#add-a-master",
 	wire.RiskMastersShareRack:  "operations/failure-domains.md#masters-share-a-rack",
 	wire.RiskBackupFailed:      "operations/metadata-backup.md#a-backup-fails",
+	wire.RiskArchiveGap:        "operations/metadata-backup.md#a-backup-fails",
+	wire.RiskCleanupHeld:       "operations/metadata-backup.md#after-an-inexact-restore",
 	wire.RiskBackupOverdue:     "operations/metadata-backup.md#a-backup-fails",
 	wire.RiskNodeDown:          "operations/node-away.md",
 	wire.RiskNodeSilent:        "operations/node-away.md",

@@ -41,6 +41,7 @@ var causes = map[string][]string{
 	wire.RiskBackupJobOverdue:  {wire.RiskBackupJobFailed},
 	wire.RiskPoolFilling:       {wire.RiskDiskInodes},
 	wire.RiskBackupFailed:      slices.Concat(nodeAway, []string{wire.RiskDiskFull}),
+	wire.RiskArchiveGap:        slices.Concat(nodeAway, []string{wire.RiskDiskFull}),
 	wire.RiskBackupOverdue:     {wire.RiskBackupFailed},
 	wire.RiskGatewaySilent:     nodeAway,
 	wire.RiskGatewaysNone:      {wire.RiskGatewaySilent},

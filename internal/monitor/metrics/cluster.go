@@ -44,6 +44,9 @@ var (
 	backupSize      = ofCluster.gauge("ashlar_metadata_backup_bytes", "Size of the newest verified metadata backup.")
 	backupCopies    = ofCluster.gauge("ashlar_metadata_backup_copies", "Number of verified copies that were stored of the newest metadata backup.")
 	backupFailed    = ofCluster.gauge("ashlar_metadata_backup_failed", "1 if the last metadata backup failed, completely or in part.")
+	archiveCopies   = ofCluster.gauge("ashlar_metadata_archive_copies", "Number of disks that have all metadata changes since the newest backup.")
+	archiveLag      = ofCluster.gauge("ashlar_metadata_archive_lag_entries", "Number of Raft log entries that a metadata restore would lose. Absent while the log archive is off.")
+	archiveSize     = ofCluster.gauge("ashlar_metadata_archive_bytes", "Size of the largest copy of the log archive.")
 	nodeUp          = ofCluster.gauge("ashlar_node_up", "1 if the chunkserver is up, 0 if it is silent or down.", "node")
 	nodeRelease     = ofCluster.gauge("ashlar_node_release", "1 for the last known release of the node.", "node", "release")
 	upgradeFinished = ofCluster.gauge("ashlar_upgrade_finished", "1 if the cluster uses all formats of the leader's release.")
@@ -190,6 +193,12 @@ func (s *scrape) metadataBackup(b *ashlar.MetadataBackupStatus) {
 	s.flag(backupFailed, b.Error != "")
 	s.count(backupSize, b.Bytes)
 	s.add(backupCopies, float64(b.Copies))
+	if a := b.Archive; a != nil {
+		s.add(archiveCopies, float64(len(a.Disks)))
+		if s.count(archiveSize, a.Bytes); a.State != ashlar.ArchiveOff {
+			s.count(archiveLag, a.Lag)
+		}
+	}
 	if b.Last != "" {
 		s.add(backupTime, float64(b.LastTime.Unix()))
 	}

@@ -56,7 +56,7 @@ func everything() (Config, *health.Report) {
 			Pools: []wire.PoolStatus{{Name: "all", Capacity: &ashlar.Capacity{Total: 9, Free: 1, FullIn: 60}}, {Name: "fast", Labels: []string{"ssd"}}}, Groups: []wire.GroupStatus{{Pool: "all", State: "read-only"}},
 			Volumes: []wire.VolumeStatus{{Name: "v"}}, Images: []wire.ImagesStatus{{Pool: "all"}},
 
-			MetadataBackup: &ashlar.MetadataBackupStatus{Last: "b"},
+			MetadataBackup: &ashlar.MetadataBackupStatus{Archive: &ashlar.MetadataArchiveStatus{State: ashlar.ArchiveOK}, Last: "b"},
 			Upgrade:        &ashlar.UpgradeStatus{Releases: map[string]string{"n1": "0.12.0"}}, Sessions: []wire.SessionState{{Release: "0.12.0"}},
 		},
 		BackupJobs: []job.Status{{State: job.State{Last: job.Entry{ID: "b"}, Verified: time.Unix(1e9, 0)}}},

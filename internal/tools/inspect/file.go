@@ -50,6 +50,7 @@ var kinds = []kind{
 	{"consensus identity", consensus.IdentityMagic, smallMax, readMember},
 	{"log segment", wal.Magic, wal.SegmentMax, readSegment},
 	{"metadata backup", backupfile.Magic, 0, readBackup},
+	{"log archive", backupfile.SegmentMagic, backupfile.SegmentMax, readArchive},
 	{"store identity", kv.IdentityMagic, smallMax, readStoreIdentity},
 }
 
@@ -81,6 +82,9 @@ func expected(name string) string {
 	}
 	if strings.HasSuffix(base, backupfile.Suffix) {
 		return "metadata backup"
+	}
+	if strings.HasSuffix(base, backupfile.SegmentSuffix) {
+		return "log archive"
 	}
 	if _, ok := chunkKeyOf(name); ok {
 		return "chunk"
@@ -502,3 +506,12 @@ func chunkEntries(c *chunkstore.ChunkFile, r *Report) {
 
 // isNotExist tells whether something is simply not there.
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+
+func readArchive(x *file, r *Report) {
+	entries, err := backupfile.VerifySegment(x.b, x.name)
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	r.field("entries", "%d to %d", entries.First, entries.Last)
+}

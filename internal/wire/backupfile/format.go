@@ -1,4 +1,5 @@
-// Package backupfile writes, reads and stores the files that hold backups of the masters' metadata.
+// Package backupfile writes, reads and stores the files that hold backups of the masters' metadata,
+// and the archive of their log.
 // docs/internals/format/metadata-backup.md specifies the format.
 //
 // A file is written and read as a stream, so the memory that it needs does not depend on its size.

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// The commands are those of docs/operations/metadata-backup.md.
+// The commands are those of docs/operations/metadata-backup.md. The log archive is lost too.
 func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, layout{sizes: []string{"5G", "5G", "5G"}}) // smaller disks have no space for a trash
@@ -34,6 +34,7 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	for _, m := range c.nodes {
 		m.Reinstall()
 		c.install(m, "--join "+harness.SharedDir+"/kept/client.toml")
+		m.Sh("rm -r %s/metadata-log", diskDir)
 	}
 	a := c.n(1).Admin()
 	a.Problem(wire.RiskMasterWaiting, "ashlar metadata restore")
@@ -41,6 +42,7 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	if !strings.Contains(report, "is in the trash again") {
 		t.Errorf("the restore does not warn of the trash:\n%s", report)
 	}
+	a.Follow(a.Problem(wire.RiskCleanupHeld, "release-cleanup").Next)
 	a.Healthy()
 
 	changes := c.n(2).Sh("ashlar metadata changes")

@@ -64,6 +64,7 @@ var All = []Limit{
 	{"volume/file/names", "NamesMax", "int", 8, 64},
 	{"volume/file/names", "lostMax", "int", 1, 4},
 	{"volume/file/names", "voidsMax", "int", 1, 8},
+	{"wire/backupfile", "segmentSize", "int64", 16 << 10, 64 << 10},
 	{"master", "OrphanGraceDefault", duration, 2 * second, 20 * second},
 	{"master", "TicketTime", duration, 10 * second, 20 * second},
 	{"master", "initialCapability", "int", 2, 2}, // only with the feature upgrade

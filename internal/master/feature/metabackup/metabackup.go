@@ -24,10 +24,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// Archive is the archive of the log entries that follow the backups. logarchive.Archiver describes the methods.
+type Archive interface {
+	BeginBackup(ctx context.Context, disks []wire.UUID) error
+	EndBackup(ctx context.Context, index uint64) error
+	NeedsBackup() bool
+	Disks() []wire.UUID
+	Status() *ashlar.MetadataArchiveStatus
+}
+
 type manager struct {
 	l            leader.Leader
 	term         *leader.Term
 	store        *kv.Store
+	archive      Archive
 	places       *Places
 	masters      func() []string
 	trustVersion func() uint64
@@ -39,8 +49,8 @@ type manager struct {
 
 // New returns the feature for one term. masters returns the names of the masters. A change of
 // trustVersion's result makes a backup due.
-func New(l leader.Leader, store *kv.Store, places *Places, masters func() []string, trustVersion func() uint64) leader.Feature {
-	f := &manager{l: l, term: l.Term(), store: store, places: places, masters: masters, trustVersion: trustVersion}
+func New(l leader.Leader, store *kv.Store, archive Archive, places *Places, masters func() []string, trustVersion func() uint64) leader.Feature {
+	f := &manager{l: l, term: l.Term(), store: store, archive: archive, places: places, masters: masters, trustVersion: trustVersion}
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.TakeMetadataBackup{}, Serve: f.takeMetadataBackup},
@@ -109,7 +119,8 @@ func (f *manager) step(ctx context.Context) error {
 	}
 	began := f.term.Clock.Now()
 	mayStart := began.Sub(f.term.Began) >= min(rec.Interval, startDelay) && !began.Before(f.idleUntil)
-	if j, by := f.backups.begin(mayStart && rec.due(f.term.ClusterTime(), f.trustVersion())); j != nil {
+	due := rec.due(f.term.ClusterTime(), f.trustVersion()) || rec.mayBeEarly(f.term.ClusterTime(), f.term.History) && f.archive.NeedsBackup()
+	if j, by := f.backups.begin(mayStart && due); j != nil {
 		j.End(f.backUp(ctx, j, by, rec))
 		now := f.term.Clock.Now()
 		f.idleUntil = now.Add(now.Sub(began))
@@ -200,6 +211,8 @@ func (f *manager) collect(tx meta.Tx, facts *status.Facts) error {
 		Interval: rec.Interval.Seconds(), Keep: int(rec.Keep), Directory: rec.Directory,
 		Last: rec.Last, Bytes: rec.Bytes, Copies: int(rec.Copies), Error: rec.Error, Running: f.backups.running(),
 	}
+	s.Archive = f.archive.Status()
+	_, s.CleanupHeld = tx.Get(key.CleanupHold())
 	if facts.MetadataBackup = s; rec.Last != "" {
 		s.LastTime = time.Unix(0, rec.LastTime).UTC()
 	}

@@ -28,7 +28,7 @@ func TestBackupsSpreadOverRacksAndAvoidTheMastersFileSystems(t *testing.T) {
 	check := func(want ...string) {
 		t.Helper()
 		var got []string
-		for _, p := range chooseDisks(places, v, func(node string) bool { return node == "1" }) {
+		for _, p := range chooseDisks(places, v, nil, func(node string) bool { return node == "1" }) {
 			got = append(got, p.Dir)
 		}
 		if !slices.Equal(got, want) {

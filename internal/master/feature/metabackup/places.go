@@ -107,6 +107,12 @@ func (c *Places) Backups(ctx context.Context, addrs []string) []*ashlar.Metadata
 
 // List answers wire.ListMetadataBackups. It includes the extra directory if the settings are readable.
 func (c *Places) List(ctx context.Context, store leader.Reader, addrs []string) (_ wire.Message, err error) {
+	found := make(chan *backupfile.LogReader, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+		defer cancel()
+		found <- backupfile.FindLogs(ctx, c.RPC.Call, addrs)
+	}()
 	places := c.onDisks(ctx, addrs)
 	out := &wire.MetadataBackups{Cluster: c.Cluster}
 	if len(places) > 0 {
@@ -118,14 +124,20 @@ func (c *Places) List(ctx context.Context, store leader.Reader, addrs []string) 
 			places = append(places, dir)
 		}
 	}
-	out.JSON, err = json.Marshal(catalog(places))
+	backups, archive := catalog(places), <-found
+	for _, b := range backups {
+		reached, newest := archive.Extent(ashlar.History(b.History), b.Index)
+		b.Archived, b.ArchiveGap = reached-b.Index, newest > reached
+	}
+	out.JSON, err = json.Marshal(backups)
 	return out, err
 }
 
 // chooseDisks returns the disks for a backup in the order of preference: each is in another rack than
 // those before it if possible, and otherwise on another node. A disk that shares a file system with a
-// master's data directory is used only if the cluster has no other.
-func chooseDisks(places []*backupPlace, v *placement.View, isMaster func(node string) bool) (chosen []*backupPlace) {
+// master's data directory is used only if the cluster has no other. Among equals, the disks that
+// have the log archive come first.
+func chooseDisks(places []*backupPlace, v *placement.View, archive []wire.UUID, isMaster func(node string) bool) (chosen []*backupPlace) {
 	racks := map[wire.UUID]string{}
 	for id, d := range v.Disks {
 		if v.Serves(id) && !v.Draining(id) {
@@ -137,11 +149,15 @@ func chooseDisks(places []*backupPlace, v *placement.View, isMaster func(node st
 	if apart := slices.DeleteFunc(slices.Clone(rest), withMaster); len(apart) > 0 {
 		rest = apart
 	}
+	archives := map[wire.UUID]int{}
+	for _, id := range archive {
+		archives[id] = 1
+	}
 	inRack, onNode := map[string]int{}, map[string]int{}
 	for len(rest) > 0 && len(chosen) < 4*backupCopies {
 		best := slices.MinFunc(rest, func(a, b *backupPlace) int {
 			return cmp.Or(cmp.Compare(min(b.Free, 1), min(a.Free, 1)), cmp.Compare(onNode[a.node], onNode[b.node]),
-				cmp.Compare(inRack[racks[a.UUID]], inRack[racks[b.UUID]]), cmp.Compare(b.Free, a.Free))
+				cmp.Compare(inRack[racks[a.UUID]], inRack[racks[b.UUID]]), cmp.Compare(archives[b.UUID], archives[a.UUID]), cmp.Compare(b.Free, a.Free))
 		})
 		inRack[racks[best.UUID]]++
 		onNode[best.node]++

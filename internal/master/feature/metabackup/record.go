@@ -93,11 +93,18 @@ func (r *record) due(now int64, trust uint64) bool {
 	return r.Interval > 0 && (age >= wait || age < -wire.ClockSkewMax || r.Last != "" && trust != r.Trust)
 }
 
-// ForgetResults keeps only the settings of backups. A metadata restore calls it.
+// mayBeEarly reports whether the log archive may get a backup before one is due. A new cluster first waits for its disks.
+func (r *record) mayBeEarly(now int64, h ashlar.History) bool {
+	return r.Interval > 0 && r.Error == "" && (r.Last != "" || h > 1) && time.Duration(now-r.Attempted) >= startDelay
+}
+
+// ForgetResults keeps only the settings of backups, and turns the log archive off until the next backup.
+// A metadata restore calls it.
 func ForgetResults(tx meta.Tx, now int64) error {
 	r, err := loadRecord(tx)
 	if err == nil {
 		key.Store(tx, key.Backup(), &record{settings: r.settings, Since: now})
+		tx.Delete(key.LogArchive())
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
 )
@@ -51,7 +52,7 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 		}
 	}
 	places := f.places.onDisks(ctx, addrs)
-	disks := chooseDisks(places, v, func(node string) bool { return slices.Contains(f.masters(), node) })
+	disks := chooseDisks(places, v, f.archive.Disks(), func(node string) bool { return slices.Contains(f.masters(), node) })
 	var extra []*backupPlace
 	var failures []error
 	if rec.Directory != "" {
@@ -61,7 +62,7 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 			extra = append(extra, dir)
 		}
 	}
-	b, err := f.beginBackup(ctx, j, rec.Bytes)
+	b, err := f.beginBackup(ctx, j, rec.Bytes, disks)
 	if err != nil {
 		return nil, err
 	}
@@ -84,12 +85,18 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	}
 	// The disks and the directory each keep their own newest backups, in case only one of them works.
 	if len(onDisks) > 0 {
-		b.prune(places, int(rec.Keep))
+		failures = append(failures, f.archive.EndBackup(ctx, b.info.Index))
+		f.trimArchive(ctx, addrs, b.prune(places, int(rec.Keep)))
 	}
 	if len(stored) > len(onDisks) {
 		b.prune(extra, int(rec.Keep))
 	}
 	return out, errors.Join(failures...)
+}
+
+// trimArchive removes the archived entries that no backup needs. A node that fails is asked again after the next backup.
+func (f *manager) trimArchive(ctx context.Context, addrs []string, upTo *wire.TrimLogs) {
+	parallel.Map(ctx, nodeTimeout, addrs, func(ctx context.Context, addr string) error { return f.l.Call(ctx, addr, upTo, &wire.Empty{}) })
 }
 
 func countNodes(places []*backupPlace) int {
@@ -101,7 +108,14 @@ func countNodes(places []*backupPlace) int {
 }
 
 // beginBackup takes a snapshot that has every acknowledged change (I-2).
-func (f *manager) beginBackup(ctx context.Context, j *leader.Job, lastSize uint64) (*backupRun, error) {
+func (f *manager) beginBackup(ctx context.Context, j *leader.Job, lastSize uint64, disks []*backupPlace) (*backupRun, error) {
+	var uuids []wire.UUID
+	for _, d := range disks {
+		uuids = append(uuids, d.UUID)
+	}
+	if err := f.archive.BeginBackup(ctx, uuids); err != nil {
+		return nil, err
+	}
 	b := &backupRun{term: f.term, job: j, size: lastSize, info: wire.BackupInfo{Cluster: f.term.Cluster, History: f.term.History, Time: f.term.ClusterTime()}}
 	err := f.l.Confirm(ctx)
 	if err != nil {
@@ -227,14 +241,19 @@ func (b *backupRun) verify(places []*backupPlace) []*backupPlace {
 }
 
 // prune removes all but the newest keep backups, counting this one. The places list the files that
-// they had before it. A backup that is not older than this one is never removed.
-func (b *backupRun) prune(places []*backupPlace, keep int) {
+// they had before it. A backup that is not older than this one is never removed. It returns the end of the
+// oldest backup that stays.
+func (b *backupRun) prune(places []*backupPlace, keep int) *wire.TrimLogs {
+	end := &wire.TrimLogs{History: b.info.History, Index: b.info.Index}
 	kept, oldest := map[string]bool{b.id: true}, b.id
 	all := catalog(places)
 	for _, old := range all {
 		newer := old.History > uint32(b.info.History) || old.History == uint32(b.info.History) && old.Index >= b.info.Index
 		if old.History != 0 && (newer || len(kept) < keep) {
 			kept[old.ID], oldest = true, min(oldest, old.ID)
+			if !newer {
+				end.History, end.Index = ashlar.History(old.History), old.Index
+			}
 		}
 	}
 	// A failed read says nothing about a file. An unreadable backup expires only when enough newer ones are readable.
@@ -254,4 +273,5 @@ func (b *backupRun) prune(places []*backupPlace, keep int) {
 			}
 		}
 	}
+	return end
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -71,6 +72,9 @@ func (k *Purger) step(ctx context.Context) (more bool, err error) {
 		}
 	}
 	k.sizes.Store(&sizes)
+	if held, err := leader.Exists(k.l, key.CleanupHold()); held || err != nil {
+		return false, err
+	}
 	// While all trashes are empty, the clock stands still and nothing is written.
 	if step == 0 {
 		k.counted = k.term.Clock.Now()

@@ -15,7 +15,7 @@ type shape struct{ name, parts string }
 var shapes = map[Kind]shape{
 	KindCluster: {"cluster", ""}, KindCounter: {"counter", "1"}, KindTime: {"time", ""}, KindTerm: {"term", "8"}, KindPositions: {"positions", ""},
 	KindBackup: {"backup", ""}, KindRestore: {"restore", ""}, KindChanged: {"changed", "8"},
-	KindLogArchive: {"log-archive", ""}, KindCleanupHold: {"cleanup-hold", ""}, KindRestoredLayers: {"restored-layers", "8"},
+	KindLogArchive: {"log-archive", ""}, KindCleanupHold: {"cleanup-hold", ""},
 	KindMaster: {"master", "8"}, KindSession: {"session", "8"}, KindSessionNonce: {"session-nonce", "88"},
 	KindResult: {"result", "88"}, KindFence: {"fence", "8"}, KindSessionEnd: {"session-end", "8"},
 	KindPool: {"pool", "4"}, KindPoolName: {"pool-name", "s"}, KindNode: {"node", "4"},

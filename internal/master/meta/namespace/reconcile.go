@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,6 +35,29 @@ func PendingCut(tx key.Tx, i *Inode) (gen ashlar.Generation, size uint64, heads 
 	var r cutRecord
 	err = offlineOp(tx, 0).loadCut(i, &r)
 	return r.Gen, r.Size, r.Heads, err
+}
+
+// FinishFreezeForClone ends the pending freeze of a file. The caller must give the second head to a file.
+func FinishFreezeForClone(tx key.Tx, now int64, i *Inode, heads []ashlar.LayerID) error {
+	o := offlineOp(tx, now)
+	i, err := o.file(i.Attr.Inode)
+	if err != nil {
+		return err
+	}
+	if err := o.stack(i, heads, 0); err != nil {
+		return err
+	}
+	o.thaw(i, heads)
+	o.put(i)
+	return o.settle()
+}
+
+// UnreadableLayout returns a layout whose reads fail, because its only placement group counts as given up.
+func UnreadableLayout(tx key.Tx) (ashlar.Layout, error) {
+	id, err := key.Next(tx, 0, key.CounterGroup)
+	key.StoreMark(tx, key.LostGroup(ashlar.PGID(id)))
+	segment := ashlar.Segment{StripeUnit: ashlar.ChunkSizeFile, Groups: []ashlar.PGID{ashlar.PGID(id)}}
+	return ashlar.Layout{ChunkSize: ashlar.ChunkSizeFile, Segments: []ashlar.Segment{segment}}, err
 }
 
 // NewLayer returns a layer number that was never used.
@@ -129,7 +153,7 @@ func AddRecovered(tx key.Tx, now int64, poolName string, r *Recovered) (ashlar.I
 	if err := o.setContent(i, &r.Content); err != nil {
 		return 0, err
 	}
-	return i.Attr.Inode, o.settle()
+	return i.Attr.Inode, cmp.Or(o.snapshots().setHead(r.Object.Layer, i.Attr.Inode), o.settle())
 }
 
 // addUnique creates a file or directory. It reuses a directory of root. If the name is taken

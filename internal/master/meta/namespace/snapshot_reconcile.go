@@ -45,15 +45,6 @@ func (o snapshotOp) snapshotsWithData(i *Inode) (with []*Snapshot, file ashlar.I
 	return with, file, nil
 }
 
-// IsUnusedHolder reports whether an inode is a holder whose snapshots are all being deleted.
-func IsUnusedHolder(tx key.Tx, i *Inode) (bool, error) {
-	if !IsHolder(i) {
-		return false, nil
-	}
-	with, _, err := offlineOp(tx, 0).snapshots().snapshotsWithData(i)
-	return len(with) == 0 && err == nil, err
-}
-
 // snapshotPath returns VOLUME:/.snapshots/NAME.
 func (o snapshotOp) snapshotPath(s *Snapshot) (string, error) {
 	var v Volume
@@ -134,36 +125,14 @@ func (o snapshotOp) snapshotPaths(list []*Snapshot) (paths []string, err error) 
 	return paths, nil
 }
 
-// DeleteSnapshotsWith deletes the snapshots that have the data of a live file or of a holder, because
-// that data is gone. It returns the paths of those that have names.
-func DeleteSnapshotsWith(tx key.Tx, now int64, i *Inode) (paths []string, err error) {
-	o := offlineOp(tx, now)
-	with, _, err := o.snapshots().snapshotsWithData(i)
-	if len(with) == 0 {
-		return nil, err
-	}
-	all, err := Snapshots(tx, i.Volume)
+// SnapshotPathsWith returns the paths of the named snapshots that have the data of a live file or of a holder.
+func SnapshotPathsWith(tx key.Tx, i *Inode) ([]string, error) {
+	o := offlineOp(tx, 0).snapshots()
+	with, _, err := o.snapshotsWithData(i)
 	if err != nil {
 		return nil, err
 	}
-	var r rollback
-	if _, err := key.Load(tx, key.Rollback(i.Volume), &r); err != nil {
-		return nil, err
-	}
-	var gone []*Snapshot
-	for _, s := range all {
-		if !slices.ContainsFunc(with, func(x *Snapshot) bool { return x.ID == s.ID }) {
-			continue
-		}
-		if s.ID == r.Target || s.ID == r.Safety {
-			continue // the namespace is inconsistent until the rollback has ended, and the file is listed as changed
-		}
-		gone = append(gone, s)
-	}
-	if paths, err = o.snapshots().snapshotPaths(gone); err != nil {
-		return nil, err
-	}
-	return paths, o.snapshots().retire(i.Volume, all, gone...)
+	return o.snapshotPaths(with)
 }
 
 // ModifiedInSnapshots returns the modification time that snapshots have for the data of a holder.

@@ -32,6 +32,8 @@ type GroupSource struct {
 	// Node and Disk hold an in-sync replica. Node is nil if no disk that responded has one.
 	Node *wire.NodeContents
 	Disk wire.UUID
+	// Peers hold the other in-sync replicas.
+	Peers []wire.UUID
 	// Unavailable says that the in-sync replicas are on missing disks.
 	Unavailable bool
 	// Outdated says that the group continues without the replicas that were in sync last.
@@ -242,6 +244,8 @@ func (r *reconciler) inSync(known *Group, found []foundReplica, src *GroupSource
 		if ok {
 			if disks = append(disks, f.disk.ID); src.Node == nil {
 				src.Node, src.Disk = f.node, f.disk.UUID
+			} else {
+				src.Peers = append(src.Peers, f.disk.UUID)
 			}
 		}
 	}

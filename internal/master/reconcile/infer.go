@@ -1,0 +1,318 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file infers the layer of each file, if the log archive does not reach the state of the disks.
+
+// The passes for files whose top layer is gone. Such a file may have been deleted, so it must not take a
+// layer from a closer relative.
+const (
+	overParent   = iota // a file looks over the parent of its layer
+	overAncestor        // a file looks further down
+	lastHolders         // a holder takes what the files have left
+)
+
+// matchFiles gives each file of the metadata the layer that holds its data now.
+func (r *Run) matchFiles() {
+	r.eachFile(r.matchFile)
+	for pass := uint64(overParent); pass <= lastHolders; pass++ {
+		lo, hi := deferredTable.under(pass)
+		r.each(r.Scratch, lo, hi, func(k, _ []byte) {
+			switch i := r.inode(ashlar.Inode(number(k, 1))); {
+			case pass == lastHolders:
+				r.matchHolder(i)
+			case pass == overParent && r.successor(i, 1) == 0:
+				r.postpone(i, overAncestor)
+			default:
+				r.update(i, r.successor(i, namespace.StackMax))
+			}
+		})
+	}
+}
+
+func (r *Run) postpone(i *namespace.Inode, pass uint64) {
+	key.StoreMark(r.Scratch, deferredTable.key(pass, uint64(i.Attr.Inode)))
+}
+
+func (r *Run) matchFile(i *namespace.Inode) {
+	ino, id := i.Attr.Inode, i.Object.Layer
+	l := r.layer(id)
+	if r.cutIsUnfinished(i, l) {
+		r.take(id, ino)
+		return
+	}
+	if r.staysInTrash(i, l) {
+		return
+	}
+	merged := l.gen() == wire.GenerationMerged // a deleted layer has no such record
+	if namespace.IsHolder(i) {
+		if merged || r.live(id, l) {
+			r.matchHolder(i)
+		} else {
+			r.postpone(i, lastHolders)
+		}
+		return
+	}
+	if r.isTemporary(i) {
+		if r.live(id, l) || i.Cutting {
+			r.protectSnapshots(i, 0)
+			r.replaceLayer(i, 0)
+		}
+		return
+	}
+	top := cmp.Or(r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.rolledBackTop(i))
+	if top == 0 && merged {
+		top = r.successor(i, 1)
+	}
+	if top == 0 && r.storedLayer(id).Parent != 0 {
+		r.postpone(i, overParent)
+		return
+	}
+	r.update(i, top)
+}
+
+// frozenTop returns the top layer of a file whose pending freeze has finished since, or 0.
+func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
+	if !i.Cutting {
+		return 0
+	}
+	_, _, heads, err := namespace.PendingCut(r.Meta, i)
+	if r.check(err); len(heads) == 0 {
+		return 0
+	}
+	return r.follow(heads[0], i.Attr.Inode, true)
+}
+
+// follow returns a top layer at or over a layer that a file may have, or 0. A freeze gives the lower
+// of its two new layers to the source. Unless own is set, the layer's chunks must not name another file.
+func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.LayerID {
+	l := r.layer(id)
+	if !r.live(id, l) || r.takenBy(id) != 0 || !own && l.owner != 0 && l.owner != ino {
+		return 0
+	}
+	children := r.children(id)
+	if len(children) == 0 || r.unfinishedFreeze(id, l) != nil {
+		return id
+	}
+	for _, c := range children {
+		if top := r.follow(c, ino, false); top != 0 {
+			return top
+		}
+	}
+	return 0
+}
+
+// ownedTop returns the top layer over the newest layer whose chunks name a file, or 0. It finds a file
+// that was rewritten from the start, or whose layer was merged.
+func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
+	for _, id := range slices.Backward(r.linked(ownerTable, uint64(i.Attr.Inode))) {
+		if r.isClone(id, i.Object.Layer) {
+			continue
+		}
+		if top := r.follow(id, i.Attr.Inode, true); top != 0 {
+			return top
+		}
+	}
+	return 0
+}
+
+// isClone reports whether a layer belongs to a clone of the file that had the layer source. The
+// chunks of a clone can name its source.
+func (r *Run) isClone(id, source ashlar.LayerID) bool {
+	branched := false
+	for id > source {
+		parent := r.layer(id).parent()
+		if parent >= id {
+			return false
+		}
+		branched = branched || slices.Contains(r.children(parent), id-1)
+		id = parent
+	}
+	return id == source && branched
+}
+
+// successor finds the layer into which the unwritten top layer of a file was merged. That is a new
+// layer over one of the file's lower layers, of which it tries up to depth.
+func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
+	for id := r.storedLayer(i.Object.Layer).Parent; id != 0 && depth > 0; id, depth = r.storedLayer(id).Parent, depth-1 {
+		for _, c := range r.children(id) {
+			if c < r.FirstNew {
+				continue
+			}
+			if top := r.follow(c, i.Attr.Inode, false); top != 0 {
+				return top
+			}
+		}
+		if r.live(id, r.layer(id)) {
+			break // the file's data includes this layer
+		}
+	}
+	return 0
+}
+
+// trail is what happened on the way from a file's old top layer to its new one.
+type trail struct {
+	written   int64 // time of the last write, or 0
+	newer     bool  // a layer over the old one was written
+	truncated bool
+	frozen    bool
+	complete  bool // no layer of the way is gone
+	// lowerWritten says that the way ends at a written layer below the old one.
+	lowerWritten bool
+}
+
+func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
+	for id := top; id >= i.Object.Layer; {
+		l, gen := r.layer(id), ashlar.Generation(1)
+		if t.complete = id == i.Object.Layer; t.complete {
+			gen = i.Object.Gen
+		}
+		if len(r.children(id)) > 0 {
+			gen, t.frozen = gen+1, true
+		}
+		t.frozen = t.frozen || !t.complete && slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
+		t.truncated = t.truncated || l.gen() > gen && l.gen() != wire.GenerationMerged
+		written := l.written
+		if l.noted != i.Attr.Mtime || r.images[i.Volume] && id == i.Object.Layer { // a write to an image leaves its mtime
+			written = max(written, l.noted)
+		}
+		t.written, t.newer = max(t.written, written), t.newer || written != 0 && !t.complete
+		if parent := l.parent(); parent < id {
+			id, t.lowerWritten = parent, !t.complete && r.layer(parent).written != 0
+		} else {
+			break
+		}
+	}
+	return t
+}
+
+// update gives a file its new top layer. With 0, the disks have no data of the file.
+func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
+	if top == 0 {
+		r.updateEmpty(i)
+		return
+	}
+	l, t := r.layer(top), r.trailOf(i, top)
+	if i.Attr.IsWriteOnce() {
+		t.written = 0 // only a repair can have written its chunks
+	}
+	c := &namespace.Content{Object: wire.Object{Layer: top, Gen: l.gen(), Layout: i.Object.Layout}, Size: i.Attr.Size}
+	r.continueFreeze(c, l)
+	r.take(top, i.Attr.Inode)
+	if top == i.Object.Layer {
+		c.Object.Gen = max(c.Object.Gen, i.Object.Gen)
+	}
+	chunks := r.chunks(top)
+	if top != i.Object.Layer || t.truncated {
+		chunks = r.visible(top)
+	}
+	c.Object.Layout = r.layoutOf(chunks, i.Object.Layout, l.groups())
+	end := dataEnd(&c.Object.Layout, chunks, i.Attr.Size)
+	if end > i.Attr.Size && (t.complete || t.frozen || t.written == 0) {
+		end = r.grownSize(&c.Object.Layout, chunks, i.Attr.Size)
+	}
+	// Without its old layer, a written file may have been truncated at any time.
+	t.truncated = t.truncated || !t.complete && t.written != 0 && (!t.frozen || end < c.Size)
+	if t.truncated && !r.images[i.Volume] && !slices.ContainsFunc(c.Object.Layout.AllGroups(), r.unavailable) {
+		c.Size = r.sizeAfterCut(i, l)
+	}
+	if end > i.Attr.Size && t.written == 0 {
+		t.written = i.Attr.Mtime
+	}
+	c.Size = max(c.Size, end)
+	var changes []string
+	if t.written != 0 {
+		c.Size = r.growImage(i.Attr.Inode, c.Size)
+		changes = append(changes, ashlar.ChangeWritten)
+	}
+	if t.truncated {
+		changes = append(changes, ashlar.ChangeTruncated)
+	}
+	if len(changes) > 0 {
+		c.Modified = cmp.Or(t.written, r.Now)
+		// Data behind the file's end proves no later write: a client that was killed can have left it.
+		if t.complete && !t.newer && !t.truncated {
+			r.doubtSnapshots(i)
+		} else {
+			r.protectSnapshots(i, top)
+		}
+	}
+	if len(changes) == 0 && t.lowerWritten { // a merge may have put newer data below an unwritten layer
+		changes = append(changes, ashlar.ChangeWritten)
+	}
+	if t.frozen {
+		changes = append(changes, ashlar.ChangeSnapshotted)
+	}
+	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
+		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+	}
+	r.report(i, c.Size, changes)
+}
+
+// sizeAfterCut returns the size that the last truncation gave a file, if the metadata knows it, or 0.
+func (r *Run) sizeAfterCut(i *namespace.Inode, top *layer) uint64 {
+	if !i.Cutting {
+		return 0
+	}
+	gen, size, heads, err := namespace.PendingCut(r.Meta, i)
+	if r.check(err); len(heads) > 0 || gen != top.gen() {
+		return 0
+	}
+	return size
+}
+
+// continueFreeze has the leader finish a freeze of the top layer that has reached only some groups.
+func (r *Run) continueFreeze(c *namespace.Content, l *layer) {
+	if c.Heads = r.unfinishedFreeze(c.Object.Layer, l); c.Heads != nil {
+		r.forgetHeads(c.Object.Layer, c.Heads)
+		c.Object.Gen = max(c.Object.Gen, 2) - 1
+	}
+}
+
+// updateEmpty handles a file of which the disks have no data. It was deleted or emptied, or it
+// never had any.
+func (r *Run) updateEmpty(i *namespace.Inode) {
+	id, size := i.Object.Layer, i.Attr.Size
+	l := r.layer(id)
+	hadData := r.hadData(id, l)
+	kind := ashlar.ChangeDeleted
+	if !hadData && l.gen() > i.Object.Gen {
+		kind = ashlar.ChangeTruncated
+	} else if !hadData && !r.expectsChunks(i) {
+		if i.Cutting {
+			r.replaceLayer(i, size)
+		}
+		r.report(i, size, nil)
+		return
+	}
+	if !r.images[i.Volume] { // zeros must not pass for the file's data
+		size = 0
+	}
+	if hadData || kind != ashlar.ChangeDeleted {
+		r.protectSnapshots(i, 0)
+	} else {
+		r.giveToSnapshots(i, i.Object) // the file may never have been written
+	}
+	r.replaceLayer(i, size)
+	r.report(i, size, []string{kind})
+}
+
+// hadData reports whether a layer was part of a stack, so that its file must have had data.
+func (r *Run) hadData(id ashlar.LayerID, l *layer) bool {
+	return r.storedLayer(id).Parent != 0 || len(r.children(id)) > 0 || l.gen() == wire.GenerationMerged
+}
+
+// expectsChunks reports whether a file without chunks was probably deleted.
+func (r *Run) expectsChunks(i *namespace.Inode) bool {
+	layout := &i.Object.Layout
+	sparse := len(layout.Segments) == 0 || layout.Limit > 0 && i.Attr.Size > uint64(layout.Limit)*uint64(layout.ChunkSize)
+	return r.Behind && i.Attr.Size > 0 && !sparse && !slices.ContainsFunc(layout.AllGroups(), r.unavailable)
+}
