@@ -285,3 +285,24 @@ func TestAnUnreadablePageOfRecordsIsRewritten(t *testing.T) {
 		}
 	}
 }
+
+// I-17
+func TestNoReplicaWaitsForADiskThatHasReturnedWithoutTheBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 3, 0, 1, 2)
+		for _, n := range c.nodes {
+			n.spoil(3)
+		}
+		c.leave(2)
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: 3*4096 + 1}}})
+		waits := func(i int) bool {
+			return len(c.nodes[i].cs.disks[0].store.Unresolved().Awaited(chunkstore.Key{Group: 1, Layer: 5})) > 0
+		}
+		if !waits(0) || !waits(1) {
+			t.Fatal("the replicas do not wait for the absent disk")
+		}
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:2] })
+		c.nodes[2].start()
+		c.eventually("the wait ends", func() bool { return !waits(0) && !waits(1) })
+	})
+}

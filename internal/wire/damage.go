@@ -172,10 +172,20 @@ func (*FindRemovedDisks) Kind() Kind { return kindFindRemovedDisks }
 func (m *FindRemovedDisks) Fields(c *Codec) { U32s(c, &m.Disks, lossDisksMax) }
 
 // RemovedDisks lists disks that an administrator has removed or given up.
-type RemovedDisks struct{ Disks []ashlar.DiskID }
+type RemovedDisks struct {
+	Disks []ashlar.DiskID
+	// Online has the disk and address of each other disk whose node is up.
+	Online []ashlar.Member
+}
 
 // Kind implements Message.
 func (*RemovedDisks) Kind() Kind { return kindRemovedDisks }
 
 // Fields implements Message.
-func (m *RemovedDisks) Fields(c *Codec) { U32s(c, &m.Disks, lossDisksMax) }
+func (m *RemovedDisks) Fields(c *Codec) {
+	U32s(c, &m.Disks, lossDisksMax)
+	List(c, &m.Online, lossDisksMax, func(c *Codec, d *ashlar.Member) {
+		U32(c, &d.Disk)
+		Text(c, &d.Addr, textMax)
+	})
+}

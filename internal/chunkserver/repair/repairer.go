@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -239,11 +240,30 @@ func (r *Repairer) Chunk(ctx context.Context, k chunkstore.Key) error {
 
 // Retry looks for the unresolved blocks of a chunk again. It reads the other blocks only if it succeeds.
 func (r *Repairer) Retry(ctx context.Context, k chunkstore.Key) error {
+	if err := r.findAwaited(ctx, k); err != nil {
+		return err
+	}
 	states, _, _ := r.Store.Sums(k) // Chunk meets any error again
 	if err := r.everyBlock(ctx, k, where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost })); err != nil {
 		return err
 	}
 	return r.Chunk(ctx, k)
+}
+
+// findAwaited adds to the peers those awaited disks that have left the group and are online. A chunk
+// would otherwise wait for ever for a disk that has offered its replica to another one.
+func (r *Repairer) findAwaited(ctx context.Context, k chunkstore.Key) error {
+	former := slices.DeleteFunc(r.Store.Unresolved().Awaited(k), func(d ashlar.DiskID) bool {
+		return slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.Disk == d })
+	})
+	var found wire.RemovedDisks
+	if len(former) == 0 || r.Cluster.AskLeader(ctx, &wire.FindRemovedDisks{Disks: former}, &found) != nil {
+		return nil // the next retry asks again
+	}
+	for _, m := range found.Online {
+		r.Peers = append(r.Peers, Peer{Member: m, Replaced: true})
+	}
+	return r.Store.Unresolved().Asked(k, found.Disks)
 }
 
 // everyBlock is Blocks for ranges that include all unresolved blocks of the chunk.

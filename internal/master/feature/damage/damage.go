@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -86,8 +87,14 @@ func (f *tracker) findRemovedDisks(ctx context.Context, r *rpc.Request) (wire.Me
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		reply := &wire.RemovedDisks{}
 		for _, id := range r.Msg.(*wire.FindRemovedDisks).Disks {
-			if _, ok := tx.Get(key.Disk(id)); !ok {
+			var d placement.Disk
+			var n placement.Node
+			if ok, err := key.Load(tx, key.Disk(id), &d); err != nil {
+				return nil, err
+			} else if !ok {
 				reply.Disks = append(reply.Disks, id)
+			} else if _, err := key.Load(tx, key.Node(d.Node), &n); err == nil && n.Up {
+				reply.Online = append(reply.Online, ashlar.Member{Disk: id, Addr: n.Addr})
 			}
 		}
 		return reply, nil
