@@ -226,7 +226,7 @@ func wholeFile(t *testing.T, fsys vfs.FS, name string) []byte {
 	return b
 }
 
-// A member that comes back without a file gets it with its catch-up, and needs no scrub.
+// A member that comes back without a file gets it with its resync, and needs no scrub.
 func TestACatchupRestoresAVanishedFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)

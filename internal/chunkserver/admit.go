@@ -101,7 +101,7 @@ func (s *Server) handlers() {
 	node((*wire.SyncReplicas)(nil).Kind(), s.handleSyncReplicas)
 }
 
-// again turns what was broken off here, because an epoch, a life or the
+// again turns what was broken off here, because an epoch, an incarnation or the
 // process ended, into an error that makes the caller try again.
 func again(err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, ashlar.Canceled) {
@@ -141,7 +141,7 @@ func (s *Server) handleAttach(_ context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // check tells whether requests of a session may come over a connection (I-7).
-func (l *life) check(a *attached, id ashlar.SessionID) error {
+func (l *incarnation) check(a *attached, id ashlar.SessionID) error {
 	switch {
 	case a == nil || a.session != id:
 		return ashlar.E("request", ashlar.Auth, "", errors.New("the client has not presented a session ticket, the masters' proof that the session belongs to it"))
@@ -156,11 +156,11 @@ func (l *life) check(a *attached, id ashlar.SessionID) error {
 }
 
 // admit lets a client's request in: the lease holds (I-6), the session is
-// known and not fenced (I-7), the epoch is ours (I-4) and this seat is the
+// known and not fenced (I-7), the epoch is ours (I-4) and this replica is the
 // primary and serves. A group that is about to serve, or whose newer epoch
 // the client heard of before we did, is waited for briefly. The generation
 // (I-10) is checked when the range is granted.
-func (l *life) admit(ctx context.Context, r *rpc.Request, a *wire.Address) (*seat, error) {
+func (l *incarnation) admit(ctx context.Context, r *rpc.Request, a *wire.Address) (*replica, error) {
 	if !l.lease.valid() {
 		return nil, ashlar.NoLease
 	}
@@ -182,8 +182,8 @@ func (l *life) admit(ctx context.Context, r *rpc.Request, a *wire.Address) (*sea
 	return l.await(ctx, a.Group, a.Epoch)
 }
 
-// primary returns the seat here that is the primary of a group, or else any.
-func (l *life) primary(g ashlar.PGID) *seat {
+// primary returns the replica here that is the primary of a group, or else any.
+func (l *incarnation) primary(g ashlar.PGID) *replica {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	list := l.byGroup[g]
@@ -205,17 +205,17 @@ func (l *life) primary(g ashlar.PGID) *seat {
 }
 
 // ready tells whether requests of an epoch can be taken now.
-func (t *seat) ready(e ashlar.Epoch) error {
+func (t *replica) ready(e ashlar.Epoch) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.readyLocked(e)
 }
 
-func (t *seat) readyLocked(e ashlar.Epoch) error {
+func (t *replica) readyLocked(e ashlar.Epoch) error {
 	if err := t.sm.Ready(e); err != nil {
 		return err
 	}
-	if !t.vetted {
+	if !t.recovered {
 		return ashlar.NotReady
 	}
 	return nil
@@ -224,16 +224,16 @@ func (t *seat) readyLocked(e ashlar.Epoch) error {
 // firstEpoch is that of a new group: a client may hear of it before its members do.
 const firstEpoch = 1
 
-// left tells whether a group without a seat here has one elsewhere: nobody is made primary
+// left tells whether a group without a replica here has one elsewhere: nobody is made primary
 // of an older one who had none before.
-func (l *life) left(g ashlar.PGID, e ashlar.Epoch) bool {
+func (l *incarnation) left(g ashlar.PGID, e ashlar.Epoch) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return e > firstEpoch || l.gone[g]
 }
 
 // await waits until a group is served here in an epoch.
-func (l *life) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*seat, error) {
+func (l *incarnation) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*replica, error) {
 	for {
 		l.mu.RLock()
 		news := l.news
@@ -262,7 +262,7 @@ func (l *life) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*seat,
 		select {
 		case <-news:
 		case <-own:
-		case <-l.ctx.Done(): // the next life begins when this one has nobody waiting
+		case <-l.ctx.Done(): // the next incarnation begins when this one has nobody waiting
 			return nil, ashlar.E("request", ashlar.NotReady, fmt.Sprintf("pg %d", g), context.Cause(l.ctx))
 		case <-ctx.Done():
 			return nil, ashlar.E("request", ashlar.NotReady, fmt.Sprintf("pg %d", g), nil)
@@ -270,8 +270,8 @@ func (l *life) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*seat,
 	}
 }
 
-// member returns the seat that a replica's message is addressed to.
-func (l *life) member(d ashlar.DiskID, g ashlar.PGID) (*seat, error) {
+// member returns the replica that a replica's message is addressed to.
+func (l *incarnation) member(d ashlar.DiskID, g ashlar.PGID) (*replica, error) {
 	if t := l.find(d, g); t != nil {
 		return t, nil
 	}
@@ -280,7 +280,7 @@ func (l *life) member(d ashlar.DiskID, g ashlar.PGID) (*seat, error) {
 
 // enter counts a change of the disk that a primary ordered (I-4); the caller
 // calls exit.
-func (t *seat) enter(e ashlar.Epoch) error {
+func (t *replica) enter(e ashlar.Epoch) error {
 	var err error
 	t.step(nil, func(g *replication.Group) { err = g.Enter(e) })
 	return err
@@ -288,7 +288,7 @@ func (t *seat) enter(e ashlar.Epoch) error {
 
 // of checks that a primary's request carries this member's epoch (I-4), for
 // requests that change nothing here.
-func (t *seat) of(e ashlar.Epoch) error {
+func (t *replica) of(e ashlar.Epoch) error {
 	err := t.enter(e)
 	if err == nil {
 		t.exit()
@@ -296,4 +296,4 @@ func (t *seat) of(e ashlar.Epoch) error {
 	return err
 }
 
-func (t *seat) exit() { t.step(nil, func(g *replication.Group) { g.Leave() }) }
+func (t *replica) exit() { t.step(nil, func(g *replication.Group) { g.Leave() }) }

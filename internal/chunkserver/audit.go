@@ -23,7 +23,7 @@ const (
 	auditRest = 9
 )
 
-// errFilesMissing ends a life.
+// errFilesMissing ends an incarnation.
 var errFilesMissing = errors.New("the chunkserver is registering again to restore deleted chunk files")
 
 // audit does one step of the search, and returns the number of missing files that it has found.
@@ -35,8 +35,8 @@ func (d *disk) audit(store *chunkstore.Disk) (int, error) {
 	return n, err
 }
 
-// auditLoop searches a disk for deleted chunk files, and ends the life when it finds any.
-func (l *life) auditLoop(d *disk) {
+// auditLoop searches a disk for deleted chunk files, and ends the incarnation when it finds any.
+func (l *incarnation) auditLoop(d *disk) {
 	pause := l.s.cfg.audit
 	if n := d.vanished.Swap(0); n > 0 {
 		l.logEvent(wire.Event{

@@ -15,7 +15,7 @@ func auditedPair(t *testing.T, data []byte) *testbed {
 		n.audit = 20 * time.Millisecond
 		n.start()
 	}
-	c.eventually("both have registered", func() bool { return c.nodes[0].cs.life.Load() != nil && c.nodes[1].cs.life.Load() != nil })
+	c.eventually("both have registered", func() bool { return c.nodes[0].cs.incarnation.Load() != nil && c.nodes[1].cs.incarnation.Load() != nil })
 	c.makeGroup(1, 0, 1)
 	for i := range uint32(3) {
 		c.mustWrite(1, 5, i, 0, data)
@@ -32,12 +32,12 @@ func TestDeletedChunkFilesAreRestoredWithoutAScrub(t *testing.T) {
 				want := pattern(64<<10, 1)
 				c := auditedPair(t, want)
 				n := c.nodes[i]
-				before := n.cs.life.Load()
+				before := n.cs.incarnation.Load()
 				if err := n.fs.RemoveAll(deleted); err != nil {
 					t.Fatal(err)
 				}
 				c.eventually("the files are back", func() bool {
-					l, info := n.cs.life.Load(), n.cs.disks[0].info()
+					l, info := n.cs.incarnation.Load(), n.cs.disks[0].info()
 					return l != nil && l != before && c.inSync(1) == 2 && info.Damaged == info.Repaired && len(chunkFiles(t, n.fs, "disk/chunks")) == 3
 				})
 				c.nodes[1-i].kill()

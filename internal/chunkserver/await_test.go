@@ -24,7 +24,7 @@ func TestWhoAsksWhereAGroupWasIsSentOn(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-			old, was := c.groupNow(1), c.nodes[0].cs.life.Load()
+			old, was := c.groupNow(1), c.nodes[0].cs.incarnation.Load()
 			leave(c)
 			c.eventually("left", func() bool { return was.primary(1) == nil })
 			read := &wire.Read{Address: c.address(&old, 5, 0), Len: 4096}
@@ -43,7 +43,7 @@ func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-		l, next := c.nodes[0].cs.life.Load(), c.groupNow(1).Epoch+1
+		l, next := c.nodes[0].cs.incarnation.Load(), c.groupNow(1).Epoch+1
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		answer := make(chan error, 1)
@@ -69,7 +69,7 @@ func TestASlowMergeHoldsUpNoNewLife(t *testing.T) {
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 		c.freeze(5, 6)
 		c.mustWrite(1, 6, 0, 4096, pattern(4096, 2))
-		l := c.nodes[0].cs.life.Load()
+		l := c.nodes[0].cs.incarnation.Load()
 		c.leader.mu.Lock()
 		c.leader.rules = []wire.PoolRule{{RepairBytes: 1}}
 		c.leader.bump()

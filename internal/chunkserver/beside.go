@@ -77,7 +77,7 @@ func (l *lent) end() {
 }
 
 // host returns what clients look at, nil if the machine has no way.
-func (s *Server) host(l *life) *localread.Host {
+func (s *Server) host(l *incarnation) *localread.Host {
 	b := &s.beside
 	b.once.Do(func() {
 		h, err := localread.NewHost()
@@ -143,7 +143,7 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 }
 
 // besideSlot returns the group's slot, nil if it can have none.
-func (t *seat) besideSlot(h *localread.Host) *localread.Slot {
+func (t *replica) besideSlot(h *localread.Host) *localread.Slot {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.beside == nil {
@@ -155,7 +155,7 @@ func (t *seat) besideSlot(h *localread.Host) *localread.Slot {
 
 // tellBeside tells whoever reads the group's files whether they may. t.mu must be held, and
 // nothing of what has changed been done.
-func (t *seat) tellBeside() {
+func (t *replica) tellBeside() {
 	if t.beside == nil {
 		return
 	}
@@ -176,7 +176,7 @@ const (
 )
 
 // lowerReads lists the stacked layers with direct reads. Their clients may have the file of a lower
-// layer, so the next write revokes the group's files. seat.mu guards it.
+// layer, so the next write revokes the group's files. replica.mu guards it.
 type lowerReads struct {
 	pausedUntil map[ashlar.LayerID]clock.Time // 0 while clients may have files
 	revocations uint64

@@ -199,15 +199,15 @@ func TestWhatWasGivenDuringAChangeIsGivenAnew(t *testing.T) {
 	c := onFiles(t, 1, func(*node) {})
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	seat, e := c.nodes[0].cs.life.Load().primary(1), c.groupNow(1).Epoch
-	if err := seat.enter(e); err != nil {
+	replica, e := c.nodes[0].cs.incarnation.Load().primary(1), c.groupNow(1).Epoch
+	if err := replica.enter(e); err != nil {
 		t.Fatal(err)
 	}
 	x, err := c.visit(t, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	seat.exit()
+	replica.exit()
 	if x.read() != nil {
 		t.Error("read by what was given before the change ended")
 	}
@@ -215,7 +215,7 @@ func TestWhatWasGivenDuringAChangeIsGivenAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.wants(t, pattern(4096, 1))
-	seat.step(nil, func(g *replication.Group) { err = g.Yield(e) })
+	replica.step(nil, func(g *replication.Group) { err = g.Yield(e) })
 	if err != nil || x.read() != nil {
 		t.Errorf("read beside a primary that has yielded (%v)", err)
 	}

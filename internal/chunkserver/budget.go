@@ -89,10 +89,10 @@ func schedule(now, next clock.Time, n int, rate uint64) (time.Duration, clock.Ti
 // streams would make a hard disk seek, and a single one could be blocked by an unreachable member.
 const catchupsPerDisk = 2
 
-// mayStart reports whether a waiting catch-up may begin. Catch-ups of groups with more replicas never
+// mayStart reports whether a waiting resync may begin. Catch-ups of groups with more replicas never
 // delay it, because a move can take hours. It waits while several groups with fewer replicas use the
 // node's bandwidth. q.mu must be held.
-func (q *catchups) mayStart(c *catchup) bool {
+func (q *resyncQueue) mayStart(c *resync) bool {
 	onDisk, moreUrgent := 0, 0
 	for r := range q.running {
 		if r.copies <= c.copies && r.t.d == c.t.d {
@@ -102,7 +102,7 @@ func (q *catchups) mayStart(c *catchup) bool {
 			moreUrgent++
 		}
 	}
-	return onDisk < max(catchupsPerDisk, catchupParallel/max(1, len(q.l.disks))) && moreUrgent < catchupParallel
+	return onDisk < max(catchupsPerDisk, resyncParallel/max(1, len(q.l.disks))) && moreUrgent < resyncParallel
 }
 
 // letClients waits until the disk serves no client, or for clientsFirst.
@@ -124,7 +124,7 @@ func (d *disk) serveClient() (done func()) {
 }
 
 // serveClient is disk.serveClient for the disk that serves a group, if the node has the group.
-func (l *life) serveClient(g ashlar.PGID) (done func()) {
+func (l *incarnation) serveClient(g ashlar.PGID) (done func()) {
 	if t := l.primary(g); t != nil {
 		return t.d.serveClient()
 	}

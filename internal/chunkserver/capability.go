@@ -10,7 +10,7 @@ import (
 const capabilityEvery = 10 * time.Second
 
 // enableDigests lets the disks store content digests once the cluster can no longer be downgraded.
-func (l *life) enableDigests() {
+func (l *incarnation) enableDigests() {
 	for ; l.ctx.Err() == nil; l.s.sleep(l.ctx, capabilityEvery) {
 		var active wire.ActiveCapability
 		if err := l.s.cfg.Leader.Call(l.ctx, &wire.GetCapability{}, &active); err == nil && active.Capability >= wire.CapabilityContentDigests {

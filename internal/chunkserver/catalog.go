@@ -22,7 +22,7 @@ type catalogReport struct {
 
 // reportCatalogs tells the leader the progress of the rebuilds of catalogs, if it does not have it yet.
 // A leader of an older release is asked once.
-func (l *life) reportCatalogs(ctx context.Context, term uint64) {
+func (l *incarnation) reportCatalogs(ctx context.Context, term uint64) {
 	m := &wire.ReportCatalogs{Session: l.session}
 	for _, d := range l.present {
 		left := d.store.CatalogRebuild()

@@ -354,7 +354,7 @@ type node struct {
 
 	local *rpc.Local // who calls it without a socket, nil for nobody
 
-	budget   uint64        // for catch-ups, 0 for the default
+	budget   uint64        // for resyncs, 0 for the default
 	patience time.Duration // with damaged blocks, 0 for the default
 	aging    time.Duration // of its disks, 0 for the default
 	audit    time.Duration // between searches for deleted files, 0 for none during the test
@@ -404,7 +404,7 @@ func newTestbedIn(tb testing.TB, env environment, n int, tune func(*node)) *test
 		tune(nd)
 		nd.start()
 		// One at a time, so that nodes and disks are numbered in order.
-		c.eventually("registered", func() bool { return nd.cs.life.Load() != nil })
+		c.eventually("registered", func() bool { return nd.cs.incarnation.Load() != nil })
 	}
 	c.client = c.newClient(c.sid)
 	return c
@@ -507,20 +507,20 @@ func (c *testbed) eventually(what string, ok func() bool) {
 	}
 }
 
-// explain logs where every seat is.
+// explain logs where every replica is.
 func (c *testbed) explain() {
 	for _, n := range c.nodes {
 		if n.cs == nil {
 			continue
 		}
-		l := n.cs.life.Load()
+		l := n.cs.incarnation.Load()
 		if l == nil {
 			c.tb.Logf("%s: no life", n.name)
 			continue
 		}
 		for _, t := range l.all() {
 			t.mu.Lock()
-			c.tb.Logf("%s: group %d: %v vetted=%v %+v", n.name, t.group, t.sm, t.vetted, *t.sm.Config())
+			c.tb.Logf("%s: group %d: %v vetted=%v %+v", n.name, t.group, t.sm, t.recovered, *t.sm.Config())
 			t.mu.Unlock()
 		}
 	}

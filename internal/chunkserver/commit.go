@@ -21,7 +21,7 @@ type commitPoint struct {
 	num   uint64
 }
 
-// commitNotices is a primary's state of commit notices. seat.mu guards it.
+// commitNotices is a primary's state of commit notices. replica.mu guards it.
 type commitNotices struct {
 	seen    commitPoint // at the last tick
 	told    commitPoint // to all members
@@ -29,13 +29,13 @@ type commitNotices struct {
 }
 
 // owed returns the commit point and whether members lack it. t.mu must be held.
-func (t *seat) owed() (commitPoint, bool) {
+func (t *replica) owed() (commitPoint, bool) {
 	now := commitPoint{t.sm.Epoch(), t.sm.Committed()}
 	return now, t.sm.Phase() == replication.Serving && now.num > 0 && now != t.notices.told
 }
 
 // commitIdle sends a commit notice if nothing was written since the last call.
-func (t *seat) commitIdle() {
+func (t *replica) commitIdle() {
 	t.mu.Lock()
 	at, due := t.owed()
 	due = due && t.sm.Idle() && at == t.notices.seen && !t.notices.sending
@@ -50,7 +50,7 @@ func (t *seat) commitIdle() {
 	}
 }
 
-func (t *seat) sendCommit(at commitPoint, members []ashlar.DiskID) {
+func (t *replica) sendCommit(at commitPoint, members []ashlar.DiskID) {
 	var failed atomic.Bool
 	var wg sync.WaitGroup
 	for _, d := range members {
@@ -75,7 +75,7 @@ func (t *seat) sendCommit(at commitPoint, members []ashlar.DiskID) {
 }
 
 // awaitsCommit tells whether a commit notice is still to be sent or received.
-func (t *seat) awaitsCommit() bool {
+func (t *replica) awaitsCommit() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, owed := t.owed()
@@ -85,13 +85,13 @@ func (t *seat) awaitsCommit() bool {
 // awaitCommits lets the last commit notices pass before a clean stop, so that the replicas
 // of an idle group stay up to date. It gives up on a busy group.
 func (s *Server) awaitCommits(ctx context.Context) {
-	l := s.life.Load()
+	l := s.incarnation.Load()
 	if l == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 4*commitIdle)
 	defer cancel()
-	for ctx.Err() == nil && slices.ContainsFunc(l.all(), (*seat).awaitsCommit) {
+	for ctx.Err() == nil && slices.ContainsFunc(l.all(), (*replica).awaitsCommit) {
 		s.sleep(ctx, retryMin)
 	}
 }

@@ -17,7 +17,7 @@ const chunkPageTime = 5 * time.Second
 
 func (s *Server) handleGetNodeContents(context.Context, *rpc.Request) (wire.Message, error) {
 	out := &wire.NodeContents{Name: s.cfg.Name, UUID: s.id.uuid, Addr: s.cfg.Addr, Rack: s.cfg.Rack, Term: s.term.Load()}
-	if l := s.life.Load(); l != nil {
+	if l := s.incarnation.Load(); l != nil {
 		out.Serving = l.lease.valid()
 	}
 	if s.cfg.Ring != nil {

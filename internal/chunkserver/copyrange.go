@@ -69,7 +69,7 @@ func sourceFailed(err error) error {
 
 // source reads what is to be copied, whole blocks, and returns the part that
 // was asked for; nil if it is zeros.
-func (l *life) source(ctx context.Context, r *rpc.Request, m *wire.CopyRange, buf []byte) ([]byte, error) {
+func (l *incarnation) source(ctx context.Context, r *rpc.Request, m *wire.CopyRange, buf []byte) ([]byte, error) {
 	const b = ashlar.BlockSize
 	start := m.SourceOff / b * b
 	end := (m.SourceOff + m.Len + b - 1) / b * b
@@ -95,7 +95,7 @@ func (l *life) source(ctx context.Context, r *rpc.Request, m *wire.CopyRange, bu
 	return out[:m.Len:m.Len], nil
 }
 
-func (l *life) readSource(ctx context.Context, r *rpc.Request, q *wire.Read, addr string, buf []byte) (zero bool, err error) {
+func (l *incarnation) readSource(ctx context.Context, r *rpc.Request, q *wire.Read, addr string, buf []byte) (zero bool, err error) {
 	if t := l.primary(q.Group); t != nil && t.ready(q.Epoch) == nil {
 		if t, err = l.admit(ctx, r, &q.Address); err != nil {
 			return false, err
@@ -122,7 +122,7 @@ func (l *life) readSource(ctx context.Context, r *rpc.Request, q *wire.Read, add
 // knows tells whether the masters have named a node at an address: of a member
 // of some group that has another here. What a client names is not dialled
 // otherwise.
-func (l *life) knows(addr string) bool {
+func (l *incarnation) knows(addr string) bool {
 	for _, t := range l.all() {
 		t.mu.Lock()
 		cfg := t.sm.Config()

@@ -29,8 +29,8 @@ type order struct {
 }
 
 // follow has the member or the primary that an order is for carry it out, as long as the
-// life goes on.
-func (s *Server) follow(ctx context.Context, o order, member func(*seat) error, primary func(context.Context, *seat) (wire.Message, error)) (wire.Message, error) {
+// incarnation goes on.
+func (s *Server) follow(ctx context.Context, o order, member func(*replica) error, primary func(context.Context, *replica) (wire.Message, error)) (wire.Message, error) {
 	l, err := s.current()
 	if err != nil {
 		return nil, err
@@ -58,14 +58,14 @@ func (s *Server) follow(ctx context.Context, o order, member func(*seat) error, 
 // a lower generation and refused.
 func (s *Server) handleCut(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Cut)
-	cut := func(t *seat) error { return t.cut(m) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, cut, func(ctx context.Context, t *seat) (wire.Message, error) {
+	cut := func(t *replica) error { return t.cut(m) }
+	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, cut, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return nil, t.cutAll(ctx, m)
 	})
 }
 
 // cutAll has every member cut an object.
-func (t *seat) cutAll(ctx context.Context, m *wire.Cut) error {
+func (t *replica) cutAll(ctx context.Context, m *wire.Cut) error {
 	done := func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -91,7 +91,7 @@ func (t *seat) cutAll(ctx context.Context, m *wire.Cut) error {
 // epoch may have taken writes of the older generation since. The regions get
 // the next epoch: a member that was in-sync in this one and misses the cut has
 // to be sent them.
-func (t *seat) cut(m *wire.Cut) error {
+func (t *replica) cut(m *wire.Cut) error {
 	if t.d.store.Generation(m.Group, m.Layer) > m.Gen {
 		return nil // overtaken
 	}
@@ -121,7 +121,7 @@ func (t *seat) cut(m *wire.Cut) error {
 }
 
 // repairEdge repairs the block in which a truncation ends. An unresolved block is truncated by its repair.
-func repairEdge(t *seat, m *wire.Cut, c wire.ChunkCut) error {
+func repairEdge(t *replica, m *wire.Cut, c wire.ChunkCut) error {
 	if c.Len%ashlar.BlockSize == 0 {
 		return nil
 	}
@@ -144,7 +144,7 @@ type partialRemoval struct {
 }
 
 // generation returns the lowest generation that a request for a chunk may have (I-10).
-func (t *seat) generation(l ashlar.LayerID, chunk uint32) ashlar.Generation {
+func (t *replica) generation(l ashlar.LayerID, chunk uint32) ashlar.Generation {
 	gen := t.d.store.Generation(t.group, l)
 	if v, ok := t.unfinished.Load(l); ok && chunk >= v.(partialRemoval).from {
 		return max(gen, v.(partialRemoval).gen)
@@ -156,7 +156,7 @@ func (t *seat) generation(l ashlar.LayerID, chunk uint32) ashlar.Generation {
 // to be made on all members. A request for it that comes again, from a leader
 // that was cut off say, must not cut what was written since (I-10). t.mu must
 // be held.
-func (t *seat) cutDone(layer ashlar.LayerID, gen ashlar.Generation) bool {
+func (t *replica) cutDone(layer ashlar.LayerID, gen ashlar.Generation) bool {
 	return t.cutsEpoch == t.sm.Epoch() && t.cuts[layer] >= gen
 }
 
@@ -164,7 +164,7 @@ func (t *seat) cutDone(layer ashlar.LayerID, gen ashlar.Generation) bool {
 // client was told of the generation. Forgetting it would let a late request cut newer
 // data, so the entry stays until the layer is deleted. There is at most one for each
 // generation that the disk records. t.mu must be held.
-func (t *seat) noteCut(layer ashlar.LayerID, gen ashlar.Generation) {
+func (t *replica) noteCut(layer ashlar.LayerID, gen ashlar.Generation) {
 	if gen <= 1 || t.cutDone(layer, gen) || t.d.store.Generation(t.group, layer) <= 1 {
 		return
 	}
@@ -209,9 +209,9 @@ func deposed(term uint64) error {
 	return ashlar.E("request", ashlar.Stale, fmt.Sprintf("term %d", term), errors.New("the request comes from a master that is no longer the leader"))
 }
 
-// ordered returns the seat that is the primary of a group in an epoch, for a
+// ordered returns the replica that is the primary of a group in an epoch, for a
 // request of the masters of a term. They may be ahead of the watch.
-func (l *life) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term uint64) (*seat, error) {
+func (l *incarnation) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term uint64) (*replica, error) {
 	if !l.s.heardTerm(term) {
 		return nil, deposed(term)
 	}
@@ -228,7 +228,7 @@ func (l *life) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term 
 // member fails it is reported, and the masters ask again in the next epoch:
 // all these changes may be repeated. It does nothing if done, asked once
 // everything is drained, says so.
-func (t *seat) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
+func (t *replica) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
 	if err := t.announce(ctx, e); err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (t *seat) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.S
 }
 
 // onMembers is the part of onAll that runs while the spans are held.
-func (t *seat) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.DiskID) wire.Message) error {
+func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.DiskID) wire.Message) error {
 	t.mu.Lock()
 	members := t.sm.Members()
 	t.mu.Unlock()
@@ -256,7 +256,7 @@ func (t *seat) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.
 				t.failed(d, e, err)
 			}
 			if err != nil && !t.attached(d, e) {
-				err = nil // a syncing member that begins anew gets it by its catch-up
+				err = nil // a syncing member that begins anew gets it by its resync
 			}
 			errs[i] = err
 		})
@@ -273,7 +273,7 @@ func (t *seat) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.
 	return t.still(e)
 }
 
-// handleYield consents to a change that takes the primary's seat away: it
+// handleYield consents to a change that takes the primary's replica away: it
 // stops admitting, finishes what it admitted, and answers.
 func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Yield)
@@ -316,7 +316,7 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 }
 
 // noteOrder is called before a truncation or a step of a merge in epoch e.
-func (t *seat) noteOrder(e ashlar.Epoch) {
+func (t *replica) noteOrder(e ashlar.Epoch) {
 	if len(t.others(e, ashlar.Offline)) > 0 {
 		t.orderMissed.Store(true)
 	}

@@ -17,7 +17,7 @@ import (
 // make a chunk that is never deleted, and a late step of a merge would move data into a layer
 // that is gone. Such a request carries the epoch (I-4), so the next epoch starts with no entries.
 
-// deletedLayer is an entry of seat.deletedOrder.
+// deletedLayer is an entry of replica.deletedOrder.
 type deletedLayer struct {
 	layer ashlar.LayerID
 	at    clock.Time
@@ -27,8 +27,8 @@ type deletedLayer struct {
 // that the group's other clients do not wait.
 func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.DeleteLayers)
-	remove := func(t *seat) error { return t.deleteLayers(m.Layers) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *seat) (wire.Message, error) {
+	remove := func(t *replica) error { return t.deleteLayers(m.Layers) }
+	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *replica) (wire.Message, error) {
 		if err := t.roomForDeleted(m.Layers); err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 }
 
 // deleteLayers makes a step of a deletion on this disk.
-func (t *seat) deleteLayers(layers []ashlar.LayerID) error {
+func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 	err := t.d.store.DeleteLayers(t.group, layers, removalTime)
 	for _, l := range layers {
 		t.merger.taken.Delete(l)
@@ -65,7 +65,7 @@ func (t *seat) deleteLayers(layers []ashlar.LayerID) error {
 }
 
 // noteDeleted remembers layers as deleted.
-func (t *seat) noteDeleted(layers []ashlar.LayerID) {
+func (t *replica) noteDeleted(layers []ashlar.LayerID) {
 	now := t.l.s.clk.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -83,7 +83,7 @@ func (t *seat) noteDeleted(layers []ashlar.LayerID) {
 
 // roomForDeleted forgets the oldest entries of a full table if no request can name them any
 // more. It refuses while the table stays full. The masters repeat a refused deletion.
-func (t *seat) roomForDeleted(layers []ashlar.LayerID) error {
+func (t *replica) roomForDeleted(layers []ashlar.LayerID) error {
 	limits, now := &t.l.s.cfg.Limits, t.l.s.clk.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -103,7 +103,7 @@ func (t *seat) roomForDeleted(layers []ashlar.LayerID) error {
 }
 
 // isDeleted tells whether a layer is known to be deleted. t.mu must be held.
-func (t *seat) isDeleted(l ashlar.LayerID) bool {
+func (t *replica) isDeleted(l ashlar.LayerID) bool {
 	_, ok := t.deleted[l]
 	return ok && t.deletedEpoch == t.sm.Epoch()
 }

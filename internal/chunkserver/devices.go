@@ -19,8 +19,8 @@ type Location struct {
 const devicesRetry = 20
 
 // reportDevices tells the masters which disks share a file system or a drive. A dying drive can block
-// it, so the life does not wait for it.
-func (l *life) reportDevices() {
+// it, so the incarnation does not wait for it.
+func (l *incarnation) reportDevices() {
 	locations := map[ashlar.DiskID]Location{}
 	for _, d := range l.present {
 		if d.failed() == nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // disk is one disk of the chunkserver, open or detached. One that did not open
-// is none of a life's; it is tried again, and opened between two lives. One that
+// is none of an incarnation's; it is tried again, and opened between two incarnations. One that
 // stalled is replaced by another when it answers.
 type disk struct {
 	s      *Server
@@ -26,7 +26,7 @@ type disk struct {
 	store  *chunkstore.Disk // nil if it did not open
 	watch  *watch           // of store
 	broken error            // why it did not; guarded by Server.openMu
-	opened *watch           // since, for the next life; likewise
+	opened *watch           // since, for the next incarnation; likewise
 
 	serving atomic.Int64  // client reads and writes in progress
 	pace    pace          // of the copies that are read from this disk
@@ -38,7 +38,7 @@ type disk struct {
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.
 	diverged atomic.Bool
-	// vanished counts the deleted chunk files that ended the previous life.
+	// vanished counts the deleted chunk files that ended the previous incarnation.
 	vanished atomic.Int64
 	// rebuilding says that the current rebuild of the catalog has its event.
 	rebuilding atomic.Bool
@@ -52,13 +52,13 @@ type disk struct {
 // telling them, since that waits for the disk.
 type figures struct {
 	chunkstore.Usage
-	chunks uint64
-	life   wire.Life
+	chunks       uint64
+	registration wire.Life
 }
 
 // look brings the figures up to date.
 func (d *disk) look(store *chunkstore.Disk) {
-	f := &figures{chunks: store.Chunks(), life: store.Life()}
+	f := &figures{chunks: store.Chunks(), registration: store.Life()}
 	f.Usage = store.Usage()
 	d.size.Store(f)
 	if m := d.s.cfg.Meter.Disk(d.path); m != nil {
@@ -86,10 +86,10 @@ func (d *disk) lookNow() {
 	}
 }
 
-// lookLoop does so for as long as the life lasts. It also raises the disk's registration
+// lookLoop does so for as long as the incarnation lasts. It also raises the disk's registration
 // number, which the masters learn with the figures. So they recognize a snapshot of the disk
-// that was taken during this life. Other replicas correct a newer one (digests.go).
-func (l *life) lookLoop(d *disk) {
+// that was taken during this incarnation. Other replicas correct a newer one (resync_digests.go).
+func (l *incarnation) lookLoop(d *disk) {
 	_ = d.store.LifeKnown() // likewise
 	tick := l.s.clk.NewTicker(l.every)
 	defer tick.Stop()
@@ -226,10 +226,10 @@ func (d *disk) close() error {
 	return w.close(w.store.Close)
 }
 
-// errReopened ends a life: the next has a disk more.
+// errReopened ends an incarnation: the next has a disk more.
 var errReopened = errors.New("the chunkserver is registering again to add a disk that has become available")
 
-// present returns the disks that are open, which are those of a life. One that
+// present returns the disks that are open, which are those of an incarnation. One that
 // opened since the last is among them. Only run calls it.
 func (s *Server) present() (out []*disk) {
 	s.openMu.Lock()
@@ -273,7 +273,7 @@ func (d *disk) reopen(now bool) {
 	}
 }
 
-// rejoin has the next life begin, with a disk that has opened.
+// rejoin has the next incarnation begin, with a disk that has opened.
 func (d *disk) rejoin(w *watch) {
 	s := d.s
 	s.log.Info("a previously unavailable disk was opened", "disk", d.path)
@@ -295,8 +295,8 @@ func (d *disk) rejoin(w *watch) {
 	}
 }
 
-// joinLoop ends the life when a disk has opened that is none of it.
-func (l *life) joinLoop() {
+// joinLoop ends the incarnation when a disk has opened that is none of it.
+func (l *incarnation) joinLoop() {
 	for {
 		l.s.openMu.Lock()
 		joins := slices.ContainsFunc(l.s.disks, func(d *disk) bool { return d.opened != nil })
@@ -324,7 +324,7 @@ func (d *disk) failed() error {
 	return d.store.Failed()
 }
 
-// onFail gives up the seats on a disk that was lost and tells the masters;
+// onFail gives up the replicas on a disk that was lost and tells the masters;
 // the process lives on. That they may have others lead its groups holds from here on:
 // whoever answers asks first whether the disk was lost (I-6).
 func (d *disk) onFail(cause error) {
@@ -334,15 +334,15 @@ func (d *disk) onFail(cause error) {
 	}
 	defer l.leave()
 	if slices.Contains(l.refused, d) {
-		return // it has no seats
+		return // it has no replicas
 	}
 	for _, t := range l.all() {
 		if t.d == d {
-			l.remove(seatKey{d.number(), t.group})
+			l.remove(replicaKey{d.number(), t.group})
 			t.close(ashlar.NotReady)
 		}
 	}
-	l.queue.kick() // those that its groups' catch-ups kept waiting
+	l.queue.kick() // those that its groups' resyncs kept waiting
 	for l.ctx.Err() == nil {
 		err := d.s.cfg.Leader.Call(l.ctx, &wire.ReportDisk{Session: l.session, Disk: d.number(), Reason: why(cause)}, nil)
 		if err == nil || l.lost(err) {
@@ -369,7 +369,7 @@ func (d *disk) info() wire.DiskInfo {
 	if d.store != nil {
 		i.UUID, i.Owner = d.store.UUID(), d.store.Owner()
 		f := d.size.Load()
-		i.Total, i.Free, i.Chunks, i.Life = f.Total, f.Free, f.chunks, f.life
+		i.Total, i.Free, i.Chunks, i.Life = f.Total, f.Free, f.chunks, f.registration
 		n := d.differed.Load()
 		i.Damaged, i.Repaired = d.store.Damaged()+n, d.store.Healed()+n
 		i.Inherited = d.store.Inherited()

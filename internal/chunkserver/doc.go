@@ -7,30 +7,39 @@
 // decided by package replication; this package carries it out. It knows
 // nothing of files, images or layouts.
 //
-// # Lives
+// # Incarnations
 //
-// The process goes through lives: one registration, one incarnation, one
+// An incarnation lasts for one registration and its
 // session. When the masters no longer know the session, everything of the
-// life is ended, on disk too, before the next one registers, because its
+// incarnation is ended, on disk too, before the next one registers, because its
 // groups may have new members by then.
 //
 //	register --> serve (renew, watch, catch up) --> session lost --> end --+
 //	    ^                                                                 |
 //	    +-----------------------------------------------------------------+
 //
-// # Seats
+// # Replicas
 //
-// A seat is one disk's membership in one group. Its mutex guards the state
+// A replica is one disk's membership in one group. Its mutex guards the state
 // machine; the actions that come out of a step are carried out after the
 // mutex was given up, in goroutines that report back by another step.
 //
+// # Background work
+//
+//	repair.Repairer, repairQueue  restore damaged blocks
+//	recovery                      verifies the marked extents after a power loss
+//	resync, resyncTarget          bring a replica up to date
+//	replaced                      deletes a replica that is no longer needed
+//	merger                        merges layers
+//	package scrub                 verifies all data
+//
 // # Lock order
 //
-//	life.mu
-//	    seat.mu            also guards the replication.Group
+//	incarnation.mu
+//	    replica.mu            also guards the replication.Group
 //	        slots.mu
 //	            chunkstore's
-//	catchups.mu, scrubber.mu, life.progressMu, Server.openMu, watch.mu   leaves
+//	resyncQueue.mu, scrubber.mu, incarnation.progressMu, Server.openMu, watch.mu   leaves
 //
 // None of these is held while a disk is waited for.
 //
@@ -38,14 +47,14 @@
 //
 // An operation that neither fails nor ends can not be taken back. A disk that has
 // left one unfinished for too long is cut off instead (stall.go): nothing new reaches
-// it, its seats are given up, the masters are told, and what waits for it is left
-// behind, by the end of a life, too. When all that was under way is over, the disk is
-// opened anew, as after kill -9, and joins the next life.
+// it, its replicas are given up, the masters are told, and what waits for it is left
+// behind, by the end of an incarnation, too. When all that was under way is over, the disk is
+// opened anew, as after kill -9, and joins the next incarnation.
 //
 // # What survives a crash
 //
-// The identity of the node and of its disks; of each seat the epoch it
+// The identity of the node and of its disks; of each replica the epoch it
 // recorded, generations, chunks, and the table of writes in flight
-// (chunkstore). A restart is a new life with a new incarnation: the masters
+// (chunkstore). A restart is a new incarnation: the masters
 // take its disks out of every in-sync set that has another member left.
 package chunkserver

@@ -46,7 +46,7 @@ func TestAFullMemberRefusesOnlyWhatTakesRoom(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
-		t0 := c.nodes[0].cs.life.Load().primary(1)
+		t0 := c.nodes[0].cs.incarnation.Load().primary(1)
 		t0.setFull() // as a member's refusal does
 		g := c.groupNow(1)
 		wantKind(t, c.once(1, c.makeWrite(&g, 5, 0, 64<<10, pattern(4096, 2), c.nextSeq()), nil), ashlar.NoSpace)

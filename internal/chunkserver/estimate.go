@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// estimates tells what catch-ups have to copy before they have done so. One
+// estimates tells what resyncs have to copy before they have done so. One
 // that has begun is measured: what changed since its member was in-sync. One
 // that waits is taken for its share of the group by what the measured ones
 // came to, and for all of the group while none has been measured.
@@ -25,9 +25,9 @@ type estimates struct {
 	mu     sync.Mutex
 	whole  uint64        // bytes in the groups that were measured
 	needed uint64        // of these, what had to be copied
-	ends   int           // how many catch-ups came to their end
+	ends   int           // how many resyncs came to their end
 	ending time.Duration // what that took after the last byte, all together
-	by     map[seatKey]*estimate
+	by     map[replicaKey]*estimate
 }
 
 // estimate is that of one member.
@@ -39,12 +39,12 @@ type estimate struct {
 	all   clock.Time // when everything was sent, 0 while it was not
 }
 
-// waits notes a catch-up in line, of a group of so many bytes.
-func (e *estimates) waits(k seatKey, group uint64) {
+// waits notes a resync in line, of a group of so many bytes.
+func (e *estimates) waits(k replicaKey, group uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.by == nil {
-		e.by = map[seatKey]*estimate{}
+		e.by = map[replicaKey]*estimate{}
 	}
 	if len(e.by) == 0 { // a new wave says nothing of the last one
 		e.whole, e.needed, e.ends, e.ending = 0, 0, 0, 0
@@ -54,8 +54,8 @@ func (e *estimates) waits(k seatKey, group uint64) {
 	}
 }
 
-// measured notes what a catch-up that begins has to copy.
-func (e *estimates) measured(k seatKey, need uint64) {
+// measured notes what a resync that begins has to copy.
+func (e *estimates) measured(k replicaKey, need uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	x := e.by[k]
@@ -69,7 +69,7 @@ func (e *estimates) measured(k seatKey, need uint64) {
 }
 
 // sentAll notes that a member has got everything.
-func (e *estimates) sentAll(k seatKey, now clock.Time) {
+func (e *estimates) sentAll(k replicaKey, now clock.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if x := e.by[k]; x != nil {
@@ -78,7 +78,7 @@ func (e *estimates) sentAll(k seatKey, now clock.Time) {
 }
 
 // synced notes that it is in-sync.
-func (e *estimates) synced(k seatKey, now clock.Time) {
+func (e *estimates) synced(k replicaKey, now clock.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if x := e.by[k]; x != nil && x.all != 0 {
@@ -105,7 +105,7 @@ func (e *estimates) end(now clock.Time) (last time.Duration) {
 }
 
 // copied notes data sent.
-func (e *estimates) copied(k seatKey, n uint64) {
+func (e *estimates) copied(k replicaKey, n uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if x := e.by[k]; x != nil {
@@ -114,8 +114,8 @@ func (e *estimates) copied(k seatKey, n uint64) {
 	}
 }
 
-// over forgets a catch-up.
-func (e *estimates) over(k seatKey) {
+// over forgets a resync.
+func (e *estimates) over(k replicaKey) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.by, k)
@@ -139,22 +139,22 @@ func (e *estimates) list() []wire.SyncProgress {
 	return out
 }
 
-// samplesMax is the number of chunks that are opened to estimate a catch-up.
+// samplesMax is the number of chunks that are opened to estimate a resync.
 const samplesMax = 32
 
 // estimate notes how much data the member lacks of total chunks, by a sample of keys.
-func (c *catchup) estimate(keys []wire.ChunkKey, total uint64, need *needs) {
+func (c *resync) estimate(keys []wire.ChunkKey, total uint64, need *needs) {
 	var sum uint64
 	n := min(len(keys), samplesMax)
 	for i := range n {
 		sum += c.lackingBytes(keys[(2*i+1)*len(keys)/(2*n)], need)
 	}
 	totals, _ := c.t.d.store.Totals(c.t.group)
-	c.t.l.estimates.measured(seatKey{c.member, c.t.group}, min(sum*total/uint64(max(n, 1)), totals.Bytes))
+	c.t.l.estimates.measured(replicaKey{c.member, c.t.group}, min(sum*total/uint64(max(n, 1)), totals.Bytes))
 }
 
 // lackingBytes returns how much data of a chunk is to be sent, 0 if the chunk cannot be read.
-func (c *catchup) lackingBytes(ck wire.ChunkKey, need *needs) (n uint64) {
+func (c *resync) lackingBytes(ck wire.ChunkKey, need *needs) (n uint64) {
 	k, lack := c.t.key(ck), need.of(ck)
 	if c.unchanged(k, &lack) {
 		return 0

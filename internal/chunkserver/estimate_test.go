@@ -19,7 +19,7 @@ func (e *estimates) left() (n uint64) {
 
 func TestWhatWaitsIsEstimatedByWhatWasMeasured(t *testing.T) {
 	var e estimates
-	key := func(g int) seatKey { return seatKey{1, ashlar.PGID(g)} }
+	key := func(g int) replicaKey { return replicaKey{1, ashlar.PGID(g)} }
 	for g := range 10 {
 		e.waits(key(g), 1000)
 	}
@@ -47,7 +47,7 @@ func TestWhatWaitsIsEstimatedByWhatWasMeasured(t *testing.T) {
 // After the last byte a member syncs what it got: that takes as long as it took others.
 func TestTheEndOfACatchUpIsForetoldByOthers(t *testing.T) {
 	var e estimates
-	key := func(g int) seatKey { return seatKey{1, ashlar.PGID(g)} }
+	key := func(g int) replicaKey { return replicaKey{1, ashlar.PGID(g)} }
 	at := func(s int) clock.Time { return clock.Time(0).Add(time.Duration(s) * time.Second) }
 	expect := func(when string, now, want int) {
 		t.Helper()

@@ -129,7 +129,7 @@ func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
 	return damaged, repaired
 }
 
-// A damaged block counts once, on the disk that has it, and as mended when it is: else
+// A damaged block counts once, on the disk that has it, and as repaired when it is: else
 // status calls the disk damaged for good.
 func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
 		if d, r := c.scrub(t); d != 16 || r != 16 {
 			t.Fatalf("%d blocks damaged and %d repaired, want 16", d, r)
 		}
-		for i, n := range c.nodes { // each counts its own, and what is mended is no reason to call it damaged
+		for i, n := range c.nodes { // each counts its own, and what is repaired is no reason to call it damaged
 			want := []uint64{8, 0, 8}[i]
 			for _, d := range n.cs.disks {
 				if i := d.info(); i.Damaged != want || i.Repaired != want {
@@ -164,7 +164,7 @@ func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
 }
 
 // A member that differs and can not be made equal now, here for want of room, is
-// no damage of the primary's disk: nobody could ever mend that.
+// no damage of the primary's disk: nobody could ever repair that.
 func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
@@ -317,7 +317,7 @@ func TestDeletedChunksGoFromAMemberThatWasAway(t *testing.T) {
 // are killed and started, one at a time, and then compares every block.
 func TestRandomKillsLoseNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// Latency lets the clock advance, and makes the kills and catch-ups overlap with writes.
+		// Latency lets the clock advance, and makes the kills and resyncs overlap with writes.
 		c := newTestbedIn(t, simulated().withLatency(4*time.Millisecond), 3, func(*node) {})
 		c.makeGroup(1, 0, 1, 2)
 		c.makeGroup(2, 1, 2, 0)

@@ -114,7 +114,7 @@ func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
 		go func() {
 			read <- reader.Call(t.Context(), g.Members[0].Addr, &wire.Read{Address: a, Len: 8192}, &wire.ReadReply{})
 		}()
-		c.eventually("the read waits", func() bool { return c.nodes[0].cs.life.Load().primary(1).d.serving.Load() == 2 })
+		c.eventually("the read waits", func() bool { return c.nodes[0].cs.incarnation.Load().primary(1).d.serving.Load() == 2 })
 		c.fence(8)
 		r.release()
 		wantKind(t, <-read, ashlar.NoSession)
@@ -166,7 +166,7 @@ func TestAPausedPrimaryNeitherAnswersNorReplicatesWhenItWakes(t *testing.T) {
 		c.makeGroup(1, 0, 1, 2)
 		c.mustWrite(1, 5, 0, 0, pattern(8192, 1))
 		old := c.groupNow(1)
-		asleep := c.nodes[0].cs.life.Load()
+		asleep := c.nodes[0].cs.incarnation.Load()
 		r.hold()
 		c.leader.mu.Lock()
 		c.leader.deaf["n1"] = true // it hears nothing of the masters

@@ -18,7 +18,7 @@ func (n *node) spoilHeaders(t *testing.T, zeroed bool) {
 	n.spoilFiles(t, zeroed)
 	n.start()
 	// Until it has registered it counts as what it was before.
-	n.c.eventually("in-sync again", func() bool { return n.cs.life.Load() != nil && n.c.inSync(1) == len(n.c.nodes) })
+	n.c.eventually("in-sync again", func() bool { return n.cs.incarnation.Load() != nil && n.c.inSync(1) == len(n.c.nodes) })
 }
 
 func (n *node) spoilFiles(t *testing.T, zeroed bool) {
@@ -226,7 +226,7 @@ func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
 		flip()
 		n.start()
 		c.eventually("registered without its disk", func() bool {
-			l := n.cs.life.Load()
+			l := n.cs.incarnation.Load()
 			return l != nil && len(l.present) == 0
 		})
 		c.dead(1)
@@ -248,7 +248,7 @@ func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
 		}
 		flip()
 		c.eventually("in-sync again", func() bool {
-			l := n.cs.life.Load()
+			l := n.cs.incarnation.Load()
 			return l != nil && len(l.present) == 1 && c.inSync(1) == 2
 		})
 		if d, _ := c.scrub(t); d != 0 {

@@ -57,11 +57,11 @@ func (h *healthReporter) noteFailure(g ashlar.PGID, err error) {
 }
 
 // run repeats the report while there are problems, so that a new leader learns them too.
-func (h *healthReporter) run(l *life) {
+func (h *healthReporter) run(l *incarnation) {
 	var unreadable unreadableCounter
 	for reported := false; clock.Sleep(l.ctx, l.s.clk, healthEvery); {
-		replicas := slices.DeleteFunc(l.all(), func(t *seat) bool { return t.d.failed() != nil })
-		slices.SortFunc(replicas, func(a, b *seat) int { return cmp.Compare(a.group, b.group) })
+		replicas := slices.DeleteFunc(l.all(), func(t *replica) bool { return t.d.failed() != nil })
+		slices.SortFunc(replicas, func(a, b *replica) int { return cmp.Compare(a.group, b.group) })
 		m := &wire.ReportHealth{Session: l.session, Stalled: h.stalledGroups(replicas, l.s.clk.Now())}
 		m.Unreadable, m.Truncated = unreadable.layers(replicas, l.s.clk.Now())
 		problems := len(m.Stalled)+len(m.Unreadable) > 0
@@ -76,11 +76,11 @@ func (h *healthReporter) run(l *life) {
 }
 
 // stalledGroups returns the groups that were not serving at any call during stalledAfter.
-func (h *healthReporter) stalledGroups(replicas []*seat, now clock.Time) (stalled []wire.StalledGroup) {
+func (h *healthReporter) stalledGroups(replicas []*replica, now clock.Time) (stalled []wire.StalledGroup) {
 	steps := make([]string, len(replicas))
 	for i, t := range replicas {
 		t.mu.Lock()
-		if t.sm.Primary() && (t.sm.Phase() != replication.Serving || !t.vetted) {
+		if t.sm.Primary() && (t.sm.Phase() != replication.Serving || !t.recovered) {
 			steps[i] = startupSteps[t.sm.Phase()]
 		}
 		t.mu.Unlock()
@@ -108,7 +108,7 @@ func (h *healthReporter) stalledGroups(replicas []*seat, now clock.Time) (stalle
 
 // reportAmbiguous has the masters record that blocks of a chunk are either torn or damaged. The
 // caller accepts the blocks only if it succeeds. A leader before 0.12.0 only logs an event.
-func (l *life) reportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error {
+func (l *incarnation) reportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	m := &wire.ReportAmbiguous{Session: l.session, Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Origin: origin, Blocks: uint32(blocks)}
@@ -122,7 +122,7 @@ func (l *life) reportAmbiguous(ctx context.Context, k chunkstore.Key, origin wir
 }
 
 // removedDisks returns those of some disks that an administrator has removed or given up.
-func (l *life) removedDisks(ctx context.Context, ids []ashlar.DiskID) ([]ashlar.DiskID, error) {
+func (l *incarnation) removedDisks(ctx context.Context, ids []ashlar.DiskID) ([]ashlar.DiskID, error) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	var removed wire.RemovedDisks

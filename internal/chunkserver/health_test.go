@@ -97,7 +97,7 @@ func TestAnOlderLeaderDoesNotPreventTheAcceptanceOfBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.leader.locked(func() { c.leader.health = fakeHealth{older: true, removed: []ashlar.DiskID{2}} })
-		l := c.nodes[0].cs.life.Load()
+		l := c.nodes[0].cs.incarnation.Load()
 		if got, err := l.removedDisks(t.Context(), []ashlar.DiskID{1, 2}); err != nil || !slices.Equal(got, []ashlar.DiskID{2}) {
 			t.Errorf("the removed disks are %v: %v", got, err)
 		}

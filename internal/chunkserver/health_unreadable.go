@@ -47,7 +47,7 @@ func (c *unreadableChunk) count(now clock.Time) {
 }
 
 // list returns the chunks that have unresolved blocks now, and forgets all others.
-func (u *unreadableCounter) list(replicas []*seat) (list []*unreadableChunk) {
+func (u *unreadableCounter) list(replicas []*replica) (list []*unreadableChunk) {
 	before := u.chunks
 	u.chunks = map[chunkstore.Key]*unreadableChunk{}
 	for _, t := range replicas {
@@ -65,7 +65,7 @@ func (u *unreadableCounter) list(replicas []*seat) (list []*unreadableChunk) {
 }
 
 // layers sums up the counts by layer. truncated reports that it has left out chunks.
-func (u *unreadableCounter) layers(replicas []*seat, now clock.Time) (layers []wire.UnreadableLayer, truncated bool) {
+func (u *unreadableCounter) layers(replicas []*replica, now clock.Time) (layers []wire.UnreadableLayer, truncated bool) {
 	chunks := u.list(replicas)
 	oldest := slices.SortedStableFunc(slices.Values(chunks), func(a, b *unreadableChunk) int { return cmp.Compare(a.counted, b.counted) })
 	for _, c := range oldest[:min(len(oldest), countsPerReport)] {

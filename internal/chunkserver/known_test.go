@@ -29,7 +29,7 @@ func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
 		uuid := func() string { return chunkstore.FormatUUID(n.cs.disks[0].store.UUID()) }
 		old := uuid()
 		leftOut := func() bool {
-			l := n.cs.life.Load()
+			l := n.cs.incarnation.Load()
 			return l != nil && len(l.present) == 0
 		}
 		n.stop()
@@ -48,7 +48,7 @@ func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.eventually("mounted, and open again", func() bool {
-			l := n.cs.life.Load()
+			l := n.cs.incarnation.Load()
 			return l != nil && len(l.present) == 1
 		})
 		if got := uuid(); got != old {
@@ -174,7 +174,7 @@ func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
 		})
 		n.start()
 		c.eventually("registered with the other disk", func() bool {
-			l := n.cs.life.Load()
+			l := n.cs.incarnation.Load()
 			return l != nil && len(l.present) == 1
 		})
 	})

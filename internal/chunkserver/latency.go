@@ -121,7 +121,7 @@ type link struct {
 }
 
 // latencyLoop pings other nodes, and reports the latency of disks and links to the leader.
-func (l *life) latencyLoop() {
+func (l *incarnation) latencyLoop() {
 	tick := l.s.clk.NewTicker(latencyEvery)
 	defer tick.Stop()
 	var links []*link
@@ -140,7 +140,7 @@ func (l *life) latencyLoop() {
 	}
 }
 
-func (l *life) ping(k *link) {
+func (l *incarnation) ping(k *link) {
 	ctx, cancel := context.WithTimeout(l.ctx, latencyEvery)
 	defer cancel()
 	began := l.s.clk.Now()
@@ -155,7 +155,7 @@ func handlePing(context.Context, *rpc.Request) (wire.Message, error) { return ni
 
 // reportLatency sends one report, and returns the links to measure next. A failed report needs
 // no handling: another follows, and renewals detect a lost session.
-func (l *life) reportLatency(links []*link) []*link {
+func (l *incarnation) reportLatency(links []*link) []*link {
 	m := &wire.ReportLatency{Session: l.session}
 	for _, d := range l.present {
 		if figures, ok := d.watch.latency.figures(d.number()); ok {

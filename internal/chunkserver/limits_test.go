@@ -49,7 +49,7 @@ func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
 			c.merge(l, l+10)
 		}
 		c.mustRead(1, 60, 0, 0, data)
-		if n := c.nodes[0].cs.life.Load().primary(1).merger.expireTombstones(); n != 1 {
+		if n := c.nodes[0].cs.incarnation.Load().primary(1).merger.expireTombstones(); n != 1 {
 			t.Errorf("%d merged layers are remembered", n)
 		}
 	})
@@ -62,7 +62,7 @@ func TestACutIsRememberedAmongManyOthers(t *testing.T) {
 		c := newTestbed(t, 1)
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-		s := c.nodes[0].cs.life.Load().primary(1)
+		s := c.nodes[0].cs.incarnation.Load().primary(1)
 		gens := make([]wire.ObjectGen, 1<<16+1)
 		for i := range gens {
 			gens[i] = wire.ObjectGen{Layer: ashlar.LayerID(100 + i), Gen: 2}

@@ -15,11 +15,11 @@ import (
 // records the epoch in which it resumed, like the write verifier of NFS.
 
 // lossLayer stores that epoch as its generation. No object has this layer. Generations are durable,
-// never decrease, and reach every member with its catch-up, also a member of an older release.
+// never decrease, and reach every member with its resync, also a member of an older release.
 const lossLayer ashlar.LayerID = 0
 
 // recordLoss runs before an unverified replica serves as the primary of epoch e.
-func (t *seat) recordLoss(e ashlar.Epoch) error {
+func (t *replica) recordLoss(e ashlar.Epoch) error {
 	if !t.d.store.Unverified(t.group) {
 		return nil
 	}

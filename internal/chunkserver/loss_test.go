@@ -45,10 +45,10 @@ func TestASyncReportsWritesThatAPowerLossUndid(t *testing.T) {
 			}
 			for _, n := range c.nodes[:tt.nodes] {
 				n.start()
-				c.eventually("registered", func() bool { return n.cs.life.Load() != nil })
+				c.eventually("registered", func() bool { return n.cs.incarnation.Load() != nil })
 			}
 			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
-			c.lead(0) // it has learned of the loss by its catch-up
+			c.lead(0) // it has learned of the loss by its resync
 			if err := store.Sync(t.Context(), ref, 4096); errors.Is(err, object.ErrUnsyncedLost) != tt.lost || !tt.lost && err != nil {
 				t.Errorf("the sync returns %v", err)
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
-// What differs or is damaged beside a block that nobody has is mended by a scrub.
+// What differs or is damaged beside a block that nobody has is repaired by a scrub.
 func TestAScrubMendsWhatIsBesideABlockThatNobodyHas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
@@ -48,7 +48,7 @@ func TestAScrubGoesOnInTheNextEpoch(t *testing.T) {
 			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
 				if armed.Load() && op.Kind&errfs.Read != 0 && strings.HasPrefix(op.Path, "disk/chunks/") {
 					if !interrupted.Swap(true) {
-						l := c.nodes[0].cs.life.Load()
+						l := c.nodes[0].cs.incarnation.Load()
 						was := l.all()[0].epoch()
 						c.dead(2)
 						c.eventually("it has heard of the next epoch", func() bool { return l.all()[0].epoch() > was })

@@ -28,14 +28,14 @@ const (
 // merger has the state and the operations that a replica's upward and downward merges share.
 // See docs/internals/protocol/layers.md.
 type merger struct {
-	t        *seat
+	t        *replica
 	stepSize takeSize
 	taken    sync.Map // the chunk indexes of the last step of an upward merge, by its upper layer
 }
 
 func (s *Server) handleMeasureLayer(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.MeasureLayer)
-	return s.follow(ctx, order{0, m.Group, m.Epoch, m.Term}, nil, func(_ context.Context, t *seat) (wire.Message, error) {
+	return s.follow(ctx, order{0, m.Group, m.Epoch, m.Term}, nil, func(_ context.Context, t *replica) (wire.Message, error) {
 		return chunkstore.MeasureLayer(t.d.store, m.Group, m.Layer, m.Limit)
 	})
 }
@@ -181,7 +181,7 @@ func (s *takeSize) adapt(took time.Duration) {
 	}
 }
 
-func (t *seat) pool() uint32 {
+func (t *replica) pool() uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sm.Config().Pool

@@ -28,9 +28,9 @@ func (s *Server) handleMergeDown(ctx context.Context, r *rpc.Request) (wire.Mess
 	if m.Lower == 0 || m.Lower >= m.Upper || (m.From|m.To)%ashlar.RegionSize != 0 || max(m.From, m.To) > wire.LayerEnd {
 		return nil, ashlar.E("merge", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), errors.New("the request has invalid layers or offsets (a bug or version mismatch in the sender)"))
 	}
-	on := func(t *seat) *downwardMerge { return &downwardMerge{merger: &t.merger, MergeDown: *m} }
-	apply := func(t *seat) error { return on(t).apply(m.Step, m.From, m.To) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *seat) (wire.Message, error) {
+	on := func(t *replica) *downwardMerge { return &downwardMerge{merger: &t.merger, MergeDown: *m} }
+	apply := func(t *replica) error { return on(t).apply(m.Step, m.From, m.To) }
+	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return on(t).run(ctx)
 	})
 }

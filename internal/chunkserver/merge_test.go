@@ -39,7 +39,7 @@ func TestAMergeIsChargedForTheDataThatItCopies(t *testing.T) {
 			c := newTestbed(t, 1)
 			c.makeGroup(1, 0)
 			want := c.snapshotAndChange(x.before, 0, x.changed)
-			s, charged := c.nodes[0].cs.life.Load().primary(1), 0
+			s, charged := c.nodes[0].cs.incarnation.Load().primary(1), 0
 			for at := (wire.MergeReply{}); !at.Done; {
 				step, err := upwardMerge{&s.merger}.advance(t.Context(), &wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, &at)
 				if err != nil {
@@ -154,7 +154,7 @@ func TestAWriteIsDurableEverywhereBeforeAnyReplicaDiscardsWhatItCovers(t *testin
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := c.snapshotAndChange(256<<10, 4096, 4096)
-		s := c.nodes[0].cs.life.Load().primary(1)
+		s := c.nodes[0].cs.incarnation.Load().primary(1)
 		m := &wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10, Step: wire.MergeTake, Len: wire.MergeSynced}
 		remote := func(d ashlar.DiskID) wire.Message { step := *m; step.Disk = d; return &step }
 		notHere := func() error { return nil }
@@ -182,7 +182,7 @@ func TestAFoldedBlockIsRepairedFromALowerChunk(t *testing.T) {
 		c.nodes[0].spoilData(t)
 		c.lead(0)
 		c.mustRead(1, 10, 0, 8192, want[8192:12288]) // the primary serves
-		s := c.nodes[0].cs.life.Load().primary(1)
+		s := c.nodes[0].cs.incarnation.Load().primary(1)
 		if err := s.d.store.Fold(chunkstore.Key{Group: 1, Layer: 10}, s.epoch()+1, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -21,10 +21,10 @@ type upwardMerge struct{ *merger }
 
 func (s *Server) handleMerge(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Merge)
-	apply := func(t *seat) error {
+	apply := func(t *replica) error {
 		return t.merger.despiteDamage(m.Epoch, func() error { return upwardMerge{&t.merger}.apply(m) })
 	}
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *seat) (wire.Message, error) {
+	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return upwardMerge{&t.merger}.run(ctx, m)
 	})
 }

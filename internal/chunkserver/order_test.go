@@ -225,21 +225,21 @@ func TestAPrimaryYieldsWhenWhatItAdmittedIsDone(t *testing.T) {
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 		g := c.groupNow(1)
-		seat := c.nodes[0].cs.life.Load().primary(1)
+		replica := c.nodes[0].cs.incarnation.Load().primary(1)
 		under := span(5, 0, 0, 4096, false)
-		if err := seat.lock(t.Context(), g.Epoch, under); err != nil {
+		if err := replica.lock(t.Context(), g.Epoch, under); err != nil {
 			t.Fatal(err)
 		}
 		answer := make(chan error, 1)
 		go func() { answer <- c.fromLeader(1, &wire.Yield{Group: 1, Epoch: g.Epoch, Term: 1}) }()
-		c.eventually("yielding", func() bool { return seat.ready(g.Epoch) != nil })
+		c.eventually("yielding", func() bool { return replica.ready(g.Epoch) != nil })
 		synctest.Wait()
 		select {
 		case err := <-answer:
 			t.Fatalf("it consents while a write is under way (%v)", err)
 		default:
 		}
-		seat.unlock(under)
+		replica.unlock(under)
 		if err := <-answer; err != nil {
 			t.Fatal(err)
 		}
@@ -253,12 +253,12 @@ func TestWithoutALeaseNothingIsAnswered(t *testing.T) {
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 		g := c.groupNow(1)
-		c.nodes[0].cs.life.Load().lease.until.Store(0)
+		c.nodes[0].cs.incarnation.Load().lease.until.Store(0)
 		c.leader.mu.Lock()
 		c.leader.deaf["n1"] = true
 		c.leader.mu.Unlock()
 		c.eventually("lease over", func() bool {
-			c.nodes[0].cs.life.Load().lease.until.Store(0) // a renewal may have been on its way
+			c.nodes[0].cs.incarnation.Load().lease.until.Store(0) // a renewal may have been on its way
 			err := c.once(1, &wire.Read{Address: c.address(&g, 5, 0), Len: 4096}, &wire.ReadReply{})
 			return ashlar.KindOf(err) == ashlar.NoLease
 		})
@@ -274,12 +274,12 @@ func TestALostSessionIsFollowedByANewIncarnation(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
-		before := c.nodes[1].cs.life.Load().inc
+		before := c.nodes[1].cs.incarnation.Load().inc
 		c.leader.mu.Lock()
 		c.leader.byName["n2"].session = 1 // the masters forget it
 		c.leader.mu.Unlock()
 		c.eventually("registered again", func() bool {
-			l := c.nodes[1].cs.life.Load()
+			l := c.nodes[1].cs.incarnation.Load()
 			return l != nil && l.inc != before
 		})
 		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })

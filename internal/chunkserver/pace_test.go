@@ -90,13 +90,13 @@ func TestAPoolThatIsRepairedSlowlySlowsNoOther(t *testing.T) {
 
 func TestEachDiskHasItsOwnCatchups(t *testing.T) {
 	t.Parallel()
-	l := &life{disks: map[ashlar.DiskID]*disk{}}
+	l := &incarnation{disks: map[ashlar.DiskID]*disk{}}
 	for id := range ashlar.DiskID(12) {
 		l.disks[id] = &disk{}
 	}
-	q := newCatchups(l)
+	q := newResyncQueue(l)
 	start := func(d ashlar.DiskID, copies int) bool {
-		c := &catchup{t: &seat{d: l.disks[d]}, copies: copies}
+		c := &resync{t: &replica{d: l.disks[d]}, copies: copies}
 		if !q.mayStart(c) {
 			return false
 		}

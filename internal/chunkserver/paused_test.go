@@ -13,7 +13,7 @@ import (
 func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
-		const paused = 3 * catchupParallel // groups; one more is in another pool
+		const paused = 3 * resyncParallel // groups; one more is in another pool
 		for id := ashlar.PGID(1); id <= paused+1; id++ {
 			c.makeGroup(id, 0, 1)
 			if id <= paused {
@@ -28,7 +28,7 @@ func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
 			c.leader.bump()
 		}
 		rule(wire.PoolRule{Pool: 1, Paused: true})
-		c.eventually("paused", func() bool { return (*c.nodes[0].cs.life.Load().rules.Load())[1].Paused })
+		c.eventually("paused", func() bool { return (*c.nodes[0].cs.incarnation.Load().rules.Load())[1].Paused })
 		c.nodes[1].kill()
 		c.dead(1)
 		for id := ashlar.PGID(1); id <= paused+1; id++ {
@@ -36,7 +36,7 @@ func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
 		}
 		c.nodes[1].start()
 		c.eventually("catch-ups of the paused pool have come to data", func() bool {
-			e, begun := &c.nodes[0].cs.life.Load().estimates, 0
+			e, begun := &c.nodes[0].cs.incarnation.Load().estimates, 0
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			for k, x := range e.by {
@@ -44,7 +44,7 @@ func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
 					begun++
 				}
 			}
-			return begun >= catchupParallel
+			return begun >= resyncParallel
 		})
 		c.state(paused+1, 1, ashlar.Offline)
 		c.mustWrite(paused+1, 5, 0, 0, pattern(4096, 3))

@@ -22,7 +22,7 @@ type permitKey struct {
 	layer ashlar.LayerID // 0 for all layers: none of the key's volumes has a snapshot
 }
 
-// permits are the leader's answers since the last seal, in one epoch. seat.mu guards them.
+// permits are the leader's answers since the last seal, in one epoch. replica.mu guards them.
 type permits struct {
 	epoch   ashlar.Epoch
 	seals   uint64
@@ -33,7 +33,7 @@ type permits struct {
 var errNoPermit = ashlar.E("write", ashlar.NotReady, "", errors.New("the masters must first confirm that no snapshot shares the data"))
 
 // permitted returns nil if a write may start. t.mu must be held.
-func (t *seat) permitted(w *wire.Write) error {
+func (t *replica) permitted(w *wire.Write) error {
 	if w.By == nil {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (t *seat) permitted(w *wire.Write) error {
 
 // askPermit asks the leader about a write unless it is permitted. A refusal takes effect in gate, so
 // that the retry of a write that was applied is still acknowledged.
-func (t *seat) askPermit(ctx context.Context, w *wire.Write) error {
+func (t *replica) askPermit(ctx context.Context, w *wire.Write) error {
 	if w.By == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (t *seat) askPermit(ctx context.Context, w *wire.Write) error {
 }
 
 // revokePermits forgets the leader's answers, and waits for the writes that they have permitted.
-func (t *seat) revokePermits(ctx context.Context, e ashlar.Epoch) error {
+func (t *replica) revokePermits(ctx context.Context, e ashlar.Epoch) error {
 	t.mu.Lock()
 	t.permits.seals++
 	t.permits.answers = nil

@@ -26,14 +26,14 @@ func small(w *wire.Write) bool {
 
 // plain tells whether a write is small, has room and can be put in line without looking at a disk or
 // asking a member.
-func (t *seat) plain(w *wire.Write) bool {
+func (t *replica) plain(w *wire.Write) bool {
 	return len(w.Data) <= rpc.StartMax && w.Off%ashlar.BlockSize == 0 && w.Len%ashlar.BlockSize == 0 &&
 		w.Flags&wire.WriteRetry == 0 && t.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len))
 }
 
 // writeLater is write for a request that is answered by whoever finishes it: then it returns
 // rpc.ErrLater.
-func (t *seat) writeLater(ctx context.Context, r *rpc.Request, w *wire.Write, served func()) error {
+func (t *replica) writeLater(ctx context.Context, r *rpc.Request, w *wire.Write, served func()) error {
 	l := t.l
 	l.tasks.Add(1) // the caller is one
 	wait := &waiter{done: make(chan struct{})}
@@ -80,7 +80,7 @@ var errHeldUp = ashlar.E("write", ashlar.Timeout, "", errors.New("a replica has 
 // writeBeside is write for a caller in this process. He must wait neither for a disk that
 // hangs nor for a member, since others may be asked then: the local copy is made by another
 // goroutine, and the payload is one of our own.
-func (t *seat) writeBeside(w *wire.Write) error {
+func (t *replica) writeBeside(w *wire.Write) error {
 	own := *w
 	own.Data = append(rpc.GetBuffer(len(w.Data))[:0], w.Data...)
 	wait := &waiter{done: make(chan struct{})}
@@ -105,7 +105,7 @@ func (t *seat) writeBeside(w *wire.Write) error {
 }
 
 // start sends the members their copies.
-func (t *seat) start(mine []replication.Action) {
+func (t *replica) start(mine []replication.Action) {
 	for i := range mine {
 		if a := &mine[i]; a.Kind == replication.ActSend {
 			(&started{delivery: t.deliver(a)}).start()

@@ -349,7 +349,7 @@ func (s *Server) afterPosition(h rpc.Handler) rpc.Handler {
 }
 
 // positionLoop keeps the positions on the disks up to date.
-func (l *life) positionLoop() {
+func (l *incarnation) positionLoop() {
 	for l.ctx.Err() == nil {
 		if err := l.s.exchangePositions(l.ctx, positionWriteWait); errors.Is(err, ashlar.Fenced) {
 			l.cancel(err)

@@ -62,7 +62,7 @@ func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
 		h.index.Store(19)
 		n.start()
 		c.eventually("the leader refuses twice", func() bool { return h.refusals.Load() > 1 })
-		if n.cs.life.Load() != nil || recorded() != 20 {
+		if n.cs.incarnation.Load() != nil || recorded() != 20 {
 			t.Fatalf("it registered, or position %d replaced the newer one", recorded())
 		}
 		if _, err := n.cs.afterPosition(nil)(t.Context(), nil); err == nil {
@@ -77,7 +77,7 @@ func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
 		n, h := c.nodes[0], &c.leader.history
 		n.stop()
 		started, served := make(chan *Server, 1), make(chan bool, 1)
-		onCheck := func() { served <- (<-started).life.Load() != nil }
+		onCheck := func() { served <- (<-started).incarnation.Load() != nil }
 		h.onCheck.Store(&onCheck)
 		h.index.Store(10)
 		n.start()

@@ -9,17 +9,17 @@ import (
 )
 
 // isPrimary reports whether this is the group's primary. It need not be serving.
-func (t *seat) isPrimary() bool {
+func (t *replica) isPrimary() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sm.Primary()
 }
 
 // leading returns the epoch and the in-sync disks, or no disks unless this is the serving primary.
-func (t *seat) leading() (e ashlar.Epoch, inSync []ashlar.DiskID) {
+func (t *replica) leading() (e ashlar.Epoch, inSync []ashlar.DiskID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.sm.Phase() != replication.Serving || !t.vetted {
+	if t.sm.Phase() != replication.Serving || !t.recovered {
 		return 0, nil
 	}
 	for _, m := range t.sm.Config().Members {
@@ -31,7 +31,7 @@ func (t *seat) leading() (e ashlar.Epoch, inSync []ashlar.DiskID) {
 }
 
 // keysOn returns up to wire.ChunkListMax chunks of the replica on a disk, from a key on.
-func (t *seat) keysOn(m ashlar.DiskID, e ashlar.Epoch, from wire.ChunkKey) ([]wire.ChunkKey, error) {
+func (t *replica) keysOn(m ashlar.DiskID, e ashlar.Epoch, from wire.ChunkKey) ([]wire.ChunkKey, error) {
 	if m == t.d.number() {
 		return t.d.store.Keys(t.group, from, wire.ChunkListMax)
 	}

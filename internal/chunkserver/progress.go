@@ -20,7 +20,7 @@ const (
 )
 
 // call makes a request of a member, patiently.
-func (t *seat) call(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, req, reply wire.Message) error {
+func (t *replica) call(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, req, reply wire.Message) error {
 	addr := t.addr(d)
 	return t.patiently(ctx, d, e, func(ctx context.Context) error {
 		return t.l.s.cfg.RPC.Call(ctx, addr, req, reply)
@@ -29,7 +29,7 @@ func (t *seat) call(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, req, r
 
 // patiently waits for an answer of a member. It reports a member that cannot be reached, or that takes
 // longer than memberSlow without making progress.
-func (t *seat) patiently(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, answer func(context.Context) error) error {
+func (t *replica) patiently(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, answer func(context.Context) error) error {
 	cctx, cancel := context.WithTimeout(ctx, memberPatience)
 	defer cancel()
 	stop := t.l.s.clk.AfterFunc(memberTimeout, func() {
@@ -56,7 +56,7 @@ func isSilence(err error) bool {
 
 // watchMember runs while a request is late. It reports the member if that is not alive. It returns when
 // ctx ends, or when the request is to be given up. A member before 0.9.0 never shows progress.
-func (t *seat) watchMember(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch) {
+func (t *replica) watchMember(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch) {
 	s := t.l.s
 	ask := func(m wire.Message) error {
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)

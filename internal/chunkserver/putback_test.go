@@ -36,13 +36,13 @@ func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
 			return l
 		}
 		want(1, 1)
-		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		c.eventually("it serves", func() bool { return n.cs.incarnation.Load() != nil })
 		f.mu.Lock()
 		f.byName[n.name].session = 0 // is lost
 		f.bump()
 		f.mu.Unlock()
 		want(2, 2)
-		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		c.eventually("it serves", func() bool { return n.cs.incarnation.Load() != nil })
 		n.stop()
 		image := n.fs.CrashClone(nil)
 		n.start()
@@ -53,7 +53,7 @@ func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
 		if got := want(4, 3); got == last {
 			t.Error("it is taken for the registration before")
 		}
-		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		c.eventually("it serves", func() bool { return n.cs.incarnation.Load() != nil })
 		n.stop()
 		n.start()
 		want(5, 4) // it went on from there
@@ -77,7 +77,7 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 			back := func() {
 				t.Helper()
 				n.start()
-				c.eventually("in-sync again", func() bool { return n.cs.life.Load() != nil && c.inSync(1) == 2 })
+				c.eventually("in-sync again", func() bool { return n.cs.incarnation.Load() != nil && c.inSync(1) == 2 })
 			}
 			image := n.fs.KillClone()
 			then := n.cs.disks[0].store.Life().N

@@ -36,7 +36,7 @@ func (s *Server) directRead(r *rpc.Request, _ bool) (wire.Message, error, rpc.Ou
 // is for handleRead, refusals too.
 func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 	m := r.Msg.(*wire.Read)
-	l := s.life.Load()
+	l := s.incarnation.Load()
 	if l == nil || !l.enter() {
 		return nil, nil, rpc.Declined
 	}
@@ -65,7 +65,7 @@ func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 
 // readNow is read of what is in memory, under a span that is granted at once
 // (I-5); nil if it would take longer.
-func (t *seat) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
+func (t *replica) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, true)
 	t.mu.Lock()
 	ok := t.readyLocked(m.Epoch) == nil && t.sm.TryLine(s)
@@ -95,7 +95,7 @@ func (t *seat) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
 }
 
 // stillAt is still at a time that was now just before.
-func (t *seat) stillAt(now clock.Time, e ashlar.Epoch) bool {
+func (t *replica) stillAt(now clock.Time, e ashlar.Epoch) bool {
 	if !t.l.lease.holds(now) || t.d.store.Failed() != nil {
 		return false
 	}
@@ -108,7 +108,7 @@ func (t *seat) stillAt(now clock.Time, e ashlar.Epoch) bool {
 // begins at once. Everything else is for handleWrite, refusals too.
 func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.Outcome) {
 	w := r.Msg.(*wire.Write)
-	l := s.life.Load()
+	l := s.incarnation.Load()
 	if l == nil || !l.enter() {
 		return nil, nil, rpc.Declined
 	}

@@ -41,8 +41,8 @@ func (s *Server) handleRead(ctx context.Context, r *rpc.Request) (wire.Message, 
 }
 
 // read reads under a shared span, so that it waits for writes in flight
-// (I-5), and mends what it finds damaged.
-func (t *seat) read(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
+// (I-5), and repairs what it finds damaged.
+func (t *replica) read(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, true)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
 		return nil, false, err
@@ -59,7 +59,7 @@ func (t *seat) read(ctx context.Context, m *wire.Read, buf []byte) (sums []uint3
 }
 
 // readUnder reads under a span that the caller holds.
-func (t *seat) readUnder(m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
+func (t *replica) readUnder(m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
 	if err := t.gateRead(&m.Address); err != nil {
 		return nil, false, err
 	}
@@ -70,7 +70,7 @@ func (t *seat) readUnder(m *wire.Read, buf []byte) (sums []uint32, zero bool, er
 	return sums, zero, err
 }
 
-func (t *seat) gateRead(a *wire.Address) error {
+func (t *replica) gateRead(a *wire.Address) error {
 	if a.Gen < t.generation(a.Layer, a.Chunk) {
 		return ashlar.WrongGeneration // I-10
 	}
@@ -84,7 +84,7 @@ func (t *seat) gateRead(a *wire.Address) error {
 
 // gateHole is gateRead of a layer that has nothing where it was looked at: if it was deleted
 // the file has another, or is gone itself.
-func (t *seat) gateHole(l ashlar.LayerID) error {
+func (t *replica) gateHole(l ashlar.LayerID) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.isDeleted(l) {
@@ -95,7 +95,7 @@ func (t *seat) gateHole(l ashlar.LayerID) error {
 
 // readRepaired repairs the damaged blocks of a read while writes wait, and reads
 // again.
-func (t *seat) readRepaired(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
+func (t *replica) readRepaired(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, false)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
 		return nil, false, err
@@ -110,7 +110,7 @@ func (t *seat) readRepaired(ctx context.Context, m *wire.Read, buf []byte) (sums
 
 // guarded runs a change of the local disk that is not a write of the group:
 // no newer epoch is recorded before it ended.
-func (t *seat) guarded(e ashlar.Epoch, f func() error) error {
+func (t *replica) guarded(e ashlar.Epoch, f func() error) error {
 	if err := t.enter(e); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (t *seat) guarded(e ashlar.Epoch, f func() error) error {
 
 // tells returns nil when a client may be told what was read. Once its session is fenced
 // others may have changed the file (I-7).
-func (t *seat) tells(a *wire.Address) error {
+func (t *replica) tells(a *wire.Address) error {
 	if t.l.fenced(a.Session) {
 		return ashlar.NoSession
 	}
@@ -129,7 +129,7 @@ func (t *seat) tells(a *wire.Address) error {
 
 // still tells whether an answer read in an epoch may be sent (I-6): the lease
 // is checked after the data was read.
-func (t *seat) still(e ashlar.Epoch) error {
+func (t *replica) still(e ashlar.Epoch) error {
 	if err := t.leased(); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (s *Server) handleSync(ctx context.Context, r *rpc.Request) (wire.Message, 
 // sync syncs on every member that gets writes. If one fails it is reported,
 // and the rest is synced again in the next epoch: a write acknowledged before
 // is on all members of that one too (I-5).
-func (t *seat) sync(ctx context.Context, a *wire.Address) error {
+func (t *replica) sync(ctx context.Context, a *wire.Address) error {
 	for {
 		var e ashlar.Epoch
 		var members []ashlar.DiskID
@@ -194,7 +194,7 @@ func (t *seat) sync(ctx context.Context, a *wire.Address) error {
 	}
 }
 
-func (t *seat) syncOnce(e ashlar.Epoch, members []ashlar.DiskID, a *wire.Address) error {
+func (t *replica) syncOnce(e ashlar.Epoch, members []ashlar.DiskID, a *wire.Address) error {
 	errs := make([]error, len(members)+1)
 	var wg sync.WaitGroup
 	for i, d := range members {
@@ -224,7 +224,7 @@ func (t *seat) syncOnce(e ashlar.Epoch, members []ashlar.DiskID, a *wire.Address
 
 // attached tells whether a member is in-sync in an epoch or, if syncing, gets
 // every write.
-func (t *seat) attached(d ashlar.DiskID, e ashlar.Epoch) bool {
+func (t *replica) attached(d ashlar.DiskID, e ashlar.Epoch) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.sm.Epoch() != e {

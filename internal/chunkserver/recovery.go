@@ -14,21 +14,21 @@ import (
 // startPatience is how long a primary that has just started waits for other replicas.
 const startPatience = 5 * time.Second
 
-// needsVetting reports whether a group on this disk may differ from the acknowledged data.
-func (d *disk) needsVetting(g ashlar.PGID) bool {
+// needsRecovery reports whether a group on this disk may differ from the acknowledged data.
+func (d *disk) needsRecovery(g ashlar.PGID) bool {
 	return d.store.Unverified(g) || len(d.store.Suspect(g)) > 0
 }
 
 // recovery verifies what a power loss may have damaged, before a primary serves (I-8).
 type recovery struct {
-	t     *seat
+	t     *replica
 	epoch ashlar.Epoch
 }
 
 func (v *recovery) start() {
 	t := v.t
 	t.mu.Lock()
-	cfg, done := t.sm.Config(), t.vetted
+	cfg, done := t.sm.Config(), t.recovered
 	complete := cfg.Count(ashlar.InSync) == len(cfg.Members)
 	t.mu.Unlock()
 	if complete { // no member is left that could return with more
@@ -56,7 +56,7 @@ func (v *recovery) run() {
 	}
 	t.d.store.SetVerified(t.group)
 	t.mu.Lock()
-	t.vetted = true
+	t.recovered = true
 	t.mu.Unlock()
 	t.changed()
 }

@@ -25,7 +25,7 @@ func (s *Server) isRefused(uuid wire.UUID) bool {
 }
 
 // chooseDisks sorts the open disks into l.present and l.refused.
-func (l *life) chooseDisks() error {
+func (l *incarnation) chooseDisks() error {
 	for _, d := range l.s.present() {
 		if l.s.isRefused(d.store.UUID()) {
 			l.refused = append(l.refused, d)
@@ -80,8 +80,8 @@ func (s *Server) checkDisks(ctx context.Context, disks []*disk) (changed bool, e
 	return changed, nil
 }
 
-// refusedLoop ends the life when the masters admit a disk that they refused at its beginning.
-func (l *life) refusedLoop() {
+// refusedLoop ends the incarnation when the masters admit a disk that they refused at its beginning.
+func (l *incarnation) refusedLoop() {
 	for len(l.refused) > 0 && l.ctx.Err() == nil {
 		if _, err := l.s.checkDisks(l.ctx, l.refused); err != nil {
 			l.s.log.Debug("cannot ask the masters about the disks that they have refused", "err", err)

@@ -26,7 +26,7 @@ const (
 	renewPause = 10 * time.Second
 )
 
-// renewal is what a primary knows of the changes of its epoch. seat.mu guards it.
+// renewal is what a primary knows of the changes of its epoch. replica.mu guards it.
 type renewal struct {
 	ordered ashlar.Epoch // the last with a change that is not a write
 	changed ashlar.Epoch // the last with any change
@@ -40,7 +40,7 @@ type renewal struct {
 }
 
 // merging notes that a merge is running until done is called. at is how far it came by then.
-func (t *seat) merging(e ashlar.Epoch, at *wire.MergeReply) (done func()) {
+func (t *replica) merging(e ashlar.Epoch, at *wire.MergeReply) (done func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.renewal.merges++
@@ -72,7 +72,7 @@ func (r *renewal) due(e ashlar.Epoch, written bool, now clock.Time) bool {
 }
 
 // renewIfDue asks for a new epoch if that is due, and all members are in sync.
-func (t *seat) renewIfDue() {
+func (t *replica) renewIfDue() {
 	l := t.l
 	t.mu.Lock()
 	cfg := t.sm.Config()

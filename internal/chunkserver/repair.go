@@ -14,7 +14,7 @@ import (
 
 // withRepair runs an operation on the local disk, and repairs the damage that it meets. The operation
 // must be one that the primary has ordered.
-func (t *seat) withRepair(ctx context.Context, e ashlar.Epoch, op func() error) error {
+func (t *replica) withRepair(ctx context.Context, e ashlar.Epoch, op func() error) error {
 	if err := op(); damage(err) == nil {
 		return err
 	}
@@ -22,12 +22,12 @@ func (t *seat) withRepair(ctx context.Context, e ashlar.Epoch, op func() error) 
 }
 
 // execute runs this replica's part of a replicated operation.
-func (t *seat) execute(e ashlar.Epoch, op func() error) error {
+func (t *replica) execute(e ashlar.Epoch, op func() error) error {
 	return t.guarded(e, func() error { return t.withRepair(t.job(t.d.number(), e), e, op) })
 }
 
 // repairer returns a Repairer for one operation in an epoch.
-func (t *seat) repairer(e ashlar.Epoch) *repair.Repairer {
+func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	r := &repair.Repairer{
 		Store: t.d.store, Log: t.l.s.log.With("disk", t.d.path), Cluster: repairCluster{t, e}, Epoch: e,
 		Ordered: true, Before: t.before, OrderMissed: t.orderMissed.Load(),
@@ -46,7 +46,7 @@ func (t *seat) repairer(e ashlar.Epoch) *repair.Repairer {
 }
 
 // repairChunk repairs a chunk on all in-sync replicas. Requests to the chunk wait meanwhile.
-func (t *seat) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
+func (t *replica) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
 	r := t.repairer(e)
 	err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
 	if !t.merger.mayDiffer(k.Layer) {
@@ -56,7 +56,7 @@ func (t *seat) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch
 }
 
 // withChunk lets the primary change a chunk while requests to it wait.
-func (t *seat) withChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, f func() error) error {
+func (t *replica) withChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, f func() error) error {
 	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, false)
 	if err := t.lock(ctx, e, s); err != nil {
 		return err
@@ -75,7 +75,7 @@ func unlessDamage(err error) error {
 
 // repairCluster implements repair.Cluster.
 type repairCluster struct {
-	t     *seat
+	t     *replica
 	epoch ashlar.Epoch
 }
 

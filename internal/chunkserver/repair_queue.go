@@ -24,7 +24,7 @@ const (
 
 // repairQueue repairs the known damage of an in-sync replica in the background, one chunk at a time.
 type repairQueue struct {
-	t *seat
+	t *replica
 
 	mu      sync.Mutex
 	pending map[wire.ChunkKey]bool // chunks with more damage than a request has met
@@ -46,7 +46,7 @@ func (q *repairQueue) poll() {
 	t.mu.Lock()
 	cfg, phase := t.sm.Config(), t.sm.Phase()
 	e, at := cfg.Epoch, cfg.Index(t.d.number())
-	ready := t.vetted && (phase == replication.Serving || phase == replication.Following && at >= 0 && cfg.Members[at].State == ashlar.InSync)
+	ready := t.recovered && (phase == replication.Serving || phase == replication.Following && at >= 0 && cfg.Members[at].State == ashlar.InSync)
 	t.mu.Unlock()
 
 	q.mu.Lock()

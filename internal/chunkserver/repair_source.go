@@ -49,7 +49,7 @@ func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Mess
 }
 
 // answerFetch reads the blocks that a primary asks for.
-func answerFetch(t *seat, r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
+func answerFetch(t *replica, r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
 	if m.Len > fetchMax {
 		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("the request for %d bytes of chunk data exceeds the size limit (a bug or version"+
 			" mismatch in the sender)", m.Len))
@@ -78,7 +78,7 @@ func answerFetch(t *seat, r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
 // asSource answers a request for blocks by f.
 func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Message, error)) (wire.Message, error) {
 	if m.Epoch != 0 {
-		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *seat) (wire.Message, error) { return f(t.d.store) })
+		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *replica) (wire.Message, error) { return f(t.d.store) })
 	}
 	l, err := s.current()
 	if err != nil {
@@ -103,4 +103,36 @@ func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.
 	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {
 		return &wire.ChunkKeysReply{Chunks: repair.FindMoved(store, m)}, store.Failed()
 	})
+}
+
+// handleChunkSums tells the stored checksums of a chunk, for scrubbing, after
+// verifying its data against them: a block that is damaged is told as lost.
+func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ChunkSums)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
+	_, bad, err := t.d.store.Verify(k)
+	if chunkstore.HeaderDamaged(err) {
+		return &wire.ChunkSumsReply{Header: true}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	rep := &wire.ChunkSumsReply{}
+	if info, ok, err := t.d.store.Info(k); err == nil && ok {
+		rep.Origin = info.Origin
+	}
+	if rep.States, rep.Sums, err = t.d.store.Sums(k); err != nil {
+		return nil, err
+	}
+	for _, r := range bad {
+		for b := r.Off / ashlar.BlockSize; b < (r.Off+r.Len)/ashlar.BlockSize && int(b) < len(rep.States); b++ {
+			rep.States[b] = chunkstore.Lost
+		}
+	}
+	return rep, nil
 }

@@ -22,7 +22,7 @@ const offerEvery = 10 * time.Second
 
 // replaced is a replica that the masters no longer list.
 type replaced struct {
-	l     *life
+	l     *incarnation
 	d     *disk
 	group ashlar.PGID
 	// ctx ends when the masters give the group to the disk again.

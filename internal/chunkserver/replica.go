@@ -3,365 +3,558 @@ package chunkserver
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/localread"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// asMember finds the seat that a primary's message is for; leave must follow.
-func (s *Server) asMember(d ashlar.DiskID, g ashlar.PGID) (*life, *seat, error) {
-	l, err := s.current()
-	if err != nil {
-		return nil, nil, err
-	}
-	t, err := l.member(d, g)
-	if err != nil {
-		l.leave()
-		return nil, nil, err
-	}
-	return l, t, nil
+// replica runs one replication.Group: it carries out the actions and reports
+// them back.
+type replica struct {
+	l      *incarnation
+	d      *disk
+	group  ashlar.PGID
+	listed atomic.Bool // the masters list this member
+	// lastPeers are the other members that were in sync when this one last was.
+	lastPeers []ashlar.DiskID
+	// lostPower says that the group was unverified when the replica was made.
+	lostPower bool
+	// orderMissed says that an offline member has missed a truncation or merge since the replica was made.
+	orderMissed atomic.Bool
+
+	mu        sync.Mutex
+	sm        *replication.Group
+	made      clock.Time    // or put into a newer epoch by a primary
+	news      chan struct{} // closed and replaced whenever the phase or epoch may have changed
+	jobs      map[ashlar.DiskID]*job
+	recovered bool         // suspect chunks were verified
+	before    ashlar.Epoch // the last in which it was in-sync before it was made
+	noRoom    clock.Time   // until when a member is taken to be full, 0 if none was found so; guarded by mu
+	asking    sync.Mutex   // whether it still is; one write asks, and others wait
+	closing   bool
+	notices   commitNotices
+	renewal   renewal
+	yielded   clock.Time // when it last agreed to hand over the primary's role; 0 for never
+	permits   permits
+	scrubs    scrub.Tracker
+
+	target resyncTarget
+
+	// cuts are those known to be made on all members, in cutsEpoch.
+	cuts      map[ashlar.LayerID]ashlar.Generation
+	cutsEpoch ashlar.Epoch
+	// deleted are layers that were deleted in deletedEpoch, in their order.
+	deleted      map[ashlar.LayerID]struct{}
+	deletedOrder []deletedLayer
+	deletedEpoch ashlar.Epoch
+
+	unfinished sync.Map // partialRemoval by layer
+	merger     merger
+
+	repairs repairQueue
+
+	beside     *localread.Slot // for processes that read the files themselves; nil until one asked
+	changes    uint64          // of the files, that beside tells of
+	lowerReads lowerReads
+
+	work       sync.WaitGroup // actions being carried out
+	equalising chan struct{}  // one for each range being made equal
 }
 
-// asMemberIn is asMember for a request that is valid in one epoch only.
-func (s *Server) asMemberIn(d ashlar.DiskID, g ashlar.PGID, e ashlar.Epoch) (*life, *seat, error) {
-	l, t, err := s.asMember(d, g)
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := t.of(e); err != nil {
-		l.leave()
-		return nil, nil, err
-	}
-	return l, t, nil
+// job is what is being done for one member in one epoch; it ends when the
+// epoch does or when the member must begin anew.
+type job struct {
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
-// handleReplicate applies a write that the primary ordered.
-func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Replicate)
-	l, t, err := s.asMember(m.Disk, m.Write.Group)
-	if err != nil {
-		return nil, err
+// waiter is what a write waits with.
+type waiter struct {
+	done chan struct{}
+	err  error
+	// parked: it was done perhaps when its session had been fenced for long.
+	parked bool
+	// users are those who still read the payload, and reads how many they are.
+	users sync.WaitGroup
+	reads atomic.Int32
+	then  func() // called when the write is over, if not nil; it must not block
+}
+
+func (w *waiter) use() {
+	w.reads.Add(1)
+	w.users.Add(1)
+}
+
+func (w *waiter) used() {
+	w.reads.Add(-1)
+	w.users.Done()
+}
+
+func newReplica(l *incarnation, d *disk, k replicaKey) *replica {
+	t := &replica{
+		l: l, d: d, group: k.group, made: l.s.clk.Now(), news: make(chan struct{}), jobs: map[ashlar.DiskID]*job{},
+		equalising: make(chan struct{}, equaliseParallel),
+		recovered:  !d.needsRecovery(k.group) && !d.store.InventoryRebuilt(k.group),
 	}
-	defer l.leave()
-	claim := chunkstore.Fresh
-	if m.Write.Flags&replicaForce != 0 {
-		claim = chunkstore.Ordered
+	t.target.t = t
+	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
+	rec := lastMembership(d.store, k.group)
+	t.merger.t = t
+	t.before, t.lostPower = rec.LastInSync, d.store.Unverified(k.group)
+	for _, m := range rec.Config.Members {
+		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
+			t.lastPeers = append(t.lastPeers, m.Disk)
+		}
 	}
-	m.Write.Flags &^= replicaForce
-	if err := checkWrite(&m.Write); err != nil {
-		return nil, err
+	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
+	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
+	o.Horizons, o.Amnesia = d.slots.forgotten()
+	if d.store.BootChanged() {
+		o.Amnesia = max(o.Amnesia, ashlar.SessionID(l.s.firstSession.Load()))
 	}
+	t.sm = replication.New(k.disk, o)
+	return t
+}
+
+// gate is asked about a write before it is started. t.mu is held.
+func (t *replica) gate(op *replication.Op) error {
+	if t.l.fenced(op.Write.Session) {
+		return ashlar.NoSession
+	}
+	if op.Write.Gen < t.generation(op.Write.Layer, op.Write.Chunk) {
+		return ashlar.WrongGeneration // I-10
+	}
+	if t.isDeleted(op.Write.Layer) {
+		return ashlar.Stale
+	}
+	t.noteCut(op.Write.Layer, op.Write.Gen)
+	t.lowerReads.beforeWrite(op.Write.Layer, t.l.s.clk)
+	return t.permitted(op.Write)
+}
+
+// step calls f on the state machine and carries out what follows. What is to
+// be sent and applied of mine is returned instead, for the caller to do itself.
+func (t *replica) step(mine *replication.Op, f func(g *replication.Group)) (own []replication.Action) {
+	t.mu.Lock()
+	phase, epoch := t.sm.Phase(), t.sm.Epoch()
+	f(t.sm)
+	acts := append([]replication.Action(nil), t.sm.Actions()...)
+	for i := range acts {
+		t.claim(&acts[i])
+	}
+	if t.sm.Phase() != phase || t.sm.Epoch() != epoch {
+		close(t.news)
+		t.news = make(chan struct{})
+	}
+	t.tellBeside()
+	t.mu.Unlock()
+	for i := range acts {
+		a := &acts[i]
+		if mine != nil && a.Op == mine && (a.Kind == replication.ActApply || a.Kind == replication.ActSend) {
+			own = append(own, *a)
+		} else {
+			t.perform(a)
+		}
+	}
+	return own
+}
+
+// claim does the part of an action that must be done in order. t.mu must be
+// held.
+func (t *replica) claim(a *replication.Action) {
+	switch a.Kind {
+	case replication.ActStop:
+		for d, j := range t.jobs {
+			if a.Disk == 0 || a.Disk == d {
+				j.cancel()
+				delete(t.jobs, d)
+			}
+		}
+	case replication.ActSend, replication.ActApply:
+		a.Op.Wait.(*waiter).use()
+		t.work.Add(1)
+	case replication.ActFinish, replication.ActGrant, replication.ActServe:
+	default:
+		t.work.Add(1)
+	}
+}
+
+// job returns the context of what is done for a member in an epoch.
+func (t *replica) job(d ashlar.DiskID, e ashlar.Epoch) context.Context {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.sm.Epoch() != e {
+		ctx, cancel := context.WithCancel(t.l.ctx)
+		cancel()
+		return ctx
+	}
+	j := t.jobs[d]
+	if j == nil {
+		j = &job{}
+		j.ctx, j.cancel = context.WithCancel(t.l.ctx)
+		if t.closing {
+			j.cancel()
+		}
+		t.jobs[d] = j
+	}
+	return j.ctx
+}
+
+func (t *replica) perform(a *replication.Action) {
+	act := *a
+	run := func(f func()) {
+		go func() {
+			defer t.work.Done()
+			f()
+		}()
+	}
+	switch act.Kind {
+	case replication.ActApply:
+		run(func() { t.apply(&act) })
+	case replication.ActSend:
+		go t.deliver(&act).finish()
+	case replication.ActFinish:
+		w := act.Op.Wait.(*waiter)
+		w.err = act.Err
+		if w.parked && w.err == nil && t.l.fenced(act.Op.Write.Session) {
+			w.err = ashlar.OutcomeUnknown
+		}
+		close(w.done)
+		if w.then != nil {
+			w.then()
+		}
+	case replication.ActGrant:
+		close(act.Span.Owner.(chan struct{}))
+	case replication.ActRecord:
+		run(func() { t.record(act.Epoch) })
+	case replication.ActAdopt:
+		run(func() { t.adopt(&act) })
+	case replication.ActEqualise:
+		run(func() { t.equalise(&act) })
+	case replication.ActResolve:
+		run(func() { t.resolve(&act) })
+	case replication.ActServe:
+		t.l.s.log.Info("serving a placement group as its primary", "group", t.group, "epoch", act.Epoch, "disk", t.d.path)
+		(&recovery{t: t, epoch: act.Epoch}).start()
+	case replication.ActCatchup:
+		run(func() { t.l.queue.add(t, &act) })
+	case replication.ActReport:
+		run(func() { t.report(&act) })
+	case replication.ActAnnounce:
+		run(func() { t.reportChange(act.Epoch) })
+	case replication.ActStop:
+	}
+}
+
+// adopted notes that a primary puts this replica into a newer epoch: an answer of
+// the masters that was asked for before may not list it.
+func (t *replica) adopted(e ashlar.Epoch) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e > t.sm.Epoch() {
+		t.made = t.l.s.clk.Now()
+		t.listed.Store(false)
+	}
+}
+
+// unlistedSince tells whether the masters, asked at a time, must know of this
+// replica if it is still to be.
+func (t *replica) unlistedSince(sent clock.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.listed.Load() || t.made.Before(sent)
+}
+
+// configure tells of a configuration.
+func (t *replica) configure(cfg ashlar.Group) {
+	t.step(nil, func(g *replication.Group) { g.Configure(cfg) })
+}
+
+// record makes the epoch durable (I-4).
+func (t *replica) record(e ashlar.Epoch) {
+	t.mu.Lock()
+	cfg := *t.sm.Config()
+	t.mu.Unlock()
+	if cfg.Epoch != e {
+		return
+	}
+	rec := lastMembership(t.d.store, t.group)
+	rec.Config, rec.Adopted = cfg, e
+	if cfg.Primary() != cfg.Index(t.d.number()) {
+		t.scrubs.NoteDemotion()
+	}
+	if at := cfg.Index(t.d.number()); at >= 0 && cfg.Members[at].State == ashlar.InSync {
+		rec.LastInSync = e
+	}
+	if err := t.d.store.SetGroup(rec); err != nil {
+		t.l.s.log.Error("cannot record the new epoch of a placement group on disk", "group", t.group, "epoch", e, "err", err)
+		return // the disk is lost, and with it this replica
+	}
+	if e > 1 && cfg.Count(ashlar.InSync) == len(cfg.Members) {
+		// Not up to e: a member may fail before it has recorded this epoch.
+		t.d.store.ForgetDeletions(t.group, e-1)
+	}
+	t.step(nil, func(g *replication.Group) { g.Recorded(e) })
+	t.repairs.poll()
+}
+
+// close ends the replica: writes fail with err once the disk is quiet.
+func (t *replica) close(err error) {
+	t.mu.Lock()
+	t.closing = true
+	t.mu.Unlock()
+	t.step(nil, func(g *replication.Group) { g.Close(err) })
+}
+
+// ends tells whether the replica is being closed, or its incarnation is over.
+func (t *replica) ends() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.closing || t.l.ctx.Err() != nil
+}
+
+// wait returns when nothing of the replica is being done any more.
+func (t *replica) wait() {
+	_ = t.until(context.Background(), func(*replication.Group) (bool, error) { return false, nil })
+	t.work.Wait()
+}
+
+// until waits until ok, called with t.mu held, returns true or an error, or
+// ctx ends. ok is asked again after every change of phase or epoch.
+func (t *replica) until(ctx context.Context, ok func(g *replication.Group) (bool, error)) error {
 	for {
-		wait := make(chan struct{})
-		var verdict replication.Verdict
-		var note *replication.Note
-		t.step(nil, func(g *replication.Group) { verdict, note, err = g.Replicate(m, wait) })
-		switch verdict {
-		case replication.Refused:
-			return nil, ashlar.E("replicate", ashlar.KindOf(err), t.subject(), nil)
-		case replication.Do:
-			if err = t.store(&m.Write, m.Write.Epoch, claim); damage(err) != nil {
-				err = storeOverDamage(t, &m.Write, m.Write.Epoch)
-			}
-			t.step(nil, func(g *replication.Group) { g.NoteApplied(note, err) })
-			close(wait)
-			return nil, err
-		case replication.Joined: // by a request that the primary gave up on
-			select {
-			case <-note.Wait.(chan struct{}):
-				continue
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
-		}
-		if m.Write.Flags&wire.WriteSync != 0 {
-			return nil, t.d.store.SyncLayer(t.group, m.Write.Layer)
-		}
-		return nil, nil
-	}
-}
-
-// handleReplicaSync makes an object's data durable.
-func (s *Server) handleReplicaSync(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ReplicaSync)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	return nil, t.d.store.SyncLayer(m.Group, m.Layer)
-}
-
-// handleReplicaCommit learns what is committed; with Committed 0 it only
-// shows that this member is alive.
-func (s *Server) handleReplicaCommit(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ReplicaCommit)
-	l, t, err := s.asMember(m.Disk, m.Group)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	t.step(nil, func(g *replication.Group) { g.Commit(m.Epoch, m.Committed) })
-	return nil, t.of(m.Epoch) // in another epoch it learned nothing
-}
-
-// handleAdopt records a new epoch and hands over what is noted (I-4).
-func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Adopt)
-	l, err := s.current()
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	if m.Group.Index(m.Disk) < 0 {
-		return nil, ashlar.E("adopt", ashlar.Invalid, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not assigned to store a replica of this placement group"))
-	}
-	t := l.seat(seatKey{m.Disk, m.Group.ID}, true)
-	if t == nil {
-		return nil, ashlar.E("adopt", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not in service on this node"))
-	}
-	t.adopted(m.Group.Epoch)
-	t.configure(m.Group)
-	err = t.until(ctx, func(g *replication.Group) (bool, error) {
-		if g.Epoch() != m.Group.Epoch {
-			return false, ashlar.WrongEpoch
-		}
-		return g.Phase() >= replication.Following, nil
-	})
-	if err != nil {
-		return nil, ashlar.E("adopt", ashlar.KindOf(err), t.subject(), err)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.sm.Handover(), nil
-}
-
-// handleCatchup takes the primary's results and generations and, for a
-// syncing member, answers what this one needs beyond chunks that changed.
-func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Catchup)
-	l, t, err := s.asMember(m.Disk, m.Group)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	rep := &wire.CatchupReply{}
-	err = t.guarded(m.Epoch, func() (err error) {
-		if m.Pass != 0 {
-			if err := t.beginPass(ctx, m.Epoch, m.Pass); err != nil {
-				return err
-			}
-			// Writes that change a part of a block need it from now on. What lies
-			// below may be missing here still: a block completed by that is sent
-			// again, since layers are copied in the order they were made in.
-			if err := t.d.store.SetStacks(m.Group, m.Stacks); err != nil {
-				return err
-			}
-			rep.Layers, rep.Known, rep.Mark = t.lacks(m.Gens)
-			if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
-				return err
-			}
-			rep.Whole = append(rep.Whole, t.d.store.Incomplete(m.Group)...)
-		}
-		t.step(nil, func(g *replication.Group) {
-			rep.Ranges = g.Flying()
-			err = g.Resolve(m.Epoch, m.Inflight, m.Horizons)
-		})
-		rec, _ := t.d.store.Group(m.Group)
-		rep.Since = rec.LastInSync
-		addSuspects(t, rep)
-		if len(rep.Whole) > wire.ChunkListMax { // too many to name: everything
-			rep.Since, rep.Whole = 0, nil
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return rep, nil
-}
-
-// addSuspects asks for the data that a power loss may have damaged. A marked extent is named like a
-// write in flight that has no session.
-func addSuspects(t *seat, rep *wire.CatchupReply) {
-	store := t.d.store
-	for _, k := range store.Suspect(t.group) {
-		extents := store.SuspectRanges(t.key(k))
-		if !store.Unverified(t.group) || chunkstore.Size(extents) >= store.DataSize(t.key(k)) || len(rep.Ranges)+len(extents) > wire.InflightMax {
-			rep.Whole = append(rep.Whole, k)
-			continue
-		}
-		for _, r := range extents {
-			rep.Ranges = append(rep.Ranges, wire.Inflight{Layer: k.Layer, Chunk: k.Index, Off: r.Off, Len: r.Len})
-		}
-	}
-}
-
-// lacks returns the objects whose generation is lower here: their cuts were
-// missed, so that all that is left of them is to be copied. The generations
-// are recorded when that is done. Known are those that had that generation
-// when the mark was set.
-func (t *seat) lacks(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m wire.CatchupMark) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, o := range gens {
-		own := t.d.store.Generation(t.group, o.Layer)
-		if o.Gen <= own {
-			continue
-		}
-		t.lacking = append(t.lacking, o)
-		if o.Gen == own+1 && t.d.store.HasOver(t.group, o.Layer) {
-			continue // only its freeze was missed, which changes no data
-		}
-		layers = append(layers, o.Layer)
-		if t.mark.knew[o.Layer] == o.Gen {
-			known = append(known, o.Layer)
-		}
-	}
-	return layers, known, t.mark.CatchupMark
-}
-
-func keyLess(a, b wire.ChunkKey) bool {
-	return a.Layer < b.Layer || a.Layer == b.Layer && a.Index < b.Index
-}
-
-// handleCopy overwrites blocks by the primary's.
-func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Copy)
-	l, t, err := s.asMember(m.Disk, m.Group)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	return nil, t.inPass(m.Epoch, m.Pass, func() error { return t.storeCopy(m) })
-}
-
-// storeCopy carries out a Copy.
-func (t *seat) storeCopy(m *wire.Copy) error {
-	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	switch {
-	case len(m.States) == 0 && !m.Replace:
-		return t.d.store.SetOrigin(k, &m.Origin)
-	case m.ChunkSize == 0 && !m.Replace:
-		return receive(t, m, func() error { return t.d.store.MarkUnreadable(k, m.Epoch) })
-	}
-	return receive(t, m, func() error { return t.d.store.Import(k, m, m.Epoch) })
-}
-
-func (s *Server) handleStoreBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.StoreBlocks)
-	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: m.Chunk.Layer, Chunk: m.Chunk.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
-	m.Blocks.Awaited = slices.DeleteFunc(m.Blocks.Awaited, func(d ashlar.DiskID) bool { return d == m.Disk })
-	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
-		store := func() error { return t.d.store.Store(t.key(m.Chunk), &m.Blocks, m.Moved, m.Epoch) }
-		return nil, t.inPass(m.Epoch, m.Pass, func() error { return receive(t, head, store) })
-	})
-}
-
-// receive stores blocks from the primary, and notes the progress of a resynchronization.
-func receive(t *seat, m *wire.Copy, store func() error) error {
-	at := wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}
-	if m.Pass != 0 {
-		err := t.announceCatchup(m.Epoch)
-		if err == nil && !m.Replace && m.ChunkSize != 0 {
-			err = t.wantsAll(t.key(at), m)
-		}
-		if err != nil {
+		t.mu.Lock()
+		done, err := ok(t.sm)
+		news := t.news
+		closed := t.sm.Phase() == replication.Closed
+		t.mu.Unlock()
+		if done || err != nil {
 			return err
 		}
+		if closed {
+			return ashlar.NotReady
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	err := t.withRepair(t.job(t.d.number(), m.Epoch), m.Epoch, store)
-	if err == nil && m.Pass != 0 {
-		t.reached(m.Epoch, at, m.Done)
-		t.received(len(m.Data))
+}
+
+// changed wakes those who wait for something that is not the phase.
+func (t *replica) changed() {
+	t.mu.Lock()
+	close(t.news)
+	t.news = make(chan struct{})
+	t.mu.Unlock()
+}
+
+// lock puts a span in line and waits until it is granted. It fails when the
+// epoch is not e any more, or ctx ends.
+func (t *replica) lock(ctx context.Context, e ashlar.Epoch, s *replication.Span) error {
+	granted := make(chan struct{})
+	s.Owner = granted
+	var ok bool
+	err := error(nil)
+	t.step(nil, func(g *replication.Group) {
+		if err = g.Ready(e); err == nil {
+			ok = g.Line(s)
+		}
+	})
+	if err != nil || ok {
+		return err
+	}
+	if err = t.awaitGrant(ctx, e, granted); err != nil {
+		t.unlock(s)
 	}
 	return err
 }
 
-// wantsAll refuses, once, a part of a chunk whose header is damaged here: the
-// catch-up then copies all of it, also what did not change.
-func (t *seat) wantsAll(k chunkstore.Key, m *wire.Copy) error {
-	info, ok, err := t.d.store.Info(k)
-	if err != nil || !ok || !info.Damaged {
-		return err
+// awaitGrant waits for a span that is in line.
+func (t *replica) awaitGrant(ctx context.Context, e ashlar.Epoch, granted <-chan struct{}) error {
+	for {
+		t.mu.Lock()
+		news, now, closed := t.news, t.sm.Epoch(), t.sm.Phase() == replication.Closed
+		t.mu.Unlock()
+		if now != e || closed {
+			return ashlar.WrongEpoch
+		}
+		select {
+		case <-granted:
+			return nil
+		case <-news:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	if err := t.d.store.RestoreHeader(k, m.ChunkSize, m.Origin, m.Epoch); err != nil {
-		return err
-	}
-	t.unreached(wire.ChunkKey{Layer: k.Layer, Index: k.Index})
-	return ashlar.E("copy", ashlar.Corrupt, k.String(), errors.New("the chunk header on this replica was damaged, so the whole chunk must be copied"))
 }
 
-// handleCatchupEnd makes everything received durable; what was suspect here
-// has been replaced by the primary's.
-func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.CatchupEnd)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
+// lockAll is lock of several spans. They are put in line together: nobody who waits
+// for one of them can be waited for by another.
+func (t *replica) lockAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span) error {
+	if len(spans) == 1 {
+		return t.lock(ctx, e, spans[0])
 	}
-	defer l.leave()
-	if err := t.d.store.SyncGroup(m.Group); err != nil {
-		return nil, err
-	}
-	return nil, t.inPass(m.Epoch, m.Pass, func() error {
-		t.mu.Lock()
-		gens := t.lacking
-		t.mu.Unlock()
-		err := t.d.store.SetGenerations(m.Group, gens)
-		if err != nil {
-			return err
+	var err error
+	var waits []chan struct{}
+	t.step(nil, func(g *replication.Group) {
+		if err = g.Ready(e); err != nil {
+			return
 		}
-		t.step(nil, func(g *replication.Group) { err = g.Caught(m.Epoch) })
-		if err != nil {
-			return err
+		for _, s := range spans {
+			granted := make(chan struct{})
+			if s.Owner = granted; !g.Line(s) {
+				waits = append(waits, granted)
+			}
 		}
-		for _, ck := range t.d.store.Suspect(m.Group) {
-			t.d.store.ClearSuspect(chunkstore.Key{Group: m.Group, Layer: ck.Layer, Index: ck.Index})
-		}
-		t.d.store.SetVerified(m.Group)
-		t.d.store.ConfirmInventory(m.Group)
-		t.reached(m.Epoch, lastChunk, 0)
-		t.mu.Lock()
-		t.vetted = true
-		t.mu.Unlock()
-		return nil
 	})
-}
-
-// handleChunkSums tells the stored checksums of a chunk, for scrubbing, after
-// verifying its data against them: a block that is damaged is told as lost.
-func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ChunkSums)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	_, bad, err := t.d.store.Verify(k)
-	if chunkstore.HeaderDamaged(err) {
-		return &wire.ChunkSumsReply{Header: true}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	rep := &wire.ChunkSumsReply{}
-	if info, ok, err := t.d.store.Info(k); err == nil && ok {
-		rep.Origin = info.Origin
-	}
-	if rep.States, rep.Sums, err = t.d.store.Sums(k); err != nil {
-		return nil, err
-	}
-	for _, r := range bad {
-		for b := r.Off / ashlar.BlockSize; b < (r.Off+r.Len)/ashlar.BlockSize && int(b) < len(rep.States); b++ {
-			rep.States[b] = chunkstore.Lost
+	for _, granted := range waits {
+		if err == nil {
+			err = t.awaitGrant(ctx, e, granted)
 		}
 	}
-	return rep, nil
+	if err != nil {
+		t.unlockAll(spans)
+	}
+	return err
+}
+
+func (t *replica) unlockAll(spans []*replication.Span) {
+	for _, s := range spans {
+		t.unlock(s)
+	}
+}
+
+func (t *replica) unlock(s *replication.Span) {
+	t.step(nil, func(g *replication.Group) { g.Unline(s) })
+}
+
+// span is a part of a chunk, widened to whole blocks.
+func span(layer ashlar.LayerID, chunk, off, n uint32, shared bool) *replication.Span {
+	const b = ashlar.BlockSize
+	end := uint64(off) + uint64(n)
+	return &replication.Span{
+		Layer: layer, Chunk: chunk, Off: off / b * b, End: uint32((end + b - 1) / b * b), Shared: shared,
+	}
+}
+
+// addr returns where a member of the current configuration is served.
+func (t *replica) addr(d ashlar.DiskID) string { return t.memberOn(d).Addr }
+
+// memberOn is the member on a disk as the masters told of it, an empty one if there is none.
+func (t *replica) memberOn(d ashlar.DiskID) ashlar.Member {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cfg := t.sm.Config()
+	if at := cfg.Index(d); at >= 0 {
+		return cfg.Members[at]
+	}
+	return ashlar.Member{}
+}
+
+// peers returns the other in-sync members of the current epoch.
+func (t *replica) peers(e ashlar.Epoch) []ashlar.DiskID { return t.others(e, ashlar.InSync) }
+
+// others returns the other members of the current epoch in a state.
+func (t *replica) others(e ashlar.Epoch, state ashlar.MemberState) []ashlar.DiskID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cfg := t.sm.Config()
+	var out []ashlar.DiskID
+	if cfg.Epoch != e {
+		return nil
+	}
+	for _, m := range cfg.Members {
+		if m.State == state && m.Disk != t.d.number() {
+			out = append(out, m.Disk)
+		}
+	}
+	return out
+}
+
+// failed tells the state machine that a member failed.
+func (t *replica) failed(d ashlar.DiskID, e ashlar.Epoch, err error) {
+	if errors.Is(err, ashlar.Unreachable) || errors.Is(err, ashlar.Timeout) {
+		t.l.silences.note(replicaKey{d, t.group}, t.memberOn(d).Incarnation, t.l.s.clk.Now())
+	}
+	t.step(nil, func(g *replication.Group) { g.Failed(d, e, err) })
+}
+
+// report tells the masters of a failed member, and again should they have
+// decided nothing by then. A server that stops has given up its requests itself: it
+// accuses nobody, or it would be the last that its groups have.
+func (t *replica) report(a *replication.Action) {
+	l := t.l
+	if l.s.ctx.Err() != nil {
+		return
+	}
+	l.s.log.Warn("a replica of a placement group failed; reporting it to the masters", "group", t.group, "epoch", a.Epoch, "disk", a.Disk, "err", a.Err)
+	ctx := t.job(a.Disk, a.Epoch)
+	reason := a.Err.Error()
+	if len(reason) > 1024 {
+		reason = reason[:1024]
+	}
+	err := l.s.cfg.Leader.Call(ctx, &wire.ReportMember{
+		Session: l.session, Group: t.group, Epoch: a.Epoch, Disk: a.Disk, Reason: reason,
+	}, nil)
+	if err != nil && l.lost(err) {
+		return
+	}
+	l.s.sleep(ctx, 3*retryMax)
+	if t.ends() { // a disk that hangs may hold it up: it is not told of without a pause meanwhile
+		return
+	}
+	t.step(nil, func(g *replication.Group) { g.Reportable(a.Disk, a.Epoch) })
+}
+
+// fence finishes what a lost session has in line and waits for what is in
+// flight; false if the incarnation is over. Nothing is acknowledged any more where the disk was
+// given up, and what still lands does so before the group's next epoch: no later write can
+// be overtaken.
+func (t *replica) fence(id ashlar.SessionID) bool {
+	for {
+		clean := false
+		t.step(nil, func(g *replication.Group) { clean = g.Fence(id) })
+		if clean || t.d.failed() != nil {
+			return true
+		}
+		t.l.s.sleep(t.l.ctx, retryMin)
+		if t.l.ctx.Err() != nil {
+			return false
+		}
+	}
+}
+
+// surely makes a change on a member whose lateness would do harm: while it is
+// not known whether it was carried out, or may still be, it does not return
+// before the epoch is over. The member was reported then.
+func (t *replica) surely(d ashlar.DiskID, e ashlar.Epoch, req wire.Message) error {
+	ctx := t.job(d, e)
+	err := t.call(ctx, d, e, req, nil)
+	switch ashlar.KindOf(err) {
+	case ashlar.Unreachable, ashlar.Timeout, ashlar.Canceled:
+		if !errors.Is(err, rpc.ErrNotSent) {
+			t.failed(d, e, err)
+			<-ctx.Done()
+		}
+	}
+	return err
+}
+
+// damage returns the damaged ranges that an error tells of.
+func damage(err error) []chunkstore.Region {
+	var d *chunkstore.Damage
+	if errors.As(err, &d) {
+		return d.Regions
+	}
+	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 // Restored masters do not know the sessions that began after their backup, so they cannot fence them. I-7
 func TestATicketFromBeforeARestoreIsRejected(t *testing.T) {
-	l := &life{history: 2, lease: lease{clk: clock.Real}}
+	l := &incarnation{history: 2, lease: lease{clk: clock.Real}}
 	l.fences.Store(&map[ashlar.SessionID]bool{})
 	if err := l.check(&attached{session: 5, expires: math.MaxInt64, history: 1}, 5); !errors.Is(err, ashlar.NoSession) {
 		t.Errorf("a ticket of the earlier history: got %v", err)

@@ -25,7 +25,7 @@ import (
 const fullFor = 2 * time.Second
 
 // room refuses a write that has no room, unless some was set aside for it.
-func (t *seat) room(ctx context.Context, w *wire.Write) error {
+func (t *replica) room(ctx context.Context, w *wire.Write) error {
 	switch {
 	case w.Flags&wire.WriteAllowed != 0:
 		return nil
@@ -40,13 +40,13 @@ func (t *seat) room(ctx context.Context, w *wire.Write) error {
 }
 
 // holds tells whether the blocks that a write changes have room already.
-func (t *seat) holds(w *wire.Write) bool {
+func (t *replica) holds(w *wire.Write) bool {
 	held, err := t.d.store.Holds(chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len)
 	return err == nil && held
 }
 
 // full tells whether a member was found full, and has no room still.
-func (t *seat) full(ctx context.Context) bool {
+func (t *replica) full(ctx context.Context) bool {
 	now := t.l.s.clk.Now()
 	until := t.fullUntil()
 	if until == 0 || now.Before(until) {
@@ -68,19 +68,19 @@ func (t *seat) full(ctx context.Context) bool {
 	return false
 }
 
-func (t *seat) fullUntil() clock.Time {
+func (t *replica) fullUntil() clock.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.noRoom
 }
 
-func (t *seat) setFullUntil(at clock.Time) {
+func (t *replica) setFullUntil(at clock.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.noRoom = at
 }
 
-func (t *seat) setFull() { t.setFullUntil(t.l.s.clk.Now().Add(fullFor)) }
+func (t *replica) setFull() { t.setFullUntil(t.l.s.clk.Now().Add(fullFor)) }
 
 // handleMemberRoom tells a primary whether a member's disk has room for new data.
 func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -105,7 +105,7 @@ func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Messa
 // awaitRoom applies a write that was ordered before the disk was found full, as
 // soon as there is room, while no other member is in-sync. If one is, the
 // failure is for the masters to hear: the other is primary then.
-func (t *seat) awaitRoom(a *replication.Action, err error) error {
+func (t *replica) awaitRoom(a *replication.Action, err error) error {
 	ctx := t.job(a.Disk, a.Epoch)
 	for told := false; errors.Is(err, ashlar.NoSpace) && ctx.Err() == nil && len(t.peers(a.Epoch)) == 0; told = true {
 		if !told {
@@ -122,7 +122,7 @@ func (t *seat) awaitRoom(a *replication.Action, err error) error {
 
 // reportReserve tells each leader once how much every disk keeps for what clients have
 // closed and not written. One that does not know the message lets them have nothing so.
-func (l *life) reportReserve(ctx context.Context, term uint64) {
+func (l *incarnation) reportReserve(ctx context.Context, term uint64) {
 	if term == l.reserveTold {
 		return
 	}
@@ -137,7 +137,7 @@ func (l *life) reportReserve(ctx context.Context, term uint64) {
 
 // reportSpace tells the leader the reserves and inodes of the disks, if it does not have these
 // figures yet. A leader of an older release is asked once.
-func (l *life) reportSpace(ctx context.Context, term uint64) {
+func (l *incarnation) reportSpace(ctx context.Context, term uint64) {
 	m := &wire.ReportSpace{Session: l.session}
 	for _, d := range l.present {
 		u := d.size.Load()

@@ -84,8 +84,8 @@ func TestOnTheLastFullDiskAnOrderedWriteWaitsForRoom(t *testing.T) {
 		data := pattern(64<<10, 2)
 		done := make(chan error, 1)
 		go func() { done <- c.order(1, 1, data) }()
-		seat := n.cs.life.Load().primary(1)
-		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(seat.fullUntil()) })
+		replica := n.cs.incarnation.Load().primary(1)
+		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.fullUntil()) })
 		g := c.groupNow(1)
 		wantKind(t, c.once(1, c.makeWrite(&g, 5, 2, 0, pattern(4096, 3), c.nextSeq()), nil), ashlar.NoSpace)
 		c.mustRead(1, 5, 0, 0, pattern(64<<10, 1))
@@ -124,8 +124,8 @@ func TestAFenceDoesNotWaitForRoom(t *testing.T) {
 			return done
 		}
 		first := write(lost, 8, pattern(64<<10, 2))
-		seat := n.cs.life.Load().primary(1)
-		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(seat.fullUntil()) })
+		replica := n.cs.incarnation.Load().primary(1)
+		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.fullUntil()) })
 		c.fence(8)
 		c.fence(10)
 		n.fs.SetCapacity(0)
@@ -166,9 +166,9 @@ func TestTheReserveIsForWhatRoomWasSetAsideFor(t *testing.T) {
 			chunk := uint32(1)
 			c.eventually("refused", func() bool { chunk++; return ashlar.KindOf(try(chunk, 0)) == ashlar.NoSpace })
 			before, _ := n.fs.Usage("disk")
-			seat := c.nodes[0].cs.life.Load().primary(1)
+			replica := c.nodes[0].cs.incarnation.Load().primary(1)
 			for range 3 { // each time somebody looks whether there is room again
-				seat.setFullUntil(1)
+				replica.setFullUntil(1)
 				wantKind(t, try(100, 0), ashlar.NoSpace)
 			}
 			if after, _ := n.fs.Usage("disk"); after.Free < before.Free {
@@ -182,7 +182,7 @@ func TestTheReserveIsForWhatRoomWasSetAsideFor(t *testing.T) {
 				t.Errorf("a member was lost: %+v", g)
 			}
 			n.fs.SetCapacity(0)
-			seat.setFullUntil(1)
+			replica.setFullUntil(1)
 			c.eventually("there is room again", func() bool { return try(102, 0) == nil })
 		}
 	})

@@ -31,7 +31,7 @@ func (s *Server) handleRuns(ctx context.Context, r *rpc.Request) (wire.Message, 
 
 // runs looks under shared spans, as a read does (I-5), up to the next chunk that there is:
 // a merge would take chunks from a layer that is looked at last to one that was first.
-func (t *seat) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, error) {
+func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, error) {
 	spans := []*replication.Span{span(m.Layer, m.Chunk, m.Off, m.Len, true)}
 	if m.Than != 0 {
 		spans = append(spans, span(m.Than, m.Chunk, m.Off, m.Len, true))
@@ -51,7 +51,7 @@ func (t *seat) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, error) 
 	} else {
 		regions, err = t.d.store.Runs(k, m.Off, m.Len)
 	}
-	if damage(err) != nil { // it is mended when it is read; zeros it is not
+	if damage(err) != nil { // it is repaired when it is read; zeros it is not
 		regions, err = []chunkstore.Region{{Off: m.Off, Len: m.Len}}, nil
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func (t *seat) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, error) 
 
 // next returns the first chunk after the one asked about that there is anything to
 // tell of.
-func (t *seat) next(m *wire.Runs) (index uint32, ok bool, err error) {
+func (t *replica) next(m *wire.Runs) (index uint32, ok bool, err error) {
 	if m.Than != 0 {
 		return t.d.store.NextChanged(t.group, m.Layer, m.Than, m.Chunk)
 	}

@@ -16,7 +16,7 @@ import (
 // a new manual scrub. The nodes start one after another, and the new primary may have started earlier.
 const scrubOverlap = 6
 
-func scrubNode(l *life) *scrub.Node {
+func scrubNode(l *incarnation) *scrub.Node {
 	s := l.s
 	return &scrub.Node{
 		Session: l.session, Renewal: l.every, Clock: s.clk, Log: s.log, CallLeader: s.cfg.Leader.Call, CallNode: s.cfg.RPC.Call,
@@ -52,7 +52,7 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 
 // groupsToScrub counts the chunks of the groups that a chunkserver leads or has just handed over.
 // Unless only is 0, it omits the groups that have no in-sync replica on that disk.
-func groupsToScrub(l *life, only ashlar.DiskID) map[ashlar.PGID]uint64 {
+func groupsToScrub(l *incarnation, only ashlar.DiskID) map[ashlar.PGID]uint64 {
 	groups, now := map[ashlar.PGID]uint64{}, l.s.clk.Now()
 	for _, t := range l.all() {
 		t.mu.Lock()

@@ -9,7 +9,7 @@ import (
 )
 
 // scrubGroup implements scrub.Group.
-type scrubGroup struct{ t *seat }
+type scrubGroup struct{ t *replica }
 
 func (g scrubGroup) ID() ashlar.PGID                          { return g.t.group }
 func (g scrubGroup) Serving() (ashlar.Epoch, []ashlar.DiskID) { return g.t.leading() }

@@ -53,12 +53,12 @@ func newInterruptedScrub(t *testing.T) *interruptedScrub {
 func (c *interruptedScrub) run(t *testing.T, interrupt func(), others func(wire.Message) error) wire.ScrubReply {
 	var once sync.Once
 	first := c.groupNow(1).Epoch
-	seat := c.nodes[0].cs.life.Load().primary(1)
+	replica := c.nodes[0].cs.incarnation.Load().primary(1)
 	intercept := func(m wire.Message) error {
 		if q, ok := m.(*wire.ChunkSums); ok && q.Group == 1 && q.Epoch == first && q.Chunk >= scrub.Parallel {
 			once.Do(func() {
 				interrupt()
-				_ = seat.until(t.Context(), func(g *replication.Group) (bool, error) { return g.Epoch() > first, nil }) // it fails if the seat is closed
+				_ = replica.until(t.Context(), func(g *replication.Group) (bool, error) { return g.Epoch() > first, nil }) // it fails if the replica is closed
 			})
 			return ashlar.NotReady
 		}
@@ -164,13 +164,13 @@ func TestAManualScrubIncludesAGroupThatWasJustHandedOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.first(1, 1)
-		seat := c.nodes[0].cs.life.Load().primary(1)
-		c.eventually("the role is handed over", func() bool { return !seat.isPrimary() })
-		seat.mu.Lock()
-		if seat.yielded != 0 {
-			seat.yielded = seat.yielded.Add(time.Minute) // a slow test must not miss the overlap
+		replica := c.nodes[0].cs.incarnation.Load().primary(1)
+		c.eventually("the role is handed over", func() bool { return !replica.isPrimary() })
+		replica.mu.Lock()
+		if replica.yielded != 0 {
+			replica.yielded = replica.yielded.Add(time.Minute) // a slow test must not miss the overlap
 		}
-		seat.mu.Unlock()
+		replica.mu.Unlock()
 		c.wantComplete(t, c.scrubOn(t, c.nodes[0]), 1, 2, 3)
 	})
 }

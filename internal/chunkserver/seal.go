@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"golang.org/x/sync/errgroup"
 )
 
 // This file is the chunkserver's part in making the data of a volume snapshot durable.

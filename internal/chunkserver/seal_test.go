@@ -50,15 +50,15 @@ func TestASealMakesAPrimaryAskAgainBeforeAKeyWrites(t *testing.T) {
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 		n, g := c.nodes[0], c.groupNow(1)
-		seat := n.cs.life.Load().primary(1)
+		replica := n.cs.incarnation.Load().primary(1)
 		keyWrites := func(seed byte, ask bool) error {
 			w := c.makeWrite(&g, 5, 0, 0, pattern(4096, seed), c.nextSeq())
 			if w.By = (&wire.Holder{Kind: wire.HolderKey, ID: 9}); ask {
-				if err := seat.askPermit(t.Context(), w); err != nil {
+				if err := replica.askPermit(t.Context(), w); err != nil {
 					return err
 				}
 			}
-			return seat.write(t.Context(), w)
+			return replica.write(t.Context(), w)
 		}
 		if err := keyWrites(2, true); err != nil {
 			t.Fatal(err)

@@ -42,11 +42,11 @@ const (
 	// commitIdle is how long after the last write members are told that it
 	// is committed.
 	commitIdle = 100 * time.Millisecond
-	// catchupParallel is how many groups a node with one disk catches up at a time; see mayStart.
-	catchupParallel = 4
+	// resyncParallel is how many groups a node with one disk catches up at a time; see mayStart.
+	resyncParallel = 4
 	// equaliseParallel is how many ranges of a group are made equal at a time.
 	equaliseParallel = 8
-	// budgetDefault is how many bytes a second catch-ups may send.
+	// budgetDefault is how many bytes a second resyncs may send.
 	budgetDefault = 200 << 20
 	// stopWait is how long a stopping server waits for its requests.
 	stopWait = 10 * time.Second
@@ -99,7 +99,7 @@ type Config struct {
 	// BootID changes when the machine loses its memory; "" assumes it did.
 	BootID  string
 	Reserve uint64 // bytes that new data leaves free on each disk, 0 for the default
-	Budget  uint64 // bytes a second for catch-ups, 0 for the default
+	Budget  uint64 // bytes a second for resyncs, 0 for the default
 	Handles int    // chunks that are kept open on each disk, 0 for the default
 	Limits  Limits
 	// Checkpoint is the number of changes that the catalog of a disk keeps in memory, 0 for the default.
@@ -122,7 +122,7 @@ type Config struct {
 	aging time.Duration
 	// audit is how often each disk is searched for deleted chunk files, 0 for auditDefault.
 	audit time.Duration
-	// patience is how long a catch-up waits for a member that may have blocks which are
+	// patience is how long a resync waits for a member that may have blocks which are
 	// damaged on all that are in-sync, before it copies them as lost; 0 for startPatience.
 	patience time.Duration
 }
@@ -138,7 +138,7 @@ type Server struct {
 	known   *known
 	openMu  sync.Mutex // guards disk.opened, disk.broken, and disks once it runs
 	disks   []*disk
-	joins   chan struct{} // a disk has opened that no life has yet
+	joins   chan struct{} // a disk has opened that no incarnation has yet
 	refused sync.Map      // wire.RefusedDisk by UUID
 	budget  *budget
 	ctx     context.Context
@@ -149,8 +149,8 @@ type Server struct {
 	keepers sync.WaitGroup
 	room    atomic.Pointer[vfs.Usage] // where the data directory is, nil until it is known
 
-	// life is the incarnation that serves, nil while there is none.
-	life atomic.Pointer[life]
+	// incarnation is the one that serves, nil while there is none.
+	incarnation atomic.Pointer[incarnation]
 	// firstSession is the first this process held: sessions below it may have
 	// written before power was lost.
 	firstSession atomic.Uint64
@@ -259,7 +259,7 @@ func (s *Server) closeDisks(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// run is one life after the other: register, serve until the session is lost.
+// run is one incarnation after the other: register, serve until the session is lost.
 func (s *Server) run() {
 	pause := newBackoff()
 	for s.ctx.Err() == nil {
@@ -272,9 +272,9 @@ func (s *Server) run() {
 			continue
 		}
 		pause.Reset()
-		s.log.Info("chunkserver registered with the masters", "id", l.node, "session", uint64(l.session), "groups", len(l.seats))
+		s.log.Info("chunkserver registered with the masters", "id", l.node, "session", uint64(l.session), "groups", len(l.replicas))
 		err = l.serve()
-		s.life.Store(nil)
+		s.incarnation.Store(nil)
 		l.end()
 		if s.ctx.Err() == nil {
 			s.log.Warn("the chunkserver's registration ended; registering with the masters again", "err", err)
@@ -288,13 +288,13 @@ func newBackoff() backoff.Backoff { return backoff.Backoff{Min: retryMin, Max: r
 // sleep waits for d or the end of ctx.
 func (s *Server) sleep(ctx context.Context, d time.Duration) { clock.Sleep(ctx, s.clk, d) }
 
-// errStopped is what requests get that come before or after a life.
+// errStopped is what requests get that come before or after an incarnation.
 var errStopped = ashlar.E("chunkserver", ashlar.NotReady, "", errors.New("the chunkserver is not registered with the masters"))
 
-// current returns the life that serves and counts the caller in it; the
+// current returns the incarnation that serves and counts the caller in it; the
 // caller calls leave.
-func (s *Server) current() (*life, error) {
-	if l := s.life.Load(); l != nil && l.enter() {
+func (s *Server) current() (*incarnation, error) {
+	if l := s.incarnation.Load(); l != nil && l.enter() {
 		return l, nil
 	}
 	return nil, errStopped

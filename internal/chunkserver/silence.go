@@ -24,7 +24,7 @@ const silenceLeast = 4 * time.Second
 // mu is a leaf.
 type silences struct {
 	mu sync.Mutex
-	by map[seatKey]unheard
+	by map[replicaKey]unheard
 }
 
 type unheard struct {
@@ -33,11 +33,11 @@ type unheard struct {
 }
 
 // note tells that a member did not answer.
-func (s *silences) note(k seatKey, inc ashlar.Incarnation, now clock.Time) {
+func (s *silences) note(k replicaKey, inc ashlar.Incarnation, now clock.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.by == nil {
-		s.by = map[seatKey]unheard{}
+		s.by = map[replicaKey]unheard{}
 	}
 	x, ok := s.by[k]
 	if !ok || x.inc != inc || now.Sub(x.last) > silenceGap {
@@ -48,7 +48,7 @@ func (s *silences) note(k seatKey, inc ashlar.Incarnation, now clock.Time) {
 }
 
 // answered tells that an incarnation did: that an earlier one did not was its end.
-func (s *silences) answered(k seatKey, inc ashlar.Incarnation) {
+func (s *silences) answered(k replicaKey, inc ashlar.Incarnation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.by[k].inc != inc {
@@ -57,7 +57,7 @@ func (s *silences) answered(k seatKey, inc ashlar.Incarnation) {
 }
 
 // heard tells that it took data.
-func (s *silences) heard(k seatKey) {
+func (s *silences) heard(k replicaKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.by, k)

@@ -29,7 +29,7 @@ func (s *sizes) next(all []wire.GroupSize) (out []wire.GroupSize) {
 }
 
 // groupSizes returns the sizes of the groups here that the catalogs know. It does not read the disks.
-func (l *life) groupSizes() (out []wire.GroupSize) {
+func (l *incarnation) groupSizes() (out []wire.GroupSize) {
 	for _, t := range l.all() {
 		if totals, _ := t.d.store.Totals(t.group); !totals.Partial && t.d.failed() == nil {
 			// Each chunk file has a block for its header.

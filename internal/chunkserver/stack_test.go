@@ -130,7 +130,7 @@ func TestAMergedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 }
 
 // Who names the layer of a file that was made empty since, or is no more, is not told that it
-// has no data; nor is one whose read had to wait until a damaged block was mended.
+// has no data; nor is one whose read had to wait until a damaged block was repaired.
 func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
@@ -141,7 +141,7 @@ func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 		m := &wire.Read{Address: c.address(&g, 5, 0), Len: 4096}
 		wantKind(t, c.once(1, m, &wire.ReadReply{}), ashlar.WrongGeneration)
 		wantKind(t, c.once(1, &wire.Runs{Address: m.Address, Len: testChunk}, &wire.RunsReply{}), ashlar.WrongGeneration)
-		_, _, err := c.nodes[0].cs.life.Load().all()[0].readRepaired(t.Context(), m, make([]byte, 4096))
+		_, _, err := c.nodes[0].cs.incarnation.Load().all()[0].readRepaired(t.Context(), m, make([]byte, 4096))
 		wantKind(t, err, ashlar.WrongGeneration)
 	})
 }
@@ -185,7 +185,7 @@ func TestAMergeEndsWhenAllMembersHaveEverything(t *testing.T) {
 		c.makeGroup(1, 0)
 		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 		c.freeze(5, 10, 11)
-		s, at := c.nodes[0].cs.life.Load().all()[0], &wire.MergeReply{}
+		s, at := c.nodes[0].cs.incarnation.Load().all()[0], &wire.MergeReply{}
 		for _, want := range []uint8{wire.MergeTake, wire.MergeEnd} {
 			step, err := upwardMerge{&s.merger}.plan(&wire.Merge{Group: 1, Epoch: s.epoch(), Layer: 5, Into: 10}, at, true)
 			if err != nil || step.Step != want || step.next.Done != (want == wire.MergeEnd) {
@@ -238,7 +238,7 @@ func TestWhatAMemberHasMergedIsLeftThere(t *testing.T) {
 		if err := c.asMaster(t.Context(), g.Members[1].Addr, step, nil); err != nil {
 			t.Fatal(err)
 		}
-		s := c.nodes[0].cs.life.Load().all()[0]
+		s := c.nodes[0].cs.incarnation.Load().all()[0]
 		if _, err := s.repairChunk(t.Context(), chunkstore.Key{Group: 1, Layer: 10}, g.Epoch); err != nil {
 			t.Fatal(err)
 		}
@@ -261,7 +261,7 @@ func TestAWriteBeforeAMergeIsNotMadeEqualAfterIt(t *testing.T) {
 		c.remove(11)
 		g := c.groupNow(1)
 		m := wire.Merge{Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1, Term: 1}
-		if err := (upwardMerge{&c.nodes[0].cs.life.Load().all()[0].merger}).closeLower(t.Context(), &m); err != nil {
+		if err := (upwardMerge{&c.nodes[0].cs.incarnation.Load().all()[0].merger}).closeLower(t.Context(), &m); err != nil {
 			t.Fatal(err)
 		}
 		m.Disk = g.Members[1].Disk
@@ -345,7 +345,7 @@ func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
 		merged := make(chan struct{})
 		meanwhile := func() {
 			go func() { defer close(merged); c.merge(lower, upper) }()
-			s, over := c.nodes[0].cs.life.Load().all()[0], span(upper, 1, 0, 1, true)
+			s, over := c.nodes[0].cs.incarnation.Load().all()[0], span(upper, 1, 0, 1, true)
 			c.eventually("the merge is done, or waits", func() bool {
 				select {
 				case <-merged:
@@ -445,7 +445,7 @@ func TestPowerLossUndoesATornFirstWriteOverALayer(t *testing.T) {
 func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var armed atomic.Bool
-		var member atomic.Pointer[seat]
+		var member atomic.Pointer[replica]
 		var c *testbed
 		c = newTestbedWith(t, 2, func(n *node) {
 			if n.name != "n2" {
@@ -453,9 +453,9 @@ func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
 			}
 			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
 				if strings.HasPrefix(op.Path, "disk/groups") && armed.CompareAndSwap(true, false) {
-					s := c.nodes[1].cs.life.Load().all()[0] // it records the epoch
+					s := c.nodes[1].cs.incarnation.Load().all()[0] // it records the epoch
 					s.mu.Lock()
-					s.copying++ // a new attempt waits for what is left of an earlier one
+					s.target.copying++ // a new attempt waits for what is left of an earlier one
 					s.mu.Unlock()
 					member.Store(s)
 				}
@@ -479,7 +479,7 @@ func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return s.pass > 0
+			return s.target.pass > 0
 		})
 		err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
 			return c.asMaster(ctx, addr, &wire.Cut{Group: 1, Epoch: g.Epoch, Layer: 10, Gen: 2, Truncate: true, From: 1, Term: 1}, nil)
@@ -489,7 +489,7 @@ func TestWhatIsCutOffDuringACatchUpStaysHidden(t *testing.T) {
 		}
 		s := member.Load()
 		s.mu.Lock()
-		s.copying--
+		s.target.copying--
 		s.mu.Unlock()
 		c.eventually("in-sync", func() bool { return c.inSync(1) == 2 })
 		c.lead(1)
@@ -550,7 +550,7 @@ func (n *node) spoilData(t *testing.T) {
 	}
 	_ = f.Close()
 	n.start()
-	n.c.eventually("in-sync again", func() bool { return n.cs.life.Load() != nil && n.c.inSync(1) == len(n.c.nodes) })
+	n.c.eventually("in-sync again", func() bool { return n.cs.incarnation.Load() != nil && n.c.inSync(1) == len(n.c.nodes) })
 }
 
 // Files are cloned, written, deleted and merged while members come and go.

@@ -35,13 +35,13 @@ const (
 	shortFor = 3 * stallPeriod
 	// A disk that stalls again within stallCalm of its return is not tried again for
 	// a while, stallAfter at first, twice as long each time, up to stallRest: every
-	// return is a new life of its node, for the other disks, too.
+	// return is a new incarnation of its node, for the other disks, too.
 	stallCalm = 10 * time.Minute
 	stallRest = 10 * time.Minute
 )
 
 // watch has a disk open and notices that it stalls. Then the disk is cut off and
-// given up as one that failed: the masters are told, and take its seats out of the
+// given up as one that failed: the masters are told, and take its replicas out of the
 // epochs. What is under way in the kernel may still land; but nothing follows it, so
 // that when it is over the disk is as a killed process leaves it, and is opened anew.
 //

@@ -324,9 +324,9 @@ func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
 		}
 		_ = f.Close()
 		c.nodes[1].start() // the last one is the one that is believed
-		c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
+		c.eventually("registered", func() bool { return c.nodes[1].cs.incarnation.Load() != nil })
 		c.nodes[0].start()
-		c.eventually("in-sync", func() bool { return c.nodes[0].cs.life.Load() != nil && c.inSync(1) == 2 })
+		c.eventually("in-sync", func() bool { return c.nodes[0].cs.incarnation.Load() != nil && c.inSync(1) == 2 })
 		c.mustWrite(1, 5, 0, 8192, pattern(4096, 2))
 		c.wantEqual(t)
 		c.mustRead(1, 5, 0, 0, pattern(64<<10, 1)[:8192])

@@ -20,12 +20,12 @@ import (
 // introduceWait bounds one attempt at introduce. The leader may delay its answer.
 const introduceWait = 10 * time.Second
 
-// introduce promises, before the life registers, that it reports changes, and names its
+// introduce promises, before the incarnation registers, that it reports changes, and names its
 // unclean disks.
-func (l *life) introduce() error {
+func (l *incarnation) introduce() error {
 	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}
 	for _, d := range l.present {
-		unclean := func(r chunkstore.GroupRecord) bool { return d.needsVetting(r.Config.ID) }
+		unclean := func(r chunkstore.GroupRecord) bool { return d.needsRecovery(r.Config.ID) }
 		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), unclean) {
 			m.Unclean = append(m.Unclean, d.store.UUID())
 		}
@@ -37,16 +37,16 @@ func (l *life) introduce() error {
 
 // renewPromise repeats the promise once to each leader. The node may have been unknown
 // before it registered, or the leader may have been of an earlier release.
-func (l *life) renewPromise(ctx context.Context, term uint64) {
+func (l *incarnation) renewPromise(ctx context.Context, term uint64) {
 	if term != l.promisedTerm && l.promise(ctx, &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}) == nil {
 		l.promisedTerm = term
 	}
 }
 
-// promise sends m unless the leader is of a release that does not know it. The life is bound
+// promise sends m unless the leader is of a release that does not know it. The incarnation is bound
 // as soon as m is sent, because an error does not prove that no leader logged it. The empty
-// message before it keeps a life from being bound in a cluster with old masters.
-func (l *life) promise(ctx context.Context, m *wire.TrackChanges) error {
+// message before it keeps an incarnation from being bound in a cluster with old masters.
+func (l *incarnation) promise(ctx context.Context, m *wire.TrackChanges) error {
 	err := l.s.cfg.Leader.Call(ctx, &wire.TrackChanges{}, nil)
 	if err == nil {
 		l.promised.Store(true)
@@ -60,7 +60,7 @@ func (l *life) promise(ctx context.Context, m *wire.TrackChanges) error {
 
 // reportChange tells the masters that the group is changed in an epoch, until they have
 // logged it or the epoch is over.
-func (t *seat) reportChange(e ashlar.Epoch) {
+func (t *replica) reportChange(e ashlar.Epoch) {
 	l, ctx := t.l, t.job(t.d.number(), e)
 	for pause := newBackoff(); ctx.Err() == nil; {
 		err := l.s.cfg.Leader.Call(ctx, &wire.ReportChange{Session: l.session, Group: t.group, Epoch: e}, nil)
@@ -83,7 +83,7 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 }
 
 // announce returns when a change that is not a write may be made in an epoch.
-func (t *seat) announce(ctx context.Context, e ashlar.Epoch) error {
+func (t *replica) announce(ctx context.Context, e ashlar.Epoch) error {
 	done := false
 	t.step(nil, func(g *replication.Group) {
 		done = g.Epoch() == e && g.Announce()
@@ -99,10 +99,6 @@ func (t *seat) announce(ctx context.Context, e ashlar.Epoch) error {
 		return g.IsAnnounced(), nil
 	})
 }
-
-// announceCatchup returns when a catch-up may modify this replica. An interrupted catch-up
-// can leave half a merge, so the replica must stop counting as up to date.
-func (t *seat) announceCatchup(e ashlar.Epoch) error { return t.announce(t.job(t.d.number(), e), e) }
 
 // handleCheckReplica confirms that a member still holds exactly what it held when it left
 // the in-sync set.

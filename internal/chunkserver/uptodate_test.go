@@ -59,7 +59,7 @@ func oneStopped(t *testing.T, i int) *testbed {
 
 func (c *testbed) awaitCommits() {
 	for _, n := range c.nodes {
-		c.eventually("commit notices", func() bool { return !n.cs.life.Load().primary(1).awaitsCommit() })
+		c.eventually("commit notices", func() bool { return !n.cs.incarnation.Load().primary(1).awaitsCommit() })
 	}
 }
 
@@ -137,7 +137,7 @@ func TestAPromiseEndsWithTheLifeUnderAnOlderLeader(t *testing.T) {
 
 // checkReplica asks the second node whether its replica is up to date.
 func (c *testbed) checkReplica() error {
-	c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
+	c.eventually("registered", func() bool { return c.nodes[1].cs.incarnation.Load() != nil })
 	return c.hard(1, func(ctx context.Context, g *ashlar.Group, _ string, _ bool) error {
 		m := g.Members[1]
 		return c.asMaster(ctx, m.Addr, &wire.CheckReplica{Disk: m.Disk, Group: 1, Epoch: g.Epoch}, nil)
@@ -200,7 +200,7 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 	}
 }
 
-// One member has made a step of a merge and the other has not. The catch-up deletes the chunk
+// One member has made a step of a merge and the other has not. The resync deletes the chunk
 // under its old name before it copies it, so the member is not up to date meanwhile.
 func TestACatchupReportsBeforeItModifiesAReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

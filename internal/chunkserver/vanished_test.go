@@ -132,7 +132,7 @@ func TestTheLossOfAFileThatNeverHeldDataIsNoDamage(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			n.start()
-			c.eventually("registered", func() bool { return n.cs.life.Load() != nil })
+			c.eventually("registered", func() bool { return n.cs.incarnation.Load() != nil })
 		}
 		c.eventually("in-sync", func() bool { return c.inSync(1) == 2 })
 		c.lead(0)

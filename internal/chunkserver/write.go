@@ -35,7 +35,7 @@ func (s *Server) handleWrite(ctx context.Context, r *rpc.Request) (wire.Message,
 
 // write admits and makes a client's write. If it returns rpc.ErrLater, served is called when
 // that was answered.
-func (l *life) write(ctx context.Context, r *rpc.Request, w *wire.Write, served func()) error {
+func (l *incarnation) write(ctx context.Context, r *rpc.Request, w *wire.Write, served func()) error {
 	if err := checkWrite(w); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func checkWrite(w *wire.Write) error {
 // write orders a write and waits for its end. The payload must stay valid, so
 // it returns only when nobody reads it any more; a caller that gave up meets
 // its write withdrawn, or finished.
-func (t *seat) write(ctx context.Context, w *wire.Write) error {
+func (t *replica) write(ctx context.Context, w *wire.Write) error {
 	if err := t.room(ctx, w); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (t *seat) write(ctx context.Context, w *wire.Write) error {
 
 // order puts a write that has room in line and returns what of it is the caller's to do. If there is
 // nothing to wait for, begun is false and err the answer.
-func (t *seat) order(ctx context.Context, op *replication.Op) (mine []replication.Action, begun bool, err error) {
+func (t *replica) order(ctx context.Context, op *replication.Op) (mine []replication.Action, begun bool, err error) {
 	w := op.Write
 	if err := t.enough(); err != nil {
 		return nil, false, err
@@ -123,18 +123,18 @@ func (t *seat) order(ctx context.Context, op *replication.Op) (mine []replicatio
 }
 
 // outcome is what is told of a write that is over.
-func (t *seat) outcome(w *waiter) error {
+func (t *replica) outcome(w *waiter) error {
 	if w.err != nil {
 		return w.err
 	}
 	return t.answerable()
 }
 
-// sound verifies the blocks of which a write changes only a part, and mends
+// sound verifies the blocks of which a write changes only a part, and repairs
 // what is damaged. A block of which no member has a good copy can not be
 // changed in part; that is told before the write is ordered, because every
 // member would fail at it.
-func (t *seat) sound(ctx context.Context, w *wire.Write) error {
+func (t *replica) sound(ctx context.Context, w *wire.Write) error {
 	const b = ashlar.BlockSize
 	first, last := w.Off/b*b, (w.Off+w.Len-1)/b*b
 	edges := [2]uint32{first, last}
@@ -159,7 +159,7 @@ func (t *seat) sound(ctx context.Context, w *wire.Write) error {
 }
 
 // join waits for the same write that an earlier request ordered.
-func (t *seat) join(ctx context.Context, w *waiter) error {
+func (t *replica) join(ctx context.Context, w *waiter) error {
 	select {
 	case <-w.done:
 	case <-ctx.Done():
@@ -173,7 +173,7 @@ func (t *seat) join(ctx context.Context, w *waiter) error {
 
 // leased refuses an answer once the lease is over, or the disk was given up: the masters
 // may have another primary (I-6).
-func (t *seat) leased() error {
+func (t *replica) leased() error {
 	switch {
 	case !t.l.lease.valid():
 		return ashlar.NoLease
@@ -184,7 +184,7 @@ func (t *seat) leased() error {
 }
 
 // answerable is leased for what acknowledges a write.
-func (t *seat) answerable() error {
+func (t *replica) answerable() error {
 	if err := t.leased(); err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (t *seat) answerable() error {
 
 // enough refuses to acknowledge writes while fewer members are in-sync than
 // the pool's write-min asks for; the client tries again.
-func (t *seat) enough() error {
+func (t *replica) enough() error {
 	rules := *t.l.rules.Load()
 	if len(rules) == 0 {
 		return nil
@@ -210,7 +210,7 @@ func (t *seat) enough() error {
 }
 
 // apply writes to the local disk what the state machine ordered.
-func (t *seat) apply(a *replication.Action) {
+func (t *replica) apply(a *replication.Action) {
 	w := a.Op.Write
 	err := t.store(w, a.Epoch, chunkstore.Fresh)
 	if errors.Is(err, ashlar.NoSpace) { // others may have it already
@@ -230,7 +230,7 @@ func (t *seat) apply(a *replication.Action) {
 // storeOverDamage applies an ordered write that has met damage. Another replica's block may be from
 // before or after the write, and either will do. If a partly written block has no source, the primary
 // leaves that block unresolved, because a failure would stop the group (I-17).
-func storeOverDamage(t *seat, w *wire.Write, e ashlar.Epoch) error {
+func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 	r := t.repairer(e)
 	r.Write, r.Patient = w, false
 	err := r.Do(t.job(t.d.number(), e), func() error { return t.store(w, e, chunkstore.Ordered) })
@@ -241,7 +241,7 @@ func storeOverDamage(t *seat, w *wire.Write, e ashlar.Epoch) error {
 }
 
 // store writes to the local disk, durably if asked to.
-func (t *seat) store(w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) error {
+func (t *replica) store(w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) error {
 	k := chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}
 	cw := chunkstore.Write{
 		Off: w.Off, Len: w.Len, Zero: w.Flags&wire.WriteZero != 0, Data: w.Data, Sums: w.Sums, Verified: true, // by checkWrite
@@ -257,7 +257,7 @@ func (t *seat) store(w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) erro
 // carryOut does what a write asks for by the goroutine that waits for it: the
 // members are sent their copies, then the local one is made, and only then are
 // the answers looked at.
-func (t *seat) carryOut(mine []replication.Action) {
+func (t *replica) carryOut(mine []replication.Action) {
 	sent := make([]*delivery, 0, 4)
 	for i := range mine {
 		if a := &mine[i]; a.Kind == replication.ActSend {
@@ -277,7 +277,7 @@ func (t *seat) carryOut(mine []replication.Action) {
 }
 
 // applyMine makes the local copy.
-func (t *seat) applyMine(mine []replication.Action) {
+func (t *replica) applyMine(mine []replication.Action) {
 	for i := range mine {
 		if a := &mine[i]; a.Kind == replication.ActApply {
 			t.apply(a)
@@ -288,14 +288,14 @@ func (t *seat) applyMine(mine []replication.Action) {
 
 // delivery is a write on its way to a member.
 type delivery struct {
-	t       *seat
+	t       *replica
 	a       replication.Action
 	m       wire.Replicate
 	ctx     context.Context // of the member in this epoch
 	pending *rpc.Pending    // nil if nothing was sent yet
 }
 
-func (t *seat) deliver(a *replication.Action) *delivery {
+func (t *replica) deliver(a *replication.Action) *delivery {
 	d := &delivery{t: t, a: *a, ctx: t.job(a.Disk, a.Epoch)}
 	d.m = wire.Replicate{Disk: a.Disk, Op: a.Num, Committed: a.Committed, Write: *a.Op.Write}
 	d.m.Write.Epoch = a.Epoch
@@ -361,7 +361,7 @@ func (d *delivery) once() error {
 
 // supply gives a member the blocks that a write changes in part. A member
 // before 0.12.0 does not fetch them itself.
-func (t *seat) supply(d ashlar.DiskID, w *wire.Write, e ashlar.Epoch) error {
+func (t *replica) supply(d ashlar.DiskID, w *wire.Write, e ashlar.Epoch) error {
 	const b = ashlar.BlockSize
 	for _, off := range []uint32{w.Off / b * b, (w.Off + w.Len - 1) / b * b} {
 		c, err := t.export(w.Layer, w.Chunk, off, b, e)
@@ -380,7 +380,7 @@ func (t *seat) supply(d ashlar.DiskID, w *wire.Write, e ashlar.Epoch) error {
 }
 
 // showBlock makes a Copy of an absent block one of what shows there.
-func (t *seat) showBlock(c *wire.Copy, w *wire.Write) error {
+func (t *replica) showBlock(c *wire.Copy, w *wire.Write) error {
 	k := chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}
 	buf := make([]byte, ashlar.BlockSize)
 	sums, zero, err := t.d.store.Read(k, c.Off, ashlar.BlockSize, buf)

@@ -9,11 +9,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file decides which chunks a catch-up copies and removes. It has the full comparison, and the
-// steps that this shares with the incremental catch-up (catchup_changes.go).
+// This file decides which chunks a resync copies and removes. It has the full comparison, and the
+// steps that this shares with the incremental resync (resync_changes.go).
 
 // chunks brings the member's chunks up to date.
-func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
+func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
 	t, need := c.t, newNeeds(rep)
 	need.ranges = c.unsettled(rep.Ranges)
 	if err := c.rescue(need); err != nil {
@@ -50,7 +50,7 @@ func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 }
 
 // unsettled returns the ranges of those writes in flight that may differ between the replicas.
-func (c *catchup) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunkstore.Region {
+func (c *resync) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunkstore.Region {
 	ranges := map[wire.ChunkKey][]chunkstore.Region{}
 	c.t.mu.Lock()
 	defer c.t.mu.Unlock()
@@ -64,7 +64,7 @@ func (c *catchup) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunksto
 }
 
 // estimateAll notes how much a full comparison will send.
-func (c *catchup) estimateAll(need *needs) error {
+func (c *resync) estimateAll(need *needs) error {
 	t := c.t
 	own, _ := t.d.store.Totals(t.group)
 	if need.since > 0 {
@@ -73,17 +73,17 @@ func (c *catchup) estimateAll(need *needs) error {
 		return err
 	}
 	var theirs wire.ChunkTotals
-	if !c.older && need.mark.Epoch != 0 { // it keeps what it has got so far
+	if !c.older && need.resumePoint.Epoch != 0 { // it keeps what it has got so far
 		if err := c.call(&wire.GetChunkTotals{Attempt: c.attempt()}, &theirs); err != nil {
 			return err
 		}
 	}
-	t.l.estimates.measured(seatKey{c.member, t.group}, own.Bytes-min(theirs.Bytes, own.Bytes))
+	t.l.estimates.measured(replicaKey{c.member, t.group}, own.Bytes-min(theirs.Bytes, own.Bytes))
 	return nil
 }
 
 // compareAll goes through the chunks that either replica has, a page at a time.
-func (c *catchup) compareAll(need *needs) error {
+func (c *resync) compareAll(need *needs) error {
 	t := c.t
 	var theirs []wire.ChunkKey // the member's next chunks
 	for from, listed := c.from, false; ; {
@@ -118,7 +118,7 @@ func (c *catchup) compareAll(need *needs) error {
 
 // reconcile sends some chunks, and notes those that the member is to remove.
 // missing are the chunks that the member does not have.
-func (c *catchup) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+func (c *resync) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	extra := slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return missing[k] || c.has(k) })
 	if err := c.relabelOver(extra, need.latest()); err != nil {
 		return err
@@ -127,10 +127,10 @@ func (c *catchup) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool
 	return c.sendChunks(slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return !c.has(k) }), missing, need)
 }
 
-func (c *catchup) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
+func (c *resync) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
 
 // holding calls f while no chunk of keys can be written, or, unless shared, read.
-func (c *catchup) holding(keys []wire.ChunkKey, shared bool, f func() error) error {
+func (c *resync) holding(keys []wire.ChunkKey, shared bool, f func() error) error {
 	spans := make([]*replication.Span, len(keys))
 	for i, k := range keys {
 		spans[i] = span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, shared)
@@ -143,7 +143,7 @@ func (c *catchup) holding(keys []wire.ChunkKey, shared bool, f func() error) err
 }
 
 // sendChunks sends, in order, what the member lacks of chunks that this replica has.
-func (c *catchup) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+func (c *resync) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	if need.unverified {
 		if err := c.compareChunks(keys, missing, need); err != nil {
 			return err
@@ -182,7 +182,7 @@ func (c *catchup) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]boo
 }
 
 // unchanged reports whether the catalog shows that the member lacks nothing of a chunk.
-func (c *catchup) unchanged(k chunkstore.Key, need *lacks) bool {
+func (c *resync) unchanged(k chunkstore.Key, need *lacks) bool {
 	if !need.nothing(0) {
 		return false
 	}
@@ -191,14 +191,14 @@ func (c *catchup) unchanged(k chunkstore.Key, need *lacks) bool {
 }
 
 // passed notes that the member needs nothing more of a chunk.
-func (c *catchup) passed(k wire.ChunkKey) {
+func (c *resync) passed(k wire.ChunkKey) {
 	if c.from, c.copied = keyAfter(k), 0; !c.full {
 		c.done[k] = true
 	}
 }
 
 // eachPage calls f with the chunks of this replica from first to last, a page at a time.
-func (t *seat) eachPage(first, last wire.ChunkKey, f func([]wire.ChunkKey) error) error {
+func (t *replica) eachPage(first, last wire.ChunkKey, f func([]wire.ChunkKey) error) error {
 	for limit := 2; ; limit = min(8*limit, listPage) { // most layers have one chunk
 		keys, err := t.d.store.Keys(t.group, first, limit)
 		if keys = upTo(keys, last); err == nil {

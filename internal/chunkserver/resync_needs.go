@@ -29,9 +29,9 @@ type needs struct {
 	since ashlar.Epoch
 	whole map[wire.ChunkKey]bool
 	// differs are chunks that may also lack changes of the epoch since itself.
-	differs map[wire.ChunkKey]bool
-	cut     map[ashlar.LayerID]bool // and whether the cut came after the mark
-	mark    wire.CatchupMark
+	differs     map[wire.ChunkKey]bool
+	cut         map[ashlar.LayerID]bool // and whether the cut came after the mark
+	resumePoint wire.CatchupMark
 	// ranges are those that the member had in flight, and that may differ.
 	ranges map[wire.ChunkKey][]chunkstore.Region
 	// unverified says that the member may lack writes of the epoch since itself.
@@ -39,7 +39,7 @@ type needs struct {
 }
 
 func newNeeds(rep *wire.CatchupReply) *needs {
-	n := &needs{since: rep.Since, mark: rep.Mark, whole: map[wire.ChunkKey]bool{}, differs: map[wire.ChunkKey]bool{}, cut: map[ashlar.LayerID]bool{}}
+	n := &needs{since: rep.Since, resumePoint: rep.Mark, whole: map[wire.ChunkKey]bool{}, differs: map[wire.ChunkKey]bool{}, cut: map[ashlar.LayerID]bool{}}
 	for _, k := range rep.Whole {
 		n.whole[k] = true
 	}
@@ -53,22 +53,22 @@ func newNeeds(rep *wire.CatchupReply) *needs {
 }
 
 // latest returns the last epoch whose changes the member has of any chunk.
-func (n *needs) latest() ashlar.Epoch { return max(n.since, max(n.mark.Epoch, 1)-1) }
+func (n *needs) latest() ashlar.Epoch { return max(n.since, max(n.resumePoint.Epoch, 1)-1) }
 
 // of says what the member lacks of a chunk, beside ranges that it had in
-// flight. See mark for why that is all.
+// flight. See resumePoint for why that is all.
 func (n *needs) of(k wire.ChunkKey) (out lacks) {
 	missed, cut := n.cut[k.Layer]
 	out.behind = lack{n.since, n.whole[k] || cut}
 	if n.differs[k] {
 		out.behind.since--
 	}
-	if n.mark.Epoch == 0 || keyLess(n.mark.At, k) {
+	if n.resumePoint.Epoch == 0 || keyLess(n.resumePoint.At, k) {
 		return out
 	}
-	out.before = lack{max(n.since, n.mark.Epoch-1), missed}
-	if out.split = math.MaxUint32; k == n.mark.At {
-		out.split = n.mark.Off
+	out.before = lack{max(n.since, n.resumePoint.Epoch-1), missed}
+	if out.split = math.MaxUint32; k == n.resumePoint.At {
+		out.split = n.resumePoint.Off
 	}
 	return out
 }

@@ -144,7 +144,7 @@ func (p *countedPair) leave() {
 	p.awaitEpoch()
 }
 
-// comeBack returns the work of the second node's catch-up, and checks its result.
+// comeBack returns the work of the second node's resync, and checks its result.
 func (p *countedPair) comeBack() (w work, sent uint64) {
 	p.tb.Helper()
 	p.countMu.Lock()

@@ -16,14 +16,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// seatKey names a member of a group on a disk of this chunkserver.
-type seatKey struct {
+// replicaKey names a member of a group on a disk of this chunkserver.
+type replicaKey struct {
 	disk  ashlar.DiskID
 	group ashlar.PGID
 }
 
-// life is one incarnation: from a registration to the loss of its session.
-type life struct {
+// incarnation is the state of a chunkserver from a registration to the end of
+// its session.
+type incarnation struct {
 	s       *Server
 	inc     ashlar.Incarnation
 	session ashlar.SessionID
@@ -35,22 +36,22 @@ type life struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	tasks   sync.WaitGroup
-	queue   *catchups
-	passes  atomic.Uint64 // attempts at catch-ups
+	queue   *resyncQueue
+	passes  atomic.Uint64 // attempts at resyncs
 	present []*disk       // those that were open at its beginning, and not refused
 	refused []*disk       // those that the masters refused then
 
 	mu       sync.RWMutex
 	ending   bool
 	disks    map[ashlar.DiskID]*disk
-	seats    map[seatKey]*seat
-	byGroup  map[ashlar.PGID][]*seat
-	gone     map[ashlar.PGID]bool // that had seats here, and have none
+	replicas map[replicaKey]*replica
+	byGroup  map[ashlar.PGID][]*replica
+	gone     map[ashlar.PGID]bool // that had replicas here, and have none
 	revision uint64
 	news     chan struct{} // closed and replaced at every watch answer
-	deleting map[seatKey]*replaced
+	deleting map[replicaKey]*replaced
 
-	// fences are the sessions that are lost; read by gates under a seat's mutex.
+	// fences are the sessions that are lost; read by gates under a replica's mutex.
 	fences atomic.Pointer[map[ashlar.SessionID]bool]
 
 	rules atomic.Pointer[map[uint32]wire.PoolRule] // of the pools that have any
@@ -63,26 +64,26 @@ type life struct {
 	promised     atomic.Bool // to report changes to the masters; see uptodate.go
 	promisedTerm uint64      // the leader's term that knows it; renewLoop's
 
-	estimates estimates // of catch-ups of groups led here
+	estimates estimates // of resyncs of groups led here
 	silences  silences  // of their members
 	sizes     sizes
 	health    healthReporter
 }
 
-// errLost ends a life.
+// errLost ends an incarnation.
 var errLost = errors.New("the chunkserver's session with the masters has expired")
 
-// register announces a new incarnation and returns its life, which has every
-// seat and the fence list before it serves anybody (I-7).
-func (s *Server) register() (*life, error) {
+// register announces a new incarnation and returns its incarnation, which has every
+// replica and the fence list before it serves anybody (I-7).
+func (s *Server) register() (*incarnation, error) {
 	var b [8]byte
 	if _, err := rand.Read(b[:]); err != nil {
 		return nil, err
 	}
-	l := &life{
+	l := &incarnation{
 		s: s, inc: ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1), lease: lease{clk: s.clk},
-		disks: map[ashlar.DiskID]*disk{}, seats: map[seatKey]*seat{}, byGroup: map[ashlar.PGID][]*seat{}, gone: map[ashlar.PGID]bool{},
-		news: make(chan struct{}), deleting: map[seatKey]*replaced{},
+		disks: map[ashlar.DiskID]*disk{}, replicas: map[replicaKey]*replica{}, byGroup: map[ashlar.PGID][]*replica{}, gone: map[ashlar.PGID]bool{},
+		news: make(chan struct{}), deleting: map[replicaKey]*replaced{},
 	}
 	if err := l.chooseDisks(); err != nil {
 		return nil, err
@@ -138,23 +139,23 @@ func (s *Server) register() (*life, error) {
 	}
 	s.recordFirstPositions(l.every)
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
-	l.queue = newCatchups(l)
+	l.queue = newResyncQueue(l)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
 	rep.Watch.Fences = rep.Fences
 	l.learn(&rep.Watch, sent)
-	s.life.Store(l)
+	s.incarnation.Store(l)
 	return l, nil
 }
 
-func (l *life) renewed(sent clock.Time, leaseMs uint32, mastersTime int64) {
+func (l *incarnation) renewed(sent clock.Time, leaseMs uint32, mastersTime int64) {
 	l.lease.renew(sent, time.Duration(leaseMs)*time.Millisecond, mastersTime)
 	if h := l.s.beside.get(); h != nil {
 		h.Renew(clock.Time(l.lease.until.Load()))
 	}
 }
 
-// enter counts a request in; it is refused once the life is ending.
-func (l *life) enter() bool {
+// enter counts a request in; it is refused once the incarnation is ending.
+func (l *incarnation) enter() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.ending {
@@ -164,17 +165,17 @@ func (l *life) enter() bool {
 	return true
 }
 
-func (l *life) leave() { l.tasks.Done() }
+func (l *incarnation) leave() { l.tasks.Done() }
 
-// within returns a context that ends with ctx, and with the life.
-func (l *life) within(ctx context.Context) (context.Context, context.CancelFunc) {
+// within returns a context that ends with ctx, and with the incarnation.
+func (l *incarnation) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
-// spawn runs f as part of the life.
-func (l *life) spawn(f func()) bool {
+// spawn runs f as part of the incarnation.
+func (l *incarnation) spawn(f func()) bool {
 	if !l.enter() {
 		return false
 	}
@@ -186,7 +187,7 @@ func (l *life) spawn(f func()) bool {
 }
 
 // serve keeps the lease and the watch until the session is lost.
-func (l *life) serve() error {
+func (l *incarnation) serve() error {
 	var loops sync.WaitGroup
 	loops.Go(l.renewLoop)
 	loops.Go(l.watchLoop)
@@ -210,22 +211,22 @@ func (l *life) serve() error {
 	return context.Cause(l.ctx)
 }
 
-// end finishes what was admitted: nothing of this life is written any more
+// end finishes what was admitted: nothing of this incarnation is written any more
 // when it returns, but to disks that stall, and those are used by no other.
-func (l *life) end() {
+func (l *incarnation) end() {
 	l.cancel(errLost)
 	l.mu.Lock()
 	l.ending = true
-	seats := make([]*seat, 0, len(l.seats))
-	for _, t := range l.seats {
-		seats = append(seats, t)
+	replicas := make([]*replica, 0, len(l.replicas))
+	for _, t := range l.replicas {
+		replicas = append(replicas, t)
 	}
 	l.mu.Unlock()
-	for _, t := range seats {
+	for _, t := range replicas {
 		t.close(ashlar.NoLease)
 	}
 	l.finish()
-	for _, t := range seats {
+	for _, t := range replicas {
 		if !t.d.watch.gaveUp() {
 			t.wait()
 		}
@@ -233,8 +234,8 @@ func (l *life) end() {
 }
 
 // finish waits for the tasks. Those that a disk that stalls holds up are left behind:
-// whatever may still write to another is counted by the seats there, and by deleting.
-func (l *life) finish() {
+// whatever may still write to another is counted by the replicas there, and by deleting.
+func (l *incarnation) finish() {
 	done := make(chan struct{})
 	go func() {
 		l.tasks.Wait()
@@ -256,7 +257,7 @@ func (l *life) finish() {
 }
 
 // heldUp tells whether a disk stalls, and no group is being deleted on another.
-func (l *life) heldUp() bool {
+func (l *incarnation) heldUp() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for k := range l.deleting {
@@ -267,8 +268,8 @@ func (l *life) heldUp() bool {
 	return slices.ContainsFunc(l.present, func(d *disk) bool { return d.watch.gaveUp() })
 }
 
-// lost tells whether an error of the masters ends the life, and ends it.
-func (l *life) lost(err error) bool {
+// lost tells whether an error of the masters ends the incarnation, and ends it.
+func (l *incarnation) lost(err error) bool {
 	if errors.Is(err, ashlar.NoSession) || errors.Is(err, ashlar.Fenced) {
 		l.cancel(err)
 		return true
@@ -276,7 +277,7 @@ func (l *life) lost(err error) bool {
 	return l.ctx.Err() != nil
 }
 
-func (l *life) renewLoop() {
+func (l *incarnation) renewLoop() {
 	tick := l.s.clk.NewTicker(l.every)
 	defer tick.Stop()
 	for {
@@ -291,8 +292,8 @@ func (l *life) renewLoop() {
 	}
 }
 
-// renew sends one heartbeat and tells whether the life is over.
-func (l *life) renew() bool {
+// renew sends one heartbeat and tells whether the incarnation is over.
+func (l *incarnation) renew() bool {
 	ctx, cancel := context.WithTimeout(l.ctx, l.long)
 	defer cancel()
 	var rep wire.ServerRenewReply
@@ -320,7 +321,7 @@ func (l *life) renew() bool {
 	return false
 }
 
-func (l *life) watchLoop() {
+func (l *incarnation) watchLoop() {
 	pause := newBackoff()
 	for l.ctx.Err() == nil {
 		var rep wire.WatchReply
@@ -341,8 +342,8 @@ func (l *life) watchLoop() {
 }
 
 // learn takes the groups and fences as of a revision. Only watchLoop calls it
-// once the life serves.
-func (l *life) learn(w *wire.WatchReply, sent clock.Time) {
+// once the incarnation serves.
+func (l *incarnation) learn(w *wire.WatchReply, sent clock.Time) {
 	if w.Revision < l.revision {
 		return
 	}
@@ -367,13 +368,13 @@ func (l *life) learn(w *wire.WatchReply, sent clock.Time) {
 	l.s.budget.set(rules)
 	l.queue.kick() // for what was paused
 
-	listed := map[seatKey]bool{}
+	listed := map[replicaKey]bool{}
 	for i := range w.Groups {
 		for _, m := range w.Groups[i].Members {
 			if d := l.disks[m.Disk]; d != nil {
-				k := seatKey{m.Disk, w.Groups[i].ID}
+				k := replicaKey{m.Disk, w.Groups[i].ID}
 				listed[k] = true
-				if t := l.seat(k, true); t != nil {
+				if t := l.replica(k, true); t != nil {
 					t.listed.Store(true)
 					t.configure(w.Groups[i])
 				}
@@ -390,19 +391,19 @@ func (l *life) learn(w *wire.WatchReply, sent clock.Time) {
 	}
 }
 
-// find returns the seat of a member, nil if there is none.
-func (l *life) find(d ashlar.DiskID, g ashlar.PGID) *seat {
+// find returns the replica of a member, nil if there is none.
+func (l *incarnation) find(d ashlar.DiskID, g ashlar.PGID) *replica {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.seats[seatKey{d, g}]
+	return l.replicas[replicaKey{d, g}]
 }
 
-// seat returns the seat of a member, made if asked for; nil if its disk is
+// replica returns the replica of a member, made if asked for; nil if its disk is
 // not served.
-func (l *life) seat(k seatKey, make bool) *seat {
+func (l *incarnation) replica(k replicaKey, make bool) *replica {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if t := l.seats[k]; t != nil || !make {
+	if t := l.replicas[k]; t != nil || !make {
 		return t
 	}
 	d := l.disks[k.disk]
@@ -413,22 +414,22 @@ func (l *life) seat(k seatKey, make bool) *seat {
 	if d == nil || d.failed() != nil || l.ending {
 		return nil
 	}
-	t := newSeat(l, d, k)
-	l.seats[k] = t
+	t := newReplica(l, d, k)
+	l.replicas[k] = t
 	l.byGroup[k.group] = append(l.byGroup[k.group], t)
 	delete(l.gone, k.group)
 	return t
 }
 
-// remove takes a seat out.
-func (l *life) remove(k seatKey) *seat {
+// remove takes a replica out.
+func (l *incarnation) remove(k replicaKey) *replica {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.seats[k]
+	t := l.replicas[k]
 	if t == nil {
 		return nil
 	}
-	delete(l.seats, k)
+	delete(l.replicas, k)
 	list := l.byGroup[k.group]
 	for i := range list {
 		if list[i] == t {
@@ -443,17 +444,17 @@ func (l *life) remove(k seatKey) *seat {
 	return t
 }
 
-// dropUnlisted gives up seats that the masters do not list, and deletes data
+// dropUnlisted gives up replicas that the masters do not list, and deletes data
 // that has no owner.
-func (l *life) dropUnlisted(listed map[seatKey]bool, sent clock.Time) {
+func (l *incarnation) dropUnlisted(listed map[replicaKey]bool, sent clock.Time) {
 	for id, d := range l.disks {
 		if d.failed() != nil {
 			continue
 		}
 		for _, r := range d.store.Groups() {
-			k := seatKey{id, r.Config.ID}
+			k := replicaKey{id, r.Config.ID}
 			l.mu.Lock()
-			t := l.seats[k]
+			t := l.replicas[k]
 			// One that a primary's Adopt made, or put into a newer epoch, after
 			// this answer was asked for is not known to be unlisted.
 			young := t != nil && !t.unlistedSince(sent)
@@ -487,25 +488,25 @@ func (l *life) dropUnlisted(listed map[seatKey]bool, sent clock.Time) {
 	}
 }
 
-// all returns every seat.
-func (l *life) all() []*seat {
+// all returns every replica.
+func (l *incarnation) all() []*replica {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	out := make([]*seat, 0, len(l.seats))
-	for _, t := range l.seats {
+	out := make([]*replica, 0, len(l.replicas))
+	for _, t := range l.replicas {
 		out = append(out, t)
 	}
 	return out
 }
 
 // fenced tells whether a session is lost.
-func (l *life) fenced(id ashlar.SessionID) bool {
+func (l *incarnation) fenced(id ashlar.SessionID) bool {
 	return (*l.fences.Load())[id]
 }
 
 // fence acknowledges the fences up to a revision once nothing of their
 // sessions is in flight in any group led here (I-7).
-func (l *life) fence(revision uint64) {
+func (l *incarnation) fence(revision uint64) {
 	var ids []ashlar.SessionID
 	for id := range *l.fences.Load() {
 		ids = append(ids, id)
@@ -513,7 +514,7 @@ func (l *life) fence(revision uint64) {
 	for _, t := range l.all() {
 		for _, id := range ids {
 			if !t.fence(id) {
-				return // the life is over
+				return // the incarnation is over
 			}
 		}
 	}
@@ -527,7 +528,7 @@ func (l *life) fence(revision uint64) {
 }
 
 // commitLoop tells members lazily what is committed when no write does, and has epochs renewed.
-func (l *life) commitLoop() {
+func (l *incarnation) commitLoop() {
 	tick := l.s.clk.NewTicker(commitIdle)
 	defer tick.Stop()
 	for {

@@ -35,7 +35,7 @@ func (c *testbed) first(g ashlar.PGID, node int) {
 }
 
 // held makes a group of nodes 0 to n-1 of which the last is being filled and
-// has everything but a block that no other has: there its catch-up is stuck.
+// has everything but a block that no other has: there its resync is stuck.
 func held(t *testing.T, n int) *testbed {
 	t.Helper()
 	return heldTuned(t, n, func(*node) {}, func(*testbed) {})
@@ -79,7 +79,7 @@ func (c *testbed) stuck(primary int, tries uint64) {
 	c.eventually("it is tried, and stuck", func() bool { return l.passes.Load() >= was+tries })
 }
 
-// freed lets the catch-up end, and has the member answer alone.
+// freed lets the resync end, and has the member answer alone.
 func (c *testbed) freed(member, members int) {
 	c.tb.Helper()
 	c.mustWrite(1, 5, heldChunks-1, heldBlock*4096, pattern(4096, 7)) // all of the block: it is whole
@@ -127,7 +127,7 @@ func TestACatchUpGoesOnInTheNextEpoch(t *testing.T) {
 	})
 }
 
-// Nodes that come and go change the epoch: a large member is filled only if its catch-up
+// Nodes that come and go change the epoch: a large member is filled only if its resync
 // does not begin anew each time.
 func TestACatchUpGoesOnUnderTheNextPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

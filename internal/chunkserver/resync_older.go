@@ -9,11 +9,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file has both sides of the steps of a catch-up that are used only if the primary or the
+// This file has both sides of the steps of a resync that are used only if the primary or the
 // member runs a release before 0.9.0.
 
 // compareByLists goes through all chunks of the group, a page at a time.
-func (c *catchup) compareByLists(need *needs) error {
+func (c *resync) compareByLists(need *needs) error {
 	for more := true; more; {
 		keys, missing, err := c.list(c.from)
 		if err == nil {
@@ -29,7 +29,7 @@ func (c *catchup) compareByLists(need *needs) error {
 
 // list has the member drop the chunks of a page that are not here. No write
 // is in flight meanwhile, so that none makes a chunk that the list lacks.
-func (c *catchup) list(from wire.ChunkKey) (keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, err error) {
+func (c *resync) list(from wire.ChunkKey) (keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, err error) {
 	t := c.t
 	if _, err := t.d.store.Keys(t.group, from, listPage); err != nil { // into the cache, while no client waits
 		return nil, nil, err
@@ -63,13 +63,13 @@ func (s *Server) handleChunkList(_ context.Context, r *rpc.Request) (wire.Messag
 	}
 	defer l.leave()
 	rep := &wire.ChunkListReply{}
-	if err := t.inPass(m.Epoch, m.Pass, func() error { return t.compare(m, rep) }); err != nil {
+	if err := t.target.inPass(m.Epoch, m.Pass, func() error { return t.compare(m, rep) }); err != nil {
 		return nil, err
 	}
 	return rep, nil
 }
 
-func (t *seat) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
+func (t *replica) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
 	want := make(map[wire.ChunkKey]bool, len(m.Chunks))
 	for _, k := range m.Chunks {
 		want[k] = true
@@ -92,7 +92,7 @@ func (t *seat) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
 			}
 			extra = append(extra, k)
 		}
-		if err := t.removeChunks(m.Epoch, extra); err != nil {
+		if err := t.target.removeChunks(m.Epoch, extra); err != nil {
 			return err
 		}
 		if len(keys) < listPage {
@@ -109,7 +109,7 @@ func (t *seat) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
 }
 
 // dropDeletedStacks is dropDeleted for a member that can list only its stack records.
-func (c *catchup) dropDeletedStacks() error {
+func (c *resync) dropDeletedStacks() error {
 	for q := (&wire.ListStacks{Disk: c.member, Group: c.t.group, Epoch: c.epoch}); ; {
 		var page wire.LayerPage
 		if err := c.call(q, &page); ashlar.KindOf(err) == ashlar.Unsupported {

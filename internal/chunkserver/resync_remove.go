@@ -13,7 +13,7 @@ import (
 const removeMax = 64
 
 // removeExtra removes the chunks in c.extra from the member, once its copies are durable.
-func (c *catchup) removeExtra() error {
+func (c *resync) removeExtra() error {
 	if len(c.extra) == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (c *catchup) removeExtra() error {
 
 // remove has the member remove some of the first chunks, and returns how many. It stops at a
 // chunk that a client has created again meanwhile.
-func (c *catchup) remove(keys []wire.ChunkKey) (n int, err error) {
+func (c *resync) remove(keys []wire.ChunkKey) (n int, err error) {
 	err = c.holding(keys, false, func() error {
 		if n = slices.IndexFunc(keys, c.has); n == 0 {
 			return nil
@@ -58,7 +58,7 @@ func (c *catchup) remove(keys []wire.ChunkKey) (n int, err error) {
 
 // makeSpace lets a full member remove chunks before it receives others. The chunks that have changed
 // here are verified and repaired first.
-func (c *catchup) makeSpace(need *needs) error {
+func (c *resync) makeSpace(need *needs) error {
 	t := c.t
 	extra, err := t.onlyOn(c.member, c.epoch)
 	if err != nil || len(extra) == 0 {

@@ -17,24 +17,24 @@ import (
 // listPage is how many chunk names are handled at a time.
 const listPage = 4096
 
-// stepTime is how long a member works on one request of a catch-up. It then finishes the current
+// stepTime is how long a member works on one request of a resync. It then finishes the current
 // item and answers how far it came.
 const stepTime = 400 * time.Millisecond
 
-// catchups runs the catch-ups of a life: a few at a time, groups with the
+// resyncQueue runs the resyncs of an incarnation: a few at a time, groups with the
 // fewest copies first.
-type catchups struct {
-	l *life
+type resyncQueue struct {
+	l *incarnation
 
 	mu      sync.Mutex
-	waiting []*catchup
-	running map[*catchup]struct{}
+	waiting []*resync
+	running map[*resync]struct{}
 	wake    chan struct{}
 }
 
-// catchup brings one syncing member of one group up to date.
-type catchup struct {
-	t       *seat
+// resync brings one syncing member of one group up to date.
+type resync struct {
+	t       *replica
 	member  ashlar.DiskID
 	epoch   ashlar.Epoch
 	barrier uint64
@@ -43,14 +43,14 @@ type catchup struct {
 	copies  int
 	pool    uint32
 	ctx     context.Context
-	paused  bool // it has data to send, which it may not; guarded by catchups.mu
+	paused  bool // it has data to send, which it may not; guarded by resyncQueue.mu
 	// from is the first chunk that no attempt has copied yet. Those before need
 	// nothing more: while the attachment lasts every write goes to the member.
 	// Of that chunk the regions below copied are done, too. Across attachments
 	// it is the member that knows how far it is: its mark.
 	from   wire.ChunkKey
 	copied uint32
-	// older says that the member's release is before 0.9.0; see catchup_older.go.
+	// older says that the member's release is before 0.9.0; see resync_older.go.
 	older bool
 	// full says that all chunks are compared, because the list of changes is unknown or was not enough.
 	full bool
@@ -70,34 +70,34 @@ type catchup struct {
 	memberFull bool
 }
 
-func newCatchups(l *life) *catchups {
-	return &catchups{l: l, running: map[*catchup]struct{}{}, wake: make(chan struct{}, 1)}
+func newResyncQueue(l *incarnation) *resyncQueue {
+	return &resyncQueue{l: l, running: map[*resync]struct{}{}, wake: make(chan struct{}, 1)}
 }
 
-// add puts a catch-up in line.
-func (q *catchups) add(t *seat, a *replication.Action) {
+// add puts a resync in line.
+func (q *resyncQueue) add(t *replica, a *replication.Action) {
 	t.mu.Lock()
 	copies, pool := t.sm.Config().Count(ashlar.InSync), t.sm.Config().Pool
 	t.mu.Unlock()
-	c := &catchup{t: t, member: a.Disk, epoch: a.Epoch, barrier: a.Committed, attach: a.Num, copies: copies, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
+	c := &resync{t: t, member: a.Disk, epoch: a.Epoch, barrier: a.Committed, attach: a.Num, copies: copies, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
 	c.unit, c.done, c.damaged = copyUnit, map[wire.ChunkKey]bool{}, map[chunkstore.Key]clock.Time{}
 	totals, _ := t.d.store.Totals(t.group)
-	q.l.estimates.waits(seatKey{c.member, t.group}, totals.Bytes)
+	q.l.estimates.waits(replicaKey{c.member, t.group}, totals.Bytes)
 	q.mu.Lock()
 	q.waiting = append(q.waiting, c)
 	q.mu.Unlock()
 	q.kick()
 }
 
-func (q *catchups) kick() {
+func (q *resyncQueue) kick() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-// run starts catch-ups until the life ends.
-func (q *catchups) run() {
+// run starts resyncs until the incarnation ends.
+func (q *resyncQueue) run() {
 	for {
 		for c := q.pick(); c != nil; c = q.pick() {
 			started := q.l.spawn(func() {
@@ -122,8 +122,8 @@ func (q *catchups) run() {
 	}
 }
 
-// pick takes the catch-up of the group with the fewest copies.
-func (q *catchups) pick() *catchup {
+// pick takes the resync of the group with the fewest copies.
+func (q *resyncQueue) pick() *resync {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	best, rules := -1, *q.l.rules.Load()
@@ -144,11 +144,11 @@ func (q *catchups) pick() *catchup {
 	return c
 }
 
-// run repeats the catch-up until it succeeds, or the epoch is over. If the repair of its
+// run repeats the resync until it succeeds, or the epoch is over. If the repair of its
 // pool is paused it gives way to others, and says so.
-func (c *catchup) run() (paused bool) {
+func (c *resync) run() (paused bool) {
 	l := c.t.l
-	k := seatKey{c.member, c.t.group}
+	k := replicaKey{c.member, c.t.group}
 	defer func() {
 		if !paused {
 			l.estimates.over(k)
@@ -177,12 +177,12 @@ func (c *catchup) run() (paused bool) {
 	return false
 }
 
-func (c *catchup) reportSynced() error {
+func (c *resync) reportSynced() error {
 	l := c.t.l
 	ok := false
 	c.t.step(nil, func(g *replication.Group) { ok = g.Promise(c.member, c.epoch, c.attach) })
 	if !ok {
-		return nil // it began anew meanwhile; another catch-up follows
+		return nil // it began anew meanwhile; another resync follows
 	}
 	err := l.s.cfg.Leader.Call(c.ctx, &wire.ReportSynced{Session: l.session, Group: c.t.group, Epoch: c.epoch, Disk: c.member}, nil)
 	if err != nil && l.lost(err) {
@@ -194,17 +194,17 @@ func (c *catchup) reportSynced() error {
 	return err
 }
 
-func (c *catchup) call(req, reply wire.Message) error {
+func (c *resync) call(req, reply wire.Message) error {
 	return c.t.call(c.ctx, c.member, c.epoch, req, reply)
 }
 
 // attempt addresses the member in the present attempt.
-func (c *catchup) attempt() wire.Attempt {
+func (c *resync) attempt() wire.Attempt {
 	return wire.Attempt{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass}
 }
 
 // checkProgress fails unless a member's reply covers between one and all items of the request.
-func (c *catchup) checkProgress(done, asked int) error {
+func (c *resync) checkProgress(done, asked int) error {
 	if done < 1 || done > asked {
 		return ashlar.E("resynchronize", ashlar.Invalid, c.t.subject(),
 			fmt.Errorf("disk %d answered for %d of %d items (a bug or version mismatch in the sender)", c.member, done, asked))
@@ -215,7 +215,7 @@ func (c *catchup) checkProgress(done, asked int) error {
 // all is one attempt. Every write since the barrier goes to the member too,
 // and each range is copied with writes to it kept out, so that a copy never
 // overwrites what is newer.
-func (c *catchup) all() error {
+func (c *resync) all() error {
 	t := c.t
 	rep, err := c.begin()
 	if err != nil {
@@ -228,7 +228,7 @@ func (c *catchup) all() error {
 	if err := c.chunks(rep); err != nil {
 		return err
 	}
-	t.l.estimates.sentAll(seatKey{c.member, t.group}, t.l.s.clk.Now())
+	t.l.estimates.sentAll(replicaKey{c.member, t.group}, t.l.s.clk.Now())
 	if err := c.sendHidden(differing); err != nil {
 		return err
 	}
@@ -245,9 +245,9 @@ func (c *catchup) all() error {
 }
 
 // begin starts an attempt, and returns what the member says that it lacks.
-func (c *catchup) begin() (*wire.CatchupReply, error) {
+func (c *resync) begin() (*wire.CatchupReply, error) {
 	t := c.t
-	err := t.until(c.ctx, func(*replication.Group) (bool, error) { return t.vetted, nil })
+	err := t.until(c.ctx, func(*replication.Group) (bool, error) { return t.recovered, nil })
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +277,7 @@ func (c *catchup) begin() (*wire.CatchupReply, error) {
 }
 
 // syncCopies waits until the member has synced nearly all that it was sent. No client waits meanwhile.
-func (c *catchup) syncCopies() error {
+func (c *resync) syncCopies() error {
 	for rep := (wire.StepReply{}); rep.Done == 0 && !c.older; {
 		if err := c.call(&wire.SyncCopies{Attempt: c.attempt()}, &rep); err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file is the incremental catch-up. It looks only at the chunks that the catalog lists as
+// This file is the incremental resync. It looks only at the chunks that the catalog lists as
 // changed or deleted, and at those that either replica has doubts about. The list only chooses
 // where to look. What is copied or removed is decided as in the full comparison.
 
@@ -20,7 +20,7 @@ const changesMax = 1 << 20
 
 // changedSince returns, in order, the chunks that may have changed after an epoch, and optionally
 // those that were deleted. known is false if the catalog cannot tell, or if there are too many.
-func (t *seat) changedSince(since ashlar.Epoch, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
+func (t *replica) changedSince(since ashlar.Epoch, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
 	for from, more := (chunkstore.Change{}), true; more; {
 		page, known, err := t.d.store.Changes(t.group, since, from, listPage)
 		if err != nil || !known {
@@ -42,7 +42,7 @@ func (t *seat) changedSince(since ashlar.Epoch, deleted bool) (keys []wire.Chunk
 
 // sendChanges brings the member's chunks up to date by the list of changes. If that is not possible,
 // it returns the reason.
-func (c *catchup) sendChanges(need *needs) (reason string, err error) {
+func (c *resync) sendChanges(need *needs) (reason string, err error) {
 	same, err := c.sameNames()
 	if err != nil {
 		return "", err
@@ -75,7 +75,7 @@ func (c *catchup) sendChanges(need *needs) (reason string, err error) {
 }
 
 // candidates returns, in order, the chunks in which the member may differ.
-func (c *catchup) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
+func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
 	t, since := c.t, need.since
 	if need.unverified {
 		since--
@@ -103,7 +103,7 @@ func (c *catchup) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, k
 }
 
 // findMissing returns which of some chunks the member does not have.
-func (c *catchup) findMissing(keys []wire.ChunkKey) (map[wire.ChunkKey]bool, error) {
+func (c *resync) findMissing(keys []wire.ChunkKey) (map[wire.ChunkKey]bool, error) {
 	missing := map[wire.ChunkKey]bool{}
 	for len(keys) > 0 {
 		var rep wire.FindChunksReply
@@ -122,7 +122,7 @@ func (c *catchup) findMissing(keys []wire.ChunkKey) (map[wire.ChunkKey]bool, err
 }
 
 // sameNames reports whether the member has the same chunks as this replica, by a digest of their names.
-func (c *catchup) sameNames() (bool, error) {
+func (c *resync) sameNames() (bool, error) {
 	if same, err := c.sameTotals(); err != nil || same {
 		return same, err
 	}
@@ -135,7 +135,7 @@ func (c *catchup) sameNames() (bool, error) {
 	return c.sameTotals()
 }
 
-func (c *catchup) sameTotals() (bool, error) {
+func (c *resync) sameTotals() (bool, error) {
 	var theirs wire.ChunkTotals
 	if err := c.call(&wire.GetChunkTotals{Attempt: c.attempt()}, &theirs); err != nil {
 		return false, err
@@ -144,9 +144,9 @@ func (c *catchup) sameTotals() (bool, error) {
 	return err == nil && own.Known && theirs.Known && own.Chunks == theirs.Chunks && own.Digest == theirs.Digest, err
 }
 
-// totals returns the totals of this replica. Files without a header do not count, because a catch-up
+// totals returns the totals of this replica. Files without a header do not count, because a resync
 // does not create them on the member.
-func (t *seat) totals() (*wire.ChunkTotals, error) {
+func (t *replica) totals() (*wire.ChunkTotals, error) {
 	unborn, err := t.d.store.Unborn(t.group)
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (t *seat) totals() (*wire.ChunkTotals, error) {
 // checkRewritten compares the content of the chunks that clients have first written since the changes
 // were listed. Such a write can hide a difference from the digest of the names: it creates the chunk
 // on one replica, while the other still has an older one of that name.
-func (c *catchup) checkRewritten(keys []wire.ChunkKey) error {
+func (c *resync) checkRewritten(keys []wire.ChunkKey) error {
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return c.done[k] })
 	for batch := range slices.Chunk(keys, digestsPerStep) {
 		var differing []wire.ChunkKey

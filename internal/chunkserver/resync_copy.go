@@ -25,7 +25,7 @@ const (
 
 // chunk copies what the member lacks of one chunk, and what it had in flight
 // itself.
-func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
+func (c *resync) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
 	k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
 	info, ok, err := c.t.d.store.Info(k)
 	if err == nil && !ok {
@@ -88,7 +88,7 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 // restamp labels a chunk that the member does not have as changed in this epoch, unless all of it
 // is to be sent anyway. Otherwise the member would keep a part of it if the copy were interrupted:
 // the next attempt would find the chunk neither missing nor changed.
-func (c *catchup) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region) error {
+func (c *resync) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region) error {
 	since := max(need.before.since, need.behind.since)
 	if !need.missing || since == 0 {
 		return nil
@@ -98,7 +98,7 @@ func (c *catchup) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Regio
 
 // copyRegion sends a region in units. used are the regions of the chunk that hold anything. inOrder
 // says that the chunk is done up to the end of each unit. refused is as in copyRange.
-func (c *catchup) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
+func (c *resync) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
 	for off, end := r.Off, r.Off+r.Len; off < end; {
 		n := min(end-off, c.unit)
 		if hole := min(end-off, ashlar.IOMax); n < hole && overlap(used, off, hole) == 0 {
@@ -134,7 +134,7 @@ func (c *catchup) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunk
 }
 
 // sendUnreadable makes reads of a chunk fail on the member, as they do here.
-func (c *catchup) sendUnreadable(k chunkstore.Key) error {
+func (c *resync) sendUnreadable(k chunkstore.Key) error {
 	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
 	err := c.call(&wire.Copy{
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
@@ -148,7 +148,7 @@ func (c *catchup) sendUnreadable(k chunkstore.Key) error {
 // unborn empties a chunk on the member of which there is a file here and no more: its
 // first write was lost with the power, and may have reached the disk there. Made says
 // that the chunk has been written since, and is to be copied.
-func (c *catchup) unborn(k chunkstore.Key) (made bool, err error) {
+func (c *resync) unborn(k chunkstore.Key) (made bool, err error) {
 	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, true)
 	if err := c.t.lock(c.ctx, c.epoch, s); err != nil {
 		return false, err
@@ -164,7 +164,7 @@ func (c *catchup) unborn(k chunkstore.Key) (made bool, err error) {
 }
 
 // regions decides what to copy.
-func (c *catchup) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
+func (c *resync) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
 	if need.missing {
 		return c.t.d.store.ChangedRegions(k, 0)
 	}
@@ -188,9 +188,9 @@ func (c *catchup) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Regio
 // lacking returns the regions of a lack. If everything here is newer than what
 // the member has, the chunk was perhaps made since, and the member's is an
 // older one: then all of it is copied, absent blocks too. It is not emptied
-// first: a catch-up that is cut short must leave what no other member would
+// first: a resync that is cut short must leave what no other member would
 // send again.
-func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
+func (c *resync) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
 	t := c.t
 	all, err := t.d.store.ChangedRegions(k, 0)
 	if err != nil {
@@ -212,7 +212,7 @@ func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error)
 // whole returns the regions whose copy replaces all of the member's chunk. used are the regions that
 // were written here. A region that neither side has written is left out, because its copy would take
 // a request, and a record in the member's file.
-func (c *catchup) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
+func (c *resync) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
 	if c.older || len(used) == 0 || chunkstore.Size(used) == uint64(chunkSize) {
 		return []chunkstore.Region{{Len: chunkSize}}, nil
 	}
@@ -224,7 +224,7 @@ func (c *catchup) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Re
 }
 
 // repairer returns a Repairer that gives up on no block before the member has been asked for it.
-func (c *catchup) repairer() *repair.Repairer {
+func (c *resync) repairer() *repair.Repairer {
 	r := c.t.repairer(c.epoch)
 	r.Needed, r.Patient = c.member, false
 	return r
@@ -232,7 +232,7 @@ func (c *catchup) repairer() *repair.Repairer {
 
 // waited reports whether the damage of a chunk has had time to pass. A disk that fails all reads for a
 // while then leaves few blocks unresolved.
-func (c *catchup) waited(k chunkstore.Key) bool {
+func (c *resync) waited(k chunkstore.Key) bool {
 	now := c.t.l.s.clk.Now()
 	if _, ok := c.damaged[k]; !ok {
 		c.damaged[k] = now
@@ -241,7 +241,7 @@ func (c *catchup) waited(k chunkstore.Key) bool {
 }
 
 // copyDamaged is the part of copyRange for a range with damage.
-func (c *catchup) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
+func (c *resync) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
 	var own *wire.Blocks
 	err = c.t.guarded(c.epoch, func() (err error) { own, err = c.repairer().Read(c.ctx, k, at); return err })
 	if err != nil || own.ChunkSize == 0 {
@@ -265,7 +265,7 @@ var errSmallerUnit = errors.New("the range must be copied in smaller units")
 
 // copyRange sends one range as it is now, after which the chunk is complete up
 // to done. refused says that the member needs all of the chunk.
-func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
+func (c *resync) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
 	t := c.t
 	s := span(k.Layer, k.Index, off, n, true)
 	if err := t.lock(c.ctx, c.epoch, s); err != nil {
@@ -298,7 +298,7 @@ func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool
 }
 
 // split divides a copy into as much as one message carries, and the rest, which may be nil.
-func (c *catchup) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, err error) {
+func (c *resync) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, err error) {
 	const blocks = ashlar.IOMax / ashlar.BlockSize
 	if len(m.States) <= blocks {
 		return m, nil, nil
@@ -315,8 +315,8 @@ func (c *catchup) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy,
 }
 
 // sent notes that the member has taken data of a chunk.
-func (c *catchup) sent(chunk wire.ChunkKey, n int) {
-	l, k := c.t.l, seatKey{c.member, c.t.group}
+func (c *resync) sent(chunk wire.ChunkKey, n int) {
+	l, k := c.t.l, replicaKey{c.member, c.t.group}
 	c.unsynced.add(chunk, n)
 	l.s.synced.Add(uint64(n))
 	l.silences.heard(k)

@@ -16,7 +16,7 @@ import (
 // adopt has a member record the epoch and hand over what it noted (I-4). It
 // is repeated until the epoch is over; a member that does not answer is
 // reported.
-func (t *seat) adopt(a *replication.Action) {
+func (t *replica) adopt(a *replication.Action) {
 	ctx := t.job(a.Disk, a.Epoch)
 	pause := newBackoff()
 	began := t.l.s.clk.Now()
@@ -30,7 +30,7 @@ func (t *seat) adopt(a *replication.Action) {
 		var h wire.Handover
 		err := t.call(ctx, a.Disk, a.Epoch, &wire.Adopt{Disk: a.Disk, Group: cfg}, &h)
 		if err == nil {
-			t.l.silences.answered(seatKey{a.Disk, t.group}, t.memberOn(a.Disk).Incarnation)
+			t.l.silences.answered(replicaKey{a.Disk, t.group}, t.memberOn(a.Disk).Incarnation)
 			t.step(nil, func(g *replication.Group) { g.HandedOver(a.Disk, a.Epoch, &h) })
 			return
 		}
@@ -47,7 +47,7 @@ func (t *seat) adopt(a *replication.Action) {
 
 // equalise gives one range the same content on every in-sync member: this
 // one's. It is written here again too, so that its regions carry the epoch.
-func (t *seat) equalise(a *replication.Action) {
+func (t *replica) equalise(a *replication.Action) {
 	defer t.step(nil, func(g *replication.Group) { g.Equalised(a.Epoch, &a.Range) })
 	ctx := t.job(t.d.number(), a.Epoch)
 	select {
@@ -76,7 +76,7 @@ func (t *seat) equalise(a *replication.Action) {
 	}
 }
 
-func (t *seat) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
+func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
 	k := chunkstore.Key{Group: t.group, Layer: f.Layer, Index: f.Chunk}
 	r, peers := t.repairer(e), t.peers(e)
 	r.Settling, r.Patient = true, patient
@@ -105,7 +105,7 @@ func (t *seat) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflig
 }
 
 // export reads blocks of the local disk as a Copy under an epoch.
-func (t *seat) export(layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch) (*wire.Copy, error) {
+func (t *replica) export(layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch) (*wire.Copy, error) {
 	k := chunkstore.Key{Group: t.group, Layer: layer, Index: chunk}
 	c := &wire.Copy{Group: t.group, Epoch: e, Layer: layer, Chunk: chunk, Off: off}
 	info, ok, err := t.d.store.Info(k)
@@ -130,7 +130,7 @@ func (t *seat) export(layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch
 }
 
 // resolve gives an in-sync member the results that this one has.
-func (t *seat) resolve(a *replication.Action) {
+func (t *replica) resolve(a *replication.Action) {
 	ctx := t.job(a.Disk, a.Epoch)
 	m := &wire.Catchup{Disk: a.Disk, Group: t.group, Epoch: a.Epoch}
 	t.mu.Lock()
@@ -151,7 +151,7 @@ func (t *seat) resolve(a *replication.Action) {
 	}
 }
 
-func (t *seat) epoch() ashlar.Epoch {
+func (t *replica) epoch() ashlar.Epoch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sm.Epoch()
@@ -170,4 +170,4 @@ func sortKeys(keys []wire.ChunkKey) {
 	})
 }
 
-func (t *seat) subject() string { return fmt.Sprintf("pg %d epoch %d", t.group, t.epoch()) }
+func (t *replica) subject() string { return fmt.Sprintf("pg %d epoch %d", t.group, t.epoch()) }

@@ -27,7 +27,7 @@ const (
 var allLayers = wire.LayerRange{Last: math.MaxUint64}
 
 // layerRecords yields the records in ranges. It reads them a page at a time.
-func (t *seat) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.LayerRecord] {
+func (t *replica) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.LayerRecord] {
 	return func(yield func(chunkstore.LayerRecord) bool) {
 		for _, r := range ranges {
 			for more := true; more; {
@@ -44,7 +44,7 @@ func (t *seat) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.Layer
 }
 
 // differingLayers returns, in order, ranges outside of which the member has the same records.
-func (c *catchup) differingLayers() (out []wire.LayerRange, err error) {
+func (c *resync) differingLayers() (out []wire.LayerRange, err error) {
 	open := []wire.LayerRange{allLayers}
 	if c.older {
 		return open, nil
@@ -75,7 +75,7 @@ func (c *catchup) differingLayers() (out []wire.LayerRange, err error) {
 
 // sendLayers sends the records that may differ, and returns their ranges. It adds to rep the layers
 // of which the member has missed a truncation.
-func (c *catchup) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
+func (c *resync) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
 	ranges, err := c.differingLayers()
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (c *catchup) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) 
 	return ranges, c.sendStacks(stacks)
 }
 
-func (c *catchup) sendStacks(stacks []wire.Stacked) error {
+func (c *resync) sendStacks(stacks []wire.Stacked) error {
 	for page := range slices.Chunk(stacks, wire.GensMax) {
 		m := &wire.Catchup{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass, Stacks: page}
 		if err := c.call(m, &wire.CatchupReply{}); err != nil {
@@ -130,7 +130,7 @@ func (c *catchup) sendStacks(stacks []wire.Stacked) error {
 
 // sendHidden repeats the wire.StepUnhide that the member may have missed. The member must have removed
 // the trimmed chunks by now.
-func (c *catchup) sendHidden(ranges []wire.LayerRange) error {
+func (c *resync) sendHidden(ranges []wire.LayerRange) error {
 	var stacks []wire.Stacked
 	for rec := range c.t.layerRecords(ranges...) {
 		// A record that is read after the freeze includes all truncations.
@@ -150,14 +150,14 @@ func (c *catchup) sendHidden(ranges []wire.LayerRange) error {
 
 func (s *Server) handleSetHidden(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.SetHidden)
-	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
-		return nil, t.inPass(m.Epoch, m.Pass, func() error { return t.d.store.SetHidden(t.group, m.Stacks) })
+	return s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) {
+		return nil, t.target.inPass(m.Epoch, m.Pass, func() error { return t.d.store.SetHidden(t.group, m.Stacks) })
 	})
 }
 
 // dropDeleted has the member delete its records of the layers in ranges that were deleted without it.
 // Comparing the chunks does not find these records, and the member would pass them on as a primary.
-func (c *catchup) dropDeleted(ranges []wire.LayerRange) error {
+func (c *resync) dropDeleted(ranges []wire.LayerRange) error {
 	if c.older {
 		return c.dropDeletedStacks()
 	}
@@ -183,7 +183,7 @@ func (c *catchup) dropDeleted(ranges []wire.LayerRange) error {
 }
 
 // dropLayers sends the member a request about those candidates for which this replica has no record and no chunk.
-func (c *catchup) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
+func (c *resync) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
 	t := c.t
 	drop := func(layers []ashlar.LayerID) error {
 		// A freeze may have reached the member and not yet this replica.
@@ -211,7 +211,7 @@ func (c *catchup) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.
 }
 
 // unknownLayers returns the layers of which this replica has nothing, or only a tombstone.
-func (t *seat) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err error) {
+func (t *replica) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err error) {
 	d := t.d.store
 	for _, l := range layers {
 		_, stacked := d.Stacked(t.group, l)
@@ -232,7 +232,7 @@ func (t *seat) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err
 // completed sends again what was written in this epoch to layers over others.
 // While the member lacked those it could not complete a block that was written in
 // part. Now it has them: what is written from now on is right there.
-func (c *catchup) completed() error {
+func (c *resync) completed() error {
 	t := c.t
 	if t.d.store.LayerDigest(t.group, allLayers).Layers == 0 {
 		return nil
@@ -259,7 +259,7 @@ func (c *catchup) completed() error {
 }
 
 // resend sends what changed of a chunk in this epoch.
-func (c *catchup) resend(k chunkstore.Key) error {
+func (c *resync) resend(k chunkstore.Key) error {
 	if epoch, known := c.t.d.store.ChangedEpoch(k); known && epoch < c.epoch {
 		return nil
 	}

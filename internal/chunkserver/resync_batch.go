@@ -37,7 +37,7 @@ func (b *backlog) full() bool {
 }
 
 // limitBacklog waits for the member to sync if it has been sent much.
-func (c *catchup) limitBacklog() error {
+func (c *resync) limitBacklog() error {
 	if !c.unsynced.full() {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (c *catchup) limitBacklog() error {
 // batch collects small chunks that the member does not have. They are sent in one request, and the
 // member syncs them together while the next batch is read.
 type batch struct {
-	c      *catchup
+	c      *resync
 	chunks []smallChunk
 	size   backlog
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A catch-up copies what changed after the member's last in-sync epoch. A disk that was restored
+// A resync copies what changed after the member's last in-sync epoch. A disk that was restored
 // from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
 // So for an unverified member the chunks of that epoch are compared by their digests (I-11).
 
@@ -35,11 +35,11 @@ func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Mes
 	return rep, nil
 }
 
-func (t *seat) key(k wire.ChunkKey) chunkstore.Key {
+func (t *replica) key(k wire.ChunkKey) chunkstore.Key {
 	return chunkstore.Key{Group: t.group, Layer: k.Layer, Index: k.Index}
 }
 
-func (c *catchup) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error) {
+func (c *resync) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error) {
 	rep := &wire.ChunkDigestsReply{}
 	err := c.call(&wire.ChunkDigests{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Chunks: keys}, rep)
 	if err == nil && len(rep.Digests) != len(keys) {
@@ -49,7 +49,7 @@ func (c *catchup) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error)
 }
 
 // mustCompare reports whether the member may lack writes of its last in-sync epoch.
-func (c *catchup) mustCompare(need *needs) (bool, error) {
+func (c *resync) mustCompare(need *needs) (bool, error) {
 	if need.since == 0 { // it is sent everything
 		return false, nil
 	}
@@ -62,7 +62,7 @@ func (c *catchup) mustCompare(need *needs) (bool, error) {
 
 // compareChunks adds to need the chunks of a page that differ on the member. A write in progress
 // can make a chunk differ, which only costs a copy.
-func (c *catchup) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	store := c.t.d.store
 	var doubtful []wire.ChunkKey
 	for _, k := range keys {
@@ -97,7 +97,7 @@ const digestsPerStep = 16
 
 // eachDiffering calls f for each chunk whose content differs on the member. damaged says that its
 // header or records are damaged there.
-func (c *catchup) eachDiffering(keys []wire.ChunkKey, f func(k wire.ChunkKey, damaged bool)) error {
+func (c *resync) eachDiffering(keys []wire.ChunkKey, f func(k wire.ChunkKey, damaged bool)) error {
 	rep, err := c.digests(keys)
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func (s *Server) handleChunkKeys(_ context.Context, r *rpc.Request) (wire.Messag
 }
 
 // onlyOn returns the chunks that a member has and the primary does not.
-func (t *seat) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, err error) {
+func (t *replica) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, err error) {
 	for from := (wire.ChunkKey{}); ; from.Index++ {
 		keys, err := t.keysOn(m, e, from)
 		if err != nil {
@@ -46,10 +46,10 @@ func (t *seat) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, err
 	}
 }
 
-// rescue copies to the primary the chunks that only the returning member has, before the catch-up
+// rescue copies to the primary the chunks that only the returning member has, before the resync
 // would delete them. It does so only while the primary's inventory is a mere list of the files
 // that it found, which proves no deletion. A chunk whose layer was deleted meanwhile is kept too.
-func (c *catchup) rescue(need *needs) error {
+func (c *resync) rescue(need *needs) error {
 	t := c.t
 	if need.since == 0 || !t.d.store.InventoryRebuilt(t.group) {
 		return nil
@@ -71,7 +71,7 @@ func (c *catchup) rescue(need *needs) error {
 }
 
 // rescueChunk copies a member's chunk to all in-sync replicas.
-func rescueChunk(ctx context.Context, t *seat, r *repair.Repairer, member ashlar.DiskID, k chunkstore.Key) error {
+func rescueChunk(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, k chunkstore.Key) error {
 	if err := t.announce(ctx, r.Epoch); err != nil {
 		return err
 	}

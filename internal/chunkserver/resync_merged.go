@@ -12,13 +12,13 @@ import (
 
 // A replica can miss a step of a merge, and still be in sync in later epochs, because its lower chunk
 // has the data. The label of the merged chunk then no longer says that the replica lacks it. So before
-// a catch-up takes a lower chunk away from the member, the primary labels its upper chunk again. I-5
+// a resync takes a lower chunk away from the member, the primary labels its upper chunk again. I-5
 
 // overlapsPage is the number of stack records that one FindOverlaps asks about.
 const overlapsPage = 1024
 
 // relabelOver is called before the member removes chunks. It covers a merge that has not ended here.
-func (c *catchup) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
+func (c *resync) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
 	for _, k := range lower {
 		// A layer is merged only if exactly one layer lies over it.
 		if layers := c.t.d.store.NearestOver(c.t.group, k.Layer, 2); len(layers) == 2 {
@@ -31,7 +31,7 @@ func (c *catchup) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
 }
 
 // relabelUnstacked is called before the member stores stack records. It covers a merge that has ended here.
-func (c *catchup) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
+func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
 	for len(stacks) > 0 && since > 0 && !c.older {
 		req, rep := &wire.FindOverlaps{Attempt: c.attempt(), Stacks: stacks[:min(len(stacks), overlapsPage)]}, new(wire.FindOverlapsReply)
 		if err := c.call(req, rep); err != nil {
@@ -51,20 +51,20 @@ func (c *catchup) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) er
 }
 
 // relabel labels a chunk as changed in this epoch, unless all of it has changed after since.
-func (c *catchup) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
+func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	k := c.t.key(ck)
 	used, err := c.t.d.store.ChangedRegions(k, 0)
 	if err == nil {
 		err = c.touchUnlessNewer(k, used, since)
 	}
-	if errors.Is(err, ashlar.Corrupt) { // the catch-up must not wait for a chunk that cannot be read
+	if errors.Is(err, ashlar.Corrupt) { // the resync must not wait for a chunk that cannot be read
 		return nil
 	}
 	return err
 }
 
 // touchUnlessNewer is relabel for a chunk whose written regions are known.
-func (c *catchup) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
+func (c *resync) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
 	changed, err := c.t.d.store.ChangedRegions(k, since)
 	if err != nil || chunkstore.Size(changed) == chunkstore.Size(used) {
 		return err
@@ -76,7 +76,7 @@ func (c *catchup) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, s
 // when all in-sync replicas have made the earlier ones, so such a replica lacks at most one.
 func (s *Server) handleFindOverlaps(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.FindOverlaps)
-	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+	return s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) {
 		rep, began := new(wire.FindOverlapsReply), s.clk.Now()
 		for _, next := range m.Stacks[:min(len(m.Stacks), overlapsPage)] {
 			if own, _ := t.d.store.Stacked(t.group, next.Layer); own.Parent != 0 && own.Parent != next.Parent {

@@ -1,0 +1,232 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// resyncTarget is the side of a replica that receives copies from the primary. t.mu guards its fields.
+type resyncTarget struct {
+	t *replica
+
+	pass        uint64 // of the last attempt
+	passEpoch   ashlar.Epoch
+	copying     int              // changes in progress
+	unsynced    int              // bytes that were received since the last sync began
+	syncing     chan struct{}    // is closed when that sync ends; nil if none is running
+	lacking     []wire.ObjectGen // the primary's higher generations, which are recorded at the end
+	resumePoint resumePoint
+}
+
+// beginPass refuses earlier attempts from now on and returns when nothing of
+// them is being done.
+func (x *resyncTarget) beginPass(ctx context.Context, e ashlar.Epoch, pass uint64) error {
+	x.t.mu.Lock()
+	if x.passEpoch == e && pass < x.pass {
+		x.t.mu.Unlock()
+		return ashlar.WrongEpoch
+	}
+	if x.passEpoch != e || x.pass != pass {
+		x.lacking = nil
+		x.resumePoint.remember()
+	}
+	x.passEpoch, x.pass = e, pass
+	x.t.mu.Unlock()
+	for {
+		x.t.mu.Lock()
+		busy := x.copying > 0 || x.t.sm.Busy()
+		x.t.mu.Unlock()
+		if !busy {
+			return nil
+		}
+		x.t.l.s.sleep(ctx, retryMin)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+}
+
+// inPass runs a change that belongs to a resync; one of an earlier attempt,
+// which the primary gave up, is refused.
+func (x *resyncTarget) inPass(e ashlar.Epoch, pass uint64, f func() error) error {
+	return x.t.guarded(e, func() error {
+		x.t.mu.Lock()
+		if pass != 0 && (x.passEpoch != e || x.pass != pass) {
+			x.t.mu.Unlock()
+			return ashlar.WrongEpoch
+		}
+		x.copying++
+		x.t.mu.Unlock()
+		defer func() {
+			x.t.mu.Lock()
+			x.copying--
+			x.t.mu.Unlock()
+		}()
+		return f()
+	})
+}
+
+// lacks returns the objects whose generation is lower here: their cuts were
+// missed, so that all that is left of them is to be copied. The generations
+// are recorded when that is done. Known are those that had that generation
+// when the mark was set.
+func (x *resyncTarget) lacks(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m wire.CatchupMark) {
+	x.t.mu.Lock()
+	defer x.t.mu.Unlock()
+	for _, o := range gens {
+		own := x.t.d.store.Generation(x.t.group, o.Layer)
+		if o.Gen <= own {
+			continue
+		}
+		x.lacking = append(x.lacking, o)
+		if o.Gen == own+1 && x.t.d.store.HasOver(x.t.group, o.Layer) {
+			continue // only its freeze was missed, which changes no data
+		}
+		layers = append(layers, o.Layer)
+		if x.resumePoint.knew[o.Layer] == o.Gen {
+			known = append(known, o.Layer)
+		}
+	}
+	return layers, known, x.resumePoint.CatchupMark
+}
+
+// addSuspects asks for the data that a power loss may have damaged. A marked extent is named like a
+// write in flight that has no session.
+func (x *resyncTarget) addSuspects(rep *wire.CatchupReply) {
+	store := x.t.d.store
+	for _, k := range store.Suspect(x.t.group) {
+		extents := store.SuspectRanges(x.t.key(k))
+		if !store.Unverified(x.t.group) || chunkstore.Size(extents) >= store.DataSize(x.t.key(k)) || len(rep.Ranges)+len(extents) > wire.InflightMax {
+			rep.Whole = append(rep.Whole, k)
+			continue
+		}
+		for _, r := range extents {
+			rep.Ranges = append(rep.Ranges, wire.Inflight{Layer: k.Layer, Chunk: k.Index, Off: r.Off, Len: r.Len})
+		}
+	}
+}
+
+// storeCopy carries out a Copy.
+func (x *resyncTarget) storeCopy(m *wire.Copy) error {
+	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
+	switch {
+	case len(m.States) == 0 && !m.Replace:
+		return x.t.d.store.SetOrigin(k, &m.Origin)
+	case m.ChunkSize == 0 && !m.Replace:
+		return x.receive(m, func() error { return x.t.d.store.MarkUnreadable(k, m.Epoch) })
+	}
+	return x.receive(m, func() error { return x.t.d.store.Import(k, m, m.Epoch) })
+}
+
+// receive stores blocks from the primary, and notes the progress of a resynchronization.
+func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
+	at := wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}
+	if m.Pass != 0 {
+		err := x.announceChange(m.Epoch)
+		if err == nil && !m.Replace && m.ChunkSize != 0 {
+			err = x.wantsAll(x.t.key(at), m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	err := x.t.withRepair(x.t.job(x.t.d.number(), m.Epoch), m.Epoch, store)
+	if err == nil && m.Pass != 0 {
+		x.reached(m.Epoch, at, m.Done)
+		x.received(len(m.Data))
+	}
+	return err
+}
+
+// wantsAll refuses, once, a part of a chunk whose header is damaged here: the
+// resync then copies all of it, also what did not change.
+func (x *resyncTarget) wantsAll(k chunkstore.Key, m *wire.Copy) error {
+	info, ok, err := x.t.d.store.Info(k)
+	if err != nil || !ok || !info.Damaged {
+		return err
+	}
+	if err := x.t.d.store.RestoreHeader(k, m.ChunkSize, m.Origin, m.Epoch); err != nil {
+		return err
+	}
+	x.unreached(wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+	return ashlar.E("copy", ashlar.Corrupt, k.String(), errors.New("the chunk header on this replica was damaged, so the whole chunk must be copied"))
+}
+
+// received has what a resync brings be synced while more of it comes.
+func (x *resyncTarget) received(n int) {
+	x.t.mu.Lock()
+	x.unsynced += n
+	due := x.unsynced >= syncEvery
+	x.t.mu.Unlock()
+	if due {
+		x.syncReceived()
+	}
+}
+
+// syncReceived starts a sync of the group unless one is running. The channel is closed when it ends.
+func (x *resyncTarget) syncReceived() <-chan struct{} {
+	x.t.mu.Lock()
+	done, running := x.syncing, x.syncing != nil
+	if !running {
+		done = make(chan struct{})
+		x.unsynced, x.syncing = 0, done
+	}
+	x.t.mu.Unlock()
+	end := func() {
+		x.t.mu.Lock()
+		x.syncing = nil
+		x.t.mu.Unlock()
+		close(done)
+	}
+	sync := func() {
+		_ = x.t.d.store.SyncMany(x.t.group) // an error has lost the disk
+		end()
+	}
+	if !running && !x.t.l.spawn(sync) {
+		end()
+	}
+	return done
+}
+
+// removeChunks durably removes chunks that the primary does not have.
+func (x *resyncTarget) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := x.announceChange(e); err != nil {
+		return err
+	}
+	return x.t.d.store.DeleteChunks(x.t.group, keys)
+}
+
+// announceChange returns when a resync may modify this replica. An interrupted resync
+// can leave half a merge, so the replica must stop counting as up to date.
+func (x *resyncTarget) announceChange(e ashlar.Epoch) error {
+	return x.t.announce(x.t.job(x.t.d.number(), e), e)
+}
+
+// reached moves the mark on. While a pass is at what an earlier epoch's had
+// done already, sending only what changed since, the mark stays.
+func (x *resyncTarget) reached(e ashlar.Epoch, at wire.ChunkKey, off uint32) {
+	x.t.mu.Lock()
+	defer x.t.mu.Unlock()
+	m := &x.resumePoint
+	if m.Epoch != 0 && (keyLess(at, m.At) || at == m.At && off < m.Off) {
+		return
+	}
+	m.CatchupMark = wire.CatchupMark{Epoch: e, At: at, Off: off}
+	m.gens = x.lacking
+}
+
+// unreached moves the mark back: a chunk is to be copied whole.
+func (x *resyncTarget) unreached(at wire.ChunkKey) {
+	x.t.mu.Lock()
+	defer x.t.mu.Unlock()
+	if m := &x.resumePoint; m.Epoch != 0 && !keyLess(m.At, at) {
+		m.At, m.Off = at, 0
+	}
+}
