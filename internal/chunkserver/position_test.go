@@ -93,7 +93,7 @@ func TestTheFirstPositionIsSyncedEvenIfTheFileExists(t *testing.T) {
 	disk := vfs.NewMem()
 	p := &positionFile{fs: disk, name: "/" + PositionName, cluster: testCluster}
 	want := wire.Position{Term: 1, Index: 2, Nonce: 3}
-	if err := errors.Join(vfs.ReplaceFile(disk, p.name, nil), p.write(want)); err != nil {
+	if err := errors.Join(vfs.ReplaceFile(disk, p.name, nil), p.write(wire.LeaderPositions{Current: want})); err != nil {
 		t.Fatal(err)
 	}
 	f, err := disk.CrashClone(nil).Open(p.name)

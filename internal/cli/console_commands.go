@@ -155,7 +155,7 @@ var offers = map[string]offer{
 
 	"lost accept":      {grant: destroys, flags: "use-older discard-older yes"},
 	"lost acknowledge": {grant: destroys, flags: "all"},
-	"lost blocks":      {grant: shows},
+	"lost blocks":      {grant: confides},
 	"lost forget":      {grant: destroys},
 	"lost history":     {grant: shows},
 	"lost list":        {grant: confides, fixed: map[string]string{"limit": "1000"}},
