@@ -24,18 +24,19 @@ func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, e
 	if q, ok := r.Msg.(*wire.GetStatusPage); ok {
 		page = &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
 	}
-	reply, err := l.getStatus(ctx, page)
+	reply, err := l.getStatus(ctx, page, r.Peer.Holder.Administers())
 	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {
 		err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself
 	}
 	return reply, err
 }
 
-func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage) (wire.Message, error) {
+func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage, administrator bool) (wire.Message, error) {
 	f, err := l.statusFacts(ctx, page.After == 0)
 	if err != nil {
 		return nil, err
 	}
+	f.Unreadable.Unnamed, f.Ambiguous.Unnamed = !administrator, !administrator
 	out := new(wire.StatusReply)
 	return out, out.Set(status.Report(f, page))
 }

@@ -17,12 +17,16 @@ type DamagedFiles struct {
 	Files      []ashlar.DamagedFile // only the first FilesNamed have names
 	Incomplete bool                 // further files are affected
 	Awaits     []ashlar.DiskID      // absent disks that may have valid copies
+	Unnamed    bool                 // the caller may not see the names of all files
 }
 
 func (d *DamagedFiles) isEmpty() bool { return len(d.Files) == 0 && !d.Incomplete }
 
 // text names the first files, and counts the others.
 func (d *DamagedFiles) text() string {
+	if d.Unnamed {
+		return "some files"
+	}
 	var parts []string
 	for _, f := range d.Files[:min(len(d.Files), FilesNamed)] {
 		quoted := strconv.Quote(f.Text()) // a name may contain control characters
