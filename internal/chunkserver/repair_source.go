@@ -94,7 +94,7 @@ func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Mes
 func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadBlocks)
 	return s.asSource(m, func(store *chunkstore.Disk) (wire.Message, error) {
-		return store.Inspect(chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index}, m.Off, m.Len)
+		return chunkstore.InspectAsSource(store, m)
 	})
 }
 

@@ -180,6 +180,16 @@ func TestTheRecordOfOneReplicaIdentifiesTheBytesOfAnother(t *testing.T) {
 	})
 }
 
+// I-16
+func TestAReplicaWithADamagedHeaderIsASource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.nodes[0].overwrite(t, testDataOff, pattern(sectorBytes, 9))
+		c.nodes[1].damageHeader(t)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
 // I-16, I-17
 func TestAChunkWithoutAnyHeaderIsStillUsable(t *testing.T) {
 	for _, how := range []string{"read", "write", "read after a merge"} {

@@ -92,6 +92,8 @@ type ReadBlocks struct {
 	Epoch    ashlar.Epoch
 	Chunk    ChunkKey
 	Off, Len uint32
+	// ChunkSize, unless it is 0, locates the blocks in a file whose header is damaged.
+	ChunkSize uint32
 }
 
 // Kind implements Message.
@@ -105,6 +107,7 @@ func (m *ReadBlocks) Fields(c *Codec) {
 	CodeChunkKey(c, &m.Chunk)
 	U32(c, &m.Off)
 	U32(c, &m.Len)
+	U32(c, &m.ChunkSize)
 }
 
 // Blocks is a range of a chunk on one replica.

@@ -41,6 +41,12 @@ func (r *Repairer) giveUp(p Peer, err error) {
 func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch) *wire.Blocks {
 	q, out := r.request(p, k, at), new(wire.Blocks)
 	err := r.ask(ctx, p, q, out)
+	if err == nil && out.ChunkSize == 0 && chunkstore.LostIn(out) != nil { // its header is damaged
+		if own, _, _ := r.Store.Info(k); own.ChunkSize != 0 {
+			q.ChunkSize, out = own.ChunkSize, new(wire.Blocks)
+			err = r.ask(ctx, p, q, out)
+		}
+	}
 	if errors.Is(err, ashlar.Unsupported) {
 		out, err = r.fetch(ctx, p, q, since)
 	}

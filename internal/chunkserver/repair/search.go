@@ -111,7 +111,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		e := &s.evidence[i]
 		c := Copy{Block: wire.Block{State: chunkstore.Lost}, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync, Place: place}
 		// A missing chunk stands for holes only if its first write may not have arrived (I-11).
-		if i < len(theirs.List) && (theirs.ChunkSize != 0 || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
+		if i < len(theirs.List) && (theirs.ChunkSize != 0 || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
 		}
 		e.Copies = append(e.Copies, c)
