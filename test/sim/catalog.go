@@ -55,6 +55,11 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	kind := []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
 	where, err := d.Damage(kind, names, nil)
 	m.c.noteDamage("of a catalog on %s: %s %s", m.name, kind, where)
+	for _, owner := range m.disks[1:] {
+		if where != "" && (owner == d || d == m.disks[0]) {
+			err = errors.Join(err, m.c.survival.LoseCatalog(owner))
+		}
+	}
 	return err
 }
 

@@ -124,6 +124,9 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 	}
 	where, err := d.Damage(f.Kind, names, earlier)
 	r.c.noteDamage("on %s: %s %s", m.name, f.Kind, where)
+	if strings.Contains(where, "/catalog") {
+		err = errors.Join(err, r.c.survival.LoseCatalog(d))
+	}
 	return err
 }
 

@@ -70,14 +70,15 @@ func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk
 
 // Tracker records the blocks that faults have damaged or destroyed. It is not safe for concurrent use.
 type Tracker struct {
-	disks     func() []Disk
-	report    func(Block)
-	watched   []place // with any damage so far
-	damaged   blockSet
-	destroyed blockSet
-	ambiguous blockSet
-	garbage   map[content]bool // the bytes that damage has left in blocks
-	decoder   decoder
+	disks       func() []Disk
+	report      func(Block)
+	watched     []place // with any damage so far
+	damaged     blockSet
+	destroyed   blockSet
+	ambiguous   blockSet
+	garbage     map[content]bool // the bytes that damage has left in blocks
+	lostRecords []replica        // files as a fault of their header or records has left them
+	decoder     decoder
 }
 
 // NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
@@ -109,8 +110,11 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 	if !slices.Contains(t.watched, p) {
 		t.watched = append(t.watched, p)
 	}
-	return t.compare(d, []place{p}, fault, func(b Block, now content) bool {
-		t.damaged[b], t.garbage[now] = true, true
+	return t.compare(d, []place{p}, fault, func(b Block, now replica) bool {
+		t.damaged[b], t.garbage[now.blocks[b.offset]] = true, true
+		if b.offset == wholeChunk {
+			t.lostRecords = append(t.lostRecords, now)
+		}
 		return true
 	})
 }
@@ -118,7 +122,19 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // Fail runs a fault of a whole disk, such as a power loss or a replacement. That fault counts only
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
-	return t.compare(d, t.watched, fault, func(b Block, _ content) bool { return t.Damaged(b) })
+	return t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
+}
+
+// LoseCatalog records damage of a disk's catalog. If a file's records are still damaged, the catalog was
+// the disk's last proof that another replica has missed no change of that file.
+func (t *Tracker) LoseCatalog(d Disk) error {
+	now, err := t.read([]Disk{d}, t.watched)
+	for _, r := range t.lostRecords {
+		if r.disk == d && r.laterIn(now).metadata == r.metadata {
+			t.destroy(Block{r.place, wholeChunk})
+		}
+	}
+	return err
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the
@@ -159,7 +175,7 @@ func (t *Tracker) destroy(b Block) {
 }
 
 // compare runs a fault, and calls counts for each block that it has changed at the places.
-func (t *Tracker) compare(d Disk, places []place, fault func() error, counts func(Block, content) bool) error {
+func (t *Tracker) compare(d Disk, places []place, fault func() error, counts func(Block, replica) bool) error {
 	before, err := t.read([]Disk{d}, places)
 	if err = errors.Join(err, fault()); err != nil {
 		return err
@@ -169,13 +185,10 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 		return err
 	}
 	for _, old := range before {
-		now := new(chunkFile)
-		if i := slices.IndexFunc(after, func(r replica) bool { return r.name == old.name }); i >= 0 {
-			now = after[i].chunkFile
-		}
-		changed := slices.DeleteFunc(old.changesIn(now), func(b Block) bool {
+		now := old.laterIn(after)
+		changed := slices.DeleteFunc(old.changesIn(now.chunkFile), func(b Block) bool {
 			worthless := t.garbage[old.blocks[b.offset]] && slices.Contains(old.unreadable(), b.offset)
-			return !counts(b, now.blocks[b.offset]) || worthless
+			return !counts(b, now) || worthless
 		})
 		if len(changed) == 0 {
 			continue
@@ -215,6 +228,15 @@ type replica struct {
 	place
 	disk Disk
 	name string // relative to the directory of chunk files
+}
+
+// laterIn returns the same file from a later reading of its disk. A missing file is empty.
+func (r replica) laterIn(later []replica) replica {
+	if i := slices.IndexFunc(later, func(l replica) bool { return l.name == r.name }); i >= 0 {
+		return later[i]
+	}
+	r.chunkFile = new(chunkFile)
+	return r
 }
 
 // changesIn returns the blocks that differ in a later state of the file.

@@ -64,6 +64,10 @@ func lose(disk int) step {
 	}
 }
 
+func loseCatalog(disk int) step {
+	return func(t *Tracker, disks []Disk) error { return t.LoseCatalog(disks[disk]) }
+}
+
 func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 	const current, outdated = 2, 1 // epochs
 	for name, c := range map[string]struct {
@@ -83,6 +87,8 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"outdated replica has it":       {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
 		"outdated replica lacks it":     {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
 		"only current record":           {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a record and its catalog":      {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{true, true}, true},
+		"a record and another catalog":  {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
 		"the other disk is lost":        {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
 		"the product deletes it":        {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
 	} {
