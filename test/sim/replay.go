@@ -227,6 +227,9 @@ func describeTree(all map[string]string, prefix string, v *sdk.Volume) error {
 			content, err = v.ReadFile(name)
 		}
 		all[prefix+":/"+name] = fmt.Sprintf("inode %x, %v, %d bytes, checksum %x", info.Sys().(*ashlar.Attr).Inode, info.Mode(), info.Size(), crc32.ChecksumIEEE(content))
+		if d.IsDir() && !fs.ValidPath(name) { // the SDK cannot enter it
+			return fs.SkipDir
+		}
 		return err
 	})
 }
