@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,6 +17,9 @@ import (
 
 // gateTimeout is how long a request waits for the archive. Later requests do not wait until the archive has caught up.
 const gateTimeout = 2 * time.Second
+
+// hedgeAfter is how long a request waits for the fastest disk alone, before all disks are written.
+const hedgeAfter = 20 * time.Millisecond
 
 // gate is a leader whose requests change the layers on the disks.
 type gate struct {
@@ -52,12 +56,15 @@ func (a *Archiver) require(ctx context.Context) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for a.record.Backup != 0 && a.archived < at.Index {
-		if a.flush(); len(a.streams) == 0 {
-			a.changed.Notify()
-		}
 		left, advanced := deadline.Sub(a.term.Clock.Now()), a.advanced
 		if left <= 0 || a.archived < a.overdue {
 			break
+		}
+		if alone := left - (gateTimeout - hedgeAfter); alone > 0 && slices.Contains(a.streams, a.fastest) && a.fastest.err == nil {
+			a.fastest.flush()
+			left = alone
+		} else if a.flush(); len(a.streams) == 0 {
+			a.changed.Notify()
 		}
 		a.mu.Unlock()
 		err := a.l.Wait(ctx, advanced, left)

@@ -48,6 +48,7 @@ type Archiver struct {
 	record   record
 	streams  []*stream
 	archived uint64        // the newest entry that a disk has synced
+	fastest  *stream       // the first to sync that entry
 	advanced chan struct{} // closed when archived grows
 	overdue  uint64        // the entry for which a request has last waited in vain
 	required wire.Position // see wire.LeaderPositions
@@ -130,10 +131,7 @@ func servingDisks(v *placement.View, preferred []wire.UUID) []*placement.Disk {
 // flush wakes all streams. a.mu must be held.
 func (a *Archiver) flush() {
 	for _, s := range a.streams {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		s.flush()
 	}
 }
 

@@ -44,6 +44,14 @@ func (s *stream) isComplete() bool {
 	return s.err == nil && s.state.First <= backup+1 && s.state.Last >= backup
 }
 
+// flush has the new entries sent.
+func (s *stream) flush() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
 func (s *stream) run(ctx context.Context) {
 	a, retry := s.a, backoff.Backoff{Min: leader.RetryPause, Max: time.Second}
 	for {
@@ -126,7 +134,7 @@ func (s *stream) send(ctx context.Context, q wire.AppendLog) error {
 	defer a.mu.Unlock()
 	if s.state = *state; state.Last > a.archived {
 		close(a.advanced)
-		a.archived, a.advanced = state.Last, make(chan struct{})
+		a.archived, a.fastest, a.advanced = state.Last, s, make(chan struct{})
 	}
 	return nil
 }
