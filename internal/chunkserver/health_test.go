@@ -51,7 +51,7 @@ func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err erro
 	case *wire.FindRemovedDisks:
 		for _, id := range m.Disks {
 			if rep, n := reply.(*wire.RemovedDisks), f.nodes[id]; n != nil {
-				rep.Online = append(rep.Online, ashlar.Member{Disk: id, Addr: n.addr})
+				rep.Online = append(rep.Online, wire.DiskAddr{Disk: id, Addr: n.addr})
 			}
 		}
 		reply.(*wire.RemovedDisks).Disks = slices.DeleteFunc(slices.Clone(m.Disks), func(id ashlar.DiskID) bool { return h.older || !slices.Contains(h.removed, id) })

@@ -175,7 +175,13 @@ func (m *FindRemovedDisks) Fields(c *Codec) { U32s(c, &m.Disks, lossDisksMax) }
 type RemovedDisks struct {
 	Disks []ashlar.DiskID
 	// Online has the disk and address of each other disk whose node is up.
-	Online []ashlar.Member
+	Online []DiskAddr
+}
+
+// DiskAddr is a disk and the address of its node.
+type DiskAddr struct {
+	Disk ashlar.DiskID
+	Addr string
 }
 
 // Kind implements Message.
@@ -184,7 +190,7 @@ func (*RemovedDisks) Kind() Kind { return kindRemovedDisks }
 // Fields implements Message.
 func (m *RemovedDisks) Fields(c *Codec) {
 	U32s(c, &m.Disks, lossDisksMax)
-	List(c, &m.Online, lossDisksMax, func(c *Codec, d *ashlar.Member) {
+	List(c, &m.Online, lossDisksMax, func(c *Codec, d *DiskAddr) {
 		U32(c, &d.Disk)
 		Text(c, &d.Addr, textMax)
 	})

@@ -189,6 +189,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 			}
 			if p.moved { // these describe the other layer
 				x.Since, x.Flags = 0, x.Flags&^wire.BlockFresh
+				if x.Hash == 0 { // the version that it replaces may have the same CRC-32C
+					x.Flags &^= wire.BlockKnown
+				}
 			}
 			e.setUnresolved(b, x)
 		default:

@@ -72,5 +72,8 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 			return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
 		}
 	}
+	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
+	}
 	return checkMovable(d, k)
 }

@@ -23,6 +23,8 @@ type Copy struct {
 	Proven bool
 	// Place says which layer the copy is in.
 	Place Place
+	// OtherFile says that the header of the copy names another file. A clone can explain that.
+	OtherFile bool
 }
 
 // Place is the layer of a Copy, as seen from the damaged block.
@@ -155,22 +157,57 @@ func (e *Evidence) byFingerprint() Choice {
 }
 
 // matching returns the bytes with the fingerprint of a damaged block, unless different bytes have it too.
-// Without a hash, an older version in another layer could match.
-func (e *Evidence) matching(b *wire.Block) (found []byte) {
+func (e *Evidence) matching(b *wire.Block) []byte {
 	if !b.Is(wire.BlockKnown) {
 		return nil
 	}
+	var similar, others [][]byte
 	for _, c := range append(slices.Clip(e.Copies), Copy{Block: e.Own}) {
-		p := truncated(c.Data, b.Keep)
-		if c.Place == OtherLayer && b.Hash == 0 || !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p) {
-			continue
+		switch p := truncated(c.Data, b.Keep); {
+		case !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p):
+		case (b.Hash != 0 || c.Place != OtherLayer) && differsInOneSector(c.Data, e.Own.Data):
+			similar = append(similar, p)
+		case e.identifies(b, &c):
+			others = append(others, p)
 		}
-		if found != nil && !bytes.Equal(found, p) {
-			return nil
-		}
-		found = p
 	}
-	return found
+	if len(similar) == 0 {
+		similar = others
+	}
+	if similar = slices.CompactFunc(similar, bytes.Equal); len(similar) != 1 {
+		return nil
+	}
+	return similar[0]
+}
+
+// selfChecked is the CRC-32C of every block that ends with its own.
+const selfChecked = 0x48674bc7
+
+// identifies reports whether a fingerprint is enough to recognize a copy that the damaged bytes do not confirm.
+func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
+	switch {
+	case b.Sum == selfChecked: // only the hash counts, and it is too short to tell many files apart
+		return b.Hash != 0 && !c.OtherFile || e.current(c)
+	case b.Hash != 0 || c.Place == SameLayer:
+		return true
+	case c.Place == OtherLayer: // a truncation takes the fingerprint from a lower layer, and no bytes
+		return b.Keep != 0 && isZeros(b.Data)
+	}
+	// If another replica has lost the block too, its other layers have only other versions.
+	return !slices.ContainsFunc(e.Copies, func(o Copy) bool { return o.Is(wire.BlockKnown) && o.Sum == b.Sum })
+}
+
+// differsInOneSector reports whether at most one bad sector separates two blocks. Versions of a block
+// with a checksum of its own nearly always differ in more: in the changed bytes and in that checksum.
+func differsInOneSector(a, b []byte) bool {
+	const sector = 512
+	differing := 0
+	for at := 0; at < len(a) && len(a) == len(b); at += sector {
+		if !bytes.Equal(a[at:at+sector], b[at:at+sector]) {
+			differing++
+		}
+	}
+	return len(a) == len(b) && differing <= 1
 }
 
 // withoutRecord keeps the bytes under a damaged record if another replica confirms them. A change that

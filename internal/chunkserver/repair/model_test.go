@@ -235,3 +235,19 @@ func TestTheModelNeedsEachKindOfEvidence(t *testing.T) {
 		}
 	}
 }
+
+// Releases before 0.12.0 stored no hash. I-15, I-16
+func TestACRCAloneSelectsNoOtherVersionOrFile(t *testing.T) {
+	right, other := Copy{Block: wire.Block{State: chunkstore.Data, Data: contents[1]}}, Copy{Block: wire.Block{State: chunkstore.Data, Data: contents[0]}}
+	own := wire.Block{State: chunkstore.Lost, Flags: wire.BlockKnown, Data: slices.Concat(zeros[:512], right.Data[512:])}
+	own.Sum = checksum.Of(right.Data)
+	for _, place := range []Place{SameLayer, MergedLayer, OtherLayer} {
+		right.Place, other.Place = MergedLayer, place
+		if c := Choose(&Evidence{Own: own, Primary: true, Copies: []Copy{other}}); c.Verdict != Unresolved {
+			t.Errorf("place %d: another block with the same CRC-32C is chosen", place)
+		}
+		if c := Choose(&Evidence{Own: own, Primary: true, Copies: []Copy{other, right}}); !bytes.Equal(c.Data, right.Data) {
+			t.Errorf("place %d: the intact copy is not chosen", place)
+		}
+	}
+}

@@ -261,7 +261,7 @@ func (r *Repairer) findAwaited(ctx context.Context, k chunkstore.Key) error {
 		return nil // the next retry asks again
 	}
 	for _, m := range found.Online {
-		r.Peers = append(r.Peers, Peer{Member: m, Replaced: true})
+		r.Peers = append(r.Peers, Peer{Member: ashlar.Member{Disk: m.Disk, Addr: m.Addr}, Replaced: true})
 	}
 	return r.Store.Unresolved().Asked(k, found.Disks)
 }

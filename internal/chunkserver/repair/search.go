@@ -110,6 +110,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := Copy{Block: wire.Block{State: chunkstore.Lost}, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync, Place: place}
+		c.OtherFile = place != SameLayer && theirs.Owner != s.own.Owner
 		// A missing chunk stands for holes only if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
@@ -156,7 +157,7 @@ func (s *search) searchLayers(ctx context.Context) {
 func (s *search) mergedWith(other chunkstore.Key, over []ashlar.LayerID) bool {
 	store := s.r.Store
 	lower, merging := s.r.halfMerged(s.key)
-	return len(over) == 2 && over[1] == other.Layer || merging && lower == other || store.Generation(other.Group, other.Layer) == wire.GenerationMerged
+	return len(over) == 2 && over[1] == other.Layer || merging && lower == other || store.Generation(other.Group, other.Layer) == wire.GenerationMerged && !store.Has(other)
 }
 
 // noDiskMissing reports whether every disk that may have the blocks has answered or was given up.

@@ -94,7 +94,7 @@ func (f *tracker) findRemovedDisks(ctx context.Context, r *rpc.Request) (wire.Me
 			} else if !ok {
 				reply.Disks = append(reply.Disks, id)
 			} else if _, err := key.Load(tx, key.Node(d.Node), &n); err == nil && n.Up {
-				reply.Online = append(reply.Online, ashlar.Member{Disk: id, Addr: n.Addr})
+				reply.Online = append(reply.Online, wire.DiskAddr{Disk: id, Addr: n.Addr})
 			}
 		}
 		return reply, nil
