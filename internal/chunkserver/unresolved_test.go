@@ -316,3 +316,24 @@ func TestNoReplicaWaitsForADiskThatHasReturnedWithoutTheBlock(t *testing.T) {
 		c.eventually("the wait ends", func() bool { return !waits(0) && !waits(1) })
 	})
 }
+
+// I-16
+func TestTruncatedBlocksAreRepairedWhenTheirSourceReturns(t *testing.T) {
+	for name, layer := range map[string]ashlar.LayerID{"bad sectors": 5, "lower file is gone": 10} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.leader.describesLayers.Store(true)
+			c.leave(1)
+			if c.nodes[0].spoil(3, 4); layer != 5 {
+				c.freeze(5, 10, 11)
+				c.nodes[0].unlink(t)
+			}
+			for i, length := range []uint32{4*4096 + 100, 3*4096 + 100} {
+				c.cutBy(0, &wire.Cut{Group: 1, Layer: layer, Gen: ashlar.Generation(2 + i), Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: length}}})
+				clear(want[length:])
+			}
+			c.rejoin(1, 2)
+			c.wantStored(layer, want, 0, 1)
+		})
+	}
+}

@@ -56,6 +56,8 @@ const (
 	BlockFresh
 	// BlockRecorded means that the block is stored as unresolved. Its bytes may be another replica's.
 	BlockRecorded
+	// BlockFromBelow means that the content is the first Keep bytes of what the lower layer shows.
+	BlockFromBelow
 )
 
 // Block is all that one replica has of a block.

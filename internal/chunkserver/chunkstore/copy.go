@@ -93,7 +93,8 @@ func (d *Disk) relabel(k Key, within []Region, epoch ashlar.Epoch, origin *wire.
 			return err
 		}
 		for i := 0; i < len(e.regs) && within == nil; i++ {
-			e.regs[i].since = 0 // a merge may give the chunk a name under which other replicas have other data
+			e.regs[i].since = 0                       // a merge may give the chunk a name under which other replicas have other data
+			e.regs[i].fresh &^= e.regs[i].fromBelow() // and it may remove the lower chunk
 		}
 		err = d.commit(e)
 		e.s.put()

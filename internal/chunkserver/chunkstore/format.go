@@ -233,6 +233,14 @@ func lostRegion(version, sum uint32) region {
 
 func (r *region) hasLost() bool { return r.states&(r.states>>1)&dataBits != 0 }
 
+// fromBelow returns the bit of the block with wire.BlockFromBelow, or 0.
+func (r *region) fromBelow() uint16 {
+	if r.cut == 0 {
+		return 0
+	}
+	return r.fresh &^ r.torn & (1 << (r.cut / block))
+}
+
 // age encodes since.
 func (r *region) age() uint16 {
 	if r.since == 0 || r.since > r.epoch || r.epoch-r.since >= math.MaxUint16 || !r.hasLost() {

@@ -113,7 +113,7 @@ func (d *Disk) hardenable(c *chunk) (out []hardened) {
 	c.mu.RUnlock()
 	if !d.IsSuspect(c.key) {
 		for i := range out {
-			out[i].fresh &= out[i].torn
+			out[i].fresh &= out[i].torn | out[i].fromBelow()
 		}
 		return out
 	}

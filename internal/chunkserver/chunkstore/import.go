@@ -179,6 +179,11 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 			return 0, d.writeFailed(e, err)
 		}
 	}
+	for i := range e.regs {
+		if at := (e.r0+i)*perRegion + int(e.regs[i].cut/block); at >= e.b0 && at < e.b1 { // that block is replaced
+			e.regs[i].cut = 0
+		}
+	}
 	for i, x := range in.List {
 		switch b := e.b0 + i; x.State {
 		case Data:
@@ -188,7 +193,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 				x.Flags &^= wire.BlockBadRecord | wire.BlockTorn
 			}
 			if p.moved { // these describe the other layer
-				x.Since, x.Flags = 0, x.Flags&^wire.BlockFresh
+				x.Since, x.Flags = 0, x.Flags&^(wire.BlockFresh|wire.BlockFromBelow)
 				if x.Hash == 0 { // the version that it replaces may have the same CRC-32C
 					x.Flags &^= wire.BlockKnown
 				}
@@ -239,9 +244,10 @@ func (e *edit) setUnresolved(b int, x wire.Block) {
 		r.sums[i] = badRecord
 	}
 	if x.Is(wire.BlockTorn) {
-		if r.torn |= 1 << i; x.Is(wire.BlockFresh) {
-			r.fresh |= 1 << i
-		}
+		r.torn |= 1 << i
+	}
+	if x.Is(wire.BlockTorn) && x.Is(wire.BlockFresh) || x.Is(wire.BlockFromBelow) {
+		r.fresh |= 1 << i
 	}
 }
 
@@ -262,7 +268,10 @@ func (e *edit) truncateDamaged(d *Disk, b int, keep uint16, cause error) error {
 			return cause
 		}
 		x = lower[b/perRegion].damaged(b % perRegion)
-		x.Flags, x.Since = x.Flags&wire.BlockKnown, 0
+		x.Flags, x.Since = x.Flags&wire.BlockKnown|wire.BlockFromBelow, 0
+	}
+	if r := &e.regs[b/perRegion-e.r0]; int(r.cut/block) > b%perRegion { // this truncation removes that block
+		r.cut = 0
 	}
 	x.Keep = min(keep, cmp.Or(x.Keep, keep))
 	e.setUnresolved(b, x)

@@ -190,6 +190,9 @@ func (r *region) damaged(i int) wire.Block {
 	if r.fresh>>i&1 != 0 {
 		b.Flags |= wire.BlockFresh
 	}
+	if r.fromBelow()>>i&1 != 0 {
+		b.Flags |= wire.BlockFromBelow
+	}
 	if int(r.cut/block) == i {
 		b.Keep = r.cut % block
 	}

@@ -19,7 +19,7 @@ type Copy struct {
 	LastInSync ashlar.Epoch
 	// MissedNoSync says that the replica stayed in sync until the damaged one lost power.
 	MissedNoSync bool
-	// Proven says that the copy matches a content digest in the damaged replica's catalog.
+	// Proven says that the copy matches a content digest of the damaged replica, or is its own lower block.
 	Proven bool
 	// Place says which layer the copy is in.
 	Place Place
@@ -190,8 +190,8 @@ func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
 		return b.Hash != 0 && !c.OtherFile || e.current(c)
 	case b.Hash != 0 || c.Place == SameLayer:
 		return true
-	case c.Place == OtherLayer: // a truncation takes the fingerprint from a lower layer, and no bytes
-		return b.Keep != 0 && isZeros(b.Data)
+	case c.Place == OtherLayer:
+		return false
 	}
 	// If another replica has lost the block too, its other layers have only other versions.
 	return !slices.ContainsFunc(e.Copies, func(o Copy) bool { return o.Is(wire.BlockKnown) && o.Sum == b.Sum })

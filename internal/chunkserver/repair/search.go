@@ -85,6 +85,9 @@ func (s *search) run(ctx context.Context) error {
 		}
 	}
 	s.proveByDigests(ctx)
+	if r.Primary && s.lacks(wire.BlockFromBelow) {
+		s.readBelow(ctx)
+	}
 	if s.lacks(wire.BlockKnown) {
 		s.searchLayers(ctx)
 	}
@@ -117,6 +120,24 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		}
 		e.Copies = append(e.Copies, c)
 	}
+}
+
+// readBelow adds the lower blocks that a truncation could not copy. It repairs them first.
+func (s *search) readBelow(ctx context.Context) {
+	r, counts := s.r, s.r.Counts
+	stack, _ := r.Store.Stacked(s.key.Group, s.key.Layer)
+	s.add(Peer{}, SameLayer, &wire.Blocks{})
+	for i := range s.evidence {
+		e, p := &s.evidence[i], make([]byte, block)
+		read := func() error {
+			_, _, err := r.Store.Read(inLayer(s.key, stack.Parent), s.own.Off+uint32(i)*block, block, p)
+			return err
+		}
+		if e.Own.Is(wire.BlockFromBelow) && e.Layered && r.Do(ctx, read) == nil {
+			e.Copies[len(e.Copies)-1] = Copy{Block: wire.Block{State: chunkstore.Data, Data: p}, Proven: true}
+		}
+	}
+	r.Counts = counts // they are of this chunk
 }
 
 // searchLayers adds the copies that a merge or a truncation has left in other layers.
