@@ -238,13 +238,11 @@ func (e *Evidence) interrupted() Choice {
 	case !e.Primary || !e.Final || len(own.Data) == 0 || !own.Is(wire.BlockKnown|wire.BlockBadRecord):
 		return Choice{}
 	case own.Is(wire.BlockInterrupted):
-	case !own.Is(wire.BlockTorn):
+	case !own.Is(wire.BlockTorn) || !e.Complete:
 		return Choice{}
-	case e.first(func(c *Copy) bool { return e.current(c) && e.sameBytes(c) }).Verdict != Unresolved:
-	case e.Complete:
+	// Two disks do not rot alike, but both can lose a block and return zeros.
+	case isZeros(own.Data) || e.first(func(c *Copy) bool { return e.current(c) && e.sameBytes(c) }).Verdict == Unresolved:
 		c.Verdict = Ambiguous
-	default:
-		return Choice{}
 	}
 	// The part that was not written must show the lower layer, so the whole write is undone.
 	if own.Keep == 0 && (own.Is(wire.BlockFresh) || own.Is(wire.BlockBadRecord) && e.Layered && isZeros(own.Data)) {

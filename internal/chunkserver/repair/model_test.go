@@ -251,3 +251,14 @@ func TestACRCAloneSelectsNoOtherVersionOrFile(t *testing.T) {
 		}
 	}
 }
+
+// I-15, I-16
+func TestZerosOnTwoReplicasProveNoTornWrite(t *testing.T) {
+	b := wire.Block{State: chunkstore.Lost, Flags: wire.BlockKnown | wire.BlockTorn, Fingerprint: chunkstore.FingerprintOf(contents[0]), Since: 1, Data: zeros[:]}
+	for complete, want := range map[bool]Verdict{false: Unresolved, true: Ambiguous} {
+		e := &Evidence{Own: b, Copies: []Copy{{Block: b, LastInSync: 1}}, Primary: true, Final: true, Complete: complete}
+		if got := Choose(e).Verdict; got != want {
+			t.Errorf("with Complete %v, the verdict is %d, want %d", complete, got, want)
+		}
+	}
+}
