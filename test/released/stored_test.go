@@ -75,6 +75,11 @@ func opens(t *testing.T, archive string) {
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}
+	if strings.Contains(commands, "upgrade status") { // this release may have further capabilities
+		if out, err := c.Run(t.Context(), "upgrade", "finish"); err != nil {
+			t.Errorf("ashlar upgrade finish: %v\n%s", err, out)
+		}
+	}
 	for _, setting := range []struct{ command, want string }{
 		{"smb privilege list", "SeBackupPrivilege"}, {"bucket retention status", "30000"}, {"upgrade status", "the upgrade is finished"},
 	} {
