@@ -36,7 +36,9 @@ func TestBackupsSpreadOverRacksAndAvoidTheMastersFileSystems(t *testing.T) {
 		}
 	}
 	add(1, "a", "system", 100, true)
+	v.Disks[1].Drain = true // a draining disk is better than none
 	check("system")
+	v.Disks[1].Drain = false
 	add(1, "a", "large", 90, false)
 	add(1, "a", "same node", 80, false)
 	add(2, "a", "same rack", 70, true)

@@ -138,13 +138,17 @@ func (c *Places) List(ctx context.Context, store leader.Reader, addrs []string) 
 // master's data directory is used only if the cluster has no other. Among equals, the disks that
 // have the log archive come first.
 func chooseDisks(places []*backupPlace, v *placement.View, archive []wire.UUID, isMaster func(node string) bool) (chosen []*backupPlace) {
-	racks := map[wire.UUID]string{}
+	racks, draining := map[wire.UUID]string{}, map[wire.UUID]bool{}
 	for id, d := range v.Disks {
-		if v.Serves(id) && !v.Draining(id) {
-			racks[d.UUID] = v.Nodes[d.Node].Rack
+		if v.Serves(id) {
+			racks[d.UUID], draining[d.UUID] = v.Nodes[d.Node].Rack, v.Draining(id)
 		}
 	}
 	rest := slices.DeleteFunc(slices.Clone(places), func(p *backupPlace) bool { _, serves := racks[p.UUID]; return !serves })
+	// Damage can make the masters drain every disk.
+	if staying := slices.DeleteFunc(slices.Clone(rest), func(p *backupPlace) bool { return draining[p.UUID] }); len(staying) > 0 {
+		rest = staying
+	}
 	withMaster := func(p *backupPlace) bool { return p.WithDataDir && isMaster(p.node) }
 	if apart := slices.DeleteFunc(slices.Clone(rest), withMaster); len(apart) > 0 {
 		rest = apart
