@@ -192,6 +192,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 			if !e.repair && !writes(b) && !(x.Is(wire.BlockBadRecord) && len(x.Data) > 0 && c.holds(b, checksum.Of(x.Data), make([]byte, block))) { // these flags describe the sender's bytes
 				x.Flags &^= wire.BlockBadRecord | wire.BlockTorn
 			}
+			if !e.repair && !writes(b) && x.Hash == 0 && x.Is(wire.BlockKnown) && c.holds(b, x.Sum, make([]byte, block)) { // the sender has rejected these bytes
+				x.Flags &^= wire.BlockKnown
+			}
 			if p.moved { // these describe the other layer
 				x.Since, x.Flags = 0, x.Flags&^(wire.BlockFresh|wire.BlockFromBelow)
 				if x.Hash == 0 { // the version that it replaces may have the same CRC-32C

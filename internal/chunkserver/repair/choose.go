@@ -165,7 +165,7 @@ func (e *Evidence) matching(b *wire.Block) []byte {
 	for _, c := range append(slices.Clip(e.Copies), Copy{Block: e.Own}) {
 		switch p := truncated(c.Data, b.Keep); {
 		case !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p):
-		case (b.Hash != 0 || c.Place != OtherLayer) && differsInOneSector(c.Data, e.Own.Data):
+		case (b.Hash != 0 || c.Place != OtherLayer) && differsInOneSector(c.Data, b.Data):
 			similar = append(similar, p)
 		case e.identifies(b, &c):
 			others = append(others, p)
@@ -187,7 +187,7 @@ const selfChecked = 0x48674bc7
 func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
 	switch {
 	case b.Sum == selfChecked: // only the hash counts, and it is too short to tell many files apart
-		return b.Hash != 0 && !c.OtherFile || e.current(c)
+		return b.Hash != 0 && !c.OtherFile || c.State == chunkstore.Data && e.current(c)
 	case b.Hash != 0 || c.Place == SameLayer:
 		return true
 	case c.Place == OtherLayer:

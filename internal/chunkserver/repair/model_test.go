@@ -241,6 +241,12 @@ func TestACRCAloneSelectsNoOtherVersionOrFile(t *testing.T) {
 	right, other := Copy{Block: wire.Block{State: chunkstore.Data, Data: contents[1]}}, Copy{Block: wire.Block{State: chunkstore.Data, Data: contents[0]}}
 	own := wire.Block{State: chunkstore.Lost, Flags: wire.BlockKnown, Data: slices.Concat(zeros[:512], right.Data[512:])}
 	own.Sum = checksum.Of(right.Data)
+	kept := wire.Block{State: chunkstore.Lost, Flags: wire.BlockRecorded, Data: other.Data} // by a resynchronized replica
+	for _, pair := range [][2]wire.Block{{own, kept}, {kept, own}} {
+		if c := Choose(&Evidence{Own: pair[0], Copies: []Copy{{Block: pair[1], InSync: true}}}); c.Verdict != Unresolved {
+			t.Error("the outdated bytes under an unresolved block are chosen")
+		}
+	}
 	for _, place := range []Place{SameLayer, MergedLayer, OtherLayer} {
 		right.Place, other.Place = MergedLayer, place
 		if c := Choose(&Evidence{Own: own, Primary: true, Copies: []Copy{other}}); c.Verdict != Unresolved {
