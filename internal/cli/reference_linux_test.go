@@ -56,17 +56,18 @@ func TestReference(t *testing.T) {
 func commandPages(root *cobra.Command) map[string]string {
 	pages := map[string]string{}
 	var index strings.Builder
-	index.WriteString("# Commands\n\nThese pages describe every `ashlar` command. They have the same text as `ashlar COMMAND --help` and the man pages.\n\n")
+	index.WriteString("# Commands\n\nThese pages describe every `ashlar` command. They are generated from the same text as `ashlar COMMAND --help` and the man pages.\n\n")
 	long, statuses := splitLong(root)
 	index.WriteString(helpToMarkdown(long) + "| Command | Purpose |\n|---|---|\n")
 	for _, c := range root.Commands() {
 		name := "commands/" + c.Name() + ".md"
 		fmt.Fprintf(&index, "| [`%s`](%s) | %s |\n", c.CommandPath(), name, asSentence(c.Short))
-		pages[name] = commandSection(c, "#") + "See also: [all commands](../commands.md), [global flags](../commands.md#global-flags).\n"
+		pages[name] = commandSection(c, "#", flagOwners{}) + "See also: [all commands](../commands.md), [global flags](../commands.md#global-flags).\n"
 	}
 	index.WriteString("| `ashlar completion SHELL` | Print a completion script for bash, zsh, fish or PowerShell. |\n")
-	index.WriteString("\n## Global flags\n\nYou can use these flags with any command.\n\n" + flagTable(root.PersistentFlags()))
-	index.WriteString("## Exit statuses\n\n| Status | Meaning |\n|---|---|\n")
+	index.WriteString("\n## Global flags\n\nYou can use these flags with any command.\n\n" + flagTable(root, root.PersistentFlags(), flagOwners{}))
+	index.WriteString("## Exit statuses\n\nStatuses 0 to 4 are common, so a command's page lists its statuses only if it has others. " +
+		"`ashlar COMMAND --help` always lists them.\n\n| Status | Meaning |\n|---|---|\n")
 	for _, m := range statuses {
 		fmt.Fprintf(&index, "| %s | %s |\n", m[1], asSentence(m[2]))
 	}
@@ -85,16 +86,16 @@ func splitLong(c *cobra.Command) (long string, statuses [][]string) {
 	return long, exitStatusRE.FindAllStringSubmatch(rest, -1)
 }
 
-// commandSection describes a command and all its subcommands.
-func commandSection(c *cobra.Command, heading string) string {
+// commandSection describes a command and all its subcommands. A help page must stand alone, but
+// a section omits the text that its page or the index already has.
+func commandSection(c *cobra.Command, heading string, owners flagOwners) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s\n\n%s\n\n", heading, c.CommandPath(), asSentence(c.Short))
-	if c.HasSubCommands() && c.Use == c.Name() {
-		fmt.Fprintf(&b, "```text\n%s COMMAND\n```\n\n", c.CommandPath())
-	} else {
+	fmt.Fprintf(&b, "%s %s\n\n", heading, c.CommandPath())
+	if c.Use != c.Name() {
 		fmt.Fprintf(&b, "```text\n%s %s\n```\n\n", c.Parent().CommandPath(), c.Use)
 	}
 	long, statuses := splitLong(c)
+	long = strings.Replace(long, strings.TrimSpace(ctdbHelp), "", 1)
 	for list, link := range map[string]string{
 		settingsHelp():     "[Configuration files](../configuration.md) describes every setting.\n\n",
 		mountOptionsHelp(): "[Mount options](../mount-options.md) describes the options for `-o`.\n\n",
@@ -106,29 +107,61 @@ func commandSection(c *cobra.Command, heading string) string {
 	}
 	b.WriteString(helpToMarkdown(long))
 	if c.HasSubCommands() {
-		b.WriteString("| Command | Purpose |\n|---|---|\n")
+		var links []string
 		for _, sub := range c.Commands() {
-			fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", sub.CommandPath(), strings.ReplaceAll(sub.CommandPath(), " ", "-"), asSentence(sub.Short))
+			links = append(links, sectionLink(sub))
 		}
-		b.WriteString("\n")
+		fmt.Fprintf(&b, "Subcommands: %s.\n\n", strings.Join(links, ", "))
 	}
-	b.WriteString(flagTable(c.LocalFlags()))
-	fmt.Fprintf(&b, "Examples:\n\n```sh\n%s\n```\n\n", dedent(c.Example))
+	b.WriteString(flagTable(c, c.LocalFlags(), owners))
+	if text := newExamples(c); text != "" {
+		fmt.Fprintf(&b, "Examples:\n\n```sh\n%s\n```\n\n", text)
+	}
 	var codes []string
 	for _, m := range statuses {
 		codes = append(codes, m[1])
 	}
-	if len(codes) > 0 && !c.HasSubCommands() {
+	if len(codes) > 0 && slices.Max(codes) > "4" && !c.HasSubCommands() {
 		fmt.Fprintf(&b, "[Exit statuses](../commands.md#exit-statuses): %s.\n\n", strings.Join(codes, ", "))
 	}
 	for _, sub := range c.Commands() {
-		b.WriteString(commandSection(sub, "##"))
+		b.WriteString(commandSection(sub, "##", owners))
 	}
 	return b.String()
 }
 
-func flagTable(flags *pflag.FlagSet) string {
-	var rows string
+func sectionLink(c *cobra.Command) string {
+	return fmt.Sprintf("[`%s`](#%s)", c.Name(), strings.ReplaceAll(c.CommandPath(), " ", "-"))
+}
+
+// newExamples returns the examples of c, without those that only add the global flag -json.
+// It returns nothing if they all repeat the command's name or the examples of its subcommands.
+func newExamples(c *cobra.Command) string {
+	known := []string{c.CommandPath()}
+	for _, sub := range c.Commands() {
+		known = append(known, strings.Split(dedent(sub.Example), "\n")...)
+	}
+	var lines []string
+	for line := range strings.SplitSeq(dedent(c.Example), "\n") {
+		if plain, ok := strings.CutSuffix(line, " -json"); !ok || !slices.Contains(lines, plain) {
+			lines = append(lines, line)
+		}
+	}
+	if !slices.ContainsFunc(lines, func(line string) bool { return !slices.Contains(known, line) }) {
+		return ""
+	}
+	return strings.Join(lines, "\n")
+}
+
+// flagOwners maps a row of a flag table to the first command on the page that has it.
+type flagOwners map[string]*cobra.Command
+
+// minSharedFlags is the number of flags from which a link to an earlier table replaces their rows.
+const minSharedFlags = 3
+
+func flagTable(c *cobra.Command, flags *pflag.FlagSet, owners flagOwners) string {
+	var rows []string
+	names := map[*cobra.Command][]string{}
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
@@ -141,12 +174,25 @@ func flagTable(flags *pflag.FlagSet) string {
 		if usage = asSentence(usage); !slices.Contains([]string{"", "0", "0s", "-1", "false", "[]"}, f.DefValue) {
 			usage += " Default: `" + f.DefValue + "`."
 		}
-		rows += fmt.Sprintf("| `%s` | %s |\n", name, strings.ReplaceAll(usage, "|", `\|`))
+		row := fmt.Sprintf("| `%s` | %s |\n", name, strings.ReplaceAll(usage, "|", `\|`))
+		owner := cmp.Or(owners[row], c)
+		owners[row] = owner
+		names[owner] = append(names[owner], "`--"+f.Name+"`")
+		rows = append(rows, row)
 	})
-	if rows == "" {
+	if len(rows) == 0 {
 		return ""
 	}
-	return "| Flag | Meaning |\n|---|---|\n" + rows + "\n"
+	var own, shared []string
+	for _, row := range rows {
+		if owner := owners[row]; owner == c || len(names[owner]) < minSharedFlags {
+			own = append(own, row)
+		} else {
+			shared = append(shared, fmt.Sprintf("| %s | As for %s. |\n", strings.Join(names[owner], ", "), sectionLink(owner)))
+		}
+	}
+	slices.Sort(shared)
+	return "| Flag | Meaning |\n|---|---|\n" + strings.Join(slices.Concat(own, slices.Compact(shared)), "") + "\n"
 }
 
 var (
@@ -255,7 +301,7 @@ An unknown key or an invalid value is an error. The message gives the file, the 
 ## ashlar.toml
 
 [‹ashlar serve›](commands/serve.md) reads this file only at startup. After you edit it, restart the node with
-‹systemctl restart ashlar›. Restart one node at a time, so that the cluster stays available.
+‹systemctl restart ashlar›, unless the key's description says otherwise. Restart one node at a time, so that the cluster stays available.
 
 Some keys can be overridden by an [environment variable](environment.md#node-settings) or by a flag of ‹ashlar serve›.
 A flag takes precedence over a variable.
@@ -265,7 +311,10 @@ require the role ‹gateway›. This example configures a node with all three ro
 
 `) + "```toml\n" + exampleNodeFile + "```\n")
 	for _, s := range config.NodeSettings {
-		b.WriteString(settingSection(s) + "- To apply a change: " + cmp.Or(s.Applies, "restart the node") + "\n")
+		b.WriteString(settingSection(s))
+		if s.Applies != "" {
+			b.WriteString("- To apply a change: " + s.Applies + "\n")
+		}
 	}
 	b.WriteString(markdown(`
 ## client.toml

@@ -111,7 +111,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "gateway.nfs_delegations", Type: "boolean", Default: "`true`",
-		Doc: "Whether the gateway grants read delegations, which let NFSv4 clients open and read unchanged files from their caches. With `false`, the gateway also recalls the delegations of clients that move to it. Since 0.8.0.",
+		Doc: "Whether the gateway grants read delegations, which let NFSv4 clients open and read unchanged files from their caches. With `false`, the gateway also recalls the delegations of clients that move to it.",
 	},
 	{
 		Key: "gateway.nfs_certificate", Type: "path", Default: "the node's own certificate",
@@ -165,7 +165,7 @@ var NodeSettings = []Setting{
 	{
 		Key: "metadata.cache", Type: "size", Default: "1/32 of the machine's memory or of the node's cgroup limit, from 64 MiB to 4 GiB",
 		Doc: "The memory in which a master caches metadata, from 8 MiB to 1 TiB. The cache fills only as metadata is read. " +
-			"A full cache can add up to twice this size to the node's memory use. Since 0.9.0.",
+			"A full cache can add up to twice this size to the node's memory use.",
 	},
 	{
 		Key: "timing.lease", Type: "duration", Default: quoted(DefaultLease),
