@@ -25,7 +25,8 @@ const (
 type Unresolved struct {
 	d *Disk
 
-	writing sync.Mutex // is held while files change
+	writing sync.Mutex   // is held while files change
+	unsaved map[Key]bool // chunks whose files a full disk has refused; writing guards it
 	mu      sync.Mutex
 	groups  map[ashlar.PGID]map[Key][]ashlar.DiskID // sorted, so disk 0 is the first
 }
@@ -43,6 +44,7 @@ func (u *Unresolved) dir() string { return path.Join(u.d.dir, unresolvedName) }
 
 func (u *Unresolved) load(d *Disk) error {
 	u.d, u.groups = d, map[ashlar.PGID]map[Key][]ashlar.DiskID{}
+	u.unsaved = map[Key]bool{}
 	names, err := d.fs.List(u.dir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -157,17 +159,20 @@ func (u *Unresolved) renaming(from, to Key) error {
 	return u.Add(to, u.Awaited(from))
 }
 
-// change replaces the files of a chunk. On a full disk, the change is made only in memory.
+// change replaces the files of a chunk. On a full disk, the change stays in memory until the next call.
 func (u *Unresolved) change(k Key, f func([]ashlar.DiskID) []ashlar.DiskID) error {
 	u.writing.Lock()
 	defer u.writing.Unlock()
 	have := u.get(k)
 	want := f(have)
-	if slices.Equal(have, want) {
+	if slices.Equal(have, want) && !u.unsaved[k] {
 		return nil
 	}
 	u.set(k, want)
-	if err := u.write(k, have, want); err != nil && !isNoSpace(err) {
+	err := u.write(k, have, want)
+	if delete(u.unsaved, k); isNoSpace(err) {
+		u.unsaved[k] = true
+	} else if err != nil {
 		return u.d.lose(fmt.Errorf("cannot update the list of chunks with unresolved blocks: %w", err))
 	}
 	return nil
@@ -182,7 +187,7 @@ func (u *Unresolved) write(k Key, have, want []ashlar.DiskID) error {
 		case err != nil:
 		case !slices.Contains(want, disk):
 			err = fsys.RemoveAll(name)
-		case !slices.Contains(have, disk):
+		case u.unsaved[k] || !slices.Contains(have, disk):
 			err = u.d.writeFile(name, nil)
 		}
 	}
