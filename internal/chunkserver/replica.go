@@ -398,8 +398,8 @@ func (t *replica) awaitGrant(ctx context.Context, e ashlar.Epoch, granted <-chan
 	}
 }
 
-// lockAll is lock of several spans. They are put in line together: nobody who waits
-// for one of them can be waited for by another.
+// lockAll locks several spans. It queues them together, so two callers cannot
+// deadlock.
 func (t *replica) lockAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span) error {
 	if len(spans) == 1 {
 		return t.lock(ctx, e, spans[0])

@@ -15,8 +15,8 @@ import (
 // This file is the member's side of the requests in wire/resync.go.
 
 const (
-	// syncEvery is how much a member receives before it begins to sync it: what is left for
-	// its end holds up the group's last step, and clients with it.
+	// syncEvery is how much a member receives before it begins to sync it. Clients wait for the
+	// sync of the rest at the end.
 	syncEvery = 8 << 20
 	// removesPerSync is the number of chunks whose removal is synced together.
 	removesPerSync = 16
@@ -229,8 +229,8 @@ func (s *Server) handleStoreBlocks(_ context.Context, r *rpc.Request) (wire.Mess
 	})
 }
 
-// handleCatchupEnd makes everything received durable; what was suspect here
-// has been replaced by the primary's.
+// handleCatchupEnd syncs the received data, which has replaced the suspect data
+// on this replica.
 func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.CatchupEnd)
 	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)

@@ -12,7 +12,7 @@ import (
 // removeMax is the number of chunks that one RemoveChunks names.
 const removeMax = 64
 
-// removeExtra removes the chunks in c.extra from the member, once its copies are durable.
+// removeExtra removes the chunks in c.extra from the member. The last copies may still be unsynced there.
 func (c *resync) removeExtra() error {
 	if len(c.extra) == 0 {
 		return nil
