@@ -11,7 +11,7 @@ import (
 )
 
 // A chunkserver that finds deleted chunk files registers again. Its replicas then leave the in-sync
-// sets, and the missing chunks are restored as they are after a restart (restore.go).
+// sets, and the missing chunks are restored as they are after a restart.
 
 const (
 	// auditDefault is how often each disk continues its search for deleted chunk files.
@@ -23,8 +23,15 @@ const (
 	auditRest = 9
 )
 
-// errFilesMissing ends an incarnation.
-var errFilesMissing = errors.New("the chunkserver is registering again to restore deleted chunk files")
+// These errors end an incarnation.
+var (
+	errFilesMissing   = errors.New("the chunkserver is registering again to restore deleted chunk files")
+	errCatalogDropped = errors.New("the chunkserver is registering again to compare a rebuilt chunk catalog with the other replicas")
+)
+
+// catalogDropped reports whether an error has started a rebuild of the catalog since the registration.
+// A missing file would now look like a hole, so the disk answers no client in this incarnation.
+func (d *disk) catalogDropped() bool { return d.store.CatalogDrops() != d.catalogDrops.Load() }
 
 // audit does one step of the search, and returns the number of missing files that it has found.
 func (d *disk) audit(store *chunkstore.Disk) (int, error) {

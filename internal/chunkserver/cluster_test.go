@@ -173,6 +173,10 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		file.ChunkSize = testChunk
 		return nil
 	}
+	if found, ok := reply.(*wire.UpToDateDisks); ok {
+		found.Disks = f.upToDate(req.(*wire.FindUpToDate).Group)
+		return nil
+	}
 	if m, ok := req.(*wire.GetGroups); ok {
 		if g := f.groups[m.Groups[0]]; g != nil {
 			reply.(*wire.GroupsReply).Groups = []ashlar.Group{f.fill(g)}
@@ -359,7 +363,8 @@ type node struct {
 	aging    time.Duration // of its disks, 0 for the default
 	audit    time.Duration // between searches for deleted files, 0 for none during the test
 
-	limits Limits
+	limits     Limits
+	checkpoint int // of its catalogs, 0 for the default
 	// intercept sees each request first, and answers it by an error; nil for none.
 	intercept func(wire.Message) error
 
@@ -451,7 +456,7 @@ func (n *node) start() {
 	conf := Config{
 		Name: n.name, Addr: n.addr, DataDir: n.dir + "node", Disks: n.disks, Cluster: testCluster, Secret: testSecret,
 		BootID: n.boot, Reserve: testReserve, Budget: n.budget, Server: n.srv, RPC: n.cli, Leader: client{n.c.leader, n.name}, FS: n.shown, Clock: n.clk, Logger: n.logger(),
-		patience: n.patience, aging: n.aging, audit: cmp.Or(n.audit, time.Hour), Limits: n.limits,
+		patience: n.patience, aging: n.aging, audit: cmp.Or(n.audit, time.Hour), Limits: n.limits, Checkpoint: n.checkpoint,
 	}
 	if n.intercept != nil {
 		conf.Server = interceptor{n.srv, n.intercept}

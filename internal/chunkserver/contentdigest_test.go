@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"testing"
+	"testing/synctest"
 )
 
 // I-15, I-16
@@ -12,9 +13,7 @@ func TestAReplicaThatLostPowerRestoresAVanishedChunkIfItMatchesTheDigest(t *test
 			if missed {
 				c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
 			}
-			n := c.nodes[1]
-			n.kill()
-			n.fs, n.boot = n.fs.CrashClone(nil), "boot 2"
+			c.nodes[1].losePower()
 			c.dead(1)
 			c.mustSync(5)
 			c.nodes[0].stop()
@@ -27,6 +26,51 @@ func TestAReplicaThatLostPowerRestoresAVanishedChunkIfItMatchesTheDigest(t *test
 			}
 		})
 	}
+}
+
+// The last replica is killed and loses a marked chunk. The other one has lost power. I-16
+func TestAFileThatIsLostWithItsProcessComesFromAReplicaThatLostPower(t *testing.T) {
+	for name, alone := range map[string]bool{"with an unsynced write": false, "after a sync without the other": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			if !alone {
+				c.mustWrite(1, 5, 0, 15*4096, want[15*4096:])
+				c.nodes[0].kill()
+			}
+			c.nodes[1].losePower()
+			if c.dead(1); alone {
+				c.mustSync(5)
+				c.nodes[0].kill()
+			}
+			c.nodes[0].remove(t, chunkFiles(t, c.nodes[0].fs, "disk/chunks")...)
+			c.nodes[0].start()
+			c.rejoin(1, 2)
+			c.wantStored(5, want, 0, 1)
+			if c.nodes[0].cs.disks[0].store.Generation(1, lossLayer) == 1 {
+				t.Error("clients are not told that unsynced writes may be lost")
+			}
+		})
+	}
+}
+
+// I-16
+func TestADigestThatACrashHasClearedIsRestored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		n := c.nodes[0]
+		n.kill()
+		n.start()
+		c.mustRead(1, 5, 0, 0, want)
+		n.stop()
+		n.overwrite(t, 1152, make([]byte, 128)) // the first record
+		n.start()
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+func (n *node) losePower() {
+	n.kill()
+	n.fs, n.boot = n.fs.CrashClone(nil), n.boot+" again"
 }
 
 // I-15, I-16

@@ -40,6 +40,8 @@ type disk struct {
 	diverged atomic.Bool
 	// vanished counts the deleted chunk files that ended the previous incarnation.
 	vanished atomic.Int64
+	// catalogDrops is the store's CatalogDrops at the last registration.
+	catalogDrops atomic.Int32
 	// rebuilding says that the current rebuild of the catalog has its event.
 	rebuilding atomic.Bool
 
@@ -108,6 +110,9 @@ func (l *incarnation) lookLoop(d *disk) {
 		}
 		if d.failed() != nil {
 			return
+		}
+		if d.catalogDropped() {
+			l.cancel(errCatalogDropped)
 		}
 		d.look(d.store)
 	}

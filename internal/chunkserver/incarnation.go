@@ -92,6 +92,7 @@ func (s *Server) register() (*incarnation, error) {
 	l.rules.Store(&map[uint32]wire.PoolRule{})
 	var looks sync.WaitGroup
 	for _, d := range l.present {
+		d.catalogDrops.Store(d.store.CatalogDrops())
 		looks.Go(d.lookNow)
 	}
 	looks.Wait()

@@ -96,7 +96,7 @@ func (t *replica) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
 
 // stillAt is still at a time that was now just before.
 func (t *replica) stillAt(now clock.Time, e ashlar.Epoch) bool {
-	if !t.l.lease.holds(now) || t.d.store.Failed() != nil {
+	if !t.l.lease.holds(now) || t.d.store.Failed() != nil || t.d.catalogDropped() {
 		return false
 	}
 	t.mu.Lock()

@@ -2,7 +2,7 @@ package chunkserver
 
 import (
 	"context"
-	"slices"
+	"errors"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -31,11 +31,10 @@ func (v *recovery) start() {
 	cfg, done := t.sm.Config(), t.recovered
 	complete := cfg.Count(ashlar.InSync) == len(cfg.Members)
 	t.mu.Unlock()
-	if complete { // no member is left that could return with more
-		t.d.store.ConfirmInventory(t.group)
-	}
 	if !done {
 		t.l.spawn(v.run)
+	} else if complete && !t.d.catalogDropped() { // no member is left that could return with more
+		t.d.store.ConfirmInventory(t.group)
 	}
 	t.repairs.poll()
 }
@@ -59,11 +58,15 @@ func (v *recovery) run() {
 	t.recovered = true
 	t.mu.Unlock()
 	t.changed()
+	v.start()
 }
 
 // attempt verifies all suspect chunks. If patient is set, it fails while a replica cannot be asked.
 func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	t, e := v.t, v.epoch
+	if err := v.findUpToDate(ctx); err != nil {
+		return err
+	}
 	// Clients will read what is left here, so a member that kept more no longer equals it.
 	if err := t.announce(ctx, e); err != nil {
 		return err
@@ -125,25 +128,32 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 	return nil
 }
 
-// rescue copies the chunks that a rebuilt catalog lacks, before a client takes them for holes. Layers
-// whose records differ may have been truncated, and are left to the resynchronization.
+// rescue finds the chunks that a rebuilt catalog lacks, before a client takes them for holes.
 func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) error {
-	t, store := v.t, v.t.d.store
-	if !store.InventoryRebuilt(t.group) {
+	t := v.t
+	if !t.d.store.InventoryRebuilt(t.group) {
 		return nil
 	}
 	if complete, err := r.WasInSync(ctx, t.group, m, 1); !complete {
 		return err
 	}
-	keys, err := t.onlyOn(m, v.epoch)
-	for i := 0; err == nil && i < len(keys); i++ {
-		layer, theirs := wire.LayerRange{First: keys[i].Layer, Last: keys[i].Layer}, new(wire.DigestLayersReply)
-		err = t.call(ctx, m, v.epoch, &wire.DigestLayers{Attempt: wire.Attempt{Disk: m, Group: t.group, Epoch: v.epoch}, Ranges: []wire.LayerRange{layer}}, theirs)
-		if err == nil && slices.Contains(theirs.Digests, store.LayerDigest(t.group, layer)) {
-			err = rescueChunk(ctx, t, r, m, t.key(keys[i]))
-		}
+	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m) })
+}
+
+// findUpToDate notes the replicas that have missed no change. The masters forget them at the next one.
+func (v *recovery) findUpToDate(ctx context.Context) error {
+	t := v.t
+	if !t.d.store.InventoryRebuilt(t.group) {
+		return nil
 	}
-	return err
+	var found wire.UpToDateDisks
+	if err := (repairCluster{t, v.epoch}).AskLeader(ctx, &wire.FindUpToDate{Group: t.group}, &found); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.upToDate = append(t.upToDate, found.Disks...)
+	return nil
 }
 
 func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {

@@ -10,7 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -62,8 +61,7 @@ type resync struct {
 	unsynced backlog
 	// sentAsLost are the chunks that the member was told are lost on every replica.
 	sentAsLost []chunkstore.Key
-	// damaged has the time at which unresolved blocks were first met in a chunk.
-	damaged map[chunkstore.Key]clock.Time
+	damage     damageWait
 	// extra are the chunks that the member is to remove when all copying is done.
 	extra []wire.ChunkKey
 	// memberFull says that the last attempt has failed for lack of space on the member.
@@ -80,7 +78,7 @@ func (q *resyncQueue) add(t *replica, a *replication.Action) {
 	copies, pool := t.sm.Config().Count(ashlar.InSync), t.sm.Config().Pool
 	t.mu.Unlock()
 	c := &resync{t: t, member: a.Disk, epoch: a.Epoch, barrier: a.Committed, attach: a.Num, copies: copies, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
-	c.unit, c.done, c.damaged = copyUnit, map[wire.ChunkKey]bool{}, map[chunkstore.Key]clock.Time{}
+	c.unit, c.done = copyUnit, map[wire.ChunkKey]bool{}
 	totals, _ := t.d.store.Totals(t.group)
 	q.l.estimates.waits(replicaKey{c.member, t.group}, totals.Bytes)
 	q.mu.Lock()

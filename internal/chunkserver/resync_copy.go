@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -41,7 +43,7 @@ func (c *resync) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region)
 	}
 	if info.Damaged {
 		err := c.t.guarded(c.epoch, func() error { return c.repairer().Header(c.ctx, k) })
-		if errors.Is(err, ashlar.Corrupt) && c.waited(k) {
+		if _, _, cause := c.t.d.store.Sums(k); errors.Is(err, ashlar.Corrupt) && c.waited(k, chunkstore.HeaderUnreadable(cause)) {
 			return c.sendUnreadable(k)
 		}
 		if err != nil {
@@ -230,14 +232,32 @@ func (c *resync) repairer() *repair.Repairer {
 	return r
 }
 
-// waited reports whether the damage of a chunk has had time to pass. A disk that fails all reads for a
-// while then leaves few blocks unresolved.
-func (c *resync) waited(k chunkstore.Key) bool {
-	now := c.t.l.s.clk.Now()
-	if _, ok := c.damaged[k]; !ok {
-		c.damaged[k] = now
+// damageWait delays the copy of damaged blocks. A disk that fails all reads for a while then leaves
+// few blocks unresolved.
+type damageWait struct {
+	chunk chunkstore.Key
+	until clock.Time
+	// expired says that the last wait was in vain. readable says that the disk has returned data since.
+	expired, readable bool
+}
+
+// waited reports whether the damage of a chunk has had time to pass. After one wait in vain, a further
+// one would only delay the redundancy, unless the disk returns nothing but read errors.
+func (c *resync) waited(k chunkstore.Key, readError bool) bool {
+	w, now := &c.damage, c.t.l.s.clk.Now()
+	if k != w.chunk {
+		if w.chunk, w.until = k, now; !w.expired || readError && !w.readable {
+			w.until = now.Add(c.t.l.s.cfg.patience)
+		}
+		w.readable = false
 	}
-	return now.Sub(c.damaged[k]) >= c.t.l.s.cfg.patience
+	w.expired = !now.Before(w.until)
+	return w.expired
+}
+
+// hasReadError reports whether the disk has returned no bytes for a block that has some.
+func hasReadError(b wire.Block) bool {
+	return b.Is(wire.BlockKnown|wire.BlockBadRecord) && len(b.Data) == 0
 }
 
 // copyDamaged is the part of copyRange for a range with damage.
@@ -247,7 +267,7 @@ func (c *resync) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32
 	if err != nil || own.ChunkSize == 0 {
 		return false, err
 	}
-	if chunkstore.LostIn(own) != nil && !c.waited(k) {
+	if chunkstore.LostIn(own) != nil && !c.waited(k, slices.ContainsFunc(own.List, hasReadError)) {
 		return false, ashlar.E("resynchronize", ashlar.Corrupt, k.String(), errors.New("no reachable replica has an intact copy of some blocks"))
 	}
 	m := &wire.StoreBlocks{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Done: done, Blocks: *own}
@@ -318,6 +338,7 @@ func (c *resync) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, 
 func (c *resync) sent(chunk wire.ChunkKey, n int) {
 	l, k := c.t.l, replicaKey{c.member, c.t.group}
 	c.unsynced.add(chunk, n)
+	c.damage.readable = c.damage.readable || n > 0
 	l.s.synced.Add(uint64(n))
 	l.silences.heard(k)
 	l.estimates.copied(k, uint64(n))

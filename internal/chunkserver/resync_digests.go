@@ -15,6 +15,7 @@ import (
 // A resync copies what changed after the member's last in-sync epoch. A disk that was restored
 // from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
 // So for an unverified member the chunks of that epoch are compared by their digests (I-11).
+// So are those of a member with a rebuilt catalog, on which a write may have recreated a lost file.
 
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -24,13 +25,13 @@ func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Mes
 		return nil, err
 	}
 	defer l.leave()
-	rep := &wire.ChunkDigestsReply{Unverified: t.d.store.Unverified(m.Group)}
+	rep := &wire.ChunkDigestsReply{Unverified: t.d.store.Unverified(m.Group) || t.d.store.InventoryRebuilt(m.Group)}
 	for _, k := range m.Chunks {
 		sum, whole, err := t.d.store.Digest(t.key(k))
 		if err != nil {
 			return nil, err
 		}
-		rep.Digests = append(rep.Digests, wire.ChunkDigest{Sum: sum, Damaged: !whole})
+		rep.Digests = append(rep.Digests, wire.ChunkDigest{Sum: sum, Damaged: !whole || t.d.store.WrittenSinceRebuild(t.key(k))})
 	}
 	return rep, nil
 }

@@ -12,12 +12,12 @@ import (
 // removeMax is the number of chunks that one RemoveChunks names.
 const removeMax = 64
 
-// removeExtra removes the chunks in c.extra from the member. The last copies may still be unsynced there.
+// removeExtra removes the chunks in c.extra from the member.
 func (c *resync) removeExtra() error {
 	if len(c.extra) == 0 {
 		return nil
 	}
-	if err := c.syncCopies(); err != nil {
+	if err := c.syncCopies(); err != nil { // leaves little for the sync during which clients wait
 		return err
 	}
 	sortKeys(c.extra)

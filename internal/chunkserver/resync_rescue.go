@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -46,42 +47,42 @@ func (t *replica) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, 
 	}
 }
 
-// rescue copies to the primary the chunks that only the returning member has, before the resync
-// would delete them. It does so only while the primary's inventory is a mere list of the files
-// that it found, which proves no deletion. A chunk whose layer was deleted meanwhile is kept too.
+// rescue finds the chunks that only the returning member has, before the resync would delete them. It does
+// so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
+// A chunk whose layer was deleted meanwhile is kept too.
 func (c *resync) rescue(need *needs) error {
-	t := c.t
-	if need.since == 0 || !t.d.store.InventoryRebuilt(t.group) {
+	if need.since == 0 || !c.t.d.store.InventoryRebuilt(c.t.group) {
 		return nil
 	}
-	keys, err := t.onlyOn(c.member, c.epoch)
-	if err != nil {
+	return rescueChunks(c.ctx, c.t, c.repairer(), c.member, func(k chunkstore.Key) (bool, error) {
+		_, cut := need.cut[k.Layer]
+		return cut, nil
+	})
+}
+
+// rescueChunks repairs the chunks that only a member has, unless the member has missed their truncation.
+func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, truncated func(chunkstore.Key) (bool, error)) error {
+	keys, err := t.onlyOn(member, r.Epoch)
+	if err != nil || len(keys) == 0 {
 		return err
 	}
-	for _, k := range keys {
-		// A higher generation proves a truncation.
-		if _, cut := need.cut[k.Layer]; cut {
-			continue
-		}
-		if err := rescueChunk(c.ctx, c.t, c.repairer(), c.member, t.key(k)); err != nil {
+	if err := t.announce(ctx, r.Epoch); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	upToDate := slices.Contains(t.upToDate, member)
+	t.mu.Unlock()
+	for _, name := range keys {
+		k := t.key(name)
+		err := t.withChunk(ctx, k, r.Epoch, func() error {
+			if gone, err := truncated(k); err != nil || gone || t.gateHole(k.Layer) != nil || t.d.store.Has(k) {
+				return err
+			}
+			return r.Rescue(ctx, k, member, upToDate)
+		})
+		if unlessDamage(err) != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// rescueChunk copies a member's chunk to all in-sync replicas.
-func rescueChunk(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, k chunkstore.Key) error {
-	if err := t.announce(ctx, r.Epoch); err != nil {
-		return err
-	}
-	return t.withChunk(ctx, k, r.Epoch, func() error {
-		if t.gateHole(k.Layer) != nil || t.d.store.Has(k) {
-			return nil
-		}
-		if err := r.FillHoles(ctx, k, member, []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}); err != nil {
-			return err
-		}
-		return unlessDamage(r.AllReplicas(ctx, k))
-	})
 }

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -20,6 +21,8 @@ type resyncTarget struct {
 	syncing     chan struct{}    // is closed when that sync ends; nil if none is running
 	lacking     []wire.ObjectGen // the primary's higher generations, which are recorded at the end
 	resumePoint resumePoint
+
+	copied atomic.Bool // data was received since the last removal of chunks
 }
 
 // beginPass refuses earlier attempts from now on and returns when nothing of
@@ -158,6 +161,7 @@ func (x *resyncTarget) wantsAll(k chunkstore.Key, m *wire.Copy) error {
 
 // received has what a resync brings be synced while more of it comes.
 func (x *resyncTarget) received(n int) {
+	x.copied.Store(true)
 	x.t.mu.Lock()
 	x.unsynced += n
 	due := x.unsynced >= syncEvery
@@ -199,6 +203,11 @@ func (x *resyncTarget) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error 
 	}
 	if err := x.announceChange(e); err != nil {
 		return err
+	}
+	if x.copied.Swap(false) { // the copies that replace these chunks must be durable first (I-16)
+		if err := x.t.d.store.SyncMany(x.t.group); err != nil {
+			return err
+		}
 	}
 	return x.t.d.store.DeleteChunks(x.t.group, keys)
 }

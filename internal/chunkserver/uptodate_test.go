@@ -34,6 +34,16 @@ func (f *fakeLeader) reportChange(m *wire.ReportChange) error {
 	return nil
 }
 
+// upToDate lists the members outside the in-sync set, unless any change was reported. mu must be held.
+func (f *fakeLeader) upToDate(id ashlar.PGID) (disks []ashlar.DiskID) {
+	for _, m := range f.groups[id].Members {
+		if m.State != ashlar.InSync && len(f.changes) == 0 {
+			disks = append(disks, m.Disk)
+		}
+	}
+	return disks
+}
+
 func (f *fakeLeader) locked(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

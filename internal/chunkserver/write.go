@@ -177,7 +177,7 @@ func (t *replica) leased() error {
 	switch {
 	case !t.l.lease.valid():
 		return ashlar.NoLease
-	case t.d.store.Failed() != nil:
+	case t.d.store.Failed() != nil, t.d.catalogDropped():
 		return ashlar.NotReady
 	}
 	return nil

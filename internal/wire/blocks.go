@@ -36,7 +36,7 @@ type Fingerprint struct {
 // BlockFlags describe a Block.
 type BlockFlags uint16
 
-// The first two flags apply to any block. The others apply to a damaged block.
+// The first two flags apply to any block, and the last to an absent block. The others apply to a damaged block.
 const (
 	// BlockSuspect means that a power loss may have undone writes to the block.
 	BlockSuspect BlockFlags = 1 << iota
@@ -58,6 +58,8 @@ const (
 	BlockRecorded
 	// BlockFromBelow means that the content is the first Keep bytes of what the lower layer shows.
 	BlockFromBelow
+	// BlockUnlisted means that the chunk is absent from a rebuilt catalog, so its file may have been lost.
+	BlockUnlisted
 )
 
 // Block is all that one replica has of a block.
@@ -121,6 +123,8 @@ type Blocks struct {
 	List       []Block
 	// Awaited are the absent disks that may have the chunk's unresolved blocks.
 	Awaited []ashlar.DiskID
+	// Gen is the layer's generation on the replica, or 0 if it is unknown.
+	Gen ashlar.Generation
 }
 
 // Kind implements Message.
@@ -135,6 +139,7 @@ func (m *Blocks) Fields(c *Codec) {
 	U32(c, &m.End)
 	List(c, &m.List, SumsMax, codeBlock)
 	U32s(c, &m.Awaited, AwaitedMax)
+	U64(c, &m.Gen)
 }
 
 // StoreBlocks is a Copy that also carries what is known of unresolved blocks. Answer: Empty.

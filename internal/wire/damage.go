@@ -18,6 +18,8 @@ const (
 	kindAcknowledgeFiles Kind = 1174
 	kindFindRemovedDisks Kind = 1175
 	kindRemovedDisks     Kind = 1176
+	kindFindUpToDate     Kind = 1177
+	kindUpToDateDisks    Kind = 1178
 )
 
 var (
@@ -28,6 +30,8 @@ var (
 	_ = register[AcknowledgeFiles]()
 	_ = register[FindRemovedDisks]()
 	_ = register[RemovedDisks]()
+	_ = register[FindUpToDate]()
+	_ = register[UpToDateDisks]()
 )
 
 // Limits of these messages.
@@ -195,3 +199,22 @@ func (m *RemovedDisks) Fields(c *Codec) {
 		Text(c, &d.Addr, textMax)
 	})
 }
+
+// FindUpToDate asks which replicas of a group are outside the in-sync set, and have missed no change.
+// Answer: UpToDateDisks.
+type FindUpToDate struct{ Group ashlar.PGID }
+
+// Kind implements Message.
+func (*FindUpToDate) Kind() Kind { return kindFindUpToDate }
+
+// Fields implements Message.
+func (m *FindUpToDate) Fields(c *Codec) { U32(c, &m.Group) }
+
+// UpToDateDisks lists the disks of such replicas.
+type UpToDateDisks struct{ Disks []ashlar.DiskID }
+
+// Kind implements Message.
+func (*UpToDateDisks) Kind() Kind { return kindUpToDateDisks }
+
+// Fields implements Message.
+func (m *UpToDateDisks) Fields(c *Codec) { U32s(c, &m.Disks, lossDisksMax) }

@@ -52,7 +52,7 @@ type catalog struct {
 	version uint64
 	// dropped are damaged tables that the next checkpoint removes. drops counts such events.
 	dropped *tables
-	drops   int
+	drops   atomic.Int32
 	// external says that new tables go to Config.CatalogDir.
 	external bool
 	// unwritable says that the last checkpoint could not write the tables.

@@ -13,7 +13,8 @@ import (
 // proves that another replica has that content when the records here are gone.
 //
 // A change of the content clears the digest in the catalog, and the next sync stores a new one. After a
-// crash the digests of the marked extents are cleared. So a digest is never outdated.
+// crash the digests of the marked extents are cleared, unless their unsynced writes are lost with the
+// file. So a digest is never outdated.
 type ContentDigest struct {
 	Region
 	sum uint64
@@ -112,5 +113,21 @@ func (v *catalog) updateDigests(c *chunk) {
 			v.setDigest(e, page, sum)
 		}
 		v.mu.Unlock()
+	}
+}
+
+// restoreDigests stores the digests that a crash has cleared. found are the tallies of their pages.
+// c.wmu must be held.
+func (v *catalog) restoreDigests(c *chunk, found []tally, digests []uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := c.entry
+	if !e.isLive() || len(e.digests) == 0 && !v.digesting.Load() {
+		return
+	}
+	for page, sum := range digests {
+		if sum != 0 && (page >= len(e.digests) || e.digests[page] == 0) && boundOf(e.bounds(), page) == found[page] {
+			v.setDigest(e, page, sum)
+		}
 	}
 }

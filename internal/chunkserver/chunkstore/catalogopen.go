@@ -24,6 +24,8 @@ type catalogOpening struct {
 	// unlisted are the files that the catalog lacked. An operation on them was interrupted, or they were
 	// restored from a backup after their removal.
 	unlisted []Key
+	// missing are the listed chunks whose files were not found.
+	missing []Key
 }
 
 // openCatalog reads the catalog, and compares those chunks with their files that a crash may have
@@ -251,7 +253,9 @@ func (v *catalog) examineChunk(o *catalogOpening, marks *loadedMarks, k Key, exi
 	case err != nil:
 		return err
 	case e.listed():
-		v.setMissing(e, !exists)
+		if v.setMissing(e, !exists); !exists && e.isLive() {
+			o.missing = append(o.missing, k)
+		}
 		covered = marks.blanket || e.mayBeNew()
 	case exists:
 		v.put(&entry{key: k, row: row{partial: true}})
@@ -327,7 +331,9 @@ func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 		v.setBounds(e, nil, nil)
 		e.epoch, e.digests = 0, nil
 	}
-	v.clearDigests(e, marked|s.data)
+	if !survived || !e.missing { // otherwise they describe the last sync, and the later writes are lost
+		v.clearDigests(e, marked|s.data)
+	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
 	if e.epoch == 0 || lagging && (unsynced && marked != 0 || s.torn != 0) {

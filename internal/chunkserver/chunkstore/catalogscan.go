@@ -91,7 +91,7 @@ func (v *catalog) scan(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, l
 // names is scan, after the directories that it covers are listed.
 func (v *catalog) names(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, limit int) ([]wire.ChunkKey, error) {
 	for {
-		drops := v.dropCount()
+		drops := v.drops.Load()
 		if err := v.listLayers(g, layerRange{from.Layer, last}); err != nil {
 			return nil, err
 		}
@@ -99,7 +99,7 @@ func (v *catalog) names(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, 
 		if err != nil {
 			return nil, err
 		}
-		if v.dropCount() == drops {
+		if v.drops.Load() == drops {
 			out := make([]wire.ChunkKey, len(rows))
 			for i, r := range rows {
 				out[i] = r.ChunkKey

@@ -432,6 +432,14 @@ func (t *Inflight) List(g ashlar.PGID) []InflightEntry {
 	return t.list(func(b []byte) bool { return binary.LittleEndian.Uint32(b[8:]) == uint32(g) })
 }
 
+// of returns the writes to a chunk.
+func (t *Inflight) of(k Key) []InflightEntry {
+	le := binary.LittleEndian
+	return t.list(func(b []byte) bool {
+		return le.Uint32(b[8:]) == uint32(k.Group) && le.Uint32(b[12:]) == k.Index && le.Uint64(b[48:]) == uint64(k.Layer)
+	})
+}
+
 // All returns the writes of all groups, as List does: after Open, what the
 // process before left, with Applied false for writes that may be half done.
 func (t *Inflight) All() []InflightEntry { return t.list(func([]byte) bool { return true }) }

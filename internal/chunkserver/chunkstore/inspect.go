@@ -50,8 +50,8 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	defer d.unlock(c)
 	if c.state.Load() == opened {
 		c.inspect(d, out)
-	} else if d.Unverified(k.Group) { // the chunk may have been lost without a trace
-		eachBlock(out, Region{off, n}, func(b *wire.Block) { b.Flags |= wire.BlockSuspect })
+	} else {
+		flagAbsentChunk(d, k, out)
 	}
 	flagUnfinished(d, k, out)
 	return out, d.Failed()
@@ -62,8 +62,11 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
 	k := Key{q.Group, q.Chunk.Layer, q.Chunk.Index}
 	out, err := d.Inspect(k, q.Off, q.Len)
-	if err != nil || out.ChunkSize != 0 || q.ChunkSize == 0 || LostIn(out) == nil {
-		return out, err
+	if err != nil {
+		return nil, err
+	}
+	if out.Gen = d.Generation(k.Group, k.Layer); out.ChunkSize != 0 || q.ChunkSize == 0 || LostIn(out) == nil {
+		return out, nil
 	}
 	f, err := d.fs.Open(d.chunkPath(k))
 	if err != nil {
@@ -86,6 +89,20 @@ func eachBlock(in *wire.Blocks, r Region, f func(*wire.Block)) {
 	}
 }
 
+// flagAbsentChunk adds the reasons for which a chunk may have been lost without a trace.
+func flagAbsentChunk(d *Disk, k Key, out *wire.Blocks) {
+	var flags wire.BlockFlags
+	if d.Unverified(k.Group) {
+		flags |= wire.BlockSuspect
+	}
+	if d.InventoryRebuilt(k.Group) && !d.Has(k) {
+		flags |= wire.BlockUnlisted
+	}
+	for i := range out.List {
+		out.List[i].Flags |= flags
+	}
+}
+
 // flagUnfinished adds what the dirty marks and the table of writes in flight say about blocks.
 func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	for _, r := range d.SuspectRanges(k) {
@@ -101,8 +118,8 @@ func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	for _, r := range d.MayBeTorn(k) {
 		explain(r, wire.BlockTorn)
 	}
-	for _, w := range d.inflight.List(k.Group) {
-		if w.Layer != k.Layer || w.Chunk != k.Index || w.Done {
+	for _, w := range d.inflight.of(k) {
+		if w.Done {
 			continue
 		}
 		eachBlock(out, Region{w.Off, w.Len}, func(b *wire.Block) { b.Flags |= wire.BlockInFlight })

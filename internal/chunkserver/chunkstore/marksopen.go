@@ -84,6 +84,11 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	if d.bootChanged && (!d.table.saved || len(loaded.ranges) > 0) {
 		d.markUnverified()
 	}
+	for _, k := range found.missing {
+		if found.dirty[k] != 0 && !d.table.cleanStop { // its unsynced writes are lost, as in a power loss
+			m.addSuspect(unverifiedKey(k.Group), suspicion{})
+		}
+	}
 	interrupted := d.table.interrupted()
 	for k, x := range found.dirty {
 		switch {

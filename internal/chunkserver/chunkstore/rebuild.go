@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -89,7 +90,7 @@ func (v *catalog) dropTables(t *tables, cause error) error {
 	v.beginRebuild(slices.Collect(maps.Keys(v.dirs)))
 	v.tables, v.dropped, v.queue.state = nil, t, true
 	v.version++
-	v.drops++
+	v.drops.Add(1)
 	v.total, v.dirs = sums{}, map[slotKey]sums{}
 	for _, g := range v.groups {
 		g.sums, g.top = sums{}, 0
@@ -100,12 +101,6 @@ func (v *catalog) dropTables(t *tables, cause error) error {
 		return true
 	})
 	return nil
-}
-
-func (v *catalog) dropCount() int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.drops
 }
 
 // removeDropped removes dropped tables, and reports whether there were any. v.checkpointMu must be held.
@@ -151,7 +146,7 @@ func (v *catalog) list(dir slotKey) error {
 	v.listMu.Lock()
 	defer v.listMu.Unlock()
 	v.mu.Lock()
-	unlisted, drops := v.isUnlisted(dir), v.drops
+	unlisted, drops := v.isUnlisted(dir), v.drops.Load()
 	v.mu.Unlock()
 	if err := v.d.Failed(); err != nil || !unlisted {
 		return err
@@ -177,7 +172,7 @@ func (v *catalog) list(dir slotKey) error {
 	for _, k := range markers {
 		v.markers = append(v.markers, v.d.chunkPath(k)+goneSuffix)
 	}
-	if v.drops == drops {
+	if v.drops.Load() == drops {
 		v.group(dir.group).unlisted[dir.slot/64] &^= 1 << (dir.slot % 64)
 		v.enqueueGroup(dir.group)
 	}
@@ -324,6 +319,40 @@ func (d *Disk) InventoryRebuilt(g ashlar.PGID) bool {
 	s := d.catalog.groups[g]
 	return s != nil && s.unproven
 }
+
+// AddMissing lists a chunk that a rebuilt catalog lacks as one whose file is missing. Its content has not
+// changed after the given epoch, or after the rebuild if that is 0. The caller keeps other requests out.
+func (d *Disk) AddMissing(k Key, epoch ashlar.Epoch) error {
+	c, err := d.lockForWrite(k)
+	if err != nil {
+		return err
+	}
+	defer d.unlock(c)
+	v := d.catalog
+	e, err := v.lock(k)
+	if err == nil && !e.listed() {
+		rebuiltIn := v.group(k.Group).rebuiltIn
+		v.put(&entry{key: k, row: row{epoch: min(cmp.Or(epoch, rebuiltIn), rebuiltIn), durable: true, partial: true, missing: true}})
+		d.handles.forget(c) // it says that the chunk is absent
+	}
+	if v.unlock(e); err != nil {
+		return err
+	}
+	return v.sync()
+}
+
+// WrittenSinceRebuild reports whether a chunk has changed while InventoryRebuilt was true. The change may
+// have created it in the place of a lost file.
+func (d *Disk) WrittenSinceRebuild(k Key) bool {
+	v := d.catalog
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	defer v.unlock(e)
+	g := v.groups[k.Group]
+	return e.isLive() && g != nil && g.unproven && (e.epoch > g.rebuiltIn || e.opening == d.id.owner)
+}
+
+// CatalogDrops returns how often an error has started a rebuild since the disk was opened. It never waits.
+func (d *Disk) CatalogDrops() int32 { return d.catalog.drops.Load() }
 
 // ConfirmInventory ends InventoryRebuilt, once the group's chunks were compared with another replica's.
 func (d *Disk) ConfirmInventory(g ashlar.PGID) {

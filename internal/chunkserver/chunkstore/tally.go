@@ -159,11 +159,13 @@ func (d *Disk) survey(c *chunk, partial bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
-	pages := make([]tally, c.pageCount())
+	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
 		p.decode(raw[page*pageSize:], page, c.regions(), c.salt)
-		pages[page] = p.tally()
+		if pages[page] = p.tally(); pages[page].written != 0 && partial && !d.IsSuspect(c.key) {
+			digests[page] = digestOf(p.regions[:])
+		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			// Without a crash, data is never left under a blank record: the record was zeroed.
@@ -177,6 +179,7 @@ func (d *Disk) survey(c *chunk, partial bool) error {
 		modified = info.ModTime()
 	}
 	d.catalog.surveyed(c, pages, clean, modified)
+	d.catalog.restoreDigests(c, pages, digests)
 	return nil
 }
 

@@ -5,7 +5,8 @@ import "github.com/ashlarfs/ashlar"
 // A disk is unclean when it is opened after a power loss, after a failed write, or as a
 // snapshot that was taken while it was open. Each of its groups may then lack acknowledged
 // writes, also in chunks that are gone without a trace. Such a group is unverified until a
-// catch-up ends or the masters make it the only in-sync replica.
+// catch-up ends or the masters make it the only in-sync replica. So is a group that has lost the
+// file of a marked chunk while the process was dead.
 //
 // The state is stored as a suspect mark of layer 0, which no object has. An earlier release
 // treats it as a suspect chunk without a file and clears it at the same two points.

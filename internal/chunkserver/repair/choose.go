@@ -90,7 +90,7 @@ func Choose(e *Evidence) Choice {
 // current reports whether a copy's replica has missed no acknowledged change of the block.
 func (e *Evidence) current(c *Copy) bool {
 	switch {
-	case c.Place != SameLayer:
+	case c.Place != SameLayer, c.Is(wire.BlockUnlisted):
 		return false
 	case c.Proven:
 		return true
@@ -221,7 +221,7 @@ func (e *Evidence) withoutRecord() Choice {
 	}
 	c := e.first(func(c *Copy) bool {
 		if isZeros(e.Own.Data) && (c.State != chunkstore.Data || e.Layered) { // they may be a hole
-			return c.Place == SameLayer && c.State != chunkstore.Lost && !e.Layered
+			return c.Place == SameLayer && c.State != chunkstore.Lost && !c.Is(wire.BlockUnlisted) && !e.Layered
 		}
 		return e.sameBytes(c) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
 	})

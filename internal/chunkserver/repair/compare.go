@@ -3,7 +3,6 @@ package repair
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -201,10 +200,8 @@ func (r *Repairer) peer(disk ashlar.DiskID) Peer {
 // WasInSync reports whether a replica was in sync in an epoch, or later.
 func (r *Repairer) WasInSync(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID, since ashlar.Epoch) (bool, error) {
 	k := chunkstore.Key{Group: g} // layer 0 has no chunks
-	if theirs := r.read(ctx, r.peer(disk), k, chunkstore.Region{Len: block}, since); theirs != nil {
-		return theirs.LastInSync >= since, nil
-	}
-	return false, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
+	theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Len: block}, since)
+	return err == nil && theirs.LastInSync >= since, err
 }
 
 // FillHoles copies a replica's blocks into holes for which no record here vouches (I-11). It
@@ -218,9 +215,6 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		return err
 	}
 	whole := !r.Store.Has(k)
-	if c.header && whole && r.Store.InventoryRebuilt(k.Group) {
-		return r.Store.MarkUnreadable(k, r.Epoch)
-	}
 	var missing []chunkstore.Region
 	for _, d := range c.ranges(diverged, damaged) {
 		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
@@ -234,7 +228,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		written := func(i int) bool {
 			b := &theirs.List[i]
-			return b.State != chunkstore.Lost || !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten) && (whole || b.Is(wire.BlockKnown))
+			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown))
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)

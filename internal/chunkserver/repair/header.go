@@ -63,7 +63,8 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 	}
 	merged := r.Store.WasWritten(k) && r.Store.HasOver(k.Group, k.Layer) // the others may have it in another layer
-	return file, deleted && !known && !merged && chunkstore.FileGone(cause)
+	rebuilt := r.Store.InventoryRebuilt(k.Group)                         // they may have been copied from this replica since
+	return file, deleted && !known && !merged && !rebuilt && chunkstore.FileGone(cause)
 }
 
 // headerOfFile returns a header by the write in progress or by the masters, or nil.

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -58,6 +59,14 @@ func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunks
 		return nil
 	}
 	return out
+}
+
+// mustRead is read for a caller that cannot continue without the answer.
+func (r *Repairer) mustRead(ctx context.Context, disk ashlar.DiskID, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch) (*wire.Blocks, error) {
+	if theirs := r.read(ctx, r.peer(disk), k, at, since); theirs != nil {
+		return theirs, nil
+	}
+	return nil, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
 }
 
 // fetch is read for a release before 0.12.0. That refuses a range with any damage, and reveals its

@@ -45,6 +45,7 @@ func New(l leader.Leader) leader.Feature {
 			{Request: &wire.ReportHealth{}, Serve: f.reportHealth, NodesOnly: true},
 			{Request: &wire.ReportAmbiguous{}, Serve: f.reportAmbiguous, NodesOnly: true},
 			{Request: &wire.FindRemovedDisks{}, Serve: f.findRemovedDisks, NodesOnly: true},
+			{Request: &wire.FindUpToDate{}, Serve: f.findUpToDate, NodesOnly: true},
 			{Request: &wire.ListDamaged{}, Serve: f.listDamaged},
 			{Request: &wire.AcknowledgeFiles{}, Serve: f.acknowledgeFiles},
 		},
@@ -98,6 +99,14 @@ func (f *tracker) findRemovedDisks(ctx context.Context, r *rpc.Request) (wire.Me
 			}
 		}
 		return reply, nil
+	})
+}
+
+// findUpToDate serves wire.FindUpToDate.
+func (f *tracker) findUpToDate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
+		disks, err := placement.UpToDateDisks(tx, r.Msg.(*wire.FindUpToDate).Group)
+		return &wire.UpToDateDisks{Disks: disks}, err
 	})
 }
 

@@ -156,6 +156,19 @@ func (v *View) UpToDate(g *Group, d ashlar.DiskID) bool {
 	return slices.Contains(v.upToDate[g.ID], d)
 }
 
+// UpToDateDisks returns the disks of a group's up-to-date members.
+func UpToDateDisks(tx Tx, id ashlar.PGID) ([]ashlar.DiskID, error) {
+	g, ok, err := getGroup(tx, id)
+	if err != nil || !ok {
+		return nil, err
+	}
+	var u upToDate
+	if _, err := key.Load(tx, key.UpToDate(id), &u); err != nil || u.Epoch != g.Epoch {
+		return nil, err
+	}
+	return u.Disks, nil
+}
+
 // CleanupDelay is how long deletions and merges leave a group alone after a member has left it.
 const CleanupDelay = 2 * time.Minute
 

@@ -1,0 +1,85 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A catalog that was rebuilt from the files does not show that a file is missing. This file finds such
+// a loss by the chunks of another replica (I-11).
+
+// MissedTruncation reports whether a truncation or a merge may have removed a chunk here, and not from
+// another replica.
+func (r *Repairer) MissedTruncation(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
+	theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Len: block}, 0)
+	if err != nil {
+		return false, err
+	}
+	own := r.Store.Generation(k.Group, k.Layer)
+	frozenSince := own == theirs.Gen+1 && r.Store.HasOver(k.Group, k.Layer)
+	return own > theirs.Gen && !frozenSince, nil
+}
+
+// Rescue treats a chunk that only another replica has as one whose file is missing, and repairs it.
+// upToDate says that the replica has missed no change of the group. Otherwise its blocks may be outdated,
+// and then become unresolved. The caller must be the primary, and must keep other requests out.
+func (r *Repairer) Rescue(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, upToDate bool) error {
+	if visible, err := r.hasVisibleData(ctx, k, disk); !visible {
+		return err
+	}
+	var changed ashlar.Epoch
+	if upToDate {
+		theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Len: block}, 0)
+		if err != nil {
+			return err
+		}
+		changed = theirs.LastInSync
+	}
+	if err := r.Store.AddMissing(k, changed); err != nil {
+		return err
+	}
+	return r.AllReplicas(ctx, k)
+}
+
+// hasVisibleData reports whether a replica's chunk has blocks that a client could read if they were
+// here. A chunk that an unfinished merge has moved up has none.
+func (r *Repairer) hasVisibleData(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
+	c, err := r.Compare(ctx, k, disk)
+	if err != nil || c.header {
+		return err == nil, err
+	}
+	written := c.ranges(damaged, diverged)
+	if r.covered(k, written) {
+		return false, nil
+	}
+	for at := range pieces(written) {
+		theirs, err := r.mustRead(ctx, disk, k, at, 0)
+		if err != nil || slices.ContainsFunc(theirs.List, wasWritten) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// covered reports whether the only layer over a chunk shows none of some ranges.
+func (r *Repairer) covered(k chunkstore.Key, ranges []chunkstore.Region) bool {
+	over := r.Store.NearestOver(k.Group, k.Layer, 2)
+	if len(over) != 2 {
+		return false
+	}
+	if s, _ := r.Store.Stacked(k.Group, over[1]); k.Index >= s.Hidden {
+		return true
+	}
+	holes, err := r.Store.Holes(inLayer(k, over[1]))
+	shows := func(h chunkstore.Region) bool { return chunkstore.Clip(ranges, h.Off, h.Off+h.Len) != nil }
+	return err == nil && !slices.ContainsFunc(holes, shows)
+}
+
+// wasWritten reports whether a write to a block is known to have completed.
+func wasWritten(b wire.Block) bool {
+	return b.State != chunkstore.Absent && !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten)
+}

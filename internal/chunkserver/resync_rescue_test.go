@@ -1,0 +1,194 @@
+package chunkserver
+
+import (
+	"bytes"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// loseFileAndCatalog removes the first chunk file and the catalog of a stopped node.
+func (n *node) loseFileAndCatalog(t *testing.T) {
+	t.Helper()
+	n.remove(t, "disk/catalog.log", chunkFiles(t, n.fs, "disk/chunks")[0])
+}
+
+// refuse makes a stopped node refuse the requests that match, for as long as the result is true.
+func (n *node) refuse(match func(wire.Message) bool) *atomic.Bool {
+	on := new(atomic.Bool)
+	on.Store(true)
+	n.intercept = func(m wire.Message) error {
+		if on.Load() && match(m) {
+			return ashlar.NotReady
+		}
+		return nil
+	}
+	return on
+}
+
+func isMessage[M wire.Message](m wire.Message) bool {
+	_, ok := m.(M)
+	return ok
+}
+
+// I-15, I-16
+func TestAnOutdatedChunkDoesNotReplaceAFileThatWasLostWithItsCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+		c.mustSync(5)
+		c.nodes[0].stop()
+		c.nodes[0].loseFileAndCatalog(t)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		for i := range c.nodes {
+			c.first(1, i)
+			c.wantUnreadable(5, 0)
+		}
+		if away := c.nodes[1]; !bytes.Contains(wholeFile(t, away.fs, chunkFiles(t, away.fs, "disk/chunks")[0]), old) {
+			t.Error("the outdated copy was not kept")
+		}
+	})
+}
+
+// I-15
+func TestALostChunkIsNoHoleIfTheOtherReplicaHasMissedOnlyItsFreeze(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.freeze(5, 10, 11)
+		c.nodes[0].stop()
+		c.nodes[0].loseFileAndCatalog(t)
+		c.nodes[1].refuse(isMessage[*wire.ReplicaCommit]) // no resync begins
+		c.nodes[0].start()
+		c.nodes[1].start()
+		c.wantUnreadable(10, 0)
+	})
+}
+
+// I-11, I-15
+func TestAChunkThatARebuiltCatalogLacksDoesNotUndoADamagedBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		for _, n := range c.nodes {
+			n.losePower()
+		}
+		c.dead(1)
+		c.nodes[0].spoil(3)
+		c.nodes[1].loseFileAndCatalog(t)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		// The block is accepted as ambiguous, with two wrong bytes.
+		c.mustRead(1, 5, 0, 0, append(append(want[:3*4096+17], 0xee, 0xee), want[3*4096+19:]...))
+	})
+}
+
+// I-11, I-15
+func TestAWriteDuringAResyncDoesNotHideAFileThatWasLostWithItsCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.first(1, 0) // the data is older than the last epoch in sync
+		c.mustRead(1, 5, 0, 0, want)
+		c.leave(1)
+		n := c.nodes[1]
+		n.loseFileAndCatalog(t)
+		waiting := n.refuse(isMessage[*wire.Catchup])
+		n.start()
+		c.eventually("a write has recreated the chunk", func() bool {
+			c.mustWrite(1, 5, 0, 128<<10, pattern(4096, 2))
+			return len(chunkFiles(t, n.fs, "disk/chunks")) > 0
+		})
+		waiting.Store(false)
+		c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+		c.wantAlone(1, want)
+	})
+}
+
+// I-11, I-15
+func TestACatalogThatFailsInServiceHidesNoMissingFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failing atomic.Bool
+		c := newTestbedWith(t, 2, func(n *node) {
+			if err := vfs.MakeDir(n.fs, "ssd"); err != nil {
+				t.Fatal(err)
+			}
+			n.checkpoint, n.disks = 1, []DiskConfig{{Path: "disk", Catalog: "ssd"}}
+			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+				if failing.Load() && n.name == "n1" && strings.HasPrefix(op.Path, "ssd/") && op.Kind&errfs.Write != 0 {
+					return syscall.EIO
+				}
+				return nil
+			})
+		})
+		c.makeGroup(1, 0, 1)
+		want, n := pattern(4096, 1), c.nodes[0]
+		c.mustWrite(1, 5, 0, 0, want)
+		for _, n := range c.nodes { // a clean stop moves the chunk's row to the tables
+			n.stop()
+			n.start()
+			c.eventually("in sync again", func() bool { return n.cs.incarnation.Load() != nil && c.inSync(1) == 2 })
+		}
+		c.lead(0)
+		n.unlink(t)
+		failing.Store(true)
+		c.mustWrite(1, 6, 0, 0, want)
+		c.mustSync(6)
+		c.eventually("the tables are dropped", func() bool { return n.cs.disks[0].store.CatalogDrops() > 0 })
+		c.mustRead(1, 5, 0, 0, want)
+		c.wantStored(5, want, 0, 1)
+	})
+}
+
+// I-17
+func TestAResyncDoesNotWaitForEachDamagedChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const chunks = 20
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.leave(1)
+		for i := range uint32(chunks) {
+			c.mustWrite(1, 5, i, 0, pattern(8192, 1))
+		}
+		c.nodes[0].spoil(0)
+		began := time.Now()
+		c.rejoin(1, 2)
+		if took := time.Since(began); took > 2*c.nodes[0].cs.cfg.patience {
+			t.Errorf("the resync of %d damaged chunks took %v of virtual time", chunks, took)
+		}
+	})
+}
+
+// A copy may replace the last one that the member has in another layer. I-16
+func TestAMemberSyncsItsCopiesBeforeItRemovesChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		n, g := c.nodes[1], c.groupNow(1)
+		at := wire.Attempt{Disk: g.Members[1].Disk, Group: 1, Epoch: g.Epoch, Pass: 1}
+		for _, call := range [][2]wire.Message{
+			{&wire.Catchup{Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass}, new(wire.CatchupReply)},
+			{&wire.Copy{
+				Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass, Layer: 10, ChunkSize: testChunk,
+				States: []byte{chunkstore.Data}, Sums: []uint32{checksum.Of(want[:4096])}, Data: want[:4096],
+			}},
+			{&wire.RemoveChunks{Attempt: at, Chunks: []wire.ChunkKey{{Layer: 5}}}, new(wire.StepReply)},
+		} {
+			if err := c.nodes[0].cli.Call(t.Context(), n.addr, call[0], call[1]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if after := n.fs.CrashClone(nil); !bytes.Contains(wholeFile(t, after, "disk/chunks/00000001/00/000000000000000a.00000000"), want[:4096]) {
+			t.Error("the copy was not durable")
+		}
+	})
+}
