@@ -186,6 +186,9 @@ var (
 	exLastCopyDestroyed = permitted("last-copy-destroyed",
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")
+	exNoDigests = permitted("no-digests",
+		"In a run that starts before the end of an upgrade, a disk that has lost power does not count as a source of lost records.",
+		"No content digest identifies their copy")
 	exAmbiguousBlock = permitted("ambiguous-block",
 		"A damaged block without a valid copy may have wrong bytes if the product has reported it as either torn or damaged.",
 		"The block is then accepted as it is, and `ashlar status` lists its file.")

@@ -26,7 +26,9 @@ func (c *Cluster) newTracker() *survival.Tracker {
 		}
 		return all
 	}
-	return survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
+	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
+	t.NoDigests = exNoDigests.applies(c.conf.has(withUpgrade))
+	return t
 }
 
 // noteDamage adds an event that a failed run prints.

@@ -70,6 +70,10 @@ func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk
 
 // Tracker records the blocks that faults have damaged or destroyed. It is not safe for concurrent use.
 type Tracker struct {
+	// NoDigests says that the disks may store no content digests. Nothing then proves that a disk which
+	// has lost power has missed no write, so its copy cannot replace lost records.
+	NoDigests bool
+
 	disks       func() []Disk
 	report      func(Block)
 	watched     []place // with any damage so far
@@ -78,6 +82,7 @@ type Tracker struct {
 	ambiguous   blockSet
 	garbage     map[content]bool // the bytes that damage has left in blocks
 	lostRecords []replica        // files as a fault of their header or records has left them
+	failed      []Disk           // that have lost power, or their content
 	decoder     decoder
 }
 
@@ -110,19 +115,45 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 	if !slices.Contains(t.watched, p) {
 		t.watched = append(t.watched, p)
 	}
-	return t.compare(d, []place{p}, fault, func(b Block, now replica) bool {
+	err := t.compare(d, []place{p}, fault, func(b Block, now replica) bool {
 		t.damaged[b], t.garbage[now.blocks[b.offset]] = true, true
 		if b.offset == wholeChunk {
 			t.lostRecords = append(t.lostRecords, now)
 		}
 		return true
 	})
+	return errors.Join(err, t.checkProofs())
 }
 
 // Fail runs a fault of a whole disk, such as a power loss or a replacement. That fault counts only
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
-	return t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
+	err := t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
+	if !slices.Contains(t.failed, d) {
+		t.failed = append(t.failed, d)
+	}
+	return errors.Join(err, t.checkProofs())
+}
+
+// checkProofs applies NoDigests. It destroys the chunks whose lost records are left only on failed disks.
+func (t *Tracker) checkProofs() error {
+	if !t.NoDigests || len(t.lostRecords) == 0 {
+		return nil
+	}
+	now, err := t.read(t.disks(), t.watched)
+	for _, lost := range t.lostRecords {
+		same := slices.DeleteFunc(slices.Clone(now), func(r replica) bool { return r.name != lost.name })
+		reliable := func(r replica) bool {
+			if r.disk == lost.disk {
+				return r.metadata != lost.metadata && r.unreadable() == nil // it was repaired
+			}
+			return !slices.Contains(t.failed, r.disk)
+		}
+		if len(same) > 0 && !slices.ContainsFunc(same, reliable) {
+			t.destroy(Block{lost.place, wholeChunk})
+		}
+	}
+	return err
 }
 
 // LoseCatalog records damage of a disk's catalog. If a file's records are still damaged, the catalog was

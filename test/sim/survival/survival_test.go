@@ -64,6 +64,15 @@ func lose(disk int) step {
 	}
 }
 
+func losePower(disk int) step {
+	return func(t *Tracker, disks []Disk) error { return t.Fail(disks[disk], func() error { return nil }) }
+}
+
+func noDigests(t *Tracker, _ []Disk) error {
+	t.NoDigests = true
+	return nil
+}
+
 func loseCatalog(disk int) step {
 	return func(t *Tracker, disks []Disk) error { return t.LoseCatalog(disks[disk]) }
 }
@@ -89,6 +98,11 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"only current record":           {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
 		"a record and its catalog":      {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{true, true}, true},
 		"a record and another catalog":  {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
+		"a record and a power loss":     {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
+		"the same without digests":      {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
+		"the power loss first":          {"ab", current, []step{noDigests, losePower(1), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a block without digests":       {"ab", current, []step{noDigests, rot(0, firstBlock), losePower(1)}, [2]bool{}, false},
+		"its own power loss":            {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(0)}, [2]bool{}, false},
 		"the other disk is lost":        {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
 		"the product deletes it":        {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
 	} {
