@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -92,6 +93,32 @@ func TestAChunkThatARebuiltCatalogLacksDoesNotUndoADamagedBlock(t *testing.T) {
 		// The block is accepted as ambiguous, with two wrong bytes.
 		c.mustRead(1, 5, 0, 0, append(append(want[:3*4096+17], 0xee, 0xee), want[3*4096+19:]...))
 	})
+}
+
+// I-15
+func TestTheOnlyCopyOfALostFileIsReportedIfItMayBeTorn(t *testing.T) {
+	for _, blocks := range []int{1, 2} {
+		runInBubble(t, fmt.Sprint(blocks, " blocks"), func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			c.mustWrite(1, 5, 0, 0, pattern(blocks*4096, 1))
+			c.mustSync(5)
+			c.awaitCommits()
+			for _, n := range c.nodes {
+				n.losePower()
+			}
+			c.dead(1)
+			c.nodes[0].loseFileAndCatalog(t)
+			c.nodes[1].spoil(0)
+			c.nodes[0].start()
+			c.rejoin(1, 2)
+			c.leader.locked(func() {
+				if len(c.leader.health.ambiguous) == 0 {
+					t.Error("the block has become a hole without a report")
+				}
+			})
+		})
+	}
 }
 
 // I-11, I-15

@@ -64,13 +64,53 @@ func (c *testbed) wantStored(layer ashlar.LayerID, want []byte, nodes ...int) {
 	}
 }
 
+// selfChecked returns a block that ends with its own CRC-32C.
+func selfChecked(seed byte) []byte {
+	p := pattern(4092, seed)
+	return binary.LittleEndian.AppendUint32(p, checksum.Of(p))
+}
+
+// I-15
+func TestALostWriteOfABlockWithItsOwnCRCIsRepaired(t *testing.T) {
+	for _, how := range []string{"read", "write of a part"} {
+		runInBubble(t, how, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 2, 0, 1)
+			want := selfChecked(2)
+			c.mustWrite(1, 5, 0, 0, want)
+			if c.nodes[0].overwrite(t, testDataOff, selfChecked(1)); how != "read" {
+				c.mustWrite(1, 5, 0, 0, want[:100])
+			}
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
+}
+
+// A power loss takes a synced chunk from the next primary. The block below it has the same CRC-32C. I-15, I-16
+func TestABlockWithTheSameCRCInTheLowerLayerHidesNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.mustWrite(1, 5, 0, 0, selfChecked(1))
+		c.freeze(5, 10, 11)
+		n := c.nodes[0]
+		c.mustRead(1, 10, 0, 0, selfChecked(1))
+		before := n.fs.CrashClone(nil)
+		c.mustWrite(1, 10, 0, 0, selfChecked(2))
+		c.mustSync(10)
+		c.awaitCommits()
+		for _, n := range c.nodes {
+			n.losePower()
+		}
+		c.dead(1)
+		n.fs = before
+		n.start()
+		c.nodes[1].start()
+		c.mustRead(1, 10, 0, 0, selfChecked(2))
+	})
+}
+
 // I-15
 func TestAnOlderBlockWithTheSameCRCIsNoSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		selfChecked := func(seed byte) []byte {
-			p := pattern(4092, seed)
-			return binary.LittleEndian.AppendUint32(p, checksum.Of(p))
-		}
 		c, _ := damagedTestbed(t, 2, 0, 1)
 		c.mustWrite(1, 5, 0, 0, slices.Concat(selfChecked(1), selfChecked(2)))
 		c.leave(1)

@@ -169,7 +169,7 @@ func (d *Disk) foldRegion(from Key, off uint32, upper *region, data []byte, epoc
 	// checksum mismatches, and no write in flight to explain them. A block that Fill copied
 	// keeps its record, because other replicas may not have made that copy.
 	for i := range perRegion {
-		if b := e.b0 + i; upper.state(i) == Data && e.state(b) == Data && e.sum(b) != upper.sums[i] {
+		if b := e.b0 + i; upper.state(i) == Data && e.state(b) == Data && (e.sum(b) != upper.sums[i] || e.regs[0].hashes[i] != upper.hashes[i]) {
 			e.set(b, Absent, 0)
 		}
 	}

@@ -122,7 +122,7 @@ func (d *Disk) hardenable(c *chunk) (out []hardened) {
 	for _, h := range out {
 		was := h.fresh
 		for b := range perRegion {
-			if h.fresh>>b&1 != 0 && c.holds(h.index*perRegion+b, h.sums[b], p) {
+			if h.fresh>>b&1 != 0 && c.holds(h.index*perRegion+b, h.sums[b], p) && hashMatches(h.hashes[b], p) {
 				h.fresh &^= 1 << b
 			}
 		}

@@ -19,6 +19,16 @@ func hashOf(p []byte) uint16 { return uint16(crc32.ChecksumIEEE(p)%math.MaxUint1
 
 func hashMatches(hash uint16, p []byte) bool { return hash == 0 || hash == hashOf(p) }
 
+// SelfChecked is the CRC-32C of every block that ends with its own. It does not reveal an older version
+// of such a block, or another one in its place.
+const SelfChecked = 0x48674bc7
+
+// verifies reports whether p is a block of the region. Unless strict is set, it computes the hash only
+// where the CRC-32C is not enough.
+func (r *region) verifies(i int, p []byte, strict bool) bool {
+	return checksum.Of(p) == r.sums[i] && (!strict && r.sums[i] != SelfChecked || hashMatches(r.hashes[i], p))
+}
+
 // FingerprintOf returns the fingerprint of a block's content.
 func FingerprintOf(p []byte) wire.Fingerprint {
 	return wire.Fingerprint{Sum: checksum.Of(p), Hash: hashOf(p)}

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
@@ -272,7 +271,7 @@ func (c *ChunkFile) ReadBlock(b int, p []byte) bool {
 		return false
 	}
 	clear(p[n:block])
-	return checksum.Of(p[:block]) == c.regs[b/perRegion].sums[b%perRegion]
+	return c.regs[b/perRegion].verifies(b%perRegion, p[:block], true)
 }
 
 // Check is what Verify found in a chunk.

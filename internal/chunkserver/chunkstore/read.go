@@ -114,8 +114,6 @@ type view struct {
 	strict bool // the hashes are verified too
 }
 
-func (v *view) hash(b int) uint16 { return v.regs[b/perRegion-v.r0].hashes[b%perRegion] }
-
 func (v *view) state(b int) State { return v.regs[b/perRegion-v.r0].state(b % perRegion) }
 func (v *view) sum(b int) uint32  { return v.regs[b/perRegion-v.r0].sums[b%perRegion] }
 
@@ -275,7 +273,7 @@ func (d *Disk) readRun(c *chunk, v *view, b int, p []byte, bad []Region) []Regio
 // check appends those of the blocks from b on, read into p, that are damaged.
 func (v *view) check(b int, p []byte, bad []Region) []Region {
 	for i := 0; i < len(p); i += block {
-		if at := b + i/block; checksum.Of(p[i:i+block]) != v.sum(at) || v.strict && !hashMatches(v.hash(at), p[i:i+block]) {
+		if at := b + i/block; !v.regs[at/perRegion-v.r0].verifies(at%perRegion, p[i:i+block], v.strict) {
 			bad = addRegion(bad, uint32(b*block+i), block)
 		}
 	}

@@ -114,7 +114,7 @@ func (e *edit) verified(d *Disk, b int, p []byte) error {
 		n, err := e.c.f.ReadAt(p, e.c.at(b))
 		if err == nil || errors.Is(err, io.EOF) {
 			clear(p[n:])
-			if checksum.Of(p) == e.sum(b) {
+			if e.regs[b/perRegion-e.r0].verifies(b%perRegion, p, false) {
 				return nil
 			}
 		}

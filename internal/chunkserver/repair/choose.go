@@ -180,13 +180,10 @@ func (e *Evidence) matching(b *wire.Block) []byte {
 	return similar[0]
 }
 
-// selfChecked is the CRC-32C of every block that ends with its own.
-const selfChecked = 0x48674bc7
-
 // identifies reports whether a fingerprint is enough to recognize a copy that the damaged bytes do not confirm.
 func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
 	switch {
-	case b.Sum == selfChecked: // only the hash counts, and it is too short to tell many files apart
+	case b.Sum == chunkstore.SelfChecked: // only the hash counts, and it is too short to tell many files apart
 		return b.Hash != 0 && !c.OtherFile || c.State == chunkstore.Data && e.current(c)
 	case b.Hash != 0 || c.Place == SameLayer:
 		return true

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -29,6 +30,8 @@ const (
 	// unfinished is a block that an interrupted deletion or merge explains. It is no sign of a bad disk.
 	unfinished
 	diverged
+	// merged is a block that is absent here, and that the other replica has copied from the lower layer.
+	merged
 )
 
 // Equal reports whether nothing differs.
@@ -63,7 +66,9 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 	for i := range c.blocks {
 		own, ownSum := at(states, sums, i)
 		switch state, sum := at(rep.States, rep.Sums, i); {
-		case own == chunkstore.Lost, own == state && ownSum == sum, own == chunkstore.Absent && stack.Parent != 0 && r.shows(k, i, state, sum):
+		case own == chunkstore.Lost, own == state && ownSum == sum:
+		case own == chunkstore.Absent && stack.Parent != 0 && r.shows(k, i, state, sum):
+			c.blocks[i] = merged
 		case state == chunkstore.Lost:
 			c.blocks[i] = damaged
 		case len(rep.States) == 0 || state == chunkstore.Absent && stack.Parent != 0:
@@ -72,11 +77,31 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 			c.blocks[i] = diverged
 		}
 	}
-	return c, nil
+	return c, r.confirmMerged(ctx, k, disk, c)
 }
 
-// shows reports whether a block that is absent here shows the same content from a lower layer. The
-// other replica has then merged the layers.
+// confirmMerged compares the bytes of the merged blocks, because different versions can have the same CRC-32C.
+func (r *Repairer) confirmMerged(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, c *Comparison) error {
+	own := make([]byte, block)
+	for at := range pieces(c.ranges(merged)) {
+		theirs, err := r.mustRead(ctx, disk, k, at, 0)
+		if err != nil {
+			return err
+		}
+		for i, b := range theirs.List[:min(len(theirs.List), int(at.Len/block))] {
+			off := at.Off + uint32(i)*block
+			if b.State != chunkstore.Data {
+				continue
+			}
+			if _, _, err := r.Store.Read(k, off, block, own); err != nil || !bytes.Equal(own, b.Data) {
+				c.blocks[off/block] = diverged
+			}
+		}
+	}
+	return nil
+}
+
+// shows reports whether a block that is absent here shows the same state and checksum from a lower layer.
 func (r *Repairer) shows(k chunkstore.Key, b int, state byte, sum uint32) bool {
 	sums, zero, err := r.Store.Read(k, uint32(b)*block, block, make([]byte, block))
 	if err != nil || zero {
@@ -224,6 +249,11 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), r.silent[disk])
+		}
+		if whole && r.Store.InventoryRebuilt(k.Group) {
+			if err := r.reportTorn(ctx, k, theirs); err != nil {
+				return err
+			}
 		}
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		written := func(i int) bool {

@@ -61,8 +61,24 @@ func (r *Repairer) hasVisibleData(ctx context.Context, k chunkstore.Key, disk as
 		if err != nil || slices.ContainsFunc(theirs.List, wasWritten) {
 			return err == nil, err
 		}
+		if err := r.reportTorn(ctx, k, theirs); err != nil {
+			return false, err
+		}
 	}
 	return false, nil
+}
+
+// reportTorn reports the torn blocks of a replica's chunk as ambiguous, because they become holes. A rebuilt
+// catalog does not show whether their write was lost here, or their file.
+func (r *Repairer) reportTorn(ctx context.Context, k chunkstore.Key, theirs *wire.Blocks) error {
+	torn := chunkstore.Size(where(0, len(theirs.List), func(i int) bool { return theirs.List[i].Is(wire.BlockTorn) })) / block
+	if torn == 0 {
+		return nil
+	}
+	if err := r.Cluster.ReportAmbiguous(ctx, k, theirs.Origin, int(torn)); err != nil {
+		return ashlar.E("repair", ashlar.NotReady, k.String(), err)
+	}
+	return nil
 }
 
 // covered reports whether the only layer over a chunk shows none of some ranges.

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -293,5 +294,8 @@ func TestACatchupOutdatesOnlyItsOwnReplica(t *testing.T) {
 	r.ok(Changed(&r.mem, 1, g.ID, g.Epoch))
 	if v := r.view(); v.UpToDate(g, 1) || !v.UpToDate(g, 2) {
 		t.Errorf("up to date: the member that reported %v, the other %v", v.UpToDate(g, 1), v.UpToDate(g, 2))
+	}
+	if disks, err := UpToDateDisks(&r.mem, g.ID); err != nil || !slices.Equal(disks, []ashlar.DiskID{2}) {
+		t.Errorf("the up-to-date disks are %v: %v", disks, err)
 	}
 }
