@@ -23,7 +23,8 @@ func newBucketRetentionSetCmd(g *global) *cobra.Command {
 		Long: `Sets the longest retention period for new and extended object locks, in days (90d)
 or years (7y). Existing locks do not change.
 
-All nodes must run 0.12.0 or later, and you cannot downgrade them afterwards.
+All nodes must support this setting. Afterwards, you cannot downgrade them to a
+release that lacks it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar bucket retention set 90d\n  ashlar bucket retention set 7y",

@@ -33,8 +33,8 @@ snapshot first and the file second, and add --replace.
 The whole file or tree is captured at a single point in time, even while clients
 write to it. COPY is writable, and takes one inode for each file. For a
 read-only snapshot of a whole volume, use "ashlar snapshot create". While a node
-may run a release before 0.10.0, each file is captured at its own point in time
-instead, and the command prints a warning.
+may be too old for volume snapshots, each file is captured at its own point in
+time instead, and the command prints a warning.
 
 The snapshot appears under its name when it is complete and on stable storage.
 A snapshot that fails removes its files. If the command is killed or cannot

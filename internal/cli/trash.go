@@ -322,7 +322,7 @@ func newTrashSetCmd(g *global) *cobra.Command {
 		Use: "set [VOLUME]", Short: "set how long the trash keeps deleted files or images",
 		Long: `Sets the retention of a volume's trash. It also applies if the volume itself is
 deleted. With --images, the command sets the retention of a pool's deleted
-images instead. Volumes that were created before release 0.10.0 have no trash
+images instead. In an upgraded cluster, an existing volume may have no trash
 until you set a retention.
 
 A shorter retention permanently deletes older entries. If the trash is not

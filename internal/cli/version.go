@@ -26,8 +26,8 @@ func newVersionCmd(g *global) *cobra.Command {
 		Use:   "version",
 		Short: "print the version of this binary",
 		Long: `Prints the Ashlar version of this binary, the commit that it was built from, and
-the Go version. In a version such as 0.6.0+1600.g1a2b3c4, the release number is
-0.6.0. The part after the plus sign identifies the build.
+the Go version. The version has the form RELEASE+BUILD, in which BUILD
+identifies the commit.
 
 ` + exits(exitOK, exitUsage),
 		Example: `  ashlar version
