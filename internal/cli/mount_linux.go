@@ -38,7 +38,7 @@ one of the following. Both need the link umount.fuse.ashlar (see below).
 
 If programs are blocked waiting for the cluster, umount reports that the mount
 is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR". The
-programs get an error, and data that they had not closed or synced is lost.
+programs get an error, and data that they had not closed or synced may be lost.
 
 Three links to ashlar in /sbin let you use the standard mount tools:
 
