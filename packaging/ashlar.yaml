@@ -5,10 +5,11 @@ version_schema: none
 release: "1"
 maintainer: Ashlar maintainers <ashlarfs@users.noreply.github.com>
 description: |
-  Highly available file and block storage on ordinary machines
+  Highly available file, object and block storage on ordinary machines
   Ashlar turns a few Linux machines into one storage cluster. It serves files
-  through FUSE, NFS and SMB, and thin-provisioned disk images through iSCSI and
-  NBD. The cluster keeps serving when a process, a disk or a machine fails.
+  through FUSE, NFS and SMB, the same files as objects through S3, and
+  thin-provisioned disk images through iSCSI and NBD. The cluster keeps serving
+  when a process, a disk or a machine fails.
 homepage: https://github.com/ashlarfs/ashlar
 license: Apache-2.0
 section: admin
