@@ -357,7 +357,7 @@ func (d *Disk) open(c *chunk) error {
 	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)
 	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
-		if err := d.clearGaps(c); err != nil {
+		if err := errors.Join(d.clearGaps(c), d.unresolved.relist(c)); err != nil {
 			c.f = nil
 			return errors.Join(err, f.Close())
 		}

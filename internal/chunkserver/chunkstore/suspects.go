@@ -25,12 +25,26 @@ func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
 	return append(bodies, encodeChunkMark(markSuspect, 0, k, s.torn))
 }
 
-// addSuspect may be called only while the disk is being opened.
+// addSuspect needs m.mu and m.suspectMu, unless the disk is being opened.
 func (m *marks) addSuspect(k Key, s suspicion) {
 	if m.suspects[k.Group] == nil {
 		m.suspects[k.Group] = map[Key]suspicion{}
 	}
 	m.suspects[k.Group][k] = m.suspects[k.Group][k].plus(s)
+}
+
+// suspectRecords durably makes a chunk suspect, but none of its data.
+func (m *marks) suspectRecords(k Key) error {
+	if _, ok := m.suspicion(k); ok {
+		return nil
+	}
+	m.mu.Lock()
+	m.suspectMu.Lock()
+	m.addSuspect(k, suspicion{})
+	m.suspectMu.Unlock()
+	ticket := m.j.add(encodeChunkMark(markSuspect, 0, k, 0))
+	m.mu.Unlock()
+	return m.j.wait(ticket)
 }
 
 func (m *marks) suspicion(k Key) (s suspicion, ok bool) {
@@ -79,9 +93,11 @@ func (d *Disk) MayBeTorn(k Key) []Region {
 }
 
 // ClearSuspect records that chunks were verified. If that changed a chunk, its suspect ranges stay
-// marked until it is synced. The record becomes durable within a tick.
+// marked until it is synced. The record becomes durable within a tick. A chunk stays suspect while a full
+// disk cannot list it as unresolved.
 func (d *Disk) ClearSuspect(keys ...Key) {
 	m := d.marks
+	keys = slices.DeleteFunc(slices.Clone(keys), d.unresolved.isUnsaved)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, k := range keys {

@@ -159,7 +159,8 @@ func (u *Unresolved) renaming(from, to Key) error {
 	return u.Add(to, u.Awaited(from))
 }
 
-// change replaces the files of a chunk. On a full disk, the change stays in memory until the next call.
+// change replaces the files of a chunk. On a full disk, the change stays in memory until the next call, and
+// the chunk becomes suspect. After a restart it is then opened, and listed again.
 func (u *Unresolved) change(k Key, f func([]ashlar.DiskID) []ashlar.DiskID) error {
 	u.writing.Lock()
 	defer u.writing.Unlock()
@@ -171,9 +172,27 @@ func (u *Unresolved) change(k Key, f func([]ashlar.DiskID) []ashlar.DiskID) erro
 	u.set(k, want)
 	err := u.write(k, have, want)
 	if delete(u.unsaved, k); isNoSpace(err) {
-		u.unsaved[k] = true
+		if u.unsaved[k] = true; want != nil {
+			return u.d.marks.suspectRecords(k)
+		}
 	} else if err != nil {
 		return u.d.lose(fmt.Errorf("cannot update the list of chunks with unresolved blocks: %w", err))
+	}
+	return nil
+}
+
+// isUnsaved reports whether a restart would lose the last change of a chunk's entry.
+func (u *Unresolved) isUnsaved(k Key) bool {
+	u.writing.Lock()
+	defer u.writing.Unlock()
+	return u.unsaved[k]
+}
+
+// relist lists a suspect chunk if its records have unresolved blocks. c.wmu must be held.
+func (u *Unresolved) relist(c *chunk) error {
+	regs, _ := u.d.everyRecord(c) // the next use of an unreadable record lists the chunk
+	if slices.ContainsFunc(regs, func(r region) bool { return r.hasLost() && r.epoch != unknownEpoch }) {
+		return u.Add(c.key, nil)
 	}
 	return nil
 }

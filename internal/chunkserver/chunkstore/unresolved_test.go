@@ -3,31 +3,55 @@ package chunkstore
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A replaced replica is deleted if the primary lists no unresolved chunk. I-16
-func TestAnEntryThatAFullDiskRefusedIsSavedByTheNextRetry(t *testing.T) {
-	full := true
+func TestAnEntryThatAFullDiskRefusedIsNotLost(t *testing.T) {
+	var full atomic.Bool
+	full.Store(true)
 	fsys := errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
-		if full && strings.Contains(op.Path, unresolvedName+"/") {
+		if full.Load() && strings.Contains(op.Path, unresolvedName+"/") {
 			return syscall.ENOSPC
 		}
 		return nil
 	})
-	d, k, awaited := &Disk{fs: fsys, dir: "/disk"}, Key{1, 5, 0}, []ashlar.DiskID{7}
-	must(t, d.unresolved.load(d))
-	must(t, d.unresolved.Add(k, awaited))
-	full = false
-	must(t, d.unresolved.Add(k, nil))
-	var restarted Unresolved
-	must(t, restarted.load(d))
-	if got := restarted.Awaited(k); !slices.Equal(got, awaited) {
-		t.Errorf("after a restart, the chunk waits for %v, want %v", got, awaited)
+	must(t, Format(fsys, "/d", testCluster))
+	var d *Disk
+	restart := func() {
+		var err error
+		if d != nil {
+			must(t, d.Close())
+		}
+		d, err = Open(Config{FS: fsys, Dir: "/d", Cluster: testCluster, BootID: "boot", Reserve: 1})
+		must(t, err)
 	}
+	restart()
+	k, awaited := Key{1, 5, 0}, []ashlar.DiskID{7}
+	must(t, d.Store(k, &wire.Blocks{ChunkSize: ashlar.ChunkSizeMin, List: []wire.Block{{State: Lost}}}, false, 1))
+	for range 2 {
+		restart()
+		for _, suspect := range d.Suspect(1) { // as before a primary serves
+			_, _, err := d.Info(Key{1, suspect.Layer, suspect.Index})
+			must(t, err)
+			d.ClearSuspect(k)
+		}
+		if !d.unresolved.Has(k) {
+			t.Fatal("the chunk is not listed after a restart")
+		}
+	}
+	full.Store(false)
+	must(t, d.unresolved.Add(k, awaited))
+	restart()
+	if got := d.unresolved.Awaited(k); !slices.Equal(got, awaited) {
+		t.Errorf("the chunk waits for %v, want %v", got, awaited)
+	}
+	must(t, d.Close())
 }
