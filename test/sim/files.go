@@ -317,7 +317,7 @@ func (k *client) endFiles() error {
 	if err != nil {
 		return k.c.unlessDamaged(err)
 	}
-	if err := k.c.journal.judge(p[:n]); err != nil && !exAmbiguousBlock.applies(k.c.survival.AnyAmbiguous()) {
+	if err := k.c.journal.judge(p[:n]); err != nil && !w.hasAmbiguousBlock(ctx, k.c.journal.ino) {
 		return err
 	}
 	return nil

@@ -1,12 +1,14 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
 
@@ -65,6 +67,17 @@ func (c *Cluster) damageExplains(err error) bool {
 		return false
 	}
 	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
+}
+
+// hasAmbiguousBlock reports whether the product has rightly reported that a file may have wrong bytes.
+func (w *worker) hasAmbiguousBlock(ctx context.Context, ino ashlar.Inode) bool {
+	ref, size, err := w.locate(ctx, &item{inode: ino})
+	for off := uint64(0); err == nil && off < size; off += history.BlockSize {
+		if exAmbiguousBlock.applies(w.c.survival.Ambiguous(blockAt(ref, off))) {
+			return true
+		}
+	}
+	return false
 }
 
 // unlessDamaged returns err, or nil if damage explains it.
