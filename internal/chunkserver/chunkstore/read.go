@@ -196,12 +196,17 @@ func (d *Disk) view(c *chunk, off, n uint32, dst []byte, s *scratch) (*view, err
 	return v, ashlar.E("read chunk", ashlar.Corrupt, c.key.String(), &Damage{Key: c.key, Regions: bad, Records: v.hasLost()})
 }
 
+// isUnresolved reports whether a block is Lost, other than by new damage of its record.
+func (r *region) isUnresolved(i int) bool {
+	return r.state(i) == Lost && (r.sums[i] != badRecord || r.epoch != unknownEpoch)
+}
+
 // whose separates new damage from unresolved blocks, which may have come from
 // another disk.
 func (v *view) whose(bad []Region) (own, came []Region) {
 	for _, r := range bad {
 		for off := r.Off; off < r.Off+r.Len; off += block {
-			if b := int(off / block); v.state(b) == Lost && v.sum(b) != badRecord {
+			if b := int(off / block); v.regs[b/perRegion-v.r0].isUnresolved(b % perRegion) {
 				came = addRegion(came, off, block)
 			} else {
 				own = addRegion(own, off, block)

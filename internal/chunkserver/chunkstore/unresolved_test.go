@@ -1,6 +1,8 @@
 package chunkstore
 
 import (
+	"bytes"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -54,4 +56,17 @@ func TestAnEntryThatAFullDiskRefusedIsNotLost(t *testing.T) {
 		t.Errorf("the chunk waits for %v, want %v", got, awaited)
 	}
 	must(t, d.Close())
+}
+
+// The masters would drain the disk for the damage of another.
+func TestACopyOfABlockWithADamagedRecordIsNoFaultOfItsNewDisk(t *testing.T) {
+	withMarkedDisk(t, func(t *testing.T, x *markedDisk) {
+		k, p := Key{1, 6, 0}, bytes.Repeat([]byte{1}, block)
+		must(t, x.Store(k, &wire.Blocks{ChunkSize: ashlar.ChunkSizeMin, List: []wire.Block{{State: Lost, Flags: wire.BlockBadRecord, Data: p}}}, false, 5))
+		must(t, x.Close())
+		x = openMarked(t, x.mem, "a")
+		if _, _, err := x.Read(k, 0, block, p); !errors.Is(err, ashlar.Corrupt) || x.damaged.Load() != 1 || x.Inherited() != 1 {
+			t.Errorf("%d damaged blocks, of which %d are inherited: %v", x.damaged.Load(), x.Inherited(), err)
+		}
+	})
 }

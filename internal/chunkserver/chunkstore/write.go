@@ -120,7 +120,7 @@ func (e *edit) verified(d *Disk, b int, p []byte) error {
 		}
 	}
 	bad := Region{uint32(b) * block, block}
-	if n := d.spoilt(e.c, bad); e.state(b) == Lost && e.sum(b) != badRecord {
+	if n := d.spoilt(e.c, bad); e.regs[b/perRegion-e.r0].isUnresolved(b % perRegion) {
 		d.inherited.Add(n)
 	}
 	return ashlar.E("write chunk", ashlar.Corrupt, e.c.key.String(), &Damage{Key: e.c.key, Regions: []Region{bad}})
