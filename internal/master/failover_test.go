@@ -1,6 +1,7 @@
 package master
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -119,7 +120,7 @@ func TestAStoppedMasterCatchesUpFromACheckpoint(t *testing.T) {
 		}
 		c.stop(behind)
 		for i := range 40 {
-			value := make([]byte, 16<<10)
+			value := bytes.Repeat([]byte{byte(i)}, 16<<10) // an unchanged value would not be logged
 			c.do(conn, &wire.SetXattr{Inode: dir, Name: fmt.Sprintf("user.%d", i%8), Value: value}, &wire.Empty{})
 		}
 		leader := c.leader()
