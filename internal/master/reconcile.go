@@ -187,13 +187,15 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 }
 
 // holdCleanup stops all cleanup after an inexact restore. It also warns of entries in the trash, because
-// the disks do not show which entries were in use again.
+// the disks do not show which entries were in use again. Even an exact restore can lack such a change,
+// which does not wait for the log archive.
 func (r *reconciliation) holdCleanup() error {
-	if r.report.Exact {
+	if !r.report.Exact {
+		key.StoreMark(r.tx, key.CleanupHold())
+		r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup`")
+	} else if !r.behind {
 		return nil
 	}
-	key.StoreMark(r.tx, key.CleanupHold())
-	r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup`")
 	all, err := namespace.Trashes(r.tx)
 	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
 		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +

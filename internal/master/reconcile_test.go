@@ -2,11 +2,17 @@ package master
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -35,6 +41,37 @@ func TestARestoreNoticesNewerDisksAfterAnyNumberOfElections(t *testing.T) {
 		key.Store(r.tx, key.Term(term), &termRecord{Start: 1, Nonce: nonce})
 		if err := errors.Join(r.beginHistory(), store.Close()); err != nil || r.behind != c.behind {
 			t.Errorf("%s: behind is %v, want %v: %v", name, r.behind, c.behind, err)
+		}
+	}
+}
+
+// The log archive can lack any number of entries without making a restore inexact, if none has changed a layer.
+func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrash(t *testing.T) {
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, behind := range []bool{false, true} {
+		store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
+		must(err)
+		r := &reconciliation{tx: newStagedTx(t.Context(), store), behind: behind, report: ashlar.MetadataRestore{Exact: true}}
+		env := &namespace.Env{Now: 1, Opens: metatest.Opens{}, Placer: metatest.Groups(1), TrashRetention: int64(time.Hour)}
+		do := func(m wire.Message) wire.Message {
+			reply, _, _, err := namespace.Evaluate(r.tx, env, &namespace.Call{Cred: &root, Body: m})
+			must(err)
+			return reply
+		}
+		key.StoreNumber(r.tx, key.PoolName("default"), uint32(1))
+		dir := do(&wire.SetVolume{Name: "v"}).(*wire.VolumeReply).Root
+		f := do(&wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile}).(*wire.Entry)
+		do(&wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: 1, Size: 1})
+		do(&wire.Remove{Parent: dir, Name: "f"})
+		must(errors.Join(r.holdCleanup(), store.Close()))
+		if slices.ContainsFunc(r.report.Notes, func(s string) bool { return strings.Contains(s, "ashlar trash list") }) != behind {
+			t.Errorf("behind %v: the notes are %q", behind, r.report.Notes)
 		}
 	}
 }
