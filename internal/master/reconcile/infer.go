@@ -69,14 +69,16 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		return
 	}
 	top := cmp.Or(r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.rolledBackTop(i))
-	if top == 0 && merged {
-		top = r.successor(i, 1)
-	}
-	if top == 0 && r.storedLayer(id).Parent != 0 {
+	switch parent := r.storedLayer(id).Parent; {
+	case top != 0 || parent == 0:
+		r.update(i, top)
+	case r.layer(parent).owner > ino: // a clone was merged down, so the new layers are probably the clone's
+		r.postpone(i, overAncestor)
+	case merged:
+		r.update(i, r.successor(i, namespace.StackMax))
+	default:
 		r.postpone(i, overParent)
-		return
 	}
-	r.update(i, top)
 }
 
 // frozenTop returns the top layer of a file whose pending freeze has finished since, or 0.
@@ -92,10 +94,11 @@ func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
 }
 
 // follow returns a top layer at or over a layer that a file may have, or 0. A freeze gives the lower
-// of its two new layers to the source. Unless own is set, the layer's chunks must not name another file.
+// of its two new layers to the source. Unless own is set, the layer's chunks must not name a newer file.
+// They can name an older file, because a truncation copies the name from the chunk below.
 func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.LayerID {
 	l := r.layer(id)
-	if !r.live(id, l) || r.takenBy(id) != 0 || !own && l.owner != 0 && l.owner != ino {
+	if !r.live(id, l) || r.takenBy(id) != 0 || !own && l.owner > ino {
 		return 0
 	}
 	children := r.children(id)
@@ -130,11 +133,14 @@ func (r *Run) isClone(id, source ashlar.LayerID) bool {
 	branched := false
 	for id > source {
 		parent := r.layer(id).parent()
-		if parent >= id {
+		if parent >= id || r.storedLayer(id).Parent != 0 {
 			return false
 		}
 		branched = branched || slices.Contains(r.children(parent), id-1)
 		id = parent
+	}
+	for source > id && r.layer(source).gen() == wire.GenerationMerged { // its children are on a lower layer now
+		source = r.storedLayer(source).Parent
 	}
 	return id == source && branched
 }
@@ -165,9 +171,12 @@ type trail struct {
 	truncated bool
 	frozen    bool
 	complete  bool // no layer of the way is gone
-	// lowerWritten says that the way ends at a written layer below the old one.
-	lowerWritten bool
+	// mergedDown says that a downward merge may have moved newer changes into a frozen layer of the way.
+	mergedDown bool
 }
+
+// inDoubt reports whether the new top layer may show other data, even if no write is visible.
+func (t trail) inDoubt() bool { return !t.complete || t.mergedDown }
 
 func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
 	for id := top; id >= i.Object.Layer; {
@@ -178,18 +187,18 @@ func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
 		if len(r.children(id)) > 0 {
 			gen, t.frozen = gen+1, true
 		}
-		t.frozen = t.frozen || !t.complete && slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
+		t.frozen = t.frozen || !t.complete && l.stacked()
 		t.truncated = t.truncated || l.gen() > gen && l.gen() != wire.GenerationMerged
 		written := l.written
 		if l.noted != i.Attr.Mtime || r.images[i.Volume] && id == i.Object.Layer { // a write to an image leaves its mtime
 			written = max(written, l.noted)
 		}
 		t.written, t.newer = max(t.written, written), t.newer || written != 0 && !t.complete
-		if parent := l.parent(); parent < id {
-			id, t.lowerWritten = parent, !t.complete && r.layer(parent).written != 0
-		} else {
+		t.mergedDown = t.mergedDown || l.gen() == wire.GenerationMerged || t.complete && t.frozen && l.touched()
+		if l.parent() >= id {
 			break
 		}
+		id = l.parent()
 	}
 	return t
 }
@@ -245,7 +254,8 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 			r.protectSnapshots(i, top)
 		}
 	}
-	if len(changes) == 0 && t.lowerWritten { // a merge may have put newer data below an unwritten layer
+	if len(changes) == 0 && t.inDoubt() {
+		r.doubtSnapshots(i)
 		changes = append(changes, ashlar.ChangeWritten)
 	}
 	if t.frozen {

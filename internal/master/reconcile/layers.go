@@ -99,6 +99,14 @@ func (l *layer) hasChunks() bool {
 	return slices.ContainsFunc(l.parts, func(p part) bool { return p.hasChunks })
 }
 
+// stacked reports whether the layer is, or was, over another layer.
+func (l *layer) stacked() bool {
+	return slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
+}
+
+// touched reports whether a chunk file has changed after the metadata, for any reason.
+func (l *layer) touched() bool { return l.written != 0 || l.noted != 0 }
+
 // present reports whether a group holds more of the layer than a generation.
 func (l *layer) present() bool { return slices.ContainsFunc(l.parts, part.present) }
 
@@ -250,7 +258,8 @@ func (r *Run) indexLayers() {
 				})
 			}
 		}
-		if l.owner != 0 && id >= r.FirstNew {
+		// A downward merge puts the chunks of a new file into an old layer.
+		if l.owner != 0 && max(id, ashlar.LayerID(l.owner)) >= r.FirstNew {
 			key.StoreMark(r.Scratch, ownerTable.key(uint64(l.owner), uint64(id)))
 		}
 	})

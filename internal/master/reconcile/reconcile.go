@@ -157,7 +157,7 @@ const (
 	layerTable    table = 'l' // layer -> layer record
 	chunkTable    table = 'c' // layer, group, index -> chunk
 	childTable    table = 'k' // layer, a layer over it
-	ownerTable    table = 'o' // inode, a new layer whose chunks name it
+	ownerTable    table = 'o' // inode, a layer whose chunks name it; one of the two is new
 	takenTable    table = 't' // top layer -> the inode that has it
 	deferredTable table = 'd' // pass, inode whose top layer is gone
 	peerTable     table = 'p' // layer with a pending cut, group, generation -> the number of peers that record it

@@ -39,13 +39,16 @@ type world struct {
 	layers   map[ashlar.PGID]*wire.LayerPage
 	chunks   map[ashlar.PGID][]wire.ChunkSummary
 
+	now    int64
+	placer metatest.Groups
+
 	exact      bool
 	contentEnd uint32          // of all chunks; 0 for their stored end
 	peer       *wire.LayerPage // of a second replica of group 1
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{T: t, layers: map[ashlar.PGID]*wire.LayerPage{}, chunks: map[ashlar.PGID][]wire.ChunkSummary{}}
+	w := &world{T: t, now: backedUp - 1, placer: 1, layers: map[ashlar.PGID]*wire.LayerPage{}, chunks: map[ashlar.PGID][]wire.ChunkSummary{}}
 	for g := ashlar.PGID(1); g <= 6; g++ {
 		w.groups, w.layers[g] = append(w.groups, placement.GroupSource{ID: g, Node: new(wire.NodeContents), Pool: &placement.Pool{ID: 1, Name: "default"}}), new(wire.LayerPage)
 	}
@@ -62,8 +65,8 @@ func (w *world) ok(err error) {
 }
 
 func (w *world) try(m wire.Message, cutDone bool) (wire.Message, error) {
-	env := &namespace.Env{Now: backedUp - 1, Opens: metatest.Opens{}, Placer: metatest.Groups(1), CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return cutDone }}
-	reply, _, _, err := namespace.Evaluate(&w.meta, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
+	env := &namespace.Env{Now: w.now, Opens: metatest.Opens{}, Placer: w.placer, CutDone: func(ashlar.LayerID, ashlar.Generation) bool { return cutDone }}
+	reply, _, _, err := namespace.Evaluate(namespace.WithSnapshots(&w.meta, w.ok), env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
 	return reply, err
 }
 
@@ -122,8 +125,8 @@ func (w *world) stack(g ashlar.PGID, parent ashlar.LayerID, over ...ashlar.Layer
 	}
 }
 
-// reconcile runs, and checks the counts of changes.
-func (w *world) reconcile(want map[string]uint64) {
+// run reconciles the metadata, and returns the counts of changes.
+func (w *world) run() map[string]uint64 {
 	w.Helper()
 	r := New(Config{Meta: &w.meta, Scratch: new(memTx), Groups: w.groups, FirstNew: w.firstNew, Behind: true, Now: 2 * backedUp, Dir: []string{"found"}, Progress: func(uint64) {},
 		Exact: w.exact, ContentEnd: func(_ *placement.GroupSource, c *wire.ChunkSummary) (uint32, error) {
@@ -137,7 +140,14 @@ func (w *world) reconcile(want map[string]uint64) {
 		w.ok(cmp.Or(r.AddLayers(g, page), r.AddChunks(g, w.chunks[g], backedUp)))
 	}
 	got, err := r.Finish()
-	if w.ok(err); !maps.Equal(got, want) {
+	w.ok(err)
+	return got
+}
+
+// reconcile runs, and checks the counts of changes.
+func (w *world) reconcile(want map[string]uint64) {
+	w.Helper()
+	if got := w.run(); !maps.Equal(got, want) {
 		w.Fatalf("the changes are %v, want %v", got, want)
 	}
 	if deletions, _ := namespace.Deletions(&w.meta, 0, 10); slices.ContainsFunc(deletions, func(d namespace.Deletion) bool { return d.Layer >= w.firstNew }) {
@@ -207,7 +217,7 @@ func TestAFileWhoseUnwrittenLayerWasMergedKeepsItsData(t *testing.T) {
 	head := w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, snapshot, head) // a later snapshot was taken and deleted
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1})
 	w.want(w.lookup("f"), head, 1, 10)
 	w.want(w.lookup("snapshot"), snapshot, 1, 10)
 	if n := namespace.CountMerges(&w.meta, 10); n != 0 {
@@ -247,7 +257,7 @@ func TestAFileKeepsTheLayerThatAFreezeOfTheBackupGaveIt(t *testing.T) {
 	head := w.backUp() - 2
 	w.gen(1, f.Object.Layer, wire.GenerationMerged)
 	w.chunk(1, head, 0, 10, 0, 1)
-	w.reconcile(map[string]uint64{})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
 	w.want(w.lookup("f"), head, 1, 10)
 }
 
@@ -259,7 +269,7 @@ func TestAFileDoesNotTakeTheEmptyLayerOfADeletedSnapshot(t *testing.T) {
 	w.gen(1, f.Object.Layer, wire.GenerationMerged)
 	w.chunk(1, head, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, head+1) // the group still has the record of the snapshot's layer
-	w.reconcile(nil)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
 	if _, deleted := w.meta.Get(key.Deletion(head + 1)); !deleted {
 		t.Error("the record is not deleted")
 	}
@@ -319,6 +329,6 @@ func TestADeletedFileDoesNotTakeTheLayerOfItsMergedClone(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, w.lookup("clone").Object.Layer, wire.GenerationMerged)
 	w.stack(1, f.Object.Layer, head)
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1})
 	w.want(w.lookup("clone"), head, 1, 10)
 }

@@ -35,14 +35,43 @@ func (r *Run) snapshotTop(i *namespace.Inode, file ashlar.Inode, except ashlar.L
 			break
 		}
 	}
-	slices.Sort(candidates) // the first freeze has kept the oldest data
+	var tops []ashlar.LayerID
 	for _, id := range candidates {
-		top := r.unwrittenTop(id, except)
-		if id >= r.FirstNew && top != 0 && r.mayBeMerged(i, top) {
-			return top
+		if id < r.FirstNew || r.writtenAfterFreeze(id) {
+			continue
+		}
+		if top := r.unwrittenTop(id, except); top != 0 && r.mayBeMerged(i, top) {
+			tops = append(tops, top)
 		}
 	}
-	return 0
+	if len(tops) == 0 {
+		return 0
+	}
+	// The first freeze has kept the oldest data.
+	return slices.MinFunc(tops, func(a, b ashlar.LayerID) int { return cmp.Compare(r.unwrittenSince(a), r.unwrittenSince(b)) })
+}
+
+// writtenAfterFreeze reports whether a layer has chunks that are newer than the layer. No merge can have
+// moved older chunks up into it while the other layer of its freeze exists.
+func (r *Run) writtenAfterFreeze(id ashlar.LayerID) bool {
+	l := r.layer(id)
+	siblings := r.children(l.parent())
+	return l.hasChunks() && (slices.Contains(siblings, id-1) || slices.Contains(siblings, id+1))
+}
+
+// unwrittenSince returns the oldest new layer of a stack from which on no layer has chunks, or else its top layer.
+func (r *Run) unwrittenSince(top ashlar.LayerID) ashlar.LayerID {
+	l := r.layer(top)
+	if parent := l.parent(); parent >= r.FirstNew && parent < top && !l.hasChunks() && r.addsNothing(parent) {
+		return r.unwrittenSince(parent)
+	}
+	return top
+}
+
+// addsNothing reports whether a new layer was neither written nor truncated.
+func (r *Run) addsNothing(id ashlar.LayerID) bool {
+	l := r.layer(id)
+	return !l.hasChunks() && (l.gen() == 1 || l.gen() == 2 && len(r.children(id)) > 0)
 }
 
 // unwrittenTop returns a free top layer that shows the same data as a layer, or 0.
@@ -55,7 +84,7 @@ func (r *Run) unwrittenTop(id, except ashlar.LayerID) ashlar.LayerID {
 		return id
 	}
 	for _, c := range slices.Backward(children) {
-		if top := r.unwrittenTop(c, except); top != 0 && !r.layer(c).hasChunks() {
+		if top := r.unwrittenTop(c, except); top != 0 && r.addsNothing(c) {
 			return top
 		}
 	}
@@ -68,16 +97,23 @@ func (r *Run) mayBeMerged(i *namespace.Inode, top ashlar.LayerID) bool {
 	if old := r.layer(id); r.live(id, old) && old.gen() != wire.GenerationMerged || r.layer(top).gen() > 1 {
 		return false
 	}
+	// A layer that never was in a stack and has less data is probably a rewritten version of the file.
+	return r.fits(i, top) && (r.layer(top).stacked() || dataEnd(&i.Object.Layout, r.visible(top), i.Attr.Size) >= i.Attr.Size)
+}
+
+// fits reports whether a file's layout and size reach all data of a top layer. The data may end earlier,
+// because the file can end in a hole.
+func (r *Run) fits(i *namespace.Inode, top ashlar.LayerID) bool {
 	chunks, layout := r.visible(top), &i.Object.Layout
 	return !slices.ContainsFunc(chunks, func(c chunk) bool { return !locates(layout, &c) }) &&
-		dataEnd(layout, chunks, i.Attr.Size) >= i.Attr.Size && r.grownSize(layout, chunks, i.Attr.Size) == i.Attr.Size
+		r.grownSize(layout, chunks, i.Attr.Size) == i.Attr.Size
 }
 
 // snapshotObject returns the object for the snapshots that have the data of a file or holder, and lists them
 // unless the data is surely unchanged. With top 0 the data is gone, and reads of the object fail.
 func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object {
 	if top != 0 {
-		if t := r.trailOf(i, top); t.written != 0 || !t.complete {
+		if t := r.trailOf(i, top); t.written != 0 || t.inDoubt() {
 			r.doubtSnapshots(i)
 		}
 		object := wire.Object{Layer: top, Gen: r.layer(top).gen(), Layout: i.Object.Layout}
@@ -164,9 +200,12 @@ func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar
 	}
 	children := r.children(id)
 	if len(children) == 0 {
+		// After a downward merge into the file's layer, this can be a newer and larger clone.
+		if id != i.Object.Layer && r.layer(i.Object.Layer).noted > i.Attr.Mtime && !r.fits(i, id) {
+			return 0
+		}
 		return id
 	}
-
 	for _, c := range slices.Backward(children) {
 		if top := r.unchangedTop(i, c, except); top != 0 {
 			return top

@@ -1,0 +1,184 @@
+package reconcile
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// twoSnapshots returns a file with two layers and a given size in blocks. The older snapshot has the lower
+// layer. The newer snapshot shares the top layer, which is merged down once the older snapshot is deleted.
+func twoSnapshots(t *testing.T, blocks int) (h *history, f ashlar.Inode, older, newer *modelSnapshot) {
+	h = newHistory(t)
+	f = h.create(1, 3)
+	h.resize(f, blocks)
+	older = h.takeSnapshot()
+	h.write(f, 0)
+	newer = h.takeSnapshot()
+	h.takeBackup()
+	return h, f, older, newer
+}
+
+func (h *history) deleteAndMerge(s *modelSnapshot) {
+	h.deleteSnapshot(s)
+	h.cleanUp(allSteps)
+}
+
+func (h *history) removeAndMerge(ino ashlar.Inode) {
+	h.remove(ino)
+	h.cleanUp(allSteps)
+}
+
+func TestASnapshotOfAFileThatEndsInAHoleSurvivesADownwardMerge(t *testing.T) {
+	h, f, older, _ := twoSnapshots(t, 5)
+	h.write(f, 3)
+	h.deleteAndMerge(older)
+	h.restoreAndCheck()
+}
+
+func TestASnapshotDoesNotGetALaterFreezeAfterADownwardMerge(t *testing.T) {
+	h, f, older, _ := twoSnapshots(t, 4)
+	h.write(f, 3)
+	h.clone(f)
+	h.deleteAndMerge(older)
+	h.restoreAndCheck()
+}
+
+func TestASnapshotDoesNotGetTheLastVersionOfARewrittenFileAfterADownwardMerge(t *testing.T) {
+	h, f, older, _ := twoSnapshots(t, 4)
+	h.write(f, 3)
+	h.takeSnapshot()
+	h.deleteAndMerge(older)
+	h.resize(f, 0)
+	h.write(f, 2)
+	h.restoreAndCheck()
+}
+
+func TestADeletedSnapshotIsListedIfNewerDataWasMergedBelowItsFile(t *testing.T) {
+	h, f, older, newer := twoSnapshots(t, 4)
+	h.write(f, 3)
+	h.clone(f)
+	h.remove(f)
+	h.deleteSnapshot(older)
+	h.deleteAndMerge(newer)
+	h.restoreAndCheck()
+}
+
+func TestADeletedSnapshotIsListedIfATruncationWasMergedDownInPart(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(1, 4, 5)
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.resize(f, 3)
+	h.takeSnapshot()
+	h.write(f, 0)
+	h.deleteSnapshot(s)
+	h.cleanUp(1)
+	h.restoreAndCheck()
+}
+
+func TestADeletedSnapshotDoesNotShowAShorterVersionOfItsFile(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("f", 10)
+	w.snapshot("monday")
+	w.chunk(1, w.backUp(), 0, 4, f.Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeIncomplete: 1})
+}
+
+// After the backup, the file's content was replaced by a clone of its older snapshot, and then written.
+func TestAFileThatWasRolledBackKeepsItsNewestData(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0)
+	older := h.inode(h.clone(f)).Object
+	h.takeBackup()
+	w, g, head := h.world, older.Layout.AllGroups()[0], h.backUp()
+	w.gen(g, h.inode(f).Object.Layer, wire.GenerationMerged)
+	w.stack(g, h.disks[g].layer(older.Layer).stack.Parent, older.Layer)
+	w.stack(g, older.Layer, head, head+1)
+	w.chunk(g, head+1, 0, blockSize, f, backedUp+1)
+	w.run()
+	w.want(w.lookup(h.names[f]), head+1, 1, blockSize)
+}
+
+func TestADeletedSnapshotDoesNotHideALargerClone(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(1)
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.write(f, 5)
+	h.clone(f)
+	h.write(f, 5)
+	h.deleteAndMerge(s)
+	h.restoreAndCheck()
+}
+
+func TestARemovedFileIsListedIfItShowsTheDataOfItsClone(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 5)
+	clone := h.clone(f)
+	h.takeBackup()
+	h.write(clone, 1)
+	h.clone(clone)
+	h.removeAndMerge(f)
+	h.restoreAndCheck()
+}
+
+func TestASourceDoesNotTakeItsTruncatedCloneAfterADownwardMerge(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(3, 4)
+	older := h.clone(f)
+	h.takeBackup()
+	h.write(f, 2)
+	newer := h.clone(f)
+	h.removeAndMerge(older)
+	h.resize(newer, 3)
+	h.restoreAndCheck()
+}
+
+func TestATruncatedCloneKeepsItsLayerAlthoughAChunkNamesItsSource(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(2, 3)
+	f := h.clone(source)
+	h.removeAndMerge(source)
+	h.takeBackup()
+	h.clone(f)
+	h.resize(f, 3)
+	h.restoreAndCheck()
+}
+
+func TestARemovedSourceDoesNotTakeTheLayerOfACloneThatWasMergedDown(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(1, 4)
+	f := h.clone(source)
+	h.takeBackup()
+	h.write(f, 4)
+	newer := h.clone(f)
+	h.removeAndMerge(source)
+	h.removeAndMerge(newer)
+	h.expireTombstones()
+	h.restoreAndCheck()
+}
+
+// After the backup, the image was rolled back, written and snapshotted. The older snapshot was then deleted.
+func TestARolledBackImageKeepsItsDataThroughADownwardMerge(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("a", 1024)
+	description := fmt.Appendf(nil, `{"block_size":512,"inode":%d,"size":1024}`, f.Attr.Inode)
+	_, _, _, err := document.Evaluate(&w.meta, &wire.PutDocuments{Documents: []wire.Document{{Name: ashlar.ImageDocument("default", "a"), Value: description}}})
+	w.ok(err)
+	clone := &wire.Clone{Source: f.Attr.Inode, Parent: w.root, Name: "snapshot"}
+	w.beginCut(clone)
+	w.do(clone)
+	snapshot, replacement := w.lookup("snapshot").Object.Layer, w.backUp()
+	head := replacement + 1
+	w.gen(1, f.Object.Layer, wire.GenerationMerged) // up into the snapshot's layer
+	w.stack(1, snapshot, head, head+1)
+	w.chunk(1, snapshot, 0, 1024, ashlar.Inode(replacement), backedUp+2)
+	merged := &w.chunks[1][0].Origin
+	merged.Hint, merged.Mtime = ashlar.ImageVolume("default")+":/a.uuid", backedUp+1
+	w.run()
+	w.want(w.lookup("a"), head, 1, 1024)
+}
