@@ -173,7 +173,9 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 	return r.eachItem(func(_ context.Context, w *worker, it *item) error {
 		it.dir, it.size = 0, 0
 		same, err := w.hasBlocks(it.inode, it.offsets, before[it])
-		if gone := errors.Is(err, ashlar.Stale); !gone && !emptied[it.inode] {
+		// A file that is newer than the backup gives its inode to its first layer, which may be an old version.
+		oldVersion := err == nil && !same && slices.Contains(recovered, it.inode)
+		if gone := errors.Is(err, ashlar.Stale); !gone && !emptied[it.inode] && !oldVersion {
 			if err == nil && !same {
 				err = errors.New("it has other data")
 			}
