@@ -21,7 +21,7 @@ type Plan struct {
 	Limited bool
 
 	view    *View       // that the changes were decided on
-	drains  []*Disk     // disks to drain because of damage
+	drains  []*Disk     // disks whose automatic drain begins or ends
 	changes []*change   // the most urgent first; a new group has the number 0
 	newest  ashlar.PGID // the last group that the plan knows
 }
@@ -36,8 +36,8 @@ func (p *Plan) Apply(tx Tx, now int64) error {
 		if err != nil {
 			return err
 		}
-		if ok && !d.Drain && d.Damaged+DamagedMax <= planned.Damaged {
-			d.Drain, d.Damaged, d.Why = true, planned.Damaged, planned.Why
+		if ok && (planned.Drain && !d.Drain && d.Damaged+DamagedMax <= planned.Damaged || !planned.Drain && d.Why != "") {
+			d.Drain, d.Damaged, d.Why = planned.Drain, planned.Damaged, planned.Why
 			putDisk(tx, d)
 		}
 	}

@@ -2,8 +2,6 @@ package placement
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -20,7 +18,7 @@ func (p *Planner) Plan(v *View, f *Facts) *Plan {
 	if len(v.Groups) > 0 {
 		t.plan.newest = v.Groups[len(v.Groups)-1].ID
 	}
-	t.retire()
+	t.planDrains()
 	t.measure()
 	t.reserves = !slices.ContainsFunc(t.all, func(d *diskLoad) bool { return v.Serves(d.ID) && d.usage.Reserve == 0 })
 	p.noteDeletions(t)
@@ -55,29 +53,6 @@ type ticker struct {
 	unsettled  []*Group             // the groups that are not simply in their place, as changed by the tick
 	busy       map[ashlar.PGID]bool // groups that rebalancing must leave alone
 	candidates []*diskLoad          // scratch space of choose
-}
-
-// retire drains disks on which damage keeps being found.
-func (t *ticker) retire() {
-	if t.f.Damaged == nil {
-		return
-	}
-	for _, id := range t.v.DiskIDs() {
-		d, n := *t.v.Disks[id], t.f.Damaged(id)
-		if d.Drain || !t.v.Serves(id) || n < d.Damaged+DamagedMax {
-			continue
-		}
-		d.Drain, d.Damaged = true, n
-		d.Why = fmt.Sprintf("%d damaged blocks were found on the disk", n)
-		t.plan.drains = append(t.plan.drains, &d)
-	}
-	if len(t.plan.drains) > 0 {
-		t.v.Disks = maps.Clone(t.v.Disks)
-		for _, d := range t.plan.drains {
-			t.v.Disks[d.ID] = d
-		}
-		t.plan.view = t.v.clone() // the changes of groups expect the drains
-	}
 }
 
 // repair mends the groups of all pools that need it, those in the fewest failure domains first.
