@@ -13,18 +13,19 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// history is the log of a fake leader: it ends at index, all in term 1.
+// history is the log of a fake leader: it ends at index.
 type history struct {
-	index    atomic.Uint64 // 0: the leader is of an earlier release
-	refusals atomic.Int64
-	onCheck  atomic.Pointer[func()] // called once, by the next check
+	index     atomic.Uint64 // 0: the leader is of an earlier release
+	refusals  atomic.Int64
+	elections atomic.Uint64          // after the first term
+	onCheck   atomic.Pointer[func()] // called once, by the next check
 }
 
 func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error {
 	if f := h.onCheck.Swap(nil); f != nil {
 		(*f)()
 	}
-	reply.Position = wire.Position{Term: 1, Index: h.index.Load(), Nonce: 3}
+	reply.Position = wire.Position{Term: 1 + h.elections.Load(), Index: h.index.Load(), Nonce: 3}
 	if reply.Position.Index == 0 {
 		return ashlar.Unsupported
 	}

@@ -34,3 +34,17 @@ func TestWhatADeposedLeaderStillAsksForIsRefused(t *testing.T) {
 		c.mustRead(1, 5, 0, 0, append(pattern(64<<10, 1)[:4096:4096], pattern(4096, 2)...))
 	})
 }
+
+// The disks would not record that the log archive may lack the deletion.
+func TestADeletionIsRefusedIfANewLeaderSuppliesItsPosition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		n, h := c.nodes[0], &c.leader.history
+		h.index.Store(10)
+		c.eventually("the position is recorded", func() bool { have, _ := n.cs.positions(); return have.Disks[0].Position.Index == 10 })
+		h.elections.Add(1)
+		m := &wire.DeleteLayers{Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []ashlar.LayerID{5}, Term: 1}
+		wantKind(t, n.cli.Call(t.Context(), n.addr, m, nil), ashlar.Stale)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
