@@ -182,6 +182,7 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 			if err != nil {
 				return fmt.Errorf("%s after the restore: %w", it.name, err)
 			}
+			it.dropFinalHole(before[it])
 			return nil
 		}
 		it.removed = true

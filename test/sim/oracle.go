@@ -49,6 +49,16 @@ type item struct {
 	unreadable bool // the last read met damage
 }
 
+// dropFinalHole stops checking the zeros at the end of an item. The disks do not store them, so an inexact
+// restore cannot know the size.
+func (it *item) dropFinalHole(content [][]byte) {
+	n := len(content)
+	for n > 1 && bytes.Equal(content[n-1], zeros[:len(content[n-1])]) {
+		n--
+	}
+	it.offsets, it.blocks = it.offsets[:n], it.blocks[:n]
+}
+
 // spaced returns n offsets.
 func spaced(n int, step uint64) []uint64 {
 	out := make([]uint64, n)
