@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -49,7 +50,6 @@ func (t *replica) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, 
 
 // rescue finds the chunks that only the returning member has, before the resync would delete them. It does
 // so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
-// A chunk whose layer was deleted meanwhile is kept too.
 func (c *resync) rescue(need *needs) error {
 	if need.since == 0 || !c.t.d.store.InventoryRebuilt(c.t.group) {
 		return nil
@@ -60,9 +60,12 @@ func (c *resync) rescue(need *needs) error {
 	})
 }
 
-// rescueChunks repairs the chunks that only a member has, unless the member has missed their truncation.
+// rescueChunks repairs the chunks that only a member has, unless it has missed their removal.
 func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, truncated func(chunkstore.Key) (bool, error)) error {
 	keys, err := t.onlyOn(member, r.Epoch)
+	if err == nil {
+		keys, err = withoutDeletedLayers(ctx, t, r.Cluster, keys)
+	}
 	if err != nil || len(keys) == 0 {
 		return err
 	}
@@ -85,4 +88,24 @@ func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member as
 		}
 	}
 	return nil
+}
+
+// withoutDeletedLayers leaves out the chunks of layers whose deletion the masters have recorded, unless a
+// layer still lies over them here.
+func withoutDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) ([]wire.ChunkKey, error) {
+	var layers []ashlar.LayerID
+	for _, k := range keys {
+		layers = append(layers, k.Layer)
+	}
+	deleted := map[ashlar.LayerID]bool{}
+	for batch := range slices.Chunk(slices.Compact(layers), wire.DeletedLayersMax) {
+		var reply wire.DeletedLayers
+		if err := cluster.AskLeader(ctx, &wire.FindDeletedLayers{Layers: batch}, &reply); err != nil && !errors.Is(err, ashlar.Unsupported) {
+			return nil, err
+		}
+		for _, l := range reply.Layers {
+			deleted[l] = !t.d.store.HasOver(t.group, l)
+		}
+	}
+	return slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] }), nil
 }

@@ -63,6 +63,24 @@ func TestAnOutdatedChunkDoesNotReplaceAFileThatWasLostWithItsCatalog(t *testing.
 	})
 }
 
+func TestARebuiltCatalogTakesNoDeletedFileBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.remove(5)
+		c.leader.locked(func() { c.leader.health.deleted = []ashlar.LayerID{5} })
+		c.nodes[0].stop()
+		c.nodes[0].remove(t, "disk/catalog.log")
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		for _, n := range c.nodes {
+			if left := chunkFiles(t, n.fs, "disk/chunks"); len(left) > 0 {
+				t.Errorf("%s has %v", n.name, left)
+			}
+		}
+	})
+}
+
 // I-15
 func TestALostChunkIsNoHoleIfTheOtherReplicaHasMissedOnlyItsFreeze(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
