@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -77,7 +78,9 @@ func (w *worker) rollBackVolume() {
 		err = errors.Join(err, f.Close())
 	}
 	w.c.trace.add("client %d leaves volume %s: %v", w.id, name, err)
-	if w.c.unlessDamaged(err) != nil && r.intact() && !exRequestError.applies(errors.Is(err, errNoSnapshot)) {
+	// The masters can report an expiry before the client has replaced its session.
+	expired := errors.Is(err, ashlar.OutcomeUnknown) && strings.Contains(err.Error(), "the session expired")
+	if w.c.unlessDamaged(err) != nil && !exExpiredOrder.applies(expired) && r.intact() && !exRequestError.applies(errors.Is(err, errNoSnapshot)) {
 		w.wrong("volume %s, which only client %d uses, at %v: %w", name, w.id, w.c.trace.Now(), err)
 	}
 }
