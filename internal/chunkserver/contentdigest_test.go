@@ -54,6 +54,32 @@ func TestAFileThatIsLostWithItsProcessComesFromAReplicaThatLostPower(t *testing.
 }
 
 // I-16
+func TestAFileThatIsLostInAPowerLossComesFromAReplicaThatLeftEarlier(t *testing.T) {
+	for name, missed := range map[string]bool{"current": false, "outdated": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.first(1, 0)
+			c.mustWrite(1, 5, 0, 0, want) // in a new epoch, so its sync makes the catalog durable
+			c.mustSync(5)
+			c.leave(1)
+			if c.mustWrite(1, 6, 0, 0, want); missed {
+				c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+				c.mustSync(5)
+			}
+			n := c.nodes[0]
+			n.losePower()
+			n.remove(t, "disk/chunks/00000001/00/0000000000000005.00000000")
+			n.start()
+			if c.rejoin(1, 2); missed {
+				c.wantUnreadable(5, 0)
+			} else {
+				c.wantStored(5, want, 0, 1)
+			}
+		})
+	}
+}
+
+// I-16
 func TestADigestThatACrashHasClearedIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, want := damagedTestbed(t, 1, 0)

@@ -336,7 +336,8 @@ func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
-	if e.epoch == 0 || lagging && (unsynced && marked != 0 || s.torn != 0) {
+	// A sync makes the content epoch durable, so only the unsynced writes in a file can be newer.
+	if e.epoch == 0 || lagging && !e.missing && (unsynced && marked != 0 || s.torn != 0) {
 		e.epoch = next - 1
 	}
 	if e.header == 0 && !e.unread || lagging {
