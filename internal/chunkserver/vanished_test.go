@@ -98,6 +98,21 @@ func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
 	})
 }
 
+// I-15
+func TestAWriteWhoseFileVanishesBeforeItsSyncIsNoHoleAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		c.leader.describesLayers.Store(true)
+		c.mustWrite(1, 5, 0, 128<<10, want)
+		n := c.nodes[0]
+		n.unlink(t)
+		c.mustSync(5)
+		n.stop()
+		n.start()
+		c.wantUnreadable(5, 128<<10/4096)
+	})
+}
+
 func TestAScrubDoesNotBlameADiskForAnInterruptedDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newCountedPair(t)

@@ -374,19 +374,20 @@ func (d *Disk) finishSync(err error, entry *entry, bounds []tally) error {
 }
 
 // syncRaw syncs the file of a chunk that cannot be used. If the file is gone, there is nothing to sync.
-// The chunk was deleted meanwhile, or it counts as damaged and other members sync theirs.
+// The catalog gets the bounds in both cases, or the lost writes would look like holes after a restart (I-15).
 func (d *Disk) syncRaw(k Key) error {
-	f, err := d.fs.Open(d.chunkPath(k))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	var e *entry
+	if listed := d.catalog.entries([]Key{k}); len(listed) > 0 {
+		e = listed[0]
 	}
+	bounds := d.catalog.unsyncedBounds(e)
+	f, err := d.fs.Open(d.chunkPath(k))
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = nil
 	}
-	if err != nil {
-		return d.lose(err)
-	}
-	return nil
+	return d.finishSync(err, e, bounds)
 }
 
 // SyncGroup is SyncLayer of every object of a group.
