@@ -32,7 +32,7 @@ const (
 	Loop                        // a directory would become its own ancestor (EINVAL)
 	Busy                        // the object is in use (EBUSY)
 	Unsupported                 // the operation is not supported (EOPNOTSUPP)
-	IO                          // a disk failed or data is damaged (EIO)
+	IO                          // a disk or another input or output failed (EIO)
 	NotLeader                   // the master is not the leader; clients retry with another master
 	NotReady                    // the server cannot serve the request yet; clients retry
 	WrongEpoch                  // the placement group has a different epoch; clients retry
@@ -46,7 +46,7 @@ const (
 	Auth                        // authentication failed
 	Version                     // a protocol version, format or feature is not supported
 	WrongCluster                // the peer or file belongs to another cluster or History
-	Corrupt                     // a checksum does not match, or data is malformed
+	Corrupt                     // data is damaged or malformed, as when a checksum does not match
 	Fenced                      // a newer incarnation has replaced this one
 	Canceled                    // the caller canceled the request
 	TooManySymlinks             // a path has too many levels of symbolic links (ELOOP)

@@ -242,12 +242,12 @@ func newAlertSilenceCmd(g *global) *cobra.Command {
 		Use: "silence NODE|KIND|all TIME", Short: "suppress alerts for a limited time",
 		Long: `Suppresses the alerts for one node, for one kind of problem, or all alerts. Use this during
 maintenance. "ashlar alert list" shows the kind of each alert. TIME is a number followed by
-s, m, h, d or w.
+s, m, h, d, w or y.
 
 A silence also suppresses alerts for problems that the silenced problem causes,
 such as the missing replicas of a silenced node. You still get an alert if data
-or a service becomes unavailable. When the silence ends, any remaining problems
-are reported.` + alertExits,
+or a service becomes unavailable, unless you silence that problem or "all".
+When the silence ends, any remaining problems are reported.` + alertExits,
 		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
 		Args:    args(2, 2), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
