@@ -146,8 +146,7 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 		r.report.Exact, r.report.InexactCause = false, "the disks have a snapshot that the log archive lacks"
 	}
 	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
-		r.note("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, " +
-			"copy out the files that you had cloned from it, and delete it again")
+		r.note("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, delete it again")
 	}
 	return err
 }

@@ -45,9 +45,10 @@ func (r *Run) catchUp(i *namespace.Inode) {
 func (r *Run) finishCut(i *namespace.Inode) {
 	_, _, heads, err := namespace.PendingCut(r.Meta, i)
 	if r.check(err); len(heads) == wire.HeadsMax {
-		// The second head belongs to a clone whose name is lost, or to the snapshots that share the data.
+		// The second head belongs to a clone whose name is lost, to a pending copy, or to the snapshots that share the data.
 		second := r.layer(heads[1])
-		if r.poolOf(second) != nil && (second.hasChunks() || !namespace.SharesData(r.Meta, i.Attr.Inode)) {
+		hasOwner := r.storedLayer(heads[1]).Inode != 0 || namespace.SharesData(r.Meta, i.Attr.Inode)
+		if r.poolOf(second) != nil && (second.hasChunks() || !hasOwner) {
 			r.check(namespace.FinishFreezeForClone(r.Meta, r.Now, i, heads))
 			r.addRecovered(r.grown(wire.Object{Layer: heads[1], Gen: 1, Layout: i.Object.Layout}, i.Attr.Size), r.visible(heads[1]))
 			return

@@ -104,6 +104,6 @@ func TestAFreezeThatTheMetadataLacksMakesARestoreInexact(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
 	w.want(w.lookup("f"), head, 1, 10)
 }

@@ -33,6 +33,9 @@ func (r *Run) cutIsUnfinished(i *namespace.Inode, l *layer) bool {
 	})
 	if unfinished {
 		r.forgetHeads(i.Object.Layer, heads)
+		for _, h := range heads {
+			key.StoreMark(r.Scratch, reservedTable.key(uint64(h)))
+		}
 	}
 	return unfinished
 }
@@ -88,9 +91,30 @@ func (r *Run) poolOf(l *layer) *placement.Pool {
 	return nil
 }
 
+// keepCopy gives the data of a file or holder to a file in lost+found as well. It is called if the layer may
+// belong to a newer clone, whose data must survive when the file or snapshot is deleted again.
+func (r *Run) keepCopy(ino ashlar.Inode) {
+	i := r.inode(ino)
+	l, chunks := r.layer(i.Object.Layer), r.visible(i.Object.Layer)
+	if len(chunks) == 0 || r.poolOf(l) == nil {
+		return
+	}
+	heads, err := namespace.BeginFreeze(r.Meta, i)
+	if r.check(err); err != nil {
+		return
+	}
+	size := r.grownSize(&i.Object.Layout, chunks, i.Attr.Size)
+	namespace.ReserveHead(r.Meta, heads[1], r.addFile(namespace.Content{Object: r.unreadableObject(), Size: size}, l, chunks))
+	key.StoreMark(r.Scratch, reservedTable.key(uint64(heads[1])))
+}
+
 // addRecovered creates a file in lost+found for a top layer that has a pool. The chunks are those that show in it.
 func (r *Run) addRecovered(content namespace.Content, chunks []chunk) {
-	l := r.layer(content.Object.Layer)
+	r.addFile(content, r.layer(content.Object.Layer), chunks)
+}
+
+// addFile creates a file in lost+found, and names it after a layer and its chunks.
+func (r *Run) addFile(content namespace.Content, l *layer, chunks []chunk) ashlar.Inode {
 	pool := r.poolOf(l)
 	f := &namespace.Recovered{Content: content, Pool: pool.ID, Dir: append(slices.Clone(r.Dir), "files")}
 	if !l.hasChunks() {
@@ -105,6 +129,7 @@ func (r *Run) addRecovered(content namespace.Content, chunks []chunk) {
 	r.check(err)
 	r.take(content.Object.Layer, ino)
 	r.noteChange(ashlar.ChangedFile{Inode: uint64(ino), Changes: []string{ashlar.ChangeRecovered}, Size: f.Size, Was: f.Origin.Hint})
+	return ino
 }
 
 // eachFile calls fn with the regular files of the metadata, except those that this run has created.

@@ -59,6 +59,14 @@ func newHistory(t *testing.T) *history {
 	return h
 }
 
+// disk returns the model of a group. A restore can add groups to a layout.
+func (h *history) disk(id ashlar.PGID) modelGroup {
+	if h.disks[id] == nil {
+		h.disks[id] = modelGroup{}
+	}
+	return h.disks[id]
+}
+
 func (h *history) step(format string, args ...any) {
 	h.now += int64(10 * time.Second)
 	h.steps = append(h.steps, fmt.Sprintf(format, args...))
@@ -205,7 +213,7 @@ func (h *history) cleanUp(limit int) {
 		h.ok(err)
 		for _, d := range deletions {
 			for _, g := range d.Groups {
-				h.disks[g].remove(d.Layer)
+				h.disk(g).remove(d.Layer)
 				h.ok(namespace.DeletionDone(&h.meta, g, []ashlar.LayerID{d.Layer}))
 			}
 		}
@@ -220,7 +228,7 @@ func (h *history) cleanUp(limit int) {
 // merge continues a merge, and returns how many of the steps are left.
 func (h *history) merge(m *namespace.Merging, steps int) int {
 	tombstone := func(id ashlar.LayerID) bool {
-		return slices.ContainsFunc(m.AllGroups, func(g ashlar.PGID) bool { return h.disks[g].layer(id).gen == wire.GenerationMerged })
+		return slices.ContainsFunc(m.AllGroups, func(g ashlar.PGID) bool { return h.disk(g).layer(id).gen == wire.GenerationMerged })
 	}
 	method := m.Method
 	switch {
@@ -243,7 +251,7 @@ func (h *history) merge(m *namespace.Merging, steps int) int {
 	}
 	h.steps = append(h.steps, fmt.Sprintf("(%s %d %d)", [...]string{"up", "", "down", "prune"}[method], m.Layer&0xffff, m.Child&0xffff))
 	for _, id := range m.Groups {
-		for g, done := h.disks[id], false; !done; steps-- {
+		for g, done := h.disk(id), false; !done; steps-- {
 			switch {
 			case steps == 0:
 				return 0
@@ -293,6 +301,33 @@ func (h *history) restore() {
 		h.layers[id], h.chunks[id] = g.contents()
 	}
 	h.run()
+}
+
+// finishCuts makes the pending truncations and freezes, as a new leader does.
+func (h *history) finishCuts() {
+	cuts, err := namespace.Cuts(&h.meta, key.VolumePartition)
+	h.ok(err)
+	for _, need := range cuts {
+		for _, c := range need.Cuts {
+			h.disk(c.Group).cut(&c, h.now)
+		}
+		h.ok(namespace.FinishCut(namespace.WithSnapshots(&h.meta, h.ok), h.now, need.Layer))
+	}
+}
+
+// deleteAgain deletes the snapshots and files that the restore has brought back, as the manual advises.
+func (h *history) deleteAgain() {
+	for _, s := range h.oldSnapshots {
+		if !slices.Contains(h.snapshots, s) {
+			h.deleteSnapshot(s)
+		}
+	}
+	h.oldSnapshots = slices.DeleteFunc(h.oldSnapshots, func(s *modelSnapshot) bool { return !slices.Contains(h.snapshots, s) })
+	for _, ino := range slices.Sorted(maps.Keys(h.oldFiles)) {
+		if _, kept := h.files[ino]; !kept {
+			h.remove(ino)
+		}
+	}
 }
 
 // read returns the content of a file. It returns false if a read would fail.
@@ -345,15 +380,14 @@ func (h *history) fail(format string, args ...any) {
 	h.Fatalf("%s, after:\n%s", fmt.Sprintf(format, args...), strings.Join(h.steps, "\n"))
 }
 
-// checkSnapshots checks the snapshots of the backup, and adds their contents to found. Zeros are
+// checkSnapshots checks the snapshots of the backup. Zeros are
 // accepted in a deleted snapshot, because its files look as if they had never been written.
-func (h *history) checkSnapshots(found map[content]bool) {
+func (h *history) checkSnapshots() {
 	listed := h.listed()
 	for _, s := range h.oldSnapshots {
 		for ino, want := range s.files {
 			e, kept := h.inSnapshot(s.VolumeSnapshot, &wire.Entry{Attr: ashlar.Attr{Inode: ino}}), slices.Contains(h.snapshots, s)
 			got, readable := h.read(e.Object, e.Attr.Size)
-			found[got] = true
 			excused := listed["v:/.snapshots/"+s.Name] && (!kept || h.ambiguous) || !kept && got == content{}
 			if got != want && !excused {
 				h.fail("%s in snapshot %s has %v, want %v (readable: %v)", h.names[ino], s.Name, got, want, readable)
@@ -362,14 +396,12 @@ func (h *history) checkSnapshots(found map[content]bool) {
 	}
 }
 
-// checkFiles checks the files of the backup, and adds the contents of all files to found. A removed or
-// emptied file may have any of its versions.
-func (h *history) checkFiles(found map[content]bool) {
+// checkFiles checks the files of the backup. A removed or emptied file may have any of its versions.
+func (h *history) checkFiles() {
 	listed := h.listed()
 	for _, i := range h.namedFiles() {
 		ino, name := i.Attr.Inode, h.names[i.Attr.Inode]
 		got, readable := h.read(i.Object, i.Attr.Size)
-		found[got] = true
 		old, known := h.oldFiles[ino]
 		switch want := h.files[ino]; {
 		case !readable:
@@ -387,20 +419,37 @@ func (h *history) checkFiles(found map[content]bool) {
 	}
 }
 
+// check checks that the data of each file is under its inode or in lost+found.
+func (h *history) check() {
+	h.checkSnapshots()
+	h.checkFiles()
+	recovered := map[content]bool{{}: true}
+	restored := map[ashlar.Inode]content{}
+	for _, i := range h.namedFiles() {
+		data, _ := h.read(i.Object, i.Attr.Size)
+		if _, known := h.oldFiles[i.Attr.Inode]; known {
+			restored[i.Attr.Inode] = data
+		} else {
+			recovered[data] = true
+		}
+	}
+	for ino, data := range h.files {
+		if restored[ino] != data && !recovered[data] {
+			h.fail("the data %v of %s is neither in that file nor in lost+found", data, h.names[ino])
+		}
+	}
+}
+
 // restoreAndCheck restores the backup. It checks the result before and after the cleanup.
 func (h *history) restoreAndCheck() {
 	h.restore()
-	for range 2 {
-		found := map[content]bool{{}: true}
-		h.checkSnapshots(found)
-		h.checkFiles(found)
-		for ino, data := range h.files {
-			if !found[data] {
-				h.fail("no file has the data %v of %s", data, h.names[ino])
-			}
-		}
-		h.cleanUp(allSteps)
-	}
+	h.finishCuts()
+	h.check()
+	h.cleanUp(allSteps)
+	h.check()
+	h.deleteAgain()
+	h.cleanUp(allSteps)
+	h.check()
 }
 
 // rotate changes files, and takes and deletes snapshots or clones of them.
@@ -444,15 +493,17 @@ func (h *history) rotate(rng *rand.Rand, rounds int, clones bool) {
 
 func TestAnInexactRestoreOfARandomHistoryLosesNoDataAndListsItsErrors(t *testing.T) {
 	for seed := range uint64(*histories) {
-		rng, h, clones := rand.New(rand.NewPCG(seed, 0)), newHistory(t), seed%2 == 0
-		h.upwards, h.ambiguous = func() bool { return rng.IntN(3) == 0 }, clones
-		h.create(rng.Perm(fileBlocks)[:1+rng.IntN(3)]...)
-		h.rotate(rng, rng.IntN(5), clones)
-		h.takeBackup()
-		h.rotate(rng, 1+rng.IntN(4), clones)
-		if rng.IntN(4) == 0 {
-			h.expireTombstones()
-		}
-		h.restoreAndCheck()
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng, h, clones := rand.New(rand.NewPCG(seed, 0)), newHistory(t), seed%2 == 0
+			h.upwards, h.ambiguous = func() bool { return rng.IntN(3) == 0 }, clones
+			h.create(rng.Perm(fileBlocks)[:1+rng.IntN(3)]...)
+			h.rotate(rng, rng.IntN(5), clones)
+			h.takeBackup()
+			h.rotate(rng, 1+rng.IntN(4), clones)
+			if rng.IntN(4) == 0 {
+				h.expireTombstones()
+			}
+			h.restoreAndCheck()
+		})
 	}
 }

@@ -345,7 +345,11 @@ func (r *Run) take(id ashlar.LayerID, by ashlar.Inode) {
 
 // storeLayers replaces the metadata's records of layers and merges by the stacks on the disks.
 func (r *Run) storeLayers() {
-	r.eachMeta(key.VolumePartition, key.KindLayer, func(k, _ []byte) { r.Meta.Delete(k) })
+	r.eachMeta(key.VolumePartition, key.KindLayer, func(k, _ []byte) {
+		if _, reserved := r.Scratch.Get(reservedTable.key(key.Tail64(k, 0))); !reserved {
+			r.Meta.Delete(k)
+		}
+	})
 	r.eachMeta(key.VolumePartition, key.KindMerge, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachMeta(key.VolumePartition, key.KindMerged, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachMeta(key.VolumePartition, key.KindBase, func(k, _ []byte) { r.Meta.Delete(k) })

@@ -6,6 +6,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -113,6 +115,89 @@ func TestADeletedSnapshotDoesNotHideALargerClone(t *testing.T) {
 	h.write(f, 5)
 	h.deleteAndMerge(s)
 	h.restoreAndCheck()
+}
+
+// cloneOfDeletedSnapshot returns a clone whose layer looks like the layer of the snapshot that it came from.
+func cloneOfDeletedSnapshot(t *testing.T) (h *history, clone ashlar.Inode) {
+	h = newHistory(t)
+	f := h.create(0, 3)
+	s := h.takeSnapshot()
+	h.write(f, 0)
+	h.takeBackup()
+	clone = h.cloneFrom(s, f)
+	h.deleteAndMerge(s)
+	return h, clone
+}
+
+func TestACloneOfADeletedSnapshotIsRecovered(t *testing.T) {
+	h, _ := cloneOfDeletedSnapshot(t)
+	h.restoreAndCheck()
+}
+
+func TestACloneIsRecoveredIfItsSnapshotStillSharedTheFileAtTheBackup(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 3)
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.write(f, 0)
+	h.cloneFrom(s, f)
+	h.deleteAndMerge(s)
+	h.restoreAndCheck()
+}
+
+// cloneOfRemovedFile returns a history in which the only layer may belong to a file or to its clone.
+func cloneOfRemovedFile(t *testing.T) *history {
+	h := newHistory(t)
+	f := h.create(0, 3)
+	h.takeBackup()
+	h.clone(f)
+	h.removeAndMerge(f)
+	return h
+}
+
+func TestACloneOfARemovedFileIsRecovered(t *testing.T) {
+	cloneOfRemovedFile(t).restoreAndCheck()
+}
+
+func TestAPendingCopySurvivesTheDeletionOfItsSource(t *testing.T) {
+	ofSnapshot, _ := cloneOfDeletedSnapshot(t)
+	for _, h := range []*history{ofSnapshot, cloneOfRemovedFile(t)} {
+		h.restore()
+		h.deleteAgain()
+		h.cleanUp(allSteps)
+		h.finishCuts()
+		h.cleanUp(allSteps)
+		h.check()
+	}
+}
+
+func TestAPendingCopySurvivesAnotherRestore(t *testing.T) {
+	for _, exact := range []bool{false, true} {
+		h, _ := cloneOfDeletedSnapshot(t)
+		h.restore()
+		h.exact, h.backup = exact, h.meta
+		cuts, err := namespace.Cuts(&h.meta, key.VolumePartition)
+		if h.ok(err); len(cuts) != 1 {
+			t.Fatalf("the pending operations are %+v", cuts)
+		}
+		for _, c := range cuts[0].Cuts {
+			if exact { // the freeze has reached all groups
+				h.disk(c.Group).cut(&c, h.now)
+			}
+		}
+		h.restoreAndCheck()
+	}
+}
+
+func TestASnapshotKeepsItsDataIfItsPendingCopyIsRemoved(t *testing.T) {
+	h, clone := cloneOfDeletedSnapshot(t)
+	h.restore()
+	h.do(&wire.Remove{Parent: h.lookup("found", "snapshots").Attr.Inode, Name: "f1"})
+	delete(h.files, clone)
+	h.snapshots = h.oldSnapshots
+	h.finishCuts()
+	h.cleanUp(allSteps)
+	h.check()
 }
 
 func TestARemovedFileIsListedIfItShowsTheDataOfItsClone(t *testing.T) {

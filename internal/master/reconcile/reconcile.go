@@ -66,7 +66,7 @@ type Run struct {
 	// snapshots has the kind of change of the volume snapshots that are incomplete or in doubt, by path.
 	snapshots  map[string]string
 	doubted    map[ashlar.VolumeID]bool // volumes whose snapshots doubtSnapshots has listed
-	unreadable *ashlar.Layout           // for the lost data of snapshots
+	unreadable *ashlar.Layout           // for the lost data of snapshots, and for pending copies
 	err        error                    // the first; it ends the run at the next flush
 }
 
@@ -161,6 +161,7 @@ const (
 	takenTable    table = 't' // top layer -> the inode that has it
 	deferredTable table = 'd' // pass, inode whose top layer is gone
 	peerTable     table = 'p' // layer with a pending cut, group, generation -> the number of peers that record it
+	reservedTable table = 'r' // head of a pending freeze, whose record can name a pending copy
 	changeTable   table = 'f' // inode -> change
 )
 

@@ -217,7 +217,7 @@ func TestAFileWhoseUnwrittenLayerWasMergedKeepsItsData(t *testing.T) {
 	head := w.backUp()
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, snapshot, head) // a later snapshot was taken and deleted
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1})
 	w.want(w.lookup("f"), head, 1, 10)
 	w.want(w.lookup("snapshot"), snapshot, 1, 10)
 	if n := namespace.CountMerges(&w.meta, 10); n != 0 {
@@ -233,7 +233,7 @@ func TestASourceDoesNotTakeTheLayerOfItsTruncatedClone(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.chunk(1, head+1, 0, 3, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
 	w.want(w.lookup("f"), head, 1, 10)
 	if got := w.lookup("found", "files", "dir", "name").Object.Layer; got != head+1 {
 		t.Fatalf("the clone has layer %x", got)
@@ -329,6 +329,6 @@ func TestADeletedFileDoesNotTakeTheLayerOfItsMergedClone(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, w.lookup("clone").Object.Layer, wire.GenerationMerged)
 	w.stack(1, f.Object.Layer, head)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1})
 	w.want(w.lookup("clone"), head, 1, 10)
 }

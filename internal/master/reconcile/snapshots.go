@@ -127,6 +127,11 @@ func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object
 	for _, path := range paths {
 		r.snapshots[path] = ashlar.ChangeIncomplete
 	}
+	return r.unreadableObject()
+}
+
+// unreadableObject returns a new object whose reads fail.
+func (r *Run) unreadableObject() wire.Object {
 	if r.unreadable == nil {
 		layout, err := namespace.UnreadableLayout(r.Meta)
 		r.check(err)
@@ -159,6 +164,9 @@ func (r *Run) giveToSnapshots(i *namespace.Inode, object wire.Object) {
 		holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, object)
 		r.check(err)
 		r.take(object.Layer, holder)
+		if object.Layer != i.Object.Layer {
+			r.keepCopy(holder)
+		}
 	}
 }
 
@@ -184,6 +192,9 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	r.take(c.Object.Layer, i.Attr.Inode)
 	if top != id || i.Cutting || c.Heads != nil || c.Object.Gen != i.Object.Gen {
 		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
+	}
+	if top != id {
+		r.keepCopy(i.Attr.Inode)
 	}
 	r.report(i, c.Size, changes)
 }

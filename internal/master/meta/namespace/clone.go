@@ -221,9 +221,16 @@ func (o *op) thaw(i *Inode, heads []ashlar.LayerID) {
 	i.Object.Layer, i.Object.Gen, i.Cutting = heads[0], 1, false
 }
 
-// endFreeze ends a freeze that has made no clone. The second head passes to the snapshots that share
-// the file's data, or is deleted.
+// endFreeze ends a freeze that has made no clone. The second head passes to a restore's pending copy
+// or to the snapshots that share the file's data. Otherwise it is deleted.
 func (o *op) endFreeze(i *Inode, r *cutRecord) error {
+	if to, err := o.takePendingCopy(r.Heads); err != nil {
+		return err
+	} else if to != nil {
+		err := o.share(i, to, r.Heads)
+		o.put(to)
+		return err
+	}
 	groups := i.Object.Layout.AllGroups()
 	if err := o.stack(i, r.Heads, 0); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -140,16 +141,21 @@ func (o *op) endCut(i *Inode, r *cutRecord) {
 }
 
 // abandonCut ends the cut of a file that is going; what its groups may have put
-// over its layer goes, too.
-func (o *op) abandonCut(i *Inode) {
+// over its layer goes, too. It returns false if a pending copy has taken the layer over.
+func (o *op) abandonCut(i *Inode) bool {
 	var r cutRecord
 	if err := o.loadCut(i, &r); err != nil {
 		o.damage = err
+	}
+	if passed, err := o.passToPendingCopy(i, &r); passed || err != nil {
+		o.damage = cmp.Or(o.damage, err)
+		return false
 	}
 	for _, h := range r.Heads {
 		key.Store(o.tx, key.Deletion(h), &Deletion{Groups: i.Object.Layout.AllGroups()})
 	}
 	o.tx.Delete(key.Cut(i.Object.Layer))
+	return true
 }
 
 // shrink prepares for a smaller size. A file that becomes empty and that no

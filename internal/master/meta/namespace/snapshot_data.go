@@ -65,8 +65,8 @@ func (o snapshotOp) dropDataReference(ino, data ashlar.Inode) error {
 		return err
 	}
 	o.tx.Delete(key.Inode(data))
-	if holder.Cutting {
-		o.abandonCut(holder)
+	if holder.Cutting && !o.abandonCut(holder) {
+		return o.damage
 	}
 	return o.drop(holder.Object.Layer, holder.Object.Layout.AllGroups())
 }
@@ -167,8 +167,9 @@ func (o snapshotOp) passToHolder(i *Inode, object wire.Object) (bool, error) {
 func (o snapshotOp) discardDuringCut(i *Inode) {
 	data, err := o.sharedData(i.Attr.Inode)
 	if o.damage = cmp.Or(o.damage, err); data == 0 {
-		o.abandonCut(i)
-		o.discard(i)
+		if o.abandonCut(i) {
+			o.discard(i)
+		}
 		return
 	}
 	o.discard(i)

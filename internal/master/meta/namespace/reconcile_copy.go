@@ -1,0 +1,68 @@
+package namespace
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+)
+
+// A restore cannot always tell which of two files had a layer, and then gives the data to both. It does not
+// write to the disks, so one file gets the layer with a pending freeze. The other file is the pending copy:
+// it is unreadable until the freeze ends, and then gets the second head.
+//
+// The record of the second head names the pending copy. The record of any other top layer has a parent.
+// A master before 0.12.0 overwrites the record, so that the copy stays unreadable.
+
+// BeginFreeze records a freeze of a file or holder, unless one is pending. It returns the heads.
+func BeginFreeze(tx key.Tx, i *Inode) ([]ashlar.LayerID, error) {
+	if !i.Cutting {
+		if err := BeginCut(tx, newFreeze(i, i.Object.Gen+1, nil)); err != nil {
+			return nil, err
+		}
+	}
+	_, _, heads, err := PendingCut(tx, i)
+	return heads, err
+}
+
+// ReserveHead makes a file with an unreadable layout the pending copy of a freeze.
+func ReserveHead(tx key.Tx, head ashlar.LayerID, ino ashlar.Inode) {
+	key.Store(tx, key.Layer(head), &Layer{Inode: ino})
+}
+
+// takePendingCopy ends the reservation of a freeze's second head, and returns the file without its
+// unreadable layer. It returns nil if there is no pending copy, or if the copy was deleted or rewritten.
+// The caller must give the file a layer.
+func (o *op) takePendingCopy(heads []ashlar.LayerID) (*Inode, error) {
+	if len(heads) == 0 {
+		return nil, nil
+	}
+	l, reserved, err := o.layer(heads[1])
+	if !reserved || err != nil {
+		return nil, err
+	}
+	o.tx.Delete(key.Layer(heads[1]))
+	i, err := loadInode(o.tx, l.Inode)
+	if i == nil || len(i.Object.Layout.AllGroups()) != 1 || !o.usesLostGroup(i) {
+		return nil, err
+	}
+	if i.Cutting {
+		o.snapshots().discardDuringCut(i)
+	} else {
+		o.discard(i)
+	}
+	i.Cutting = false
+	i.Attr.Version++
+	return i, o.damage
+}
+
+// passToPendingCopy gives the layer and the freeze of a destroyed file to the pending copy. It reports
+// false if there is none.
+func (o *op) passToPendingCopy(i *Inode, r *cutRecord) (bool, error) {
+	heir, err := o.takePendingCopy(r.Heads)
+	if heir == nil || err != nil {
+		return false, err
+	}
+	heir.Object, heir.Cutting, r.Inode, r.Size = i.Object, true, heir.Attr.Inode, heir.Attr.Size
+	key.Store(o.tx, key.Cut(i.Object.Layer), r)
+	o.put(heir)
+	return true, o.snapshots().setHead(i.Object.Layer, heir.Attr.Inode)
+}
