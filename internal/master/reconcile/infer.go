@@ -69,16 +69,26 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		return
 	}
 	top := cmp.Or(r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.rolledBackTop(i))
-	switch parent := r.storedLayer(id).Parent; {
-	case top != 0 || parent == 0:
+	if top != 0 || r.storedLayer(id).Parent == 0 {
 		r.update(i, top)
-	case r.layer(parent).owner > ino: // a clone was merged down, so the new layers are probably the clone's
+		return
+	}
+	switch below := r.layer(r.liveAncestor(id)); {
+	case below.owner > ino: // a clone was merged down, so the new layers are probably the clone's
 		r.postpone(i, overAncestor)
-	case merged:
+	case merged || below.owner == ino && below.touched(): // its tombstone may have expired
 		r.update(i, r.successor(i, namespace.StackMax))
 	default:
 		r.postpone(i, overParent)
 	}
+}
+
+// liveAncestor returns the nearest layer that the metadata has below a layer and that still exists, or 0.
+func (r *Run) liveAncestor(id ashlar.LayerID) ashlar.LayerID {
+	for id = r.storedLayer(id).Parent; id != 0 && !r.live(id, r.layer(id)); {
+		id = r.storedLayer(id).Parent
+	}
+	return id
 }
 
 // frozenTop returns the top layer of a file whose pending freeze has finished since, or 0.
@@ -117,7 +127,7 @@ func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.Layer
 // that was rewritten from the start, or whose layer was merged.
 func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
 	for _, id := range slices.Backward(r.linked(ownerTable, uint64(i.Attr.Inode))) {
-		if r.isClone(id, i.Object.Layer) {
+		if r.isClone(id, i.Object.Layer) || r.hasCopiedName(id) {
 			continue
 		}
 		if top := r.follow(id, i.Attr.Inode, true); top != 0 {
@@ -139,10 +149,31 @@ func (r *Run) isClone(id, source ashlar.LayerID) bool {
 		branched = branched || slices.Contains(r.children(parent), id-1)
 		id = parent
 	}
-	for source > id && r.layer(source).gen() == wire.GenerationMerged { // its children are on a lower layer now
-		source = r.storedLayer(source).Parent
+	if l := r.layer(source); source > id && (l.gen() == wire.GenerationMerged || !r.live(source, l)) { // its children are on a lower layer now
+		source = r.liveAncestor(source)
 	}
 	return id == source && branched
+}
+
+// hasCopiedName reports whether a truncation has probably copied the name in a layer's chunks from below.
+// That is the case if a lower layer names a newer file.
+func (r *Run) hasCopiedName(id ashlar.LayerID) bool {
+	l := r.layer(id)
+	if !r.wasTruncated(id) {
+		return false
+	}
+	for below := l; below.parent() != 0 && below.parent() < id; {
+		if id, below = below.parent(), r.layer(below.parent()); below.owner > l.owner {
+			return true
+		}
+	}
+	return false
+}
+
+// wasTruncated reports whether a new layer has a higher generation than its freeze explains.
+func (r *Run) wasTruncated(id ashlar.LayerID) bool {
+	gen := r.layer(id).gen()
+	return gen > 2 || gen == 2 && len(r.children(id)) == 0
 }
 
 // successor finds the layer into which the unwritten top layer of a file was merged. That is a new

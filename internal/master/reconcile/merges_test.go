@@ -247,6 +247,47 @@ func TestARemovedSourceDoesNotTakeTheLayerOfACloneThatWasMergedDown(t *testing.T
 	h.restoreAndCheck()
 }
 
+func TestAFileKeepsItsLayerThroughTwoDownwardMergesWithoutTombstones(t *testing.T) {
+	h := newHistory(t)
+	first := h.create(2, 4)
+	second := h.clone(first)
+	f := h.clone(second)
+	h.takeBackup()
+	h.write(f, 0)
+	newer := h.clone(f)
+	h.removeAndMerge(first)
+	h.remove(second)
+	h.removeAndMerge(newer)
+	h.expireTombstones()
+	h.restoreAndCheck()
+}
+
+func TestARemovedSourceDoesNotTakeALayerThatATruncationNamedAfterIt(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(2, 3)
+	f := h.clone(source)
+	h.takeBackup()
+	h.write(f, 0)
+	h.clone(f)
+	h.removeAndMerge(source)
+	h.resize(f, 3)
+	h.expireTombstones()
+	h.restoreAndCheck()
+}
+
+func TestASourceDoesNotTakeItsTruncatedCloneWithoutATombstone(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(3, 4)
+	older := h.clone(f)
+	h.takeBackup()
+	h.write(f, 2)
+	newer := h.clone(f)
+	h.removeAndMerge(older)
+	h.resize(newer, 3)
+	h.expireTombstones()
+	h.restoreAndCheck()
+}
+
 // After the backup, the image was rolled back, written and snapshotted. The older snapshot was then deleted.
 func TestARolledBackImageKeepsItsDataThroughADownwardMerge(t *testing.T) {
 	w := newWorld(t)

@@ -70,8 +70,7 @@ func (r *Run) unwrittenSince(top ashlar.LayerID) ashlar.LayerID {
 
 // addsNothing reports whether a new layer was neither written nor truncated.
 func (r *Run) addsNothing(id ashlar.LayerID) bool {
-	l := r.layer(id)
-	return !l.hasChunks() && (l.gen() == 1 || l.gen() == 2 && len(r.children(id)) > 0)
+	return !r.layer(id).hasChunks() && !r.wasTruncated(id)
 }
 
 // unwrittenTop returns a free top layer that shows the same data as a layer, or 0.
