@@ -111,7 +111,7 @@ const (
 	ChangeDeleted     = "deleted"     // the disks have no data for the file
 	ChangeSnapshotted = "snapshotted" // the file was the source of a snapshot or clone
 	ChangeRecovered   = "recovered"   // the data belonged to no file and is now in lost+found
-	ChangeIncomplete  = "incomplete"  // the newest data of the file may be on a missing disk, or a snapshot lacks data
+	ChangeIncomplete  = "incomplete"  // the newest data of the file may be on a missing disk, or a file or snapshot may lack data
 )
 
 // ChangedFile is a file or image whose data on the disks was newer than the restored metadata.

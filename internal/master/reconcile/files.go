@@ -52,7 +52,7 @@ func (r *Run) outdated(g ashlar.PGID) bool { return r.groups[g] != nil && r.grou
 
 // report lists a file if it has changed.
 func (r *Run) report(i *namespace.Inode, size uint64, changes []string) {
-	if size > 0 && slices.ContainsFunc(i.Object.Layout.AllGroups(), r.outdated) {
+	if size > 0 && slices.ContainsFunc(i.Object.Layout.AllGroups(), r.outdated) && !slices.Contains(changes, ashlar.ChangeIncomplete) {
 		changes = append(changes, ashlar.ChangeIncomplete)
 	}
 	if len(changes) > 0 {

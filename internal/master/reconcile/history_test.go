@@ -225,6 +225,16 @@ func (h *history) cleanUp(limit int) {
 	}
 }
 
+// deleteInGroup makes the pending deletions in only one group.
+func (h *history) deleteInGroup(g ashlar.PGID) {
+	h.step("delete in group %d", g)
+	deletions, err := namespace.Deletions(&h.meta, 0, allSteps)
+	h.ok(err)
+	for _, d := range deletions {
+		h.disk(g).remove(d.Layer)
+	}
+}
+
 // merge continues a merge, and returns how many of the steps are left.
 func (h *history) merge(m *namespace.Merging, steps int) int {
 	tombstone := func(id ashlar.LayerID) bool {
@@ -292,15 +302,15 @@ func (h *history) takeBackup() {
 	}
 }
 
-// restore reconciles the backup with the disks.
-func (h *history) restore() {
+// restore reconciles the backup with the disks, and returns the counts of changes.
+func (h *history) restore() map[string]uint64 {
 	h.step("restore")
 	h.meta = h.backup
 	h.backUp()
 	for id, g := range h.disks {
 		h.layers[id], h.chunks[id] = g.contents()
 	}
-	h.run()
+	return h.run()
 }
 
 // finishCuts makes the pending truncations and freezes, as a new leader does.
@@ -491,6 +501,21 @@ func (h *history) rotate(rng *rand.Rand, rounds int, clones bool) {
 	}
 }
 
+// beginDeletion deletes some files and snapshots in the metadata, and their data in one group.
+func (h *history) beginDeletion(rng *rand.Rand) {
+	for _, s := range slices.Clone(h.snapshots) {
+		if rng.IntN(2) == 0 {
+			h.deleteSnapshot(s)
+		}
+	}
+	for _, ino := range slices.Sorted(maps.Keys(h.files)) {
+		if rng.IntN(2) == 0 {
+			h.remove(ino)
+		}
+	}
+	h.deleteInGroup(ashlar.PGID(1 + rng.IntN(2)))
+}
+
 func TestAnInexactRestoreOfARandomHistoryLosesNoDataAndListsItsErrors(t *testing.T) {
 	for seed := range uint64(*histories) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -502,6 +527,9 @@ func TestAnInexactRestoreOfARandomHistoryLosesNoDataAndListsItsErrors(t *testing
 			h.rotate(rng, 1+rng.IntN(4), clones)
 			if rng.IntN(4) == 0 {
 				h.expireTombstones()
+			}
+			if rng.IntN(4) == 0 {
+				h.beginDeletion(rng)
 			}
 			h.restoreAndCheck()
 		})

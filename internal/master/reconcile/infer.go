@@ -108,7 +108,7 @@ func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
 // They can name an older file, because a truncation copies the name from the chunk below.
 func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.LayerID {
 	l := r.layer(id)
-	if !r.live(id, l) || r.takenBy(id) != 0 || !own && l.owner > ino {
+	if !r.isFree(id, l) || !own && l.owner > ino {
 		return 0
 	}
 	children := r.children(id)
@@ -289,6 +289,10 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 		r.doubtSnapshots(i)
 		changes = append(changes, ashlar.ChangeWritten)
 	}
+	if !t.truncated && r.mayBePartlyDeleted(i, top) {
+		r.doubtSnapshots(i)
+		changes = append(changes, ashlar.ChangeIncomplete)
+	}
 	if t.frozen {
 		changes = append(changes, ashlar.ChangeSnapshotted)
 	}
@@ -365,4 +369,33 @@ func (r *Run) expectsChunks(i *namespace.Inode) bool {
 	layout := &i.Object.Layout
 	sparse := len(layout.Segments) == 0 || layout.Limit > 0 && i.Attr.Size > uint64(layout.Limit)*uint64(layout.ChunkSize)
 	return r.Behind && i.Attr.Size > 0 && !sparse && !slices.ContainsFunc(layout.AllGroups(), r.unavailable)
+}
+
+// mayBePartlyDeleted reports whether a group shows no chunk of a file although the layout puts data there. A
+// deletion may have reached only that group. A sparse file looks the same, and most images are sparse. An
+// image therefore counts only if the group also lacks the record of a freeze.
+func (r *Run) mayBePartlyDeleted(i *namespace.Inode, top ashlar.LayerID) bool {
+	l, layout := r.layer(top), &i.Object.Layout
+	var empty []ashlar.PGID
+	for _, s := range layout.Segments {
+		for lane, g := range s.Groups {
+			index := s.First + uint32(lane)
+			used := layout.ChunkLen(index, i.Attr.Size) > 0 && (layout.Limit == 0 || index < layout.Limit)
+			if used && !l.in(g).hasChunks && !r.unavailable(g) {
+				empty = append(empty, g)
+			}
+		}
+	}
+	if r.images[i.Volume] {
+		frozen := r.storedLayer(r.storedLayer(i.Object.Layer).Parent).Groups
+		empty = slices.DeleteFunc(empty, func(g ashlar.PGID) bool { return l.in(g).stacked || !slices.Contains(frozen, g) })
+	}
+	if !r.Behind || len(empty) == 0 || !l.present() {
+		return false
+	}
+	shown := map[ashlar.PGID]bool{}
+	for _, c := range r.visible(top) {
+		shown[c.group] = true
+	}
+	return slices.ContainsFunc(empty, func(g ashlar.PGID) bool { return !shown[g] })
 }

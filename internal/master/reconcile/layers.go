@@ -306,6 +306,28 @@ func (r *Run) live(id ashlar.LayerID, l *layer) bool {
 	return (l.present() || len(r.children(id)) > 0) && !r.mergedAway(id, l)
 }
 
+// isFree reports whether a file or snapshot may get a layer, or a layer over it.
+func (r *Run) isFree(id ashlar.LayerID, l *layer) bool {
+	return r.live(id, l) && r.takenBy(id) == 0 && !r.deletionHasBegun(id, l)
+}
+
+// deletionHasBegun reports whether a group has lost a layer, but still has the layer's sibling over their
+// parent. A freeze records both layers at once.
+func (r *Run) deletionHasBegun(id ashlar.LayerID, l *layer) bool {
+	parent := l.parent()
+	if parent == 0 || l.gen() == wire.GenerationMerged {
+		return false
+	}
+	below := r.layer(parent)
+	if below.gen() == wire.GenerationMerged {
+		return false
+	}
+	lost := func(p part) bool {
+		return p.parent == parent && below.in(p.group).present() && !l.in(p.group).present() && !r.unavailable(p.group)
+	}
+	return slices.ContainsFunc(r.children(parent), func(c ashlar.LayerID) bool { return c != id && slices.ContainsFunc(r.layer(c).parts, lost) })
+}
+
 // unfinishedFreeze returns the layers that only some groups have put over a layer.
 func (r *Run) unfinishedFreeze(id ashlar.LayerID, l *layer) (heads []ashlar.LayerID) {
 	heads = r.children(id)
@@ -317,8 +339,10 @@ func (r *Run) unfinishedFreeze(id ashlar.LayerID, l *layer) (heads []ashlar.Laye
 			return nil
 		}
 	}
-	first := r.layer(heads[0])
-	if !slices.ContainsFunc(l.parts, func(p part) bool { return p.present() && !first.in(p.group).stacked }) {
+	first, second := r.layer(heads[0]), r.layer(heads[1])
+	// A group that has only one head has made the freeze, and has deleted the other head since.
+	lacksHeads := func(p part) bool { return p.present() && !first.in(p.group).stacked && !second.in(p.group).stacked }
+	if !slices.ContainsFunc(l.parts, lacksHeads) {
 		return nil
 	}
 	return heads

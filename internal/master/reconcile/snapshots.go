@@ -76,7 +76,7 @@ func (r *Run) addsNothing(id ashlar.LayerID) bool {
 // unwrittenTop returns a free top layer that shows the same data as a layer, or 0.
 func (r *Run) unwrittenTop(id, except ashlar.LayerID) ashlar.LayerID {
 	l, children := r.layer(id), r.children(id)
-	if id == except || r.takenBy(id) != 0 || !r.live(id, l) || r.unfinishedFreeze(id, l) != nil {
+	if id == except || !r.isFree(id, l) || r.unfinishedFreeze(id, l) != nil {
 		return 0
 	}
 	if len(children) == 0 {
@@ -112,7 +112,7 @@ func (r *Run) fits(i *namespace.Inode, top ashlar.LayerID) bool {
 // unless the data is surely unchanged. With top 0 the data is gone, and reads of the object fail.
 func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object {
 	if top != 0 {
-		if t := r.trailOf(i, top); t.written != 0 || t.inDoubt() {
+		if t := r.trailOf(i, top); t.written != 0 || t.inDoubt() || r.mayBePartlyDeleted(i, top) {
 			r.doubtSnapshots(i)
 		}
 		object := wire.Object{Layer: top, Gen: r.layer(top).gen(), Layout: i.Object.Layout}
@@ -202,7 +202,7 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 // metadata knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
 func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar.LayerID {
 	l := r.layer(id)
-	if id == except || !r.live(id, l) || r.takenBy(id) != 0 || r.unfinishedFreeze(id, l) != nil {
+	if id == except || !r.isFree(id, l) || r.unfinishedFreeze(id, l) != nil {
 		return 0
 	}
 	if t := r.trailOf(i, id); !t.complete || t.newer || t.truncated {

@@ -1,0 +1,87 @@
+package reconcile
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestAFileThatWasDeletedInOneGroupIsListed(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 2, 4)
+	h.takeBackup()
+	h.remove(f)
+	h.deleteInGroup(2)
+	h.restoreAndCheck()
+}
+
+func TestASnapshotThatWasDeletedInOneGroupIsListed(t *testing.T) {
+	for name, removedBeforeBackup := range map[string]bool{"holder": true, "shared": false} {
+		t.Run(name, func(t *testing.T) {
+			h := newHistory(t)
+			f := h.create(0, 2, 4)
+			s := h.takeSnapshot()
+			if removedBeforeBackup {
+				h.remove(f)
+			}
+			if h.takeBackup(); !removedBeforeBackup {
+				h.remove(f)
+			}
+			h.deleteSnapshot(s)
+			h.deleteInGroup(2)
+			h.restoreAndCheck()
+		})
+	}
+}
+
+func TestAHeadThatWasDeletedInOneGroupDoesNotLookLikeAnUnfinishedFreeze(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 2, 4)
+	h.takeBackup()
+	h.clone(f)
+	h.remove(f)
+	h.deleteInGroup(2)
+	h.restoreAndCheck()
+}
+
+func TestASnapshotDoesNotShareALayerThatWasDeletedInOneGroup(t *testing.T) {
+	for _, g := range []ashlar.PGID{1, 2} {
+		h := newHistory(t)
+		f := h.create(0, 2, 4)
+		h.takeSnapshot()
+		h.takeBackup()
+		h.write(f, 0)
+		h.remove(f)
+		h.deleteInGroup(g)
+		h.restoreAndCheck()
+	}
+}
+
+func TestAFileWithDataInAllGroupsIsNotListed(t *testing.T) {
+	h := newHistory(t)
+	h.clone(h.create(0, 2, 4))
+	h.takeSnapshot()
+	h.takeBackup()
+	if h.restore(); len(h.listed()) > 0 {
+		t.Errorf("the restore lists %v", h.listed())
+	}
+}
+
+func TestAThinImageIsListedOnlyIfAGroupHasLostItsLayer(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		h := newHistory(t)
+		h.root = h.do(&wire.SetVolume{Name: ashlar.ImageVolume("default"), Policy: ashlar.Policy{ChunkSize: chunkSize, StripeWidth: 2, StripeUnit: chunkSize}}).(*wire.VolumeReply).Root
+		f := h.create(4)
+		clone := h.clone(f)
+		h.takeBackup()
+		if empty := h.inode(f).Object.Layout.AllGroups()[1]; deleted {
+			h.remove(f)
+			h.remove(clone)
+			h.deleteInGroup(empty)
+		}
+		if got := h.restore(); (got[ashlar.ChangeIncomplete] > 0) != deleted {
+			t.Errorf("deleted %v: the changes are %v", deleted, got)
+		}
+	}
+}
