@@ -191,33 +191,11 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 				return err
 			}
 		}
-		if same, err := w.removedSourceHas(it, before[it]); same || err != nil {
-			return err
-		}
 		if slices.ContainsFunc(before[it], func(b []byte) bool { return !bytes.Equal(b, zeros[:len(b)]) }) {
 			return fmt.Errorf("the data of %s is nowhere after the restore", it.name)
 		}
 		return nil
 	})
-}
-
-// removedSourceHas reports whether a removed file is back with the data of a clone. The disks cannot
-// tell a clone that was never written from its source, once the source is removed.
-func (w *worker) removedSourceHas(clone *item, blocks [][]byte) (bool, error) {
-	if clone.taken == 0 {
-		return false, nil
-	}
-	for _, source := range w.c.items {
-		if !source.removed || source.dir == 0 || !slices.Equal(source.offsets, clone.offsets) {
-			continue
-		}
-		same, err := w.hasBlocks(source.inode, clone.offsets, blocks)
-		if !errors.Is(err, ashlar.Stale) && (same || err != nil) {
-			w.c.trace.add("the data of %s is in %s: %v", clone.name, source.name, err)
-			return same, err
-		}
-	}
-	return false, nil
 }
 
 // hasBlocks reports whether a file has the given blocks. It counts as zeros beyond its size.
