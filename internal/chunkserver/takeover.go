@@ -79,8 +79,12 @@ func (t *replica) equalise(a *replication.Action) {
 func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
 	k := chunkstore.Key{Group: t.group, Layer: f.Layer, Index: f.Chunk}
 	r, peers := t.repairer(e), t.peers(e)
-	r.Settling, r.Patient = true, patient
-	if len(peers) > 0 {
+	r.Settling, r.Patient = true, false
+	// The rewrite raises the chunk's content epoch and clears a digest. Lost records need both for their repair.
+	if err := unlessDamage(r.LostBlocks(ctx, k)); err != nil {
+		return err
+	}
+	if r.Patient = patient; len(peers) > 0 {
 		// Another replica may have merged the lower layer, and then has its data only in this chunk.
 		if err := unlessDamage(r.Do(ctx, func() error { return t.d.store.Fill(k, off, n, e) })); err != nil {
 			return err

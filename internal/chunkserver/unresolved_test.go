@@ -377,3 +377,25 @@ func TestTruncatedBlocksAreRepairedWhenTheirSourceReturns(t *testing.T) {
 		})
 	}
 }
+
+// Two replicas have different writes in flight. The first returns alone, with a damaged record under the other's. I-16
+func TestEndingAWriteInFlightDoesNotOutdateTheSourceOfALostRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := damagedTestbed(t, 3, 0, 1, 2)
+		c.mustWrite(1, 5, 0, 64<<10, old)
+		g, want := c.groupNow(1), pattern(4096, 2)
+		for i, off := range []uint32{0, 64 << 10} {
+			c.toMember(0, 1+i, &wire.Replicate{Disk: g.Members[1+i].Disk, Op: 100, Write: *c.makeWrite(&g, 5, 0, off, want, c.nextSeq())})
+		}
+		for _, n := range c.nodes {
+			n.kill()
+		}
+		c.dead(0)
+		c.dead(2)
+		c.nodes[1].overwrite(t, 1152+128, pattern(128, 9))
+		c.nodes[1].start()
+		c.mustRead(1, 5, 0, 0, want)
+		c.rejoin(2, 2)
+		c.mustRead(1, 5, 0, 64<<10, want)
+	})
+}

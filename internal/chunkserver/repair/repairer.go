@@ -243,11 +243,16 @@ func (r *Repairer) Retry(ctx context.Context, k chunkstore.Key) error {
 	if err := r.findAwaited(ctx, k); err != nil {
 		return err
 	}
-	states, _, _ := r.Store.Sums(k) // Chunk meets any error again
-	if err := r.everyBlock(ctx, k, where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost })); err != nil {
+	if err := r.LostBlocks(ctx, k); err != nil {
 		return err
 	}
 	return r.Chunk(ctx, k)
+}
+
+// LostBlocks repairs the blocks that are unresolved or have damaged records. It reads no other data.
+func (r *Repairer) LostBlocks(ctx context.Context, k chunkstore.Key) error {
+	states, _, _ := r.Store.Sums(k) // the caller's next step meets any error again
+	return r.everyBlock(ctx, k, where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost }))
 }
 
 // findAwaited adds to the peers those awaited disks that have left the group and are online. A chunk
