@@ -144,8 +144,9 @@ of the last restore. A file with several names is listed once for each name.
                reads as zeros
   snapshotted  a snapshot or clone was taken of the file
   recovered    the data belonged to no file, and is now in lost+found
-  incomplete   the newest data may have been on a missing disk, or a snapshot
-               has files whose data is gone
+  incomplete   the newest data may have been on a missing disk, the file is
+               sparse or partly deleted, or a snapshot has files whose data is
+               gone
 
 With -json, the command prints one JSON object for each line of the list.
 

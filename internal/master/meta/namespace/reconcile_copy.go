@@ -36,7 +36,7 @@ func (o *op) takePendingCopy(heads []ashlar.LayerID) (*Inode, error) {
 		return nil, nil
 	}
 	l, reserved, err := o.layer(heads[1])
-	if !reserved || err != nil {
+	if !reserved || err != nil || l.Parent != 0 {
 		return nil, err
 	}
 	o.tx.Delete(key.Layer(heads[1]))
