@@ -19,8 +19,8 @@ const (
 
 // rot is which blocks were found damaged and have not been found good,
 // overwritten or removed since. A block is met several times before it is
-// mended, by the scrub alone twice; if each counted, more would seem damaged
-// than were mended, for ever.
+// repaired, by the scrub alone twice; if each counted, more would seem damaged
+// than were repaired, for ever.
 type rot struct {
 	known atomic.Int64 // of blocks, so that good reads of a good disk take no lock
 	mu    sync.Mutex
@@ -113,7 +113,7 @@ func (r *rot) gone(k Key) uint64 {
 
 // sound forgets blocks [b0, b1), which are good, and returns how many had been
 // found damaged.
-func (r *rot) sound(k Key, b0, b1 int) (mended uint64) {
+func (r *rot) sound(k Key, b0, b1 int) (repaired uint64) {
 	if r.known.Load() == 0 {
 		return 0
 	}
@@ -125,13 +125,13 @@ func (r *rot) sound(k Key, b0, b1 int) (mended uint64) {
 		if int(b) >= b0 && int(b) < b1 && !hollow {
 			delete(of, b)
 			r.known.Add(-1)
-			mended++
+			repaired++
 		}
 	}
 	if of != nil && len(of) == 0 {
 		delete(r.at, k)
 	}
-	return mended
+	return repaired
 }
 
 // emptied notes that a chunk is hollow.

@@ -11,7 +11,7 @@
 //
 // # One Group
 //
-// A Group is one member's view: one disk's seat in one placement group. Its
+// A Group is one member's view: one disk's replica in one placement group. Its
 // phase:
 //
 //	         Configure(newer)                      Configure(newer)

@@ -47,7 +47,7 @@ type target struct {
 	promised bool
 }
 
-// Group is one disk's seat in one placement group.
+// Group is one disk's replica in one placement group.
 type Group struct {
 	me    ashlar.DiskID
 	gate  func(*Op) error
@@ -114,7 +114,7 @@ type Restored struct {
 	Slot Slot
 }
 
-// New returns the seat of disk me, which knows no configuration yet.
+// New returns the replica of disk me, which knows no configuration yet.
 func New(me ashlar.DiskID, o Options) *Group {
 	g := &Group{me: me, gate: o.Gate, announces: o.Announces, mem: newMemory(&o), notes: map[uint64]*Note{}, amnesia: o.Amnesia}
 	for i := range o.Restored {
@@ -154,7 +154,7 @@ func (g *Group) emit(a Action) { g.out = append(g.out, a) }
 // Config returns the configuration of the current epoch.
 func (g *Group) Config() *ashlar.Group { return &g.cfg }
 
-// Epoch returns the highest epoch this seat was told of.
+// Epoch returns the highest epoch this replica was told of.
 func (g *Group) Epoch() ashlar.Epoch { return g.cfg.Epoch }
 
 // Phase returns how far it is.
@@ -167,7 +167,7 @@ func (g *Group) Committed() uint64 { return g.committed }
 // Idle tells whether no write is in flight.
 func (g *Group) Idle() bool { return g.oldest == nil }
 
-// Primary tells whether this seat is the primary of its epoch.
+// Primary tells whether this replica is the primary of its epoch.
 func (g *Group) Primary() bool {
 	p := g.cfg.Primary()
 	return p >= 0 && g.cfg.Members[p].Disk == g.me
@@ -191,7 +191,7 @@ func (g *Group) Ready(e ashlar.Epoch) error {
 	return nil
 }
 
-// Answers tells whether what was read here in an epoch may be told: a seat
+// Answers tells whether what was read here in an epoch may be told: a replica
 // whose disk failed has asked to be replaced, and may be already.
 func (g *Group) Answers(e ashlar.Epoch) bool {
 	return e == g.cfg.Epoch && g.phase == Serving && g.broken == nil
@@ -572,7 +572,7 @@ func (g *Group) Reportable(d ashlar.DiskID, e ashlar.Epoch) {
 	}
 }
 
-// Broken reports that the local disk failed: this seat orders and answers
+// Broken reports that the local disk failed: this replica orders and answers
 // nothing more in its epoch.
 func (g *Group) Broken(err error) {
 	if g.broken == nil {
@@ -598,7 +598,7 @@ func (g *Group) Resume(e ashlar.Epoch) {
 	}
 }
 
-// Close ends the seat: once the local disk is quiet every write is finished
+// Close ends the replica: once the local disk is quiet every write is finished
 // with err. What was noted stays noted.
 func (g *Group) Close(err error) {
 	if g.closing != nil {

@@ -121,7 +121,7 @@ func (g *Group) AllCommitted() bool { return len(g.notes) == 0 }
 // Quiet tells whether nothing is being written to the local disk.
 func (g *Group) Quiet() bool { return g.applying == 0 }
 
-// Handover returns what this seat has noted, for the primary of the epoch it
+// Handover returns what this replica has noted, for the primary of the epoch it
 // has recorded.
 func (g *Group) Handover() *wire.Handover {
 	h := &wire.Handover{}

@@ -44,7 +44,7 @@ type session struct {
 	id ashlar.SessionID
 	// horizon: of writes at or below it only what is in recs is known.
 	horizon uint64
-	// fresh: a write above it was first sent after this seat began; 0: none
+	// fresh: a write above it was first sent after this replica began; 0: none
 	// was seen.
 	fresh uint64
 	// blank: what was known of it may have been dropped to make room.

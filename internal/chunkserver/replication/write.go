@@ -74,7 +74,7 @@ func (g *Group) Order(op *Op) (Verdict, *Op, error) {
 		r = g.mem.record(s, w)
 	}
 	r.op, op.rec = op, r
-	// Whole blocks: what is copied and mended is blocks.
+	// Whole blocks: copies and repairs work on blocks.
 	const b = ashlar.BlockSize
 	op.span = Span{Layer: w.Layer, Chunk: w.Chunk, Off: w.Off / b * b, End: (w.Off + w.Len + b - 1) / b * b, Owner: op}
 	if g.line.add(&op.span) {
@@ -238,7 +238,7 @@ func (g *Group) settle() {
 	g.catchups()
 }
 
-// abandon finishes every write: this seat orders none any more. Those that
+// abandon finishes every write: this replica orders none any more. Those that
 // were started stay noted, for the next primary.
 func (g *Group) abandon(err error) {
 	for op := g.oldest; op != nil; {
