@@ -26,7 +26,7 @@ A second signal ends it immediately.
 
 While the cluster is unreachable, requests wait indefinitely and df shows the
 last known values. With the option soft, requests fail after a timeout instead.
-The error is ETIMEDOUT, or EIO for buffered writes.
+The error is ETIMEDOUT, also for buffered writes.
 
 A plain "umount DIR" can return before all written data is on stable storage.
 The background process finishes writing and then exits. If you kill it earlier,
