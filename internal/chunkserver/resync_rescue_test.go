@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -214,25 +215,52 @@ func TestAResyncDoesNotWaitForEachDamagedChunk(t *testing.T) {
 	})
 }
 
-// A copy may replace the last one that the member has in another layer. I-16
+// A copied chunk may replace the member's last copy of the data in another layer. The request is sent
+// twice, because a repeated request must also wait for the sync. I-16
 func TestAMemberSyncsItsCopiesBeforeItRemovesChunks(t *testing.T) {
+	const removed, copied = "disk/chunks/00000001/00/0000000000000005.00000000", "disk/chunks/00000001/00/000000000000000a.00000000"
 	synctest.Test(t, func(t *testing.T) {
-		c, want := damagedTestbed(t, 2, 0, 1)
+		release := make(chan struct{})
+		c := newTestbedWith(t, 2, func(n *node) {
+			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+				if op.Path == copied && op.Kind&errfs.Sync != 0 {
+					<-release
+				}
+				return nil
+			})
+		})
+		c.makeGroup(1, 0, 1)
+		want := pattern(4096, 1)
+		c.mustWrite(1, 5, 0, 0, want)
+		c.mustSync(5)
 		n, g := c.nodes[1], c.groupNow(1)
 		at := wire.Attempt{Disk: g.Members[1].Disk, Group: 1, Epoch: g.Epoch, Pass: 1}
-		for _, call := range [][2]wire.Message{
-			{&wire.Catchup{Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass}, new(wire.CatchupReply)},
-			{&wire.Copy{
-				Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass, Layer: 10, ChunkSize: testChunk,
-				States: []byte{chunkstore.Data}, Sums: []uint32{checksum.Of(want[:4096])}, Data: want[:4096],
-			}},
-			{&wire.RemoveChunks{Attempt: at, Chunks: []wire.ChunkKey{{Layer: 5}}}, new(wire.StepReply)},
-		} {
-			if err := c.nodes[0].cli.Call(t.Context(), n.addr, call[0], call[1]); err != nil {
-				t.Fatal(err)
+		call := func(request, reply wire.Message) {
+			if err := c.nodes[0].cli.Call(t.Context(), n.addr, request, reply); err != nil {
+				t.Error(err)
 			}
 		}
-		if after := n.fs.CrashClone(nil); !bytes.Contains(wholeFile(t, after, "disk/chunks/00000001/00/000000000000000a.00000000"), want[:4096]) {
+		call(&wire.Catchup{Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass}, new(wire.CatchupReply))
+		call(&wire.Copy{
+			Disk: at.Disk, Group: 1, Epoch: at.Epoch, Pass: at.Pass, Layer: 10, ChunkSize: testChunk,
+			States: []byte{chunkstore.Data}, Sums: []uint32{checksum.Of(want)}, Data: want,
+		}, nil)
+		var calls sync.WaitGroup
+		for i := range 2 {
+			calls.Go(func() {
+				call(&wire.RemoveChunks{Attempt: at, Chunks: []wire.ChunkKey{{Layer: 5}}}, new(wire.StepReply))
+			})
+			synctest.Wait()
+			if _, err := n.fs.Stat(removed); err != nil {
+				t.Errorf("request %d removed the chunk before the copy was durable: %v", i+1, err)
+			}
+		}
+		close(release)
+		calls.Wait()
+		if _, err := n.fs.Stat(removed); err == nil {
+			t.Error("the chunk was not removed")
+		}
+		if !bytes.Contains(wholeFile(t, n.fs.CrashClone(nil), copied), want) {
 			t.Error("the copy was not durable")
 		}
 	})

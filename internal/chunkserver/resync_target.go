@@ -22,7 +22,8 @@ type resyncTarget struct {
 	lacking     []wire.ObjectGen // the primary's higher generations, which are recorded at the end
 	resumePoint resumePoint
 
-	copied atomic.Bool // data was received since the last removal of chunks
+	// copies counts the received copies. syncedCopies is its value before the last sync that a removal has completed.
+	copies, syncedCopies atomic.Uint64
 }
 
 // beginPass refuses earlier attempts from now on and returns when nothing of
@@ -161,7 +162,7 @@ func (x *resyncTarget) wantsAll(k chunkstore.Key, m *wire.Copy) error {
 
 // received has what a resync brings be synced while more of it comes.
 func (x *resyncTarget) received(n int) {
-	x.copied.Store(true)
+	x.copies.Add(1)
 	x.t.mu.Lock()
 	x.unsynced += n
 	due := x.unsynced >= syncEvery
@@ -204,10 +205,11 @@ func (x *resyncTarget) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error 
 	if err := x.announceChange(e); err != nil {
 		return err
 	}
-	if x.copied.Swap(false) { // the copies that replace these chunks must be durable first (I-16)
+	if n := x.copies.Load(); n != x.syncedCopies.Load() { // the copies that replace these chunks must be durable first (I-16)
 		if err := x.t.d.store.SyncMany(x.t.group); err != nil {
 			return err
 		}
+		x.syncedCopies.Store(n)
 	}
 	return x.t.d.store.DeleteChunks(x.t.group, keys)
 }
