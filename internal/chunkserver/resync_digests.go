@@ -15,7 +15,7 @@ import (
 // A resync copies what changed after the member's last in-sync epoch. A disk that was restored
 // from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
 // So for an unverified member the chunks of that epoch are compared by their digests (I-11).
-// So are those of a member with a rebuilt catalog, on which a write may have recreated a lost file.
+// The same applies to a member with a rebuilt catalog, on which a write may have recreated a lost file.
 
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -191,8 +191,8 @@ func (g *Group) Ready(e ashlar.Epoch) error {
 	return nil
 }
 
-// Answers tells whether what was read here in an epoch may be told: a replica
-// whose disk failed has asked to be replaced, and may be already.
+// Answers reports whether the replica may return data that it has read in an epoch.
+// A replica whose disk has failed may not, because another one may have replaced it.
 func (g *Group) Answers(e ashlar.Epoch) bool {
 	return e == g.cfg.Epoch && g.phase == Serving && g.broken == nil
 }
