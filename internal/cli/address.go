@@ -161,7 +161,7 @@ func newAddressMoveCmd(g *global) *cobra.Command {
 		Long: `Moves a floating address to GATEWAY, and returns when that gateway holds it.
 Connections to the address are reset, so that clients reconnect immediately.
 GATEWAY becomes the preferred gateway: the address returns to it whenever it is
-available.
+available, unless the address has "--failback never".
 
 With --auto, the preference is removed. The address stays where it is, and the
 gateways place it automatically from then on.

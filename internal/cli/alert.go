@@ -25,7 +25,7 @@ func newAlertCmd(g *global) *cobra.Command {
 reports. Alerts go to receivers. A receiver is a list of mail addresses, a
 webhook or a program.
 
-Each receiver gets one message when an incident begins, and another when it is
+Each receiver gets a message when an incident begins, and another when it is
 resolved. Problems with a common cause count as one incident. For example, a
 failed node and the replicas that are missing because of it are reported in the
 same message.
@@ -296,7 +296,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	to := alert.Defaults
 	c := &cobra.Command{
 		Use: "set", Short: "change alert delays and other settings",
-		Long:    "Changes the alert settings for all receivers. Settings that you do not specify keep their\nvalues. A time is a number followed by s, m, h, d or w." + alertExits,
+		Long:    "Changes the alert settings for all receivers. Settings that you do not specify keep their\nvalues. A time is a number followed by s, m, h, d, w or y." + alertExits,
 		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -172,7 +172,8 @@ func newAlertWebhookCmd(g *global) *cobra.Command {
 		Use: "webhook URL", Short: "post alerts as JSON to a URL",
 		Long: `Adds a receiver that posts each alert as JSON to a URL. The nodes retry until the server
 returns a 2xx status, and honor Retry-After. If the server rejects a message, they send a
-shorter version. They do not follow redirects. --format selects the JSON format:
+shorter version. They discard a message that it keeps rejecting once another one waits.
+They do not follow redirects. --format selects the JSON format:
 
   ashlar         Ashlar's own format, with all details
   slack          for Slack incoming webhooks and compatible services, up to 2,000 bytes

@@ -53,7 +53,8 @@ mounted volume. Files that are already in the directory become objects. A
 missing directory is created, with the owner and group of its parent. If you
 rename the directory later, the bucket serves it under its new path.
 
-NAME must have 3 to 63 lowercase letters, digits, dots or hyphens.
+NAME must have 3 to 63 lowercase letters, digits, dots or hyphens, and must
+begin and end with a letter or digit.
 
 With --versioning, an overwrite or delete over S3 keeps the old version. Changes
 on a mount, over NFS or over SMB do not keep the old version.

@@ -51,8 +51,7 @@ other nodes fail over after a timeout. "ashlar dev resume" resumes the node.`,
 node rejoins the local cluster and catches up.`,
 			"is running again", (*devcluster.Cluster).Resume),
 		newDevNodeCmd(g, &dir, "start", "start a node that is stopped or was killed",
-			`Starts NODE again after it was stopped or killed. NODE is the name of a node,
-such as n1, in the local test cluster that "ashlar dev up" created in DIR. The
+			`Starts NODE again after it was stopped or killed. NODE is a name such as n1. The
 node still has its data, and receives the changes that it missed from the other
 nodes.`,
 			"was started", (*devcluster.Cluster).Start),
@@ -288,9 +287,9 @@ the existing masters must be running to accept a new one.
 func newDevDownCmd(g *global, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "down --dir DIR", Short: "stop a local cluster",
-		Long: `Stops the local test cluster that "ashlar dev up" created in DIR. If the cluster
-was started with --mount, its volume is unmounted first. Then all nodes stop,
-and the "ashlar dev up" process exits if it is still running.
+		Long: `Stops the local test cluster in DIR. If the cluster was started with --mount,
+its volume is unmounted first. Then all nodes stop, and the "ashlar dev up"
+process exits if it is still running.
 
 The data remains in DIR. To start the cluster again, run "ashlar dev up" with
 the same DIR.

@@ -116,7 +116,7 @@ func newDiskInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info DISK", Short: "show a disk and its placement groups",
 		Long: `Shows the state of a disk and lists the placement groups that have a replica on
-it. A placement group is a set of disks that store replicas of the same data.
+it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk info 2

@@ -34,10 +34,9 @@ fails, the other gateways take over its images.`,
 func newGatewayListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the gateways with their images and iSCSI sessions",
-		Long: `Lists every gateway that has ever joined the cluster, with its state, its iSCSI
-portals and the images that it owns. The PORT column shows the number of the
-gateway's SCSI target port group, not a TCP port. The PATHS column shows the
-number of iSCSI sessions on the gateway.
+		Long: `Lists every gateway, even a stopped one, with its state, its iSCSI portals and
+the images that it owns. PORT is the number of the gateway's SCSI target port
+group, not a TCP port. PATHS is the number of iSCSI sessions on the gateway.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar gateway list
@@ -115,7 +114,7 @@ func newGatewayDrainCmd(g *global) *cobra.Command {
 		Use: "drain GATEWAY", Short: "move all clients off a gateway before maintenance",
 		Long: `Moves the images and floating addresses of a gateway to other gateways, closes
 its iSCSI portals, and asks its initiators to log out. The command returns when
-no client uses the gateway.
+the gateway has no images, floating addresses or iSCSI sessions.
 
 Initiators with multipath switch to another gateway without I/O errors. An
 initiator with a single path is redirected only if its target has --spread set

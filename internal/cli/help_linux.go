@@ -28,7 +28,8 @@ var mountOptions = []helpEntry{
 	{"pprof=ADDRESS", "Serve Go profiling data on a loopback address."},
 	{"relatime, noatime, strictatime, nodiratime", "Choose which reads update the access time. With `relatime` (default), the first read after a change updates it, and so does one read per day. " +
 		"With `noatime`, no read updates it. With `strictatime`, every read does. With `nodiratime`, reads of directories do not."},
-	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`."},
+	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`. " +
+		"`sync` also makes each write durable."},
 	{"closesync", "Make the data written to a file durable before `close` returns."},
 	{"namesync", "Make each change to directory entries or attributes durable before the call returns, like `dirsync`. " +
 		"Together with `closesync`, there is one exception, which speeds up copying: if a program creates a file and sets its attributes, such as the mode, those become durable only when it closes the file."},
@@ -48,7 +49,7 @@ var mountOptions = []helpEntry{
 
 // ignoredMountOptions follows the list of mount options.
 const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted and have no effect on Ashlar. Examples are " +
-	"`defaults`, `user`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
+	"`defaults`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
 
 var codeSpanRE = regexp.MustCompile("`[^`]*`")
 

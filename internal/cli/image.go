@@ -21,7 +21,7 @@ only for data that was written, and frees space when blocks are trimmed
 (discarded). Serve an image with "ashlar target" (iSCSI) or "ashlar nbd".
 
 Write an image name as POOL/NAME, or as NAME for the pool "default". You can
-also use a file in a volume as an image, written as VOLUME:/path.
+also serve, export or benchmark a file in a volume, written as VOLUME:/path.
 
 Only one client at a time can write to an image. You can resize and rename an
 image while it is in use.`,

@@ -131,8 +131,8 @@ func newSnapshotListCmd(g *global) *cobra.Command {
 func newSnapshotDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete IMAGE@NAME", Short: "delete a snapshot of an image",
-		Long: `Deletes a snapshot of an image. Clones of the snapshot are not affected. Space
-that no other snapshot or image uses is freed in the background.
+		Long: `Deletes a snapshot of an image, unless it is in use. Its clones are not affected.
+Space that no other snapshot or image uses is freed in the background.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),

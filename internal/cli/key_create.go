@@ -32,9 +32,9 @@ everything that a machine needs to use the cluster. The private key is generated
 locally and is stored only in this file. Copy the file to the client as
 /etc/ashlar/client.toml with mode 0600, or pass it with --cluster.
 
-By default, a key can read and write all volumes and images, but cannot
-administer the cluster. With --volume or --images, it can use only the volumes
-and pools that you list.
+By default, a key can read and write all volumes and images. It cannot create,
+snapshot or delete them, or otherwise administer the cluster. With --volume or
+--images, it can use only the volumes and pools that you list.
 
 The rights are part of the key's certificate. To change them, create a new key
 and revoke the old one. You can change an S3 key with "ashlar key set".

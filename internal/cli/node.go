@@ -164,7 +164,7 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 	var roles []string
 	c := &cobra.Command{
 		Use: "remove NODE", Short: "remove a node from the cluster",
-		Long: `Removes (decommissions) a node, both as a chunkserver and as a master. A
+		Long: `Removes (decommissions) a node with all its roles. A
 chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
 and then remove it. A node that has only the master role does not have to be
 stopped first.

@@ -80,8 +80,7 @@ func newPoolInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info POOL", Short: "show a pool and its placement groups",
 		Long: `Shows the settings, repair progress and usable capacity of a pool, with an
-estimate of when it will be full. It also lists the pool's placement groups. A
-placement group is a set of disks that store replicas of the same data.
+estimate of when it will be full. It also lists the pool's placement groups.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool info default

@@ -385,8 +385,8 @@ var environmentVariables = []struct {
 	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
 		{"AWS_ACCESS_KEY_ID", "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
 		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
-		{"HTTPS_PROXY", "The proxy for an S3 backup store. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
-		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›."},
+		{"HTTPS_PROXY", "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
+		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. ‹ashlar backup restore› keeps its index there, by default in ‹/tmp›."},
 		{"XDG_CACHE_HOME", "A client that cannot change its client file stores the list of masters in ‹ashlar› below this directory. The default is ‹~/.cache›, or ‹/var/cache› for root."},
 		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},
 		{"TERM", "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},

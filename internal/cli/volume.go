@@ -208,10 +208,13 @@ func newVolumeSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set VOLUME", Short: "rename a volume or change its layout policy",
 		Long: `Renames a volume, or changes its layout policy. Settings that you do not give
-stay unchanged. A new layout policy applies only to files that are created
-afterwards.
+stay unchanged. Existing data keeps its layout. A new chunk size applies to new
+files, and to files that are truncated to zero. A new stripe width or unit also
+applies when an existing file grows into further placement groups.
 
-` + layoutHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+"ashlar volume create --help" explains the layout policy.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume set main --stripe-width 8
   ashlar volume set main --rename old`,
 		Args: args(1, 1),
@@ -261,9 +264,11 @@ func newVolumeDeleteCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete VOLUME", Short: "delete a volume",
 		Long: `Deletes a volume. The volume must be empty, unless you add --force, which also
-deletes all its files. "ashlar trash restore --volume" brings it back until the
-retention of its trash ends. If its trash is off, the deletion is permanent. The
-space is freed in the background.
+deletes all its files and snapshots. Remove its S3 buckets first.
+
+"ashlar trash restore --volume" brings the volume back until the retention of its
+trash ends. The deletion is permanent if its trash is off, or if the volume and
+its trash are both empty. The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume delete tmp
@@ -293,6 +298,6 @@ space is freed in the background.
 			})
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "also delete all files in the volume")
+	c.Flags().BoolVar(&o.force, "force", false, "also delete all files and snapshots in the volume")
 	return c
 }

@@ -33,7 +33,7 @@ Ashlar's tgt-admin configures the iSCSI targets of a cluster from a targets.conf
   -c, --conf FILE     the configuration file (default ` + confDefault + `)
   -f, --force         also delete targets that are in use
   -p, --pretend       print the equivalent tgtadm commands and change nothing
-  -v, --verbose       report each change
+  -v, --verbose       report each change of --execute and --update
   -h, --help          show this help
 
 WHAT is ALL, tid=NUMBER or the name of a target. The file is applied atomically:
