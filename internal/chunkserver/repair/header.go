@@ -48,7 +48,7 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
 	known := false
 	for _, p := range r.Peers {
-		theirs := r.readMerged(ctx, p, k, chunkstore.Region{Len: block}, e.Own.Since)
+		theirs := r.readMerged(ctx, p, k, chunkstore.Region{Len: block}, e.Own.Since, nil)
 		if theirs == nil || len(theirs.List) == 0 {
 			known = known || p.inSync()
 			continue

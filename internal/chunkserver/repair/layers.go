@@ -53,8 +53,8 @@ func (r *Repairer) halfMerged(k chunkstore.Key) (lower chunkstore.Key, ok bool) 
 }
 
 // readMerged is read for a replica that may have missed a step of such a merge. Its absent blocks then
-// stand for its lower blocks, and would read as zeros here.
-func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch) *wire.Blocks {
+// stand for its lower blocks, and would read as zeros here. own are the damaged blocks, if they are known.
+func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch, own []wire.Block) *wire.Blocks {
 	upper := r.read(ctx, p, k, at, since)
 	below, merging := r.halfMerged(k)
 	if upper == nil || !merging || !slices.ContainsFunc(upper.List, func(b wire.Block) bool { return b.State == chunkstore.Absent }) {
@@ -64,15 +64,19 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	if lower == nil {
 		return nil
 	}
-	underlay(upper, lower)
+	underlay(upper, lower, own)
 	return upper
 }
 
 // underlay replaces the absent blocks of upper by those of lower.
-func underlay(upper, lower *wire.Blocks) {
+func underlay(upper, lower *wire.Blocks, own []wire.Block) {
 	truncated, shown := upper.List[len(upper.List)-1].State == chunkstore.Zero, 0
 	for i := range min(len(upper.List), len(lower.List)) {
 		if b := &upper.List[i]; b.State == chunkstore.Absent {
+			// The replica may have lost its lower chunk unnoticed. But a merge would have left that data here.
+			if lower.ChunkSize == 0 && lower.List[i].State == chunkstore.Absent && i < len(own) && isZeros(own[i].Data) {
+				lower.List[i].Flags = 0
+			}
 			lower.List[i].Flags |= b.Flags
 			*b, shown = lower.List[i], i+1
 		}

@@ -77,7 +77,7 @@ func (s *search) run(ctx context.Context) error {
 	for _, inSync := range []bool{true, false} {
 		for _, p := range r.Peers {
 			if p.inSync() == inSync {
-				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since))
+				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since, s.own.List))
 			}
 		}
 		if s.choose() {
