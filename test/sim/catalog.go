@@ -57,7 +57,7 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	m.c.noteDamage("of a catalog on %s: %s %s", m.name, kind, where)
 	for _, owner := range m.disks[1:] {
 		if where != "" && (owner == d || d == m.disks[0]) {
-			err = errors.Join(err, m.c.survival.LoseCatalog(owner))
+			err = errors.Join(err, m.c.loseCatalog(owner))
 		}
 	}
 	return err

@@ -125,7 +125,7 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 	where, err := d.Damage(f.Kind, names, earlier)
 	r.c.noteDamage("on %s: %s %s", m.name, f.Kind, where)
 	if strings.Contains(where, "/catalog") {
-		err = errors.Join(err, r.c.survival.LoseCatalog(d))
+		err = errors.Join(err, r.c.loseCatalog(d))
 	}
 	return err
 }

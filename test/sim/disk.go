@@ -36,6 +36,7 @@ type Disk struct {
 	mem      *vfs.Mem
 	trouble  Trouble
 	damaged  bool            // it has returned errors or wrong bytes, or lost data
+	failedAt time.Time       // when it last lost power, its content or its catalog
 	vanished map[string]bool // the files that a fault has removed
 	calls    diskCalls
 }
@@ -55,11 +56,15 @@ func newDisk(host, path string, rng *rand.Rand, c *Cluster) *Disk {
 	return &Disk{host: host, path: path, trace: c.trace, survival: c.survival, rng: rng, mem: vfs.NewMem(), vanished: map[string]bool{}}
 }
 
+// String implements survival.Disk.
+func (d *Disk) String() string { return d.host + ":" + d.path }
+
 // Chunks implements survival.Disk.
 func (d *Disk) Chunks() (vfs.FS, string) { return d.mem, d.path + "/chunks" }
 
 // setContents replaces the contents of the disk because of a fault.
 func (d *Disk) setContents(mem *vfs.Mem) {
+	d.failedAt = time.Now()
 	if err := d.survival.Fail(d, func() error { d.mem = mem; return nil }); err != nil {
 		panic(err) // reads of a vfs.Mem do not fail
 	}

@@ -187,8 +187,11 @@ var (
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")
 	exNoDigests = permitted("no-digests",
-		"In a run that starts before the end of an upgrade, a disk that has lost power does not count as a source of lost records.",
+		"For a file from before the end of an upgrade, a disk that has lost power is no source of lost records until its resynchronization.",
 		"No content digest identifies their copy")
+	exNoCatalog = permitted("no-catalog",
+		"A chunk may stay unreadable if a disk loses its records and its catalog, with no repair in between.",
+		"or after a loss of the catalog")
 	exAmbiguousBlock = permitted("ambiguous-block",
 		"A damaged block without a valid copy may have wrong bytes if the product has reported it as either torn or damaged.",
 		"The block is then accepted as it is, and `ashlar status` lists its file.")

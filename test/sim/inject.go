@@ -241,11 +241,17 @@ func (r *run) onDisk(m *Machine, f Fault) func() {
 // takes.
 func (r *run) askAdmin(m wire.Message) {
 	defer setNode(setNode(r.admin.node))
-	r.ends.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
-		defer cancel()
-		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, nil); exActionAbandoned.applies(err != nil) {
-			r.c.trace.add("change %T: %v", m, err)
-		}
-	})
+	r.ends.Go(func() { r.changeCluster(m) })
+}
+
+// changeCluster sends a change as the administrator, and reports whether the masters have accepted it.
+func (r *run) changeCluster(m wire.Message) bool {
+	defer setNode(setNode(r.admin.node))
+	ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
+	defer cancel()
+	err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, nil)
+	if exActionAbandoned.applies(err != nil) {
+		r.c.trace.add("change %T: %v", m, err)
+	}
+	return err == nil
 }

@@ -129,7 +129,7 @@ func (w *worker) readItem(ctx context.Context, it *item) ([][]byte, error) {
 			blocks = append(blocks, b)
 		case reportsDamage(err):
 			if at := blockAt(ref, off); !it.removed && !w.c.mayBeUnreadable(at) {
-				w.wrong("%s is unreadable at offset %d at %v, but no fault explains that for %v: %w", it.name, off, w.c.trace.Now(), at, err)
+				w.wrong("%s is unreadable at offset %d at %v, but no fault explains that for %v: %w%s", it.name, off, w.c.trace.Now(), at, err, w.c.survival.Describe(at))
 			}
 		default:
 			return nil, fmt.Errorf("read %s at offset %d: %w", it.name, off, err)

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
@@ -29,8 +31,28 @@ func (c *Cluster) newTracker() *survival.Tracker {
 		return all
 	}
 	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
-	t.NoDigests = exNoDigests.applies(c.conf.has(withUpgrade))
+	t.Trace = c.trace.add
+	if exNoDigests.applies(c.conf.has(withUpgrade)) {
+		t.BeginUpgrade()
+	}
 	return t
+}
+
+// loseCatalog records damage of a disk's catalog.
+func (c *Cluster) loseCatalog(d *Disk) error {
+	exNoCatalog.count()
+	d.failedAt = time.Now()
+	return c.survival.LoseCatalog(d)
+}
+
+// noteRedundancy passes on that a status shows full redundancy, unless it may be older than a disk's fault.
+func (c *Cluster) noteRedundancy(st *wire.Status) {
+	recent := func(d *Disk) bool { return time.Since(d.failedAt) < noticeTime }
+	unsettled := func(m *Machine) bool { return m.proc == nil || slices.ContainsFunc(m.disks, recent) }
+	rebuilding := func(d wire.DiskStatus) bool { return d.CatalogRebuild != ashlar.CatalogRebuild{} }
+	if !slices.ContainsFunc(c.machines, unsettled) && !slices.ContainsFunc(st.Disks, rebuilding) {
+		c.survival.Resynchronized()
+	}
 }
 
 // noteDamage adds an event that a failed run prints.

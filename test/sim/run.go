@@ -211,6 +211,7 @@ func (r *run) redundant() error {
 	case !st.Redundant:
 		return fmt.Errorf("not redundant, %s: %v", st.Health, st.Problems)
 	}
+	r.c.noteRedundancy(st)
 	return nil
 }
 

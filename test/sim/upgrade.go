@@ -27,7 +27,13 @@ func (r *run) startUpgrade() error {
 	if d := r.c.conf.dice(withUpgrade); r.c.conf.has(withUpgrade) && d.IntN(2) == 0 {
 		r.ends.Go(func() {
 			time.Sleep(d.at())
-			r.askAdmin(&wire.Activate{})
+			if !r.changeCluster(&wire.Activate{}) {
+				return
+			}
+			time.Sleep(noticeTime) // the chunkservers learn of it with their next heartbeat
+			if err := r.c.survival.FinishUpgrade(); err != nil {
+				panic(err) // reads of a vfs.Mem do not fail
+			}
 		})
 	}
 	return nil

@@ -59,6 +59,7 @@ type chunkFile struct {
 	metadata  uint64            // a hash of the header and of all records
 	records   map[int64]record  // the valid records, by region
 	invalid   bool              // the header or a record is invalid
+	blank     bool              // the header is all zeros, as a power loss leaves it before the first sync
 	blocks    map[int64]content // the blocks that are not all zeros, by file offset
 }
 
@@ -106,7 +107,7 @@ func (c *chunkFile) decodeMetadata(b []byte, p place) {
 	c.metadata = hashOf(b[:128])
 	group, index, layer, size := b[64:68], b[68:72], b[72:80], le.Uint32(b[80:])
 	if !hasChecksum(b[:64], 0) || !hasChecksum(b[64:128], 0) || size == 0 || p != (place{ashlar.PGID(le.Uint32(group)), le.Uint32(index)}) {
-		c.invalid = true
+		c.invalid, c.blank = true, [128]byte(b) == [128]byte{}
 		return
 	}
 	c.chunkSize = size

@@ -25,6 +25,7 @@ import (
 
 // Disk is a chunk disk. A fault may replace its file system.
 type Disk interface {
+	fmt.Stringer
 	// Chunks returns the file system and the directory of the chunk files.
 	Chunks() (fsys vfs.FS, dir string)
 }
@@ -70,20 +71,18 @@ func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk
 
 // Tracker records the blocks that faults have damaged or destroyed. It is not safe for concurrent use.
 type Tracker struct {
-	// NoDigests says that the disks may store no content digests. Nothing then proves that a disk which
-	// has lost power has missed no write, so its copy cannot replace lost records.
-	NoDigests bool
+	// Trace, unless it is nil, receives the state of each file before and after a fault has changed it.
+	Trace func(format string, args ...any)
 
-	disks       func() []Disk
-	report      func(Block)
-	watched     []place // with any damage so far
-	damaged     blockSet
-	destroyed   blockSet
-	ambiguous   blockSet
-	garbage     map[content]bool // the bytes that damage has left in blocks
-	lostRecords []replica        // files as a fault of their header or records has left them
-	failed      []Disk           // that have lost power, or their content
-	decoder     decoder
+	disks     func() []Disk
+	report    func(Block)
+	watched   []place // with any damage so far
+	damaged   blockSet
+	destroyed blockSet
+	ambiguous blockSet
+	garbage   map[content]bool // the bytes that damage has left in blocks
+	proofs
+	decoder decoder
 }
 
 // NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
@@ -129,43 +128,8 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
 	err := t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
-	if !slices.Contains(t.failed, d) {
-		t.failed = append(t.failed, d)
-	}
+	t.failed = append(t.failed, d)
 	return errors.Join(err, t.checkProofs())
-}
-
-// checkProofs applies NoDigests. It destroys the chunks whose lost records are left only on failed disks.
-func (t *Tracker) checkProofs() error {
-	if !t.NoDigests || len(t.lostRecords) == 0 {
-		return nil
-	}
-	now, err := t.read(t.disks(), t.watched)
-	for _, lost := range t.lostRecords {
-		same := slices.DeleteFunc(slices.Clone(now), func(r replica) bool { return r.name != lost.name })
-		reliable := func(r replica) bool {
-			if r.disk == lost.disk {
-				return r.metadata != lost.metadata && r.unreadable() == nil // it was repaired
-			}
-			return !slices.Contains(t.failed, r.disk)
-		}
-		if len(same) > 0 && !slices.ContainsFunc(same, reliable) {
-			t.destroy(Block{lost.place, wholeChunk})
-		}
-	}
-	return err
-}
-
-// LoseCatalog records damage of a disk's catalog. If a file's records are still damaged, the catalog was
-// the disk's last proof that another replica has missed no change of that file.
-func (t *Tracker) LoseCatalog(d Disk) error {
-	now, err := t.read([]Disk{d}, t.watched)
-	for _, r := range t.lostRecords {
-		if r.disk == d && r.laterIn(now).metadata == r.metadata {
-			t.destroy(Block{r.place, wholeChunk})
-		}
-	}
-	return err
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the
@@ -217,6 +181,9 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 	}
 	for _, old := range before {
 		now := old.laterIn(after)
+		if t.Trace != nil && old.changesIn(now.chunkFile) != nil {
+			t.Trace("fault changes %v to %v", old, now.chunkFile)
+		}
 		changed := slices.DeleteFunc(old.changesIn(now.chunkFile), func(b Block) bool {
 			worthless := t.garbage[old.blocks[b.offset]] && slices.Contains(old.unreadable(), b.offset)
 			return !counts(b, now) || worthless
@@ -241,12 +208,13 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 func (t *Tracker) CheckRepaired(d Disk, groups map[ashlar.PGID]bool) error {
 	replicas, err := t.read([]Disk{d}, slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return !groups[p.group] }))
 	for _, r := range replicas {
-		if r.invalid && !t.Destroyed(Block{r.place, wholeChunk}) {
-			return fmt.Errorf("%s has an invalid header or record, although the faults left an intact copy", r.name)
+		whole := Block{r.place, wholeChunk}
+		if neverSynced := r.blank && !t.Damaged(whole); r.invalid && !neverSynced && !t.Destroyed(whole) {
+			return fmt.Errorf("%s has an invalid header or record, although the faults left an intact copy%s", r.name, t.Describe(whole))
 		}
 		for _, off := range r.unreadable() {
 			if !t.Destroyed(Block{r.place, off}) {
-				return fmt.Errorf("%s is unreadable at %d, although the faults left an intact copy", r.name, off)
+				return fmt.Errorf("%s is unreadable at %d, although the faults left an intact copy%s", r.name, off, t.Describe(whole))
 			}
 		}
 	}
@@ -293,18 +261,15 @@ func (r replica) preserves(old replica, b Block) bool {
 
 // read decodes the files of all layers at the places.
 func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err error) {
-	var groups []ashlar.PGID
-	for _, p := range places {
-		if !slices.Contains(groups, p.group) {
-			groups = append(groups, p.group)
-		}
+	inGroup := func(g ashlar.PGID) bool {
+		return slices.ContainsFunc(places, func(p place) bool { return p.group == g })
 	}
 	for _, d := range disks {
-		fsys, dir := d.Chunks()
-		names, err := listChunks(fsys, dir, groups)
+		names, err := listChunks(d, inGroup)
 		if err != nil {
 			return nil, err
 		}
+		fsys, dir := d.Chunks()
 		for _, name := range names {
 			if p, ok := placeOf(name); ok && slices.Contains(places, p) {
 				c, err := t.decoder.decode(fsys, dir+"/"+name, p)
@@ -318,12 +283,19 @@ func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err er
 	return replicas, nil
 }
 
-// listChunks returns the relative paths of the groups' files.
-func listChunks(fsys vfs.FS, dir string, groups []ashlar.PGID) (names []string, err error) {
-	for _, g := range groups {
-		group := fmt.Sprintf("%08x", uint32(g))
+// listChunks returns the relative paths of the files of some groups.
+func listChunks(d Disk, wanted func(ashlar.PGID) bool) (names []string, err error) {
+	fsys, dir := d.Chunks()
+	groups, err := fsys.List(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, group := range groups {
+		if g, err := strconv.ParseUint(group, 16, 32); err != nil || !wanted(ashlar.PGID(g)) {
+			continue
+		}
 		subdirs, err := fsys.List(path.Join(dir, group))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err != nil {
 			return nil, err
 		}
 		for _, sub := range subdirs {

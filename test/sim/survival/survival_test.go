@@ -21,6 +21,8 @@ type memDisk struct{ *vfs.Mem }
 
 func (d memDisk) Chunks() (vfs.FS, string) { return d.Mem, "/disk/chunks" }
 
+func (d memDisk) String() string { return "disk" }
+
 func must(t *testing.T, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
@@ -69,8 +71,28 @@ func losePower(disk int) step {
 }
 
 func noDigests(t *Tracker, _ []Disk) error {
-	t.NoDigests = true
+	t.BeginUpgrade()
 	return nil
+}
+
+func finishUpgrade(t *Tracker, _ []Disk) error { return t.FinishUpgrade() }
+
+func resynchronized(t *Tracker, _ []Disk) error {
+	t.Resynchronized()
+	return nil
+}
+
+// rename has the product remove or create the file on all disks.
+func rename(from, to string) step {
+	return func(_ *Tracker, disks []Disk) error {
+		return errors.Join(disks[0].(memDisk).Rename(from, to), disks[1].(memDisk).Rename(from, to))
+	}
+}
+
+func loseUnsyncedHeader(disk int) step {
+	return func(t *Tracker, disks []Disk) error {
+		return t.Fail(disks[disk], func() error { return disks[disk].(memDisk).Overwrite(chunkName, make([]byte, blockSize), 0) })
+	}
 }
 
 func loseCatalog(disk int) step {
@@ -86,25 +108,31 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		destroyed [2]bool
 		repaired  bool // the first disk needs no repair
 	}{
-		"no fault":                      {"ab", current, nil, [2]bool{}, true},
-		"one copy":                      {"ab", current, []step{rot(0, firstBlock)}, [2]bool{}, false},
-		"one copy twice":                {"ab", current, []step{rot(0, firstBlock), rot(0, firstBlock+512)}, [2]bool{}, false},
-		"both copies":                   {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock)}, [2]bool{true}, true},
-		"different blocks":              {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock+blockSize)}, [2]bool{}, false},
-		"a record and the other copy":   {"ab", current, []step{rot(0, recordsStart), rot(1, firstBlock)}, [2]bool{}, false},
-		"a record and the other header": {"ab", current, []step{rot(0, recordsStart), rot(1, 70)}, [2]bool{true, true}, true},
-		"outdated replica has it":       {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
-		"outdated replica lacks it":     {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
-		"only current record":           {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a record and its catalog":      {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{true, true}, true},
-		"a record and another catalog":  {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
-		"a record and a power loss":     {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
-		"the same without digests":      {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
-		"the power loss first":          {"ab", current, []step{noDigests, losePower(1), rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a block without digests":       {"ab", current, []step{noDigests, rot(0, firstBlock), losePower(1)}, [2]bool{}, false},
-		"its own power loss":            {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(0)}, [2]bool{}, false},
-		"the other disk is lost":        {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
-		"the product deletes it":        {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
+		"no fault":                       {"ab", current, nil, [2]bool{}, true},
+		"one copy":                       {"ab", current, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"one copy twice":                 {"ab", current, []step{rot(0, firstBlock), rot(0, firstBlock+512)}, [2]bool{}, false},
+		"both copies":                    {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock)}, [2]bool{true}, true},
+		"different blocks":               {"ab", current, []step{rot(0, firstBlock), rot(1, firstBlock+blockSize)}, [2]bool{}, false},
+		"a record and the other copy":    {"ab", current, []step{rot(0, recordsStart), rot(1, firstBlock)}, [2]bool{}, false},
+		"a record and the other header":  {"ab", current, []step{rot(0, recordsStart), rot(1, 70)}, [2]bool{true, true}, true},
+		"outdated replica has it":        {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
+		"outdated replica lacks it":      {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
+		"only current record":            {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{true, true}, true},
+		"the catalog first":              {"ab", current, []step{loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
+		"a resynchronized disk":          {"ab", current, []step{noDigests, losePower(1), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
+		"a file from before the upgrade": {"ab", current, []step{noDigests, finishUpgrade, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
+		"a file from after the upgrade":  {"ab", current, []step{noDigests, rename(chunkName, "/disk/new"), finishUpgrade, rename("/disk/new", chunkName), rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
+		"a file that was never synced":   {"ab", current, []step{rot(0, firstBlock), loseUnsyncedHeader(0)}, [2]bool{}, true},
+		"a record and another catalog":   {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
+		"a record and a power loss":      {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
+		"the same without digests":       {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
+		"the power loss first":           {"ab", current, []step{noDigests, losePower(1), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a block without digests":        {"ab", current, []step{noDigests, rot(0, firstBlock), losePower(1)}, [2]bool{}, false},
+		"its own power loss":             {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(0)}, [2]bool{}, false},
+		"the other disk is lost":         {"ab", current, []step{rot(0, firstBlock), lose(1)}, [2]bool{true}, true},
+		"the product deletes it":         {"ab", current, []step{rot(0, firstBlock), productDeletes(1), lose(0)}, [2]bool{}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disks := []Disk{newDisk(t, "ab", current), newDisk(t, c.second, c.epoch)}
