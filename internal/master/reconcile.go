@@ -173,6 +173,11 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	if err != nil || r.check {
 		return nil, errors.Join(err, tx.Flush())
 	}
+	if !r.report.Exact {
+		if err := r.compareReplicas(ctx, now, groups); err != nil {
+			return nil, err
+		}
+	}
 	if err := r.matchFiles(ctx, now, groups, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, firstLayer)); err != nil {
 		return nil, err
 	}
@@ -215,7 +220,7 @@ func (r *reconciliation) beginHistory() error {
 	r.oldTerm = lastTerm(tx)
 	// With this record, a position beyond the metadata's last entry contradicts the history.
 	key.Store(tx, key.Term(r.oldTerm+1), &termRecord{Start: r.oldIndex + 1, Nonce: rand.Uint64()})
-	term, index := r.oldTerm, r.oldIndex
+	term, index, history := r.oldTerm, r.oldIndex, cluster.History
 	for _, n := range r.nodes {
 		term = max(term, n.Term)
 		for _, d := range n.Disks {
@@ -226,6 +231,9 @@ func (r *reconciliation) beginHistory() error {
 			}
 			r.behind = r.behind || foreign
 		}
+	}
+	if cluster.History > history {
+		r.note("this metadata is older than the last restore or forced quorum; the log archive has none of the changes since then")
 	}
 	cluster.History++
 	key.Store(tx, key.Cluster(), cluster)

@@ -219,15 +219,13 @@ func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, 
 	if disk != source.Disk {
 		add = s.run.AddPeerLayers
 	}
-	for q, more := (&wire.ListLayers{Disk: disk, Group: g}), true; more; q.From += wire.LayerPageMax {
-		var page wire.LayerPage
-		if err := s.page(ctx, n, q, &page, func() error { return add(g, &page) }); err != nil {
-			return err
-		}
-		more = max(len(page.Generations), len(page.Stacks)) == wire.LayerPageMax
-	}
-	if disk != source.Disk {
-		return nil
+	err := s.listLayers(ctx, n, disk, g, func(page *wire.LayerPage) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return add(g, page)
+	})
+	if err != nil || disk != source.Disk {
+		return err
 	}
 	since := s.asOf - int64(n.lag+fileClockTick)
 	for q := (&wire.ListChunks{Disk: disk, Group: g}); ; {

@@ -45,6 +45,22 @@ func TestARestoreNoticesNewerDisksAfterAnyNumberOfElections(t *testing.T) {
 	}
 }
 
+func TestARestoreFromBeforeAnotherRestoreSaysSo(t *testing.T) {
+	t.Parallel()
+	for onDisk, notes := range map[ashlar.History]int{1: 0, 2: 1} {
+		store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		node := &reachedNode{NodeContents: wire.NodeContents{Disks: []wire.DiskContents{{History: onDisk}}}}
+		r := &reconciliation{tx: newStagedTx(t.Context(), store), nodes: []*reachedNode{node}}
+		meta.InitCluster(r.tx, &meta.Cluster{History: 1})
+		if err := errors.Join(r.beginHistory(), store.Close()); err != nil || len(r.report.Notes) != notes {
+			t.Errorf("with history %d on a disk, the notes are %q: %v", onDisk, r.report.Notes, err)
+		}
+	}
+}
+
 // The log archive can lack any number of entries without making a restore inexact, if none has changed a layer.
 func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrash(t *testing.T) {
 	t.Parallel()

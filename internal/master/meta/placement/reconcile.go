@@ -225,6 +225,19 @@ func (r *reconciler) group(id ashlar.PGID, epochSkip ashlar.Epoch) {
 	r.out.Groups = append(r.out.Groups, src)
 }
 
+// KeepInSync takes the replicas on all but some disks out of the in-sync set that Reconcile has chosen.
+func KeepInSync(tx Tx, v *View, now int64, id ashlar.PGID, disks []wire.UUID) {
+	c := edit(v.Group(id), now)
+	for i, m := range c.g.Members {
+		if m.State == ashlar.InSync && !slices.Contains(disks, v.Disks[m.Disk].UUID) {
+			c.set(i, ashlar.Offline)
+		}
+	}
+	if c.hit { // not save, which would record these replicas as up to date
+		putGroup(tx, c.g)
+	}
+}
+
 func rank(worse bool) int {
 	if worse {
 		return 1

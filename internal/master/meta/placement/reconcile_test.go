@@ -123,3 +123,21 @@ func TestANewDiskDoesNotGetTheNumberOfAnotherThatSharesAllItsGroups(t *testing.T
 		t.Errorf("%+v, %v", r, err)
 	}
 }
+
+func TestAReplicaThatLagsAfterARestoreIsNeitherInSyncNorUpToDate(t *testing.T) {
+	w := &grown{world: newWorld()}
+	w.register(t, "n1", 1, 2)
+	putPool(&w.mem, &Pool{ID: 1, Name: "p", Replicas: 2})
+	members := []ashlar.Member{{Disk: 1, Node: 1, State: ashlar.InSync}, {Disk: 2, Node: 1, State: ashlar.InSync}}
+	putGroup(&w.mem, &Group{Group: ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: members}, Seats: make([]Seat, 2)})
+	w.mem.Commit()
+	v := w.view()
+	KeepInSync(&w.mem, v, w.now, 1, []wire.UUID{v.Disks[2].UUID})
+	w.mem.Commit()
+	if g := w.view().Group(1); g.Members[0].State != ashlar.Offline || g.Members[1].State != ashlar.InSync {
+		t.Errorf("the members are %v", g.Members)
+	}
+	if _, recorded := w.mem.Get(key.UpToDate(1)); recorded {
+		t.Error("the replica counts as up to date")
+	}
+}
