@@ -139,11 +139,30 @@ func (p *process) start() error {
 	if m.roles.gateway {
 		p.startGateway(local, id.Incarnation)
 	}
+	if !m.roles.master && !m.roles.chunkserver {
+		go p.pollClock(leader)
+	}
 	go func() {
 		defer close(p.served)
 		_ = p.server.Serve(ln) // ends with the process
 	}()
 	return nil
+}
+
+// pollClock asks for the cluster time, as every node does. Only this shows the leader the release of a
+// node that is neither a master nor a chunkserver.
+func (p *process) pollClock(leader *masterconn.Leader) {
+	const interval = 5 * time.Second
+	for {
+		select {
+		case <-p.served:
+			return
+		case <-time.After(interval):
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), interval)
+		_ = leader.Call(ctx, &wire.GetClock{}, &wire.ClockReply{}) // there may be no leader
+		cancel()
+	}
 }
 
 func (m *Machine) bootID() string { return fmt.Sprintf("boot-%s-%d", m.name, m.boots) }
