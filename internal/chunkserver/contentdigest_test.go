@@ -117,3 +117,31 @@ func TestTheOnlyReplicaRebuildsALostRecordIfItsBytesMatchTheDigest(t *testing.T)
 		})
 	}
 }
+
+// I-15, I-16
+func TestAWriteBesideUnresolvedBlocksKeepsTheirProof(t *testing.T) {
+	for name, lostAgain := range map[string]bool{"lost once": false, "lost again": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.nodes[1].losePower()
+			c.dead(1)
+			c.mustSync(5)
+			n := c.nodes[0]
+			n.stop()
+			n.remove(t, chunkFiles(t, n.fs, "disk/chunks")...)
+			n.start()
+			c.wantUnreadable(5, 0)
+			copy(want, pattern(4096, 9))
+			c.mustWrite(1, 5, 0, 0, want[:4096])
+			if n.stop(); lostAgain {
+				n.remove(t, chunkFiles(t, n.fs, "disk/chunks")...)
+			}
+			n.start()
+			if c.rejoin(1, 2); lostAgain {
+				c.wantUnreadable(5, 0) // the other replica has the block from before the write
+			} else {
+				c.wantStored(5, want, 0, 1)
+			}
+		})
+	}
+}

@@ -15,9 +15,20 @@ import (
 // A change of the content clears the digest in the catalog, and the next sync stores a new one. After a
 // crash the digests of the marked extents are cleared, unless their unsynced writes are lost with the
 // file. So a digest is never outdated.
+//
+// A page with unresolved blocks can get no new digest. A write to it therefore keeps the old one, which
+// then describes only the blocks that are recorded as unresolved. A further loss of records clears it.
 type ContentDigest struct {
 	Region
 	sum uint64
+}
+
+// superseded is the bit of a stored digest which says that other blocks of the page have changed since.
+const superseded = 1
+
+// Describes reports whether a damaged block is unchanged since the digest was computed.
+func (d ContentDigest) Describes(b *wire.Block) bool {
+	return d.sum&superseded == 0 || b.Is(wire.BlockRecorded)
 }
 
 // Matches reports whether blocks, which start at the digest's offset, have that content.
@@ -33,7 +44,7 @@ func (d ContentDigest) Matches(blocks []wire.Block) bool {
 		r.set(i%perRegion, b.State, b.Sum)
 		r.hashes[i%perRegion] = b.Hash
 	}
-	return digestOf(regions) == d.sum
+	return digestOf(regions) == d.sum&^superseded
 }
 
 // digestOf hashes the states and fingerprints of a page. It returns 0 if they do not identify its content.
@@ -55,7 +66,7 @@ func digestOf(regions []region) uint64 {
 		}
 	}
 	sum := sha256.Sum256(b)
-	return max(1, le.Uint64(sum[:]))
+	return max(superseded+1, le.Uint64(sum[:])&^superseded)
 }
 
 // pageData returns the range of a chunk that a page of records describes.
@@ -91,6 +102,33 @@ func (v *catalog) setDigest(e *entry, page int, sum uint64) {
 		e.digests[page] = sum
 		v.enqueue(e)
 	}
+}
+
+// outdateDigest notes that the content of a page has changed. With keep, the digest still describes the
+// page's unresolved blocks. v.mu must be held.
+func (v *catalog) outdateDigest(e *entry, page int, keep bool) {
+	if keep && page < len(e.digests) && e.digests[page] != 0 {
+		v.setDigest(e, page, e.digests[page]|superseded)
+	} else {
+		v.setDigest(e, page, 0)
+	}
+}
+
+// clearSuperseded durably clears the superseded digests of a chunk, before further blocks are recorded
+// as unresolved. Those may have changed since.
+func (v *catalog) clearSuperseded(k Key) error {
+	e, err := v.lock(k)
+	found := false
+	for page := 0; e.isLive() && page < len(e.digests); page++ {
+		if e.digests[page]&superseded != 0 {
+			v.setDigest(e, page, 0)
+			found = true
+		}
+	}
+	if v.unlock(e); !found {
+		return err
+	}
+	return v.sync()
 }
 
 // clearDigests clears the digests that overlap extents. v.mu must be held.

@@ -226,9 +226,9 @@ func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {
 }
 
 // wrote notes that pages of a chunk were written, with a change of its content in epoch unless
-// that is 0. same says that the blocks were only repaired or relabeled. It reports whether the log must
-// be flushed. c.wmu must be held.
-func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, same bool) (flush bool) {
+// that is 0. same says that the blocks were only repaired or relabeled. othersSame says that the unresolved
+// blocks still stand for the same content. It reports whether the log must be flushed. c.wmu must be held.
+func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, same, othersSame bool) (flush bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	e := c.entry
@@ -238,7 +238,7 @@ func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, 
 	v.raise(e, first, pages)
 	for page := first; page < first+len(pages); page++ {
 		if c.undigested |= 1 << page; !same {
-			v.setDigest(e, page, 0)
+			v.outdateDigest(e, page, othersSame && c.hasLost(page))
 		}
 	}
 	flush = c.hdr.changed > e.header

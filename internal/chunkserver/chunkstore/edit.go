@@ -117,6 +117,16 @@ func (e *edit) set(b int, s State, sum uint32) {
 	r.set(b%perRegion, s, sum)
 }
 
+// hasLost reports whether a block of the range is unresolved.
+func (e *edit) hasLost() bool {
+	for b := e.b0; b < e.b1; b++ {
+		if e.state(b) == Lost {
+			return true
+		}
+	}
+	return len(e.lost) > 0
+}
+
 // missing counts the blocks of the range that hold no data yet.
 func (e *edit) missing() (n uint64) {
 	for b := e.b0; b < e.b1; b++ {
@@ -176,6 +186,11 @@ func (d *Disk) commit(e *edit) error {
 		e.setUnresolved(b, wire.Block{})
 	}
 	for i := range e.regs {
+		if e.regs[i].epoch == unknownEpoch {
+			if err := d.catalog.clearSuperseded(c.key); err != nil {
+				return err
+			}
+		}
 		e.regs[i].epoch = e.epoch
 		e.regs[i].setAge(e.regs[i].age()) // as it is stored
 		e.regs[i].end = e.regionEnd(i)

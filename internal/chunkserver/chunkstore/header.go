@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
-	if err := d.catalog.changing(k, epoch, true); err != nil {
+	if err := cmp.Or(d.catalog.clearSuperseded(k), d.catalog.changing(k, epoch, true)); err != nil {
 		return err
 	}
 	h := chunkHeader{cluster: d.id.cluster, key: k, size: size, origin: origin, changed: epoch}

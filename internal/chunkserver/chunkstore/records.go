@@ -25,6 +25,16 @@ func (c *chunk) pageCount() int {
 	return p + 1
 }
 
+// hasLost reports whether a cached page has unresolved blocks. c.wmu must be held.
+func (c *chunk) hasLost(page int) bool {
+	for i := range c.pages[page].regions {
+		if c.pages[page].regions[i].hasLost() {
+			return true
+		}
+	}
+	return false
+}
+
 // decodePage reads the records in a page of the file, and checks them against the bounds
 // that the catalog had before the page was read. A page that fails is read once more, as a block is.
 // Otherwise one wrong read would lose intact blocks, because their records are later stored as Lost.

@@ -138,7 +138,7 @@ func (d *Disk) noteWritten(e *edit) error {
 	if e.repair {
 		epoch = 0
 	}
-	if d.catalog.wrote(e.c, lo, pages, epoch, e.repair || !e.marked) {
+	if d.catalog.wrote(e.c, lo, pages, epoch, e.repair || !e.marked, e.how != imported && !e.hasLost()) {
 		return d.catalog.flush()
 	}
 	return nil

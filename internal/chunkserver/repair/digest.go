@@ -11,7 +11,7 @@ import (
 // proveByDigests adds a Proven copy for the blocks whose content matches a digest of this replica.
 func (s *search) proveByDigests(ctx context.Context) {
 	for _, d := range s.r.Store.ContentDigests(s.key) {
-		waiting := s.awaitingProof(d.Region)
+		waiting := s.awaitingProof(d)
 		if len(waiting) == 0 {
 			continue
 		}
@@ -28,12 +28,13 @@ func (s *search) proveByDigests(ctx context.Context) {
 	}
 }
 
-// awaitingProof returns the unresolved blocks in a range that have no fingerprint, but bytes or a copy.
-func (s *search) awaitingProof(r chunkstore.Region) (out []int) {
+// awaitingProof returns the unresolved blocks of a digest that have no fingerprint, but bytes or a copy.
+func (s *search) awaitingProof(d chunkstore.ContentDigest) (out []int) {
 	usable := func(c Copy) bool { return !unknown(c.Block) }
 	for i, e := range s.evidence {
 		at := s.own.Off + uint32(i)*block
-		if at >= r.Off && at < r.Off+r.Len && s.choices[i].Verdict == Unresolved && unknown(e.Own) && (len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, usable)) {
+		described := at >= d.Off && at < d.Off+d.Len && d.Describes(&e.Own)
+		if described && s.choices[i].Verdict == Unresolved && unknown(e.Own) && (len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, usable)) {
 			out = append(out, i)
 		}
 	}
@@ -50,6 +51,9 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 	})
 	for _, p := range r.Peers {
 		theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
+		if d.Matches(theirs.List) { // blocks may have been written here since
+			return theirs
+		}
 		for i, b := range own.List[:min(len(own.List), len(theirs.List))] {
 			if !unknown(b) {
 				theirs.List[i] = b
