@@ -114,9 +114,10 @@ type Cluster struct {
 	clockJumped bool      // some wall clock was set ahead
 
 	survival    *survival.Tracker
-	damages     []string // where stored data was damaged
-	readsFailed bool     // some disk has failed reads, or returned wrong bits
-	recovered   bool     // the cluster has recovered from the faults that met working clients
+	epochs      map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned
+	damages     []string                     // where stored data was damaged
+	readsFailed bool                         // some disk has failed reads, or returned wrong bits
+	recovered   bool                         // the cluster has recovered from the faults that met working clients
 }
 
 // newCluster makes the machines of a configuration; nothing runs yet.

@@ -190,8 +190,8 @@ var (
 		"For a file from before the end of an upgrade, a disk that has lost power is no source of lost records until its resynchronization.",
 		"No content digest identifies their copy")
 	exNoCatalog = permitted("no-catalog",
-		"A chunk may stay unreadable if a disk loses its records and its catalog, with no repair in between.",
-		"or after a loss of the catalog")
+		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",
+		"after a loss of the catalog")
 	exAmbiguousBlock = permitted("ambiguous-block",
 		"A damaged block without a valid copy may have wrong bytes if the product has reported it as either torn or damaged.",
 		"The block is then accepted as it is, and `ashlar status` lists its file.")

@@ -31,7 +31,7 @@ func (c *Cluster) newTracker() *survival.Tracker {
 		return all
 	}
 	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
-	t.Trace = c.trace.add
+	t.Trace, c.epochs = c.trace.add, map[ashlar.PGID]ashlar.Epoch{}
 	if exNoDigests.applies(c.conf.has(withUpgrade)) {
 		t.BeginUpgrade()
 	}
@@ -43,6 +43,26 @@ func (c *Cluster) loseCatalog(d *Disk) error {
 	exNoCatalog.count()
 	d.failedAt = time.Now()
 	return c.survival.LoseCatalog(d)
+}
+
+// noteGroups passes on which machines are in sync. A machine has at most one replica of a group.
+func (c *Cluster) noteGroups(groups []ashlar.Group) (err error) {
+	for _, g := range groups {
+		if g.Epoch <= c.epochs[g.ID] {
+			continue
+		}
+		c.epochs[g.ID] = g.Epoch
+		var disks []survival.Disk
+		for _, m := range c.machines {
+			if slices.ContainsFunc(g.Members, func(x ashlar.Member) bool { return x.Addr == m.addr && x.State == ashlar.InSync }) {
+				for _, d := range m.disks[1:] {
+					disks = append(disks, d)
+				}
+			}
+		}
+		err = errors.Join(err, c.survival.SetInSync(g.ID, disks))
+	}
+	return err
 }
 
 // noteRedundancy passes on that a status shows full redundancy, unless it may be older than a disk's fault.

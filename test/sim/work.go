@@ -100,7 +100,8 @@ func (c *Cluster) takeWork() (w work) {
 	return w
 }
 
-// observedLeader notes the replicas that a chunkserver reports as failed, and its ambiguous blocks.
+// observedLeader notes the replicas that a chunkserver reports as failed, its ambiguous blocks, and
+// the groups that it learns of.
 type observedLeader struct {
 	*masterconn.Leader
 	c *Cluster
@@ -116,5 +117,14 @@ func (l observedLeader) Call(ctx context.Context, req, reply wire.Message) error
 			return err
 		}
 	}
-	return l.Leader.Call(ctx, req, reply)
+	if err := l.Leader.Call(ctx, req, reply); err != nil {
+		return err
+	}
+	switch m := reply.(type) {
+	case *wire.RegisterReply:
+		return l.c.noteGroups(m.Watch.Groups)
+	case *wire.WatchReply:
+		return l.c.noteGroups(m.Groups)
+	}
+	return nil
 }

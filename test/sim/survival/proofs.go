@@ -8,8 +8,9 @@ import (
 )
 
 // A disk that has lost the records of a file needs a proof that another replica has missed no change of
-// it. Its catalog has two: the epoch of the last change, and a content digest. Only the digest holds for a
-// replica that has lost power. Without a proof, the case is undecidable and the chunk counts as destroyed.
+// it. A replica that is in sync needs none. Otherwise the disk's catalog has two: the epoch of the last
+// change, and a content digest. Only the digest holds for a replica that has lost power. Without a proof,
+// the case is undecidable and the chunk counts as destroyed.
 
 // proofs are the faults that have taken such proofs.
 type proofs struct {
@@ -18,6 +19,34 @@ type proofs struct {
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
 	upgrading   bool
 	undigested  map[string]bool // the files from before the end of the upgrade
+	inSync      map[ashlar.PGID][]Disk
+	// outlived has the replicas that were not in sync when another disk lost power, and with it the
+	// digests of its latest writes.
+	outlived map[outlived]bool
+}
+
+type outlived struct {
+	group    ashlar.PGID
+	disk, by Disk
+}
+
+// SetInSync records the disks that the masters count as in sync for a group.
+func (t *Tracker) SetInSync(g ashlar.PGID, disks []Disk) error {
+	t.inSync[g] = disks
+	return t.checkProofsOf(func(r replica) bool { return r.group == g && slices.Contains(t.noCatalog, r.disk) })
+}
+
+// noteFailure records the power loss or replacement of a disk.
+func (t *Tracker) noteFailure(d Disk) error {
+	t.failed = append(t.failed, d)
+	for _, other := range t.disks() {
+		for g, inSync := range t.inSync {
+			if slices.Contains(inSync, d) && !slices.Contains(inSync, other) {
+				t.outlived[outlived{g, other, d}] = true
+			}
+		}
+	}
+	return t.checkProofs()
 }
 
 // BeginUpgrade says that the disks store no content digests yet.
@@ -43,28 +72,45 @@ func (t *Tracker) LoseCatalog(d Disk) error {
 }
 
 // Resynchronized says that all replicas are in sync, and that all catalogs are complete.
-func (t *Tracker) Resynchronized() { t.failed, t.noCatalog = nil, nil }
+func (t *Tracker) Resynchronized() {
+	t.failed, t.noCatalog = nil, nil
+	clear(t.outlived)
+}
+
+// canProve reports whether the disk that has lost a file's records can know that another disk is current.
+func (t *Tracker) canProve(lost replica, other Disk) bool {
+	failed := slices.Contains(t.failed, other)
+	if slices.Contains(t.noCatalog, lost.disk) {
+		return !failed && slices.Contains(t.inSync[lost.group], other)
+	}
+	return !failed || !t.upgrading && !t.undigested[lost.name] && !t.outlived[outlived{lost.group, other, lost.disk}]
+}
 
 // checkProofs destroys the chunks whose lost records no proof can bring back.
-func (t *Tracker) checkProofs() error {
-	unproven := slices.DeleteFunc(slices.Clone(t.lostRecords), func(r replica) bool {
-		return t.Destroyed(Block{r.place, wholeChunk}) || !slices.Contains(t.noCatalog, r.disk) && !t.upgrading && !t.undigested[r.name]
-	})
-	if len(unproven) == 0 {
-		return nil
-	}
-	now, err := t.read(t.disks(), t.watched)
-	for _, lost := range unproven {
-		same := slices.DeleteFunc(slices.Clone(now), func(r replica) bool { return r.name != lost.name })
+func (t *Tracker) checkProofs() error { return t.checkProofsOf(func(replica) bool { return true }) }
+
+func (t *Tracker) checkProofsOf(affected func(replica) bool) error {
+	for _, lost := range t.lostRecords {
+		whole := Block{lost.place, wholeChunk}
+		unproven := func(d Disk) bool { return d != lost.disk && !t.canProve(lost, d) }
+		if !affected(lost) || t.Destroyed(whole) || !slices.ContainsFunc(t.disks(), unproven) {
+			continue
+		}
+		now, err := t.read(t.disks(), []place{lost.place})
+		if err != nil {
+			return err
+		}
+		same := slices.DeleteFunc(now, func(r replica) bool { return r.name != lost.name })
 		reliable := func(r replica) bool {
 			if r.disk == lost.disk {
 				return r.metadata != lost.metadata && r.unreadable() == nil // it was repaired
 			}
-			return !slices.Contains(t.failed, r.disk) && !slices.Contains(t.noCatalog, lost.disk)
+			return t.canProve(lost, r.disk)
 		}
-		if len(same) > 0 && !slices.ContainsFunc(same, reliable) {
-			t.destroy(Block{lost.place, wholeChunk})
+		other := func(r replica) bool { return r.disk != lost.disk }
+		if slices.ContainsFunc(same, other) && !slices.ContainsFunc(same, reliable) {
+			t.destroy(whole)
 		}
 	}
-	return err
+	return nil
 }

@@ -87,7 +87,10 @@ type Tracker struct {
 
 // NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
-	return &Tracker{disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{}}
+	return &Tracker{
+		disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{},
+		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, outlived: map[outlived]bool{}},
+	}
 }
 
 // Damaged reports whether a fault has damaged any copy of a block.
@@ -128,8 +131,7 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
 	err := t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
-	t.failed = append(t.failed, d)
-	return errors.Join(err, t.checkProofs())
+	return errors.Join(err, t.noteFailure(d))
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the

@@ -77,6 +77,8 @@ func noDigests(t *Tracker, _ []Disk) error {
 
 func finishUpgrade(t *Tracker, _ []Disk) error { return t.FinishUpgrade() }
 
+func secondLeaves(t *Tracker, disks []Disk) error { return t.SetInSync(7, disks[:1]) }
+
 func resynchronized(t *Tracker, _ []Disk) error {
 	t.Resynchronized()
 	return nil
@@ -118,9 +120,12 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"outdated replica has it":        {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
 		"outdated replica lacks it":      {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
 		"only current record":            {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{true, true}, true},
-		"the catalog first":              {"ab", current, []step{loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
+		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{}, false},
+		"the same, and an absence":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
+		"both lose power at once":        {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
+		"one after the other":            {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"the catalog first":              {"ab", current, []step{secondLeaves, loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
 		"a resynchronized disk":          {"ab", current, []step{noDigests, losePower(1), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
 		"a file from before the upgrade": {"ab", current, []step{noDigests, finishUpgrade, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
 		"a file from after the upgrade":  {"ab", current, []step{noDigests, rename(chunkName, "/disk/new"), finishUpgrade, rename("/disk/new", chunkName), rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
@@ -137,6 +142,7 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			disks := []Disk{newDisk(t, "ab", current), newDisk(t, c.second, c.epoch)}
 			tracker := NewTracker(func() []Disk { return disks }, func(b Block) { t.Log("destroyed", b) })
+			must(t, tracker.SetInSync(7, disks))
 			for _, s := range c.steps {
 				must(t, s(tracker, disks))
 			}
