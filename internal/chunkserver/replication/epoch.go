@@ -1,0 +1,216 @@
+package replication
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file starts an epoch: the replicas adopt it, and the primary ends the writes that were in flight (I-4).
+
+// drained goes on with what waits for the local disk to be quiet: nothing of
+// an older epoch is written after the new one was recorded.
+func (g *Group) drained() {
+	if g.applying > 0 {
+		return
+	}
+	switch {
+	case g.closing != nil && g.phase != Closed:
+		g.phase = Closed
+		g.abandon(g.closing)
+	case g.phase == Recording:
+		g.emit(Action{Kind: ActRecord, Epoch: g.cfg.Epoch})
+	}
+}
+
+// Recorded reports that an epoch's configuration is durable here.
+func (g *Group) Recorded(e ashlar.Epoch) {
+	if e != g.cfg.Epoch || g.phase != Recording {
+		return
+	}
+	g.next, g.committed, g.ranges = 0, 0, 0
+	clear(g.notes)
+	if g.announces != nil && g.announces() && g.cfg.Count(ashlar.InSync) < len(g.cfg.Members) {
+		g.announcement = unannounced
+	}
+	if !g.Primary() {
+		g.phase = Following
+		g.abandon(ashlar.WrongEpoch)
+		return
+	}
+	g.phase = Adopting
+	g.union = g.union[:0]
+	for i := range g.cfg.Members {
+		m := &g.cfg.Members[i]
+		bit := uint64(1) << i
+		switch {
+		case m.Disk == g.me:
+			g.selfBit = bit
+		case m.State != ashlar.Offline:
+			g.targets = append(g.targets, target{disk: m.Disk, bit: bit, state: m.State, inc: m.Incarnation})
+			g.emit(Action{Kind: ActAdopt, Disk: m.Disk, Epoch: e})
+		}
+	}
+	g.adopted()
+}
+
+func (g *Group) target(d ashlar.DiskID) *target {
+	for i := range g.targets {
+		if g.targets[i].disk == d {
+			return &g.targets[i]
+		}
+	}
+	return nil
+}
+
+// HandedOver reports a member's answer to ActAdopt.
+func (g *Group) HandedOver(d ashlar.DiskID, e ashlar.Epoch, h *wire.Handover) {
+	t := g.target(d)
+	if e != g.cfg.Epoch || g.phase < Adopting || g.phase == Closed || t == nil || t.handed {
+		return
+	}
+	t.handed = true
+	if t.state == ashlar.Syncing {
+		if g.phase == Serving {
+			g.attach(t)
+		}
+		return // what it noted itself it asks for in its catch-up
+	}
+	for _, z := range h.Horizons {
+		g.mem.raise(z)
+	}
+	for i := range h.Inflight {
+		if f := &h.Inflight[i]; f.Done {
+			g.mem.keep(f)
+		} else {
+			g.union = append(g.union, *f)
+		}
+	}
+	g.adopted()
+}
+
+// adopted begins to make equal once every in-sync member has recorded the
+// epoch (I-4).
+func (g *Group) adopted() {
+	if g.phase != Adopting {
+		return
+	}
+	for i := range g.targets {
+		if t := &g.targets[i]; t.state == ashlar.InSync && !t.handed {
+			return
+		}
+	}
+	g.phase = Equalising
+	type key struct {
+		s ashlar.SessionID
+		q uint64
+	}
+	seen := map[key]bool{}
+	for _, r := range g.mem.all() {
+		if r.op == nil && r.fate == flying {
+			seen[key{r.rec.Session, r.rec.Seq}] = true
+			g.equalise(r.rec)
+		}
+	}
+	for _, f := range g.union {
+		s := g.mem.sessions[f.Session]
+		if k := (key{f.Session, f.Seq}); seen[k] {
+			continue
+		} else {
+			seen[k] = true
+		}
+		// That it is below the session's horizon proves nothing: the session
+		// may have given it up.
+		if s != nil && s.recs[f.Seq] != nil {
+			continue // alive here and sent again, or finished
+		}
+		g.equalise(f)
+	}
+	g.union = g.union[:0]
+	g.equal()
+}
+
+func (g *Group) equalise(f wire.Inflight) {
+	g.Announce()
+	g.ranges++
+	g.applying++
+	g.emit(Action{Kind: ActEqualise, Epoch: g.cfg.Epoch, Range: f})
+}
+
+// Equalised reports that the content of a range is the same on every in-sync
+// member, or that the epoch is over.
+func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
+	g.applied()
+	if e != g.cfg.Epoch || g.phase != Equalising {
+		return
+	}
+	g.ranges--
+	if s := g.mem.sessions[f.Session]; s != nil {
+		if r := s.recs[f.Seq]; r != nil && r.op == nil && r.fate == flying {
+			if r.rec.Applied {
+				g.mem.finish(r)
+			} else { // begun here and cut short: neither done nor undone
+				r.fate = torn
+				g.mem.torn++
+			}
+		}
+	}
+	g.equal()
+}
+
+func (g *Group) equal() {
+	if g.ranges > 0 || g.announcement == announcing {
+		return
+	}
+	g.phase = Resolving
+	for i := range g.targets {
+		if t := &g.targets[i]; t.state == ashlar.InSync {
+			g.emit(Action{Kind: ActResolve, Disk: t.disk, Epoch: g.cfg.Epoch})
+		}
+	}
+	g.resolve()
+}
+
+// Resolved reports that an in-sync member holds the same results as this one.
+func (g *Group) Resolved(d ashlar.DiskID, e ashlar.Epoch) {
+	t := g.target(d)
+	if e != g.cfg.Epoch || g.phase != Resolving || t == nil {
+		return
+	}
+	t.resolved = true
+	g.resolve()
+}
+
+func (g *Group) resolve() {
+	for i := range g.targets {
+		if t := &g.targets[i]; t.state == ashlar.InSync && !t.resolved {
+			return
+		}
+	}
+	g.phase = Serving
+	g.emit(Action{Kind: ActServe, Epoch: g.cfg.Epoch})
+	for i := range g.targets {
+		if t := &g.targets[i]; t.state == ashlar.InSync {
+			t.attached = true
+		}
+	}
+	// L-4: what was in flight is sent again under this epoch.
+	op := g.oldest
+	g.oldest, g.newest = nil, nil
+	for op != nil {
+		next := op.next
+		op.prev, op.next = nil, nil
+		g.launch(op)
+		op = next
+	}
+	held := g.held
+	g.held = nil
+	for _, op := range held {
+		g.start(op)
+	}
+	for i := range g.targets {
+		if t := &g.targets[i]; t.state == ashlar.Syncing && t.handed {
+			g.attach(t)
+		}
+	}
+	g.settle()
+}
