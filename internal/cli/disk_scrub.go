@@ -79,7 +79,7 @@ func runDiskScrub(ctx context.Context, g *global, o scrubOptions, args []string)
 func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 	var bad, skipped uint64
 	broken := ""
-	t := table.New("node", "pass", "chunks", "verified", "damaged blocks", "mended")
+	t := table.New("node", "pass", "chunks", "verified", "damaged blocks", "repaired")
 	for _, r := range passes {
 		bad += r.Damaged - min(r.Damaged, r.Repaired)
 		state := "running"
