@@ -26,10 +26,10 @@ var changes = []change{
 	{"sema.go", 1, "	s.ticket = cheaprand() | 1\n", "	s.ticket = simRandn(1<<32-1) | 1\n"},
 	{"time.go", 1, "			t.rand = cheaprand()\n", "			t.rand = simRandn(1<<32 - 1)\n			t.simNode = getg().simNode\n"},
 
-	// What types were asserted is kept in tables by chance, of a stream that differs with how
-	// often threads looked for work before the run: one more was known to the table, and one
-	// number less was drawn. They stay empty.
-	{"iface.go", 2, "	if cheaprand()&1023 != 0 {\n", "	if true {\n"},
+	// The caches of type assertions are filled by chance. They stay empty until the run begins,
+	// and then follow its stream.
+	{"iface.go", 2, "	if cheaprand()&1023 != 0 {\n", "	if !simBegun || getg().bubble == nil || simRand()&1023 != 0 {\n"},
+	{"iface.go", 2, "	if cheaprand()&uint32(oldC.Mask) != 0 {\n", "	if uintptr(simRand())&oldC.Mask != 0 {\n"},
 
 	// A mutex hands itself over to who waits long; long is simulated time.
 	{"sema.go", 1, "func internal_sync_nanotime() int64 {\n",
@@ -61,6 +61,9 @@ var changes = []change{
 	// Without a collection the runtime also never learns how large a stack should start.
 	{"mem_linux.go", 1, "	if debug.disablethp != 0 {\n		sysNoHugePageOS(v, n)\n	}\n}\n\nfunc needZero", "	sysHugePageOS(v, n)\n}\n\nfunc needZero"},
 	{"stack.go", 1, "var startingStackSize uint32 = fixedStack\n", "var startingStackSize uint32 = 16 << 10\n"},
+	// A new goroutine takes over the stack of an ended goroutine, however far that has grown.
+	{"proc.go", 1, "	if stksize != uintptr(startingStackSize) {\n", "	if !simBegun && stksize != uintptr(startingStackSize) {\n"},
+	{"proc.go", 1, "	if gp.stack.lo != 0 && gp.stack.hi-gp.stack.lo != uintptr(startingStackSize) {\n", "	if false {\n"},
 
 	// Scheduling: no preemption, no turns by count, a seeded order, nodes that
 	// are held.
