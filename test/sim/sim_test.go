@@ -1,5 +1,8 @@
 //go:build simruntime
 
+// The post-quantum key exchange would only cost time.
+//go:debug tlsmlkem=0
+
 package sim
 
 import (

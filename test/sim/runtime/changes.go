@@ -1,13 +1,15 @@
 package main
 
-// change is one text of a file of package runtime and what stands in its
-// place.
+// change is one text of a file of the standard library and what stands in its
+// place. The file's name is relative to package runtime.
 type change struct {
 	file  string
 	times int
 	old   string
 	new   string
 }
+
+const ed25519File = "../crypto/internal/fips140/ed25519/ed25519.go"
 
 var changes = []change{
 	// Whoever waits for a mutex is blocked: its holder may be waiting for time.
@@ -64,6 +66,16 @@ var changes = []change{
 	// A new goroutine takes over the stack of an ended goroutine, however far that has grown.
 	{"proc.go", 1, "	if stksize != uintptr(startingStackSize) {\n", "	if !simBegun && stksize != uintptr(startingStackSize) {\n"},
 	{"proc.go", 1, "	if gp.stack.lo != 0 && gp.stack.hi-gp.stack.lo != uintptr(startingStackSize) {\n", "	if false {\n"},
+
+	// A run has thousands of TLS handshakes and no attacker, so cheap functions replace the elliptic
+	// curves. The key exchange is an addition. A signature is a hash of the public key and the
+	// message, so it still fails for another key or message.
+	{"../crypto/ecdh/x25519.go", 1, "func x25519ScalarMult(dst, scalar, point []byte) {\n",
+		"func x25519ScalarMult(dst, scalar, point []byte) {\n	for i := range dst {\n		dst[i] = scalar[i] + point[i]\n	}\n}\n\nfunc _(dst, scalar, point []byte) {\n"},
+	{ed25519File, 1, "	return signWithDom(signature, priv, message, domPrefixPure, \"\")\n",
+		"	h := sha512.New()\n	h.Write(priv.pub[:])\n	h.Write(message)\n	return h.Sum(signature[:0])\n"},
+	{ed25519File, 1, "	return verifyWithDom(pub, message, sig, domPrefixPure, \"\")\n",
+		"	if !bytes.Equal(sig, Sign(&PrivateKey{pub: pub.aBytes}, message)) {\n		return errors.New(\"ed25519: invalid signature\")\n	}\n	return nil\n"},
 
 	// Scheduling: no preemption, no turns by count, a seeded order, nodes that
 	// are held.

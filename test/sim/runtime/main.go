@@ -70,7 +70,7 @@ func write(out string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		to := filepath.Join(out, name)
+		to := filepath.Join(out, filepath.Base(name))
 		if err := os.WriteFile(to, []byte(text), 0o644); err != nil {
 			return "", err
 		}
