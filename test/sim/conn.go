@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"os"
@@ -15,6 +16,8 @@ type endpoint struct {
 	host            *host
 	remote          string // the other machine
 	local, far      string // addresses
+	farHost         *host
+	link            *link // to the other machine
 	peer            *endpoint
 	readBy, writeBy deadline
 
@@ -25,9 +28,10 @@ type endpoint struct {
 	blocked uint64    // counts the times that the way was blocked
 
 	// What it has received.
-	buffer []byte
-	eof    bool
-	wake   chan struct{} // closed and replaced when something changed
+	incoming bytes.Buffer // sent by the other end and not read
+	arrived  int          // how many of these bytes can be read
+	eof      bool
+	wake     chan struct{} // closed when something changed; nil while no goroutine waits
 
 	err    error // the connection is broken
 	closed bool  // by this process, or its end
@@ -35,7 +39,7 @@ type endpoint struct {
 
 // segment is what one write sent, or the end of the stream.
 type segment struct {
-	data  []byte
+	size  int
 	fin   bool
 	reset bool
 	at    time.Time
@@ -43,15 +47,17 @@ type segment struct {
 }
 
 func newEndpoint(n *Network, h *host, remote, local, far string) *endpoint {
-	e := &endpoint{n: n, host: h, remote: remote, local: local, far: far, wake: make(chan struct{})}
+	e := &endpoint{n: n, host: h, remote: remote, local: local, far: far, farHost: n.host(remote), link: n.link(h.name, remote)}
 	h.ends = append(h.ends, e)
 	return e
 }
 
 // signal wakes who waits at this end.
 func (e *endpoint) signal() {
-	close(e.wake)
-	e.wake = make(chan struct{})
+	if e.wake != nil {
+		close(e.wake)
+		e.wake = nil
+	}
 }
 
 // forget takes the end out of its machine.
@@ -84,7 +90,7 @@ func (e *endpoint) fail(err error) {
 
 // blockedNow tells whether nothing this end sends is taken.
 func (e *endpoint) blockedNow() bool {
-	return e.n.link(e.host.name, e.remote).cut || !e.n.host(e.remote).up
+	return e.link.cut || !e.farHost.up
 }
 
 // keepalive begins the wait after which a kernel gives up a connection whose
@@ -101,7 +107,7 @@ func (e *endpoint) keepalive() {
 			return
 		}
 		e.fail(syscall.ETIMEDOUT)
-		if e.peer != nil && e.n.link(e.host.name, e.remote).cut {
+		if e.peer != nil && e.link.cut {
 			e.peer.fail(syscall.ETIMEDOUT)
 		}
 	})
@@ -118,7 +124,7 @@ func (e *endpoint) resume() {
 		s.armed = false
 	}
 	e.last = time.Now().Add(time.Duration(e.n.rng.Int64N(int64(retransmitMax))))
-	there, back := e.n.link(e.host.name, e.remote), e.n.link(e.remote, e.host.name)
+	there, back := e.link, e.n.link(e.remote, e.host.name)
 	for i, s := range e.queue {
 		if i > 0 && i&(i+1) == 0 {
 			e.last = e.last.Add(e.n.delay(there) + e.n.delay(back))
@@ -130,15 +136,14 @@ func (e *endpoint) resume() {
 
 // send puts a segment on its way.
 func (e *endpoint) send(s *segment) {
-	l := e.n.link(e.host.name, e.remote)
-	at := time.Now().Add(e.n.delay(l) + time.Duration(len(s.data))*time.Second/bandwidth)
+	at := time.Now().Add(e.n.delay(e.link) + time.Duration(s.size)*time.Second/bandwidth)
 	if at.Before(e.last) {
 		at = e.last
 	}
 	s.at, e.last = at, at
 	e.queue = append(e.queue, s)
-	e.flying += len(s.data)
-	l.sent += int64(len(s.data))
+	e.flying += s.size
+	e.link.sent += int64(s.size)
 	if e.blockedNow() {
 		if len(e.queue) == 1 {
 			e.keepalive()
@@ -169,12 +174,12 @@ func (e *endpoint) arrive(s *segment) {
 		e.keepalive()
 		return
 	}
-	e.queue = e.queue[1:]
+	e.queue = slices.Delete(e.queue, 0, 1)
 	p := e.peer
-	e.n.trace.add("packet %s %s %d %v %v", e.local, e.far, len(s.data), s.fin, s.reset)
+	e.n.trace.add("packet %s %s %d %v %v", e.local, e.far, s.size, s.fin, s.reset)
 	switch {
 	case p.err != nil || p.closed: // the other kernel knows no such connection
-		e.flying -= len(s.data)
+		e.flying -= s.size
 		if !s.fin && !s.reset && !e.closed {
 			e.n.after(e.n.delay(e.n.link(e.remote, e.host.name)), func() {
 				if !e.n.link(e.remote, e.host.name).cut {
@@ -188,7 +193,7 @@ func (e *endpoint) arrive(s *segment) {
 		p.eof = true
 		p.signal()
 	default:
-		p.buffer = append(p.buffer, s.data...)
+		p.arrived += s.size
 		p.signal()
 	}
 	if e.closed && len(e.queue) == 0 {
@@ -206,7 +211,7 @@ func (e *endpoint) closeLocked() {
 	}
 	e.closed = true
 	if e.err == nil && e.peer != nil {
-		e.send(&segment{fin: len(e.buffer) == 0, reset: len(e.buffer) > 0})
+		e.send(&segment{fin: e.arrived == 0, reset: e.arrived > 0})
 	}
 	if len(e.queue) == 0 {
 		e.forget()
@@ -215,7 +220,7 @@ func (e *endpoint) closeLocked() {
 		e.peer.flying = 0
 		e.peer.signal()
 	}
-	e.buffer = nil
+	e.arrived = 0
 	e.signal()
 }
 
@@ -238,13 +243,13 @@ func (e *endpoint) Read(p []byte) (int, error) {
 			return 0, e.opError("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
-		case len(e.buffer) > 0:
-			n := copy(p, e.buffer)
-			e.buffer = e.buffer[n:]
-			if e.peer != nil {
-				e.peer.flying -= n
+		case e.arrived > 0:
+			n := copy(p, e.incoming.Next(min(len(p), e.arrived)))
+			e.arrived -= n
+			if e.peer.flying >= windowBytes { // only then can a writer be waiting
 				e.peer.signal()
 			}
+			e.peer.flying -= n
 			return n, nil
 		case e.err != nil:
 			return 0, e.opError("read", e.err)
@@ -268,7 +273,8 @@ func (e *endpoint) Write(p []byte) (int, error) {
 		case e.writeBy.over():
 			return 0, e.opError("write", os.ErrDeadlineExceeded)
 		case e.flying < windowBytes:
-			e.send(&segment{data: slices.Clone(p)})
+			e.peer.incoming.Write(p)
+			e.send(&segment{size: len(p)})
 			return len(p), nil
 		}
 		e.wait(&e.writeBy)
@@ -277,6 +283,9 @@ func (e *endpoint) Write(p []byte) (int, error) {
 
 // wait lets go of the lock until something changed or a deadline passed.
 func (e *endpoint) wait(d *deadline) {
+	if e.wake == nil {
+		e.wake = make(chan struct{})
+	}
 	wake := e.wake
 	e.n.mu.Unlock()
 	defer e.n.mu.Lock()
