@@ -176,7 +176,7 @@ func (e *endpoint) arrive(s *segment) {
 	}
 	e.queue = slices.Delete(e.queue, 0, 1)
 	p := e.peer
-	e.n.trace.add("packet %s %s %d %v %v", e.local, e.far, s.size, s.fin, s.reset)
+	e.n.trace.addPacket(e.local, e.far, s)
 	switch {
 	case p.err != nil || p.closed: // the other kernel knows no such connection
 		e.flying -= s.size

@@ -155,7 +155,7 @@ func (d *Disk) inject(op errfs.Op) error {
 		time.Sleep(wait)
 	}
 	if op.Kind&errfs.Mutation != 0 {
-		d.trace.add("disk %s %x %s %d %d", d.host, op.Kind, op.Path, op.Off, op.Len)
+		d.trace.addDiskChange(d.host, op)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
