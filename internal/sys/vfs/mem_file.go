@@ -1,9 +1,9 @@
 package vfs
 
 import (
-	"bytes"
 	"io"
 	"io/fs"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -180,7 +180,7 @@ func (m *Mem) touch(n *memNode, i int64) []byte {
 	page := n.pages[i]
 	n.remember(i)
 	if page == nil {
-		page = make([]byte, memPage)
+		page = newPage(nil)
 		n.pages[i] = page
 		m.used += memPage
 	}
@@ -208,7 +208,20 @@ func (n *memNode) remember(i int64) {
 		delete(n.stale, i)
 		return
 	}
-	n.old[i] = bytes.Clone(n.pages[i])
+	n.old[i] = nil
+	if page := n.pages[i]; page != nil {
+		n.old[i] = newPage(page)
+	}
+}
+
+// sparePages holds the pages that a sync has made obsolete.
+var sparePages = sync.Pool{New: func() any { return new([memPage]byte) }}
+
+// newPage returns a page with the given contents, followed by zeros.
+func newPage(contents []byte) []byte {
+	page := sparePages.Get().(*[memPage]byte)[:]
+	clear(page[copy(page, contents):])
+	return page
 }
 
 // punch zeroes [off, end). m.mu must be held.
@@ -240,8 +253,11 @@ func (m *Mem) resize(n *memNode, size int64) {
 
 // sync makes the contents durable. Mem.mu must be held.
 func (n *memNode) sync() {
-	for i := range n.old {
+	for i, page := range n.old {
 		delete(n.unwritten, i)
+		if page != nil {
+			sparePages.Put((*[memPage]byte)(page))
+		}
 	}
 	clear(n.old)
 	clear(n.flushed)
