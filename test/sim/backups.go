@@ -208,7 +208,7 @@ func (w *worker) hasBlocks(ino ashlar.Inode, offsets []uint64, blocks [][]byte) 
 		if offsets[i] < size {
 			err = w.store.ReadAt(ctx, ref, b[:min(size-offsets[i], history.BlockSize)], offsets[i])
 		}
-		if err == nil && !bytes.Equal(b, blocks[i]) {
+		if err == nil && !bytes.Equal(b, blocks[i]) || reportsDamage(err) && w.c.mayBeUnreadable(blockAt(ref, offsets[i])) {
 			return false, nil
 		}
 	}
