@@ -399,3 +399,22 @@ func TestEndingAWriteInFlightDoesNotOutdateTheSourceOfALostRecord(t *testing.T) 
 		c.mustRead(1, 5, 0, 64<<10, want)
 	})
 }
+
+// Without its catalog, a disk cannot tell a zeroed record from one that a power loss has undone. I-15, I-16
+func TestARebuiltCatalogKeepsTheBytesUnderABlankRecordAfterAPowerLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		for _, n := range c.nodes {
+			n.kill()
+			n.boot = "boot 2"
+		}
+		c.nodes[0].spoil(3)
+		c.nodes[1].overwrite(t, 1152, make([]byte, 128))
+		c.nodes[1].remove(t, "disk/catalog.log")
+		c.dead(1)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		c.wantStored(5, want, 0, 1)
+	})
+}

@@ -267,12 +267,12 @@ func (v *catalog) lowerEpoch(k Key, next ashlar.Epoch) {
 	}
 }
 
-// needsSurvey reports whether a chunk's file must be read to complete its entry. partial says that
-// the file may be ahead of its bounds.
-func (v *catalog) needsSurvey(e *entry) (needed, partial bool) {
+// needsSurvey returns the reasons for which a chunk's file must be read to complete its entry. partial
+// says that the file may be ahead of its bounds.
+func (v *catalog) needsSurvey(e *entry) (partial, unread bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return e.partial || e.unread, e.partial
+	return e.partial, e.unread
 }
 
 // surveyed takes the bounds that were found in a chunk's file. clean says that the file has no

@@ -350,8 +350,8 @@ func (d *Disk) open(c *chunk) error {
 	d.sound(c.key, headerBlock, headerBlock+1)
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
 	c.correctEpoch(d.catalog.about(c.key))
-	if needed, partial := d.catalog.needsSurvey(entry); needed {
-		_ = d.survey(c, partial) // whoever needs an unreadable page is told
+	if partial, unread := d.catalog.needsSurvey(entry); partial || unread {
+		_ = d.survey(c, partial, unread) // whoever needs an unreadable page is told
 	}
 	c.pages = make([]*metaPage, c.pageCount())
 	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)

@@ -145,9 +145,9 @@ func (d *Disk) noteWritten(e *edit) error {
 }
 
 // survey takes the bounds of a chunk from its file. It is for chunks that were written by an
-// older release, or just before a crash. partial says that the catalog's bounds may be too low.
-// c.wmu must be held.
-func (d *Disk) survey(c *chunk, partial bool) error {
+// older release, or just before a crash. partial says that the catalog's bounds may be too low, and
+// rebuilt that the entry comes from a rebuild. c.wmu must be held.
+func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	size, err := c.f.Size()
 	if err != nil {
 		return err
@@ -159,6 +159,9 @@ func (d *Disk) survey(c *chunk, partial bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
+	// Without a crash, data is never left under a blank record: the record was zeroed. After a power loss,
+	// only the bounds can show that such data was never synced. Without them it must be kept too.
+	keepData := partial && (clean || rebuilt && d.IsSuspect(c.key))
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -168,8 +171,7 @@ func (d *Disk) survey(c *chunk, partial bool) error {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
-			// Without a crash, data is never left under a blank record: the record was zeroed.
-			if at := c.at((first + i) * perRegion); clean && partial && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
+			if at := c.at((first + i) * perRegion); keepData && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
 				pages[page].written |= 1 << i
 			}
 		}
