@@ -418,3 +418,30 @@ func TestARebuiltCatalogKeepsTheBytesUnderABlankRecordAfterAPowerLoss(t *testing
 		c.wantStored(5, want, 0, 1)
 	})
 }
+
+// Only the next primary has applied a write. The other replica repairs its damage with the older content. I-5, I-15
+func TestAWriteInFlightThatARepairUndoesIsAppliedAgain(t *testing.T) {
+	for name, layer := range map[string]ashlar.LayerID{"a bad sector": 5, "a lost new file": 6} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 3, 0, 1, 2)
+			g, want, seq, n := c.groupNow(1), pattern(4096, 2), c.nextSeq(), c.nodes[1]
+			c.toMember(0, 1, &wire.Replicate{Disk: g.Members[1].Disk, Op: 100, Write: *c.makeWrite(&g, layer, 0, 0, want, seq)})
+			if c.nodes[0].kill(); layer == 5 {
+				n.spoil(0)
+			} else {
+				n.remove(t, "disk/chunks/00000001/00/0000000000000006.00000000")
+				n.close(t)
+			}
+			c.dead(0)
+			err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+				w := c.makeWrite(g, layer, 0, 0, want, seq)
+				w.Flags |= wire.WriteRetry
+				return c.client.Call(ctx, addr, w, nil)
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.mustRead(1, layer, 0, 0, want)
+		})
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -20,6 +21,7 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 	file, deleted := r.headerOfPeers(ctx, k, cause)
 	if deleted {
 		r.Repaired++
+		r.Store.Inflight().Undo(k, chunkstore.Region{Len: ashlar.ChunkSizeMax})
 		return r.Store.ForgetMissing(k)
 	}
 	if err := r.unanswered(k); file == nil && err != nil {

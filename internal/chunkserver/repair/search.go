@@ -210,6 +210,9 @@ func (s *search) store(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, at := range where(s.own.Off, len(s.choices), s.mayUndoWrite) {
+		r.Store.Inflight().Undo(k, at)
+	}
 	if left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
 		if err := r.Store.Repair(k, s.own.List, s.result(), r.Epoch); errors.Is(err, ashlar.Corrupt) {
 			left = len(s.choices) // the records cannot be read
@@ -228,6 +231,12 @@ func (s *search) store(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// mayUndoWrite reports whether a block's choice may lack a write that is in flight here.
+func (s *search) mayUndoWrite(i int) bool {
+	own, c := &s.evidence[i].Own, &s.choices[i]
+	return own.Is(wire.BlockInFlight) && c.Verdict != Unresolved && (!own.Is(wire.BlockKnown) || !chunkstore.Matches(own.Fingerprint, c.Data))
 }
 
 // result returns the chosen blocks.

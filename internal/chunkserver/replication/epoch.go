@@ -137,7 +137,7 @@ func (g *Group) equalise(f wire.Inflight) {
 }
 
 // Equalised reports that the content of a range is the same on every in-sync
-// member, or that the epoch is over.
+// member, or that the epoch is over. f says whether the write still counts as applied here.
 func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
 	g.applied()
 	if e != g.cfg.Epoch || g.phase != Equalising {
@@ -146,9 +146,9 @@ func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
 	g.ranges--
 	if s := g.mem.sessions[f.Session]; s != nil {
 		if r := s.recs[f.Seq]; r != nil && r.op == nil && r.fate == flying {
-			if r.rec.Applied {
+			if r.rec.Applied = r.rec.Applied && f.Applied; r.rec.Applied {
 				g.mem.finish(r)
-			} else { // begun here and cut short: neither done nor undone
+			} else { // begun here, and cut short or undone by a repair
 				r.fate = torn
 				g.mem.torn++
 			}
