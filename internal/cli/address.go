@@ -107,7 +107,7 @@ not check whether another machine is using it.
 		},
 	}
 	c.Flags().StringVar(&a.Interface, "interface", "", "network interface on which the gateways configure the address (required)")
-	c.Flags().StringVar(&a.Home, "home", "", "preferred gateway, which holds the address whenever it is available")
+	c.Flags().StringVar(&a.Home, "home", "", "preferred gateway for the address")
 	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud provider or router directs traffic to the address, instead of ARP")
 	o.flags(g, c)
 	g.completeFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {

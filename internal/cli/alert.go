@@ -328,7 +328,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&to.Name, "name", "", "the cluster's name in messages (default: the start of its UUID)")
-	f.Var(spanFlag{to: &to.After}, "after", "how long a critical problem must last before it is reported; also how long any problem must be gone before its alert is resolved")
+	f.Var(spanFlag{to: &to.After}, "after", "how long a critical problem must last before it is reported; also how long a problem must be gone to be resolved (an hour if it flaps)")
 	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "delay before a warning is reported")
 	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "delay before a node reports that it cannot reach a leader")
 	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `interval between reminders of an unresolved alert, or "never"`)

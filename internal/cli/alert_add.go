@@ -48,7 +48,7 @@ func (o *receiverOptions) command(g *global, kind string, c *cobra.Command, comp
 	f.StringVar(&o.Name, "name", cmp.Or(o.Name, kind), "name of the receiver")
 	if kind != alert.Heartbeat {
 		f.BoolVar(&o.Critical, "critical", false, "send only critical alerts, no warnings")
-		f.BoolVar(&o.Moves, "moves", o.Moves, "also send a message whenever a floating address moves to another gateway")
+		f.BoolVar(&o.Moves, "moves", o.Moves, "also report floating address moves that last as long as \"alert set --after\"")
 	}
 	if kind != alert.Program {
 		f.StringVar(&o.caFile, "ca-file", "", "PEM file with the CA certificates that verify the server (default: each node's system CAs)")
@@ -142,7 +142,7 @@ or standard input. It is stored encrypted and is never shown again.`,
 		return err
 	})
 	f := c.Flags()
-	f.StringVar(&o.Server, "smtp", "", "the mail server, which must be reachable from the nodes (default port: 25)")
+	f.StringVar(&o.Server, "smtp", "", "the mail server, which must be reachable from the nodes (default port: 25, or 465 with --tls implicit)")
 	f.StringVar(&o.From, "from", "", "sender address (default: ashlar@ and the sending node's host name)")
 	f.StringVar(&o.Hello, "helo", "", "host name in the SMTP greeting (default: the sending node's host name)")
 	f.StringVar(&o.User, "user", "", "user name for SMTP authentication")
@@ -232,8 +232,8 @@ func newAlertImportCmd(g *global) *cobra.Command {
 		Long: `Creates a mail receiver from the settings notification_email, notification_email_from,
 smtp_server and smtp_helo_name in a keepalived.conf. Use - to read standard input.
 
-Like keepalived, the receiver by default sends mail without TLS and reports every move of a
-floating address.`,
+Like keepalived, the receiver by default sends mail without TLS and reports
+moves of floating addresses.`,
 		Example: "  ashlar alert import /etc/keepalived/keepalived.conf\n  ashlar alert import keepalived.conf --tls starttls --moves=false",
 		Args:    args(1, 1),
 	}, func(a []string) error {

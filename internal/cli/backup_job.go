@@ -84,7 +84,7 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.at, "at", "", `time of day to align the backups to, such as 22:30 or "sun 22:30" (initially 00:00)`)
 	f.StringVar(&s.TimeZone, "time-zone", "", "time zone of --at, such as Europe/Berlin (initially UTC)")
 	seconds(&s.Keep, false, "keep", "how long to keep each backup at least")
-	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when it saves space`)
+	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to save space`)
 	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications of all the job's backups, or "never"`)
 	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")
@@ -195,11 +195,13 @@ func newBackupSetCmd(g *global) *cobra.Command {
 		Long: `Changes the settings that you give. A running backup continues with the new
 settings. A shorter --keep also applies to the existing backups.
 
---key-file and --public-key replace all keys of the job, and the next backup is
-then a full one. Keep the old private key for as long as its backups exist.
+--key-file and --public-key replace all keys of the job, and new keys make the
+next backup a full one. Keep the old private key for as long as its backups
+exist.
 
-With --access-key, the secret key is read as for "ashlar backup add". To change
-the source or the store, remove the job and add it again.` + backupJobExits,
+A new --endpoint also needs --access-key. The secret key is then read as for
+"ashlar backup add". To change the source or the store, remove the job and add
+it again.` + backupJobExits,
 		Example: `  ashlar backup set nightly --keep 90d --verify-every 1w
   ashlar backup set db --access-key NEWKEY --secret-key-file s3.secret`,
 		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,

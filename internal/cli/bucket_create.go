@@ -17,7 +17,8 @@ const retentionHelp = `--retention protects every new object against changes and
 A client can set a different retention when it uploads an object. Write the
 value as MODE:PERIOD, such as compliance:30d or governance:1y. The modes are:
 
-  governance  An S3 key with --bypass-governance can delete the object early.
+  governance  An S3 key can delete the object early if it created the bucket
+              or has --bypass-governance.
   compliance  Nobody can delete the object early, not even an administrator.
 `
 
@@ -93,7 +94,7 @@ a cluster, they must also all be running.
 	f.BoolVar(&o.Versioning, "versioning", false, "keep the old versions of objects")
 	f.BoolVar(&o.ObjectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
 	f.StringVar(&retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`; requires --object-lock")
-	f.BoolVar(&o.PublicRead, "public-read", false, "allow anyone to read objects without a key, but not to list them")
+	f.BoolVar(&o.PublicRead, "public-read", false, "allow anyone to read world-readable objects without a key, but not to list them")
 	completeRetention(g, c)
 	return c
 }

@@ -55,7 +55,7 @@ clients, replace it with --policy-file or delete it with --remove-policy.
 	f.StringVar(&o.versioning, "versioning", "", "set versioning to enabled or suspended")
 	f.BoolVar(&o.objectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
 	f.StringVar(&o.retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`, or none")
-	f.BoolVar(&o.publicRead, "public-read", false, "allow anyone to read objects without a key, but not to list them; turn it off with --public-read=false")
+	f.BoolVar(&o.publicRead, "public-read", false, "allow anyone to read world-readable objects without a key, but not to list them; turn it off with --public-read=false")
 	f.StringVar(&o.policyFile, "policy-file", "", "replace the bucket policy with the JSON in this file")
 	f.BoolVar(&o.removePolicy, "remove-policy", false, "delete the bucket policy")
 	states := []string{string(admin.VersioningEnabled), string(admin.VersioningSuspended)}

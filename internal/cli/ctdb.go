@@ -26,8 +26,8 @@ Each gateway appears as a CTDB node. A gateway that serves SMB has the same node
 number (PNN) as in the output of ctdb(1) on that gateway. Run "ashlar ctdb
 status" to list the numbers.
 
-Use -n to select a gateway by its node number. Without -n, "ip" and "ping" apply
-to all gateways, and the other commands apply to the gateway on this machine.`,
+Use -n to select a gateway by its node number. Without -n, "disable", "enable",
+"nodestatus" and "pnn" apply to the gateway on this machine.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
 		ctdbCmd(g, "status", "show the state of all gateways",

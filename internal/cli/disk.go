@@ -224,8 +224,8 @@ func newDiskDrainCmd(g *global) *cobra.Command {
 		Use: "drain DISK", Short: "move all data off a disk",
 		Long: `Moves all data from a disk to other disks, so that you can remove the disk. Each
 new replica is complete before the old one is dropped, so redundancy is never
-reduced and clients keep working. The command fails if too few other disks
-remain to hold all replicas.
+reduced and clients keep working. The command fails if too few failure domains
+remain for all replicas.
 
 The data moves in the background. Add --wait to wait until the disk is empty.
 
@@ -337,9 +337,9 @@ func newDiskRemoveCmd(g *global) *cobra.Command {
 		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
 fails while the disk still holds replicas.
 
-Use --force to remove a failed disk that still holds replicas. Even with
---force, you cannot remove a disk that has the last replica of any data. If such
-a disk is permanently lost, use "ashlar lost accept".
+Use --force to remove a failed or draining disk that still holds replicas. Even with
+--force, you cannot remove a disk that has the last up-to-date replica of any
+data. If such a disk is permanently lost, use "ashlar lost accept".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2 --wait && ashlar disk remove 2
@@ -358,6 +358,6 @@ a disk is permanently lost, use "ashlar lost accept".
 			return err
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "remove the disk even if it holds replicas, and discard those replicas")
+	c.Flags().BoolVar(&o.force, "force", false, "remove a failed or draining disk, and discard its replicas")
 	return c
 }

@@ -111,7 +111,7 @@ func (o *exportOptions) addFlags(g *global, c *cobra.Command) {
 	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure in exports(5); any user on a client can then claim any user ID")
 	f.BoolVar(&o.rule.ManageGIDs, "manage-gids", false, "look up each user's groups on the gateway, like manage-gids in nfs.conf(5)")
 	f.BoolVar(&o.rule.Ino32, "ino32", false, "show only inode numbers that fit into 32 bits; two files can then show the same number")
-	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default /VOLUME/PATH)")
+	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default: unchanged, initially /VOLUME/PATH)")
 	f.StringSliceVar(&o.sec, "sec", nil, "allowed authentication flavors, from sys:krb5:krb5i:krb5p (default sys)")
 	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "allowed kinds of connection, from none:tls:mtls (default: all three)")
 	for flag, words := range map[string][]string{

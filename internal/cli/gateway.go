@@ -35,7 +35,7 @@ func newGatewayListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the gateways with their images and iSCSI sessions",
 		Long: `Lists every gateway, even a stopped one, with its state, its iSCSI portals and
-the images that it owns. PORT is the number of the gateway's SCSI target port
+up to three of its images. PORT is the number of the gateway's SCSI target port
 group, not a TCP port. PATHS is the number of iSCSI sessions on the gateway.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
@@ -114,7 +114,8 @@ func newGatewayDrainCmd(g *global) *cobra.Command {
 		Use: "drain GATEWAY", Short: "move all clients off a gateway before maintenance",
 		Long: `Moves the images and floating addresses of a gateway to other gateways, closes
 its iSCSI portals, and asks its initiators to log out. The command returns when
-the gateway has no images, floating addresses or iSCSI sessions.
+the gateway has no images, floating addresses or iSCSI sessions. You cannot
+drain the last gateway in service.
 
 Initiators with multipath switch to another gateway without I/O errors. An
 initiator with a single path is redirected only if its target has --spread set
@@ -149,8 +150,9 @@ func awaitGatewayDrained(ctx context.Context, g *global, a *admin.Conn, name str
 func newGatewayUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain GATEWAY", Short: "return a drained gateway to service",
-		Long: `Returns a drained gateway to service and reopens its iSCSI portals. Images and
-floating addresses move back to it automatically.
+		Long: `Returns a drained gateway to service and reopens its iSCSI portals. Images move
+back to it automatically, and so do floating addresses without "--failback
+never".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",
@@ -174,8 +176,8 @@ func newImageOwnCmd(g *global) *cobra.Command {
 		Long: `Makes GATEWAY the preferred owner of an image, or of a file (VOLUME:/path) that
 an iSCSI target serves. The owner is the gateway that performs the image's I/O.
 Other gateways forward commands to it, so the path through the owner is the
-shortest. GATEWAY owns the image whenever GATEWAY is available. Initiators see
-no I/O errors during the move.
+shortest. While a target serves the image, GATEWAY owns it whenever possible.
+Initiators see no I/O errors during the move.
 
 With --auto, the preference is removed. The gateways then distribute images
 automatically, and move each image to the gateway that its initiators use.

@@ -23,8 +23,7 @@ only for data that was written, and frees space when blocks are trimmed
 Write an image name as POOL/NAME, or as NAME for the pool "default". You can
 also serve, export or benchmark a file in a volume, written as VOLUME:/path.
 
-Only one client at a time can write to an image. You can resize and rename an
-image while it is in use.`,
+Only one client at a time can write to an image.`,
 		`  ashlar image create disk1 --size 10GiB
   ashlar image list`,
 		newImageListCmd(g), newImageInfoCmd(g), newImageCreateCmd(g), newImageResizeCmd(g), newImageRenameCmd(g),

@@ -21,9 +21,6 @@ func newImageSnapshotCmd(g *global) *cobra.Command {
 image, written as IMAGE@NAME. You can read, export and clone it. It uses space
 only for data that changes afterwards.
 
-Taking a snapshot is instant for any image size, and works while the image is in
-use. The snapshot contains every write that was acknowledged before it.
-
 Data that is still cached on the machine that uses the image is not included, so
 the snapshot is only crash-consistent. For a clean file system, freeze it with
 fsfreeze first.`,

@@ -124,8 +124,8 @@ func newImageExportCmd(g *global) *cobra.Command {
 		Use: "export IMAGE FILE", Short: "copy an image to a file",
 		Long: `Copies an image, or a snapshot (IMAGE@SNAPSHOT), to a new file. A raw file is
 sparse: it has holes where the image has no data. The command reads the copy
-back and verifies its checksums. For qcow2, you need space for a temporary raw
-copy next to FILE.
+back and verifies its checksums. For qcow2, you need qemu-img, and space for a
+temporary raw copy next to FILE.
 
 To get a consistent copy of an image that is in use, export a snapshot. A direct
 export is inconsistent if a client writes to the image before the export is
@@ -173,7 +173,7 @@ standard output.
 		},
 	}
 	c.Flags().StringVar(&format, "format", "raw", "format of FILE: raw, qcow2 or diff")
-	c.Flags().StringVar(&since, "since", "", "export only the changes after the snapshot with this name")
+	c.Flags().StringVar(&since, "since", "", "export only the changes after this snapshot; implies --format diff")
 	c.Flags().BoolVar(&overwrite, "overwrite", false, "allow FILE to be a block device, and destroy its contents")
 	return c
 }

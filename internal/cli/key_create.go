@@ -56,7 +56,7 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.Volumes, "volume", nil, "restrict the key to this volume; may be repeated (default: all volumes)")
+	f.StringSliceVar(&o.Volumes, "volume", nil, "restrict the key to this volume; may be repeated (default: all, or none with --images)")
 	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use, but not create or delete, the images of this pool; may be repeated")
 	f.BoolVar(&o.ReadOnly, "read-only", false, "allow only reads")
 	f.BoolVar(&o.Squash, "squash", false, "map root to nobody, like root_squash in NFS, and have the masters enforce file permissions")

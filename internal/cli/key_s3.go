@@ -63,7 +63,7 @@ func (o *s3KeyOptions) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "s3", false, "create an access key and a secret for the S3 API")
 	f.StringArrayVar(&o.key.Buckets, "bucket", nil, "with --s3: allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
-	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not configuring buckets")
+	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not creating or configuring buckets")
 	f.StringVar(&o.uid, "uid", "", "with --s3: act as this numeric user `ID` (default: the owner of the bucket's directory)")
 	f.StringVar(&o.gid, "gid", "", "with --s3: act as this numeric group `ID`; required with --uid")
 	f.StringVar(&o.key.CreateIn, "create-in", "", "with --s3: allow creating buckets, as directories in `VOLUME:/PATH`")

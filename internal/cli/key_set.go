@@ -42,7 +42,7 @@ certificate. Create a new key and revoke the old one instead.
 	f, k := c.Flags(), &o.s3.key
 	f.StringArrayVar(&k.Buckets, "bucket", nil, "allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
 	f.BoolVar(&k.ReadOnly, "read-only", false, "allow only reads")
-	f.BoolVar(&k.DataOnly, "data-only", false, "allow using objects, but not configuring buckets")
+	f.BoolVar(&k.DataOnly, "data-only", false, "allow using objects, but not creating or configuring buckets")
 	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated")
 	f.StringVar(&o.s3.uid, "uid", "", "act as this numeric user `ID`")
 	f.StringVar(&o.s3.gid, "gid", "", "act as this numeric group `ID`; required with --uid")

@@ -35,8 +35,8 @@ A lock survives the failure of any master. It is released when the process that
 holds it exits. It is also released if that process cannot reach the masters for
 3.5 seconds (the default of the setting timing.dead).
 
-With a key without administrator rights, a lock's name must be VOLUME:NAME, for a
-volume that the key can access.
+With a key without administrator rights, a lock's name must be VOLUME:NAME, for
+a volume that the key can access. A read-only key can use only NL, CR and PR.
 
 To lock files, use flock(2) or fcntl(2) on a mount. "ashlar lock list" also
 shows those locks.`,

@@ -21,8 +21,8 @@ func newLockRunCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- COMMAND [ARG]...", Short: "run a command while holding a named lock",
 		Long: `Waits for the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
-COMMAND gets the lock's name in the environment variable ASHLAR_LOCK. Signals
-that would terminate ashlar are forwarded to COMMAND.
+COMMAND gets the lock's name in the environment variable ASHLAR_LOCK. SIGINT,
+SIGTERM, SIGHUP and SIGQUIT are forwarded to COMMAND.
 
 ashlar exits with the status of COMMAND. The status is 128 plus the signal
 number if a signal ended COMMAND, 127 if COMMAND was not found, and 126 if it
@@ -34,9 +34,9 @@ ashlar then stops COMMAND: it sends SIGTERM, waits for the --grace time, sends
 SIGKILL, and exits with status 7. Keep --grace short. With the default settings,
 another client can acquire the lock as soon as half a second after it is lost.
 
-All signals that ashlar sends or forwards go to COMMAND and to its child
-processes. However, if ashlar runs on a terminal, they go only to COMMAND. If
-ashlar itself is killed, COMMAND is killed too.
+Signals go to COMMAND and to its child processes. If standard input is a
+terminal, they go only to COMMAND, and only SIGTERM is forwarded. If ashlar
+itself is killed, COMMAND is killed too.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc

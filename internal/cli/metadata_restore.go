@@ -25,8 +25,8 @@ func newMetadataRestoreCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore [BACKUP|FILE]", Short: "restore the metadata after all masters have lost it",
 		Long: `Restores the metadata from a backup, and replays the log archive on it. All
-nodes must be running, and every master must have an empty directory. The
-command refuses to run if a master has metadata.
+nodes must be running, unless you add --without-missing. Every master must have
+an empty directory. The command refuses to run if a master has metadata.
 
 The default is the newest intact backup on the data disks. The command names
 each damaged copy that it skips. A FILE is first copied to a data disk.
@@ -49,7 +49,7 @@ that had changed.
 		RunE: func(c *cobra.Command, a []string) error { return runMetadataRestore(c.Context(), g, o, a) },
 	}
 	f := c.Flags()
-	f.BoolVar(&o.Apply, "accept-data-loss", false, "restore the backup, and give up the metadata changes since")
+	f.BoolVar(&o.Apply, "accept-data-loss", false, "restore the backup, and give up the changes that the log archive lacks")
 	f.BoolVar(&o.WithoutMissing, "without-missing", false, "continue although masters or data disks do not respond, and give up the changes that only they hold")
 	f.BoolVar(&o.ResetKeys, "reset-keys", false, "discard the certificate authority and all keys; required if the cluster secret was lost")
 	return c

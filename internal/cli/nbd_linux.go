@@ -60,7 +60,8 @@ An export stays bound to the image that had its name when the server started,
 even if you rename that image. To serve another image, restart the server.
 
 Anyone who can connect can read and write the images. By default, that includes
-every user of this machine. With --socket, only your own user can connect.
+every user of this machine. With --socket and no --listen, only your own user
+can connect.
 
 To serve over a network, give the server a certificate with --tls-cert. TLS is
 then required, unless you add --tls-optional. To authenticate clients, also give

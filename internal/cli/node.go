@@ -166,8 +166,7 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 		Use: "remove NODE", Short: "remove a node from the cluster",
 		Long: `Removes (decommissions) a node with all its roles. A
 chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
-and then remove it. A node that has only the master role does not have to be
-stopped first.
+and then remove it. Stop a gateway too. A node that is only a master can keep running.
 
 With --role, the node keeps its other roles. For example, --role master takes
 the master role from a running node, which continues to store data.
@@ -227,7 +226,7 @@ type drainOptions struct {
 
 func (o *drainOptions) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&o.wait, "wait", false, "wait until all data has been moved")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "stop waiting after this time (0 means no limit)")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "with --wait: stop waiting for the data after this time (0 means no limit)")
 }
 
 func newNodeDrainCmd(g *global) *cobra.Command {

@@ -31,9 +31,6 @@ The new master copies the metadata from the leader, and then becomes a voting
 member. Nodes and clients learn of it automatically. Keep the number of masters
 odd: 1, 3 or 5.
 
-You do not need this command for a chunkserver or gateway, which joins when you
-start it.
-
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node add n2 --wait
   ashlar node add n4 10.0.0.4:9500
@@ -51,8 +48,8 @@ start it.
 		},
 	}
 	c.Flags().BoolVar(&o.learner, "learner", false, "add a non-voting master, which only replicates the metadata")
-	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the master has copied the metadata and votes")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "stop waiting after this time (0 means no limit)")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the master has copied the metadata and, unless it is a learner, votes")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "with --wait: stop waiting after this time (0 means no limit)")
 	return c
 }
 

@@ -94,7 +94,7 @@ many recent snapshots and a few old ones, add several schedules.
 	f.StringVar(&o.keep, "keep", "", "how long to keep each snapshot, such as 36h, 30d, 8w or 1y")
 	f.StringVar(&o.at, "at", "00:00", "time of day to align the schedule to, such as 22:30; for weekly schedules also a day, as in \"sun 22:30\" (Monday if omitted)")
 	f.StringVar(&o.zone, "time-zone", "UTC", "time zone of --at, such as Europe/Berlin")
-	f.BoolVar(&o.replace, "replace", false, "change the times of an existing schedule; --keep then also applies to its existing snapshots")
+	f.BoolVar(&o.replace, "replace", false, "change an existing schedule; omitted flags return to their defaults, and --keep also applies to its snapshots")
 	return c
 }
 

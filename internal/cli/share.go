@@ -46,7 +46,7 @@ func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
 	f.StringVar(&o.share.Comment, "comment", "", "description that users see when they browse the server")
 	f.StringVar((*string)(&o.share.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
 	f.BoolVar(&o.timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --mode durable-handles")
-	f.StringVar(&o.timeMachineSize, "time-machine-size", "", "size of the Time Machine disk, such as 1TiB; macOS deletes old backups to stay within it")
+	f.StringVar(&o.timeMachineSize, "time-machine-size", "", "with --time-machine: size of the disk, such as 1TiB; macOS deletes old backups to stay within it")
 	f.StringArrayVar(&o.options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
 	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
 	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))

@@ -101,8 +101,8 @@ func newVolumeSnapshotRestoreCmd(g *global) *cobra.Command {
 		Use: "restore VOLUME@NAME PATH", Short: "restore a file or directory tree from a snapshot",
 		Long: `Restores a file or a directory tree from a snapshot, to its original path or to
 the path given by --to. Paths start at the root of the volume. No data is
-copied. Hard links, modes, times and extended attributes are kept. Owners are
-kept if you run the command as root.
+copied. Modes, times, extended attributes and hard links within one quota are
+kept. Owners are kept if you run the command as root.
 
 If PATH is a file and --to ends with a slash, the file is restored into that
 directory. The directory is created if it does not exist.

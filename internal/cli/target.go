@@ -23,8 +23,8 @@ a target once for the whole cluster, and every gateway serves it (see "ashlar
 gateway").
 
 No initiator can log in until you allow it with "ashlar target acl allow". To
-require CHAP authentication as well, use "ashlar target account". Changes apply
-immediately, even to initiators that are logged in.
+require CHAP authentication as well, use "ashlar target account". Changes to
+ACLs and LUNs also apply to initiators that are logged in.
 
 In these commands, TARGET is the target's iSCSI name (IQN) or its number. If you
 are used to tgt, you can also use "ashlar tgtadm", or a link to ashlar named
@@ -156,7 +156,7 @@ func (o *targetOptions) addFlags(c *cobra.Command) {
 	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 leaves only the built-in limit of %d per gateway)", admin.TargetSessionsMax))
 	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
 	f.BoolVar(&o.spread, "spread", false, "redirect each login to the gateway with the fewest iSCSI sessions; do not use with multipath initiators")
-	f.StringVar(&o.redirect, "redirect", "", "redirect initiators to another portal, ADDR[:PORT]; none removes the redirection")
+	f.StringVar(&o.redirect, "redirect", "", "redirect new logins to another portal, ADDR[:PORT]; none removes the redirection")
 }
 
 // apply sets what was given.

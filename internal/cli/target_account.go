@@ -19,15 +19,10 @@ const secretEnv = "ASHLAR_TARGET_SECRET"
 func newTargetAccountCmd(g *global) *cobra.Command {
 	return newNoun("account", "manage CHAP accounts for iSCSI authentication",
 		`Manages CHAP accounts. An account is a name and a secret. When you bind an
-account to a target, initiators must authenticate with it to log in. With
---outgoing, the target instead uses the account to authenticate itself to
-initiators (mutual CHAP). If you bind an account without naming a target,
-initiators must use it for discovery sessions.
+account to a target, initiators must authenticate with it to log in.
 
 You cannot pass a secret as an argument, because other users of the machine
-could see it. The secret is read from --secret-file, from the environment
-variable ASHLAR_TARGET_SECRET, or from the terminal or standard input. The
-cluster stores it encrypted and never shows it again.`,
+could see it. The cluster stores it encrypted and never shows it again.`,
 		`  ashlar target account add host1 --secret-file /root/host1.secret
   ashlar target account bind host1 iqn.2026-01.com.example:disk1`,
 		newTargetAccountAddCmd(g, "add", "add a CHAP account",

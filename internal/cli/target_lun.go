@@ -43,7 +43,7 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 	f.BoolVar(&o.Offline, "offline", false, "report the LUN as not ready")
 	f.BoolVar(&o.Removable, "removable", false, "present a removable medium, which initiators can eject; change it with --param path=SOURCE")
 	f.BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is acknowledged")
-	f.Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in bytes: 512 or 4096 (default: the image's block size)")
+	f.Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in bytes: 512 or 4096 (default and minimum: the image's block size)")
 	f.StringVar(&o.Vendor, "vendor", "", "SCSI vendor name, up to 8 characters")
 	f.StringVar(&o.Product, "product", "", "SCSI product name, up to 16 characters")
 	f.StringVar(&o.Serial, "serial", "", "SCSI serial number, up to 36 characters (default: derived from the image's identity)")

@@ -39,8 +39,8 @@ type trashSelection struct {
 
 func (s *trashSelection) addTimeFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&s.since, "since", "", `only entries that were deleted after an age (30m, 12h, 7d) or a time ("2026-12-24 18:00")`)
-	f.StringVar(&s.until, "until", "", "only entries that were deleted before an age or a time")
+	f.StringVar(&s.since, "since", "", `only files that were deleted after an age (30m, 12h, 7d) or a time ("2026-12-24 18:00")`)
+	f.StringVar(&s.until, "until", "", "only files that were deleted before an age or a time")
 }
 
 // check refuses anything but one path, one image or one volume. It also refuses --id 0, which would select every ID.

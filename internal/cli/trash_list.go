@@ -130,7 +130,7 @@ the deleted images or volumes instead.
 	f := c.Flags()
 	f.BoolVar(&images, "images", false, "list the deleted images")
 	f.BoolVar(&volumes, "volumes", false, "list the deleted volumes")
-	f.Uint32Var(&limit, "limit", 0, "list only this many of the newest entries of each volume (default: all)")
+	f.Uint32Var(&limit, "limit", 0, "list only this many of the newest files of each volume (default: all)")
 	return c
 }
 

@@ -207,10 +207,11 @@ func newVolumeSetCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
 		Use: "set VOLUME", Short: "rename a volume or change its layout policy",
-		Long: `Renames a volume, or changes its layout policy. Settings that you do not give
-stay unchanged. Existing data keeps its layout. A new chunk size applies to new
-files, and to files that are truncated to zero. A new stripe width or unit also
-applies when an existing file grows into further placement groups.
+		Long: `Renames a volume, or changes its layout policy. Other settings stay unchanged,
+but a stripe unit that equals the chunk size follows it. Existing data keeps its
+layout. A new chunk size applies to new files, and to files that are truncated
+to zero. A new stripe width or unit also applies when an existing file grows
+into further placement groups.
 
 "ashlar volume create --help" explains the layout policy.
 
