@@ -295,6 +295,24 @@ func TestDamageFromBeforeAnUpgradeIsFound(t *testing.T) {
 	}
 }
 
+func TestARebuildFindsAZeroedRecordOfAChunkWithUnsyncedWrites(t *testing.T) {
+	t.Parallel()
+	x := newCataloged(t)
+	x.checkpoint()
+	x.patch(x.name(), 3*512, make([]byte, 512))
+	x.d.handles.closeAll()
+	x.d.unsynced.add(x.key, allExtents) // as a killed process leaves it
+	e, err := x.d.catalog.lock(x.key)
+	must(t, err)
+	x.d.catalog.setBounds(e, nil, nil)
+	x.d.catalog.count(x.key.dir(), sums{unread: 1})
+	e.partial, e.unread, e.pins = true, true, e.pins+1
+	x.d.catalog.unlock(e)
+	if x.damagedRegions() == 0 {
+		t.Error("no region is damaged")
+	}
+}
+
 func TestADamagedCatalogCostsNoData(t *testing.T) {
 	const name = "/disk/catalog.log"
 	whole := newCataloged(t)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -159,9 +160,9 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
-	// Without a crash, data is never left under a blank record: the record was zeroed. After a power loss,
+	// Without a crash, data is never left under a blank record: the record was zeroed. After a crash,
 	// only the bounds can show that such data was never synced. Without them it must be kept too.
-	keepData := partial && (clean || rebuilt && d.IsSuspect(c.key))
+	keepData := partial && (clean || rebuilt)
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -171,7 +172,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
-			if at := c.at((first + i) * perRegion); keepData && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
+			if at := c.at((first + i) * perRegion); keepData && at < size && p.regions[i].version == 0 && c.hasDataAt(at) && !d.wasInterrupted(c.key, first+i) {
 				pages[page].written |= 1 << i
 			}
 		}
@@ -183,6 +184,14 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
 	return nil
+}
+
+// wasInterrupted reports whether a killed process has left a write to a region unfinished.
+func (d *Disk) wasInterrupted(k Key, region int) bool {
+	off := uint32(region) * ashlar.RegionSize
+	return !d.IsSuspect(k) && slices.ContainsFunc(d.inflight.of(k), func(w InflightEntry) bool {
+		return !w.Applied && w.Off < off+ashlar.RegionSize && off < w.Off+w.Len
+	})
 }
 
 var emptyRegion [ashlar.RegionSize]byte
