@@ -82,6 +82,32 @@ func TestARebuiltCatalogTakesNoDeletedFileBack(t *testing.T) {
 	})
 }
 
+// I-16
+func TestAChunkThatTwoUnfinishedMergesHaveMovedIsNotTakenForLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.freeze(5, 10, 11)
+		copy(want, pattern(4096, 2))
+		c.mustWrite(1, 10, 0, 0, want[:4096])
+		c.freeze(10, 20, 21)
+		c.freeze(20, 30, 31)
+		c.remove(21, 31)
+		c.leave(1)
+		c.mustWrite(1, 6, 0, 0, want) // the other replica is no longer up to date
+		n := c.nodes[0]
+		for _, l := range []ashlar.LayerID{10, 20} {
+			if err := n.cs.disks[0].store.Take(1, l, l+10, 0, 1, c.groupNow(1).Epoch+1, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.stop()
+		n.remove(t, "disk/catalog.log")
+		n.start()
+		c.rejoin(1, 2)
+		c.mustRead(1, 30, 0, 0, want)
+	})
+}
+
 // I-15
 func TestALostChunkIsNoHoleIfTheOtherReplicaHasMissedOnlyItsFreeze(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -81,18 +81,22 @@ func (r *Repairer) reportTorn(ctx context.Context, k chunkstore.Key, theirs *wir
 	return nil
 }
 
-// covered reports whether the only layer over a chunk shows none of some ranges.
+// covered reports whether layers lie over a chunk, and no top layer shows any of some ranges. A second
+// merge can move a chunk further up before the first has ended.
 func (r *Repairer) covered(k chunkstore.Key, ranges []chunkstore.Region) bool {
-	over := r.Store.NearestOver(k.Group, k.Layer, 2)
-	if len(over) != 2 {
-		return false
+	shows := func(child ashlar.LayerID) bool {
+		if s, _ := r.Store.Stacked(k.Group, child); k.Index >= s.Hidden {
+			return false
+		}
+		holes, err := r.Store.Holes(inLayer(k, child))
+		var shown []chunkstore.Region
+		for _, h := range holes {
+			shown = append(shown, chunkstore.Clip(ranges, h.Off, h.Off+h.Len)...)
+		}
+		return err != nil || shown != nil && !r.covered(inLayer(k, child), shown)
 	}
-	if s, _ := r.Store.Stacked(k.Group, over[1]); k.Index >= s.Hidden {
-		return true
-	}
-	holes, err := r.Store.Holes(inLayer(k, over[1]))
-	shows := func(h chunkstore.Region) bool { return chunkstore.Clip(ranges, h.Off, h.Off+h.Len) != nil }
-	return err == nil && !slices.ContainsFunc(holes, shows)
+	children := r.Store.NearestOver(k.Group, k.Layer, 2)[1:]
+	return len(children) > 0 && !slices.ContainsFunc(children, shows)
 }
 
 // wasWritten reports whether a write to a block is known to have completed.
