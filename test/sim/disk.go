@@ -70,6 +70,13 @@ func (d *Disk) setContents(mem *vfs.Mem) {
 	}
 }
 
+// noteCrash records that the disk's process was killed.
+func (d *Disk) noteCrash() {
+	if err := d.survival.Crash(d); err != nil {
+		panic(err) // reads of a vfs.Mem do not fail
+	}
+}
+
 // FS returns the disk as a process sees it.
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()

@@ -177,6 +177,9 @@ func (m *Machine) kill() {
 	m.c.net.Kill(m.name)
 	for _, d := range m.disks {
 		d.ReleaseLocks()
+		if !m.proc.stopped {
+			d.noteCrash()
+		}
 	}
 	m.proc, m.paused, m.stranded = nil, false, nil
 }

@@ -20,7 +20,7 @@ type proofs struct {
 	upgrading   bool
 	undigested  map[string]bool // the files from before the end of the upgrade
 	inSync      map[ashlar.PGID][]Disk
-	// outlived has the replicas that were not in sync when another disk lost power, and with it the
+	// outlived has the replicas that were not in sync when another disk crashed, and so lost the
 	// digests of its latest writes.
 	outlived map[outlived]bool
 }
@@ -39,6 +39,11 @@ func (t *Tracker) SetInSync(g ashlar.PGID, disks []Disk) error {
 // noteFailure records the power loss or replacement of a disk.
 func (t *Tracker) noteFailure(d Disk) error {
 	t.failed = append(t.failed, d)
+	return t.Crash(d)
+}
+
+// Crash records that the process of a disk has ended without a sync.
+func (t *Tracker) Crash(d Disk) error {
 	for _, other := range t.disks() {
 		for g, inSync := range t.inSync {
 			if slices.Contains(inSync, d) && !slices.Contains(inSync, other) {
