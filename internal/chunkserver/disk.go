@@ -435,6 +435,11 @@ func (g groupSlots) Begin(e ashlar.Epoch, num uint64, rec *wire.Inflight) (repli
 	return g.s.take(place), nil
 }
 
+// Expect implements replication.Slots.
+func (g groupSlots) Expect(slot replication.Slot, sum uint32) {
+	g.s.with(slot, func(place int) { g.s.t.Expect(place, sum) })
+}
+
 // Applied implements replication.Slots.
 func (g groupSlots) Applied(slot replication.Slot) { g.s.with(slot, g.s.t.Applied) }
 

@@ -445,3 +445,31 @@ func TestAWriteInFlightThatARepairUndoesIsAppliedAgain(t *testing.T) {
 		})
 	}
 }
+
+// I-8, I-15
+func TestOnlyAWriteThatHasReachedTheFileExplainsAWrongChecksum(t *testing.T) {
+	for name, reached := range map[string]bool{"interrupted": true, "waiting for the disk": false} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, old := damagedTestbed(t, 2, 0, 1)
+			c.leave(1)
+			n, written := c.nodes[0], pattern(4096, 2)
+			table := n.cs.disks[0].store.Inflight()
+			slot, err := table.Begin(1, c.groupNow(1).Epoch, 1, &wire.Inflight{Session: 77, Seq: 1, Layer: 5, Gen: 1, Len: 4096})
+			if err != nil {
+				t.Fatal(err)
+			}
+			table.Expect(slot, checksum.Of(written))
+			if n.kill(); reached {
+				n.overwrite(t, 64<<10, written)
+				n.start()
+				c.mustRead(1, 5, 0, 0, written)
+				return
+			}
+			n.spoil(0)
+			n.start()
+			c.wantUnreadable(5, 0)
+			c.rejoin(1, 2)
+			c.wantStored(5, old, 0, 1)
+		})
+	}
+}

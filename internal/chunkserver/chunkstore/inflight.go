@@ -31,7 +31,8 @@ import (
 //	          4 crc u32, CRC-32C of bytes 8-79
 //	          8 group u32, 12 chunk u32, 16 epoch u64, 24 op u64,
 //	         32 session u64, 40 seq u64, 48 layer u64, 56 generation u64,
-//	         64 off u32, 68 len u32, 72 age u64 (order of becoming known)
+//	         64 off u32, 68 len u32, 72 age u64 (order of becoming known),
+//	         80 checksum of the first piece u32, 84 low half of the age u32
 //	horizon:  0 session u64, 8 seq u64, 16 crc u32 of bytes 0-15, zeros
 //
 // A slot's state is stored last when it is taken and first when it is given
@@ -63,6 +64,8 @@ type InflightEntry struct {
 	Group ashlar.PGID
 	Epoch ashlar.Epoch
 	Op    uint64
+	// FirstSum is the CRC-32C of the write's part of its first block, or 0 if that is unknown.
+	FirstSum uint32
 	wire.Inflight
 }
 
@@ -187,6 +190,9 @@ func decodeSlot(b []byte) (e InflightEntry, age uint64, state uint32, ok bool) {
 	e.Gen = ashlar.Generation(le.Uint64(b[56:]))
 	e.Off = le.Uint32(b[64:])
 	e.Len = le.Uint32(b[68:])
+	if le.Uint32(b[84:]) == le.Uint32(b[72:]) { // otherwise it is from an earlier use of the slot
+		e.FirstSum = le.Uint32(b[80:])
+	}
 	e.Applied = state >= slotApplied
 	e.Done = state == slotDone
 	return e, le.Uint64(b[72:]), state, true
@@ -224,6 +230,17 @@ func (t *Inflight) Begin(g ashlar.PGID, epoch ashlar.Epoch, op uint64, rec *wire
 	encodeSlot(t.slot(i), &InflightEntry{Group: g, Epoch: epoch, Op: op, Inflight: *rec}, t.age)
 	t.store(i, slotBegun)
 	return i, nil
+}
+
+// Expect notes the FirstSum of a write that has begun.
+func (t *Inflight) Expect(slot int, sum uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		b := t.slot(slot)
+		binary.LittleEndian.PutUint32(b[80:], sum)
+		copy(b[84:88], b[72:])
+	}
 }
 
 // Applied notes that a write was applied here.

@@ -195,6 +195,10 @@ func (s *search) noDiskMissing(ctx context.Context) bool {
 // store makes the choices take effect.
 func (s *search) store(ctx context.Context) error {
 	r, k := s.r, s.key
+	// Once a block is recorded as unresolved, its interrupted write no longer explains it.
+	if err := r.unanswered(k); err != nil && s.lacks(wire.BlockInterrupted) {
+		return err
+	}
 	if n := s.count(Ambiguous); n > 0 {
 		if err := r.Cluster.ReportAmbiguous(ctx, k, s.own.Origin, n); err != nil {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), err)

@@ -76,6 +76,8 @@ const NoSlot = ^Slot(0)
 // Begin refuses with Overloaded when the table is full.
 type Slots interface {
 	Begin(epoch ashlar.Epoch, num uint64, rec *wire.Inflight) (Slot, error)
+	// Expect adds the checksum of the write's first piece.
+	Expect(s Slot, sum uint32)
 	Applied(s Slot)
 	Done(s Slot)
 	Free(s Slot)

@@ -9,6 +9,7 @@ import (
 
 type noSlots struct{}
 
+func (noSlots) Expect(Slot, uint32)                                      {}
 func (noSlots) Begin(ashlar.Epoch, uint64, *wire.Inflight) (Slot, error) { return 1, nil }
 func (noSlots) Applied(Slot)                                             {}
 func (noSlots) Done(Slot)                                                {}

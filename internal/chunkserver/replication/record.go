@@ -32,6 +32,7 @@ type record struct {
 	session *session
 	rec     wire.Inflight
 	slot    Slot
+	sum     uint32 // of the write's first piece; 0 if it has none
 	fate    fate
 	op      *Op // while it is alive on the primary
 
@@ -223,6 +224,9 @@ func (m *memory) record(s *session, w *wire.Write) *record {
 	r := &record{session: s, slot: NoSlot, rec: wire.Inflight{
 		Session: w.Session, Seq: w.Seq, Layer: w.Layer, Gen: w.Gen, Chunk: w.Chunk, Off: w.Off, Len: w.Len,
 	}}
+	if len(w.Sums) > 0 {
+		r.sum = w.Sums[0]
+	}
 	s.recs[w.Seq] = r
 	return r
 }
@@ -236,6 +240,7 @@ func (m *memory) begin(r *record, epoch ashlar.Epoch, num uint64) error {
 		return err
 	}
 	r.slot = slot
+	m.slots.Expect(slot, r.sum)
 	return nil
 }
 

@@ -20,6 +20,8 @@ type fakeSlots struct {
 	full bool
 }
 
+func (*fakeSlots) Expect(Slot, uint32) {}
+
 func (f *fakeSlots) Begin(_ ashlar.Epoch, _ uint64, rec *wire.Inflight) (Slot, error) {
 	if f.full {
 		return NoSlot, ashlar.Overloaded
