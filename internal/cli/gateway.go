@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +59,9 @@ group, not a TCP port. PATHS is the number of iSCSI sessions on the gateway.
 	}
 }
 
+// portalsOf returns all portals of a gateway. A portal that listens on all addresses has the node's address.
+func portalsOf(g *admin.Gateway) []string { return slices.Concat(g.Portals, g.NodePortals) }
+
 // imagesShown is how many images of a gateway a table names.
 const imagesShown = 3
 
@@ -71,7 +75,7 @@ func printGateways(g *global, all []admin.GatewayInfo) {
 		if more := len(o.Images) - imagesShown; more > 0 {
 			images += fmt.Sprintf(" and %d more", more)
 		}
-		t.Add(table.Ref(table.Gateway, o.Name), table.StateOf(o.State()), o.Port, strings.Join(o.Portals, ", "), len(o.Sessions), images)
+		t.Add(table.Ref(table.Gateway, o.Name), table.StateOf(o.State()), o.Port, strings.Join(portalsOf(&o.Gateway), ", "), len(o.Sessions), images)
 	}
 	g.printTable(t)
 }
@@ -95,7 +99,7 @@ the initiators that are logged in to it.
 				if g.json {
 					return printJSON(g.Out, o)
 				}
-				g.sayf("gateway: %s\nstate: %s\nport: %d\nportals: %s", o.Name, o.State(), o.Port, strings.Join(o.Portals, ", "))
+				g.sayf("gateway: %s\nstate: %s\nport: %d\nportals: %s", o.Name, o.State(), o.Port, strings.Join(portalsOf(&o.Gateway), ", "))
 				for _, i := range o.Images {
 					g.sayf("image: %s", i)
 				}

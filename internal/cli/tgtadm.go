@@ -54,7 +54,7 @@ func (c tgtCluster) Portals(ctx context.Context) ([]tgtadm.Portal, error) {
 	all, err := admin.Gateways(ctx, c.Conn)
 	var out []tgtadm.Portal
 	for _, g := range all {
-		for _, addr := range g.Portals {
+		for _, addr := range portalsOf(&g) {
 			if !g.Away {
 				out = append(out, tgtadm.Portal{Addr: addr, Tag: g.Port})
 			}

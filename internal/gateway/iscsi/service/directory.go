@@ -68,15 +68,8 @@ func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 	for _, a := range addrs {
 		out = append(out, portal(a, f.port))
 	}
-	// An initiator that has reached this node's own address can reach those of the other nodes. Any
-	// other initiator may be on a client network without a route to them.
-	ip := g.nodeIP.Load()
-	onNodeNetwork := ip != nil && *ip == to.Addr().Unmap()
 	for _, o := range f.others() {
-		if onNodeNetwork {
-			o.Portals = slices.Concat(o.Portals, o.NodePortals)
-		}
-		for _, a := range o.Portals {
+		for _, a := range g.reachablePortals(&o, to.Addr()) {
 			// All that have had a floating one listen there.
 			if p := portal(a, o.Port); !slices.Contains(addrs, a) && !slices.Contains(out, p) {
 				out = append(out, p)
@@ -84,6 +77,16 @@ func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 		}
 	}
 	return out
+}
+
+// reachablePortals returns the portals of another gateway for an initiator that has connected to an address.
+// An initiator that has reached this node's own address can reach those of the other nodes. Any
+// other initiator may be on a client network without a route to them.
+func (g *Gateway) reachablePortals(other *admin.Gateway, to netip.Addr) []string {
+	if ip := g.nodeIP.Load(); ip != nil && *ip == to.Unmap() {
+		return slices.Concat(other.Portals, other.NodePortals)
+	}
+	return other.Portals
 }
 
 // accounts finds the secrets of accounts.
@@ -137,7 +140,7 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 		return nil, noTarget(name)
 	}
 	if t.Spread {
-		if addr := s.elsewhere(ctx, t.Name, who); addr != "" {
+		if addr := s.elsewhere(ctx, d.g, t.Name, who); addr != "" {
 			return &iscsi.Access{Group: group, Redirect: &iscsi.Redirect{Addr: addr}}, nil
 		}
 	}

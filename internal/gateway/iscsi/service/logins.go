@@ -117,7 +117,7 @@ func (b *busy) add(initiator, target, is, has string) {
 
 // elsewhere returns the portal of a gateway that is less busy than this one, or of any if
 // this one is to serve nobody, "" if there is none.
-func (s *serving) elsewhere(ctx context.Context, target string, who *iscsi.Initiator) string {
+func (s *serving) elsewhere(ctx context.Context, g *Gateway, target string, who *iscsi.Initiator) string {
 	least, at := busy{}, ""
 	for _, o := range s.server.Sessions() {
 		if o.Target == "" { // discovery
@@ -134,8 +134,9 @@ func (s *serving) elsewhere(ctx context.Context, target string, who *iscsi.Initi
 		for _, o := range r.sessions {
 			b.add(o.Initiator, o.Target, who.Name, target)
 		}
-		if r.err == nil && len(all[i].Portals) > 0 && cmp.Or(b.own-least.own, b.all-least.all) < 0 {
-			least, at = b, nearest(all[i].Portals, who.To.Addr())
+		portals := g.reachablePortals(&all[i], who.To.Addr())
+		if r.err == nil && len(portals) > 0 && cmp.Or(b.own-least.own, b.all-least.all) < 0 {
+			least, at = b, nearest(portals, who.To.Addr())
 		}
 	}
 	return at

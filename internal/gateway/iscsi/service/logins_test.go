@@ -184,6 +184,29 @@ func TestADrainedGatewaySendsInitiatorsOn(t *testing.T) {
 	<-stopped
 }
 
+func TestLoginsAreRedirectedToAGatewayThatListensOnAllAddresses(t *testing.T) {
+	t.Parallel()
+	w, serving, addrs := pair(t, func(x *admin.Target) { x.Spread = true })
+	w.members["n1"].gateway.Load().nodeIP.Store(new(netip.MustParseAddrPort(addrs[0]).Addr()))
+	if _, no := enter(t, addrs[0], as("a")); no != nil {
+		t.Fatal(no)
+	}
+	// This is how a gateway with the default portal registers.
+	if err := admin.ChangeGateway(t.Context(), w, "n2", func(g *admin.Gateway) { g.Portals, g.NodePortals = nil, addrs[1:] }); err != nil {
+		t.Fatal(err)
+	}
+	poll(t, "the registration is known", func() bool {
+		return slices.ContainsFunc(serving[0].fleet.answering(), func(g admin.Gateway) bool { return len(g.Portals) == 0 })
+	})
+	if _, no := enter(t, addrs[0], as("b")); no == nil || no.Status != pdu.MovedTemporarily || no.Keys["TargetAddress"] != addrs[1] {
+		t.Errorf("the login was not redirected to %s: %v", addrs[1], no)
+	}
+	w.members["n1"].gateway.Load().nodeIP.Store(new(netip.MustParseAddr("192.0.2.1")))
+	if _, no := enter(t, addrs[0], as("c")); no != nil {
+		t.Errorf("an initiator outside the network of the nodes was redirected: %v", no)
+	}
+}
+
 func TestInitiatorsAreSentToTheirNetwork(t *testing.T) {
 	portals := []string{"10.1.0.7:3260", "[2001:db8::7]:3260", "192.168.4.7:3260"}
 	for to, want := range map[string]string{

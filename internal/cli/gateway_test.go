@@ -1,0 +1,16 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+func TestGatewayListShowsAPortalThatListensOnAllAddresses(t *testing.T) {
+	var out strings.Builder
+	printGateways(newGlobal(stdio{Out: &out}), []admin.GatewayInfo{{Gateway: admin.Gateway{Name: "n1", NodePortals: []string{"192.0.2.1:3260"}}}})
+	if !strings.Contains(out.String(), "192.0.2.1:3260") {
+		t.Errorf("the list lacks the portal:\n%s", &out)
+	}
+}
