@@ -155,7 +155,8 @@ func (n *Node) listen() (net.Listener, error) {
 			"check whether this node is already running (`ss -ltnp` shows the listening process), or set listen to another port")
 	}
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Invalid, n.conf.Listen, errors.New("this machine does not have that IP address")),
+		// The address may still appear during boot. The kind Invalid would keep systemd from restarting the node.
+		return nil, cmderr.Hintf(fmt.Errorf("cannot listen on %s: this machine does not have that IP address", n.conf.Listen),
 			"set listen to an address that `ip addr` shows, or set listen to 0.0.0.0 and advertise to the address that other nodes use")
 	}
 	if err == nil {
