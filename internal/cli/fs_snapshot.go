@@ -2,13 +2,16 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
 type snapshotOptions struct {
@@ -98,6 +101,9 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 		if v != w {
 			return hintf(failf(ashlar.CrossVolume, "cannot create the snapshot %s: it must be in the same volume as %s", to, from), "use `ashlar fs cp -a` to copy between volumes")
 		}
+		if err := checkSnapshotDirectory(v, src, dst, copytree.NamesDirectory(to)); err != nil {
+			return err
+		}
 		if o.replace {
 			return v.Restore(dst.name, src.name)
 		}
@@ -114,6 +120,28 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 		}
 		return err
 	})
+}
+
+// checkSnapshotDirectory fails if the directory that is to hold a snapshot is missing. For the snapshot
+// of a file, a destination that ends in a slash is that directory.
+func checkSnapshotDirectory(v *client.Volume, src, dst remote, endsInSlash bool) error {
+	source, err := v.Lstat(src.name)
+	if err != nil {
+		return err
+	}
+	dir := path.Dir(dst.name)
+	if endsInSlash && !source.IsDir() {
+		dir = dst.name
+	}
+	switch fi, err := v.Stat(dir); {
+	case errors.Is(err, fs.ErrNotExist):
+		return hintf(failf(ashlar.NotExist, "cannot create the snapshot %s: the directory %s:/%s does not exist", dst.text, v.Name(), dir),
+			"create the directory first, with `mkdir` on a mount of volume %s", v.Name())
+	case err == nil && !fi.IsDir():
+		return failf(ashlar.NotDir, "cannot create the snapshot %s: %s:/%s is not a directory", dst.text, v.Name(), dir)
+	default:
+		return err
+	}
 }
 
 func runLeftovers(g *global, v *client.Volume, r remote, recursive bool) error {

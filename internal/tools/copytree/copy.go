@@ -9,6 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -52,7 +54,34 @@ func New(o Options, from []Path, to Path) (*Copier, error) {
 			return nil, err
 		}
 	}
+	if !c.into && NamesDirectory(to.text) {
+		if err := c.checkNewDirectory(from[0], err); err != nil {
+			return nil, err
+		}
+	}
 	return c, nil
+}
+
+// NamesDirectory reports whether a path, as the user wrote it, can only be a directory.
+func NamesDirectory(text string) bool {
+	text = filepath.ToSlash(text)
+	return strings.HasSuffix(text, "/") || strings.HasSuffix(text, "/.")
+}
+
+// checkNewDirectory refuses a destination that is written as a directory and is none, unless the copy
+// creates that directory. statErr is the error of looking up the destination.
+func (c *Copier) checkNewDirectory(src Path, statErr error) error {
+	if statErr == nil {
+		return ashlar.E("cp", ashlar.NotDir, c.to.text, nil)
+	}
+	if !errors.Is(statErr, fs.ErrNotExist) {
+		return statErr
+	}
+	if fi, err := c.stat(src); err != nil || fi.IsDir() {
+		return err
+	}
+	return cmderr.Hintf(ashlar.E("cp", ashlar.NotExist, "", fmt.Errorf("the directory %s does not exist", c.to.text)),
+		"create the directory first, or give the name of the new file without a slash at its end")
 }
 
 // Size returns the number of bytes to copy.
