@@ -2,10 +2,12 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
@@ -57,6 +59,10 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 		c, err := copytree.New(o, paths[1:], paths[0])
 		if err != nil {
 			return err
+		}
+		if name := c.Lossy(); name != "" {
+			fmt.Fprintf(g.Err, "ashlar: warning: this command does not preserve hard links, ACLs or extended attributes, for example of %s\n"+
+				"  next: to preserve them, mount the volume and copy with `rsync -aHAX`\n", ashlar.Printable(name))
 		}
 		b := newBar(g, "copying", c.Size(), true)
 		err = c.Run(ctx, copytree.Progress{File: b.say, Bytes: b.add})

@@ -40,6 +40,7 @@ type Copier struct {
 	progress Progress
 	total    uint64
 	left     map[fileID]bool // measured and not yet copied
+	lossy    string          // see Lossy
 }
 
 // New checks and measures the sources. If to is a directory, they will be copied into it.
@@ -86,6 +87,10 @@ func (c *Copier) checkNewDirectory(src Path, statErr error) error {
 
 // Size returns the number of bytes to copy.
 func (c *Copier) Size() uint64 { return c.total }
+
+// Lossy returns the first source file with a hard link, an ACL or an extended attribute, which a
+// copy does not preserve. It returns "" if there is none, or if Archive is not set.
+func (c *Copier) Lossy() string { return c.lossy }
 
 // Run copies the sources. It fails with ashlar.Busy if it missed a file that was moved within a source
 // during the copy. The caller must sync a destination volume.

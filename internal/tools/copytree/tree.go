@@ -42,6 +42,7 @@ type tree interface {
 	Lchown(name string, uid, gid int) error
 	Chmod(name string, mode fs.FileMode) error
 	Chtimes(name string, atime, mtime time.Time) error
+	hasXattrs(name string) bool // false if they cannot be listed
 }
 
 // writableFile is a file that create has opened. It still has its old content.
@@ -56,6 +57,11 @@ type remoteTree struct{ *client.Volume }
 
 func (t remoteTree) create(name string, mode fs.FileMode) (writableFile, error) {
 	return t.OpenFile(name, os.O_CREATE|os.O_WRONLY, mode)
+}
+
+func (t remoteTree) hasXattrs(name string) bool {
+	names, err := t.ListXattr(name)
+	return err == nil && len(names) > 0
 }
 
 // localTree is the local file system.

@@ -40,9 +40,21 @@ func (c *Copier) measure(src Path) error {
 		if fi.Mode().IsRegular() {
 			c.total += uint64(fi.Size())
 		}
+		if c.o.Archive && c.lossy == "" && c.losesMetadata(s, fi) {
+			c.lossy = s.text
+		}
 		c.left[statOf(fi).id] = true
 		return checkOverlap(s, fi)
 	})
+}
+
+// losesMetadata reports whether a file is a hard link to a measured file, or has extended attributes.
+// ACLs are stored as extended attributes.
+func (c *Copier) losesMetadata(s Path, fi fs.FileInfo) bool {
+	if id := statOf(fi).id; !fi.IsDir() && id != (fileID{}) && c.left[id] {
+		return true
+	}
+	return fi.Mode()&fs.ModeSymlink == 0 && s.tree.hasXattrs(s.name)
 }
 
 // checkComplete fails if a file that was measured and not copied is still in the source. Such a file
