@@ -39,6 +39,19 @@ func (c *check) locks(name string, mode wire.LockMode) {
 		return
 	}
 	if volume, _, ok := strings.Cut(name, ":"); !ok || !c.hasNamed(volume) {
+		c.refuseLock(name)
+	}
+}
+
+// refuseLock refuses a named lock. A client takes some locks as the first step of a change, so their
+// message names that change.
+func (c *check) refuseLock(name string) {
+	switch {
+	case strings.HasPrefix(name, "images/"):
+		c.refuse(ashlar.Permission, "is not an administrator key, so it cannot create, change or delete images or their snapshots; create such a key with `ashlar key create --admin`")
+	case strings.HasPrefix(name, "schedule/"):
+		c.forAdministrators()
+	default:
 		c.refuse(ashlar.Permission, "is not an administrator key, so it can use only locks named VOLUME:NAME, where VOLUME is a volume that it can access")
 	}
 }

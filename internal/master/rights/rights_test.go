@@ -348,3 +348,15 @@ func FuzzAKeyThatSendsAnythingStaysWithinItsRights(f *testing.F) {
 		}
 	})
 }
+
+func TestARefusedChangeOfImagesOrSchedulesDoesNotMentionLocks(t *testing.T) {
+	w := newWorld(t)
+	h := w.key(wire.Rights{})
+	for name, want := range map[string]string{
+		"images/default": "cannot create, change or delete images", "schedule/hourly": "ashlar key create --admin", "mine": "VOLUME:NAME",
+	} {
+		if _, err := w.do(h, &wire.SetName{Name: name, Mode: wire.EX}); !errors.Is(err, ashlar.Permission) || !strings.Contains(err.Error(), want) {
+			t.Errorf("lock %s: %v, want %q", name, err, want)
+		}
+	}
+}
