@@ -32,11 +32,11 @@ func Snapshot(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Messa
 		if _, loadErr := key.Load(log.Tx, key.Volume(m.Volume), &v); err != nil || loadErr != nil {
 			return cmp.Or(err, loadErr)
 		}
-		s, what := &named, "snapshot "+named.Name+" deleted"
+		s, what := &named, event.SnapshotPrefix+named.Name+" deleted"
 		if taken, ok := reply.(*wire.VolumeSnapshot); ok && m.ID == 0 {
-			s, what = taken, "snapshot "+taken.Name+" created"
+			s, what = taken, event.SnapshotPrefix+taken.Name+" created"
 		} else if ok {
-			s, what = taken, "rolled back to snapshot "+named.Name+"; snapshot "+taken.Name+" has the previous state"
+			s, what = taken, event.RollbackPrefix+named.Name+"; snapshot "+taken.Name+" has the previous state"
 		}
 		if s.Session != 0 || isOwn(by, log.By.Host) && s.Owner != "" {
 			return nil

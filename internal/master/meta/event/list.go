@@ -2,6 +2,7 @@ package event
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -28,8 +29,24 @@ func List(tx key.Tx, q *wire.ListEvents) (*wire.EventsPage, error) {
 }
 
 func matches(q *wire.ListEvents, e *wire.Event) bool {
-	return e.Time >= q.Since && (len(q.Kinds) == 0 || slices.Contains(q.Kinds, e.Kind)) &&
+	return e.Time >= q.Since && matchesKind(q.Kinds, e) &&
 		(q.Key == "" || q.Key == e.By.Key || e.By.KeyID != 0 && q.Key == e.By.KeyID.String())
+}
+
+// The description of an event about a volume snapshot begins with one of these texts. Stored events have them.
+const (
+	SnapshotPrefix = "snapshot "
+	RollbackPrefix = "rolled back to snapshot "
+)
+
+// matchesKind applies a filter of kinds. The events of volume snapshots are stored with the kind
+// "volume", and match "snapshot" too.
+func matchesKind(kinds []string, e *wire.Event) bool {
+	if len(kinds) == 0 || slices.Contains(kinds, e.Kind) {
+		return true
+	}
+	return e.Kind == wire.EventVolume && slices.Contains(kinds, wire.EventSnapshot) &&
+		(strings.HasPrefix(e.What, SnapshotPrefix) || strings.HasPrefix(e.What, RollbackPrefix))
 }
 
 // scan calls f with the events that are numbered above after, until it returns false.
