@@ -2,10 +2,12 @@ package hostcheck
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -52,6 +54,30 @@ func TestAPortConflictNamesTheProgram(t *testing.T) {
 	for host, want := range map[string]string{"127.0.0.1": inUse, "": inUse, "0.0.0.0": inUse, "127.0.0.2": `^ok: .* is free`} {
 		h := Host{Node: &config.Serve{Listen: net.JoinHostPort(host, number)}, New: true}
 		expect(t, Run(t.Context(), h.portChecks()), want)
+	}
+}
+
+func TestASharedSocketBelongsToTheParentProcess(t *testing.T) {
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	socket, err := ln.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	child := exec.Command("cat")
+	child.ExtraFiles = []*os.File{socket}
+	input, err := child.StdinPipe()
+	if err := errors.Join(err, child.Start()); err != nil {
+		t.Fatal(err)
+	}
+	h := Host{Node: &config.Serve{Listen: ln.Addr().String()}}
+	expect(t, Run(t.Context(), h.portChecks()), fmt.Sprintf(`is open in .* \(process %d\)`, os.Getpid()))
+	if err := errors.Join(input.Close(), child.Wait()); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -139,6 +139,13 @@ func (p process) read(file string) string {
 // String returns the name and the ID of the process.
 func (p process) String() string { return fmt.Sprintf("%s (process %s)", p.read("comm"), string(p)) }
 
+// parent returns the parent process, or "" if the process has ended.
+func (p process) parent() process {
+	_, rest, _ := strings.Cut(p.read("status"), "\nPPid:\t")
+	parent, _, _ := strings.Cut(rest, "\n")
+	return process(parent)
+}
+
 // belongsToNode reports whether the process is Ashlar, or was started by it as Samba is.
 func (p process) belongsToNode() bool {
 	const generations = 4
@@ -149,14 +156,13 @@ func (p process) belongsToNode() bool {
 		if name := p.read("comm"); name == "ashlar" || name == process("self").read("comm") {
 			return true
 		}
-		_, rest, _ := strings.Cut(p.read("status"), "\nPPid:\t")
-		parent, _, _ := strings.Cut(rest, "\n")
-		p = process(parent)
+		p = p.parent()
 	}
 	return false
 }
 
 // socketOwners maps the inodes of sockets to a process that has them open, as far as this user may see.
+// It prefers a parent to its child, because the floating address watchdog holds the node's listeners too.
 func socketOwners() map[string]process {
 	owners := map[string]process{}
 	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
@@ -166,7 +172,10 @@ func socketOwners() map[string]process {
 		for _, d := range descriptors {
 			target, _ := os.Readlink(filepath.Join(dir, d.Name()))
 			if inode, ok := strings.CutPrefix(target, "socket:["); ok {
-				owners[strings.TrimSuffix(inode, "]")] = process(filepath.Base(p))
+				inode, holder := strings.TrimSuffix(inode, "]"), process(filepath.Base(p))
+				if owner, known := owners[inode]; !known || holder.parent() != owner {
+					owners[inode] = holder
+				}
 			}
 		}
 	}
