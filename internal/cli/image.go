@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -193,9 +194,15 @@ func imageInfoOf(ctx context.Context, cl *client.Client, name string) (*imageInf
 }
 
 func printImageInfo(g *global, i *imageInfo) {
-	g.sayf("%s: %s in blocks of %d bytes, %s used", i.Path(), size(i.Size), i.BlockSize, size(i.Used))
+	name := i.Path()
+	if strings.Contains(i.Name, ":") { // a file, whose name is VOLUME:/PATH
+		name = i.Name
+	}
+	g.sayf("%s: %s in blocks of %d bytes, %s used", name, size(i.Size), i.BlockSize, size(i.Used))
 	g.sayf("  uuid     %s", i.UUID)
-	g.sayf("  created  %s", i.Created.Local().Format(time.DateTime))
+	if !i.Created.IsZero() {
+		g.sayf("  created  %s", i.Created.Local().Format(time.DateTime))
+	}
 	g.sayf("  owner    %s", orNone(i.Owner))
 	switch {
 	case i.ParentDeleted:
