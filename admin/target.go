@@ -190,7 +190,7 @@ func (t *Target) check() error {
 
 // about adds the name of the affected object to an error, and keeps the error's kind.
 func about(what string, err error) error {
-	return ashlar.E("", ashlar.KindOf(err), what, err)
+	return fmt.Errorf("%s: %w", ashlar.Printable(what), err)
 }
 
 // inquiry returns the text fields of INQUIRY with their maximum lengths (SPC-4 §6.4.2, §7.8.12). The

@@ -181,6 +181,9 @@ func TestAChangeIsMadeWholeOrNotAtAll(t *testing.T) {
 	if !errors.Is(err, ashlar.Invalid) || !strings.Contains(err.Error(), "LUN 1 of "+disk1) {
 		t.Fatalf("it says %v", err)
 	}
+	if strings.Count(err.Error(), ashlar.Invalid.String()) != 1 {
+		t.Errorf("the error repeats its kind: %v", err)
+	}
 	if all, _, _ := docs.Documents(t.Context(), ""); len(all) != 0 {
 		t.Errorf("left %v", all)
 	}
