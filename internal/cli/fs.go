@@ -138,10 +138,12 @@ type fileEntry struct {
 	Inode  ashlar.Inode `json:"inode"`
 	Nlink  uint32       `json:"nlink"`
 	Target ashlar.Name  `json:"target,omitempty"`
+
+	modeText string // as in ls(1), whereas Mode has the released form of fs.FileMode
 }
 
 func newEntry(v *client.Volume, name string, fi fs.FileInfo) fileEntry {
-	e := fileEntry{Name: ashlar.Name(path.Base(name)), Mode: fi.Mode().String(), Size: uint64(fi.Size()), Mtime: fi.ModTime()}
+	e := fileEntry{Name: ashlar.Name(path.Base(name)), Mode: fi.Mode().String(), modeText: modeText(fi.Mode()), Size: uint64(fi.Size()), Mtime: fi.ModTime()}
 	if a, ok := fi.Sys().(*ashlar.Attr); ok {
 		e.UID, e.GID, e.Inode, e.Nlink = a.UID, a.GID, a.Inode, a.Nlink
 	}
@@ -151,6 +153,27 @@ func newEntry(v *client.Volume, name string, fi fs.FileInfo) fileEntry {
 		}
 	}
 	return e
+}
+
+// modeText formats a mode as ls(1) does.
+func modeText(m fs.FileMode) string {
+	text := []byte(m.Perm().String())
+	types := map[fs.FileMode]byte{
+		fs.ModeDir: 'd', fs.ModeSymlink: 'l', fs.ModeNamedPipe: 'p', fs.ModeSocket: 's', fs.ModeDevice: 'b', fs.ModeDevice | fs.ModeCharDevice: 'c',
+	}
+	if letter, ok := types[m.Type()]; ok {
+		text[0] = letter
+	}
+	for i, bit := range []fs.FileMode{fs.ModeSetuid, fs.ModeSetgid, fs.ModeSticky} {
+		switch execute := &text[3*(i+1)]; {
+		case m&bit == 0:
+		case *execute == 'x':
+			*execute = "sst"[i]
+		default:
+			*execute = "SST"[i]
+		}
+	}
+	return string(text)
 }
 
 // label is the name of the entry as ls prints it.
@@ -204,7 +227,7 @@ func runLs(g *global, v *client.Volume, name string) error {
 	}
 	t := table.New("mode", "uid", "gid", "size", "modified", "name")
 	for _, e := range list {
-		t.Add(e.Mode, e.UID, e.GID, e.Size, e.Mtime.Format(time.DateTime), e.label())
+		t.Add(e.modeText, e.UID, e.GID, e.Size, e.Mtime.Format(time.DateTime), e.label())
 	}
 	g.printTable(t)
 	return nil
@@ -236,7 +259,7 @@ func runStat(g *global, v *client.Volume, r remote) error {
 		return printJSON(g.Out, e)
 	}
 	g.sayf("%s\n  inode %d, %d links\n  mode %s, owner %d:%d\n  size %d\n  modified %s",
-		r.text, e.Inode, e.Nlink, e.Mode, e.UID, e.GID, e.Size, e.Mtime.Format(time.RFC3339Nano))
+		r.text, e.Inode, e.Nlink, e.modeText, e.UID, e.GID, e.Size, e.Mtime.Format(time.RFC3339Nano))
 	if e.Target != "" {
 		g.sayf("  link to %s", e.Target)
 	}
