@@ -170,6 +170,9 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 		}
 		q.From += uint64(len(page.Files))
 	}
+	if err := r.noteRecovered(recovered); err != nil {
+		return err
+	}
 	return r.eachItem(func(_ context.Context, w *worker, it *item) error {
 		it.dir, it.size = 0, 0
 		same, err := w.hasBlocks(it.inode, it.offsets, before[it])
@@ -196,6 +199,21 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 		}
 		return nil
 	})
+}
+
+// noteRecovered records the top layers of the files in lost+found.
+func (r *run) noteRecovered(files []ashlar.Inode) error {
+	defer setNode(setNode(r.admin.node))
+	w := &worker{client: r.admin}
+	for _, ino := range files {
+		ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
+		ref, _, err := w.locate(ctx, &item{inode: ino, removed: true})
+		if cancel(); err != nil {
+			return fmt.Errorf("look up inode %d in lost+found: %w", ino, err)
+		}
+		r.c.recoveredLayers = append(r.c.recoveredLayers, ref.Layer)
+	}
+	return nil
 }
 
 // hasBlocks reports whether a file has the given blocks. It counts as zeros beyond its size.

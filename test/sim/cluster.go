@@ -113,11 +113,12 @@ type Cluster struct {
 	disksFailed bool      // some disk has returned errors, or had no free space
 	clockJumped bool      // some wall clock was set ahead
 
-	survival    *survival.Tracker
-	epochs      map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned
-	damages     []string                     // where stored data was damaged
-	readsFailed bool                         // some disk has failed reads, or returned wrong bits
-	recovered   bool                         // the cluster has recovered from the faults that met working clients
+	survival        *survival.Tracker
+	recoveredLayers []ashlar.LayerID             // of the files that an inexact restore has put into lost+found
+	epochs          map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned
+	damages         []string                     // where stored data was damaged
+	readsFailed     bool                         // some disk has failed reads, or returned wrong bits
+	recovered       bool                         // the cluster has recovered from the faults that met working clients
 }
 
 // newCluster makes the machines of a configuration; nothing runs yet.

@@ -85,5 +85,5 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 			break
 		}
 	}
-	return errors.Join(err, checkStacks(d, groups), checkCatalog(d, groups), d.Close())
+	return errors.Join(err, r.c.checkStacks(d, groups), checkCatalog(d, groups), d.Close())
 }
