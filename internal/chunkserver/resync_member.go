@@ -188,7 +188,11 @@ func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Messag
 			if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
 				return err
 			}
-			rep.Whole = append(rep.Whole, t.d.store.Incomplete(m.Group)...)
+			unexplained, err := t.d.store.Unexplained(m.Group)
+			if err != nil {
+				return err
+			}
+			rep.Whole = slices.Concat(rep.Whole, unexplained, t.d.store.Incomplete(m.Group))
 		}
 		t.step(nil, func(g *replication.Group) {
 			rep.Ranges = g.Flying()

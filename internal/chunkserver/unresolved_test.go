@@ -473,3 +473,19 @@ func TestOnlyAWriteThatHasReachedTheFileExplainsAWrongChecksum(t *testing.T) {
 		})
 	}
 }
+
+// The catalog of a killed process has no bounds for a chunk that was never synced there. I-15
+func TestAReturningReplicaAsksForAnUnsyncedChunkWithAZeroedRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want, n := newTestbed(t, 2), pattern(4096, 1), 1
+		c.makeGroup(1, 0, n)
+		c.mustWrite(1, 5, 0, 0, want)
+		c.awaitCommits()
+		c.nodes[n].kill()
+		c.dead(n)
+		c.mustSync(5)
+		c.nodes[n].overwrite(t, 1152, make([]byte, 128))
+		c.rejoin(n, 2)
+		c.wantStored(5, want, n)
+	})
+}

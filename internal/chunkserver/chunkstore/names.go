@@ -140,6 +140,7 @@ func (d *Disk) removeFile(k Key) error {
 	}
 	d.catalog.forget(k)
 	d.unborn.Delete(k)
+	d.unexplained.Delete(k)
 	return nil
 }
 

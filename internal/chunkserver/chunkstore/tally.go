@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // tally summarizes one page of region records. written and versions only grow while the chunk exists,
@@ -162,7 +163,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
 	// Without a crash, data is never left under a blank record: the record was zeroed. After a crash,
 	// only the bounds can show that such data was never synced. Without them it must be kept too.
-	keepData := partial && (clean || rebuilt)
+	keepData := clean || rebuilt
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -172,8 +173,12 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
-			if at := c.at((first + i) * perRegion); keepData && at < size && p.regions[i].version == 0 && c.hasDataAt(at) && !d.wasInterrupted(c.key, first+i) {
+			switch at := c.at((first + i) * perRegion); {
+			case !partial || at >= size || p.regions[i].version != 0 || !c.hasDataAt(at):
+			case keepData && !d.wasInterrupted(c.key, first+i):
 				pages[page].written |= 1 << i
+			case !d.IsSuspect(c.key):
+				d.unexplained.Store(c.key, true)
 			}
 		}
 	}
@@ -184,6 +189,33 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
 	return nil
+}
+
+// Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
+// Its last write may have been interrupted. But the record may also have been zeroed, because the catalog
+// has no bounds of unsynced writes.
+func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
+	var unsynced []Key
+	d.unsynced.each(func(k Key) {
+		if k.Group == g {
+			unsynced = append(unsynced, k)
+		}
+	})
+	for _, k := range unsynced {
+		if !d.catalog.about(k).exact {
+			if _, _, err := d.Info(k); err != nil { // surveys it
+				return nil, err
+			}
+		}
+	}
+	d.unexplained.Range(func(key, _ any) bool {
+		if k := key.(Key); k.Group == g {
+			out = append(out, k.inGroup())
+		}
+		return true
+	})
+	slices.SortFunc(out, compareChunkKeys)
+	return out, nil
 }
 
 // wasInterrupted reports whether a killed process has left a write to a region unfinished.
