@@ -61,6 +61,7 @@ func (t *replica) equalise(a *replication.Action) {
 	}
 	const b = ashlar.BlockSize
 	f := &a.Range
+	t.d.store.CheckInterrupted(chunkstore.Key{Group: t.group, Layer: f.Layer, Index: f.Chunk}) // before its range is rewritten
 	lo, hi := f.Off/b*b, uint64(f.Off)+uint64(f.Len)+b-1
 	end := uint32(min(hi/b*b, ashlar.ChunkSizeMax))
 	began := t.l.s.clk.Now()

@@ -308,8 +308,8 @@ func TestARebuildFindsAZeroedRecordOfAChunkWithUnsyncedWrites(t *testing.T) {
 	x.d.catalog.count(x.key.dir(), sums{unread: 1})
 	e.partial, e.unread, e.pins = true, true, e.pins+1
 	x.d.catalog.unlock(e)
-	if x.damagedRegions() == 0 {
-		t.Error("no region is damaged")
+	if n := x.damagedRegions(); n != 512/recordSize {
+		t.Errorf("%d regions are damaged, want those of one sector", n)
 	}
 }
 

@@ -232,17 +232,6 @@ func (t *Inflight) Begin(g ashlar.PGID, epoch ashlar.Epoch, op uint64, rec *wire
 	return i, nil
 }
 
-// Expect notes the FirstSum of a write that has begun.
-func (t *Inflight) Expect(slot int, sum uint32) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.closed {
-		b := t.slot(slot)
-		binary.LittleEndian.PutUint32(b[80:], sum)
-		copy(b[84:88], b[72:])
-	}
-}
-
 // Applied notes that a write was applied here.
 func (t *Inflight) Applied(slot int) { t.advance(slot, slotApplied) }
 
@@ -447,30 +436,6 @@ func (t *Inflight) ForgetSession(s ashlar.SessionID) {
 // List returns the writes of a group, in the order in which they were noted.
 func (t *Inflight) List(g ashlar.PGID) []InflightEntry {
 	return t.list(func(b []byte) bool { return binary.LittleEndian.Uint32(b[8:]) == uint32(g) })
-}
-
-// Undo notes that a repair is about to replace a range, perhaps with older content. The unfinished writes
-// to it no longer count as applied, so their retries are not acknowledged without the data (I-5).
-func (t *Inflight) Undo(k Key, r Region) {
-	for _, w := range t.of(k) {
-		if w.Off >= r.Off+r.Len || r.Off >= w.Off+w.Len {
-			continue
-		}
-		t.mu.Lock()
-		if !t.closed {
-			if now, _, state, _ := decodeSlot(t.slot(w.Slot)); state == slotApplied && now.Inflight == w.Inflight {
-				t.store(w.Slot, slotBegun)
-			}
-		}
-		t.mu.Unlock()
-	}
-}
-
-// IsApplied reports whether a write counts as applied here.
-func (t *Inflight) IsApplied(g ashlar.PGID, f *wire.Inflight) bool {
-	return slices.ContainsFunc(t.of(Key{g, f.Layer, f.Chunk}), func(w InflightEntry) bool {
-		return w.Session == f.Session && w.Seq == f.Seq && w.Applied
-	})
 }
 
 // of returns the writes to a chunk.

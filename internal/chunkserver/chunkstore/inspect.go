@@ -63,7 +63,7 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	} else {
 		flagAbsentChunk(d, k, out)
 	}
-	flagUnfinished(d, c, out)
+	flagUnfinished(d, k, out)
 	return out, d.Failed()
 }
 
@@ -114,9 +114,7 @@ func flagAbsentChunk(d *Disk, k Key, out *wire.Blocks) {
 }
 
 // flagUnfinished adds what the dirty marks and the table of writes in flight say about blocks.
-// c.wmu must be held.
-func flagUnfinished(d *Disk, c *chunk, out *wire.Blocks) {
-	k := c.key
+func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	for _, r := range d.SuspectRanges(k) {
 		eachBlock(out, r, func(b *wire.Block) { b.Flags |= wire.BlockSuspect })
 	}
@@ -135,17 +133,10 @@ func flagUnfinished(d *Disk, c *chunk, out *wire.Blocks) {
 			continue
 		}
 		eachBlock(out, Region{w.Off, w.Len}, func(b *wire.Block) { b.Flags |= wire.BlockInFlight })
-		if !w.Applied && LostIn(out) != nil && c.mayHaveBegun(&w) {
+		if w.mayBeInFile() {
 			explain(Region{w.Off, w.Len}, wire.BlockInterrupted)
 		}
 	}
-}
-
-// mayHaveBegun reports whether a write may have reached the file. One that has waited for the disk
-// explains no damage.
-func (c *chunk) mayHaveBegun(w *InflightEntry) bool {
-	p, at := make([]byte, block), w.Off%block
-	return w.FirstSum == 0 || c.state.Load() != opened || !c.readBlocks(int(w.Off/block), p) || checksum.Of(p[at:min(at+w.Len, block)]) == w.FirstSum
 }
 
 // inspect fills in the blocks of an opened chunk. c.wmu must be held.

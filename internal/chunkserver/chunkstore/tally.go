@@ -161,9 +161,6 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
-	// Without a crash, data is never left under a blank record: the record was zeroed. After a crash,
-	// only the bounds can show that such data was never synced. Without them it must be kept too.
-	keepData := clean || rebuilt
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -175,10 +172,17 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		for i := range min(n, c.regions()-first) {
 			switch at := c.at((first + i) * perRegion); {
 			case !partial || at >= size || p.regions[i].version != 0 || !c.hasDataAt(at):
-			case keepData && !d.wasInterrupted(c.key, first+i):
+			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
-			case !d.IsSuspect(c.key):
-				d.unexplained.Store(c.key, true)
+			case rebuilt && !d.wasInterrupted(c.key, first+i): // only the bounds could show that the data was never synced
+				if pages[page].written |= 1 << i; c.loseRecord(first+i) == nil { // otherwise the whole page counts as damaged
+					pages[page].versions++
+				}
+				fallthrough
+			default:
+				if !d.IsSuspect(c.key) {
+					d.unexplained.Store(c.key, true)
+				}
 			}
 		}
 	}
@@ -218,12 +222,15 @@ func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
 	return out, nil
 }
 
-// wasInterrupted reports whether a killed process has left a write to a region unfinished.
-func (d *Disk) wasInterrupted(k Key, region int) bool {
-	off := uint32(region) * ashlar.RegionSize
-	return !d.IsSuspect(k) && slices.ContainsFunc(d.inflight.of(k), func(w InflightEntry) bool {
-		return !w.Applied && w.Off < off+ashlar.RegionSize && off < w.Off+w.Len
-	})
+// loseRecord durably replaces a blank record by a damaged one, so that the data under it is kept.
+// The other records of its page stay valid. c.wmu must be held.
+func (c *chunk) loseRecord(region int) error {
+	lost, b := lostRegion(1, badRecord), make([]byte, recordSize)
+	lost.encode(b, c.salt, region)
+	if _, err := c.f.WriteAt(b, recordOff(region)); err != nil {
+		return err
+	}
+	return c.f.Sync()
 }
 
 var emptyRegion [ashlar.RegionSize]byte
