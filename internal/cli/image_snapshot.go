@@ -241,8 +241,9 @@ func newImageDiffCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "diff IMAGE@OLD IMAGE@NEW", Short: "list the ranges that changed between two snapshots",
 		Long: `Lists the ranges of an image that were written between two of its snapshots.
-Each line has an offset and a length, in bytes. The command does not read the
-image's data. To copy the changed data, use "ashlar image export --since".
+Each line has an offset and a length, in bytes. The last has the total. The
+command does not read the image's data. To copy the changed data, use
+"ashlar image export --since".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image diff disk1@monday disk1@tuesday
