@@ -3,14 +3,12 @@ package imagebench
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -104,9 +102,9 @@ func (b *Bench) Run(ctx context.Context) (*Result, error) {
 	for w := range b.o.Depth {
 		e.Go(func() error {
 			p, r := noise(int(b.o.BlockSize), ^uint64(w)), rand.New(rand.NewPCG(uint64(w), 7))
-			for ectx.Err() == nil {
+			for first := true; ectx.Err() == nil; first = false {
 				t := time.Now()
-				if t.After(end) {
+				if t.After(end) && !first { // a short run on a busy machine still has a result
 					return nil
 				}
 				k := b.next.Add(1) % b.blocks
@@ -132,9 +130,6 @@ func (b *Bench) Run(ctx context.Context) (*Result, error) {
 	}
 	took := time.Since(began).Seconds()
 	n := b.times.count()
-	if n == 0 {
-		return nil, ashlar.E("bench", ashlar.Timeout, "", errors.New("no I/O request completed during the benchmark, so there are no results"))
-	}
 	us := func(q float64) float64 { return float64(b.times.quantile(q)) / 1e3 }
 	return &Result{
 		Requests: n, Seconds: took, IOPS: float64(n) / took, Bytes: float64(n*b.o.BlockSize) / took,
