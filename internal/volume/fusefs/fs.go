@@ -39,6 +39,8 @@ type Options struct {
 	DenyLinks string
 	// QuotaMove lets rename(2) move a directory tree between quotas, instead of failing with EXDEV.
 	QuotaMove bool
+	// MoveTimeout is how long another mount's rename of a directory waits for this kernel. 0 means 100 ms.
+	MoveTimeout time.Duration
 	// KeepStreams puts the alternate data streams of a file that Samba deletes into the trash with the file.
 	KeepStreams bool
 	// CloseSync has close(2) of what is open for writing do what fsync(2) does.

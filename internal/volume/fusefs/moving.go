@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"runtime"
@@ -90,7 +91,7 @@ func (f *filesystem) moveAhead(d wire.Moving) {
 			f.o.Logger.Debug("cannot notify the kernel that a directory was moved; processes inside it may see its old path", "inode", d.Inode, "err", err)
 		}
 	}()
-	patience := time.NewTimer(movingPatience)
+	patience := time.NewTimer(cmp.Or(f.o.MoveTimeout, movingPatience))
 	defer patience.Stop()
 	select {
 	case <-done:
@@ -110,7 +111,7 @@ func (f *filesystem) lookAhead(to movingTo) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer f.moving.begin(uint32(unix.Gettid()), to)()
-	for end := time.Now().Add(movingPatience); ; <-time.After(movingPause) {
+	for end := time.Now().Add(cmp.Or(f.o.MoveTimeout, movingPatience)); ; <-time.After(movingPause) {
 		var st unix.Stat_t
 		err := unix.Fstatat(parent, to.at.name, &st, unix.AT_SYMLINK_NOFOLLOW)
 		switch {

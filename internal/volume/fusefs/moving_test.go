@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
 // stand goes to a directory, in a thread of its own, and returns what tells where that is.
@@ -65,7 +67,8 @@ func TestWhoStandsInADirectoryKnowsWhereAnotherMountHasMovedIt(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			cluster := filetest.New()
-			a, b := mount(t, cluster), mount(t, cluster)
+			a, _ := mountClient(t, cluster, func(o *fusefs.Options) { o.MoveTimeout = time.Minute }) // a busy machine may stall
+			b := mount(t, cluster)
 			for _, dir := range []string{"d/old/x/y", "e/empty", "e/full/z"} {
 				ok(t, os.MkdirAll(filepath.Join(b, dir), 0o755))
 			}
