@@ -400,7 +400,7 @@ func TestEndingAWriteInFlightDoesNotOutdateTheSourceOfALostRecord(t *testing.T) 
 	})
 }
 
-// Without its catalog, a disk cannot tell a zeroed record from one that a power loss has undone. I-15, I-16
+// Without its catalog, a disk cannot tell whether a record was zeroed or lost with the power. I-15, I-16
 func TestARebuiltCatalogKeepsTheBytesUnderABlankRecordAfterAPowerLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, want := damagedTestbed(t, 2, 0, 1)
@@ -442,6 +442,11 @@ func TestAWriteInFlightThatARepairUndoesIsAppliedAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.mustRead(1, layer, 0, 0, want)
+			// If the process had been killed during the retry, that would have explained its data.
+			retried := func(w chunkstore.InflightEntry) bool { return w.Seq == seq && w.FirstSum == checksum.Of(want) }
+			if all := n.cs.disks[0].store.Inflight().All(); !slices.ContainsFunc(all, retried) {
+				t.Errorf("the table lacks the checksum of the retry: %+v", all)
+			}
 		})
 	}
 }

@@ -7,8 +7,8 @@ import (
 
 // This file starts an epoch: the replicas adopt it, and the primary ends the writes that were in flight (I-4).
 
-// drained goes on with what waits for the local disk to be quiet: nothing of
-// an older epoch is written after the new one was recorded.
+// drained continues once the local disk has finished its writes. No write of an
+// older epoch may follow the record of the new one.
 func (g *Group) drained() {
 	if g.applying > 0 {
 		return
@@ -193,7 +193,7 @@ func (g *Group) resolve() {
 			t.attached = true
 		}
 	}
-	// L-4: what was in flight is sent again under this epoch.
+	// L-4: the writes in flight are sent again under this epoch.
 	op := g.oldest
 	g.oldest, g.newest = nil, nil
 	for op != nil {

@@ -48,6 +48,7 @@ func (g *Group) Replicate(m *wire.Replicate, wait any) (Verdict, *Note, error) {
 		g.mem.drop(rec)
 		return Refused, nil, err
 	}
+	g.mem.slots.Expect(rec.slot, rec.sum)
 	n := &Note{Wait: wait, num: m.Op, rec: rec}
 	g.notes[m.Op] = n
 	g.applying++

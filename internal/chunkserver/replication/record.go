@@ -240,7 +240,6 @@ func (m *memory) begin(r *record, epoch ashlar.Epoch, num uint64) error {
 		return err
 	}
 	r.slot = slot
-	m.slots.Expect(slot, r.sum)
 	return nil
 }
 

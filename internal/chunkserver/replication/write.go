@@ -142,6 +142,7 @@ func (g *Group) launch(op *Op) {
 		}
 	}
 	g.applying++
+	g.mem.slots.Expect(op.rec.slot, op.rec.sum) // an earlier attempt may have been undone
 	g.emit(Action{Kind: ActApply, Disk: g.me, Epoch: op.epoch, Num: op.num, Op: op})
 }
 
