@@ -309,7 +309,7 @@ func TestARebuildFindsAZeroedRecordOfAChunkWithUnsyncedWrites(t *testing.T) {
 	e.partial, e.unread, e.pins = true, true, e.pins+1
 	x.d.catalog.unlock(e)
 	if n := x.damagedRegions(); n != 512/recordSize {
-		t.Errorf("%d regions are damaged, want those of one sector", n)
+		t.Errorf("%d regions are damaged, want %d", n, 512/recordSize)
 	}
 }
 

@@ -351,7 +351,7 @@ func (d *Disk) open(c *chunk) error {
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
 	c.correctEpoch(d.catalog.about(c.key))
 	if partial, unread := d.catalog.needsSurvey(entry); partial || unread {
-		_ = d.survey(c, partial, unread) // whoever needs an unreadable page is told
+		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
 	}
 	c.pages = make([]*metaPage, c.pageCount())
 	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)
@@ -420,13 +420,7 @@ func (d *Disk) isUnborn(k Key) bool {
 // Unborn returns the chunks of a group that have a file and no header in it. If the process before
 // this one was killed they may have lost it: which of the last ones that had synced is not known.
 func (d *Disk) Unborn(g ashlar.PGID) (out []wire.ChunkKey, err error) {
-	var perhaps []Key
-	d.unsynced.each(func(k Key) {
-		if k.Group == g {
-			perhaps = append(perhaps, k)
-		}
-	})
-	for _, k := range perhaps {
+	for _, k := range d.unsynced.in(g) {
 		if d.WasWritten(k) {
 			continue
 		}

@@ -2,9 +2,11 @@ package chunkstore
 
 import (
 	"bytes"
+	"syscall"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -53,5 +55,22 @@ func TestAnInterruptedWriteStillExplainsItsBlocksAfterItsStartWasRewritten(t *te
 	x.patch(x.name(), dataOff(catalogedSize), x.want[:block])
 	if !x.explainsDamage() {
 		t.Error("the second block does not count as interrupted")
+	}
+}
+
+// I-8
+func TestAFailedSyncOfALostRecordFailsTheDisk(t *testing.T) {
+	t.Parallel()
+	x := newCataloged(t)
+	f, err := errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if op.Kind == errfs.Sync {
+			return syscall.EIO
+		}
+		return nil
+	}).Open(x.name())
+	must(t, err)
+	defer f.Close()
+	if err := (&chunk{key: x.key, f: f}).loseRecord(x.d, 40); err == nil || x.d.Failed() == nil {
+		t.Errorf("it returns %v, and the disk has the failure %v", err, x.d.Failed())
 	}
 }

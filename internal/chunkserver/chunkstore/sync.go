@@ -104,6 +104,16 @@ func (u *unsynced) each(f func(Key)) {
 	}
 }
 
+// in returns the unsynced chunks of a group.
+func (u *unsynced) in(g ashlar.PGID) (keys []Key) {
+	u.each(func(k Key) {
+		if k.Group == g {
+			keys = append(keys, k)
+		}
+	})
+	return keys
+}
+
 // takeActivity returns the extents that are unsynced, and those that were synced since its last call.
 func (u *unsynced) takeActivity() (pending, synced map[Key]extents) {
 	u.mu.Lock()

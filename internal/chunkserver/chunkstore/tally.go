@@ -175,7 +175,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
 			case rebuilt && !d.wasInterrupted(c.key, first+i): // only the bounds could show that the data was never synced
-				if pages[page].written |= 1 << i; c.loseRecord(first+i) == nil { // otherwise the whole page counts as damaged
+				if pages[page].written |= 1 << i; c.loseRecord(d, first+i) == nil { // otherwise the whole page counts as damaged
 					pages[page].versions++
 				}
 				fallthrough
@@ -199,13 +199,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 // Its last write may have been interrupted. But the record may also have been zeroed, because the catalog
 // has no bounds of unsynced writes.
 func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
-	var unsynced []Key
-	d.unsynced.each(func(k Key) {
-		if k.Group == g {
-			unsynced = append(unsynced, k)
-		}
-	})
-	for _, k := range unsynced {
+	for _, k := range d.unsynced.in(g) {
 		if !d.catalog.about(k).exact {
 			if _, _, err := d.Info(k); err != nil { // surveys it
 				return nil, err
@@ -224,13 +218,16 @@ func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
 
 // loseRecord durably replaces a blank record by a damaged one, so that the data under it is kept.
 // The other records of its page stay valid. c.wmu must be held.
-func (c *chunk) loseRecord(region int) error {
+func (c *chunk) loseRecord(d *Disk, region int) error {
 	lost, b := lostRegion(1, badRecord), make([]byte, recordSize)
 	lost.encode(b, c.salt, region)
 	if _, err := c.f.WriteAt(b, recordOff(region)); err != nil {
 		return err
 	}
-	return c.f.Sync()
+	if err := c.f.Sync(); err != nil { // a later sync would not report it again (I-8)
+		return d.lose(err)
+	}
+	return nil
 }
 
 var emptyRegion [ashlar.RegionSize]byte
