@@ -74,6 +74,9 @@ var (
 	exCatalogIncomplete = knownFault("catalog-incomplete",
 		"The check of a catalog skips damaged chunks, and totals and changes that the catalog does not know.",
 		unproven)
+	exCrashTakesDigests = knownFault("crash-takes-digests",
+		"After a crash of the last in-sync replica, a replica that has lost power is no source of its lost records.",
+		"A crash clears the digests of the latest writes, and no other record shows that the replica has missed no sync.")
 	exRestartAfterDiskFault = knownFault("restart-after-disk-fault",
 		"A chunkserver is restarted after a disk of its node was full, read-only, failing or very slow to sync.",
 		"Recovery without a restart is not checked, although it is promised for hung disks and for masters.")
@@ -187,7 +190,7 @@ var (
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")
 	exNoDigests = permitted("no-digests",
-		"A disk that has lost power is no source of lost records until its resynchronization, if an upgrade or a later crash has left no digest.",
+		"For a file from before the end of an upgrade, a disk that has lost power is no source of lost records until its resynchronization.",
 		"No content digest identifies their copy")
 	exNoCatalog = permitted("no-catalog",
 		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",

@@ -31,7 +31,7 @@ func (c *Cluster) newTracker() *survival.Tracker {
 		return all
 	}
 	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
-	t.Trace, c.epochs = c.trace.add, map[ashlar.PGID]ashlar.Epoch{}
+	t.Trace, t.OnCrashLoss, c.epochs = c.trace.add, exCrashTakesDigests.count, map[ashlar.PGID]ashlar.Epoch{}
 	if exNoDigests.applies(c.conf.has(withUpgrade)) {
 		t.BeginUpgrade()
 	}

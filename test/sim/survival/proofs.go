@@ -10,7 +10,7 @@ import (
 // A disk that has lost the records of a file needs a proof that another replica has missed no change of
 // it. A replica that is in sync needs none. Otherwise the disk's catalog has two: the epoch of the last
 // change, and a content digest. Only the digest holds for a replica that has lost power. Without a proof,
-// the case is undecidable and the chunk counts as destroyed.
+// the chunk counts as destroyed. If only a crash has taken the digest, that is a known fault of the product.
 
 // proofs are the faults that have taken such proofs.
 type proofs struct {
@@ -115,6 +115,9 @@ func (t *Tracker) checkProofsOf(affected func(replica) bool) error {
 		other := func(r replica) bool { return r.disk != lost.disk }
 		if slices.ContainsFunc(same, other) && !slices.ContainsFunc(same, reliable) {
 			t.destroy(whole)
+			if slices.ContainsFunc(same, func(r replica) bool { return t.outlived[outlived{lost.group, r.disk, lost.disk}] }) && t.OnCrashLoss != nil {
+				t.OnCrashLoss()
+			}
 		}
 	}
 	return nil

@@ -73,6 +73,8 @@ func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk
 type Tracker struct {
 	// Trace, unless it is nil, receives the state of each file before and after a fault has changed it.
 	Trace func(format string, args ...any)
+	// OnCrashLoss, unless it is nil, is called for a chunk that counts as destroyed after a crash took its digest.
+	OnCrashLoss func()
 
 	disks     func() []Disk
 	report    func(Block)
