@@ -24,7 +24,7 @@ variable AWS_SECRET_ACCESS_KEY, the terminal or standard input.`
 const jobStoreHelp = storeHelp + `
 
 If you omit STORE, the cluster supplies the job's store and its credentials.
-It also knows the job's backups, so one that is deleted early counts as damage.`
+It also knows the job's backups, so a prematurely deleted backup is damage.`
 
 // storeOptions are the flags that say how to reach a backup store.
 type storeOptions struct {
