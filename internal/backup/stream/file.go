@@ -109,6 +109,9 @@ func (r *Reader) Send(ctx context.Context, start Position, emit func(*Record) er
 		if err != nil {
 			return r.damaged(err)
 		}
+		if rec.Kind == Clone || rec.Kind == Unreadable {
+			return r.damaged(fmt.Errorf("only a backup can have a record of kind %d", rec.Kind))
+		}
 		if rec.Kind == Data {
 			if rec.Data, err = r.frame(); err != nil {
 				return err

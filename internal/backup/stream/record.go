@@ -37,7 +37,10 @@ func (r *Record) Code(c *wire.Codec) {
 		wire.Bool(c, &r.Gone)
 	case Resize:
 		wire.U64(c, &r.Size)
-	case Data, Zero:
+	case Clone:
+		wire.U64(c, &r.Source)
+		wire.U64(c, &r.Size)
+	case Data, Zero, Unreadable:
 		wire.U64(c, &r.Offset)
 		wire.U64(c, &r.Size)
 	case Attributes:
@@ -98,7 +101,7 @@ func (r *Record) Check() error {
 	const sizeMax = 1 << 62 // the sum of two sizes fits an int64
 	named := r.Kind == Create || r.Kind == Link || r.Kind == Unlink
 	switch {
-	case r.Kind < Create || r.Kind > MoreXattrs:
+	case r.Kind < Create || r.Kind > Unreadable:
 		return fmt.Errorf("unknown record kind %d", r.Kind)
 	case named && (r.Name == "" || r.Name == "." || r.Name == ".." || strings.ContainsAny(r.Name, "/\x00")):
 		return fmt.Errorf("invalid file name %q", r.Name)

@@ -107,6 +107,11 @@ const (
 	// MoreXattrs adds extended attributes that did not fit into the preceding Attributes record. It
 	// has the same item, and the offsets 1 to More.
 	MoreXattrs Kind = 8
+	// Clone gives a new file the first Size bytes that the file Source has at this point of the stream.
+	// Only backups have this record.
+	Clone Kind = 9
+	// Unreadable says that the Size bytes at Offset are lost. Only backups have this record.
+	Unreadable Kind = 10
 )
 
 // Record is one element of a stream. Its Kind determines which fields it uses.
@@ -124,6 +129,8 @@ type Record struct {
 
 	Offset, Size uint64
 	Data         []byte
+	Source       ashlar.Inode // of a clone
+	Cause        error        // why a range is unreadable; it is not stored
 
 	Mode                uint16
 	UID, GID, Nlink     uint32

@@ -38,7 +38,7 @@ func (f *Registry) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.Activate{}, Serve: f.activate},
-			{Request: &wire.GetCapability{}, Serve: f.activeCapability, NodesOnly: true},
+			{Request: &wire.GetCapability{}, Serve: f.activeCapability},
 		},
 		Tasks: []leader.Task{{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)}},
 		Load: func(tx meta.Tx) error {
