@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -46,10 +47,10 @@ func (d *directory) createMarker(ctx context.Context) error {
 	if err := checkMounted(d.path); err != nil {
 		return err
 	}
-	if _, err := os.Stat(path.Dir(d.path)); err != nil {
+	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := vfs.MakeDir(vfs.OS, d.path); err != nil {
+	if err := ignoreUnsupported(vfs.OS.SyncDir(path.Dir(d.path))); err != nil {
 		return err
 	}
 	root, err := os.OpenRoot(d.path)
@@ -177,7 +178,15 @@ func syncDir(root *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(ignoreUnsupported(f.Sync()), f.Close())
+}
+
+// ignoreUnsupported drops the error of a file system that cannot sync a directory, such as some CIFS mounts.
+func ignoreUnsupported(err error) error {
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
 }
 
 // removeAbandoned deletes old unfinished files. A failure only wastes space until the next attempt.
@@ -242,7 +251,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 				return nil
 			}
 			if info, err = root.Stat(name); err == nil {
-				objects = append(objects, Object{name, info.Size()})
+				objects = append(objects, Object{Name: name, Size: info.Size()})
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}

@@ -104,9 +104,23 @@ func notInName(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-._", r)
 }
 
+// Option changes how an S3 store is accessed. A directory ignores it.
+type Option func(*bucket)
+
+// SessionToken gives the token of temporary credentials.
+func SessionToken(token string) Option {
+	return func(b *bucket) { b.token = strings.TrimSpace(token) }
+}
+
+// OnRetry makes the store call notify about once a minute while it retries failed requests, and with
+// an empty text when the retries have ended. The calls are not concurrent.
+func OnRetry(notify func(text string)) Option {
+	return func(b *bucket) { b.notices.notify = notify }
+}
+
 // Open returns the store that c describes, without accessing it. secret is the secret key for S3.
 // No credentials are taken from anywhere else.
-func Open(c Config, secret string) (Store, error) {
+func Open(c Config, secret string, options ...Option) (Store, error) {
 	c, err := c.Clean()
 	if err != nil {
 		return nil, err
@@ -114,7 +128,7 @@ func Open(c Config, secret string) (Store, error) {
 	if !c.IsS3() {
 		return &directory{path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real)}, nil
 	}
-	s, err := newBucket(c, secret, clock.Real)
+	s, err := newBucket(c, secret, clock.Real, options...)
 	if err != nil {
 		return nil, err
 	}

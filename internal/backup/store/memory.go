@@ -55,7 +55,7 @@ func (m *Memory) List(ctx context.Context, prefix string) (objects []Object, err
 	defer m.mu.Unlock()
 	for name, data := range m.objects {
 		if listed(name, prefix) {
-			objects = append(objects, Object{name, int64(len(data))})
+			objects = append(objects, Object{Name: name, Size: int64(len(data))})
 		}
 	}
 	slices.SortFunc(objects, byName)

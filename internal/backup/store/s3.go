@@ -37,10 +37,10 @@ func (b *bucket) create(ctx context.Context, name string, data []byte) error {
 		"If-None-Match": {"*"},
 	}}
 	if !b.unconditional.Load() {
-		switch _, err := b.do(ctx, put); statusOf(err) {
-		case http.StatusPreconditionFailed: // another writer, or an attempt whose response was lost
+		switch _, err := b.do(ctx, put); {
+		case statusOf(err) == http.StatusPreconditionFailed: // another writer, or an attempt whose response was lost
 			return b.checkSame(ctx, name, data)
-		case http.StatusNotImplemented:
+		case isUnsupported(err):
 			b.unconditional.Store(true)
 		default:
 			return err
@@ -68,24 +68,24 @@ func (b *bucket) Read(ctx context.Context, name string, offset, length int64) ([
 }
 
 func (b *bucket) read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-	get := request{method: http.MethodGet, key: b.prefix + name}
+	get := request{method: http.MethodGet, key: b.prefix + name, offset: offset, length: length}
 	if length >= 0 {
 		get.header = http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", offset, offset+max(length, 1)-1)}}
 	} else if offset > 0 {
 		get.header = http.Header{"Range": {fmt.Sprintf("bytes=%d-", offset)}}
 	}
-	r, err := b.do(ctx, get)
+	data, err := b.do(ctx, get)
 	if statusOf(err) == http.StatusRequestedRangeNotSatisfiable {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	size := int64(len(r.body))
-	if r.status == http.StatusPartialContent {
-		offset = 0
-	} // otherwise the server has ignored the range
-	return r.body[min(offset, size):][:available(size, offset, length)], nil
+	return data[:available(int64(len(data)), 0, length)], nil
 }
+
+// archiveClasses are the storage classes whose objects must be retrieved before they can be read.
+// GLACIER_IR and Google's ARCHIVE are readable at once.
+var archiveClasses = []string{"GLACIER", "DEEP_ARCHIVE"}
 
 // listPage is the response to ListObjectsV2.
 type listPage struct {
@@ -93,8 +93,8 @@ type listPage struct {
 	IsTruncated           bool
 	NextContinuationToken string
 	Contents              []struct {
-		Key  string
-		Size int64
+		Key, StorageClass string
+		Size              int64
 	}
 }
 
@@ -102,17 +102,17 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
 	var objects []Object
 	query := url.Values{"list-type": {"2"}, "prefix": {b.prefix + prefix}}
 	for {
-		r, err := b.do(ctx, request{method: http.MethodGet, query: query})
+		body, err := b.do(ctx, request{method: http.MethodGet, query: query})
 		if err != nil {
 			return nil, describe(b, "list", prefix, err)
 		}
 		var page listPage
-		if err := xml.Unmarshal(r.body, &page); err != nil {
+		if err := xml.Unmarshal(body, &page); err != nil {
 			return nil, describe(b, "list", prefix, fmt.Errorf("%s did not return an S3 listing: check the endpoint (%w)", b.config.Endpoint, err))
 		}
 		for _, c := range page.Contents {
 			if name, ok := strings.CutPrefix(c.Key, b.prefix); ok && listed(name, prefix) {
-				objects = append(objects, Object{name, c.Size})
+				objects = append(objects, Object{Name: name, Size: c.Size, Archived: slices.Contains(archiveClasses, c.StorageClass)})
 			}
 		}
 		if !page.IsTruncated {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"encoding/xml"
@@ -9,13 +10,20 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"time"
 )
+
+// regionMax is the length of the longest region that is taken from a response.
+const regionMax = 64
 
 // serverError is an error response of an S3 server.
 type serverError struct {
 	Code, Message, Region string
 	status                int
+	location              string // host of a redirect
+	retryAfter            time.Duration
 }
 
 func parseError(status int, header http.Header, body []byte) *serverError {
@@ -25,11 +33,51 @@ func parseError(status int, header http.Header, body []byte) *serverError {
 		e.Code = ""
 	}
 	e.Region = cmp.Or(header.Get("X-Amz-Bucket-Region"), e.Region)
+	if len(e.Region) > regionMax || strings.ContainsFunc(e.Region, notInName) {
+		e.Region = ""
+	}
+	if u, err := url.Parse(header.Get("Location")); err == nil {
+		e.location = u.Host
+	}
+	e.retryAfter = parseRetryAfter(header)
 	return e
+}
+
+// parseRetryAfter reads a number of seconds or a date. It measures a date against the server's own clock.
+func parseRetryAfter(header http.Header) time.Duration {
+	value := header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	until, err := http.ParseTime(value)
+	if err != nil {
+		return 0
+	}
+	now, err := http.ParseTime(header.Get("Date"))
+	if err != nil {
+		now = time.Now()
+	}
+	return min(until.Sub(now), retryLong)
+}
+
+// isErrorDocument reports whether a body is an S3 error. A server that has already sent the status 200 can only fail this way.
+func isErrorDocument(body []byte) bool {
+	for d := xml.NewDecoder(bytes.NewReader(body)); ; {
+		token, err := d.Token()
+		if err != nil {
+			return false
+		}
+		if root, ok := token.(xml.StartElement); ok {
+			return root.Name.Local == "Error"
+		}
+	}
 }
 
 func (e *serverError) Error() string {
 	text := fmt.Sprintf("the server returned %d %.60s", e.status, cmp.Or(e.Code, http.StatusText(e.status)))
+	if e.status < http.StatusMultipleChoices {
+		text = fmt.Sprintf("the server returned the status %d with the error %.60q", e.status, e.Code)
+	}
 	if e.Message != "" {
 		text += fmt.Sprintf(" (%.200q)", e.Message)
 	}
@@ -42,7 +90,11 @@ func (e *serverError) Error() string {
 func (e *serverError) advice() string {
 	switch e.Code {
 	case "InvalidAccessKeyId":
-		return "check the access key"
+		return "check the access key; temporary credentials also need AWS_SESSION_TOKEN"
+	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
+		return "the temporary credentials have expired or are incomplete; renew them"
+	case "ObjectLockedByBucketPolicy":
+		return "make the bucket's lock rule shorter than the job's retention"
 	case "SignatureDoesNotMatch":
 		return "check the secret key"
 	case "AccessDenied":
@@ -55,6 +107,10 @@ func (e *serverError) advice() string {
 		return "restore the object from its archive storage class first"
 	}
 	switch {
+	case e.status == http.StatusUnauthorized:
+		return "check the access key and the secret key"
+	case e.status/100 == 3 && e.location != "":
+		return fmt.Sprintf("credentials are not sent to the redirect's host %.100q; if you trust that host, use it as --endpoint", e.location)
 	case e.Code == "AuthorizationHeaderMalformed" && e.Region != "":
 		return fmt.Sprintf("use --region %.40q", e.Region)
 	case e.status/100 == 3 && e.Region != "":
@@ -72,7 +128,18 @@ func (e *serverError) Is(target error) bool { return target == fs.ErrNotExist &&
 // A denied permission does not count, because it can depend on the client's address.
 func IsWrongKey(err error) bool {
 	e, ok := errors.AsType[*serverError](err)
-	return ok && (e.Code == "InvalidAccessKeyId" || e.Code == "SignatureDoesNotMatch")
+	return ok && (e.Code == "InvalidAccessKeyId" || e.Code == "SignatureDoesNotMatch" || e.status == http.StatusUnauthorized)
+}
+
+// IsRefusal reports whether a store is reachable and forbids an operation, for example on a locked object.
+func IsRefusal(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || statusOf(err)/100 == 4 && !temporary(err)
+}
+
+// isUnsupported reports whether the server lacks a feature that a request uses. Some send the code with the status 400.
+func isUnsupported(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	return ok && (e.status == http.StatusNotImplemented || e.Code == "NotImplemented")
 }
 
 // statusOf returns the HTTP status of an error response, or 0.
@@ -112,8 +179,11 @@ func temporary(err error) bool {
 		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return true
 	}
+	if e.status >= 520 && e.status <= 530 { // a proxy such as Cloudflare cannot reach the server
+		return true
+	}
 	switch e.Code {
-	case "RequestTimeout", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody", "BadDigest":
+	case "InternalError", "ServiceUnavailable", "SlowDown", "RequestTimeout", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody", "BadDigest":
 		return true
 	}
 	return strings.HasSuffix(e.Code, "SHA256Mismatch")

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -18,37 +19,48 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/sigv4"
-	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 const (
-	// attemptsMax limits the attempts at one request. The pauses between them add up to about 16 s.
-	attemptsMax = 7
+	// dialTimeout ends an attempt to connect to an address that drops packets.
+	dialTimeout = 10 * time.Second
+	// connectionsIdle is the number of connections that stay open for concurrent requests.
+	connectionsIdle = 40
 	// stallTimeout ends an attempt that transfers nothing. A slow transfer has no time limit.
 	stallTimeout = 2 * time.Minute
 	// responseMax is the largest response. It is far above the size of any object of a backup.
 	responseMax = 1 << 30
 )
 
-var errStalled = fmt.Errorf("the server has not transferred any data for %v", stallTimeout)
+var (
+	errStalled  = fmt.Errorf("the server has not transferred any data for %v", stallTimeout)
+	errTooLarge = errors.New("the response is larger than 1 GiB")
+)
 
 // bucket is a store on an S3 server.
 type bucket struct {
 	config Config
-	base   url.URL // of the bucket
-	prefix string  // empty, or with a slash at its end
+	base   url.URL // of the endpoint
+	name   string
+	prefix string // empty, or with a slash at its end
 	secret *sigv4.Secret
+	token  string
 	http   *http.Client
 	clock  clock.Clock
 	pacer  pacer
+
+	notices notices
+	route   atomic.Pointer[route]
+	// responded is set when the server has sent any response.
+	responded atomic.Bool
 	// unconditional is set when the server has refused If-None-Match as unsupported.
 	unconditional atomic.Bool
 }
 
 // newBucket takes a configuration that Clean has returned.
-func newBucket(c Config, secret string, clk clock.Clock) (*bucket, error) {
+func newBucket(c Config, secret string, clk clock.Clock, options ...Option) (*bucket, error) {
 	if secret = strings.TrimSpace(secret); secret == "" {
 		return nil, cmderr.Usagef("the secret key for %s is empty", c.Location)
 	}
@@ -57,14 +69,10 @@ func newBucket(c Config, secret string, clk clock.Clock) (*bucket, error) {
 		return nil, err
 	}
 	name, prefix, _ := strings.Cut(c.Location[len(s3Scheme):]+"/", "/")
-	if c.VirtualHosted {
-		base.Host = name + "." + base.Host
-	} else {
-		base.Path = "/" + name
-	}
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12},
-		DisableCompression: true, MaxIdleConnsPerHost: 8, IdleConnTimeout: 30 * time.Second,
+		DisableCompression: true, MaxIdleConnsPerHost: connectionsIdle, IdleConnTimeout: 30 * time.Second,
+		DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout,
 	}
 	if c.Authorities != "" {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -72,12 +80,17 @@ func newBucket(c Config, secret string, clk clock.Clock) (*bucket, error) {
 			return nil, cmderr.Usagef("--ca-file contains no certificate in PEM format")
 		}
 	}
-	// A redirect would send the request to a server that the user has not chosen.
+	// A redirect would send the request to a server that the user has not chosen. See [bucket.redirect].
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &bucket{
-		config: c, base: *base, prefix: prefix, secret: sigv4.NewSecret(secret), clock: clk, pacer: newPacer(c.Bandwidth, clk),
-		http: &http.Client{Transport: transport, CheckRedirect: noRedirect},
-	}, nil
+	b := &bucket{
+		config: c, base: *base, name: name, prefix: prefix, secret: sigv4.NewSecret(secret), clock: clk, pacer: newPacer(c.Bandwidth, clk),
+		http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, notices: notices{notify: func(string) {}},
+	}
+	b.route.Store(&route{base.Host, cmp.Or(c.Region, "us-east-1")})
+	for _, apply := range options {
+		apply(b)
+	}
+	return b, nil
 }
 
 func (b *bucket) String() string { return b.config.Location }
@@ -87,35 +100,11 @@ type request struct {
 	query       url.Values
 	header      http.Header
 	body        []byte
+	// offset and length are the range of a GET that has a Range header, as in [Store.Read].
+	offset, length int64
 }
 
-type response struct {
-	status int
-	body   []byte
-}
-
-// do sends a request, and repeats it after a temporary failure.
-func (b *bucket) do(ctx context.Context, r request) (response, error) {
-	digest := sha256.Sum256(r.body)
-	pause := backoff.Backoff{Min: 250 * time.Millisecond, Max: 8 * time.Second}
-	for attempt := 1; ; attempt++ {
-		resp, err := b.attempt(ctx, r, digest)
-		switch {
-		case err == nil:
-			return resp, nil
-		case ctx.Err() != nil:
-			return resp, ctx.Err()
-		case !temporary(err):
-			return resp, err
-		case attempt == attemptsMax:
-			return resp, fmt.Errorf("%w (after %d attempts)", err, attempt)
-		case !pause.Wait(ctx, b.clock):
-			return resp, ctx.Err()
-		}
-	}
-}
-
-func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byte) (response, error) {
+func (b *bucket) attempt(ctx context.Context, via *route, r request, digest [sha256.Size]byte) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
@@ -127,36 +116,61 @@ func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byt
 		}))
 	}
 
-	u := b.base
-	if r.key != "" || u.Path == "" {
-		u.Path += "/" + r.key
-	}
-	u.RawQuery = r.query.Encode()
-	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, r.method, b.url(via, r), nil)
 	if err != nil {
-		return response{}, err
+		return nil, err
 	}
 	if len(r.body) > 0 {
 		req.Body, req.ContentLength = io.NopCloser(watched(bytes.NewReader(r.body))), int64(len(r.body))
 	}
 	maps.Copy(req.Header, r.header)
-	sigv4.Sign(req, b.config.AccessKey, b.secret, cmp.Or(b.config.Region, "us-east-1"), digest, time.Now())
+	if b.token != "" {
+		req.Header.Set("X-Amz-Security-Token", b.token)
+	}
+	sigv4.Sign(req, b.config.AccessKey, b.secret, via.region, digest, time.Now())
 	req.Header.Set("User-Agent", "ashlar")
 	resp, err := b.http.Do(req)
 	if err != nil {
-		return response{}, b.connectionError(cmp.Or(context.Cause(ctx), err))
+		return nil, b.connectionError(cmp.Or(context.Cause(ctx), err))
 	}
 	defer resp.Body.Close()
+	b.responded.Store(true)
+	body, err := readBody(r, resp, watched(resp.Body))
+	switch {
+	case errors.Is(err, errTooLarge):
+		return nil, err
+	case err != nil:
+		return nil, b.connectionError(cmp.Or(context.Cause(ctx), err))
+	case resp.StatusCode >= http.StatusMultipleChoices, !r.readsObject() && isErrorDocument(body):
+		return nil, parseError(resp.StatusCode, resp.Header, body)
+	}
+	return body, nil
+}
+
+func (r request) readsObject() bool { return r.method == http.MethodGet && r.key != "" }
+
+// readBody reads a response. If the server has ignored the request's range, it keeps only that range in memory.
+func readBody(r request, resp *http.Response, from io.Reader) ([]byte, error) {
+	size, limit := resp.ContentLength, int64(responseMax)
+	switch sent := resp.Header.Get("Content-Range"); {
+	case r.header.Get("Range") == "":
+	case resp.StatusCode == http.StatusOK:
+		if _, err := io.Copy(io.Discard, io.LimitReader(from, r.offset)); err != nil {
+			return nil, err
+		}
+		if size -= r.offset; r.length >= 0 {
+			limit = min(limit, r.length)
+		}
+	case resp.StatusCode == http.StatusPartialContent && sent != "" && !strings.HasPrefix(sent, fmt.Sprintf("bytes %d-", r.offset)):
+		return nil, fmt.Errorf("the server sent the range %.60q instead of %q", sent, r.header.Get("Range"))
+	}
 	var body bytes.Buffer
-	body.Grow(int(min(max(resp.ContentLength, 0), 128<<20)) + bytes.MinRead)
-	if _, err := body.ReadFrom(io.LimitReader(watched(resp.Body), responseMax)); err != nil {
-		return response{}, b.connectionError(cmp.Or(context.Cause(ctx), err))
+	body.Grow(int(min(max(size, 0), limit, 128<<20)) + bytes.MinRead)
+	if _, err := body.ReadFrom(io.LimitReader(from, limit)); err != nil {
+		return nil, err
 	}
 	if body.Len() == responseMax {
-		return response{}, errors.New("the response is larger than 1 GiB")
+		return nil, errTooLarge
 	}
-	if resp.StatusCode >= http.StatusMultipleChoices {
-		return response{}, parseError(resp.StatusCode, resp.Header, body.Bytes())
-	}
-	return response{resp.StatusCode, body.Bytes()}, nil
+	return body.Bytes(), nil
 }

@@ -19,10 +19,18 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// hastyClock ends every pause at once.
-type hastyClock struct{ clock.Clock }
+// hastyClock ends every pause at once, and counts it as elapsed.
+type hastyClock struct {
+	clock.Clock
+	elapsed atomic.Int64
+}
 
-func (c hastyClock) AfterFunc(_ time.Duration, f func()) func() bool { return c.Clock.AfterFunc(0, f) }
+func (c *hastyClock) Now() clock.Time { return clock.Time(c.elapsed.Load()) }
+
+func (c *hastyClock) AfterFunc(d time.Duration, f func()) func() bool {
+	c.elapsed.Add(int64(d))
+	return c.Clock.AfterFunc(0, f)
+}
 
 // reply is the response that a scripted server gives to one request.
 type reply struct {
@@ -32,7 +40,7 @@ type reply struct {
 }
 
 func errorReply(method string, status int, code string) reply {
-	return reply{method, status, "<Error><Code>" + code + "</Code><Region>eu-west-3</Region></Error>"}
+	return reply{method, status, "<Error><Code>" + code + "</Code></Error>"}
 }
 
 var absent = errorReply("GET", 404, "NoSuchKey")
@@ -66,7 +74,7 @@ func scripted(t *testing.T, replies ...reply) *bucket {
 }
 
 func testBucket(t *testing.T, endpoint, authorities string) *bucket {
-	b, err := newBucket(Config{Location: "s3://b/p", Endpoint: endpoint, AccessKey: "key", Authorities: authorities}, "secret", hastyClock{clock.Real})
+	b, err := newBucket(Config{Location: "s3://b/p", Endpoint: endpoint, AccessKey: "key", Authorities: authorities}, "secret", &hastyClock{Clock: clock.Real})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,10 +84,13 @@ func testBucket(t *testing.T, endpoint, authorities string) *bucket {
 
 func TestCreateSurvivesTemporaryFailures(t *testing.T) {
 	for name, replies := range map[string][]reply{
-		"busy server":       {absent, errorReply("PUT", 503, "SlowDown"), {"PUT", 502, "<html>"}, {"PUT", 200, ""}},
-		"lost response":     {absent, {"PUT", 0, ""}, errorReply("PUT", 412, "PreconditionFailed"), {"GET", 206, "data"}},
-		"no If-None-Match":  {absent, errorReply("PUT", 501, "NotImplemented"), {"PUT", 200, ""}},
-		"concurrent writer": {absent, errorReply("PUT", 409, "ConditionalRequestConflict"), {"PUT", 200, ""}},
+		"busy server":         {absent, errorReply("PUT", 503, "SlowDown"), {"PUT", 502, "<html>"}, {"PUT", 200, ""}},
+		"lost response":       {absent, {"PUT", 0, ""}, errorReply("PUT", 412, "PreconditionFailed"), {"GET", 206, "data"}},
+		"no If-None-Match":    {absent, errorReply("PUT", 501, "NotImplemented"), {"PUT", 200, ""}},
+		"unsupported, as 400": {absent, errorReply("PUT", 400, "NotImplemented"), {"PUT", 200, ""}},
+		"error in a success":  {absent, errorReply("PUT", 200, "InternalError"), {"PUT", 200, ""}},
+		"proxy timeout":       {absent, {"PUT", 522, "<html>"}, {"PUT", 200, ""}},
+		"concurrent writer":   {absent, errorReply("PUT", 409, "ConditionalRequestConflict"), {"PUT", 200, ""}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := scripted(t, replies...).Create(t.Context(), "a", []byte("data")); err != nil {
@@ -91,11 +102,11 @@ func TestCreateSurvivesTemporaryFailures(t *testing.T) {
 
 func TestErrorsOfTheServerSayWhatToDo(t *testing.T) {
 	for want, replies := range map[string][]reply{
-		"check the secret key":       {errorReply("GET", 403, "SignatureDoesNotMatch")},
-		"create the bucket":          {errorReply("GET", 404, "NoSuchBucket")},
-		"check the endpoint":         {{"GET", 404, "<html>"}},
-		`--region "eu-west-3" and`:   {errorReply("GET", 307, "TemporaryRedirect")},
-		"SlowDown (after 7 attempts": slices.Repeat([]reply{errorReply("GET", 503, "SlowDown")}, attemptsMax),
+		"check the secret key":     {errorReply("GET", 403, "SignatureDoesNotMatch")},
+		"create the bucket":        {errorReply("GET", 404, "NoSuchBucket")},
+		"check the endpoint":       {{"GET", 404, "<html>"}},
+		"renew them":               {errorReply("GET", 400, "ExpiredToken")},
+		"check the access key and": {errorReply("GET", 401, "Unauthorized")},
 	} {
 		t.Run(want, func(t *testing.T) {
 			_, err := scripted(t, replies...).Read(t.Context(), "a", 0, ToEnd)
@@ -118,7 +129,7 @@ func TestAListingIsCompleteOrFails(t *testing.T) {
 			"<Contents><Key>p/%s</Key><Size>1</Size></Contents></ListBucketResult>", truncated, token, key)}
 	}
 	got, err := scripted(t, page("a", "1", true), page("b/", "2", true), page("c", "", false)).List(t.Context(), "")
-	if err != nil || !slices.Equal(got, []Object{{"a", 1}, {"c", 1}}) {
+	if err != nil || !slices.Equal(got, []Object{{Name: "a", Size: 1}, {Name: "c", Size: 1}}) {
 		t.Errorf("got %v, %v", got, err)
 	}
 	for _, replies := range [][]reply{{page("a", "", true)}, {page("a", "1", true), page("a", "1", true)}, {{"GET", 200, "<html></html>"}}} {
@@ -143,10 +154,12 @@ func TestAPrivateCAMustBeGiven(t *testing.T) {
 }
 
 func FuzzAnErrorResponseGivesOneShortLine(f *testing.F) {
-	f.Add(403, []byte("<Error><Code>Access\nDenied</Code><Message>a\nb</Message></Error>"))
-	f.Add(502, []byte("<html>"))
-	f.Fuzz(func(t *testing.T, status int, body []byte) {
-		if text := parseError(status, nil, body).Error(); len(text) > 4096 || strings.Contains(text, "\n") {
+	f.Add(403, "120", []byte("<Error><Code>Access\nDenied</Code><Message>a\nb</Message></Error>"))
+	f.Add(307, "https://example.com/", []byte("<html>"))
+	f.Fuzz(func(t *testing.T, status int, value string, body []byte) {
+		isErrorDocument(body)
+		header := http.Header{"Location": {value}, "Retry-After": {value}, "X-Amz-Bucket-Region": {value}}
+		if text := parseError(status, header, body).Error(); len(text) > 4096 || strings.Contains(text, "\n") {
 			t.Errorf("got %q", text)
 		}
 	})

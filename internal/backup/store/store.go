@@ -38,6 +38,8 @@ const ToEnd = -1
 type Object struct {
 	Name string
 	Size int64
+	// Archived is set if the object is in a storage class from which it cannot be read directly.
+	Archived bool
 }
 
 // ErrNoStore means that a directory is not a backup store. Usually its file system is not mounted.
@@ -57,10 +59,12 @@ func IsReserved(name string) bool { return strings.EqualFold(name, markerName) }
 
 // Prepare makes a location a store, and thereby checks that it is writable. Call it only when a user
 // chooses the location. Before a scheduled backup it would turn an empty mount point into a store.
+// It retries requests only briefly, because the user waits for the result.
 func Prepare(ctx context.Context, s Store) error {
 	if d, ok := s.(*directory); ok {
 		return d.prepare(ctx)
 	}
+	ctx = context.WithValue(ctx, checkKey{}, true)
 	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil {
 		return err
 	}
