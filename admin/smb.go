@@ -21,10 +21,12 @@ import (
 //	smb/share/NAME      a Share, by its name in lower case and without spaces
 //	smb/user/NAME       an SMBUser, by its name in lower case
 //	smb/privilege/NAME  an SMBGrant, by its name in lower case (since 0.8.0)
+//	smb/sid             the server's SID, unless it follows from the cluster's ID (since 0.12.0)
 //	smb/nodes           the addresses of CTDB's nodes
 const (
 	SMBDocuments      = "smb/"
 	smbServerDocument = SMBDocuments + "server"
+	smbSIDDocument    = SMBDocuments + "sid"
 	sharePrefix       = SMBDocuments + "share/"
 	smbUserPrefix     = SMBDocuments + "user/"
 	smbGrantPrefix    = SMBDocuments + "privilege/"
@@ -83,6 +85,8 @@ type SMB struct {
 	Shares []Share    // sorted by name
 	Users  []SMBUser  // sorted by name
 	Grants []SMBGrant // sorted by name
+	// SID is the stored security identifier of the server, or empty. See [SMB.ServerSID].
+	SID string
 	// Nodes is CTDB's list of nodes. It only grows, because a node's number is its index.
 	Nodes []netip.Addr
 	// Revision is the revision from which to watch SMBDocuments.
@@ -103,6 +107,10 @@ func ReadSMB(ctx context.Context, docs ashlar.DocumentReader) (*SMB, error) {
 		switch {
 		case d.Name == smbServerDocument:
 			err = json.Unmarshal(d.Value, &all.Server)
+		case d.Name == smbSIDDocument:
+			var stored storedSID
+			err = json.Unmarshal(d.Value, &stored)
+			all.SID = stored.SID
 		case d.Name == state.SMBNodesDocument:
 			err = json.Unmarshal(d.Value, &all.Nodes)
 		case strings.HasPrefix(d.Name, sharePrefix):

@@ -69,7 +69,7 @@ are kept.
 
 func (g *global) changeSMBServer(ctx context.Context, done string, edit func(*admin.SMBServer)) error {
 	return g.admin(func(s *admin.Conn) error {
-		err := admin.ChangeSMBServer(ctx, s, edit)
+		err := s.ConfigureSMB(ctx, edit)
 		if err == nil {
 			g.sayf("%s", done)
 		}

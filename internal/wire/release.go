@@ -39,14 +39,16 @@ const (
 	CapabilityContentDigests
 	// CapabilityLogArchive covers the archive of the Raft log on the data disks.
 	CapabilityLogArchive
+	// CapabilityServerSID covers the stored SID of the SMB server.
+	CapabilityServerSID
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityLogArchive
+	LatestCapability = CapabilityServerSID
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityLogArchive {
+	if c <= CapabilityServerSID {
 		return "0.12.0"
 	}
 	return "a later release"

@@ -3,7 +3,6 @@
 package smb
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
@@ -198,11 +196,4 @@ func checkGlobals(read string) error {
 		return errors.New("`clustering` must stay enabled, so that the SMB gateways know about each other's open files")
 	}
 	return nil
-}
-
-// serverSID begins the identifiers of users in access control lists, so it is part of what is stored. It
-// outlasts a change of the server's name, and the loss of all heads.
-func serverSID(id ashlar.ClusterID) string {
-	word := binary.BigEndian.Uint32
-	return fmt.Sprintf("S-1-5-21-%d-%d-%d", word(id[0:]), word(id[4:]), word(id[12:]))
 }

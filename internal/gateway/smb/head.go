@@ -42,6 +42,7 @@ type head struct {
 	*Service
 	session  ashlar.SessionID
 	server   admin.SMBServer
+	sid      string
 	claim    *os.File
 	programs programFiles
 	build    samba.Build
@@ -65,8 +66,9 @@ type head struct {
 }
 
 func newHead(s *Service) *head {
+	wanted := s.wanted.Load()
 	return &head{
-		Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server,
+		Service: s, session: s.cluster.Session(), server: wanted.Server, sid: wanted.ServerSID(s.node.Cluster),
 		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{}, protected: map[string]admin.Share{},
 	}
 }
@@ -120,7 +122,7 @@ func (h *head) run(ctx context.Context) (err error) {
 func (h *head) setSID(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
-	_, err := output(command(ctx, "net", "-s", confFile, "setlocalsid", serverSID(h.node.Cluster)))
+	_, err := output(command(ctx, "net", "-s", confFile, "setlocalsid", h.sid))
 	return err
 }
 
@@ -192,8 +194,9 @@ func (h *head) startSamba(ctx context.Context, name string, answers func(context
 
 // over returns why the head has to end, nil if it has not.
 func (h *head) over() (err error) {
-	now := h.wanted.Load().Server
-	if now.Enabled = h.server.Enabled; now != h.server || !h.enabled() {
+	wanted := h.wanted.Load()
+	now := wanted.Server
+	if now.Enabled = h.server.Enabled; now != h.server || wanted.ServerSID(h.node.Cluster) != h.sid || !h.enabled() {
 		return errOutdated
 	}
 	if h.cluster.Session() != h.session {

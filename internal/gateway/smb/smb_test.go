@@ -22,7 +22,7 @@ func check(t *testing.T, err error) {
 func TestTheSIDOfAClusterStays(t *testing.T) {
 	id, err := ashlar.ParseClusterID("00000001-0000-4000-8000-000000000003")
 	check(t, err)
-	if got := serverSID(id); got != "S-1-5-21-1-16384-3" {
+	if got := new(admin.SMB).ServerSID(id); got != "S-1-5-21-1-16384-3" {
 		t.Error(got)
 	}
 }

@@ -64,6 +64,7 @@ var families = []family{
 	{prefix: "smb/privilege/", kind: wire.EventSMB, label: "privileges of ", quiet: []string{"name"}},
 	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},
 	{prefix: "smb/share/", kind: wire.EventShare, quiet: []string{"name"}},
+	{prefix: "smb/sid", kind: wire.EventSMB, label: "server SID"},
 	{prefix: "smb/user/", kind: wire.EventSMB, label: "user ", secret: true},
 	{prefix: "smbhead/"},
 	{prefix: "target/", kind: wire.EventTarget, quiet: []string{"name"}},
