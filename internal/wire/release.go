@@ -41,14 +41,16 @@ const (
 	CapabilityLogArchive
 	// CapabilityServerSID covers the stored SID of the SMB server.
 	CapabilityServerSID
+	// CapabilityBackupFormat2 covers version 2 of the backup format.
+	CapabilityBackupFormat2
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityServerSID
+	LatestCapability = CapabilityBackupFormat2
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityServerSID {
+	if c <= CapabilityBackupFormat2 {
 		return "0.12.0"
 	}
 	return "a later release"
