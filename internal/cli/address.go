@@ -19,10 +19,9 @@ import (
 
 func newAddressCmd(g *global) *cobra.Command {
 	return newNoun("address", "manage floating addresses (virtual IPs) that fail over between gateways",
-		`Manages floating addresses. A floating address is a virtual IP address that one
-gateway holds at a time. If that gateway fails, another gateway takes the
-address over, so clients need to know only this one address. Clients can use it
-for every protocol that the gateway serves.`,
+		`Manages floating addresses (virtual IPs). One gateway at a time holds each
+address, and serves all its protocols there. If that gateway fails, another
+gateway takes the address over.`,
 		`  ashlar address add 192.0.2.100/24 --interface eth0
   ashlar address list`,
 		newAddressListCmd(g), newAddressAddCmd(g), newAddressSetCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
@@ -68,20 +67,22 @@ func newAddressAddCmd(g *global) *cobra.Command {
 	var o sharing
 	c := &cobra.Command{
 		Use: "add ADDRESS/LENGTH", Short: "add a floating address",
-		Long: `Adds an IPv4 or IPv6 floating address (virtual IP), and returns when a gateway
-holds it. LENGTH is the prefix length of the network.
+		Long: `Adds an IPv4 or IPv6 floating address, and waits up to 15 seconds until a
+gateway holds it. LENGTH is the prefix length of the network.
 
 A gateway can hold the floating address if its network interface (--interface)
 is connected and already has a fixed address in the same network. Do not
 configure the floating address on any machine yourself.
 
-An address always moves if its gateway can no longer hold it. By default, it
-also moves to balance the load, when another gateway holds at least two fewer
+An address always moves if its gateway can no longer hold it. It also leaves a
+gateway with a failing service if another is healthy. Gateways that serve SMB
+take precedence, except over a preferred gateway. By default, an address also
+moves to balance the load, when another gateway holds at least two fewer
 addresses of the same address pool and network.
 
 With --home, the address has a preferred gateway instead, and returns to that
-gateway whenever it is available. With "--failback never", the address moves
-only if its gateway can no longer hold it, or if you move it.
+gateway whenever it is available. With "--failback never", the address neither
+returns nor moves for balance.
 
 Use --routed if a cloud provider or a router decides where the address's packets
 go. A hook program in address.d on each gateway must then update the route. A
@@ -158,13 +159,13 @@ func newAddressMoveCmd(g *global) *cobra.Command {
 	auto := false
 	c := &cobra.Command{
 		Use: "move ADDRESS [GATEWAY]", Short: "move a floating address to a gateway",
-		Long: `Moves a floating address to GATEWAY, and returns when that gateway holds it.
-Connections to the address are reset, so that clients reconnect immediately.
-GATEWAY becomes the preferred gateway: the address returns to it whenever it is
-available, unless the address has "--failback never".
+		Long: `Moves a floating address to GATEWAY, and waits up to 15 seconds until that
+gateway holds it. Connections to the address are reset, so that clients
+reconnect immediately. GATEWAY becomes the preferred gateway: the address
+returns to it whenever it is available, unless the address has "--failback
+never".
 
-With --auto, the preference is removed. The address stays where it is, and the
-gateways place it automatically from then on.
+With --auto, the address stays where it is until the gateways move it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address move 192.0.2.100 n2\n  ashlar address move 192.0.2.100 --auto",
@@ -204,7 +205,8 @@ func newAddressRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove ADDRESS...", Short: "remove floating addresses",
 		Long: `Removes floating addresses from the cluster. Connections to these addresses are
-reset. The command returns when all reachable gateways have released them.
+reset. The command returns when the gateways have released them. You cannot
+remove the name server address of "ashlar dns".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address remove 192.0.2.100\n  ashlar address remove 192.0.2.100 2001:db8::100",

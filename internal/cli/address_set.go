@@ -45,11 +45,10 @@ func newAddressSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set ADDRESS...", Short: "change the pool or failback policy of floating addresses",
 		Long: `Changes the address pool or the failback policy of floating addresses. Settings
-that you do not give stay unchanged. The addresses of one pool are balanced
-across the gateways together. Use --pool "" to remove an address from its pool.
+that you do not give stay unchanged. Use --pool "" to remove an address from its
+pool.
 
-With "--failback never", an address moves only if its gateway cannot keep it, or
-if you move it. This avoids interrupting clients when a gateway recovers.
+"--failback never" avoids interrupting clients when a gateway recovers.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address set 192.0.2.100 192.0.2.101 --pool nas\n  ashlar address set 192.0.2.100 --failback never",

@@ -22,18 +22,16 @@ var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exi
 func newAlertCmd(g *global) *cobra.Command {
 	return newNoun("alert", "send alerts by mail, webhook or program",
 		`Configures alerts, which notify you of the problems that "ashlar status"
-reports. Alerts go to receivers. A receiver is a list of mail addresses, a
-webhook or a program.
+reports. Alerts go to receivers: mail addresses, webhooks and programs.
 
 Each receiver gets a message when an incident begins, and another when it is
 resolved. Problems with a common cause count as one incident. For example, a
 failed node and the replicas that are missing because of it are reported in the
 same message.
 
-The leading master normally decides which alerts to send. If the cluster has no
-leading master, the nodes that are still running send an alert about the missing
-leader.`,
-		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar
+The leader decides which alerts to send. If the cluster has no leader, the nodes
+that are still running report that.`,
+		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert test
   ashlar alert silence n2 2h`,
 		newAlertAddCmd(g), newAlertImportCmd(g), newAlertListCmd(g), newAlertRemoveCmd(g), newAlertTestCmd(g),
@@ -164,11 +162,11 @@ func newAlertTestCmd(g *global) *cobra.Command {
 	every := false
 	c := &cobra.Command{
 		Use: "test [NAME]", Short: "send a test message to one or all receivers",
-		Long: `Sends a test message to the receiver NAME, or to all receivers. The message takes the same
-path as a real alert: the nodes try in turn until one of them delivers it.
+		Long: `Sends a test message to the receiver NAME, or to all receivers. The message
+takes the same path as a real alert: up to eight nodes try in turn until one of
+them delivers it.
 
-With --every-node, each node sends its own message. Use this to check that alerts still
-arrive whichever nodes fail.` + alertExits,
+Use --every-node to check that alerts still arrive whichever nodes fail.` + alertExits,
 		Example: "  ashlar alert test\n  ashlar alert test mail --every-node",
 		Args:    args(0, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, names []string) error {
@@ -240,9 +238,9 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 func newAlertSilenceCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "silence NODE|KIND|all TIME", Short: "suppress alerts for a limited time",
-		Long: `Suppresses the alerts for one node, for one kind of problem, or all alerts. Use this during
-maintenance. "ashlar alert list" shows the kind of each alert. TIME is a number followed by
-s, m, h, d, w or y.
+		Long: `Suppresses the alerts for one node, for one kind of problem, or all alerts.
+"ashlar alert list" shows the kind of each alert. TIME is a number followed by
+s, m, h, d, w or y, and at most one year.
 
 A silence also suppresses alerts for problems that the silenced problem causes,
 such as the missing replicas of a silenced node. You still get an alert if data

@@ -18,14 +18,13 @@ import (
 
 const alertURLHelp = `
 
-The URL is stored encrypted, and only its host is shown afterwards. To keep the
-URL out of your shell history, give a dash (-) in place of URL. The URL is then
-read from the environment variable ASHLAR_ALERT_URL, the terminal or standard
-input.`
+The URL is stored encrypted, and only its host is shown afterwards. To keep it
+out of your shell history, give - as URL. It is then read from ASHLAR_ALERT_URL,
+the terminal or standard input.`
 
 func newAlertAddCmd(g *global) *cobra.Command {
 	return newNoun("add", "add an alert receiver", "Adds a destination for alerts. The new receiver is notified of current problems as well as\nfuture ones.",
-		"  ashlar alert add mail ops@example.com --smtp smtp.example.com:587\n  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack",
+		"  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com\n  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack",
 		newAlertMailCmd(g), newAlertWebhookCmd(g), newAlertProgramCmd(g), newAlertHeartbeatCmd(g))
 }
 
@@ -112,8 +111,7 @@ func newAlertMailCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	c := o.command(g, alert.Mail, &cobra.Command{
 		Use: "mail ADDRESS... --smtp HOST[:PORT]", Short: "send alerts by mail through an SMTP server",
-		Long: `Adds a receiver that sends alerts to one or more mail addresses. The nodes connect to the
-SMTP server with TLS, unless you specify --tls none.
+		Long: `Adds a receiver that sends alerts to one or more mail addresses.
 
 With --user, the password is read from --password-file, ASHLAR_SMTP_PASSWORD, the terminal
 or standard input. It is stored encrypted and is never shown again.`,
@@ -190,9 +188,9 @@ func newAlertHeartbeatCmd(g *global) *cobra.Command {
 	o := receiverOptions{Receiver: alert.Receiver{Every: 60}}
 	c := o.urlCommand(g, alert.Heartbeat, &cobra.Command{
 		Use: "heartbeat URL", Short: "request a URL regularly, for an external monitor",
-		Long: `Adds a heartbeat (dead man's switch). The cluster sends an HTTP request to URL
-at a fixed interval. The requests continue as long as the cluster has a leading
-master that can send alerts, even if the cluster has other problems.
+		Long: `Adds a heartbeat (dead man's switch). The cluster requests URL at a fixed
+interval while it has a leader that can send alerts, even if it has other
+problems.
 
 Configure an external service to notify you when the requests stop. This is the
 only way to be alerted when the whole site fails.`,

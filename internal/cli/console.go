@@ -21,13 +21,14 @@ import (
 
 func newConsoleCmd(g *global) *cobra.Command {
 	return newNoun("console", "manage access to the web console",
-		`Every node serves the web console at https://NODE:9425, and each shows the whole cluster.
-You sign in with a one-time link, or with a user name and password.
+		`By default, every node serves the web console at https://NODE:9425, and each
+shows the whole cluster. You sign in with a one-time link, or with a user name
+and password.
 
 There are three roles. A viewer has read-only access. An operator can also run actions that
 cannot lose data, such as drain, scrub, move and snapshot. An admin can do everything.`,
 		`  ashlar console login
-  ashlar console user add alice --role operator`,
+  ashlar console user add alice --role admin`,
 		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
 }
 

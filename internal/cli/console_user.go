@@ -16,7 +16,7 @@ const consolePasswordEnv = "ASHLAR_CONSOLE_PASSWORD"
 
 func newConsoleUserCmd(g *global) *cobra.Command {
 	return newNoun("user", "manage console users and their passwords",
-		"Manages the users of the web console. Each user has a password and a role. The account is\nvalid on all nodes, both for the console and for scraping metrics.",
+		"Manages the users of the web console. Each account is valid on all nodes,\nboth for the console and for scraping metrics.",
 		`  ashlar console user add alice --role admin
   ashlar console user list`,
 		newConsoleUserAddCmd(g), newConsoleUserSetCmd(g), newConsoleUserListCmd(g), newConsoleUserRemoveCmd(g))

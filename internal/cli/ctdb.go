@@ -18,24 +18,23 @@ import (
 func newCtdbCmd(g *global) *cobra.Command {
 	none := args(0, 0)
 	c := newNoun("ctdb", "manage gateways and floating addresses with ctdb-compatible commands",
-		`Provides the node and address commands of ctdb(1), with the same output, for
-administrators and scripts that are used to CTDB. The commands work on Ashlar's
-gateways and floating addresses. They do not contact a CTDB daemon.
+		`Provides the node and address commands of ctdb(1), with the same output. They
+work on Ashlar's gateways and floating addresses, and do not contact a CTDB
+daemon.
 
 Each gateway appears as a CTDB node. A gateway that serves SMB has the same node
 number (PNN) as in the output of ctdb(1) on that gateway. Run "ashlar ctdb
 status" to list the numbers.
 
-Use -n to select a gateway by its node number. Without -n, "disable", "enable",
-"nodestatus" and "pnn" apply to the gateway on this machine.`,
+Without -n, "disable", "enable", "nodestatus" and "pnn" apply to the gateway on
+this machine.`,
 		`  ashlar ctdb status
-  ashlar ctdb ip`,
+  ashlar ctdb ip all`,
 		ctdbCmd(g, "status", "show the state of all gateways",
 			`Shows the node number, address and state of every gateway.`,
 			"ashlar ctdb status", none, ctdbStatus),
 		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of selected gateways, and exit with the sum of their state flags",
-			`Shows the state of gateways. Give a list of node numbers, or "all" for all
-gateways. Without an argument, the command shows the gateway on this machine.
+			`Shows the state of the given gateways, or of the gateway on this machine.
 
 The exit status is 0 if all selected gateways are healthy. Otherwise it is the
 combination of their CTDB state flags.`,
@@ -44,16 +43,15 @@ combination of their CTDB state flags.`,
 			`Prints the node number of the gateway on this machine.`,
 			"ashlar ctdb pnn", none, ctdbPNN),
 		ctdbCmd(g, "leader", "show the node number (PNN) of the leader",
-			`Prints the node number of the gateway that runs on the same node as the leading
-master. If that node is not a gateway, the command prints the node number of the
-first active gateway.`,
+			`Prints the node number of the gateway on the leading master's node, or else of
+the first active gateway.`,
 			"ashlar ctdb leader", none, ctdbLeader),
 		ctdbCmd(g, "ip [all]", "show which gateway holds each floating address",
 			`Lists the floating addresses, and the node number of the gateway that holds each
 address.`,
 			"ashlar ctdb ip all", args(0, 1), ctdbIP),
 		ctdbCmd(g, "listnodes", "list the fixed addresses of the gateways",
-			`Lists the fixed IP address of each gateway. Floating addresses are not included.`,
+			`Lists the fixed address of each gateway.`,
 			"ashlar ctdb listnodes", none, ctdbListNodes),
 		ctdbCmd(g, "ping", "check that the gateways respond",
 			`Sends a request to every gateway, or to the gateway that you select with -n, and
@@ -61,11 +59,11 @@ reports the response time.`,
 			"ashlar ctdb ping", none, ctdbPing),
 		ctdbCmd(g, "moveip ADDRESS PNN", "move a floating address to a gateway",
 			`Moves a floating address to the gateway with the node number PNN, like "ashlar
-address move". Connections to the address are reset.`,
+address move".`,
 			"ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
 		ctdbCmd(g, "disable [PNN]", "disable a gateway, so that it serves no clients",
-			`Drains a gateway, like "ashlar gateway drain". Its floating addresses and
-clients move to other gateways.`,
+			`Drains a gateway, like "ashlar gateway drain", but waits only for its floating
+addresses.`,
 			"ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
 		ctdbCmd(g, "enable [PNN]", "enable a disabled gateway, so that it serves clients again",
 			`Returns a disabled gateway to service, like "ashlar gateway undrain".`,
@@ -95,7 +93,7 @@ func ctdbCmd(g *global, use, short, long, example string, count cobra.Positional
 	return &cobra.Command{
 		Use: use, Short: short, Args: count,
 		Long:    long + "\n\n" + ctdbHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: "  " + example + "\n  ashlar gateway list",
+		Example: "  " + example + "\n  " + example + " -json",
 		RunE: func(c *cobra.Command, a []string) error {
 			ctx := c.Context()
 			for _, name := range []string{"timelimit", "maxruntime"} {

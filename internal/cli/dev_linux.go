@@ -25,12 +25,10 @@ const devTimeout = 90 * time.Second
 func newDevCmd(g *global) *cobra.Command {
 	dir := ""
 	c := newNoun("dev", "run a test cluster on this machine",
-		`Runs a complete Ashlar cluster on this machine, for evaluation and tests. Start
-it with "ashlar dev up". You can then use the other commands to simulate node
-failures.
+		`Runs a complete Ashlar cluster on this machine, for evaluation and tests.
 
-Each node (n1, n2 and so on) is a separate process with its own port. All nodes
-keep their data under the directory that you give with --dir.
+Each node (n1, n2 and so on) is a separate process, and keeps its data under
+--dir.
 
 Do not store important data in this local cluster, because all replicas are on
 one machine. The cluster can also fill the local file system almost completely:
@@ -40,20 +38,18 @@ it stops writing only when 64 MiB of free space is left.`,
 		newDevUpCmd(g, &dir),
 		newDevNodeCmd(g, &dir, "kill", "kill a node with SIGKILL, to simulate a crash",
 			`Kills one node of a local cluster with SIGKILL, as if its process had crashed.
-Use it to try a failover. "ashlar dev start" starts the node again.`,
+"ashlar dev start" starts the node again.`,
 			"was killed", (*devcluster.Cluster).Kill),
 		newDevNodeCmd(g, &dir, "pause", "pause a node with SIGSTOP, to simulate a hang",
 			`Pauses one node of a local cluster with SIGSTOP, as if its machine had hung. The
 other nodes fail over after a timeout. "ashlar dev resume" resumes the node.`,
 			"is paused", (*devcluster.Cluster).Pause),
 		newDevNodeCmd(g, &dir, "resume", "resume a paused node with SIGCONT",
-			`Resumes a node that "ashlar dev pause" has paused, by sending it SIGCONT. The
-node rejoins the local cluster and catches up.`,
+			`Resumes a paused node with SIGCONT. The node rejoins the cluster and catches up.`,
 			"is running again", (*devcluster.Cluster).Resume),
 		newDevNodeCmd(g, &dir, "start", "start a node that is stopped or was killed",
-			`Starts NODE again after it was stopped or killed. NODE is a name such as n1. The
-node still has its data, and receives the changes that it missed from the other
-nodes.`,
+			`Starts NODE again after it was stopped or killed. The node keeps its data, and
+receives the changes that it missed.`,
 			"was started", (*devcluster.Cluster).Start),
 		newDevAddCmd(g, &dir), newDevDownCmd(g, &dir), newDevStatusCmd(g, &dir))
 	c.PersistentFlags().StringVar(&dir, "dir", "", "directory of the local cluster")
@@ -105,19 +101,17 @@ explains the cause, shows how to use "ashlar fs" instead, and runs without a
 mount.
 
 Press Ctrl-C to unmount the volume and stop the nodes. The command does not
-restart a node that exits or is killed. Use "ashlar dev start" for that.
+restart a node that exits or is killed.
 
-All nodes are chunkservers, which store the data. The first 1, 3 or 5 nodes,
-depending on the size of the cluster, are also masters, which store the
-metadata.
+All nodes are chunkservers. The first 1, 3 or 5 nodes, depending on the size of
+the cluster, are also masters.
 
 With --gateways, some nodes are also gateways. Each gateway serves iSCSI on its
 own port, which the "ready" line shows as portal=127.0.0.1:PORT. Use --portal to
 choose an address that virtual machines or other hosts can reach.
 
 To try iSCSI, add --target, which serves a small test image to this machine. The
-"ready" line then includes its URL as target=iscsi://... You can create more
-targets with "ashlar target".
+"ready" line then includes its URL as target=iscsi://...
 
 With --s3, every node is a gateway and serves S3 on its own HTTP and HTTPS
 ports. The command creates the bucket "demo", and a key that may use all buckets
@@ -254,9 +248,9 @@ func newDevAddCmd(g *global, dir *string) *cobra.Command {
 	master := false
 	c := &cobra.Command{
 		Use: "add --dir DIR", Short: "add a node to a local cluster",
-		Long: `Creates a new chunkserver node in a local cluster and starts it. With --master,
-the node is also a voting master. A cluster can have at most five masters, and
-the existing masters must be running to accept a new one.
+		Long: `Creates a new chunkserver node in a local cluster and starts it. A cluster can
+have at most five masters, and the existing masters must be running to accept a
+new one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dev add --dir ./try
@@ -287,12 +281,10 @@ the existing masters must be running to accept a new one.
 func newDevDownCmd(g *global, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "down --dir DIR", Short: "stop a local cluster",
-		Long: `Stops the local test cluster in DIR. If the cluster was started with --mount,
-its volume is unmounted first. Then all nodes stop, and the "ashlar dev up"
-process exits if it is still running.
+		Long: `Unmounts the volume of the local cluster in DIR, stops all its nodes, and ends
+"ashlar dev up".
 
-The data remains in DIR. To start the cluster again, run "ashlar dev up" with
-the same DIR.
+The data remains in DIR for the next "ashlar dev up".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar dev down --dir ./try

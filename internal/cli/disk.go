@@ -17,12 +17,10 @@ import (
 
 func newDiskCmd(g *global) *cobra.Command {
 	return newNoun("disk", "manage disks",
-		`Manages the disks that store file and image data. In Ashlar, a disk is a
-directory on a local file system of a chunkserver. To add a disk, add a [[disk]]
+		`Manages the disks that store file and image data. To add a disk, add a [[disk]]
 section to the node's ashlar.toml and restart the node.
 
-A disk gets a number when its node first registers it. The disk commands take
-this number, which "ashlar disk list" shows.`,
+The commands take a disk's number, which "ashlar disk list" shows.`,
 		`  ashlar disk list
   ashlar disk scrub --wait`,
 		newDiskListCmd(g), newDiskInfoCmd(g), newDiskSetCmd(g), newDiskDrainCmd(g), newDiskUndrainCmd(g), newDiskAcceptCmd(g), newDiskRemoveCmd(g), newDiskScrubCmd(g))
@@ -227,7 +225,7 @@ new replica is complete before the old one is dropped, so redundancy is never
 reduced and clients keep working. The command fails if too few failure domains
 remain for all replicas.
 
-The data moves in the background. Add --wait to wait until the disk is empty.
+The data moves in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2
@@ -335,11 +333,11 @@ func newDiskRemoveCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove DISK", Short: "remove a drained or failed disk from the cluster",
 		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
-fails while the disk still holds replicas.
+fails while the disk is in service or holds replicas.
 
-Use --force to remove a failed or draining disk that still holds replicas. Even with
---force, you cannot remove a disk that has the last up-to-date replica of any
-data. If such a disk is permanently lost, use "ashlar lost accept".
+Even with --force, you cannot remove a disk that still serves as a primary, or
+has the last up-to-date replica of any data. If such a disk is permanently lost,
+use "ashlar lost accept".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2 --wait && ashlar disk remove 2

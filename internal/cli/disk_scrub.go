@@ -21,12 +21,12 @@ func newDiskScrubCmd(g *global) *cobra.Command {
 	var o scrubOptions
 	c := &cobra.Command{
 		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
-		Long: `Starts a scrub, which verifies the checksum of every block to detect silent
-corruption (bit rot). Damaged blocks are counted and repaired from another
-replica.
+		Long: `Starts a scrub, which verifies the checksum of every block. Damaged blocks are
+counted and repaired from another replica.
 
 With DISK, the scrub verifies every block on that disk, and compares it with its
-replicas on other disks. Without DISK, it verifies all disks.
+replicas on other disks. Without DISK, it verifies all disks, and fails if a
+chunkserver is down.
 
 This scrub runs at full speed. Ashlar also scrubs all data automatically and
 slowly: see "ashlar scrub status".

@@ -28,9 +28,9 @@ const (
 func newDNSCmd(g *global) *cobra.Command {
 	return newNoun("dns", "balance clients across the gateways with one DNS name",
 		`Manages DNS names that spread clients across the gateways. You delegate a name
-from your own DNS to a floating address (virtual IP). The gateway that holds
-this address then acts as the name server. It answers each query with one
-floating address, and prefers healthy gateways.`,
+from your own DNS to a floating address. The gateway that holds this address
+then acts as the name server. It answers each query with one floating address,
+and prefers healthy gateways.`,
 		`  ashlar dns add nas.example.com
   ashlar dns test nas.example.com`,
 		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
@@ -48,10 +48,9 @@ delegate the name.
 
 If the name already exists, only the settings that you give are changed.
 
---policy controls which floating address a client gets. With "connections", the
-client is sent to the gateway with the fewest connections, weighted by the
-gateway's CPU load. With "round-robin", clients get the healthy gateways'
-addresses in turn.
+With the policy "connections", a client is sent to the gateway with the fewest
+connections, weighted by the gateway's CPU load. With "round-robin", clients get
+the healthy gateways' addresses in turn.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dns add nas.example.com

@@ -24,9 +24,10 @@ func newEventsCmd(g *global) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "show the audit log of changes and cluster events",
-		Long: `Shows the event log (audit log) of the last 90 days, oldest first. The log records every
-configuration change with the key, host and command that made it. It also records failures,
-failovers and repairs with their causes. You need administrator rights to read it.
+		Long: `Shows the event log (audit log) of up to 90 days, oldest first. The log records
+every configuration change with the key, host and command that made it. It also
+records failures, failovers and repairs with their causes. You need
+administrator rights to read it.
 
 With -json, the output is a JSON array. With -json and --follow, it is one JSON object per line.
 

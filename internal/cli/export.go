@@ -23,9 +23,9 @@ const exportUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted
 
 func newExportCmd(g *global) *cobra.Command {
 	return newNoun("export", "export directories over NFS",
-		`Manages NFS exports. Every gateway serves every export, over NFS 3, 4.1 and 4.2.
-Each export has rules that list the allowed clients. If several rules match a
-client, the rule with the smallest address range applies.
+		`Manages NFS exports. Every gateway serves every export, over NFS 4.1, 4.2 and by
+default 3. Each export has rules that list the allowed clients. If several rules
+match a client, the rule with the smallest address range applies.
 
 Without Kerberos, the server trusts the user IDs that clients send. In that
 case, export a directory only to machines whose administrators you trust with
@@ -63,8 +63,7 @@ already mounted the directory. Nested exports are an exception: if you give the
 inner and the outer export different rules, mount the inner directory again on
 its clients. Until then, the outer rule can still apply to them.
 
---squash selects the users that are mapped to --uid and --gid: root (the
-default, like root_squash), all (like all_squash) or none (like no_root_squash).
+The values of --squash correspond to root_squash, all_squash and no_root_squash.
 
 A client sends at most 16 groups for a user. With --manage-gids, the gateway
 looks up the user's groups on its own machine instead. Every gateway must then
@@ -307,10 +306,9 @@ func newExportRemoveCmd(g *global) *cobra.Command {
 	var to []string
 	c := &cobra.Command{
 		Use: "remove PATH", Short: "remove an NFS export, or some of its rules",
-		Long: `Removes an NFS export. With --to, it removes only the rules for those clients.
-Affected clients that have the directory mounted get the error "Stale file
-handle", unless another export still gives them access to it. No files are
-deleted.
+		Long: `Removes an NFS export, or some of its rules. Affected clients that have the
+directory mounted get the error "Stale file handle", unless another export still
+gives them access to it. No files are deleted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export remove main:/projects

@@ -69,9 +69,9 @@ an ID from "ashlar export clients". An address selects all sessions of the
 machine, and an ID selects one.
 
 Use this command when a client has failed and other clients wait for its locks.
-A minute after an NFSv4 client stops responding, its locks are released
-automatically as soon as another client needs one of them.
-NFSv3 locks remain until the client restarts.
+About a minute after an NFSv4 client stops responding, its locks are released
+automatically as soon as another client needs one of them. NFSv3 locks remain
+until the client restarts.
 
 Make sure that the machine is really down. If it is still running, its programs
 that held locks get I/O errors (NFSv4), or continue as if they still held the

@@ -160,7 +160,7 @@ sources in order and uses the first match:
   4. The --uid and --gid of the export.
 
 An explicit mapping needs no account on the gateways.`,
-		`  ashlar export principal add alice@EXAMPLE.COM 2001:100
+		`  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44
   ashlar export principal list`,
 		&cobra.Command{
 			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "add or change the mapping of a principal",
@@ -187,7 +187,7 @@ group IDs.
 		&cobra.Command{
 			Use: "remove PRINCIPAL", Short: "remove the mapping of a principal",
 			Long: `Removes the explicit mapping of a Kerberos principal. The gateways then look the
-principal up in their own user accounts again. The user's files do not change.
+principal up in their own user accounts again.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",

@@ -23,7 +23,7 @@ func newFSCmd(g *global) *cobra.Command {
 a volume as VOLUME:/path. If the client file sets a default volume, you can also
 write :/path.`,
 		`  ashlar fs ls main:/
-  ashlar fs cp -r ./src main:/src`,
+  ashlar fs cp ./report.pdf main:/docs/`,
 		newFSLsCmd(g), newFSCpCmd(g), newFSCatCmd(g), newFSStatCmd(g), newFSRmCmd(g), newFSInfoCmd(g), newFSSnapshotCmd(g))
 }
 
@@ -312,8 +312,8 @@ func newFSRmCmd(g *global) *cobra.Command {
 	var o rmOptions
 	c := &cobra.Command{
 		Use: "rm VOLUME:/PATH...", Short: "remove files and directories",
-		Long: `Removes files and empty directories from a volume. With -r, it also removes
-directories with all their contents. The space is freed in the background.
+		Long: `Removes files and empty directories from a volume. They go to the trash, unless
+it is off.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs rm main:/old.txt
@@ -355,7 +355,8 @@ func newFSInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info VOLUME:/PATH", Short: "show which disks store a file's data",
 		Long: `Shows how a file is divided into chunks. For each chunk, it shows the placement
-group and the disks that hold a replica. The first disk is the primary.
+group and the disks that hold a replica. The first disk that is in sync is the
+primary.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs info main:/video.mp4

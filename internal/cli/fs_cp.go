@@ -15,13 +15,14 @@ func newFSCpCmd(g *global) *cobra.Command {
 	var o copytree.Options
 	c := &cobra.Command{
 		Use: "cp FROM... TO", Short: "copy files into, out of or within volumes",
-		Long: `Copies files between this machine and a volume, or between volumes. Write a path
-in a volume as VOLUME:/path. If TO is an existing directory, the files are copied
-into it. With more than one FROM, it must be one.
+		Long: `Copies files between this machine and a volume, or between volumes. If TO is an
+existing directory, the files are copied into it. With more than one FROM, it
+must be one.
 
-Permissions are preserved. With -a, owners, times, setuid and setgid bits, and
-symbolic links are also preserved, and directories are copied recursively. When
-the command succeeds, the files that it wrote to a volume are on stable storage.
+A new file gets the permissions of its source, less the umask for a local file.
+With -a, the whole mode is preserved, and so is the owner if you may set it.
+Hard links, ACLs and extended attributes are never preserved. When the command
+succeeds, the files that it wrote to a volume are on stable storage.
 
 If another program moves a file within FROM during the copy, and the file is
 missed as a result, the command fails. To copy a directory that is in use, take

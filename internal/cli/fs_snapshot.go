@@ -24,9 +24,8 @@ func newFSSnapshotCmd(g *global) *cobra.Command {
 	var o snapshotOptions
 	c := &cobra.Command{
 		Use: "snapshot VOLUME:/PATH VOLUME:/COPY", Short: "take a copy-on-write snapshot of a file or directory tree",
-		Long: `Creates COPY as a copy-on-write snapshot of a file or directory tree. No data is
-copied: the original and the snapshot share their blocks until one of them is
-modified. Quotas and df still count the snapshot at its full size.
+		Long: `Creates COPY as a copy-on-write snapshot of a file or directory tree. Quotas and
+df count the snapshot at its full size.
 
 Both paths must be in the same volume. You can also give paths on a mounted
 volume. If COPY is an existing directory, the snapshot is created inside it.

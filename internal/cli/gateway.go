@@ -21,8 +21,7 @@ const drainLook = 100 * time.Millisecond
 
 func newGatewayCmd(g *global) *cobra.Command {
 	return newNoun("gateway", "manage gateways, the nodes that serve iSCSI, NFS, SMB and S3",
-		`Manages gateways. A gateway is a node that serves the cluster's storage over
-standard protocols such as iSCSI, NFS, SMB and S3.
+		`Manages gateways, the nodes that serve iSCSI, NFS, SMB and S3.
 
 Every gateway serves every iSCSI target. Each image is owned by one gateway at a
 time, and the other gateways forward SCSI commands to that owner. If the owner
@@ -178,13 +177,12 @@ func newImageOwnCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "own IMAGE [GATEWAY]", Short: "choose the gateway that owns an image",
 		Long: `Makes GATEWAY the preferred owner of an image, or of a file (VOLUME:/path) that
-an iSCSI target serves. The owner is the gateway that performs the image's I/O.
-Other gateways forward commands to it, so the path through the owner is the
-shortest. While a target serves the image, GATEWAY owns it whenever possible.
-Initiators see no I/O errors during the move.
+an iSCSI target serves. The path through the owner is the shortest, because
+other gateways forward commands to it. While a target serves the image, GATEWAY
+owns it whenever possible. Initiators see no I/O errors during the move.
 
-With --auto, the preference is removed. The gateways then distribute images
-automatically, and move each image to the gateway that its initiators use.
+With --auto, the gateways distribute images automatically, and move each image
+to the gateway that its initiators use.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar image own disk1 n2\n  ashlar image own disk1 --auto",

@@ -48,7 +48,7 @@ var mountOptions = []helpEntry{
 }
 
 // ignoredMountOptions follows the list of mount options.
-const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted and have no effect on Ashlar. Examples are " +
+const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted. Except for SELinux contexts and the opposites of the options above, they have no effect. Examples are " +
 	"`defaults`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
 
 var codeSpanRE = regexp.MustCompile("`[^`]*`")

@@ -17,9 +17,9 @@ import (
 
 func newImageCmd(g *global) *cobra.Command {
 	return newNoun("image", "manage block device images",
-		`Manages images. An image is a thinly provisioned block device: it uses space
-only for data that was written, and frees space when blocks are trimmed
-(discarded). Serve an image with "ashlar target" (iSCSI) or "ashlar nbd".
+		`Manages images, which are thinly provisioned block devices. Trimming
+(discarding) blocks frees their space. Serve an image with "ashlar target"
+(iSCSI) or "ashlar nbd".
 
 Write an image name as POOL/NAME, or as NAME for the pool "default". You can
 also serve, export or benchmark a file in a volume, written as VOLUME:/path.
@@ -75,9 +75,9 @@ func (g *global) completeImages(c *cobra.Command, a []string, _ string) ([]strin
 func newImageListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [POOL]", Short: "list the images",
-		Long: `Lists the images of all pools, or of one pool. For each pool, it also compares
-the free space with the total size of the images, so that you can see whether
-the pool is overcommitted.
+		Long: `Lists the images of all pools, or of one pool. For each pool with images, it
+also compares the free space with their total size, which shows whether the pool
+is overcommitted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar image list
@@ -220,9 +220,8 @@ func newImageCreateCmd(g *global) *cobra.Command {
 	var block uint32
 	c := &cobra.Command{
 		Use: "create IMAGE --size SIZE", Short: "create an image",
-		Long: `Creates an empty block device image. The image is thinly provisioned: it uses no
-space until data is written. Write IMAGE as POOL/NAME, or as NAME for the pool
-"default".
+		Long: `Creates an empty image, named POOL/NAME, or NAME for the pool "default". SIZE
+must be a multiple of the block size.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image create disk1 --size 10GiB
@@ -291,7 +290,7 @@ lost, so shrink the file system on the image first.
 func newImageRenameCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "rename IMAGE NEW", Short: "rename an image",
-		Long: `Renames an image within its pool. You can rename an image while it is in use.
+		Long: `Renames an image within its pool, even while it is in use.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image rename disk1 mail
@@ -313,8 +312,8 @@ func newImageDeleteCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "delete IMAGE", Short: "delete an image",
-		Long: `Deletes an image. The command fails while the image is in use. If the image has
-snapshots, you must add --force, which deletes them too.
+		Long: `Deletes an image. The command fails while a target serves the image, or a client
+has it open for writing. An image with snapshots needs --force.
 
 "ashlar trash restore --image" brings the image back until the retention of its
 pool's trash ends. If that trash is off, the deletion is permanent. The space is

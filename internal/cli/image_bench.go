@@ -25,8 +25,8 @@ func newImageBenchCmd(g *global) *cobra.Command {
 		Long: `Runs a benchmark on an image, and reports IOPS, throughput and latency. It
 measures the cluster and the client library directly, without iSCSI.
 
-Writes destroy the data on the image. You must therefore add --overwrite if you
-use --fill, or if --read is below 100.
+Writes destroy the data on the image, so --fill and a --read below 100 need
+--overwrite.
 
 Reading a range that was never written does not access a disk. To get realistic
 read results on a new image, use --fill to write the range first.

@@ -17,13 +17,8 @@ import (
 
 func newImageSnapshotCmd(g *global) *cobra.Command {
 	return newNoun("snapshot", "manage snapshots of images",
-		`Manages snapshots of images. A snapshot is a read-only, point-in-time copy of an
-image, written as IMAGE@NAME. You can read, export and clone it. It uses space
-only for data that changes afterwards.
-
-Data that is still cached on the machine that uses the image is not included, so
-the snapshot is only crash-consistent. For a clean file system, freeze it with
-fsfreeze first.`,
+		`Manages read-only snapshots of images, written as IMAGE@NAME. You can export and
+clone them.`,
 		`  ashlar image snapshot create disk1@monday
   ashlar image snapshot rollback disk1@monday`,
 		newSnapshotCreateCmd(g), newSnapshotListCmd(g), newSnapshotDeleteCmd(g), newSnapshotRollbackCmd(g))
@@ -57,7 +52,8 @@ func newSnapshotCreateCmd(g *global) *cobra.Command {
 		Use: "create IMAGE@NAME...", Short: "take a snapshot of one or more images",
 		Long: `Takes a snapshot of IMAGE and names it NAME. This is instant, and works while
 the image is in use. The snapshot is crash-consistent: it contains every
-acknowledged write, but no data that is still cached on the client.
+acknowledged write, but no data that is still cached on the client. For a clean
+file system, freeze it with fsfreeze first.
 
 With several images, such as the disks of one virtual machine, all snapshots are
 of the same instant. The command creates all of them or none. It takes up to 64
@@ -128,8 +124,9 @@ func newSnapshotListCmd(g *global) *cobra.Command {
 func newSnapshotDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete IMAGE@NAME", Short: "delete a snapshot of an image",
-		Long: `Deletes a snapshot of an image, unless it is in use. Its clones are not affected.
-Space that no other snapshot or image uses is freed in the background.
+		Long: `Deletes a snapshot of an image, unless an iSCSI target serves it. Its clones are
+not affected. Space that no other snapshot or image uses is freed in the
+background.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -177,9 +174,8 @@ func newImageCloneCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "clone IMAGE[@SNAPSHOT] NEW", Short: "create a copy-on-write clone of an image or snapshot",
 		Long: `Creates the image NEW as a writable clone of a snapshot, or of the current
-contents of an image. NEW must be in the same pool. Cloning is instant, and uses
-space only for data that later changes in either image. You can delete the
-snapshot afterwards.
+contents of an image. NEW must be in the same pool. Cloning copies no data. You
+can delete the snapshot afterwards.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image clone debian@installed web1
@@ -207,8 +203,7 @@ func newImageFlattenCmd(g *global) *cobra.Command {
 		Long: `Copies all data that a clone shares with its parent, so that the clone no longer
 depends on the parent. The clone must not be in use while the command runs.
 
-You do not have to flatten a clone before you delete its parent. Ashlar keeps
-the shared data for as long as a clone needs it.
+You do not have to flatten a clone before you delete its parent.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image flatten web1

@@ -123,7 +123,7 @@ func newImageExportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "export IMAGE FILE", Short: "copy an image to a file",
 		Long: `Copies an image, or a snapshot (IMAGE@SNAPSHOT), to a new file. A raw file is
-sparse: it has holes where the image has no data. The command reads the copy
+sparse: it has holes where the image has no data. The command reads the raw copy
 back and verifies its checksums. For qcow2, you need qemu-img, and space for a
 temporary raw copy next to FILE.
 
@@ -134,8 +134,7 @@ complete, even while the export is interrupted.
 To resume an interrupted export, run the same command again. Until the export is
 complete, the file is named FILE` + halfName + `.
 
-With --overwrite, FILE can be a block device. The device must be large enough,
-and must not be in use.
+With --overwrite, FILE can be an unused block device that is large enough.
 
 With --since, the export is incremental: FILE contains only the changes after an
 older snapshot, in Ashlar's "diff" format. You can import this file into an

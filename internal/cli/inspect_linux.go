@@ -27,10 +27,10 @@ func newInspectCmd(g *global) *cobra.Command {
 and describes them. The command does not start a node or write anything. Stop
 the node first, because files that are being written can appear damaged.
 
-Each file's type is detected from its first bytes. On a chunkserver, the command
-checks identity files, data chunks and their catalog, and the records of
-placement groups, unsynced chunks (dirty marks) and writes in flight. On a
-master, it checks Raft log segments, the metadata store and its checkpoints.
+On a chunkserver, the command checks identity files, data chunks and their
+catalog, and the records of placement groups, unsynced chunks (dirty marks) and
+writes in flight. On a master, it checks Raft log segments, the metadata store
+and its checkpoints.
 
 You can give a directory, such as a disk or a node's data directory, to check
 everything in it. Only files with damage or a note are listed, unless you add

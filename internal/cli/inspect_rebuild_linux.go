@@ -36,9 +36,7 @@ the files that it finds.
 
 With --into-volume, the files are written to a volume of a new, running cluster.
 Select that cluster with --cluster. The new cluster must not use the disks that
-you recover from. The command recovers the lost volume of the same name, or the
-volume that you give with --from-volume. Files whose names are unknown go to
-lost+found.
+you recover from. Files whose names are unknown go to lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. Complete
 files are kept, incomplete files are rewritten, and files that you created in

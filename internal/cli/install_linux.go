@@ -63,7 +63,7 @@ warning for each fault, such as a disk directory on the root file system.
 	f.StringVar(&o.Rack, "rack", "", "name of this node's rack, for pools with the failure domain rack")
 	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default 2, or 1 with a single master)")
 	f.BoolVar(&o.Gateway, "gateway", false, "make this node a gateway, which can serve iSCSI, NFS, SMB and S3")
-	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI (default "+config.DefaultPortal+")")
+	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI; implies --gateway (default "+config.DefaultPortal+")")
 	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml")
 	return c
 }

@@ -23,8 +23,8 @@ Give each machine or job its own key. You can then revoke a lost key without
 affecting other clients. Nodes also have keys, named node:NAME.
 
 An S3 key is an access key with a secret, and works only with the S3 API.`,
-		`  ashlar key create web --volume main --read-only --from 10.0.0.0/8
-  ashlar key revoke web`,
+		`  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
+  ashlar key revoke laptop`,
 		newKeyCreateCmd(g), newKeySetCmd(g), newKeyListCmd(g), newKeyRevokeCmd(g))
 }
 
@@ -110,7 +110,7 @@ presigned URLs. The key's buckets and objects remain.
 Use node:NAME to revoke the keys of a node, for example after its machine or
 disk was stolen or disposed of. If the node is still a member of the cluster,
 you must add --force. The other nodes then treat it as failed. You cannot revoke
-a master that is needed for quorum.
+a master that is needed for quorum, or the key that the command uses.
 
 After a metadata restore, the keys that were created since the backup are missing
 from "ashlar key list" until they are next used. Give --unlisted instead of a

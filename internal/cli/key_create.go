@@ -27,10 +27,9 @@ func newKeyCreateCmd(g *global) *cobra.Command {
 	var o keyOptions
 	c := &cobra.Command{
 		Use: "create NAME", Short: "create a key for a client file or for S3",
-		Long: `Creates a key and writes it to the client file NAME.toml. The file contains
-everything that a machine needs to use the cluster. The private key is generated
-locally and is stored only in this file. Copy the file to the client as
-/etc/ashlar/client.toml with mode 0600, or pass it with --cluster.
+		Long: `Creates a key and writes it to the client file NAME.toml. The private key is
+generated locally and is stored only in this file. Copy the file to the client
+as /etc/ashlar/client.toml with mode 0600, or pass it with --cluster.
 
 By default, a key can read and write all volumes and images. It cannot create,
 snapshot or delete them, or otherwise administer the cluster. With --volume or

@@ -30,8 +30,7 @@ setting off, write it as --read-only=false.
 A key owns only the buckets that it has created in its current --create-in
 directory. "ashlar key create --help" explains the settings.
 
-You cannot change a key for a client file, because its rights are part of its
-certificate. Create a new key and revoke the old one instead.
+You cannot change a key for a client file.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key set restic --read-only

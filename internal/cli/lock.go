@@ -40,7 +40,7 @@ a volume that the key can access. A read-only key can use only NL, CR and PR.
 
 To lock files, use flock(2) or fcntl(2) on a mount. "ashlar lock list" also
 shows those locks.`,
-		`  ashlar lock run backup -- /usr/local/bin/backup
+		`  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
   ashlar lock list`,
 		newLockRunCmd(g), newLockHoldCmd(g), newLockListCmd(g), newLockCTDBCmd(g))
 }

@@ -19,10 +19,8 @@ func newLockHoldCmd(g *global) *cobra.Command {
 		Long: `Acquires a named lock, and holds it until standard input ends or the command is
 interrupted.
 
-MODE is one of the six lock modes that "ashlar lock --help" describes, such as
-PR (protected read), PW (protected write) or EX (exclusive). Each lock also has
-a value block: up to 64 bytes that one holder can store for later holders to
-read, for example a version number.
+Each lock has a value block: up to 64 bytes that one holder can store for later
+holders to read, for example a version number.
 
 A script controls the lock by writing these commands to standard input, one per
 line:

@@ -20,10 +20,9 @@ import (
 
 func newMetadataCmd(g *global) *cobra.Command {
 	return newNoun("metadata", "back up and restore the masters' metadata",
-		`The metadata holds the names and attributes of all files, and the cluster's
-configuration. The leader backs it up every hour to three data disks, and
-archives every later change there within a second. If all masters lose their
-metadata, you restore it from a backup and the log archive.
+		`By default, the leader backs up the metadata every hour, to at most three data
+disks, and archives every later change there within a second. If all masters
+lose their metadata, you restore it from a backup and the log archive.
 
 A metadata backup contains no file data. To restore one, you also need the
 files client.toml and secret from /etc/ashlar. Keep them outside the cluster.`,
@@ -209,9 +208,8 @@ func newMetadataSetCmd(g *global) *cobra.Command {
 		Long: `Changes the settings of automatic metadata backups. A setting that you omit
 stays as it is.
 
-With --directory, the leader also stores each backup in that directory, for
-example on an NFS mount. Any master can become the leader, so the directory must
-exist on every master. Use a separate directory for each cluster.
+The extra directory, for example on an NFS mount, must exist on every master.
+Use a separate directory for each cluster.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar metadata set --interval 15m --keep 12

@@ -19,10 +19,11 @@ import (
 
 func newMonitoringCmd(g *global) *cobra.Command {
 	return newNoun("monitoring", "set up Prometheus and Grafana",
-		`Prints configuration files for Prometheus and Grafana. Every node serves metrics on its
-console port, 9425: /metrics for the node itself, /metrics/cluster for the whole cluster,
-and /metrics/clients for each client of the node.`,
-		`  ashlar monitoring print prometheus > prometheus.yml
+		`Prints configuration files for Prometheus and Grafana. Every node serves metrics
+on its console port, by default 9425: /metrics for the node itself,
+/metrics/cluster for the whole cluster, and /metrics/clients for each client of
+the node.`,
+		`  ashlar monitoring print rules > ashlar-rules.yml
   ashlar monitoring print grafana > ashlar.json`,
 		newMonitoringPrintCmd(g))
 }
@@ -49,7 +50,8 @@ The first two files are YAML. With -json, the YAML is in the field "text".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar monitoring print prometheus --label berlin --clients > prometheus.yml
-  ashlar monitoring print rules > ashlar-rules.yml`,
+  ashlar monitoring print rules > ashlar-rules.yml
+  ashlar monitoring print grafana > ashlar.json`,
 		Args: args(1, 1), ValidArgs: []string{"prometheus", "rules", "grafana"},
 		RunE: func(c *cobra.Command, a []string) (err error) {
 			text := metrics.Rules

@@ -48,9 +48,8 @@ URI for each export, which QEMU and libnbd accept.
 
 The server opens an image when the first client connects, and closes it when the
 last client disconnects. During that time, no other process can write to the
-image. With --read-only, you can serve an image while another process writes to
-it. Clients that reconnect automatically lose no data when you restart the
-server.
+image, unless you give --read-only. Clients that reconnect automatically lose no
+data when you restart the server.
 
 If a connection is interrupted and another process then changes the image, the
 server refuses all connections to that image. Stop its old clients, which would
@@ -64,8 +63,8 @@ every user of this machine. With --socket and no --listen, only your own user
 can connect.
 
 To serve over a network, give the server a certificate with --tls-cert. TLS is
-then required, unless you add --tls-optional. To authenticate clients, also give
-the certificate of their certificate authority (CA) with --tls-clients.
+then required, unless you add --tls-optional. To authenticate clients, add
+--tls-clients.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar nbd serve vms/web --socket /run/web.sock

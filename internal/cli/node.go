@@ -17,15 +17,13 @@ import (
 
 func newNodeCmd(g *global) *cobra.Command {
 	return newNoun("node", "add, drain and remove nodes",
-		`Manages the nodes of the cluster. A node is one Ashlar process on one machine.
-It has one or more roles: a master stores metadata, a chunkserver stores data,
-and a gateway serves protocols such as iSCSI, NFS, SMB and S3.
+		`Manages the nodes of the cluster: its masters, chunkservers and gateways.
 
 To add a node, create a token with "ashlar node token", and run "ashlar install
 --join" on the new machine. A chunkserver or gateway joins when you start it.
 To make a node an additional master, run "ashlar node add".`,
 		`  ashlar node list
-  ashlar node drain n3 --wait`,
+  ashlar node drain n3 --wait --timeout 1h`,
 		newNodeListCmd(g), newNodeInfoCmd(g), newNodeTokenCmd(g), newNodeJoinCmd(g), newNodeAddCmd(g), newNodeRemoveCmd(g), newNodeDrainCmd(g), newNodeUndrainCmd(g),
 		newNodeForceQuorumCmd(g))
 }
@@ -34,8 +32,9 @@ func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
 		Long: `Lists every node with its address, roles, state, rack, number of disks and
-release. If a chunkserver is not responding, the SILENT column shows how long ago
-the masters last heard from it.
+release. A stopped node that is only a gateway is omitted. If a chunkserver is
+not responding, the SILENT column shows how long ago the masters last heard from
+it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
@@ -168,8 +167,8 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
 and then remove it. Stop a gateway too. A node that is only a master can keep running.
 
-With --role, the node keeps its other roles. For example, --role master takes
-the master role from a running node, which continues to store data.
+"--role master" takes the master role from a running node, which continues to
+store data.
 
 The node's certificate remains valid, so the node can join again. To prevent
 that, run "ashlar key revoke node:NODE".
@@ -235,14 +234,14 @@ func newNodeDrainCmd(g *global) *cobra.Command {
 		Use: "drain NODE", Short: "move all data and clients off a node",
 		Long: `Moves the data from all disks of a node to other nodes, so that you can remove
 the node. Redundancy is never reduced, and the node keeps serving its data until
-it is empty. The command fails if too few other nodes are up to hold all
+it is empty. The command fails if too few failure domains remain for all
 replicas.
 
-If the node is a gateway, its images and clients first move to other gateways,
-as with "ashlar gateway drain".
+If the node is a gateway, it is also drained as with "ashlar gateway drain". The
+command therefore fails for the last gateway in service.
 
-The data moves in the background. Add --wait to wait until the node is empty.
-The node stays drained until you run "ashlar node undrain".
+The data moves in the background. The node stays drained until you run "ashlar
+node undrain".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3

@@ -16,11 +16,9 @@ import (
 func newPoolCmd(g *global) *cobra.Command {
 	return newNoun("pool", "manage pools, which control how data is replicated",
 		`Manages pools. A pool defines which disks store its data (selected by label),
-how many replicas it keeps, and its failure domain. The failure domain is disk,
-node or rack. Replicas of the same data are placed in different failure domains.
+how many replicas it keeps, and its failure domain.
 
-Every volume and image belongs to one pool. A new cluster has one pool, named
-"default".`,
+A new cluster has one pool, named "default".`,
 		`  ashlar pool list
   ashlar pool create fast --replicas 3 --labels ssd`,
 		newPoolListCmd(g), newPoolInfoCmd(g), newPoolCreateCmd(g), newPoolSetCmd(g), newPoolDeleteCmd(g))
@@ -35,8 +33,7 @@ of placement groups.
 
 USABLE is the amount of data that the pool can store, after replication and the
 reserves of the disks. FREE is the part of it that is left. Pools that use the
-same disks share their free space. "ashlar pool info" estimates when a pool will
-be full.
+same disks share their free space.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool list
@@ -193,10 +190,8 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 	var o poolOptions
 	c := &cobra.Command{
 		Use: "create POOL", Short: "create a pool",
-		Long: `Creates a pool, in which you can then create volumes and images. The pool uses
-the disks that have the labels in --labels, or all disks if you give no labels.
-As soon as matching disks exist, Ashlar creates the pool's placement groups, the
-sets of disks that store replicas of the same data.
+		Long: `Creates a pool. Without --labels, it uses all disks. Ashlar creates its
+placement groups as soon as matching disks exist.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool create fast --replicas 3 --labels ssd

@@ -20,16 +20,16 @@ const quotaUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted 
 func newQuotaCmd(g *global) *cobra.Command {
 	return newNoun("quota", "limit the size of directories and volumes",
 		`Manages directory quotas. A quota limits the bytes and the inodes (files,
-directories and links) in a directory tree. To limit a whole volume, set a quota
-on its root directory. Quotas can be nested.
+directories and links) in a directory tree. Quotas can be nested.
 
 An operation that would exceed a quota fails with "Disk quota exceeded", even
-for root. Inside the directory, df shows the quota and the remaining space.
+for root. A buffered write may report this only at fsync or close. Inside the
+directory, df shows the quota and the remaining space.
 
 A quota counts file sizes as ls shows them. It does not count the additional
 space for replicas.`,
-		`  ashlar quota set main:/users/anna --bytes 100GiB --inodes 1000000
-  ashlar quota get /mnt/main/users/anna/src
+		`  ashlar quota set main:/users/anna --bytes 100GiB
+  ashlar quota get main:/users/anna
   ashlar quota list`,
 		newQuotaSetCmd(g), newQuotaGetCmd(g), newQuotaListCmd(g), newQuotaRemoveCmd(g))
 }

@@ -304,7 +304,6 @@ An unknown key or an invalid value is an error. The message gives the file, the 
 ‹systemctl restart ashlar›, unless the key's description says otherwise. Restart one node at a time, so that the cluster stays available.
 
 Some keys can be overridden by an [environment variable](environment.md#node-settings) or by a flag of ‹ashlar serve›.
-A flag takes precedence over a variable.
 
 In the headings below, ‹timing.lease› means the key ‹lease› in the section ‹[timing]›. The sections ‹[gateway]› and ‹[smb]›
 require the role ‹gateway›. This example configures a node with all three roles and two disks:
@@ -319,8 +318,7 @@ require the role ‹gateway›. This example configures a node with all three ro
 	b.WriteString(markdown(`
 ## client.toml
 
-A command uses the client file that you give with ‹--cluster›. Without that flag, it uses the file in ‹` + config.EnvCluster + `›,
-and then ‹` + config.DefaultClientFile + `›. Each command reads the file when it starts. To apply a change to a mount,
+A command reads the [selected client file](commands.md) when it starts. To apply a change to a mount,
 unmount the volume and mount it again.
 
 The file must contain one credential: ‹key›, ‹secret_file› or ‹secret›. Prefer a key, because you can
@@ -355,11 +353,7 @@ This page lists the options of Ashlar's FUSE mount. Separate them with commas, a
 mount -t ashlar -o soft,timeout=10 /etc/ashlar/client.toml:main /mnt
 ›››
 
-In ‹/etc/fstab›, add ‹_netdev›, so that the system waits for the network before it mounts the volume:
-
-‹‹‹text
-/etc/ashlar/client.toml:main  /srv/main  ashlar  _netdev,noatime  0 0
-›››
+In ‹/etc/fstab›, add ‹_netdev›, so that the system waits for the network before it mounts the volume.
 
 `) + entryTable("Option", mountOptions) + "\n" + ignoredMountOptions +
 		"\n\nAn unknown option is an error, unless you use `mount -s` or `ashlar mount --sloppy`.\n"

@@ -18,8 +18,7 @@ func newRepairCmd(g *global) *cobra.Command {
 resynchronize nodes that return, to empty drained disks, and to rebalance full
 disks. Data with the fewest remaining replicas is repaired first.
 
-Use these commands to watch or pause this work. To limit its bandwidth, use
-"ashlar pool set --repair-bandwidth".`,
+To limit the bandwidth, use "ashlar pool set --repair-bandwidth".`,
 		`  ashlar repair status
   ashlar repair pause default`,
 		newRepairStatusCmd(g), newRepairPauseCmd(g), newRepairResumeCmd(g))

@@ -15,14 +15,13 @@ import (
 
 func newScrubCmd(g *global) *cobra.Command {
 	return newNoun("scrub", "show and configure the automatic scrub",
-		`Ashlar automatically verifies all stored data every 30 days, to find and repair
-silent corruption (bit rot). This scrub is spread over the period, has a limited
-bandwidth, and continues where it stopped after a restart.
+		`By default, Ashlar verifies and repairs all stored data every 30 days. This
+scrub is spread over the period, has a limited bandwidth, and continues where it
+stopped after a restart.
 
-Use these commands to watch, configure or pause it. To scrub at once and at full
-speed, use "ashlar disk scrub".`,
+To scrub at once and at full speed, use "ashlar disk scrub".`,
 		`  ashlar scrub status
-  ashlar scrub set --every 14d`,
+  ashlar scrub set --every 14d --bandwidth 32MiB`,
 		newScrubStatusCmd(g), newScrubSetCmd(g), newScrubPauseCmd(g), newScrubResumeCmd(g))
 }
 
@@ -96,9 +95,8 @@ func newScrubSetCmd(g *global) *cobra.Command {
 		Use: "set", Short: "change the period or bandwidth of the automatic scrub, or switch it off",
 		Long: `Changes the settings of the automatic scrub for the whole cluster.
 
---every is the time between two scrubs of the same data, from 1s to 365d. With
-"--every off", nothing is scrubbed automatically, and "ashlar status" no longer
-warns about overdue scrubs.
+--every can be from 1s to 365d. With "--every off", nothing is scrubbed
+automatically, and "ashlar status" no longer warns about overdue scrubs.
 
 --bandwidth limits how fast each disk scrubs the placement groups whose primary
 replica it holds. The other replicas of these groups are read at the same speed.

@@ -20,7 +20,7 @@ func newShareCmd(g *global) *cobra.Command {
 	return newNoun("share", "share directories over SMB with Windows and macOS clients",
 		`Manages SMB shares. Every SMB gateway serves every share. To start the SMB
 service and to manage its users, see "ashlar smb".`,
-		`  ashlar share add projects main:/projects --users @staff
+		`  ashlar share add projects main:/projects --users @staff --mode durable-handles
   ashlar share list`,
 		newShareAddCmd(g), newShareSetCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
 }
@@ -96,9 +96,9 @@ that have changed. To keep the other settings, use "ashlar share set".
 
 The share named homes serves home directories. Each user opens it under the
 user's own name, and gets the subdirectory of PATH with that name. Only that
-user may open it, unless --users lists others. In any other share, put %U in
-PATH to give each user a separate directory. A missing directory is created when
-its user first connects. A change of homes can disconnect all SMB clients.
+user may open it, unless you give --users. In any other share, put %U in PATH to
+give each user a separate directory. A missing directory is created when its
+user first connects. A change of homes can disconnect all SMB clients.
 
 A share can have either shared locks or durable handles, because Samba cannot
 combine them. Choose one with --mode:

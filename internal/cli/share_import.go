@@ -28,8 +28,7 @@ name and workgroup, unless it has joined a domain.
 Copy the data into a volume first. If a directory in the file is not on a
 mounted volume, use --map to give its new location. If a share uses the VFS
 module glusterfs or ceph, its path refers to a GlusterFS or Ceph volume. Map
-such a volume by its name. For example, to map the whole of an old volume named
-staff to the Ashlar directory main:/staff, use "--map staff:/=main:/staff".
+such a volume by its name, as in "--map staff:/=main:/staff".
 
 The import fails if a share could allow more access than it did on the old
 server. This happens if the file has an unknown parameter, or a parameter or

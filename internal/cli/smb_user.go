@@ -12,7 +12,7 @@ import (
 
 const (
 	passwordEnv  = "ASHLAR_SMB_PASSWORD"
-	passwordHelp = "The password is read from --password-file, or else from the environment variable\n" + passwordEnv + ", or else from the terminal or standard input.\n\n"
+	passwordHelp = "Without --password-file, the password is read from " + passwordEnv + ", or else\nfrom the terminal or standard input.\n\n"
 )
 
 // passwordFlag gives a command what passwordHelp tells of.
@@ -27,8 +27,7 @@ func passwordFlag(g *global, c *cobra.Command) (read func(user string) (string, 
 func newSMBUserCmd(g *global) *cobra.Command {
 	return newNoun("user", "manage local SMB users",
 		`Manages the users who can log in over SMB without an Active Directory domain.
-Each user needs a Unix account on every gateway, with the same user ID and
-groups. The cluster stores the user's SMB password.`,
+The cluster stores their SMB passwords.`,
 		`  useradd --uid 2001 --shell /usr/sbin/nologin alice   # on each gateway
   ashlar smb user add alice`,
 		newSMBUserAddCmd(g), newSMBUserListCmd(g), newSMBUserRemoveCmd(g))

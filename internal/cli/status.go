@@ -54,11 +54,12 @@ The health state is one of:
 If the state is unknown, the command shows which masters respond and which leader each
 of them follows. For details about a node, disk or placement group, run "ashlar why".
 
-With --wait, the command first waits for full redundancy: every placement group has all
-its replicas, and all their disks are up. The remaining time that it shows is estimated
-from the repair speed so far. In a new cluster, --wait also waits up to 15 seconds for
-the disks to register and the first placement groups to be created. It does not wait for
-you to add replicas to a pool that has only one, or to move masters that share a rack.
+With --wait, the command first waits for full redundancy: every placement group
+has all its replicas, and only warnings remain. The remaining time that it shows
+is estimated from the repair speed so far. In a new cluster, --wait also waits
+up to 15 seconds, or half of --timeout, for the disks to register and the first
+placement groups to be created. It does not wait for you to add replicas to a
+pool that has only one, or to move masters that share a rack.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitAtRisk),
 		Example: `  ashlar status

@@ -27,10 +27,11 @@ func newTopCmd(g *global) *cobra.Command {
 	var o topOptions
 	c := &cobra.Command{
 		Use: "top [" + strings.Join(top.Views, "|") + "]", Short: "watch problems and the load of nodes, disks and clients",
-		Long: `Shows a live view of the cluster: first its problems, then the load of nodes, clients and
-disks over the last two seconds. The bar graphs cover the last five minutes. The view keeps
-running through node failures and leader elections. With -json, or if the output is not a
-terminal, the command prints one sample and exits.
+		Long: `Shows a live view of the cluster: first its problems, then the load of nodes,
+clients and disks over the last two seconds. The bar graphs cover the last five
+minutes. The view keeps running through node failures and leader elections. With
+-json, or if the input or output is not a terminal, the command prints one
+sample and exits.
 
 Keys:
 

@@ -18,8 +18,8 @@ import (
 func newUpgradeCmd(g *global) *cobra.Command {
 	return newNoun("upgrade", "follow and finish a rolling upgrade",
 		`You upgrade a cluster by installing a new release and restarting one node at a
-time. The cluster keeps its old formats, so that you can downgrade, until you run
-"ashlar upgrade finish".`,
+time. The cluster keeps its old formats, so that you can downgrade, until you
+run "ashlar upgrade finish" or use a feature that needs the new formats.`,
 		"  ashlar upgrade status\n  ashlar upgrade finish", newUpgradeStatusCmd(g), newUpgradeFinishCmd(g))
 }
 

@@ -26,8 +26,8 @@ func newVersionCmd(g *global) *cobra.Command {
 		Use:   "version",
 		Short: "print the version of this binary",
 		Long: `Prints the Ashlar version of this binary, the commit that it was built from, and
-the Go version. The version has the form RELEASE+BUILD, in which BUILD
-identifies the commit.
+the Go version. The version of a package has the form RELEASE+BUILD, in which
+BUILD identifies the commit.
 
 ` + exits(exitOK, exitUsage),
 		Example: `  ashlar version

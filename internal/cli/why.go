@@ -39,8 +39,8 @@ each placement group it lists the replicas, their states and the primary. If dat
 copied, it shows the amount left and the reason: a failed or returning node, a drain,
 rebalancing, or a changed replica count.
 
-Name a file as VOLUME:/PATH, or by its path on a mounted volume. Name an image as
-POOL/IMAGE. If a local file has that name too, write "image POOL/IMAGE".
+PATH is a path on a mounted volume. If a local file has the name of an image,
+write "image POOL/IMAGE".
 
 --if-lost simulates the failure of a node or disk and changes nothing. Repeat
 the flag to simulate several failures at once. The command reports how much data

@@ -57,7 +57,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "roles", Type: "list of strings", Default: "`master`, and also `chunkserver` if the node has a disk",
-		Doc: "The roles of this node. A `master` stores metadata. A `chunkserver` stores file and image data on its disks. A `gateway` serves network protocols such as iSCSI, NFS, SMB and S3. " +
+		Doc: "The roles of this node: `master`, `chunkserver` or `gateway`. " +
 			"A node also has the `master` role after `ashlar node add`, even if this setting omits it.",
 	},
 	{
@@ -79,7 +79,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "disk.reserve", Type: "size", Default: "1 GiB or 2 % of the disk, whichever is larger",
-		Doc: "The space to keep free on the disk. When less space is free, the disk accepts no new data. Ashlar also keeps a reserve of inodes.",
+		Doc: "The space to keep free on the disk. When less space is free, the disk accepts no new data. `0` selects the default. Ashlar also keeps a reserve of inodes.",
 	},
 	{
 		Key: "disk.catalog", Type: "path", Default: "the disk itself",
@@ -187,13 +187,13 @@ var NodeSettings = []Setting{
 	{
 		Key: "timing.witness", Type: "boolean", Default: "`true`",
 		Doc: "Whether to fail over as soon as a closed connection proves that a process has exited, instead of waiting for `dead`. " +
-			"Set it to `false` if there is a proxy or NAT between the nodes.",
+			"It has no effect after `ashlar trust encrypt on`. Set it to `false` if there is a proxy or NAT between the nodes.",
 	},
 	{
 		Key: "pool.replicas", Type: "integer", Default: fmt.Sprintf("`%d`", DefaultReplicas),
 		Applies: "use `ashlar pool set` instead",
 		Doc: fmt.Sprintf("The number of replicas in the pool `default` of a new cluster, from 1 to %d. ", ashlar.ReplicasMax) +
-			"The key is used only when the cluster is created. To change the number later, use `ashlar pool set`.",
+			"The key is used only when the cluster is created.",
 	},
 	{
 		Key: "pool.repair_after", Type: "duration", Default: quoted(DefaultRepairAfter),
