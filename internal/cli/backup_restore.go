@@ -23,20 +23,49 @@ is ever overwritten. Run a local restore as root to keep owners and devices.
 If --path names a file, TARGET may also be a directory that is not empty. If
 TARGET does not exist and has the name of that file, it becomes the file.`
 
-type restoreOptions struct {
+// backupReadOptions are the flags of the commands that decrypt a backup.
+type backupReadOptions struct {
+	store             storeOptions
 	id, path, keyFile string
-	local             bool
+}
+
+func (o *backupReadOptions) addFlags(c *cobra.Command) {
+	o.store.addFlags(c)
+	c.Flags().StringVar(&o.keyFile, "key-file", "", "file with the private key")
+}
+
+// addSelection adds the flags that select a backup and a path in it.
+func (o *backupReadOptions) addSelection(c *cobra.Command, pathHelp string) {
+	c.Flags().StringVar(&o.id, "backup", "", "ID of the backup (default: the newest)")
+	c.Flags().StringVar(&o.path, "path", "", pathHelp)
+}
+
+// openWithKeys opens the backups that the arguments [STORE] JOB name, and reads the private keys.
+func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []string) (*repository.Repository, repository.Identities, error) {
+	if o.keyFile == "" {
+		return nil, nil, usagef("this command needs the private key of the backup; give its file with --key-file")
+	}
+	r, err := o.store.openRepository(ctx, g, a)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(a) == 1 && o.id == "" && len(r.Expected()) == 0 {
+		fmt.Fprintf(g.Err, "warning: job %s has not completed a backup yet, so the newest backup in the store may come from another cluster\n", a[0])
+	}
+	keys, err := g.readBackupKeys(o.keyFile)
+	return r, keys, err
 }
 
 func newBackupRestoreCmd(g *global) *cobra.Command {
-	var so storeOptions
-	var o restoreOptions
+	var o backupReadOptions
+	var local, resume bool
 	c := &cobra.Command{
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
 		Long: `Restores the newest backup of a job, or the one that --backup names. It needs
 only the store and the private key. It keeps an index of the backup in the
 directory for temporary files while it runs. Without STORE, the default is the
-newest backup that this cluster's job has made.
+newest backup that this cluster's job has made. It continues past damage, names
+each lost file, and then fails.
 
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
@@ -44,64 +73,40 @@ newest backup that this cluster's job has made.
   ashlar backup restore /mnt/backup nightly out --local --path /etc/hosts --key-file nightly.key`,
 		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
-			if o.keyFile == "" {
-				return usagef("a restore needs the private key of the backup; give its file with --key-file")
-			}
-			r, err := so.openRepository(c.Context(), g, a[:len(a)-1])
+			r, keys, err := o.openWithKeys(c.Context(), g, a[:len(a)-1])
 			if err != nil {
 				return err
 			}
-			if len(a) == 2 && o.id == "" && len(r.Expected()) == 0 {
-				fmt.Fprintf(g.Err, "warning: job %s has not completed a backup yet, so the newest backup in the store may come from another cluster\n", a[0])
+			src, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys, Path: o.path})
+			if err != nil {
+				return err
 			}
-			return g.restoreBackup(c.Context(), r, o, a[len(a)-1])
+			return errors.Join(g.restoreStream(c.Context(), src, a[len(a)-1], local, stream.RestoreOptions{Resume: resume}), src.Close())
 		},
 	}
-	so.addFlags(c)
-	c.Flags().StringVar(&o.id, "backup", "", "ID of the backup (default: the newest)")
-	c.Flags().StringVar(&o.path, "path", "", "restore only this file, or the contents of this directory, into TARGET")
-	c.Flags().StringVar(&o.keyFile, "key-file", "", "file with the private key")
-	c.Flags().BoolVar(&o.local, "local", false, "write to this machine instead of a cluster")
+	o.addFlags(c)
+	o.addSelection(c, "restore only this file, or the contents of this directory, into TARGET")
+	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
+	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore, and replace its unfinished files")
 	return c
 }
 
-func (g *global) restoreBackup(ctx context.Context, r *repository.Repository, o restoreOptions, target string) error {
-	keys, err := g.readBackupKeys(o.keyFile)
-	if err != nil {
-		return err
-	}
-	if o.id == "" {
-		switch o.id, err = r.Newest(ctx); {
-		case err != nil && o.id != "":
-			return hintf(err, "to restore the newest readable backup instead, add --backup %s", o.id)
-		case err != nil:
-			return err
-		case o.id == "":
-			return errNoBackup()
-		}
-	}
-	src, err := r.Read(ctx, o.id, repository.ReadOptions{Identities: keys, Path: o.path})
-	if volume, path, ok := strings.Cut(o.path, ":"); ok && !strings.Contains(volume, "/") && errors.Is(err, ashlar.NotExist) {
-		return hintf(err, "--path takes a path without the volume, such as /%s", strings.TrimLeft(path, "/"))
-	} else if err != nil {
-		return err
-	}
-	return errors.Join(g.restoreStream(ctx, src, target, o.local), src.Close())
+// restoreResult is the JSON output of a restore.
+type restoreResult struct {
+	Snapshot stream.Snapshot `json:"snapshot"`
+	Files    uint64          `json:"files"`
+	Bytes    uint64          `json:"bytes"`
+	stream.Restored
 }
 
 // restoreStream writes a full stream to a target, and prints the result.
-func (g *global) restoreStream(ctx context.Context, src stream.Source, target string, local bool) (err error) {
+func (g *global) restoreStream(ctx context.Context, src stream.Source, target string, local bool, o stream.RestoreOptions) (err error) {
 	h := src.Header()
 	volume, dir, inVolume := strings.Cut(target, ":")
 	if !local && h.Image == inVolume {
 		return usagef("the target of a volume is VOLUME:/PATH, and that of an image is [POOL/]NAME; add --local to write to %s on this machine", target)
 	}
-	result := struct {
-		Snapshot stream.Snapshot `json:"snapshot"`
-		Files    uint64          `json:"files"`
-		Bytes    uint64          `json:"bytes"`
-		Warnings []string        `json:"warnings,omitempty"`
-	}{Snapshot: h.To}
+	result := restoreResult{Snapshot: h.To}
 	bar := newBar(g, "restoring", 0, true)
 	src = stream.Observe(src, func(r *stream.Record) {
 		if r.Kind == stream.Create {
@@ -112,30 +117,42 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 	})
 	switch {
 	case local && h.Image:
-		err = stream.RestoreRawFile(ctx, src, target)
+		result.Restored, err = stream.RestoreRawFile(ctx, src, target)
 	case local:
-		result.Warnings, err = stream.RestoreDirectory(ctx, src, target)
-	case h.Image:
-		err = g.session(ctx, func(c *client.Client) error { return stream.RestoreImage(ctx, c, src, target) })
+		result.Restored, err = stream.RestoreDirectory(ctx, src, target, o)
 	default:
-		err = g.session(ctx, func(c *client.Client) error { return stream.RestoreVolume(ctx, c, src, volume, dir) })
+		err = g.session(ctx, func(c *client.Client) (err error) {
+			if h.Image {
+				result.Restored, err = stream.RestoreImage(ctx, c, src, target)
+			} else {
+				result.Restored, err = stream.RestoreVolume(ctx, c, src, volume, dir, o)
+			}
+			return err
+		})
 	}
-	bar.done(err)
-	if err != nil && result.Files > 0 && h.File != "" {
-		return hintf(err, "if an incomplete file %q is left, delete it before you try again", h.File)
-	} else if err != nil && result.Files > 0 {
-		return hintf(err, "%s is incomplete; delete its contents before you try again", target)
-	} else if err != nil && result.Bytes > 0 && !local {
-		return hintf(err, "run the same command to resume, or delete the incomplete image with `ashlar image delete %s%s`", target, client.ImageIncoming)
-	} else if err != nil {
+	switch bar.done(err); {
+	case err != nil && len(result.Lost) == 0:
 		return err
+	case g.json:
+		return errors.Join(err, printJSON(g.Out, result))
 	}
-	if g.json {
-		return printJSON(g.Out, result)
+	g.warnOfRestore(result.Restored)
+	if err == nil {
+		g.sayf("restored snapshot %q of %q to %s (%s of data)", h.To.Name, h.Name, target, size(result.Bytes))
 	}
-	for _, w := range result.Warnings {
+	return err
+}
+
+// warnOfRestore names the attributes and files that a restore has left out.
+func (g *global) warnOfRestore(r stream.Restored) {
+	for _, w := range r.Warnings {
 		fmt.Fprintln(g.Err, "warning:", w)
 	}
-	g.sayf("restored snapshot %q of %q to %s (%s of data)", h.To.Name, h.Name, target, size(result.Bytes))
-	return nil
+	for _, f := range r.Lost {
+		text := fmt.Sprintf("lost %s: %s", ashlar.Printable(string(f.Path)), ashlar.Printable(f.Problem))
+		if f.Salvaged != "" {
+			text += "; the intact parts are in " + ashlar.Printable(string(f.Salvaged))
+		}
+		fmt.Fprintln(g.Err, text)
+	}
 }

@@ -73,7 +73,7 @@ func (g *global) verifyBackups(ctx context.Context, r *repository.Repository, o 
 	case err != nil && !needKey:
 		return err
 	case read == 0 && len(damage) == 0:
-		return errNoBackup()
+		return repository.ErrNoBackup
 	}
 	if err := g.printVerification(read, damage, keyErr); err != nil {
 		return err
@@ -114,8 +114,4 @@ func (g *global) printVerification(read uint64, damage []repository.Damage, keyE
 		g.printTable(t)
 	}
 	return nil
-}
-
-func errNoBackup() error {
-	return hintf(failf(ashlar.NotExist, "the store has no complete backup of this job"), "check the name of the job with `ashlar backup list STORE`")
 }

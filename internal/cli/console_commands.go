@@ -73,7 +73,7 @@ var offers = map[string]offer{
 
 	"backup add":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
 	"backup remove":  {grant: destroys},
-	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file"},
+	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file resume"},
 	"backup run":     {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
 	"backup set":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
 	"backup status":  {grant: shows},

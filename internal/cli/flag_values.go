@@ -61,6 +61,7 @@ var emptyAllowed = map[string]string{
 // volumePathFlags has, by command, the flag that takes a path in a volume. A file name may contain a line break,
 // so these flags refuse one only at the end of the value, where a script from Windows leaves it.
 var volumePathFlags = map[string]string{
+	"backup ls":        "path",
 	"backup restore":   "path",
 	"snapshot restore": "to",
 	"trash restore":    "to",

@@ -81,7 +81,7 @@ func TestAPathFlagRefusesALineBreakOnlyAtTheEnd(t *testing.T) {
 		}
 	})
 	slices.Sort(accepting)
-	if want := []string{"backup restore --path", "snapshot restore --to", "trash restore --to"}; !slices.Equal(accepting, want) {
+	if want := []string{"backup ls --path", "backup restore --path", "snapshot restore --to", "trash restore --to"}; !slices.Equal(accepting, want) {
 		t.Errorf("%q accept a line break, want %q", accepting, want)
 	}
 }

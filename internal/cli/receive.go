@@ -65,7 +65,7 @@ receive changes later.
 
 // unpack writes a full stream to a target that cannot receive changes.
 func (g *global) unpack(ctx context.Context, src *stream.Reader, target string, local bool) error {
-	if err := g.restoreStream(ctx, src, target, local); err != nil {
+	if err := g.restoreStream(ctx, src, target, local, stream.RestoreOptions{}); err != nil {
 		return err
 	}
 	next, err := src.Next(ctx)

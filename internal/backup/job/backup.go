@@ -13,7 +13,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -44,7 +46,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	// This backup replaces the history, so no later verification could notice a deleted backup.
 	if !newStore && s.Pending == nil {
 		var err error
-		if repo, err = r.job.Repository(ctx, r.docs, r.store, r.Now()); err != nil {
+		if repo, err = r.job.Repository(ctx, r.docs, r.view, r.Now()); err != nil {
 			return err
 		}
 	}
@@ -143,13 +145,14 @@ func hasSnapshot(snapshots []stream.Snapshot, name string) bool {
 // write takes the pending snapshot unless it exists, and stores it.
 func (r *run) write(ctx context.Context, src source, identity string, snapshots []stream.Snapshot, p *Pending) (b repository.Backup, warnings []string, err error) {
 	var from string
+	var retry []stream.Range
 	if !p.Full {
 		base, err := r.repo.Of(identity).Base(ctx, r.job.PublicKeys)
 		if err != nil {
 			return b, nil, err
 		}
 		if base != nil && slices.ContainsFunc(snapshots, func(s stream.Snapshot) bool { return s.ID == base.Snapshot.ID && s.Name == base.Snapshot.Name }) {
-			from = base.Snapshot.Name
+			from, retry = base.Snapshot.Name, base.Unreadable
 		}
 	}
 	if !hasSnapshot(snapshots, p.Snapshot) {
@@ -164,12 +167,23 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 		return b, nil, err
 	}
 	defer func() { _ = changes.Close(ctx) }() // otherwise the end of the session closes it
+	active, err := state.ActiveCapability(ctx, plumbing.Wire(r.Client.Admin()).Call)
+	if err != nil {
+		return b, nil, err
+	}
+	format2 := active >= wire.CapabilityBackupFormat2
+	if format2 {
+		changes.ForBackup(retry)
+	}
 	b, err = r.repo.Write(ctx, changes, repository.WriteOptions{
-		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress,
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, IndexCopies: format2,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
 	})
 	if w, ok := changes.(interface{ Warnings() []string }); ok {
 		warnings = w.Warnings()
+	}
+	if len(b.Unreadable) > 0 {
+		warnings = slices.Concat([]string{changes.DescribeUnreadable(ctx, b.Unreadable)}, warnings)
 	}
 	return b, warnings, err
 }

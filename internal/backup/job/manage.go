@@ -19,7 +19,7 @@ import (
 )
 
 // pollEvery is the pause between the requests of a caller that waits for a node.
-const pollEvery = 200 * time.Millisecond
+const pollEvery = 50 * time.Millisecond
 
 // Add stores a new job. A node then prepares the store and takes the first backup.
 func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*Job, error) {

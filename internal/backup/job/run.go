@@ -25,6 +25,8 @@ type Worker struct {
 	Now    func() time.Time
 	// OpenStore returns the store of a job. nil means [Job.OpenStore].
 	OpenStore func(context.Context, *Job) (store.Store, error)
+	// Cache, unless nil, keeps the job's manifests from one backup to the next. A verification must have none.
+	Cache *repository.Cache
 }
 
 // Backup takes or resumes a job's backup if one is due, and records the outcome. It does nothing while another
@@ -45,6 +47,7 @@ type run struct {
 	job      *Job
 	docs     ashlar.DocumentStore // refuses writes once the lock is lost
 	store    store.Store
+	view     store.Store // store, or the cache's view of it
 	repo     *repository.Repository
 	progress atomic.Pointer[repository.Progress]
 	// finish changes the state in the same commit that records the outcome.
@@ -119,7 +122,10 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	} else {
 		r.store, err = r.job.OpenStore(ctx, r.Client.Admin())
 	}
-	r.repo = repository.Open(r.store, r.job.Name)
+	if r.view = r.store; r.Cache != nil {
+		r.view = r.Cache.ForBackup(r.store)
+	}
+	r.repo = repository.Open(r.view, r.job.Name)
 	return err
 }
 

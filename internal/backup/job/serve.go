@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/schedule/jobloop"
 )
@@ -40,7 +42,8 @@ type Node struct {
 
 type service struct {
 	Node
-	slots map[*task]chan struct{}
+	slots  map[*task]chan struct{}
+	caches map[string]*repository.Cache // by job ID; only list uses the map
 }
 
 // Serve runs the node's share of the backup jobs until ctx ends. It has no session while no task is due.
@@ -58,16 +61,21 @@ func Serve(ctx context.Context, n Node) {
 // list returns the jobs that may run on this node.
 func (s *service) list(ctx context.Context) (jobs []jobloop.Job, revision uint64, err error) {
 	docs, revision, err := s.Documents.Documents(ctx, jobDocuments)
+	caches := map[string]*repository.Cache{}
 	for _, d := range docs {
 		if j, err := decodeJob(d); err == nil && j.RunsOn(s.Name) { // the health report names a corrupt job
-			tasks := []jobloop.Task{s.loopTask(j, backupTask, Worker.Backup), s.loopTask(j, verifyTask, Worker.Verify)}
+			caches[j.ID] = cmp.Or(s.caches[j.ID], new(repository.Cache))
+			tasks := []jobloop.Task{s.loopTask(j, backupTask, caches[j.ID], Worker.Backup), s.loopTask(j, verifyTask, nil, Worker.Verify)}
 			jobs = append(jobs, jobloop.Job{ID: j.ID, Version: j.version, Tasks: tasks})
 		}
+	}
+	if err == nil {
+		s.caches = caches
 	}
 	return jobs, revision, err
 }
 
-func (s *service) loopTask(j *Job, t *task, work func(Worker, context.Context, string) error) jobloop.Task {
+func (s *service) loopTask(j *Job, t *task, cache *repository.Cache, work func(Worker, context.Context, string) error) jobloop.Task {
 	var state State // as UntilDue has last read it
 	return jobloop.Task{
 		UntilDue: func(ctx context.Context) (wait time.Duration) {
@@ -76,7 +84,7 @@ func (s *service) loopTask(j *Job, t *task, work func(Worker, context.Context, s
 		},
 		Yield: func() time.Duration { return s.yield(j, t.state(&state)) },
 		Slots: s.slots[t],
-		Run:   func(ctx context.Context) { s.attempt(ctx, j, t, work) },
+		Run:   func(ctx context.Context) { s.attempt(ctx, j, t, cache, work) },
 		Pause: time.Second,
 	}
 }
@@ -115,10 +123,10 @@ func (s *service) yield(j *Job, t *TaskState) time.Duration {
 }
 
 // attempt runs a task in a new session.
-func (s *service) attempt(ctx context.Context, j *Job, t *task, work func(Worker, context.Context, string) error) {
+func (s *service) attempt(ctx context.Context, j *Job, t *task, cache *repository.Cache, work func(Worker, context.Context, string) error) {
 	c, err := s.Dial(ctx, j.Name)
 	if err == nil {
-		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore}, ctx, j.Name)
+		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore, Cache: cache}, ctx, j.Name)
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		_ = c.Close(closing) // otherwise the session expires

@@ -36,6 +36,8 @@ type source interface {
 
 type openStream interface {
 	stream.Source
+	ForBackup(retry []stream.Range)
+	DescribeUnreadable(context.Context, []stream.Range) string
 	Close(context.Context) error
 }
 

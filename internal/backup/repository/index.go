@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"os"
@@ -16,17 +17,27 @@ import (
 // The tables of an index. Each key is the table, an inode and a suffix. A sequence number counts the
 // records of the whole chain.
 const (
-	tableCreate     = 'c' // no suffix: the Create record
-	tableAttributes = 'a' // 0: the newest Attributes record; 1 and up: its MoreXattrs records
-	tableContent    = 'd' // sequence number: a Resize, Data or Zero record
-	tableEntries    = 'e' // sequence number: a Create or Link record in this directory
-	tableNames      = 'n' // name: the Create or Link record that now holds the name
+	tableBlocks  = 'b' // a segment in place of the inode, and no suffix: the segment's data blocks
+	tableEntries = 'e' // sequence number: a Create or Link record in this directory
+	tableInodes  = 'i' // slot: a record of this inode
+	tableNames   = 'n' // name: the last Create, Link or Unlink record of this name in an increment
+	tableParents = 'p' // no suffix: the last Create or Link record of this directory
+)
+
+// The slots of an inode. One scan finds all records of a file.
+const (
+	slotCreate     = 0
+	slotResize     = 1  // the last Resize record
+	slotAttributes = 2  // the last Attributes record; its MoreXattrs records follow
+	slotContent    = 64 // plus the offset, and followed by the sequence number: a record that sets a range
 )
 
 const (
 	indexCache = 32 << 20
-	batchBytes = 4 << 20
-	scanBatch  = 1024
+	batchBytes = 8 << 20
+	scanBatch  = 256
+	// endless is the size of a range that reaches beyond the end of every file.
+	endless = 1 << 62
 )
 
 // index holds the records of a chain in a temporary directory, so that memory does not limit the
@@ -37,6 +48,9 @@ type index struct {
 	batch    []sorted.Op
 	batched  int
 	sequence uint64
+	// incremental is set once records can replace earlier ones.
+	incremental bool
+	hasClones   bool
 }
 
 // item is a record in the index.
@@ -54,6 +68,14 @@ func (it *item) code(c *wire.Codec) {
 	wire.U32(c, &it.block)
 	wire.U32(c, &it.offset)
 }
+
+func (it *item) encode() []byte {
+	c := wire.Encoder(make([]byte, 0, 96))
+	it.code(c)
+	return c.Bytes()
+}
+
+func (it *item) end() uint64 { return it.Offset + it.Size }
 
 func decodeItem(b []byte) (*item, error) {
 	it, c := new(item), wire.Decoder(b)
@@ -76,7 +98,7 @@ func newIndex() (*index, error) {
 func (x *index) close() error { return errors.Join(x.db.Close(), os.RemoveAll(x.dir)) }
 
 func key(table byte, ino ashlar.Inode, suffix ...uint64) []byte {
-	k := binary.BigEndian.AppendUint64([]byte{table}, uint64(ino))
+	k := binary.BigEndian.AppendUint64(append(make([]byte, 0, 9+8*len(suffix)), table), uint64(ino))
 	for _, n := range suffix {
 		k = binary.BigEndian.AppendUint64(k, n)
 	}
@@ -85,31 +107,30 @@ func key(table byte, ino ashlar.Inode, suffix ...uint64) []byte {
 
 func nameKey(dir ashlar.Inode, name string) []byte { return append(key(tableNames, dir), name...) }
 
-// add applies the next record of the chain. The records of deleted inodes stay, but no name leads to them.
+// add applies the next record of the chain. The records of deleted inodes stay, because a clone may need them.
 func (x *index) add(it *item) error {
 	x.sequence++
 	it.sequence = x.sequence
-	c := wire.Encoder(nil)
-	it.code(c)
-	put := func(k []byte) {
-		x.batch = append(x.batch, sorted.Op{Key: k, Value: c.Bytes(), Delete: it.Kind == stream.Unlink})
-		x.batched += len(k) + len(c.Bytes())
-	}
+	value := it.encode()
 	switch it.Kind {
 	case stream.Create:
-		put(key(tableCreate, it.Inode))
-		fallthrough
-	case stream.Link:
-		put(key(tableEntries, it.Dir, it.sequence))
-		put(nameKey(it.Dir, it.Name))
-	case stream.Unlink:
-		put(nameKey(it.Dir, it.Name))
-	case stream.Resize, stream.Data, stream.Zero:
-		put(key(tableContent, it.Inode, it.sequence))
+		x.put(key(tableInodes, it.Inode, slotCreate), value)
+		x.addName(it, value)
+		if x.incremental && it.Type == ashlar.TypeFile { // a rollback brings deleted inodes back
+			x.zeroFrom(it, 0)
+		}
+	case stream.Link, stream.Unlink:
+		x.addName(it, value)
+	case stream.Resize:
+		x.put(key(tableInodes, it.Inode, slotResize), value)
+		x.zeroFrom(it, it.Size)
+	case stream.Data, stream.Zero, stream.Clone, stream.Unreadable:
+		x.put(key(tableInodes, it.Inode, slotContent+it.Offset, it.sequence), value)
+		x.hasClones = x.hasClones || it.Kind == stream.Clone
 	case stream.Attributes:
-		put(key(tableAttributes, it.Inode, 0))
+		x.put(key(tableInodes, it.Inode, slotAttributes), value)
 	case stream.MoreXattrs:
-		put(key(tableAttributes, it.Inode, it.At.Offset))
+		x.put(key(tableInodes, it.Inode, slotAttributes+min(max(it.At.Offset, 1), slotContent-slotAttributes-1)), value)
 	}
 	if x.batched < batchBytes {
 		return nil
@@ -117,10 +138,51 @@ func (x *index) add(it *item) error {
 	return x.flush()
 }
 
+func (x *index) addName(it *item, value []byte) {
+	if x.incremental = x.incremental || it.Kind == stream.Unlink; x.incremental {
+		x.put(nameKey(it.Dir, it.Name), value)
+	}
+	if it.Kind == stream.Unlink {
+		return
+	}
+	x.put(key(tableEntries, it.Dir, it.sequence), value)
+	if it.Type == ashlar.TypeDir {
+		x.put(key(tableParents, it.Inode), value)
+	}
+}
+
+// zeroFrom records that a record discards the data of its file from an offset on.
+func (x *index) zeroFrom(it *item, offset uint64) {
+	zero := item{Record: stream.Record{Kind: stream.Zero, Offset: offset, Size: endless}, sequence: it.sequence}
+	x.put(key(tableInodes, it.Inode, slotContent+offset, it.sequence), zero.encode())
+}
+
+func (x *index) addBlocks(segment uint32, blocks []block) {
+	c := wire.Encoder(nil)
+	codeBlocks(c, &blocks)
+	x.put(key(tableBlocks, ashlar.Inode(segment)), c.Bytes())
+}
+
+func (x *index) put(k, value []byte) {
+	x.batch = append(x.batch, sorted.Op{Key: k, Value: value})
+	x.batched += len(k) + len(value)
+}
+
+// flush makes the added records visible.
 func (x *index) flush() error {
 	batch := x.batch
 	x.batch, x.batched = nil, 0
 	return x.db.Apply(batch)
+}
+
+func (x *index) blocks(segment uint32) (blocks []block, err error) {
+	b, _, err := x.db.Get(key(tableBlocks, ashlar.Inode(segment)))
+	if err != nil {
+		return nil, err
+	}
+	c := wire.Decoder(b)
+	codeBlocks(c, &blocks)
+	return blocks, c.Finish()
 }
 
 // get returns nil if the key does not exist.
@@ -132,28 +194,68 @@ func (x *index) get(k []byte) (*item, error) {
 	return decodeItem(b)
 }
 
-// scan calls f for the records of an inode in a table, from a sequence number on. f may use the index.
-func (x *index) scan(table byte, ino ashlar.Inode, from uint64, f func(*item) error) error {
-	for {
-		var items []*item
-		var decodeErr error
-		err := x.db.Scan(key(table, ino, from), key(table, ino, x.sequence+1), func(_, value []byte) bool {
-			var it *item
-			it, decodeErr = decodeItem(value)
-			items = append(items, it)
-			return decodeErr == nil && len(items) < scanBatch
-		})
-		if err := errors.Join(err, decodeErr); err != nil {
+// entries calls f for the entries of a directory, in the order in which they were stored. f may use the index.
+func (x *index) entries(dir ashlar.Inode, f func(*item) error) error {
+	c := x.scan(tableEntries, dir, 0)
+	for e := c.peek(); e != nil; e = c.advance() {
+		if x.incremental {
+			if last, err := x.get(nameKey(dir, e.Name)); err != nil {
+				return err
+			} else if last != nil && last.sequence != e.sequence {
+				continue
+			}
+		}
+		if err := f(e); err != nil {
 			return err
 		}
-		for _, it := range items {
-			if err := f(it); err != nil {
-				return err
-			}
-			from = it.sequence + 1
+	}
+	return c.err
+}
+
+// cursor reads a range of keys in batches. It ends early if err is set.
+type cursor struct {
+	db        sorted.Store
+	next, end []byte // next is nil after the last batch
+	items     []*item
+	err       error
+}
+
+// scan returns the records of an inode in a table, from a suffix on.
+func (x *index) scan(table byte, ino ashlar.Inode, from uint64) *cursor {
+	return &cursor{db: x.db, next: key(table, ino, from), end: key(table, ino, 1<<64-1)}
+}
+
+// peek returns the current record, or nil at the end.
+func (c *cursor) peek() *item {
+	if len(c.items) == 0 && c.next != nil {
+		c.fill()
+	}
+	if len(c.items) == 0 {
+		return nil
+	}
+	return c.items[0]
+}
+
+// advance moves to the next record, and returns it.
+func (c *cursor) advance() *item {
+	c.items = c.items[1:]
+	return c.peek()
+}
+
+func (c *cursor) fill() {
+	from := c.next
+	c.next = nil
+	err := c.db.Scan(from, c.end, func(k, value []byte) bool {
+		if len(c.items) == scanBatch {
+			c.next = bytes.Clone(k)
+			return false
 		}
-		if len(items) < scanBatch {
-			return nil
-		}
+		var it *item
+		it, c.err = decodeItem(bytes.Clone(value))
+		c.items = append(c.items, it)
+		return c.err == nil
+	})
+	if c.err = errors.Join(c.err, err); c.err != nil {
+		c.items, c.next = nil, nil
 	}
 }

@@ -119,7 +119,7 @@ func (r *Repository) delete(ctx context.Context, id string, options PruneOptions
 		if err != nil {
 			return err
 		}
-		for _, suffix := range []string{manifestSuffix, receiptSuffix, segmentSuffix} {
+		for _, suffix := range []string{manifestSuffix, receiptSuffix, indexSuffix, segmentSuffix} {
 			for _, o := range objects {
 				if strings.HasSuffix(o.Name, suffix) {
 					if err := r.store.Delete(ctx, o.Name); err != nil {

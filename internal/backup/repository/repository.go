@@ -17,18 +17,23 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
 
-const formatVersion = 1
+// formatVersion is the highest version of a manifest. A backup has the lowest version that its records allow.
+const formatVersion = 2
 
 // An object is named JOB/BACKUP/CHECKSUM, followed by one of these suffixes.
 const (
 	segmentSuffix  = ".segment"
+	indexSuffix    = ".index"
 	receiptSuffix  = ".receipt"
 	manifestSuffix = ".manifest"
 )
@@ -88,6 +93,8 @@ type Backup struct {
 	Snapshot   stream.Snapshot `json:"snapshot"`
 	Finished   time.Time       `json:"finished"`
 	Recipients []string        `json:"recipients"`
+	// Unreadable has the data that the cluster could not read, sorted by inode. The next increment must include it.
+	Unreadable []stream.Range `json:"unreadable,omitempty"`
 	Progress
 }
 
@@ -155,10 +162,17 @@ func (r *Repository) read(ctx context.Context, name string, offset, length int64
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, damaged(name, problemMissing)
+	case isUnreadable(err):
+		return nil, damaged(name, err.Error())
 	case err == nil && sumOf(b) != sum:
 		return nil, damaged(name, problemChecksum)
 	}
 	return b, err
+}
+
+// isUnreadable reports whether an error concerns one object, as a bad sector does, and not the whole store.
+func isUnreadable(err error) bool {
+	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG)
 }
 
 func (r *Repository) readJSON(ctx context.Context, name string, v any) error {
@@ -189,31 +203,62 @@ type catalog struct {
 	manifests map[string]*manifest // by backup ID
 	ordered   []*manifest          // oldest first
 	damage    []Damage             // unreadable manifests, and the missing manifests of expected backups
+	failures  map[string]error     // by backup ID: why a manifest that may be intact was not read
 	sequence  uint64               // the highest of all manifests
 	followers map[string]uint64    // by backup ID: the lowest sequence number of a manifest that has it in Follows
 }
 
 // load lists the repository and reads its manifests.
 func (r *Repository) load(ctx context.Context) (*catalog, error) {
+	c, err := r.scan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.failure()
+}
+
+// failure returns an error if the catalog lacks a manifest that may be intact.
+func (c *catalog) failure() error {
+	if len(c.failures) == 0 {
+		return nil
+	}
+	return c.failures[slices.Max(slices.Collect(maps.Keys(c.failures)))]
+}
+
+// scan is like load, but leaves the errors of single manifests in the catalog.
+func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 	objects, err := r.store.List(ctx, r.job+"/")
 	if err != nil {
 		return nil, err
 	}
-	c := &catalog{repo: r, sizes: map[string]int64{}, objects: map[string][]string{}, manifests: map[string]*manifest{}}
+	c := &catalog{repo: r, sizes: map[string]int64{}, objects: map[string][]string{}, manifests: map[string]*manifest{}, failures: map[string]error{}}
+	var names []string // of the manifests
 	for _, o := range objects {
 		id, file, _ := strings.Cut(strings.TrimPrefix(o.Name, r.job+"/"), "/")
-		if strings.Contains(file, "/") || !slices.Contains([]string{segmentSuffix, receiptSuffix, manifestSuffix}, path.Ext(file)) {
+		if strings.Contains(file, "/") || !slices.Contains([]string{segmentSuffix, indexSuffix, receiptSuffix, manifestSuffix}, path.Ext(file)) {
 			continue
 		}
 		c.sizes[o.Name], c.objects[id] = o.Size, append(c.objects[id], o.Name)
+		if path.Ext(file) == manifestSuffix {
+			names = append(names, o.Name)
+		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.objects)) {
-		for _, name := range c.objects[id] {
-			if strings.HasSuffix(name, manifestSuffix) {
-				if err := c.loadManifest(ctx, id, name); err != nil {
-					return nil, err
-				}
-			}
+	manifests, errs := make([]manifest, len(names)), make([]error, len(names))
+	var group errgroup.Group
+	group.SetLimit(readsAtOnce)
+	for i, name := range names {
+		group.Go(func() error {
+			errs[i] = r.readJSON(ctx, name, &manifests[i])
+			return ctx.Err()
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		id := path.Base(path.Dir(name))
+		if err := c.addManifest(id, name, &manifests[i], errs[i]); err != nil {
+			c.failures[id] = err
 		}
 	}
 	for _, id := range r.expected {
@@ -225,9 +270,8 @@ func (r *Repository) load(ctx context.Context) (*catalog, error) {
 	return c, nil
 }
 
-func (c *catalog) loadManifest(ctx context.Context, id, name string) error {
-	m := new(manifest)
-	err := c.repo.readJSON(ctx, name, m)
+// addManifest takes the result of reading a manifest.
+func (c *catalog) addManifest(id, name string, m *manifest, err error) error {
 	if d, ok := errors.AsType[*Damage](err); ok {
 		if d.Problem != problemMissing { // otherwise it was pruned after the listing
 			c.damage = append(c.damage, *d)
@@ -268,6 +312,8 @@ func (c *catalog) chain(id string) (chain []*manifest, err error) {
 		m := c.manifests[next]
 		bad := slices.IndexFunc(c.damage, func(d Damage) bool { return d.Backup == next })
 		switch {
+		case m == nil && c.failures[next] != nil:
+			err = c.failures[next]
 		case m == nil && bad >= 0:
 			err = &c.damage[bad]
 		case m == nil && next == id:
@@ -332,6 +378,10 @@ func (r *Repository) Newest(ctx context.Context) (id string, err error) {
 	if err != nil {
 		return "", err
 	}
+	return c.newestID()
+}
+
+func (c *catalog) newestID() (id string, err error) {
 	if m := c.newest(); m != nil {
 		id = m.Backup.ID
 	}
@@ -344,8 +394,8 @@ func (r *Repository) Newest(ctx context.Context) (id string, err error) {
 }
 
 // Base returns the backup on which the next incremental backup should build. It returns nil if a
-// full backup is due: there is no backup, the keys have changed, the newest chain lacks an object,
-// or its increments outweigh its full backup.
+// full backup is due: there is no backup, the keys have changed, the newest chain lacks an object
+// or too much data, or its increments outweigh its full backup.
 func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, error) {
 	c, err := r.load(ctx)
 	if err != nil {
@@ -356,7 +406,7 @@ func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, er
 		return nil, nil
 	}
 	chain, ok := c.extensible(newest, recipients)
-	if !ok || len(chain) >= chainMax {
+	if !ok || len(chain) >= chainMax || len(newest.Backup.Unreadable) >= unreadableMax {
 		return nil, nil
 	}
 	var increments uint64

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -157,12 +158,13 @@ func (v *volume) contents() map[string]string {
 // countingStore counts the bytes that are read.
 type countingStore struct {
 	store.Store
-	read int
+	read, requests atomic.Int64
 }
 
 func (s *countingStore) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	b, err := s.Store.Read(ctx, name, offset, length)
-	s.read += len(b)
+	s.read.Add(int64(len(b)))
+	s.requests.Add(1)
 	return b, err
 }
 
@@ -198,7 +200,7 @@ func (f *fixture) restore(id, path string) (map[string]string, error) {
 	}
 	defer func() { check(f, r.Close()) }()
 	dir, out := f.TempDir(), map[string]string{}
-	if _, err := stream.RestoreDirectory(f.Context(), r, dir); err != nil {
+	if _, err := stream.RestoreDirectory(f.Context(), r, dir, stream.RestoreOptions{}); err != nil {
 		return nil, err
 	}
 	return out, filepath.Walk(dir, func(p string, info fs.FileInfo, err error) error {
@@ -339,8 +341,8 @@ func TestOneFileIsRestoredByRangedReads(t *testing.T) {
 	b, err := f.repo.Write(t.Context(), v.change(0), WriteOptions{Recipients: f.options().Recipients})
 	check(t, err)
 	f.wantRestore(b.ID, "/a/7", map[string]string{"7": v.contents()["a/7"]})
-	if uint64(f.store.read) > b.Stored/5 {
-		t.Errorf("read %d of %d bytes", f.store.read, b.Stored)
+	if uint64(f.store.read.Load()) > b.Stored/5 {
+		t.Errorf("read %d of %d bytes", f.store.read.Load(), b.Stored)
 	}
 }
 

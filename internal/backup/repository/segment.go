@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 
 	"filippo.io/age"
@@ -25,10 +24,12 @@ const (
 	// A block is closed when it has reached blockTarget bytes. A segment is closed when its data or
 	// its index has reached its target. The targets leave room for one more record.
 	blockTarget = 1 << 20
-	dataTarget  = 48 << 20
+	dataTarget  = 32 << 20
 	indexTarget = 6 << 20
 	plainMax    = indexTarget + stream.RecordMax + 1<<20 // the largest block before compression
 	blocksMax   = 1 << 10
+	// sealsAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
+	sealsAtOnce = 4
 )
 
 // segment is the public description of a segment.
@@ -37,6 +38,10 @@ type segment struct {
 	Size        int64  `json:"size"`
 	IndexOffset int64  `json:"index_offset"`
 	IndexSum    string `json:"index_sum"`
+	// IndexCopy is set if the index is also stored as an object of its own.
+	IndexCopy bool `json:"index_copy,omitempty"`
+	// Version is the format version that the records need, if that is above 1.
+	Version int `json:"version,omitempty"`
 }
 
 func (s segment) invalid() bool {
@@ -62,85 +67,12 @@ func codeBlocks(c *wire.Codec, blocks *[]block) {
 
 var (
 	compressor = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(2*blockTarget), zstd.WithZeroFrames(true))
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(sealsAtOnce), zstd.WithWindowSize(2*blockTarget), zstd.WithZeroFrames(true))
 	})
 	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
 		return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(plainMax))
 	})
 )
-
-// segmentBuilder collects records in memory.
-type segmentBuilder struct {
-	recipients []age.Recipient
-	out        bytes.Buffer
-	blocks     []block
-	data       []byte // of the open block
-	records    []byte
-	progress   Progress
-}
-
-func (b *segmentBuilder) add(r *stream.Record) error {
-	encoded, err := r.Encode()
-	if err != nil {
-		return err
-	}
-	b.records, b.data = append(b.records, encoded...), append(b.data, r.Data...)
-	b.progress.Bytes += uint64(len(r.Data))
-	if r.Kind == stream.Attributes {
-		b.progress.Files++
-	}
-	if len(b.data) < blockTarget {
-		return nil
-	}
-	return b.closeBlock()
-}
-
-// full counts data before compression, which bounds the work that an interruption loses.
-func (b *segmentBuilder) full(dataMax uint64) bool {
-	return b.progress.Bytes >= dataMax || len(b.records) >= indexTarget
-}
-
-func (b *segmentBuilder) closeBlock() error {
-	if len(b.data) == 0 {
-		return nil
-	}
-	offset := b.out.Len()
-	if err := b.encrypt(b.data); err != nil {
-		return err
-	}
-	stored := b.out.Bytes()[offset:]
-	b.blocks = append(b.blocks, block{uint32(offset), uint32(len(stored)), uint32(len(b.data)), sha256.Sum256(stored)})
-	b.data = b.data[:0]
-	return nil
-}
-
-func (b *segmentBuilder) encrypt(plain []byte) error {
-	z, err := compressor()
-	if err != nil {
-		return err
-	}
-	w, err := age.Encrypt(&b.out, b.recipients...)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(z.EncodeAll(plain, nil))
-	return errors.Join(err, w.Close())
-}
-
-// finish appends the index and returns the segment.
-func (b *segmentBuilder) finish() (segment, []byte, error) {
-	if err := b.closeBlock(); err != nil {
-		return segment{}, nil, err
-	}
-	c, offset := wire.Encoder(nil), b.out.Len()
-	codeBlocks(c, &b.blocks)
-	if err := b.encrypt(append(c.Bytes(), b.records...)); err != nil {
-		return segment{}, nil, err
-	}
-	out := b.out.Bytes()
-	b.progress.Stored = uint64(len(out))
-	return segment{sumOf(out), int64(len(out)), int64(offset), sumOf(out[offset:])}, out, nil
-}
 
 var errOtherKey = errors.New("the backup is encrypted for another key; use the private key of one of its recipients")
 
@@ -154,12 +86,12 @@ func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, e
 	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(identities) == 0 {
 		return nil, ashlar.E("read backup", ashlar.Auth, object, errOtherKey)
 	}
-	var b []byte
+	b := make([]byte, 0, len(stored)+bytes.MinRead)
 	if err == nil {
-		b, err = io.ReadAll(r)
-	}
-	if err == nil {
-		b, err = z.DecodeAll(b, nil)
+		compressed := bytes.NewBuffer(b)
+		if _, err = compressed.ReadFrom(r); err == nil {
+			b, err = z.DecodeAll(compressed.Bytes(), nil)
+		}
 	}
 	if err != nil {
 		return nil, damaged(object, err.Error())

@@ -73,6 +73,11 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 			} else if err != nil {
 				return found, err
 			}
+			if s.IndexCopy {
+				if _, err := r.readIndexCopy(ctx, m.Backup.ID, s); note(err) != nil {
+					return found, err
+				}
+			}
 			if p.Stored += uint64(s.Size); o.Progress != nil {
 				o.Progress(p)
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
@@ -25,6 +26,9 @@ type WriteOptions struct {
 	Progress   func(Progress)   // may be nil
 	// Starting, unless nil, is called before the first write to a backup that has no manifest. An error ends the backup.
 	Starting func(id string) error
+	// IndexCopies stores the index of each segment twice, so that a lost segment costs only its own data.
+	// Releases before 0.12.0 never delete the copies.
+	IndexCopies bool
 	// SegmentData is the amount of data after which a segment is closed. 0 selects the maximum.
 	SegmentData uint64
 }
@@ -35,14 +39,18 @@ type receipt struct {
 	Segment  segment         `json:"segment"`
 	Next     stream.Position `json:"next"` // position of the first record that is not stored
 	Progress Progress        `json:"progress"`
+	// Unreadable has the segment's part of [Backup.Unreadable].
+	Unreadable []stream.Range `json:"unreadable,omitempty"`
 }
 
 // writer writes the segments of one backup.
 type writer struct {
-	repo     *Repository
-	manifest *manifest
-	opts     WriteOptions
-	open     *segmentBuilder
+	repo      *Repository
+	manifest  *manifest
+	opts      WriteOptions
+	open      *segmentBuilder
+	uploader  *uploader
+	inherited []stream.Range // the unreadable ranges of the parent
 }
 
 // Write stores a stream as a backup. An incremental stream must start from the snapshot of a
@@ -72,19 +80,37 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 	}
 	o.SegmentData = min(cmp.Or(o.SegmentData, dataTarget), dataTarget)
 	w := &writer{repo: r, manifest: m, opts: o, open: &segmentBuilder{recipients: recipients}}
-	start, err := w.resume(ctx, c)
-	if err != nil {
-		return Backup{}, err
+	if parent := c.manifests[m.Backup.Parent]; parent != nil {
+		w.inherited = parent.Backup.Unreadable
 	}
-	if err := src.Send(ctx, start, func(rec *stream.Record) error { return w.add(ctx, rec) }); err != nil {
+	if err := w.storeSegments(ctx, c, src); err != nil {
 		return Backup{}, err
-	}
-	if len(w.open.records) > 0 {
-		if _, err := w.storeSegment(ctx); err != nil {
-			return Backup{}, err
-		}
 	}
 	return w.commit(ctx)
+}
+
+// storeSegments stores the records that no earlier run has stored, and adds all segments to the manifest.
+func (w *writer) storeSegments(ctx context.Context, c *catalog, src stream.Source) error {
+	m := w.manifest
+	group, ctx := errgroup.WithContext(ctx)
+	w.uploader = &uploader{repo: w.repo, id: m.Backup.ID, indexCopies: w.opts.IndexCopies, group: group, slots: make(chan struct{}, uploadsAtOnce)}
+	start, err := w.resume(ctx, c)
+	if err == nil {
+		err = src.Send(ctx, start, func(rec *stream.Record) error { return w.add(ctx, rec) })
+	}
+	if err == nil && len(w.open.records) > 0 {
+		err = w.closeSegment(ctx, nil)
+	}
+	w.open.wait()
+	// The uploads continue after a failure of the source, so that the next run resumes after them.
+	if err := cmp.Or(group.Wait(), err); err != nil {
+		return err
+	}
+	for _, u := range w.uploader.uploads {
+		m.Segments, m.Version = append(m.Segments, u.receipt.Segment), max(m.Version, u.receipt.Segment.Version)
+	}
+	m.Backup.Stored, m.Backup.Unreadable = w.uploader.stored.Load(), sortRanges(m.Backup.Unreadable)
+	return nil
 }
 
 // newManifest describes the backup of a stream. Every writer of the backup derives the same ID.
@@ -102,7 +128,7 @@ func (c *catalog) newManifest(h stream.Header, recipients []string) (*manifest, 
 	}
 	b.ID = h.To.Created.UTC().Format(idTime) + "-" + sumOf(fmt.Appendf(nil, "%q %q %q %q", h.Source, h.To.ID, b.Parent, b.Recipients))[:12]
 	b.Chain = cmp.Or(b.Chain, b.ID)
-	return &manifest{Version: formatVersion, Backup: b, Header: h, Sequence: c.sequence + 1, Follows: c.predecessors(b.ID)}, nil
+	return &manifest{Version: 1, Backup: b, Header: h, Sequence: c.sequence + 1, Follows: c.predecessors(b.ID)}, nil
 }
 
 // resume adopts the stored sequence of segments that reaches furthest, and returns where it ends.
@@ -133,51 +159,46 @@ func (w *writer) resume(ctx context.Context, c *catalog) (stream.Position, error
 			reachable[r.Segment.Sum], last = r, r
 		}
 	}
+	var adopted []*receipt
 	for r := last; r.Segment.Sum != ""; r = reachable[r.Previous] {
-		w.manifest.Segments = append(w.manifest.Segments, r.Segment)
-		w.manifest.Backup.add(r.Progress)
+		adopted = append(adopted, r)
 	}
-	slices.Reverse(w.manifest.Segments)
+	for _, r := range slices.Backward(adopted) {
+		w.uploader.adopt(*r)
+		w.manifest.Backup.add(r.Progress)
+		for _, lost := range r.Unreadable {
+			w.manifest.Backup.Unreadable = addRange(w.manifest.Backup.Unreadable, lost)
+		}
+	}
 	return last.Next, nil
 }
 
 func (w *writer) add(ctx context.Context, rec *stream.Record) error {
 	if w.open.full(w.opts.SegmentData) {
-		r, err := w.storeSegment(ctx)
-		if err != nil {
-			return err
-		}
-		r.Next = rec.At
-		if _, err := w.repo.writeJSON(ctx, w.manifest.Backup.ID, receiptSuffix, r); err != nil {
+		if err := w.closeSegment(ctx, &rec.At); err != nil {
 			return err
 		}
 	}
+	w.noteUnreadable(rec)
 	err := w.open.add(rec)
 	if w.opts.Progress != nil {
 		p := w.manifest.Backup.Progress
 		p.add(w.open.progress)
+		p.Stored = w.uploader.stored.Load()
 		w.opts.Progress(p)
 	}
 	return err
 }
 
-func (w *writer) storeSegment(ctx context.Context) (receipt, error) {
-	m := w.manifest
-	s, data, err := w.open.finish()
-	if err == nil {
-		err = w.repo.store.Create(ctx, w.repo.name(m.Backup.ID, s.Sum, segmentSuffix), data)
+// closeSegment starts the upload of the open segment. next is nil after the last record.
+func (w *writer) closeSegment(ctx context.Context, next *stream.Position) error {
+	progress := w.open.progress
+	if err := w.uploader.start(ctx, w.open, next); err != nil {
+		return err
 	}
-	if err != nil {
-		return receipt{}, err
-	}
-	r := receipt{Segment: s, Progress: w.open.progress}
-	if n := len(m.Segments); n > 0 {
-		r.Previous = m.Segments[n-1].Sum
-	}
-	m.Segments = append(m.Segments, s)
-	m.Backup.add(r.Progress)
+	w.manifest.Backup.add(progress)
 	w.open = &segmentBuilder{recipients: w.open.recipients}
-	return r, nil
+	return nil
 }
 
 // commit writes the manifest. It then checks that no concurrent Prune has deleted what the backup needs.

@@ -1,170 +1,271 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path"
 	"sync"
-
-	"golang.org/x/sync/errgroup"
+	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
 
-// writesAtOnce is the number of files that a restore writes concurrently.
-const writesAtOnce = 16
+const (
+	// writesAtOnce is the number of files that a restore writes concurrently.
+	writesAtOnce = 16
+	// bufferMax is the size up to which one task gets all records of a file. The builder itself writes larger files.
+	bufferMax       = 2 << 20
+	checkpointEvery = 30 * time.Second
+)
 
-// node is a file or directory that a restore has created.
+// node is a file or directory of a restore's target. No method follows a symbolic link.
 type node interface {
 	// create makes a new entry in this directory. It fails if the name exists.
 	create(ctx context.Context, r *Record) (node, error)
-	// link gives a closed file another name in this directory.
-	link(ctx context.Context, name string, old node) error
+	// open returns the file or directory that an earlier call of create has made from the same record.
+	open(ctx context.Context, r *Record) (node, error)
+	// lookup fails unless this directory has an entry.
+	lookup(ctx context.Context, name string) error
+	// names returns the first entries of this directory, except those that every empty file system may have.
+	names(ctx context.Context) ([]string, error)
+	// link gives the file at a path below this directory another name.
+	link(ctx context.Context, old string, dir node, name string) error
+	// rename fails if the new name exists.
+	rename(ctx context.Context, name string, dir node, newName string) error
+	remove(ctx context.Context, name string, isDir bool) error
+
 	// write applies a Resize, Data or Zero record.
 	write(ctx context.Context, r *Record) error
+	// claim locks a file until it is closed, and returns its contents. It fails if the file belongs to another user.
+	claim(ctx context.Context) ([]byte, error)
 	setAttributes(ctx context.Context, r *Record) error
+	// sync makes a file durable. For a directory it makes the whole file system durable.
+	sync(ctx context.Context) error
 	close(ctx context.Context) error
 }
 
-// openDirectory is a directory whose entries are being restored.
-type openDirectory struct {
-	node
-	inode ashlar.Inode
-	path  string
-	files sync.WaitGroup // that are being written in it
+// directory is a directory whose entries are being restored.
+type directory struct {
+	node       node          // valid once created is closed; nil if the directory could not be created
+	created    chan struct{} // see node
+	parent     *directory
+	inode      ashlar.Inode
+	path       string
+	attributes *Record
+	users      atomic.Int32 // the builder, the tasks in this directory, and the open subdirectories
 }
 
 // builder creates a tree from a full stream. It relies on the order of such a stream: the records
 // of each file and of each directory tree are contiguous. Records can therefore reach only the
-// directories and files that the builder itself has created.
+// directories and files that the restore itself has created.
+//
+// One goroutine reads the stream and starts tasks. A task waits only for tasks that have started before it.
 type builder struct {
-	group  *errgroup.Group
-	stack  []*openDirectory
-	inode  ashlar.Inode // of the file that is receiving records
-	file   chan *Record // nil between files
+	root    *directory
+	journal *journal
+	every   time.Duration
+
+	dir    *directory  // receives entries; nil after the end of the root
+	file   *fileWriter // receives records; nil between files
 	linked map[ashlar.Inode]*linkedFile
-	last   *linkedFile
+	next   Position // all earlier records are applied once the tasks have ended
+	saved  time.Time
+
+	slots chan struct{}
+	tasks sync.WaitGroup
+	stop  context.CancelFunc // ends the stream
+	mu    sync.Mutex
+	err   error // the first failure of the target
 }
 
-// linkedFile is a file that may get more names. node is set when done is closed.
+// linkedFile is the first name of a file that may get more names.
 type linkedFile struct {
-	node node
+	path string
 	done chan struct{}
 }
 
 var errOrder = ashlar.E("restore", ashlar.Corrupt, "", errors.New("the records of the stream are not in a valid order"))
 
-// build restores a full stream of a volume into an empty directory, which it closes.
-func build(ctx context.Context, src Source, root node) error {
-	h := src.Header()
-	if h.Image || !h.Full() {
-		return errors.Join(ashlar.E("restore", ashlar.Invalid, h.Name, errors.New("only a full stream of a volume can be restored into a directory")), root.close(ctx))
+// build restores a full stream of a volume into a directory, and makes it durable. It returns the attributes
+// of the root, which it does not set. It continues after the last checkpoint of the journal.
+func build(ctx context.Context, src Source, root node, j *journal, o RestoreOptions) (*Record, error) {
+	sending, stop := context.WithCancel(ctx)
+	defer stop()
+	b := &builder{
+		root: &directory{node: root, created: make(chan struct{}), inode: src.Header().Root}, journal: j,
+		every: cmp.Or(o.CheckpointEvery, checkpointEvery), linked: map[ashlar.Inode]*linkedFile{}, next: j.start, saved: time.Now(),
+		slots: make(chan struct{}, writesAtOnce), stop: stop,
 	}
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(writesAtOnce + 1)
-	b := &builder{group: group, stack: []*openDirectory{{node: root, inode: h.Root}}, linked: map[ashlar.Inode]*linkedFile{}}
-	group.Go(func() error {
-		err := sendJoined(groupCtx, src, Position{}, func(r *Record) error { return b.add(groupCtx, r) })
-		if err == nil && (b.file != nil || len(b.stack) > 1) {
-			return errOrder
+	close(b.root.created)
+	b.dir = b.root
+	err := sendJoined(sending, src, j.start, func(r *Record) error {
+		if err := sending.Err(); err != nil {
+			return err
 		}
-		return err
+		if err := b.add(ctx, r); err != nil {
+			return err
+		}
+		return b.advance(ctx, r.At)
 	})
-	err := group.Wait()
-	for _, d := range b.stack {
-		err = errors.Join(err, d.close(ctx))
+	if err == nil && b.dir != nil && (b.file != nil || b.dir != b.root) {
+		err = errOrder
 	}
-	return err
+	if b.tasks.Wait(); err == nil && b.err == nil {
+		return b.root.attributes, root.sync(ctx)
+	}
+	failure := b.err
+	if failure == nil {
+		_ = b.checkpoint(ctx) // otherwise the restore resumes at an earlier one
+	}
+	if b.file != nil && b.file.node != nil {
+		_ = b.file.node.close(ctx) // the file is incomplete in any case
+	}
+	for d := b.dir; d != nil; d = d.parent {
+		if d.node != nil && d != b.root {
+			_ = d.node.close(ctx) // and so are these directories
+		}
+	}
+	return nil, cmp.Or(failure, err)
+}
+
+// advance notes that a record was added, and saves a checkpoint if one is due.
+func (b *builder) advance(ctx context.Context, at Position) error {
+	if b.file != nil && (b.file.node == nil || b.file.damage != nil) || at.Before(b.next) {
+		return nil
+	}
+	if b.next = (Position{at.Item, at.Offset + 1}); time.Since(b.saved) < b.every {
+		return nil
+	}
+	return b.checkpoint(ctx)
+}
+
+func (b *builder) checkpoint(ctx context.Context) error {
+	if b.tasks.Wait(); b.err != nil || !b.journal.resumable() {
+		return b.err
+	}
+	if b.file != nil && b.file.node != nil {
+		if err := b.file.node.sync(ctx); err != nil {
+			return describe(b.file.path(), err)
+		}
+	}
+	if err := b.root.node.sync(ctx); err != nil {
+		return err
+	}
+	b.saved = time.Now()
+	return b.journal.save(ctx, b.next)
+}
+
+// fail records a failure of the target, unless err is nil.
+func (b *builder) fail(path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.err = cmp.Or(b.err, describe(path, err))
+	b.stop()
+	return b.err
+}
+
+// start runs a task for an entry of the current directory, once that directory exists.
+func (b *builder) start(ctx context.Context, name string, task func() error) {
+	dir := b.dir
+	dir.users.Add(1)
+	b.slots <- struct{}{}
+	b.tasks.Go(func() {
+		<-dir.created
+		_ = b.fail(path.Join(dir.path, name), task())
+		b.release(ctx, dir)
+		<-b.slots
+	})
+}
+
+// release ends one use of a directory. The last use completes it, because a new entry would change its times.
+func (b *builder) release(ctx context.Context, d *directory) {
+	for ; d != b.root && d.users.Add(-1) == 0; d = d.parent {
+		if d.node != nil {
+			_ = b.fail(d.path, errors.Join(d.node.setAttributes(ctx, d.attributes), d.node.close(ctx)))
+		}
+	}
 }
 
 func (b *builder) add(ctx context.Context, r *Record) error {
-	if len(b.stack) == 0 {
+	switch dir := b.dir; {
+	case dir == nil:
 		return errOrder
-	}
-	if b.file != nil {
+	case b.file != nil:
 		return b.addToFile(ctx, r)
-	}
-	dir := b.stack[len(b.stack)-1]
-	switch {
 	case r.Kind == Attributes && r.Inode == dir.inode:
-		dir.files.Wait()
-		b.stack = b.stack[:len(b.stack)-1]
-		return describe(dir.path, errors.Join(dir.setAttributes(ctx, r), dir.close(ctx)))
+		dir.attributes = r
+		b.start(ctx, "", func() error {
+			b.release(ctx, dir) // the builder's use
+			return nil
+		})
+		b.dir = dir.parent
 	case r.Dir != dir.inode:
 		return errOrder
 	case r.Kind == Link && b.linked[r.Inode] != nil:
-		old := b.linked[r.Inode]
-		select {
-		case <-old.done:
-			return describe(path.Join(dir.path, r.Name), dir.link(ctx, r.Name, old.node))
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		first := b.linked[r.Inode]
+		b.start(ctx, r.Name, func() error { return b.link(ctx, dir, r, first) })
 	case r.Kind != Create:
 		return errOrder
 	case r.Type == ashlar.TypeDir:
-		p := path.Join(dir.path, r.Name)
-		n, err := dir.create(ctx, r)
-		if err == nil {
-			b.stack = append(b.stack, &openDirectory{node: n, inode: r.Inode, path: p})
-		}
-		return describe(p, err)
+		sub := &directory{created: make(chan struct{}), parent: dir, inode: r.Inode, path: path.Join(dir.path, r.Name)}
+		sub.users.Add(1)
+		dir.users.Add(1)
+		b.start(ctx, r.Name, func() (err error) {
+			defer close(sub.created)
+			sub.node, err = b.journal.create(ctx, dir, r)
+			return err
+		})
+		b.dir = sub
+	default:
+		b.file = &fileWriter{journal: b.journal, dir: dir, create: r}
 	}
-	records, f := make(chan *Record, 2), &linkedFile{done: make(chan struct{})}
-	b.inode, b.file, b.last = r.Inode, records, f
-	dir.files.Add(1)
-	b.group.Go(func() error {
-		defer dir.files.Done()
-		return describe(path.Join(dir.path, r.Name), f.restore(ctx, dir, r, records))
-	})
 	return nil
 }
 
 func (b *builder) addToFile(ctx context.Context, r *Record) error {
-	if r.Inode != b.inode || r.Kind == Create || r.Kind == Link || r.Kind == Unlink {
+	f := b.file
+	if r.Inode != f.create.Inode {
 		return errOrder
 	}
-	records := b.file
-	if r.Kind == Attributes {
-		if b.file = nil; r.Nlink > 1 {
-			b.linked[r.Inode] = b.last
+	switch r.Kind {
+	case Resize, Data, Zero, Unreadable:
+		if f.create.Type != ashlar.TypeFile {
+			return errOrder
 		}
-	}
-	select {
-	case records <- r:
+		return b.fail(f.path(), f.add(ctx, r))
+	case Attributes:
+		done := make(chan struct{})
+		if b.file = nil; r.Nlink > 1 {
+			b.linked[r.Inode] = &linkedFile{f.path(), done}
+		}
+		b.start(ctx, f.create.Name, func() error {
+			defer close(done)
+			return f.finish(ctx, r)
+		})
 		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return errOrder
 }
 
-// restore creates a file that is not a directory, and applies its records.
-func (f *linkedFile) restore(ctx context.Context, dir node, create *Record, records <-chan *Record) error {
-	n, err := dir.create(ctx, create)
-	if err != nil {
-		return err
+func (b *builder) link(ctx context.Context, dir *directory, r *Record, first *linkedFile) error {
+	if dir.node == nil {
+		return nil
 	}
-	for done := false; !done && err == nil; {
-		select {
-		case <-ctx.Done():
-			err = ctx.Err()
-		case r := <-records:
-			switch {
-			case r.Kind == Attributes:
-				done, err = true, n.setAttributes(ctx, r)
-			case create.Type == ashlar.TypeFile:
-				err = n.write(ctx, r)
-			default:
-				err = errOrder
-			}
-		}
+	if r.At.Before(b.journal.start) {
+		return b.journal.checkRestored(ctx, dir, r.Name)
 	}
-	if err = errors.Join(err, n.close(ctx)); err == nil {
-		f.node = n
-		close(f.done)
+	<-first.done
+	err := b.journal.replace(ctx, dir, r.Name, func() error { return b.root.node.link(ctx, first.path, dir.node, r.Name) })
+	if isMissing(err) {
+		err = refusal{fmt.Errorf("it is a hard link to %s, which is lost", ashlar.Printable("/"+first.path))}
 	}
-	return err
+	return b.journal.tolerate(dir, r.Name, err)
 }
 
 // sendJoined is src.Send, but joins MoreXattrs records to their Attributes record.

@@ -13,6 +13,7 @@ const imageWindow = 1 << 30
 
 // ImageSource is the stream of an image snapshot.
 type ImageSource struct {
+	backupMode
 	c        *client.Client
 	header   Header
 	from, to *client.Image // from is nil in a full stream
@@ -72,6 +73,7 @@ func (s *ImageSource) Close(ctx context.Context) error {
 // Send implements [Source].
 func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
+		p.salvages = s.enabled
 		if err := p.addRecord(ctx, Record{Kind: Resize, Size: s.header.Size}); err != nil {
 			return err
 		}
@@ -94,7 +96,7 @@ func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Recor
 			} else {
 				runs, err = s.to.Data(ctx, offset, end-offset)
 			}
-			if err != nil {
+			if runs, err = s.orWhole(offset, end, runs, err); err != nil {
 				return err
 			}
 			for _, run := range runs {
@@ -103,6 +105,11 @@ func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Recor
 				}
 			}
 			offset = end
+		}
+		for i, r := range s.retry {
+			if err := p.addRetry(ctx, i, r, s.header.Size, read); err != nil {
+				return err
+			}
 		}
 		return nil
 	})

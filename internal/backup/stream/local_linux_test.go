@@ -24,7 +24,7 @@ func TestARestoreDoesNotFollowItsOwnSymbolicLinks(t *testing.T) {
 		"a file of its name":      {{Kind: Create, Inode: 3, Dir: 1, Name: "x", Type: ashlar.TypeFile}, {Kind: Attributes, Inode: 3, Type: ashlar.TypeFile}},
 		"data for the link":       {{Kind: Data, Inode: 2, Size: 1, Data: []byte("x")}},
 	} {
-		if _, err := RestoreDirectory(t.Context(), append(link[:2:2], rest...), t.TempDir()); err == nil {
+		if _, err := RestoreDirectory(t.Context(), append(link[:2:2], rest...), t.TempDir(), RestoreOptions{}); err == nil {
 			t.Errorf("%s is accepted", name)
 		}
 		entries, err := os.ReadDir(outside)
@@ -44,7 +44,7 @@ func TestARestoreStopsIfItsDirectoryCannotBeListed(t *testing.T) {
 	check(t, err)
 	defer dir.Close()
 	check(t, os.Remove(name))
-	if _, err := RestoreDirectory(t.Context(), list{}, fmt.Sprint("/proc/self/fd/", dir.Fd())); err == nil || !strings.Contains(err.Error(), "readdirent") {
+	if _, err := RestoreDirectory(t.Context(), list{}, fmt.Sprint("/proc/self/fd/", dir.Fd()), RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "readdirent") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -57,7 +57,7 @@ func TestARawFileGetsItsNameLastAndReplacesNothing(t *testing.T) {
 	for _, want := range []string{"image", "other"} {
 		dir := t.TempDir()
 		name := dir + "/" + strings.Repeat("x", 255)
-		err := RestoreRawFile(t.Context(), Observe(imageList{list{{Kind: Data, Size: 5, Data: []byte("image")}}}, func(*Record) {
+		_, err := RestoreRawFile(t.Context(), Observe(imageList{list{{Kind: Data, Size: 5, Data: []byte("image")}}}, func(*Record) {
 			if _, err := os.Lstat(name); err == nil {
 				t.Error("the incomplete file has the final name")
 			}

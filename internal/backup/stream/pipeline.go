@@ -16,6 +16,8 @@ type pipeline struct {
 	start Position
 	queue chan chan []*Record
 	item  uint64
+	// salvages is set if unreadable data becomes Unreadable records, and is no error.
+	salvages bool
 }
 
 // runPipeline emits the records that produce adds, from the position start on.
@@ -89,7 +91,9 @@ func (p *pipeline) addRange(ctx context.Context, file Record, start, end uint64,
 	for offset := start; offset < end && file.At.Item >= p.start.Item; offset += DataMax {
 		err := p.add(ctx, file.At.Item, func() ([]*Record, error) {
 			b := make([]byte, min(DataMax, end-offset))
-			if err := read(b, offset); err != nil {
+			if err := read(b, offset); p.salvages && isUnreadable(err) {
+				return salvage(file, b, offset, zeros, read)
+			} else if err != nil {
 				return nil, err
 			}
 			return split(file, b, offset, zeros), nil

@@ -78,6 +78,9 @@ func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume str
 	if src.Header().Image {
 		return result, ashlar.E("receive", ashlar.Invalid, volume, errors.New("the stream holds an image, not a volume"))
 	}
+	if src.Header().Numbering != "" { // its resumed stream would create the received files again
+		return result, ashlar.E("receive", ashlar.Invalid, volume, errors.New("a backup can only be restored"))
+	}
 	v, err := c.Volume(ctx, volume)
 	if err != nil {
 		return result, err

@@ -13,15 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 )
 
-// RestoreImage is [ReceiveImage] with the default options.
-func RestoreImage(ctx context.Context, c *client.Client, src Source, name string) error {
-	if err := reportRestore(ctx, c, src, name); err != nil {
-		return err
-	}
-	_, err := ReceiveImage(ctx, c, src, name, ReceiveOptions{})
-	return err
-}
-
 // ReceiveImage creates an image from a full stream, or applies an incremental stream to it. The
 // image changes in one step, and gets a snapshot with the name of the stream's snapshot. A call
 // that was interrupted can be repeated, and then resumes.

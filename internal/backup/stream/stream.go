@@ -44,7 +44,10 @@ type Header struct {
 
 	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
 	// positions in the source's own stream, and in other backups of the same snapshot.
+	// Such a stream can be sent again from any position, and then omits only the earlier contents of files.
 	Numbering string `json:"-"`
+	// Backup is the ID of the backup from which a stream is read.
+	Backup string `json:"-"`
 	// File is set if a backup is limited to one file. The root is that file's directory, without its other entries.
 	File string `json:"-"`
 	// Ancestors is set if a backup is limited to a path. It has the Attributes records of the directories

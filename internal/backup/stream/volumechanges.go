@@ -148,7 +148,7 @@ func (w *treeWalk) inspect(ctx context.Context, c *changedInode) (err error) {
 		return err
 	}
 	if c.before, err = w.fs.GetAttr(ctx, superuser, in(w.from, c.inode)); err == nil && c.data && c.common() > 0 {
-		c.runs, err = w.fs.Differences(ctx, c.after.Inode, c.before.Inode, 0, min(c.common(), DataMax))
+		c.runs, err = w.differences(ctx, c.after.Inode, c.before.Inode, 0, min(c.common(), DataMax))
 	}
 	return err
 }
@@ -183,7 +183,7 @@ func (w *treeWalk) changedData(ctx context.Context, c *changedInode) (err error)
 		if next >= c.common() {
 			return w.data(ctx, item.At.Item, c.after, c.common())
 		}
-		if runs, err = w.fs.Differences(ctx, c.after.Inode, c.before.Inode, next, min(next+compareWindow, c.common())); err != nil {
+		if runs, err = w.differences(ctx, c.after.Inode, c.before.Inode, next, min(next+compareWindow, c.common())); err != nil {
 			return err
 		}
 	}

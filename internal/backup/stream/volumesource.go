@@ -18,6 +18,7 @@ import (
 
 // VolumeSource is the stream of a volume snapshot.
 type VolumeSource struct {
+	backupMode
 	c        *client.Client
 	fs       *file.FS
 	header   Header
@@ -106,8 +107,12 @@ func (s *VolumeSource) Close(ctx context.Context) error { return s.fs.Close(ctx)
 func (s *VolumeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
 		w := &treeWalk{pipeline: p, VolumeSource: s, unsent: map[ashlar.Inode]uint32{}}
+		p.salvages = s.enabled
 		if !s.header.Full() {
-			return w.changes(ctx)
+			if err := w.changes(ctx); err != nil {
+				return err
+			}
+			return w.retryUnreadable(ctx)
 		}
 		root, err := s.fs.GetAttr(ctx, superuser, s.to.Root)
 		if err == nil {

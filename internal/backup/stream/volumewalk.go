@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -23,7 +24,8 @@ var superuser = ashlar.Cred{Checked: true}
 type treeWalk struct {
 	*pipeline
 	*VolumeSource
-	unsent map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
+	unsent    map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
+	originals originals
 }
 
 // eachEntry calls f for the entries of a directory, in an order that is fixed in a snapshot.
@@ -84,7 +86,7 @@ func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a a
 	case a.Type == ashlar.TypeDir:
 		err = w.entries(ctx, a.Inode)
 	case a.Type == ashlar.TypeFile && a.Size > 0:
-		err = w.data(ctx, w.next(), a, 0)
+		err = w.newFile(ctx, a)
 	}
 	if err != nil {
 		return err
@@ -98,6 +100,8 @@ func (w *treeWalk) reader(ctx context.Context, ino ashlar.Inode) func([]byte, ui
 			n, err := h.ReadAt(ctx, b, offset)
 			if err == nil && n < len(b) {
 				return io.ErrUnexpectedEOF
+			} else if isUnreadable(err) && !w.enabled {
+				return fmt.Errorf("cannot read %s: %w", w.pathOf(ctx, ino), err)
 			}
 			return err
 		})
@@ -113,20 +117,29 @@ func (w *treeWalk) data(ctx context.Context, number uint64, a ashlar.Attr, from 
 	}
 	return w.withFile(ctx, a.Inode, func(h *file.Handle) error {
 		for end := from; ; {
-			start, found, err := h.Seek(ctx, end, false)
-			if err != nil || !found {
+			start, next, err := nextData(ctx, h, end)
+			if w.enabled && isUnreadable(err) { // the reads find the lost parts
+				return w.addRange(ctx, item, end, a.Size, false, read)
+			} else if end = next; err != nil || start == end {
 				return err
-			}
-			if end, found, err = h.Seek(ctx, start, true); err != nil {
-				return err
-			} else if !found {
-				return io.ErrUnexpectedEOF
 			}
 			if err := w.addRange(ctx, item, start, end, false, read); err != nil {
 				return err
 			}
 		}
 	})
+}
+
+// nextData returns the first run of data from an offset on. The run is empty if there is none.
+func nextData(ctx context.Context, h *file.Handle, offset uint64) (start, end uint64, err error) {
+	start, found, err := h.Seek(ctx, offset, false)
+	if err != nil || !found {
+		return 0, 0, err
+	}
+	if end, found, err = h.Seek(ctx, start, true); err == nil && !found {
+		err = io.ErrUnexpectedEOF
+	}
+	return start, end, err
 }
 
 func (w *treeWalk) withFile(ctx context.Context, ino ashlar.Inode, f func(*file.Handle) error) error {

@@ -149,7 +149,8 @@ var indirectPaths = []struct {
 	{name: "restore from a backup", prepare: func(s *site) access {
 		src, err := stream.OpenVolume(s.ctx, s.files, s.Name, "", s.snapshot().Name)
 		s.must(err)
-		s.must(errors.Join(stream.RestoreVolume(s.ctx, s.files, src, s.Name, "/restored"), src.Close(s.ctx)))
+		_, err = stream.RestoreVolume(s.ctx, s.files, src, s.Name, "/restored", stream.RestoreOptions{})
+		s.must(errors.Join(err, src.Close(s.ctx)))
 		return s.byPath("restored/b/")
 	}},
 	{name: "trash", prepare: func(s *site) access {

@@ -232,7 +232,8 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 		s.same("forwarded snapshot "+to, want, s.describe("second", ".snapshots/"+to))
 
 		backup = s.backUp(src)
-		s.Check(stream.RestoreVolume(s.Ctx, s.client, s.read(backup), "restored", to))
+		_, err = stream.RestoreVolume(s.Ctx, s.client, s.read(backup), "restored", to, stream.RestoreOptions{})
+		s.Check(err)
 		s.same("restored backup "+to, want, s.describe("restored", to))
 		s.Check(src.Close(s.Ctx))
 		from = to
@@ -243,9 +244,9 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 
 	s.Ashlar("volume", "delete", "source", "--force")
 	dir := filepath.Join(s.Dir, "restored")
-	warnings, err := stream.RestoreDirectory(s.Ctx, s.read(backup), dir)
-	if err != nil || warnings != nil {
-		t.Fatal(warnings, err)
+	result, err := stream.RestoreDirectory(s.Ctx, s.read(backup), dir, stream.RestoreOptions{})
+	if err != nil || result.Warnings != nil {
+		t.Fatal(result.Warnings, err)
 	}
 	got, err := describeLocal(dir)
 	s.Check(err)
@@ -303,7 +304,8 @@ func (s *streams) restoresEveryBackupOfAnImage(random *rand.Rand) {
 		src, err := stream.OpenImage(s.Ctx, s.client, "disk", from, to)
 		s.Check(err)
 		backup, raw := s.read(s.backUp(src)), filepath.Join(s.Dir, to+".raw")
-		s.Check(stream.RestoreRawFile(s.Ctx, backup, raw))
+		_, err = stream.RestoreRawFile(s.Ctx, backup, raw)
+		s.Check(err)
 		if got, err := os.ReadFile(raw); err != nil || !bytes.Equal(got, want) {
 			s.T.Fatalf("the raw file of %s differs: %v", to, err)
 		}

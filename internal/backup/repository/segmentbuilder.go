@@ -1,0 +1,122 @@
+package repository
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"slices"
+
+	"filippo.io/age"
+
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// segmentBuilder collects records in memory. It seals (compresses and encrypts) its blocks in the background.
+type segmentBuilder struct {
+	recipients []age.Recipient
+	data       []byte // of the open block
+	records    []byte
+	progress   Progress
+	version    int // see [segment.Version]
+	unreadable []stream.Range
+
+	// sealing has a channel for each of the last blocks, which is closed when the block is in out.
+	// The other fields belong to the goroutine of the first block that is not.
+	sealing []chan struct{}
+	out     []byte
+	blocks  []block
+	err     error
+}
+
+func (b *segmentBuilder) add(r *stream.Record) error {
+	encoded, err := r.Encode()
+	if err != nil {
+		return err
+	}
+	b.records = append(b.records, encoded...)
+	b.progress.Bytes += uint64(len(r.Data))
+	if r.Kind == stream.Attributes {
+		b.progress.Files++
+	} else if r.Kind > stream.MoreXattrs {
+		b.version = formatVersion
+	}
+	if len(b.data) == 0 {
+		b.data = slices.Clip(r.Data) // a record that fills a block needs no copy
+	} else {
+		b.data = append(b.data, r.Data...)
+	}
+	if len(b.data) >= blockTarget {
+		b.closeBlock()
+	}
+	return nil
+}
+
+// full counts data before compression, which bounds the work that an interruption loses.
+func (b *segmentBuilder) full(dataMax uint64) bool {
+	return b.progress.Bytes >= dataMax || len(b.records) >= indexTarget
+}
+
+func (b *segmentBuilder) closeBlock() {
+	if len(b.sealing) == sealsAtOnce {
+		<-b.sealing[0]
+		b.sealing = b.sealing[1:]
+	}
+	plain, previous, done := b.data, b.sealing, make(chan struct{})
+	b.data, b.sealing = nil, append(b.sealing, done)
+	go func() {
+		defer close(done)
+		stored, err := seal(plain, b.recipients)
+		sum := sha256.Sum256(stored)
+		for _, c := range previous {
+			<-c
+		}
+		if len(b.blocks) == 1 { // most segments with a second block become full
+			b.out = slices.Grow(b.out, dataTarget+2*blockTarget)
+		}
+		b.blocks = append(b.blocks, block{uint32(len(b.out)), uint32(len(stored)), uint32(len(plain)), sum})
+		b.out, b.err = append(b.out, stored...), cmp.Or(b.err, err)
+	}()
+}
+
+func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
+	z, err := compressor()
+	if err != nil {
+		return nil, err
+	}
+	const overhead = 4 << 10 // of age with a few recipients
+	compressed := z.EncodeAll(plain, make([]byte, 0, z.MaxEncodedSize(len(plain))))
+	out := bytes.NewBuffer(make([]byte, 0, len(compressed)+overhead))
+	w, err := age.Encrypt(out, recipients...)
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(compressed)
+	err = errors.Join(err, w.Close())
+	return out.Bytes(), err
+}
+
+// wait returns when no block is being sealed.
+func (b *segmentBuilder) wait() {
+	for _, c := range b.sealing {
+		<-c
+	}
+}
+
+// finish appends the index and returns the segment.
+func (b *segmentBuilder) finish() (segment, []byte, error) {
+	if len(b.data) > 0 {
+		b.closeBlock()
+	}
+	b.wait()
+	c := wire.Encoder(nil)
+	codeBlocks(c, &b.blocks)
+	index, err := seal(append(c.Bytes(), b.records...), b.recipients)
+	if err = cmp.Or(b.err, err); err != nil {
+		return segment{}, nil, err
+	}
+	out, offset := append(b.out, index...), len(b.out)
+	b.out, b.records, b.progress.Stored = nil, nil, uint64(len(out))
+	return segment{Sum: sumOf(out), Size: int64(len(out)), IndexOffset: int64(offset), IndexSum: sumOf(index), Version: b.version}, out, nil
+}

@@ -1,0 +1,130 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// RestoreVolume writes a full stream of a volume into a directory of a volume. The directory must
+// be empty or not exist, unless the stream has a single file. The root of a volume may have /.snapshots.
+// See [Restored] for files that cannot be restored.
+func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, target string, o RestoreOptions) (result Restored, err error) {
+	if err := checkFullVolume(src.Header()); err != nil {
+		return result, err
+	}
+	v, err := c.Volume(ctx, volume)
+	if err != nil {
+		return result, err
+	}
+	v = v.WithContext(ctx).WithCred(superuser)
+	files, err := plumbing.OpenFS(ctx, c, volume, nil)
+	if err != nil {
+		return result, err
+	}
+	defer func() { err = errors.Join(err, files.Close(ctx)) }() // Close syncs
+	dir, err := placeFile(src.Header(), target,
+		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
+		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
+	t := &restoreTarget{volume: v, files: files, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
+	restore := restoreTree
+	switch {
+	case err != nil:
+	case dir != "":
+		restore, dir = restoreFile, client.Clean(dir)
+		err = t.makeParents(ctx, dir)
+	default:
+		dir = client.Clean(target)
+		err = t.makeDirectory(ctx, dir)
+	}
+	if err != nil {
+		return result, err
+	}
+	root, err := t.directory(dir)
+	if err != nil {
+		return result, err
+	}
+	if err := reportRestore(ctx, c, src, volume+":"+path.Join("/", target)); err != nil {
+		return result, err
+	}
+	return restore(ctx, src, root, volume+":"+path.Join("/", dir), o)
+}
+
+// reportRestore records the start of a restore in the event log.
+func reportRestore(ctx context.Context, c *client.Client, src Source, target string) error {
+	h := src.Header()
+	return state.ReportRestore(ctx, plumbing.Wire(c.Admin()).Do, wire.ReportRestore{Stream: true, Source: h.Name + "@" + h.To.Name, Target: target})
+}
+
+// restoreTarget prepares the directory of a volume that receives a restore. volume and files have
+// separate caches, so it creates and looks up all names through volume.
+type restoreTarget struct {
+	volume    *client.Volume
+	files     *file.FS
+	ancestors map[string]*Record // see [Header.Ancestors]
+	mode      fs.FileMode        // of a new parent that is not among the ancestors
+}
+
+// parentMode returns a private mode if a directory above the restored files may have excluded a user.
+// withRoot is set if the root of the stream is restored too, and so keeps protecting its files.
+func parentMode(h Header, withRoot bool) fs.FileMode {
+	for _, dir := range h.Ancestors {
+		if withRoot && dir.Inode == h.Root {
+			continue
+		}
+		if dir.Mode&0o111 != 0o111 || slices.ContainsFunc(dir.Xattrs, func(x Xattr) bool { return x.Name == acl.Access }) {
+			return 0o700
+		}
+	}
+	return 0o755
+}
+
+func (t *restoreTarget) directory(dir string) (*volumeNode, error) {
+	info, err := t.volume.Stat(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &volumeNode{fs: t.files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir}, nil
+}
+
+// makeParents creates dir and its missing parents. A directory that was above the restored path gets
+// its attributes back, so that it excludes the same users as before. Existing directories do not change.
+func (t *restoreTarget) makeParents(ctx context.Context, dir string) error {
+	if _, err := t.volume.Stat(dir); dir == "." || !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
+		return err
+	}
+	attributes := t.ancestors[dir]
+	if attributes == nil {
+		return t.volume.MkdirAll(dir, t.mode)
+	}
+	if err := t.volume.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) { // another restore was faster
+		return nil
+	} else if err != nil {
+		return err
+	}
+	n, err := t.directory(dir)
+	if err != nil {
+		return err
+	}
+	return n.setAttributes(ctx, attributes)
+}
+
+func (t *restoreTarget) makeDirectory(ctx context.Context, dir string) error {
+	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
+		return err
+	}
+	return t.volume.MkdirAll(dir, 0o700)
+}

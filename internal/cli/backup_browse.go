@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+// backupFile is the JSON form of a file in a backup.
+type backupFile struct {
+	Path   ashlar.Name `json:"path"`
+	Mode   string      `json:"mode"`
+	Size   uint64      `json:"size"`
+	UID    uint32      `json:"uid"`
+	GID    uint32      `json:"gid"`
+	Mtime  time.Time   `json:"mtime"`
+	Target ashlar.Name `json:"target,omitempty"`
+	Backup string      `json:"backup"`
+}
+
+func newBackupLsCmd(g *global) *cobra.Command {
+	var o backupReadOptions
+	var recursive bool
+	c := &cobra.Command{
+		Use: "ls [STORE] JOB", Short: "list the files in a backup",
+		Long:    "Lists a directory in the newest backup of a job. STORE is as for restore.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+		Example: `  ashlar backup ls nightly --path /docs --key-file backup.key`,
+		Args:    args(1, 2),
+		RunE: func(c *cobra.Command, a []string) error {
+			r, keys, err := o.openWithKeys(c.Context(), g, a)
+			if err != nil {
+				return err
+			}
+			rd, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys})
+			if err != nil {
+				return err
+			}
+			return errors.Join(g.listBackup(c.Context(), rd, o.path, recursive), rd.Close())
+		},
+	}
+	o.addFlags(c)
+	o.addSelection(c, "directory or file to list (default: /)")
+	c.Flags().BoolVarP(&recursive, "recursive", "r", false, "also list subdirectories")
+	return c
+}
+
+func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir string, recursive bool) error {
+	var files []repository.Version
+	err := rd.Walk(ctx, dir, func(f repository.File) error {
+		if files = append(files, repository.Version{File: f, Backup: rd.Header().Backup}); !recursive {
+			return fs.SkipDir
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(files, func(a, b repository.Version) int { return cmp.Compare(a.Path, b.Path) })
+	if g.json {
+		return g.printBackupFiles(files)
+	}
+	t := table.New("mode", "uid", "gid", "size", "modified", "path")
+	for _, f := range files {
+		t.Add(modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f.File))
+	}
+	g.printTable(t)
+	return nil
+}
+
+func newBackupFindCmd(g *global) *cobra.Command {
+	var o backupReadOptions
+	c := &cobra.Command{
+		Use: "find [STORE] JOB PATTERN", Short: "search all backups of a job for a file",
+		Long: `Lists each version of the matching files, with the newest backup that has it.
+PATTERN is a name or the end of a path. It ignores case, and may contain *, ?
+and [a-z]. STORE is as for restore.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+		Example: `  ashlar backup find nightly 'report*' --key-file backup.key`,
+		Args:    args(2, 3),
+		RunE: func(c *cobra.Command, a []string) error {
+			r, keys, err := o.openWithKeys(c.Context(), g, a[:len(a)-1])
+			if err != nil {
+				return err
+			}
+			return g.findInBackups(c.Context(), r, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]})
+		},
+	}
+	o.addFlags(c)
+	return c
+}
+
+func (g *global) findInBackups(ctx context.Context, r *repository.Repository, o repository.FindOptions) error {
+	bar := newBar(g, "searching backups", 0, false)
+	o.Searched = func(done, total int) { bar.set(uint64(done), uint64(total)) }
+	found, err := r.Find(ctx, o)
+	bar.done(err)
+	switch {
+	case found == nil:
+		return err
+	case g.json:
+		if err := g.printBackupFiles(found); err != nil {
+			return err
+		}
+	case len(found) > 0:
+		t := table.New("backup", "size", "modified", "path")
+		for _, f := range found {
+			t.Add(f.Backup, f.Size, localTime(f.Modified), backupFileLabel(f.File))
+		}
+		g.printTable(t)
+	}
+	if err != nil || len(found) > 0 {
+		return hintf(err, "the search has skipped the backups that it could not read")
+	}
+	return hintf(failf(ashlar.NotExist, "no backup has a file that matches %q", o.Pattern), "to match a part of a name, use '*%s*'", strings.Trim(path.Base(o.Pattern), "*"))
+}
+
+func backupFileLabel(f repository.File) string {
+	return fileEntry{Name: ashlar.Name(f.Path), Target: ashlar.Name(f.Target)}.label()
+}
+
+func (g *global) printBackupFiles(files []repository.Version) error {
+	list := make([]backupFile, len(files))
+	for i, f := range files {
+		list[i] = backupFile{ashlar.Name(f.Path), f.Mode.String(), f.Size, f.UID, f.GID, f.Modified, ashlar.Name(f.Target), f.Backup}
+	}
+	return printJSON(g.Out, list)
+}
