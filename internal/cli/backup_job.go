@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
@@ -84,8 +83,13 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.at, "at", "", `time of day to align the backups to, such as 22:30 or "sun 22:30" (initially 00:00)`)
 	f.StringVar(&s.TimeZone, "time-zone", "", "time zone of --at, such as Europe/Berlin (initially UTC)")
 	seconds(&s.Keep, false, "keep", "how long to keep each backup at least")
-	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to save space`)
-	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications of all the job's backups, or "never"`)
+	f.IntVar(&s.KeepDaily, "keep-daily", 0, "also keep the last backup of this many days")
+	f.IntVar(&s.KeepWeekly, "keep-weekly", 0, "the same for weeks")
+	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
+	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "" for none`)
+	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to free space`)
+	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"`)
+	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify the next of this many parts each time, instead of all data")
 	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")
 	o.store.addFlags(c)
@@ -124,7 +128,8 @@ they all mount the same shared directory.
 
 A backup is deleted when it is older than --keep and no newer backup depends on
 it. The job always keeps a full set: with "--every 1d --keep 30d", it keeps the
-newest 30 backups, whatever their age.` + backupJobExits,
+newest 30 backups, whatever their age. With --keep-daily, --keep-weekly or
+--keep-monthly, --keep defaults to the interval.` + backupJobExits,
 		Example: `  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key --at 22:30
   ashlar backup add db fast/db s3://backups/site-a --endpoint https://s3.example.com --access-key KEY --key-file backup.key --every 1h`,
 		Args: args(3, 3),
@@ -134,13 +139,32 @@ newest 30 backups, whatever their age.` + backupJobExits,
 			}
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
-		RunE: func(c *cobra.Command, a []string) error { return o.add(c.Context(), g, a[0], a[1], a[2]) },
+		RunE: func(c *cobra.Command, a []string) error { return o.add(c, g, a[0], a[1], a[2]) },
 	}
 	o.addFlags(c)
 	return c
 }
 
-func (o *jobOptions) add(ctx context.Context, g *global, name, source, location string) error {
+// applyDefaults completes the settings of a new job with the defaults that depend on other flags or on the cluster.
+func applyDefaults(ctx context.Context, a *admin.Conn, s *job.Settings, changed func(flag string) bool) error {
+	if !changed("keep") && max(s.KeepDaily, s.KeepWeekly, s.KeepMonthly) > 0 {
+		s.Keep = s.Every
+	}
+	if changed("verify-every") {
+		return nil
+	}
+	if !changed("verify-parts") {
+		if ok, err := job.SupportsPolicies(ctx, a); !ok || err != nil {
+			return err
+		}
+		s.VerifyParts = job.DefaultVerifyParts
+	}
+	s.VerifyEvery = daySeconds
+	return nil
+}
+
+func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location string) error {
+	ctx := cmd.Context()
 	if err := o.parse(g); err != nil {
 		return err
 	}
@@ -161,7 +185,13 @@ func (o *jobOptions) add(ctx context.Context, g *global, name, source, location 
 	if s.Config, secret, err = o.store.read(g, location); err != nil {
 		return err
 	}
+	if err := g.checkPermanentKey(s.Config); err != nil {
+		return err
+	}
 	return g.session(ctx, func(c *client.Client) error {
+		if err := applyDefaults(ctx, c.Admin(), &s, cmd.Flags().Changed); err != nil {
+			return err
+		}
 		j, err := job.Add(ctx, c, s, secret)
 		if err != nil {
 			return err
@@ -181,7 +211,7 @@ func (o *jobOptions) add(ctx context.Context, g *global, name, source, location 
 		if g.json {
 			return printJSON(g.Out, j.Settings)
 		}
-		g.sayf("added backup job %s: %s is backed up to %s every %s, and each backup is kept for %s", name, sourceText(&j.Settings), j.Location, timesText(j.Schedule()), spanText(j.Keep))
+		g.sayf("added backup job %s: %s is backed up to %s every %s, and each backup is kept for %s", name, sourceText(&j.Settings), j.Location, timesText(j.Schedule()), keepText(&j.Settings))
 		g.sayf("The first backup starts now. To see its progress, run `ashlar backup status %s`.", name)
 		g.sayf("A restore needs the private key and access to the store. Keep both outside the cluster.")
 		return nil
@@ -197,7 +227,7 @@ settings. A shorter --keep also applies to the existing backups.
 
 --key-file and --public-key replace all keys of the job, and new keys make the
 next backup a full one. Keep the old private key for as long as its backups
-exist.
+exist. --exclude replaces all patterns, and also causes a full backup.
 
 A new --endpoint also needs --access-key. The secret key is then read as for
 "ashlar backup add". To change the source or the store, remove the job and add
@@ -236,8 +266,11 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			"node": func() { s.Nodes = given.Nodes }, "bandwidth": func() { s.Bandwidth = given.Bandwidth },
 			"every": func() { s.Every, s.Offset = given.Every, s.Offset%given.Every }, "time-zone": func() { s.TimeZone = given.TimeZone },
 			"keep": func() { s.Keep = given.Keep }, "grace": func() { s.Grace = given.Grace },
-			"full-every": func() { s.FullEvery = given.FullEvery }, "verify-every": func() { s.VerifyEvery = given.VerifyEvery },
-			"endpoint": func() { s.Endpoint = given.Endpoint }, "region": func() { s.Region = given.Region },
+			"full-every": func() { s.FullEvery = given.FullEvery }, "verify-every": func() { s.VerifyEvery, s.VerifyParts = given.VerifyEvery, given.VerifyParts },
+			"verify-parts": func() { s.VerifyParts = given.VerifyParts }, "exclude": func() { s.Exclude = given.Exclude },
+			"keep-daily": func() { s.KeepDaily = given.KeepDaily }, "keep-weekly": func() { s.KeepWeekly = given.KeepWeekly },
+			"keep-monthly": func() { s.KeepMonthly = given.KeepMonthly },
+			"endpoint":     func() { s.Endpoint = given.Endpoint }, "region": func() { s.Region = given.Region },
 			"virtual-hosted": func() { s.VirtualHosted = given.VirtualHosted },
 			"access-key":     func() { s.AccessKey = given.AccessKey }, "ca-file": func() { s.Authorities = given.Authorities },
 		} {
@@ -252,6 +285,9 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			err = usagef("no setting is given; see `ashlar backup set --help`")
 		}
 		if err == nil && secret != "" && s.IsS3() {
+			if err := g.checkPermanentKey(s.Config); err != nil {
+				return err
+			}
 			if keyErr = tryStoreKey(c.Context(), s, secret); store.IsWrongKey(keyErr) {
 				return fmt.Errorf("cannot change backup job %s: %w", name, keyErr)
 			}
@@ -307,79 +343,4 @@ their space, delete the directory or prefix JOB in the store.` + backupJobExits,
 			})
 		},
 	}
-}
-
-type backupRunOptions struct{ full, verify, newStore, detach bool }
-
-func newBackupRunCmd(g *global) *cobra.Command {
-	var o backupRunOptions
-	c := &cobra.Command{
-		Use: "run JOB", Short: "take a backup now, or verify the backups now",
-		Long: `Asks the cluster for a backup of the source as it is now, and waits for it. An
-unfinished backup is completed first, unless you give --full. A node does the
-work, so it continues if you interrupt this command.` + backupJobExits,
-		Example: `  ashlar backup run nightly
-  ashlar backup run nightly --verify`,
-		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,
-		RunE: func(c *cobra.Command, a []string) error {
-			return g.admin(func(conn *admin.Conn) error { return o.run(c.Context(), g, conn, a[0]) })
-		},
-	}
-	f := c.Flags()
-	f.BoolVar(&o.full, "full", false, "take a full backup, which depends on no earlier one")
-	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare all the job's backups with their checksums")
-	f.BoolVar(&o.newStore, "new-store", false, "accept an empty directory as the store, as after you replaced its disk")
-	f.BoolVar(&o.detach, "detach", false, "do not wait for the result")
-	return c
-}
-
-func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, name string) error {
-	r, what := job.Requests{Backup: 1}, "backup"
-	if o.full {
-		r.Full = 1
-	}
-	if o.newStore {
-		r.Prepare = 1
-	}
-	if o.verify {
-		if o.full || o.newStore {
-			return usagef("--verify takes no backup, so it excludes --full and --new-store")
-		}
-		r, what = job.Requests{Verify: 1}, "verification"
-	}
-	j, err := job.Request(ctx, a, name, r)
-	if err != nil {
-		return err
-	}
-	if o.detach {
-		g.sayf("requested a %s; to see its progress, run `ashlar backup status %s`", what, name)
-		return nil
-	}
-	bar := newBar(g, "waiting for a node", 0, true)
-	s, err := job.Await(ctx, a, j, r, func(s *job.State) {
-		t := &s.Backup
-		if o.verify {
-			t = &s.Verify
-		}
-		if t.Progress != nil {
-			bar.say(what + " on " + t.Node)
-			bar.set(t.Progress.Stored, 0)
-		}
-	})
-	bar.done(err)
-	switch {
-	case err != nil:
-		return err
-	case o.verify && len(s.Damage) > 0:
-		return hintf(failf(ashlar.Corrupt, "%v", &s.Damage[0]), "run `ashlar backup status %s` to see all damaged backups", name)
-	case g.json:
-		return printJSON(g.Out, s)
-	case o.verify:
-		g.sayf("verified the backups of job %s and found no damage", name)
-	default:
-		g.sayf("%s backup %s is complete: %s of data, %s stored", backupType(s.Last), s.Last.ID, size(s.Last.Bytes), size(s.Last.Stored))
-		g.sayBackupWarnings(&s)
-		g.warnOfForeignBackup(name, &s)
-	}
-	return nil
 }

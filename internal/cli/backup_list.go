@@ -80,13 +80,17 @@ func (g *global) printBackups(all []listedBackup) error {
 	if g.json {
 		return printJSON(g.Out, all)
 	}
-	t := table.New("job", "backup", "source", "time", "type", "stored")
+	t := table.New("job", "backup", "source", "time", "type", "stored", "notes")
 	for _, b := range all {
 		kind := "incremental"
 		if b.Parent == "" {
 			kind = "full"
 		}
-		t.Add(b.Job, b.ID, b.Name, b.Snapshot.Created.Local().Format(time.DateTime), kind, table.Size(b.Stored))
+		var keptAs string
+		if b.Protected {
+			keptAs = job.KeptProtected
+		}
+		t.Add(b.Job, b.ID, b.Name, b.Snapshot.Created.Local().Format(time.DateTime), kind, table.Size(b.Stored), backupNotes(keptAs, b.Archived))
 	}
 	g.printTable(t)
 	return nil

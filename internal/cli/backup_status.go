@@ -29,7 +29,7 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
   due      A backup is about to start.
   running  A backup is in progress.
   overdue  A backup has been due for longer than the job's --grace.
-  damaged  A backup is damaged or missing, and no full backup has followed.
+  damaged  A backup is damaged, missing or archived, and no full backup has followed.
   failed   The last backup or verification failed, and will be retried.` + backupJobExits,
 		Example: `  ashlar backup status
   ashlar backup status nightly -json`,
@@ -55,6 +55,17 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
 // sourceText writes the source of a job as "backup add" reads it.
 func sourceText(s *job.Settings) string { return cmp.Or(s.Image, s.Volume+":") }
 
+// keepText describes the retention of a job.
+func keepText(s *job.Settings) string {
+	text := spanText(s.Keep)
+	for i, n := range []int{s.KeepDaily, s.KeepWeekly, s.KeepMonthly} {
+		if n > 0 {
+			text += fmt.Sprintf(" + %d %s", n, []string{job.KeptDaily, job.KeptWeekly, job.KeptMonthly}[i])
+		}
+	}
+	return text
+}
+
 func backupType(e job.Entry) string {
 	if e.Full {
 		return "full"
@@ -69,7 +80,7 @@ func (g *global) printBackupJobs(all []job.Status) {
 			t.Add(s.Name, "", "", "", "", "", "", "", table.StateOf(s.Health))
 			continue
 		}
-		t.Add(table.Ref(table.Backup, s.Name), sourceText(&s.Settings), s.Location, timesText(s.Schedule()), table.Seconds(float64(s.Keep), spanText(s.Keep)),
+		t.Add(table.Ref(table.Backup, s.Name), sourceText(&s.Settings), s.Location, timesText(s.Schedule()), table.Seconds(float64(s.Keep), keepText(&s.Settings)),
 			s.Kept, table.Size(s.Stored), localTime(s.Last.Taken), table.StateOf(s.Health))
 	}
 	g.printTable(t)
@@ -79,6 +90,11 @@ func (g *global) printBackupJobs(all []job.Status) {
 		}
 		if p := s.Verify.Progress; s.Verify.Running(time.Now()) {
 			g.sayf("%s: node %s has verified %s of %s", s.Name, s.Verify.Node, size(p.Stored), size(s.Stored))
+		}
+		for _, t := range []*job.TaskState{&s.Backup, &s.Verify} {
+			if t.Retrying != "" && t.Running(time.Now()) {
+				g.sayf("%s: %s", s.Name, ashlar.Printable(t.Retrying))
+			}
 		}
 		g.warnOfForeignBackup(s.Name, &s.State)
 		for _, r := range health.BackupRisks(&s) {
@@ -100,20 +116,31 @@ func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) 
 	}
 	g.printBackupJobs([]job.Status{s})
 	g.sayBackupWarnings(&s.State)
+	if e := s.Edited; e.Error != "" {
+		g.sayf("the last request to %s a backup failed: %s", e.Action, ashlar.Printable(e.Error))
+	}
 	for _, d := range s.Damage {
 		g.sayf("%v", &d)
 	}
 	g.sayf("")
 	g.printTable(backupSettingsTable(&s))
 	if len(backups) > 0 {
-		t := table.New("backup", "time", "type", "files", "data", "stored")
+		t := table.New("backup", "time", "type", "files", "data", "stored", "notes")
 		for _, b := range slices.Backward(backups) {
-			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored))
+			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived))
 		}
 		g.sayf("")
 		g.printTable(t)
 	}
 	return nil
+}
+
+// backupNotes says why a backup is kept, and whether it is in an archive storage class.
+func backupNotes(keptAs string, archived bool) string {
+	if archived {
+		return strings.TrimPrefix(keptAs+", archived", ", ")
+	}
+	return keptAs
 }
 
 func backupSettingsTable(s *job.Status) *table.Table {
@@ -136,6 +163,12 @@ func backupSettingsTable(s *job.Status) *table.Table {
 			t.Add([]string{"full backup every", "verify every", "grace"}[i], spanText(seconds))
 		}
 	}
+	if s.VerifyParts > 0 {
+		t.Add("verify parts", s.VerifyParts)
+	}
+	for _, pattern := range s.Exclude {
+		t.Add("exclude", pattern)
+	}
 	for _, key := range s.PublicKeys {
 		t.Add("public key", fmt.Sprintf("%.64s", key)) // a post-quantum key has 2,000 characters
 	}
@@ -152,6 +185,12 @@ func (g *global) warnOfForeignBackup(name string, s *job.State) {
 	if s.Foreign != "" {
 		fmt.Fprintf(g.Err, "warning: job %s has found backup %s of another source under its name in the store; "+
 			"if another cluster still writes there, give one of the two jobs another name or store\n", name, ashlar.Printable(s.Foreign))
+	}
+}
+
+func (g *global) warnOfArchive(name string, s *job.State) {
+	if s.Archived != "" {
+		fmt.Fprintf(g.Err, "warning: backup %s is in an archive storage class, so it cannot be verified or restored directly; see `ashlar backup status %s`\n", ashlar.Printable(s.Archived), name)
 	}
 }
 

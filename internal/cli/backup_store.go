@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
@@ -35,7 +38,7 @@ type storeOptions struct {
 func (o *storeOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.config.Endpoint, "endpoint", "", "URL of the S3 server, such as https://s3.example.com")
-	f.StringVar(&o.config.Region, "region", "", "region of the S3 bucket (default: us-east-1)")
+	f.StringVar(&o.config.Region, "region", "", "region of the S3 bucket (default: AWS_REGION, or us-east-1)")
 	f.BoolVar(&o.config.VirtualHosted, "virtual-hosted", false, "address the bucket as BUCKET.HOST instead of HOST/BUCKET (path style)")
 	f.StringVar(&o.config.AccessKey, "access-key", "", "S3 access key ID (default: AWS_ACCESS_KEY_ID)")
 	f.StringVar(&o.secretFile, "secret-key-file", "", "read the S3 secret key from this file")
@@ -52,8 +55,9 @@ func (o *storeOptions) read(g *global, location string) (c store.Config, secret 
 	switch _, inTerminal := g.environment.(terminalEnv); {
 	case !inTerminal && !c.IsS3():
 		return c, "", usagef("the console accepts only a store of the form s3://BUCKET/PREFIX: for a directory, run the command in a terminal")
-	case inTerminal && c.IsS3() && c.AccessKey == "":
-		c.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID")
+	case inTerminal && c.IsS3():
+		c.AccessKey = cmp.Or(c.AccessKey, os.Getenv("AWS_ACCESS_KEY_ID"))
+		c.Region = cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	}
 	if c, err = c.Clean(); err != nil || !c.IsS3() {
 		return c, "", err
@@ -64,6 +68,31 @@ func (o *storeOptions) read(g *global, location string) (c store.Config, secret 
 
 func (o *storeOptions) readSecretKey(g *global) (string, error) {
 	return g.readCredential(o.secretFile, "AWS_SECRET_ACCESS_KEY", "S3 secret key")
+}
+
+// sessionToken returns the token of temporary credentials, unless the environment has it for another access key.
+func (g *global) sessionToken(accessKey string) string {
+	_, inTerminal := g.environment.(terminalEnv)
+	if owner := strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID")); !inTerminal || owner != "" && owner != accessKey {
+		return ""
+	}
+	return os.Getenv("AWS_SESSION_TOKEN")
+}
+
+// checkPermanentKey refuses temporary credentials for a job, which would fail when they expire.
+func (g *global) checkPermanentKey(c store.Config) error {
+	if c.IsS3() && g.sessionToken(c.AccessKey) != "" {
+		return usagef("a backup job cannot use temporary credentials, because they expire: give a permanent access key, and unset AWS_SESSION_TOKEN")
+	}
+	return nil
+}
+
+func (g *global) warnOfRetries() store.Option { return store.OnRetry(g.warnOfRetry) }
+
+func (g *global) warnOfRetry(text string) {
+	if text != "" {
+		fmt.Fprintln(g.Err, "warning:", ashlar.Printable(text))
+	}
 }
 
 // open opens the store that an argument names.
@@ -77,7 +106,7 @@ func (o *storeOptions) open(g *global, arg string) (_ store.Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return store.Open(c, secret)
+	return store.Open(c, secret, store.SessionToken(g.sessionToken(c.AccessKey)), g.warnOfRetries())
 }
 
 // openRepository opens the backups that the arguments [STORE] JOB name.
@@ -103,7 +132,7 @@ func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (r
 			return err
 		}
 		j.Bandwidth = 0 // which limits only the job's own work
-		s, err := j.OpenStore(ctx, a)
+		s, err := j.OpenStore(ctx, a, g.warnOfRetries())
 		if err != nil {
 			return err
 		}

@@ -52,7 +52,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert add webhook format": fixedChoices(alert.Formats...),
 	"alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
 
-	"backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices, "backup VOLUME:|IMAGE": either(pathChoices, imageChoices),
+	"backup BACKUP": orOther(backupChoices), "backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices, "backup VOLUME:|IMAGE": either(pathChoices, imageChoices),
 
 	"bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
 
@@ -138,6 +138,15 @@ func completed(complete func(*global, *cobra.Command, []string, string) ([]strin
 		values, _ := complete(l.g, l.c, nil, "")
 		return offerOf(values)
 	}
+}
+
+// backupChoices has the backups of the job that the first argument names.
+func backupChoices(l *choiceLookup) console.Offer {
+	if len(l.Args) == 0 {
+		return console.Offer{}
+	}
+	ids, _ := l.g.completeBackups(l.c, l.Args[:1], "")
+	return offerOf(ids)
 }
 
 // orOther allows other values besides those of a source.

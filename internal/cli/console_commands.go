@@ -37,7 +37,7 @@ type offer struct {
 const bearerToken = "bearer token, if the server requires one"
 
 const (
-	backupFlagNames = "public-key every at time-zone keep full-every verify-every grace bandwidth node endpoint region virtual-hosted access-key ca-file"
+	backupFlagNames = "public-key every at time-zone keep keep-daily keep-weekly keep-monthly exclude full-every verify-every verify-parts grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
@@ -71,12 +71,15 @@ var offers = map[string]offer{
 	"alert test":          {grant: operates, flags: "every-node"},
 	"alert unsilence":     {grant: operates},
 
-	"backup add":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
-	"backup remove":  {grant: destroys},
-	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file resume"},
-	"backup run":     {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
-	"backup set":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
-	"backup status":  {grant: shows},
+	"backup add":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
+	"backup delete":    {grant: destroys, flags: "dependents force"},
+	"backup protect":   {grant: changes},
+	"backup remove":    {grant: destroys},
+	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file resume"},
+	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
+	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
+	"backup status":    {grant: shows},
+	"backup unprotect": {grant: destroys},
 
 	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read"},
 	"bucket info":   {grant: shows},

@@ -378,6 +378,9 @@ var environmentVariables = []struct {
 	}},
 	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
 		{"AWS_ACCESS_KEY_ID", "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
+		{"AWS_REGION", "The region of an S3 backup store, if you do not give ‹--region›."},
+		{"AWS_DEFAULT_REGION", "The same, if ‹AWS_REGION› is not set."},
+		{"AWS_SESSION_TOKEN", "The token of temporary credentials for an S3 backup store. Jobs cannot use it."},
 		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
 		{"HTTPS_PROXY", "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
 		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. ‹ashlar backup restore› keeps its index there, by default in ‹/tmp›."},

@@ -41,7 +41,7 @@ const (
 	CapabilityLogArchive
 	// CapabilityServerSID covers the stored SID of the SMB server.
 	CapabilityServerSID
-	// CapabilityBackupFormat2 covers version 2 of the backup format.
+	// CapabilityBackupFormat2 covers version 2 of the backup format, and the policies of backup jobs.
 	CapabilityBackupFormat2
 
 	// LatestCapability is the highest capability of this binary.

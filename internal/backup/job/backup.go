@@ -3,13 +3,10 @@ package job
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
@@ -18,12 +15,29 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-const (
-	// historyMax is how many backups the cluster lists. The store may have more.
-	historyMax = 200
-	// warningsMax is how many warnings of a backup the state keeps.
-	warningsMax = 8
-)
+// warningsMax is how many warnings of a backup the state keeps.
+const warningsMax = 8
+
+// maintain does the work that is due under the job's backup lock.
+func (r *run) maintain(ctx context.Context, s State) error {
+	if r.job.editPending(&s) && r.job.Requests.Prepare == s.Done.Prepare { // an edit needs a prepared store
+		if err := r.applyEdit(ctx); err != nil {
+			return err
+		}
+	}
+	now := r.Now()
+	switch failed := s.Backup.Error != ""; {
+	case r.job.backupRequested(&s), !r.job.scheduled(&s, now).After(now), failed && s.Cleanup == "":
+		s, err := readState(ctx, r.docs, r.job) // an edit changes it
+		if err != nil {
+			return err
+		}
+		return r.backup(ctx, s)
+	case failed:
+		return r.retryCleanup(ctx, &s)
+	}
+	return nil
+}
 
 // backup completes one backup. Every step can be repeated after a crash.
 func (r *run) backup(ctx context.Context, s State) error {
@@ -55,6 +69,9 @@ func (r *run) backup(ctx context.Context, s State) error {
 	if err = cmp.Or(err, errSource, r.job.checkImage(&s, source)); err != nil {
 		return err
 	}
+	if lost, err = r.withoutPruned(ctx, lost, repo.Expected()); err != nil {
+		return err
+	}
 	foreign := s.foreign(backups, source)
 	backups = slices.DeleteFunc(backups, func(b repository.Backup) bool { return b.Source != source })
 	snapshots, err := src.snapshots(ctx)
@@ -73,7 +90,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	pending.Warning = warning
 	if err := r.update(ctx, func(s *State) {
 		noteLost(s)
-		s.Pending, s.Foreign = pending, foreign
+		s.Pending, s.Foreign, s.Cleanup = pending, foreign, ""
 		for _, b := range backups { // a node may have failed before it could record the completion
 			s.removeIncomplete(b.ID)
 		}
@@ -99,15 +116,15 @@ func (r *run) backup(ctx context.Context, s State) error {
 	}); err != nil {
 		return err
 	}
-	cleanup := errors.Join(deleteExcept(ctx, src, snapshots, pending.Snapshot), r.pruneUnlessVerifying(ctx), r.recordHistory(ctx))
+	err = r.cleanUp(ctx, done.ID, snapshots, pending.Snapshot)
 	// A failed cleanup does not leave the backup pending, because it must not block newer backups.
 	r.finish = func(s *State) {
 		s.Pending, s.Done.Backup, s.Done.Full = nil, pending.Requests.Backup, pending.Requests.Full
+		if err != nil {
+			s.Cleanup = pending.Snapshot
+		}
 	}
-	if cleanup != nil {
-		return fmt.Errorf("backup %s is complete, but old backups or snapshots could not be deleted: %w", done.ID, cleanup)
-	}
-	return nil
+	return err
 }
 
 // checkImage refuses another image that has taken the name of the job's image, unless a user has asked for a
@@ -127,12 +144,12 @@ func (r *run) choosePending(s *State, snapshots []stream.Snapshot, backups []rep
 	}
 	now := r.Now()
 	p := &Pending{Snapshot: snapshotName(r.job.Name, now), Requests: r.job.Requests, Full: s.NeedsFull || r.job.Requests.Full != s.Done.Full}
-	if r.job.FullEvery > 0 && len(backups) > 0 {
+	if len(backups) > 0 {
 		chain := backups[len(backups)-1].Chain
 		p.Full = p.Full || !slices.ContainsFunc(backups, func(b repository.Backup) bool {
 			// Half an interval of tolerance keeps the full backups at the same scheduled time.
 			age := now.Sub(b.Snapshot.Created)
-			return b.ID == chain && age >= -state.ScheduleClockSkew && age < time.Duration(r.job.FullEvery-r.job.Every/2)*time.Second
+			return b.ID == chain && age >= -state.ScheduleClockSkew && age < time.Duration(r.job.chainAge()-r.job.Every/2)*time.Second
 		})
 	}
 	return p
@@ -186,87 +203,4 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 		warnings = slices.Concat([]string{changes.DescribeUnreadable(ctx, b.Unreadable)}, warnings)
 	}
 	return b, warnings, err
-}
-
-// pruneUnlessVerifying leaves the pruning to a running verification, which would report the deleted objects as missing.
-func (r *run) pruneUnlessVerifying(ctx context.Context) error {
-	l, err := r.Client.TryLock(ctx, verifyTask.lock+r.job.Name, client.EX)
-	if l == nil {
-		return err
-	}
-	defer unlock(ctx, l)
-	return r.prune(ctx)
-}
-
-func (r *run) prune(ctx context.Context) error {
-	backups, err := r.repo.List(ctx)
-	if err != nil {
-		return err
-	}
-	s, err := readState(ctx, r.docs, r.job)
-	source := s.lastSource(backups)
-	if err == nil && source == "" {
-		source, err = sourceOf(r.Client, &r.job.Settings).identity(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	expired := r.job.expired(backups, source, r.Now())
-	_, err = r.repo.Prune(ctx, repository.PruneOptions{
-		Keep:       func(b repository.Backup) bool { return !expired[b.ID] },
-		Incomplete: s.Incomplete,
-		Deleting:   func(id string) error { return r.beginDeletion(ctx, id) },
-		Deleted:    func(id string) error { return r.update(ctx, func(s *State) { s.removeIncomplete(id) }) },
-	})
-	return err
-}
-
-// beginDeletion records that a backup is about to be deleted. It fails if the retention has changed since the task began.
-func (r *run) beginDeletion(ctx context.Context, id string) error {
-	now, err := Read(ctx, r.docs, r.job.Name)
-	if err != nil {
-		return err
-	}
-	if now.Keep != r.job.Keep || now.Every != r.job.Every {
-		return ashlar.E("delete backup", ashlar.Conflict, id, errors.New("the retention of the job has changed"))
-	}
-	return r.update(ctx, func(s *State) { s.addIncomplete(id) })
-}
-
-// expired returns the IDs of the backups whose retention has ended. backups are sorted, oldest first.
-//
-// The newest Keep/Every backups never expire, so neither an outage nor a wrong clock deletes the history.
-// Nor do the backups of another source, such as a deleted volume with the same name, or a volume of another cluster.
-// A backup that is dated in the future is as old as the next newer backup.
-func (s *Settings) expired(backups []repository.Backup, source string, now time.Time) map[string]bool {
-	ids, newer, taken := map[string]bool{}, int64(0), now
-	for _, b := range slices.Backward(backups) {
-		if b.Source != source {
-			continue
-		}
-		if !b.Snapshot.Created.After(now) {
-			taken = b.Snapshot.Created
-		}
-		ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-taken.Unix() >= s.Keep
-		newer++
-	}
-	return ids
-}
-
-// recordHistory copies the list of backups to the cluster, for machines that cannot reach the store.
-func (r *run) recordHistory(ctx context.Context) error {
-	backups, err := r.repo.List(ctx)
-	if err != nil {
-		return err
-	}
-	entries, stored := []Entry{}, uint64(0)
-	for i, b := range backups {
-		if stored += b.Stored; i >= len(backups)-historyMax {
-			entries = append(entries, entryOf(b))
-		}
-	}
-	if err := r.replace(ctx, historyDocuments, func(ashlar.Document) any { return entries }); err != nil {
-		return err
-	}
-	return r.update(ctx, func(s *State) { s.Kept, s.Stored = len(backups), stored })
 }

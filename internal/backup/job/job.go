@@ -25,6 +25,7 @@ const (
 	jobDocuments     = "backup/"
 	stateDocuments   = "backup-state/"
 	historyDocuments = "backup-history/"
+	policyDocuments  = "backup-policy/"
 )
 
 const (
@@ -61,12 +62,14 @@ type Settings struct {
 	Offset   int64  `json:"offset_seconds"`
 	TimeZone string `json:"time_zone"`
 	Keep     int64  `json:"keep_seconds"`
-	// FullEvery is the age of a chain at which a new one starts. 0 sets no limit.
+	// FullEvery is the age of a chain at which a new one starts. 0 selects the default, see [Settings.chainAge].
 	FullEvery int64 `json:"full_every_seconds,omitempty"`
 	// VerifyEvery is the interval between verifications. 0 disables them.
 	VerifyEvery int64 `json:"verify_every_seconds,omitempty"`
 	// Grace is how long a backup may be due before it is overdue. 0 selects the default.
 	Grace int64 `json:"grace_seconds,omitempty"`
+
+	Policy
 }
 
 // Source returns the name of the volume or image.
@@ -106,7 +109,7 @@ func (s *Settings) clean() (err error) {
 	case !s.IsS3() && len(s.Nodes) == 0:
 		return cmderr.Usagef("--node is missing: name the node that has the directory %s", s.Location)
 	}
-	return nil
+	return s.cleanPolicy()
 }
 
 // Requests counts how often a user has asked for each kind of work. The work is due while the
@@ -132,7 +135,9 @@ type Job struct {
 	// Removing stops all work on the job, so that Remove can delete its snapshots.
 	Removing bool `json:"removing,omitempty"`
 
-	version uint64 // of the document
+	edit          Edit   // the last that a user has asked for
+	version       uint64 // of the document
+	policyVersion uint64 // of the policy record, or 0
 }
 
 func (j *Job) sealName() string { return j.Endpoint + " " + j.AccessKey }
@@ -154,7 +159,7 @@ func (j *Job) seal(ctx context.Context, cluster secretSource, secretKey string) 
 }
 
 // OpenStore opens the job's store with its stored credentials. A directory is opened on this machine.
-func (j *Job) OpenStore(ctx context.Context, cluster secretSource) (store.Store, error) {
+func (j *Job) OpenStore(ctx context.Context, cluster secretSource, options ...store.Option) (store.Store, error) {
 	if !j.IsS3() {
 		return store.Open(j.Config, "")
 	}
@@ -166,7 +171,7 @@ func (j *Job) OpenStore(ctx context.Context, cluster secretSource) (store.Store,
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the S3 secret key of backup job %s: %w", j.Name, err)
 	}
-	return store.Open(j.Config, string(secretKey))
+	return store.Open(j.Config, string(secretKey), options...)
 }
 
 // Read returns a job. It fails with [ashlar.NotExist] if there is none.
@@ -175,7 +180,18 @@ func Read(ctx context.Context, docs ashlar.DocumentReader, name string) (*Job, e
 	if err != nil {
 		return nil, err
 	}
-	return decodeJob(d)
+	j, err := decodeJob(d)
+	if err != nil {
+		return nil, err
+	}
+	// Both records change in one commit, so the policy is at least as new as the job.
+	if d, err = state.Find(ctx, docs, policyDocuments+name); err == nil {
+		err = j.decodePolicy(d)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return j, nil
 }
 
 func decodeJob(d ashlar.Document) (*Job, error) {

@@ -47,6 +47,9 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	if err := checkNodes(ctx, c.Admin(), j.Nodes); err != nil {
 		return nil, err
 	}
+	if err := j.checkPolicySupport(ctx, c.Admin()); err != nil {
+		return nil, err
+	}
 	if err := j.seal(ctx, c.Admin(), secretKey); err != nil {
 		return nil, err
 	}
@@ -55,7 +58,12 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	} else if len(all) >= JobsMax {
 		return nil, ashlar.E("add backup job", ashlar.TooBig, j.Name, fmt.Errorf("a cluster can have at most %d backup jobs", JobsMax))
 	}
-	err := putJSON(ctx, c, jobDocuments+j.Name, 0, j)
+	leftover, err := state.Find(ctx, c, policyDocuments+j.Name) // of a job that an older release has removed
+	if err != nil {
+		return nil, err
+	}
+	j.policyVersion = leftover.Version
+	err = j.put(ctx, c)
 	if errors.Is(err, ashlar.Exist) {
 		err = cmderr.Hintf(ashlar.E("add backup job", ashlar.Exist, j.Name, nil), "choose another name, or change the job with `ashlar backup set %s`", j.Name)
 	}
@@ -103,7 +111,7 @@ func change(ctx context.Context, docs ashlar.DocumentStore, name string, edit fu
 		if err = edit(j); err != nil {
 			return nil, err
 		}
-		if err = putJSON(ctx, docs, jobDocuments+name, j.version, j); !errors.Is(err, ashlar.Conflict) {
+		if err = j.put(ctx, docs); !errors.Is(err, ashlar.Conflict) {
 			break
 		}
 	}
@@ -127,6 +135,9 @@ func Set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) e
 			return err
 		}
 		if err := j.clean(); err != nil {
+			return err
+		}
+		if err := j.checkPolicySupport(ctx, a); err != nil {
 			return err
 		}
 		if !slices.Equal(nodes, j.Nodes) {
@@ -159,6 +170,16 @@ func Request(ctx context.Context, docs ashlar.DocumentStore, name string, r Requ
 // Await waits until the nodes have done the requests of j for which r is not 0, or until an attempt
 // at them fails. j is the result of [Add] or [Request]. Await passes each state that it reads to observe.
 func Await(ctx context.Context, docs ashlar.DocumentReader, j *Job, r Requests, observe func(*State)) (State, error) {
+	t := backupTask
+	if r.Verify != 0 {
+		t = verifyTask
+	}
+	return await(ctx, docs, j, t, observe, func(s *State) bool {
+		return s.Done.Backup >= r.Backup*j.Requests.Backup && s.Done.Prepare >= r.Prepare*j.Requests.Prepare && s.Done.Verify >= r.Verify*j.Requests.Verify
+	})
+}
+
+func await(ctx context.Context, docs ashlar.DocumentReader, j *Job, t *task, observe func(*State), done func(*State) bool) (State, error) {
 	for {
 		now, err := Read(ctx, docs, j.Name)
 		if err == nil {
@@ -172,15 +193,11 @@ func Await(ctx context.Context, docs ashlar.DocumentReader, j *Job, r Requests, 
 			return s, err
 		}
 		observe(&s)
-		t := backupTask
-		if r.Verify != 0 {
-			t = verifyTask
-		}
 		ts := t.state(&s)
 		switch {
 		case ts.Error != "" && ts.Tried >= j.version:
 			return s, fmt.Errorf("the %s of job %s failed on node %s: %s", t.name, j.Name, ts.Node, ts.Error)
-		case s.Done.Backup >= r.Backup*j.Requests.Backup && s.Done.Prepare >= r.Prepare*j.Requests.Prepare && s.Done.Verify >= r.Verify*j.Requests.Verify:
+		case done(&s):
 			return s, nil
 		case !clock.Sleep(ctx, clock.Real, pollEvery):
 			return s, ctx.Err()
@@ -215,7 +232,7 @@ func Remove(ctx context.Context, c *client.Client, name string) error {
 		}
 	}
 	var deletions []ashlar.Document
-	for _, prefix := range []string{jobDocuments, stateDocuments, historyDocuments} {
+	for _, prefix := range []string{jobDocuments, stateDocuments, historyDocuments, policyDocuments} {
 		d, err := state.Find(ctx, c, prefix+name)
 		if err != nil {
 			return err

@@ -29,10 +29,10 @@ type Worker struct {
 	Cache *repository.Cache
 }
 
-// Backup takes or resumes a job's backup if one is due, and records the outcome. It does nothing while another
+// Backup takes or resumes a job's backup if one is due, carries out a pending [Edit], and records the outcome. It does nothing while another
 // worker does so. Calls may be interrupted at any point.
 func (w Worker) Backup(ctx context.Context, name string) error {
-	return w.runTask(ctx, name, backupTask, (*run).backup)
+	return w.runTask(ctx, name, backupTask, (*run).maintain)
 }
 
 // Verify is like [Worker.Backup] for the verification of a job's backups.
@@ -50,6 +50,7 @@ type run struct {
 	view     store.Store // store, or the cache's view of it
 	repo     *repository.Repository
 	progress atomic.Pointer[repository.Progress]
+	retrying atomic.Value // the last text of [store.OnRetry]
 	// finish changes the state in the same commit that records the outcome.
 	finish func(*State)
 }
@@ -120,7 +121,7 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.OpenStore != nil {
 		r.store, err = r.OpenStore(ctx, r.job)
 	} else {
-		r.store, err = r.job.OpenStore(ctx, r.Client.Admin())
+		r.store, err = r.job.OpenStore(ctx, r.Client.Admin(), store.OnRetry(func(text string) { r.retrying.Store(text) }))
 	}
 	if r.view = r.store; r.Cache != nil {
 		r.view = r.Cache.ForBackup(r.store)
@@ -135,6 +136,7 @@ func (r *run) report(ctx context.Context) error {
 	return r.update(ctx, func(s *State) {
 		t := r.task.state(s)
 		t.Node, t.Updated, t.Progress = r.Node, r.Now().UTC(), r.progress.Load()
+		t.Retrying, _ = r.retrying.Load().(string)
 	})
 }
 
@@ -144,13 +146,18 @@ func (r *run) recordOutcome(t *TaskState, err error) {
 	if err == nil {
 		return
 	}
-	t.Error, t.Failures, t.Failing = err.Error(), before.Failures+1, before.Failing
-	if len(t.Error) > errorMax { // a long path: the cause is at the end
-		t.Error = "..." + t.Error[len(t.Error)-errorMax:]
-	}
+	t.Error, t.Failures, t.Failing = errorText(err), before.Failures+1, before.Failing
 	if before.Error == "" {
 		t.Failing = t.Updated
 	}
+}
+
+func errorText(err error) string {
+	text := err.Error()
+	if len(text) > errorMax { // a long path: the cause is at the end
+		return "..." + text[len(text)-errorMax:]
+	}
+	return text
 }
 
 // update edits the job's state by compare-and-swap. It may call edit more than once.

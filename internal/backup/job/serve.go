@@ -61,9 +61,13 @@ func Serve(ctx context.Context, n Node) {
 // list returns the jobs that may run on this node.
 func (s *service) list(ctx context.Context) (jobs []jobloop.Job, revision uint64, err error) {
 	docs, revision, err := s.Documents.Documents(ctx, jobDocuments)
+	var policies map[string]ashlar.Document
+	if err == nil && len(docs) > 0 {
+		policies, err = byJob(ctx, s.Documents, policyDocuments)
+	}
 	caches := map[string]*repository.Cache{}
 	for _, d := range docs {
-		if j, err := decodeJob(d); err == nil && j.RunsOn(s.Name) { // the health report names a corrupt job
+		if j, err := decodeJob(d); err == nil && j.decodePolicy(policies[j.Name]) == nil && j.RunsOn(s.Name) { // the health report names a corrupt job
 			caches[j.ID] = cmp.Or(s.caches[j.ID], new(repository.Cache))
 			tasks := []jobloop.Task{s.loopTask(j, backupTask, caches[j.ID], Worker.Backup), s.loopTask(j, verifyTask, nil, Worker.Verify)}
 			jobs = append(jobs, jobloop.Job{ID: j.ID, Version: j.version, Tasks: tasks})

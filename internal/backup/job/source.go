@@ -45,7 +45,7 @@ func sourceOf(c *client.Client, s *Settings) source {
 	if s.Image != "" {
 		return imageSource{c, s.Image, s.Name}
 	}
-	return volumeSource{c, s.Volume, s.Name}
+	return volumeSource{c, s.Volume, s.Name, s.Exclude}
 }
 
 // deleteExcept deletes the listed snapshots other than those with the given names.

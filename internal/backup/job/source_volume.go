@@ -18,6 +18,7 @@ import (
 type volumeSource struct {
 	c           *client.Client
 	volume, job string
+	exclude     []string
 }
 
 func (v volumeSource) owner() string { return jobDocuments + v.job }
@@ -37,9 +38,13 @@ func (v volumeSource) list(ctx context.Context) (*client.Volume, []client.Volume
 }
 
 func (v volumeSource) snapshots(ctx context.Context) (own []stream.Snapshot, err error) {
+	exclusions, err := stream.ParseExclusions(v.exclude)
+	if err != nil {
+		return nil, err
+	}
 	_, all, err := v.list(ctx)
 	for _, s := range all {
-		own = append(own, stream.Snapshot{ID: strconv.FormatUint(s.ID, 10), Name: s.Name, Created: s.Created})
+		own = append(own, stream.Snapshot{ID: exclusions.SnapshotID(strconv.FormatUint(s.ID, 10)), Name: s.Name, Created: s.Created})
 	}
 	return own, err
 }
@@ -69,7 +74,16 @@ func (v volumeSource) checkBase(ctx context.Context, name string) error {
 }
 
 func (v volumeSource) open(ctx context.Context, from, to string) (openStream, error) {
-	return stream.OpenVolume(ctx, v.c, v.volume, from, to)
+	exclusions, err := stream.ParseExclusions(v.exclude)
+	if err != nil {
+		return nil, err
+	}
+	src, err := stream.OpenVolume(ctx, v.c, v.volume, from, to)
+	if err != nil {
+		return nil, err
+	}
+	src.Exclude(exclusions)
+	return src, nil
 }
 
 // checkStoreIsOutside refuses a store on the job's volume: a directory on a mount of the volume, or a bucket

@@ -44,12 +44,20 @@ type State struct {
 	Incomplete []string `json:"incomplete,omitempty"`
 	// Warnings name data that the last backup does not contain, and damage that it found in earlier backups.
 	Warnings []string `json:"warnings,omitempty"`
+	// Cleanup is the snapshot of Last while only the deletion of old backups or snapshots has failed.
+	Cleanup string `json:"cleanup,omitempty"`
+	// Edited is the outcome of the last [Edit].
+	Edited EditOutcome `json:"edited,omitzero"`
+	// Archived is the ID of a backup that Last needs, and that has objects in an archive storage class.
+	Archived string `json:"archived_backup,omitempty"`
 	// Kept and Stored are the number and the total size of the backups in the store.
 	Kept   int    `json:"kept"`
 	Stored uint64 `json:"stored_bytes"`
 
-	// Verified is the end of the last complete verification.
+	// Verified is the end of the last verification.
 	Verified time.Time `json:"verified,omitzero"`
+	// PartsVerified counts the partial verifications, and thereby selects the next part.
+	PartsVerified int `json:"parts_verified,omitempty"`
 	// Damage has one damaged object of each damaged backup, newest first.
 	Damage []repository.Damage `json:"damage,omitempty"`
 	// NeedsFull is set from the discovery of new damage until a full backup is complete.
@@ -75,6 +83,8 @@ type TaskState struct {
 	Updated time.Time `json:"updated,omitzero"`
 	// Progress is set while the task runs.
 	Progress *repository.Progress `json:"progress,omitempty"`
+	// Retrying describes a request to the store that the running task is retrying.
+	Retrying string `json:"retrying,omitempty"`
 
 	Error    string    `json:"error,omitempty"`
 	Failures int       `json:"failures,omitempty"` // in a row
@@ -113,11 +123,17 @@ type Entry struct {
 	Full     bool      `json:"full"`
 	Taken    time.Time `json:"taken"` // time of the snapshot
 	Finished time.Time `json:"finished"`
+	// KeptAs says why a backup is kept, unless it is just recent. It is one of the Kept constants.
+	KeptAs   string `json:"kept_as,omitempty"`
+	Archived bool   `json:"archived,omitempty"`
 	repository.Progress
 }
 
+// isSelected reports whether a backup is kept for its own sake, whatever its age.
+func (e *Entry) isSelected() bool { return e.KeptAs != "" && e.KeptAs != KeptNeeded }
+
 func entryOf(b repository.Backup) Entry {
-	return Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Progress: b.Progress}
+	return Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Archived: b.Archived, Progress: b.Progress}
 }
 
 // stateOf decodes the state of a job. A damaged record counts as empty, because the next backup restores it.
@@ -171,10 +187,11 @@ func (j *Job) Repository(ctx context.Context, docs ashlar.DocumentReader, in sto
 	return repository.Open(in, j.Name).Of(s.SourceID).Expecting(j.expected(history, s.Last, now)), err
 }
 
-// expected omits the backups that a node may have pruned without recording it yet.
+// expected omits the backups that a node of an older release may have pruned without recording it yet.
 func (s *Settings) expected(history []Entry, last Entry, now time.Time) (ids []string) {
 	for _, e := range history {
-		if e.ID != last.ID && !e.Taken.After(now) && now.Unix()-e.Taken.Unix() < s.Keep {
+		recent := !e.Taken.After(now) && now.Unix()-e.Taken.Unix() < s.Keep
+		if e.ID != last.ID && (recent || e.isSelected()) {
 			ids = append(ids, e.ID)
 		}
 	}
@@ -196,6 +213,10 @@ func (j *Job) scheduled(s *State, now time.Time) time.Time {
 	return times.Due(now)
 }
 
+func (j *Job) backupRequested(s *State) bool {
+	return s.Pending != nil || j.Requests.Backup != s.Done.Backup
+}
+
 // task is one of the two kinds of work on a job.
 type task struct {
 	name  string
@@ -210,7 +231,7 @@ type task struct {
 var (
 	backupTask = &task{
 		name: "backup", lock: jobDocuments, state: func(s *State) *TaskState { return &s.Backup },
-		requested: func(j *Job, s *State) bool { return s.Pending != nil || j.Requests.Backup != s.Done.Backup },
+		requested: func(j *Job, s *State) bool { return j.backupRequested(s) || j.editPending(s) },
 		scheduled: (*Job).scheduled,
 	}
 	verifyTask = &task{
@@ -235,6 +256,8 @@ func (t *task) due(j *Job, s *State, now time.Time) time.Time {
 	switch {
 	case j.Removing:
 		return time.Time{}
+	case ts == &s.Verify && j.editPending(s): // the edit needs the lock of the verification
+		return now.Add(reportEvery)
 	case ts.Error != "" && ts.Tried == j.version && !ts.Updated.After(now.Add(retryMax)):
 		if next := j.Schedule().After(ts.Updated); ts == &s.Backup && next.Before(ts.retryAt()) {
 			return next

@@ -46,13 +46,13 @@ func statusOf(j *Job, s State, now time.Time) Status {
 	switch {
 	case s.Backup.Error != "" || s.Verify.Error != "":
 		st.Health = Failed
-	case s.NeedsFull:
+	case s.NeedsFull || s.Archived != "":
 		st.Health = Damaged
 	case st.Overdue:
 		st.Health = Overdue
 	case s.Backup.Running(now):
 		st.Health = Running
-	case !st.Next.After(now) || backupTask.requested(j, &s):
+	case !st.Next.After(now) || j.backupRequested(&s):
 		st.Health = Due
 	}
 	return st
@@ -81,22 +81,32 @@ func List(ctx context.Context, docs ashlar.DocumentReader, now time.Time) ([]Sta
 	if err != nil || len(jobs) == 0 {
 		return all, err
 	}
-	states, _, err := docs.Documents(ctx, stateDocuments)
+	states, err := byJob(ctx, docs, stateDocuments)
 	if err != nil {
 		return all, err
 	}
-	byName := map[string]ashlar.Document{}
-	for _, d := range states {
-		byName[strings.TrimPrefix(d.Name, stateDocuments)] = d
+	policies, err := byJob(ctx, docs, policyDocuments)
+	if err != nil {
+		return all, err
 	}
 	for _, d := range jobs {
-		if j, err := decodeJob(d); err == nil {
-			all = append(all, statusOf(j, stateOf(j, byName[j.Name]), now))
+		if j, err := decodeJob(d); err == nil && j.decodePolicy(policies[j.Name]) == nil {
+			all = append(all, statusOf(j, stateOf(j, states[j.Name]), now))
 		} else {
 			all = append(all, Status{Settings: Settings{Name: strings.TrimPrefix(d.Name, jobDocuments)}, Health: Failed, Corrupt: true})
 		}
 	}
 	return all, nil
+}
+
+// byJob returns the documents with a prefix, by the name of their job.
+func byJob(ctx context.Context, docs ashlar.DocumentReader, prefix string) (map[string]ashlar.Document, error) {
+	list, _, err := docs.Documents(ctx, prefix)
+	byName := map[string]ashlar.Document{}
+	for _, d := range list {
+		byName[strings.TrimPrefix(d.Name, prefix)] = d
+	}
+	return byName, err
 }
 
 // Describe returns the status of one job, and its newest backups as a node last saw them in the store.

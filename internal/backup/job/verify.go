@@ -2,6 +2,8 @@ package job
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,13 +45,28 @@ func (s *State) damageWarning(found []repository.Damage) string {
 	return warning
 }
 
-// verify compares all objects of the job with their checksums. It needs no private key.
-func (r *run) verify(ctx context.Context, _ State) error {
+// selectPart chooses the segments of one verification: every parts-th one, and those that were damaged
+// before. Each segment thus has its turn once in parts verifications. An archived segment cannot be read.
+func (s *State) selectPart(parts int) func(object string, archived bool) bool {
+	return func(object string, archived bool) bool {
+		hash := sha256.Sum256([]byte(object))
+		inPart := binary.LittleEndian.Uint64(hash[:])%uint64(parts) == uint64(s.PartsVerified)%uint64(parts)
+		return !archived && (inPart || slices.ContainsFunc(s.Damage, func(d repository.Damage) bool { return d.Object == object }))
+	}
+}
+
+// verify compares objects of the job with their checksums. It needs no private key. A verification that
+// a user has asked for reads all parts.
+func (r *run) verify(ctx context.Context, s State) error {
+	parts := max(r.job.VerifyParts, 1)
+	if r.job.Requests.Verify != s.Done.Verify {
+		parts = 1
+	}
 	repo, err := r.job.Repository(ctx, r.docs, r.store, r.Now())
 	if err != nil {
 		return err
 	}
-	damage, err := repo.Verify(ctx, repository.VerifyOptions{Progress: r.setProgress})
+	damage, err := repo.Verify(ctx, repository.VerifyOptions{Progress: r.setProgress, Select: s.selectPart(parts)})
 	if err != nil {
 		return err
 	}
@@ -63,6 +80,9 @@ func (r *run) verify(ctx context.Context, _ State) error {
 	r.finish = func(s *State) {
 		s.setDamage(damage)
 		s.Verified, s.Done.Verify = r.Now().UTC(), r.job.Requests.Verify
+		if parts > 1 {
+			s.PartsVerified++
+		}
 	}
 	return nil
 }

@@ -3,7 +3,7 @@ package repository
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"regexp"
 	"strings"
 
 	"filippo.io/age"
@@ -14,24 +14,37 @@ import (
 // Identities are the private keys that decrypt backups.
 type Identities = []age.Identity
 
-// ParseIdentities reads a key file in the format of age-keygen. Its error does not quote the file.
+// ParseIdentities reads a key file in the format of age-keygen. It ignores other text, such as the title
+// that a password manager adds. Its error does not quote the file.
 func ParseIdentities(text []byte) (Identities, error) {
-	var lines []string
-	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-		lines = append(lines, strings.ToUpper(strings.TrimSpace(line)))
-	}
-	keys, err := age.ParseIdentities(strings.NewReader(strings.Join(lines, "\n")))
-	if err != nil {
-		if i := slices.IndexFunc(lines, isMistypedKey); i >= 0 {
-			return nil, ashlar.E("read private key", ashlar.Invalid, "", fmt.Errorf("the key in line %d is incomplete or mistyped; compare it with another copy of the key", i+1))
+	var keys, commented Identities
+	upper := strings.ToUpper(strings.TrimPrefix(string(text), "\ufeff"))
+	for i, line := range strings.Split(upper, "\n") {
+		isComment := strings.HasPrefix(strings.TrimSpace(line), "#")
+		for _, word := range keyLike.FindAllString(line, -1) {
+			switch key, err := age.ParseIdentities(strings.NewReader(word)); {
+			case isComment:
+				commented = append(commented, key...)
+			case err != nil:
+				return nil, ashlar.E("read private key", ashlar.Invalid, "", fmt.Errorf("the key in line %d is incomplete or mistyped; compare it with another copy of the key", i+1))
+			default:
+				keys = append(keys, key...)
+			}
 		}
+	}
+	if len(keys) == 0 { // a file that has lost its line breaks is one comment
+		keys = commented
+	}
+	switch {
+	case len(keys) > 0:
+		return keys, nil
+	case strings.Contains(upper, "AGE-SEC"):
+		return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("the key is incomplete or mistyped; compare it with another copy of the key"))
+	case strings.Contains(upper, "AGE1"):
 		return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("expected a line that begins with AGE-SECRET-KEY-; a public key (age1...) cannot decrypt a backup"))
 	}
-	return keys, nil
+	return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("the file has no key; expected a line that begins with AGE-SECRET-KEY-"))
 }
 
-// isMistypedKey reports whether a line resembles a private key and is invalid. The mistake may be in the prefix.
-func isMistypedKey(line string) bool {
-	_, err := age.ParseIdentities(strings.NewReader(line))
-	return err != nil && !strings.HasPrefix(line, "#") && (strings.HasPrefix(line, "AGE-SEC") || strings.Contains(line, "T-KEY-"))
-}
+// keyLike matches a word that resembles a private key. A mistake may be in the prefix.
+var keyLike = regexp.MustCompile(`AGE-SEC[A-Z0-9-]*|T-KEY-[A-Z0-9-]{20,}`)

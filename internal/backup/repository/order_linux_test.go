@@ -94,7 +94,7 @@ func TestPruneDeletesAnIncompleteBackupOnlyAfterALaterOneIsComplete(t *testing.T
 	abandoned := begin(60)
 	f.write(v.later(50, true))
 	running := begin(0)
-	_, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return true }, Incomplete: started})
+	_, err := f.repo.Prune(t.Context(), PruneOptions{Keep: func(Backup) bool { return true }, Deletions: Deletions{Incomplete: started}})
 	check(t, err)
 	if left := f.objects(segmentSuffix); slices.Contains(left, abandoned[0]) || !slices.Contains(left, running[0]) {
 		t.Errorf("abandoned %s, running %s, left %v", abandoned[0], running[0], left)

@@ -96,6 +96,10 @@ type Backup struct {
 	// Unreadable has the data that the cluster could not read, sorted by inode. The next increment must include it.
 	Unreadable []stream.Range `json:"unreadable,omitempty"`
 	Progress
+	// Protected and Archived come from the listing of the store, and not from the manifest.
+	// Archived is set if an object of the backup is in an archive storage class.
+	Protected bool `json:"protected,omitempty"`
+	Archived  bool `json:"archived,omitempty"`
 }
 
 // Progress counts the work of one backup.
@@ -206,6 +210,8 @@ type catalog struct {
 	failures  map[string]error     // by backup ID: why a manifest that may be intact was not read
 	sequence  uint64               // the highest of all manifests
 	followers map[string]uint64    // by backup ID: the lowest sequence number of a manifest that has it in Follows
+	protected map[string]bool      // by backup ID
+	archived  map[string]bool      // by backup ID and by object name
 }
 
 // load lists the repository and reads its manifests.
@@ -232,9 +238,15 @@ func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 		return nil, err
 	}
 	c := &catalog{repo: r, sizes: map[string]int64{}, objects: map[string][]string{}, manifests: map[string]*manifest{}, failures: map[string]error{}}
+	c.protected, c.archived = map[string]bool{}, map[string]bool{}
 	var names []string // of the manifests
 	for _, o := range objects {
 		id, file, _ := strings.Cut(strings.TrimPrefix(o.Name, r.job+"/"), "/")
+		if file == protectionFile {
+			c.protected[id] = true
+		} else if o.Archived {
+			c.archived[id], c.archived[o.Name] = true, true
+		}
 		if strings.Contains(file, "/") || !slices.Contains([]string{segmentSuffix, indexSuffix, receiptSuffix, manifestSuffix}, path.Ext(file)) {
 			continue
 		}
@@ -367,6 +379,7 @@ func (c *catalog) list() ([]Backup, []Damage) {
 	backups := make([]Backup, len(c.ordered))
 	for i, m := range c.ordered {
 		backups[i] = m.Backup
+		backups[i].Protected, backups[i].Archived = c.protected[m.Backup.ID], c.archived[m.Backup.ID]
 	}
 	return backups, slices.DeleteFunc(slices.Clone(c.damage), func(d Damage) bool { return c.manifests[d.Backup] != nil })
 }

@@ -363,7 +363,7 @@ func TestADamagedNewestManifestIsNotPassedOver(t *testing.T) {
 func TestAMistypedKeyIsReportedAndNotQuoted(t *testing.T) {
 	pair := newFixture(t).key
 	key, public := pair.String(), pair.Recipient().String()
-	wrong := map[string]string{public: "a public key", key + "\n" + public: "a public key"}
+	wrong := map[string]string{public: "a public key", strings.Repeat("text ", 9): "has no key"}
 	for i := range key {
 		wrong[key[:i]+key[i+1:]], wrong[key[:i]+"B"+key[i+1:]] = "line 2 is incomplete or mistyped", "line 2 is incomplete or mistyped"
 	}
@@ -372,6 +372,28 @@ func TestAMistypedKeyIsReportedAndNotQuoted(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+}
+
+func TestAKeyFromAPasswordManagerIsRead(t *testing.T) {
+	key, retired := newFixture(t).key, newFixture(t).key
+	file := fmt.Sprintf("# created: today\n# public key: %s\n%s\n", key.Recipient(), key)
+	for _, text := range []string{
+		"Backup key of site A\r\n" + file, strings.ReplaceAll(file, "\n", " "), strings.ReplaceAll(file, "\n", ""),
+		`password: "` + key.String() + `"`, file + "# " + retired.String(),
+	} {
+		if keys, err := ParseIdentities([]byte(text)); err != nil || len(keys) != 1 || fmt.Sprint(keys[0]) != key.String() {
+			t.Errorf("%q: %d keys: %v", text, len(keys), err)
+		}
+	}
+}
+
+func FuzzAKeyFileGivesAKeyOrAnError(f *testing.F) {
+	f.Add([]byte("title\n# AGE-SECRET-KEY-1QQ age1"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		if keys, err := ParseIdentities(text); (err == nil) == (len(keys) == 0) {
+			t.Errorf("%d keys: %v", len(keys), err)
+		}
+	})
 }
 
 func TestAnotherKeyCannotRestore(t *testing.T) {

@@ -18,6 +18,8 @@ type VerifyOptions struct {
 	ID         string         // a backup to verify with those that it depends on; empty for all
 	Identities []age.Identity // private keys; without them only the checksums are compared
 	Progress   func(Progress) // may be nil; only Stored is set
+	// Select, unless nil, chooses the segments to read. Of the others, only the presence and size are checked.
+	Select func(object string, archived bool) bool
 }
 
 // KeyError lists the backups that a verification could not decrypt. Their checksums were compared.
@@ -67,7 +69,11 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 		}
 		identities := o.Identities
 		for _, s := range m.Segments {
-			err := note(r.verifySegment(ctx, r.name(m.Backup.ID, s.Sum, segmentSuffix), s, identities))
+			name := r.name(m.Backup.ID, s.Sum, segmentSuffix)
+			if o.Select != nil && c.sizes[name] == s.Size && !o.Select(name, c.archived[name]) {
+				continue
+			}
+			err := note(r.verifySegment(ctx, name, s, identities))
 			if errors.Is(err, errOtherKey) {
 				needKey, identities = append(needKey, m.Backup), nil
 			} else if err != nil {

@@ -100,7 +100,7 @@ func (w *treeWalk) loadOriginals(ctx context.Context) error {
 }
 
 func (w *treeWalk) addOldOriginal(ctx context.Context, a ashlar.Attr) error {
-	if stored, err := w.exists(ctx, w.from, a.Inode); err != nil || !stored {
+	if stored, err := w.filter.includedBefore(ctx, a); err != nil || !stored {
 		return err
 	}
 	_, remember, err := w.guess(ctx, a)

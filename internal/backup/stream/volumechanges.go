@@ -39,12 +39,15 @@ func in(s client.VolumeSnapshot, ino ashlar.Inode) ashlar.Inode {
 	return ashlar.InPartition[ashlar.Inode](ashlar.PartitionOf(s.Root), uint64(ino))
 }
 
+// exists reports whether a snapshot has an inode of the other snapshot, and the exclusions treat it alike in both.
 func (w *treeWalk) exists(ctx context.Context, s client.VolumeSnapshot, ino ashlar.Inode) (bool, error) {
-	_, err := w.fs.GetAttr(ctx, superuser, in(s, ino))
+	a, err := w.fs.GetAttr(ctx, superuser, in(s, ino))
 	if isAbsent(err) {
 		return false, nil
+	} else if err != nil {
+		return false, err
 	}
-	return err == nil, err
+	return w.filter.continues(ctx, a)
 }
 
 // changes adds the removed names, then the new names with the new inodes, then the changed inodes.
@@ -94,7 +97,12 @@ func (w *treeWalk) eachName(ctx context.Context, s client.VolumeSnapshot, target
 	return eachChange(ctx, w.fs, w.from.ID, w.to.ID, func(page []wire.Change) error {
 		var names []wire.Change
 		for _, c := range page {
-			if c.Name != "" && target(c) != 0 {
+			if c.Name == "" || target(c) == 0 {
+				continue
+			}
+			if listed, err := w.filter.listsChangesOf(ctx, c.Inode); err != nil {
+				return err
+			} else if listed {
 				names = append(names, c)
 			}
 		}
@@ -112,6 +120,9 @@ func (w *treeWalk) eachName(ctx context.Context, s client.VolumeSnapshot, target
 
 // unlink removes a name of the older snapshot. It first empties a directory that no longer exists.
 func (w *treeWalk) unlink(ctx context.Context, dir ashlar.Inode, name string, a ashlar.Attr) error {
+	if excluded, err := w.filter.excludes(ctx, dir, name, a); err != nil || excluded {
+		return err
+	}
 	r := &Record{Kind: Unlink, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if a.Type != ashlar.TypeDir {
 		r.At.Item = w.next()
@@ -136,6 +147,7 @@ type changedInode struct {
 	inode         ashlar.Inode
 	item          uint64
 	data          bool // the data may differ
+	included      bool // see volumeFilter.continues
 	before, after ashlar.Attr
 	runs          [][2]uint64 // the differences within the first DataMax bytes
 }
@@ -144,7 +156,10 @@ func (c *changedInode) common() uint64 { return min(c.before.Size, c.after.Size)
 
 // inspect does the requests that many small files can share the wait for.
 func (w *treeWalk) inspect(ctx context.Context, c *changedInode) (err error) {
-	if c.after, err = w.fs.GetAttr(ctx, superuser, in(w.to, c.inode)); err != nil || c.after.Type != ashlar.TypeFile {
+	if c.after, err = w.fs.GetAttr(ctx, superuser, in(w.to, c.inode)); err != nil {
+		return err
+	}
+	if c.included, err = w.filter.continues(ctx, c.after); err != nil || !c.included || c.after.Type != ashlar.TypeFile {
 		return err
 	}
 	if c.before, err = w.fs.GetAttr(ctx, superuser, in(w.from, c.inode)); err == nil && c.data && c.common() > 0 {
@@ -154,6 +169,9 @@ func (w *treeWalk) inspect(ctx context.Context, c *changedInode) (err error) {
 }
 
 func (w *treeWalk) changedInode(ctx context.Context, c *changedInode) error {
+	if !c.included {
+		return nil
+	}
 	if c.after.Type == ashlar.TypeFile {
 		if err := w.changedData(ctx, c); err != nil {
 			return err

@@ -24,6 +24,8 @@ type VolumeSource struct {
 	header   Header
 	from, to client.VolumeSnapshot // from is zero in a full stream
 	warnings []string
+
+	exclusions *Exclusions
 }
 
 // OpenVolume returns the changes of a volume between the snapshots with the names from and to, or
@@ -106,7 +108,7 @@ func (s *VolumeSource) Close(ctx context.Context) error { return s.fs.Close(ctx)
 // Send implements [Source].
 func (s *VolumeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
-		w := &treeWalk{pipeline: p, VolumeSource: s, unsent: map[ashlar.Inode]uint32{}}
+		w := &treeWalk{pipeline: p, VolumeSource: s, filter: s.newFilter(), unsent: map[ashlar.Inode]uint32{}}
 		p.salvages = s.enabled
 		if !s.header.Full() {
 			if err := w.changes(ctx); err != nil {

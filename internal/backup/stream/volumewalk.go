@@ -24,6 +24,7 @@ var superuser = ashlar.Cred{Checked: true}
 type treeWalk struct {
 	*pipeline
 	*VolumeSource
+	filter    *volumeFilter
 	unsent    map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
 	originals originals
 }
@@ -54,6 +55,9 @@ func (w *treeWalk) entries(ctx context.Context, dir ashlar.Inode) error {
 
 // entry adds a name of the newer snapshot. If its inode is new, it adds the inode and all below it.
 func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a ashlar.Attr) error {
+	if excluded, err := w.filter.excludes(ctx, dir, name, a); err != nil || excluded {
+		return err
+	}
 	r := Record{Kind: Link, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if w.unsent[a.Inode] > 0 {
 		if w.unsent[a.Inode]--; w.unsent[a.Inode] == 0 {

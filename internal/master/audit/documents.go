@@ -36,6 +36,7 @@ var families = []family{
 	{prefix: "alerted/"},
 	{prefix: backupPrefix, kind: wire.EventBackup, quiet: []string{"name", "id", "created", "requests", "removing", "image_uuid"}, long: []string{"authorities", "sealed"}},
 	{prefix: "backup-history/"},
+	{prefix: "backup-policy/", kind: wire.EventBackup, label: "policy of ", quiet: []string{"job_id"}},
 	{prefix: backupStatePrefix},
 	{prefix: "bucket/", kind: wire.EventBucket, long: []string{"policy", "cors", "lifecycle"}},
 	{prefix: "clients/"},

@@ -103,7 +103,9 @@ var pages = []*page{
 		actions: []action{
 			{"Back up now", "backup run: {}"}, {"Verify", "backup run: {} --verify=true"}, {"Restore", "backup restore: {}"}, {"Change", "backup set: {}"}, {"Remove", "backup remove: {}"},
 		},
-		panels: []panel{{title: "State and backups", command: "backup status: {}", every: often, each: []action{{"Restore", "backup restore: {} --backup={backup}"}}}},
+		panels: []panel{{title: "State and backups", command: "backup status: {}", every: often, each: []action{
+			{"Restore", "backup restore: {} --backup={backup}"}, {"Protect", "backup protect: {} {backup}"}, {"Unprotect", "backup unprotect: {} {backup}"}, {"Delete", "backup delete: {} {backup}"},
+		}}},
 	},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,

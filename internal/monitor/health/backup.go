@@ -33,6 +33,10 @@ func BackupRisks(s *job.Status) (out []wire.Risk) {
 		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: %s", name, ashlar.Printable(s.Damage[0].Error())),
 			"check the storage of "+ashlar.Printable(s.Location)+", and take a full backup: ashlar backup run "+name+" --full")
 	}
+	if s.Archived != "" && !s.NeedsFull {
+		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup cannot be restored directly, because backup %s is in an archive storage class", name, ashlar.Printable(s.Archived)),
+			"remove the bucket's lifecycle rule that archives objects, and take a full backup: ashlar backup run "+name+" --full")
+	}
 	if s.Overdue {
 		add(wire.RiskBackupJobOverdue, fmt.Sprintf("backup job %s is overdue: the backup that was due at %s is not complete", name, s.Next.Local().Format(time.DateTime)),
 			backupOverdueAdvice(s, name))
@@ -44,6 +48,8 @@ func backupFailureAdvice(s *job.Status, name string) string {
 	switch {
 	case s.Corrupt:
 		return "remove the job, which keeps its backups, and then add it again; to remove it: ashlar backup remove " + name
+	case s.Cleanup != "" && s.Backup.Error != "":
+		return "allow the job to delete; it retries the deletion and continues its backups; to retry now with a new backup: ashlar backup run " + name
 	case s.Backup.Error == "":
 		return "remove the cause, and repeat the verification: ashlar backup run " + name + " --verify"
 	}

@@ -16,7 +16,7 @@ var (
 	backupJobFailed   = ofCluster.gauge("ashlar_backup_failed", "1 if the job's last backup or verification failed.", "name")
 	backupJobOverdue  = ofCluster.gauge("ashlar_backup_overdue", "1 if a backup of the job is overdue.", "name")
 	backupJobDamaged  = ofCluster.gauge("ashlar_backup_damaged", "1 from the discovery of a damaged backup until the job's next full backup is complete.", "name")
-	backupJobVerified = ofCluster.gauge("ashlar_backup_verified_timestamp_seconds", "End of the job's last complete verification. Absent if there is none.", "name")
+	backupJobVerified = ofCluster.gauge("ashlar_backup_verified_timestamp_seconds", "End of the job's last verification. Absent if there is none.", "name")
 )
 
 func (s *scrape) backupJobs(jobs []job.Status) {
@@ -24,7 +24,7 @@ func (s *scrape) backupJobs(jobs []job.Status) {
 		s.flag(backupJobRunning, j.Backup.Running(time.Now()), j.Name)
 		s.flag(backupJobFailed, j.Health == job.Failed, j.Name)
 		s.flag(backupJobOverdue, j.Overdue, j.Name)
-		s.flag(backupJobDamaged, j.NeedsFull, j.Name)
+		s.flag(backupJobDamaged, j.NeedsFull || j.Archived != "", j.Name)
 		s.add(backupJobKept, float64(j.Kept), j.Name)
 		s.count(backupJobStored, j.Stored, j.Name)
 		if j.Last.ID != "" {

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
+)
+
+// editTimeout is how long a command waits until a node starts to protect or delete a backup.
+const editTimeout = 40 * time.Second
+
+func newBackupProtectCmd(g *global) *cobra.Command {
+	return g.newBackupEditCmd(&job.Edit{Action: job.Protect}, "keep one backup regardless of the retention",
+		"Keeps a backup, and those that it depends on, until you unprotect it.")
+}
+
+func newBackupUnprotectCmd(g *global) *cobra.Command {
+	return g.newBackupEditCmd(&job.Edit{Action: job.Unprotect}, "let a protected backup expire",
+		"Ends the protection of a backup. If it has expired, the job soon deletes it.")
+}
+
+func newBackupDeleteCmd(g *global) *cobra.Command {
+	var force bool
+	e := &job.Edit{Action: job.Delete}
+	c := g.newBackupEditCmd(e, "delete one backup from the store",
+		"Deletes a backup permanently, unless it is protected, is the newest, or is\nneeded by another backup.")
+	c.Example = "  ashlar backup delete nightly 20261226T223000Z-5f1c09ab37de --force\n  ashlar backup delete db 20261201T000000Z-8e02d6c41b7a --dependents --force"
+	c.Flags().BoolVar(&e.Dependents, "dependents", false, "also delete the later backups of its chain")
+	c.Flags().BoolVar(&force, "force", false, "confirm the deletion")
+	edit := c.RunE
+	c.RunE = func(c *cobra.Command, a []string) error {
+		if !force {
+			return hintf(failf(ashlar.Conflict, "nothing was deleted: backup %s would be lost permanently", ashlar.Printable(a[1])), "to confirm, add --force")
+		}
+		return edit(c, a)
+	}
+	return c
+}
+
+func (g *global) newBackupEditCmd(e *job.Edit, short, long string) *cobra.Command {
+	example := "  ashlar backup " + e.Action + " nightly 20261226T223000Z-5f1c09ab37de"
+	return &cobra.Command{
+		Use: e.Action + " JOB BACKUP", Short: short, Long: long + backupJobExits,
+		Example: example + "\n" + example + " -json",
+		Args:    args(2, 2), ValidArgsFunction: g.completeBackups,
+		RunE: func(c *cobra.Command, a []string) error {
+			e.Backup = a[1]
+			return g.admin(func(conn *admin.Conn) error { return g.editBackup(c.Context(), conn, a[0], *e) })
+		},
+	}
+}
+
+func (g *global) editBackup(ctx context.Context, a *admin.Conn, name string, e job.Edit) error {
+	j, err := job.RequestEdit(ctx, a, name, e)
+	if err != nil {
+		return err
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle := time.AfterFunc(editTimeout, cancel)
+	defer idle.Stop()
+	bar, observeRetries := newBar(g, "waiting for a node", 0, false), g.retryObserver()
+	err = job.AwaitEdit(waiting, a, j, func(s *job.State) {
+		if observeRetries(&s.Backup); s.Backup.Running(time.Now()) {
+			bar.say("working on " + s.Backup.Node)
+			idle.Reset(editTimeout)
+		}
+	})
+	bar.done(err)
+	switch {
+	case err != nil && waiting.Err() != nil && ctx.Err() == nil:
+		return hintf(failf(ashlar.Timeout, "cannot %s backup %s now: the nodes of job %s are busy or down", e.Action, e.Backup, name),
+			"the request stays pending; see `ashlar backup status %s`", name)
+	case err != nil:
+		return err
+	case g.json:
+		return printJSON(g.Out, map[string]string{"job": name, "backup": e.Backup, "action": e.Action})
+	}
+	done := map[string]string{job.Protect: "protected", job.Unprotect: "unprotected", job.Delete: "deleted"}
+	g.sayf("%s backup %s of job %s", done[e.Action], e.Backup, name)
+	return nil
+}
+
+// completeBackups completes the arguments JOB BACKUP.
+func (g *global) completeBackups(c *cobra.Command, a []string, word string) (ids []string, _ cobra.ShellCompDirective) {
+	if len(a) != 1 {
+		return g.completeBackupJobs(c, a, word)
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	_ = g.admin(func(conn *admin.Conn) error { // without an answer there is nothing to offer
+		_, backups, err := job.Describe(ctx, conn, a[0], time.Now())
+		for _, b := range backups {
+			ids = append(ids, b.ID)
+		}
+		return err
+	})
+	return ids, cobra.ShellCompDirectiveNoFileComp
+}
