@@ -49,8 +49,12 @@ func (r *run) makeBackupJob(ctx context.Context) error {
 		if err := c.Admin().CreateVolume(ctx, backupJobName, admin.VolumeOptions{}); err != nil {
 			return err
 		}
-		_, err := backupjob.Add(ctx, c, backupjob.Settings{
-			Name: backupJobName, Volume: backupJobName, PublicKeys: []string{backupJobKey}, Every: 2, Keep: 4,
+		policy, err := r.initialBackupPolicy(ctx, c)
+		if err != nil {
+			return err
+		}
+		_, err = backupjob.Add(ctx, c, backupjob.Settings{
+			Name: backupJobName, Volume: backupJobName, PublicKeys: []string{backupJobKey}, Every: 2, Keep: 4, Policy: policy,
 			Config: store.Config{Location: "/unused"}, Nodes: []string{r.c.machines[0].name},
 		}, "")
 		return err
@@ -80,6 +84,9 @@ func (w *worker) changeBackedUpVolume() {
 		if err := v.WithContext(ctx).WithCred(ashlar.Cred{}).MkdirAll(fmt.Sprint("d", w.value()), 0o755); err != nil {
 			return err
 		}
+		if err := w.changeBackupPolicy(ctx, c); err != nil {
+			return err
+		}
 		return w.checkBackups(ctx, c)
 	})
 	tolerate(err)
@@ -89,6 +96,9 @@ func (w *worker) changeBackedUpVolume() {
 func (w *worker) checkBackups(ctx context.Context, c *sdk.Client) error {
 	status, _, err := backupjob.Describe(ctx, c, backupJobName, time.Now())
 	if err != nil || status.Last.ID == "" {
+		return err
+	}
+	if err := w.checkKeptBackups(ctx, status.Policy); err != nil {
 		return err
 	}
 	repo := repository.Open(&w.c.backupStore, backupJobName)

@@ -121,8 +121,15 @@ func (s *streamer) transfer(ctx context.Context, c *sdk.Client) error {
 	if !maps.Equal(want, got) {
 		s.wrong("snapshot %s@%s is %q, and was received as %q", s.source, s.pending, want, got)
 	}
-	s.sent, s.pending = s.pending, ""
-	return nil
+	from := s.sent
+	if s.sent, s.pending = s.pending, ""; from == "" {
+		return nil
+	}
+	err = randomtree.CheckExclusions(ctx, c, s.source, from, s.sent, randomtree.Exclusions[s.rng.IntN(len(randomtree.Exclusions))])
+	if errors.Is(err, randomtree.ErrWrongStream) {
+		s.wrong("%v", err)
+	}
+	return err
 }
 
 func describeVolumeSnapshot(ctx context.Context, c *sdk.Client, volume, name string) (map[string]string, error) {

@@ -1,0 +1,109 @@
+package master
+
+import (
+	"context"
+	"io/fs"
+	"path"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// restrictedBackups is a store that can refuse deletions and manifests, and list its objects as archived.
+type restrictedBackups struct {
+	store.Memory
+	appendOnly, noManifests bool
+	archived                map[string]bool
+}
+
+func (s *restrictedBackups) Create(ctx context.Context, name string, data []byte) error {
+	if s.noManifests && path.Ext(name) == ".manifest" {
+		return fs.ErrPermission
+	}
+	return s.Memory.Create(ctx, name, data)
+}
+
+func (s *restrictedBackups) Delete(ctx context.Context, name string) error {
+	if s.appendOnly {
+		return fs.ErrPermission
+	}
+	return s.Memory.Delete(ctx, name)
+}
+
+func (s *restrictedBackups) List(ctx context.Context, prefix string) ([]store.Object, error) {
+	objects, err := s.Memory.List(ctx, prefix)
+	for i := range objects {
+		objects[i].Archived = s.archived[objects[i].Name]
+	}
+	return objects, err
+}
+
+func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
+		a, conn, backups := c.administrator(), c.adminConn(), &restrictedBackups{archived: map[string]bool{}}
+		public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
+		c.ok(err)
+		c.ok(c.withClient(func(cl *client.Client) error {
+			_, err := backupjob.Add(c.ctx(), cl, backupjob.Settings{
+				Name: "j", Volume: "vol", Config: store.Config{Location: "/unused"}, Nodes: []string{"n1"}, PublicKeys: []string{public}, Every: 86400, Keep: 86400,
+			}, "")
+			return err
+		}))
+		var ahead time.Duration // ends the pause after a failure
+		work := func() error {
+			ahead += time.Minute
+			now := func() time.Time { return time.Now().Add(ahead) }
+			return c.withClient(func(cl *client.Client) error {
+				open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+				return backupjob.Worker{Client: cl, Node: "n1", Now: now, OpenStore: open}.Backup(c.ctx(), "j")
+			})
+		}
+		request := func(r backupjob.Requests) {
+			_, err := backupjob.Request(c.ctx(), conn, "j", r)
+			c.ok(err)
+		}
+		kept := func() int {
+			s, _, err := backupjob.Describe(c.ctx(), conn, "j", time.Now())
+			c.ok(err)
+			return s.Kept
+		}
+		c.ok(work())
+
+		objects, err := backups.List(c.ctx(), "j/")
+		c.ok(err)
+		for _, o := range objects {
+			backups.archived[o.Name] = true
+		}
+		request(backupjob.Requests{Backup: 1})
+		c.ok(work())
+		a.Problem(wire.RiskBackupJobDamaged, "archive storage class.*\n.*--full")
+		request(backupjob.Requests{Backup: 1, Full: 1})
+		c.ok(work())
+		a.Healthy()
+
+		// A backup without a manifest leaves something to delete.
+		backups.noManifests = true
+		request(backupjob.Requests{Backup: 1})
+		failed := work()
+		backups.noManifests, backups.appendOnly = false, true
+		request(backupjob.Requests{Backup: 1, Full: 1})
+		if failed == nil || work() == nil {
+			t.Fatal("a refusal was not reported")
+		}
+		before := kept()
+		if err := work(); err == nil || kept() != before {
+			t.Errorf("a retry changed the number of backups from %d to %d: %v", before, kept(), err)
+		}
+		problem := a.Problem(wire.RiskBackupJobFailed, "could not be deleted.*\n.*allow the job to delete")
+		backups.appendOnly = false
+		a.Follow(problem.Next)
+		c.ok(work())
+		a.Healthy()
+	})
+}
