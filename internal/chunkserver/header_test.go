@@ -256,3 +256,16 @@ func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
 		}
 	})
 }
+
+// After a crash the catalog does not know which records were written. I-16
+func TestADamagedHeaderAloneCostsNoHoles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		c.leader.describesLayers.Store(true)
+		n := c.nodes[0]
+		n.losePower()
+		n.overwrite(t, 0, make([]byte, 512))
+		n.start()
+		c.mustRead(1, 5, 0, 0, append(want, make([]byte, 64<<10)...))
+	})
+}

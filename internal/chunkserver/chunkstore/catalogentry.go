@@ -196,9 +196,12 @@ type knowledge struct {
 }
 
 // mayHave reports whether the record of a region may have been written.
-func (k knowledge) mayHave(region int) bool {
+func (k knowledge) mayHave(region int) bool { return !k.exact || k.lists(region) }
+
+// lists reports whether the record of a region is known to have been written.
+func (k knowledge) lists(region int) bool {
 	page, slot := metaPageOf(region)
-	return !k.exact || boundOf(k.bounds, page).written>>slot&1 != 0
+	return boundOf(k.bounds, page).written>>slot&1 != 0
 }
 
 // about returns the catalog's knowledge of a chunk.

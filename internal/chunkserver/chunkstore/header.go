@@ -90,9 +90,15 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	}
 	lost, known := lostRegion(1, noData), d.catalog.about(c.key)
 	lost.epoch, lost.since = epoch, known.epoch
-	for i := 0; i < len(b); i += recordSize {
-		if isZero(b[i:i+recordSize]) && known.mayHave(i/recordSize) {
-			lost.encode(b[i:], c.salt, i/recordSize)
+	// A valid record beside the header shows that the page was not zeroed. Blank records are then no
+	// more doubtful than under an intact header, unless they have data.
+	var first metaPage
+	first.decode(pages, 0, int(size/ashlar.RegionSize), c.salt)
+	pageKept := slices.ContainsFunc(first.regions[:], func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
+	for i := range len(b) / recordSize {
+		record := b[i*recordSize:][:recordSize]
+		if isZero(record) && known.mayHave(i) && (!pageKept || known.lists(i) || hasDataAt(f, dataOff(size)+int64(i)*ashlar.RegionSize)) {
+			lost.encode(record, c.salt, i)
 		}
 	}
 	if _, err := f.WriteAt(pages, 0); err != nil {

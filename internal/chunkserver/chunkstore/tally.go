@@ -171,7 +171,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			switch at := c.at((first + i) * perRegion); {
-			case !partial || at >= size || p.regions[i].version != 0 || !c.hasDataAt(at):
+			case !partial || at >= size || p.regions[i].version != 0 || !hasDataAt(c.f, at):
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
 			case rebuilt && !d.wasInterrupted(c.key, first+i): // only the bounds could show that the data was never synced
@@ -233,11 +233,11 @@ func (c *chunk) loseRecord(d *Disk, region int) error {
 var emptyRegion [ashlar.RegionSize]byte
 
 // hasDataAt reports whether the region at an offset of the file holds anything but zeros.
-func (c *chunk) hasDataAt(at int64) bool {
+func hasDataAt(f io.ReaderAt, at int64) bool {
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b := s.bytes(ashlar.RegionSize)
-	n, _ := c.f.ReadAt(b, at) // an unreadable region is no evidence of data
+	n, _ := f.ReadAt(b, at) // an unreadable region is no evidence of data
 	return !bytes.Equal(b[:n], emptyRegion[:n])
 }
 
