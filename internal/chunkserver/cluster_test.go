@@ -29,6 +29,8 @@ var (
 // fakeLeader is the masters: it numbers nodes and disks, changes epochs as
 // members are reported, and hands out groups and fences.
 type fakeLeader struct {
+	restores ashlar.History // of the metadata
+
 	describesLayers atomic.Bool // it answers FindLayerFile
 	unfinished      atomic.Bool // the upgrade is not finished, so disks store no content digests
 
@@ -338,7 +340,7 @@ func (f *fakeLeader) register(m *wire.Register, rep *wire.RegisterReply) error {
 	}
 	f.bump()
 	*rep = wire.RegisterReply{
-		Node: n.id, Session: n.session, LeaseMs: testLease, DeadMs: testLease + 500, RenewMs: 100, Term: 1, Time: time.Now().UnixNano(), History: 1,
+		Node: n.id, Session: n.session, LeaseMs: testLease, DeadMs: testLease + 500, RenewMs: 100, Term: 1, Time: time.Now().UnixNano(), History: 1 + f.restores,
 		Disks: n.disks, Lives: lives, Fences: append([]wire.Fence(nil), f.fences...), Watch: f.watch(n),
 	}
 	return nil

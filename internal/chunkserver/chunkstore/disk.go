@@ -241,6 +241,11 @@ func (d *Disk) TakeWritten() bool { return d.modified.Swap(false) }
 // SetHistory durably records a history of the cluster, refusing a lower one
 // than is recorded with WrongCluster.
 func (d *Disk) SetHistory(h ashlar.History) error {
+	if old := d.History(); old != 0 && h > old {
+		if err := d.suspectUnfinished(); err != nil {
+			return err
+		}
+	}
 	d.idMu.Lock()
 	defer d.idMu.Unlock()
 	if h == d.id.history {

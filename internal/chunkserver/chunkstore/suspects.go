@@ -38,13 +38,41 @@ func (m *marks) suspectRecords(k Key) error {
 	if _, ok := m.suspicion(k); ok {
 		return nil
 	}
+	return m.j.wait(m.suspect(k, suspicion{}))
+}
+
+// suspect adds to the suspicion of a chunk, and returns the ticket of its record.
+func (m *marks) suspect(k Key, s suspicion) (ticket uint64) {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.suspectMu.Lock()
-	m.addSuspect(k, suspicion{})
+	m.addSuspect(k, s)
 	m.suspectMu.Unlock()
-	ticket := m.j.add(encodeChunkMark(markSuspect, 0, k, 0))
-	m.mu.Unlock()
-	return m.j.wait(ticket)
+	for _, body := range s.appendRecords(nil, k) {
+		ticket = m.j.add(body)
+	}
+	return ticket
+}
+
+// suspectUnfinished durably makes the chunks suspect that a truncation or a merge has changed in the last
+// in-sync epoch. Restored masters may never repeat that operation, so it may stay on this replica alone.
+func (d *Disk) suspectUnfinished() error {
+	const page = 4096
+	for _, g := range d.Groups() {
+		for from, more := (Change{}), g.LastInSync != 0; more; {
+			changes, _, err := d.Changes(g.Config.ID, g.LastInSync, from, page) // a rebuilt catalog is compared anyway
+			if err != nil {
+				return err
+			}
+			for _, c := range changes {
+				if from = c.Next(); c.Epoch == g.LastInSync+1 && !c.Deleted {
+					d.marks.suspect(Key{g.Config.ID, c.Layer, c.Index}, suspicion{data: allExtents})
+				}
+			}
+			more = len(changes) == page && from.Epoch == g.LastInSync+1
+		}
+	}
+	return d.marks.j.waitAll()
 }
 
 func (m *marks) suspicion(k Key) (s suspicion, ok bool) {
