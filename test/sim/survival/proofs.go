@@ -73,7 +73,28 @@ func (t *Tracker) FinishUpgrade() (err error) {
 // LoseCatalog records damage of a disk's catalog.
 func (t *Tracker) LoseCatalog(d Disk) error {
 	t.noCatalog = append(t.noCatalog, d)
-	return t.checkProofs()
+	return errors.Join(t.noteOneSided(d), t.checkProofs())
+}
+
+// noteOneSided counts the files as lost that an interrupted write has created only on another in-sync
+// replica. Without its catalog, a disk cannot tell these from files that it has lost.
+func (t *Tracker) noteOneSided(d Disk) error {
+	own, err := listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
+	groups := map[ashlar.PGID]bool{}
+	for _, name := range own {
+		p, _ := placeOf(name)
+		groups[p.group] = true
+	}
+	for _, other := range t.disks() {
+		theirs, lerr := listChunks(other, func(g ashlar.PGID) bool { return groups[g] && slices.Contains(t.inSync[g], other) })
+		for _, name := range theirs {
+			if p, ok := placeOf(name); ok && !slices.Contains(own, name) {
+				t.lostRecords = append(t.lostRecords, replica{new(chunkFile), p, d, name})
+			}
+		}
+		err = errors.Join(err, lerr)
+	}
+	return err
 }
 
 // Resynchronized says that all replicas are in sync, and that all catalogs are complete.

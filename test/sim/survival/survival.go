@@ -213,7 +213,8 @@ func (t *Tracker) CheckRepaired(d Disk, groups map[ashlar.PGID]bool) error {
 	replicas, err := t.read([]Disk{d}, slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return !groups[p.group] }))
 	for _, r := range replicas {
 		whole := Block{r.place, wholeChunk}
-		if neverSynced := r.blank && !t.Damaged(whole); r.invalid && !neverSynced && !t.Destroyed(whole) {
+		blanked := func(lost replica) bool { return lost.disk == d && lost.place == r.place && lost.blank }
+		if neverSynced := r.blank && !slices.ContainsFunc(t.lostRecords, blanked); r.invalid && !neverSynced && !t.Destroyed(whole) {
 			return fmt.Errorf("%s has an invalid header or record, although the faults left an intact copy%s", r.name, t.Describe(whole))
 		}
 		for _, off := range r.unreadable() {

@@ -91,6 +91,15 @@ func rename(from, to string) step {
 	}
 }
 
+// onlySecondHasIt leaves the first disk with another chunk of the group.
+func onlySecondHasIt(_ *Tracker, disks []Disk) error {
+	return disks[0].(memDisk).Rename(chunkName, "/disk/chunks/00000007/00/0000000000000009.00000003")
+}
+
+func zeroHeader(t *Tracker, disks []Disk) error {
+	return t.Damage(disks[0], chunkName, func() error { return disks[0].(memDisk).Overwrite(chunkName, make([]byte, blockSize), 0) })
+}
+
 func loseUnsyncedHeader(disk int) step {
 	return func(t *Tracker, disks []Disk) error {
 		return t.Fail(disks[disk], func() error { return disks[disk].(memDisk).Overwrite(chunkName, make([]byte, blockSize), 0) })
@@ -130,6 +139,9 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"a file from before the upgrade": {"ab", current, []step{noDigests, finishUpgrade, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
 		"a file from after the upgrade":  {"ab", current, []step{noDigests, rename(chunkName, "/disk/new"), finishUpgrade, rename("/disk/new", chunkName), rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
 		"a file that was never synced":   {"ab", current, []step{rot(0, firstBlock), loseUnsyncedHeader(0)}, [2]bool{}, true},
+		"a zeroed header":                {"ab", current, []step{zeroHeader}, [2]bool{}, false},
+		"a file on one disk":             {"ab", current, []step{onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
+		"the same, and that one leaves":  {"ab", current, []step{onlySecondHasIt, loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
 		"a record and another catalog":   {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
 		"a record and a power loss":      {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
 		"the same without digests":       {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
