@@ -116,7 +116,7 @@ type DamagedFile struct {
 	// Awaits lists the absent disks that may have a valid copy of unreadable blocks.
 	Awaits []DiskID `json:"awaited_disks,omitempty"`
 	// Ambiguous is a lower bound of the blocks that were accepted with mismatched checksums after a
-	// power loss. Each holds either a partial unsynced write or damaged data.
+	// power loss or by a salvage. Each may hold a partial unsynced write, or outdated or damaged data.
 	Ambiguous uint64 `json:"blocks_ambiguous"`
 }
 

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -40,6 +41,25 @@ func (c *Conn) AcknowledgeAmbiguous(ctx context.Context, files []ashlar.Inode) e
 // AcknowledgeAllAmbiguous is [Conn.AcknowledgeAmbiguous] for all files, including unlisted ones.
 func (c *Conn) AcknowledgeAllAmbiguous(ctx context.Context) error {
 	return c.callDamage(ctx, &wire.AcknowledgeFiles{All: true}, &wire.Empty{})
+}
+
+// Salvage accepts the loss of the unreadable blocks in some files, and in the snapshots and clones that
+// share them. Each block gets the newest bytes that a disk still has, and is then listed as ambiguous.
+// A block stays unreadable while an absent disk may have it. Salvage returns the number of salvaged blocks.
+func (c *Conn) Salvage(ctx context.Context, files []ashlar.Inode) (blocks uint64, err error) {
+	for batch := range slices.Chunk(files, wire.DamagedFilesMax) {
+		step := wire.Salvaged{More: true}
+		for step.More {
+			if err := c.callDamage(ctx, &wire.SalvageFiles{Inodes: batch}, &step); err != nil {
+				return blocks, err
+			}
+			blocks += step.Blocks
+		}
+		if step.Cause != "" {
+			err = cmderr.Hintf(fmt.Errorf("cannot salvage all blocks: %s", step.Cause), "check `ashlar status`, and repeat the command when all disks respond")
+		}
+	}
+	return blocks, err
 }
 
 func (c *Conn) callDamage(ctx context.Context, request, reply wire.Message) error {

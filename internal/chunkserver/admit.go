@@ -70,6 +70,7 @@ func (s *Server) handlers() {
 	node((*wire.FindMovedBlocks)(nil).Kind(), s.handleFindMovedBlocks)
 	node((*wire.StoreBlocks)(nil).Kind(), s.handleStoreBlocks)
 	node((*wire.OfferReplica)(nil).Kind(), s.handleOfferReplica)
+	node((*wire.SalvageLayers)(nil).Kind(), s.handleSalvageLayers)
 	node((*wire.Fetch)(nil).Kind(), s.handleFetch)
 	node((*wire.FetchIntact)(nil).Kind(), s.handleFetchIntact)
 	node((*wire.ChunkSums)(nil).Kind(), s.handleChunkSums)

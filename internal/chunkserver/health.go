@@ -117,7 +117,7 @@ func (l *incarnation) reportAmbiguous(ctx context.Context, k chunkstore.Key, ori
 	} else if err != nil {
 		return fmt.Errorf("cannot report the ambiguous blocks of chunk %v to the masters: %w", k, err)
 	}
-	l.s.log.Warn("accepting ambiguous blocks after a power loss; they are either partly written or damaged", "file", origin.Hint, "chunk", k.String(), "blocks", blocks)
+	l.s.log.Warn("accepting ambiguous blocks; they may be partly written, damaged or outdated", "file", origin.Hint, "chunk", k.String(), "blocks", blocks)
 	return nil
 }
 

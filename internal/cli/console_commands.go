@@ -160,6 +160,7 @@ var offers = map[string]offer{
 	"lost acknowledge": {grant: destroys, flags: "all"},
 	"lost blocks":      {grant: confides},
 	"lost forget":      {grant: destroys},
+	"lost salvage":     {grant: destroys, flags: "yes"},
 	"lost history":     {grant: shows},
 	"lost list":        {grant: confides, fixed: map[string]string{"limit": "1000"}},
 

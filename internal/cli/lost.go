@@ -25,7 +25,7 @@ Try to bring one of the disks back first. The manual describes the whole
 procedure in operations/lost-data.md.`,
 		`  ashlar lost list
   ashlar lost accept 3 5`,
-		newLostListCmd(g), newLostAcceptCmd(g), newLostHistoryCmd(g), newLostForgetCmd(g), newLostBlocksCmd(g), newLostAcknowledgeCmd(g))
+		newLostListCmd(g), newLostAcceptCmd(g), newLostHistoryCmd(g), newLostForgetCmd(g), newLostBlocksCmd(g), newLostSalvageCmd(g), newLostAcknowledgeCmd(g))
 }
 
 func parseLoss(s string) (uint32, error) {

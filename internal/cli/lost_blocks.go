@@ -22,8 +22,8 @@ repair. It changes nothing.
 UNREADABLE counts the blocks that have no intact copy on a reachable disk.
 AWAITED DISKS names the absent disks that may have such a copy.
 
-AMBIGUOUS counts the blocks that were accepted with mismatched checksums after a
-power loss. Each holds either a partial unsynced write or damaged data.
+AMBIGUOUS counts the blocks that were accepted after a power loss or by "ashlar
+lost salvage". Each may be partly written, outdated or damaged.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar lost blocks
@@ -63,7 +63,7 @@ list cannot be recreated, so first verify or restore the files.
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lost acknowledge main:/db/journal
   ashlar lost acknowledge --all`,
-		Args: args(0, -1), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: args(0, -1), ValidArgsFunction: g.completeDamaged(isAmbiguous),
 		RunE: func(c *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
 				return usagef("give either the names of files or --all; `ashlar lost blocks` lists the names")
@@ -86,19 +86,54 @@ list cannot be recreated, so first verify or restore the files.
 }
 
 func acknowledgeByName(ctx context.Context, conn *admin.Conn, names []string) error {
-	list, err := conn.Damage(ctx)
+	files, err := findDamaged(ctx, conn, "acknowledge", names, isAmbiguous)
 	if err != nil {
 		return err
 	}
-	var files []ashlar.Inode
+	return conn.AcknowledgeAmbiguous(ctx, inodesOf(files))
+}
+
+func isAmbiguous(f *ashlar.DamagedFile) bool { return f.Ambiguous > 0 }
+
+// findDamaged returns the named files. Each must be listed, and meet a condition.
+func findDamaged(ctx context.Context, conn *admin.Conn, op string, names []string, meets func(*ashlar.DamagedFile) bool) (files []ashlar.DamagedFile, err error) {
+	list, err := conn.Damage(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		i := slices.IndexFunc(list.Files, func(f ashlar.DamagedFile) bool {
-			return f.Ambiguous > 0 && (f.Text() == name || name != "" && string(f.Path) == name)
+			return meets(&f) && (f.Text() == name || name != "" && string(f.Path) == name)
 		})
 		if i < 0 {
-			return cmderr.Hintf(ashlar.E("acknowledge", ashlar.NotExist, name, nil), "`ashlar lost blocks` lists the files with ambiguous blocks")
+			return nil, cmderr.Hintf(ashlar.E(op, ashlar.NotExist, name, nil), "`ashlar lost blocks` lists the files with unreadable or ambiguous blocks")
 		}
-		files = append(files, list.Files[i].Inode)
+		files = append(files, list.Files[i])
 	}
-	return conn.AcknowledgeAmbiguous(ctx, files)
+	return files, nil
+}
+
+func inodesOf(files []ashlar.DamagedFile) (inodes []ashlar.Inode) {
+	for _, f := range files {
+		inodes = append(inodes, f.Inode)
+	}
+	return inodes
+}
+
+// completeDamaged offers the names of the listed files that meet a condition.
+func (g *global) completeDamaged(meets func(*ashlar.DamagedFile) bool) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+		defer cancel()
+		_ = g.admin(func(conn *admin.Conn) error { // without an answer there is nothing to offer
+			list, err := conn.Damage(ctx)
+			for i := 0; err == nil && i < len(list.Files); i++ {
+				if meets(&list.Files[i]) {
+					names = append(names, list.Files[i].Text())
+				}
+			}
+			return err
+		})
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
 }

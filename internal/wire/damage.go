@@ -93,7 +93,7 @@ func (m *ReportHealth) Fields(c *Codec) {
 }
 
 // ReportAmbiguous records that a primary is about to accept blocks that may be either torn by a power
-// loss or damaged. Answer: Empty.
+// loss or damaged, or to salvage blocks. Answer: Empty.
 type ReportAmbiguous struct {
 	Session ashlar.SessionID
 	Chunk   ChunkKey
@@ -115,7 +115,7 @@ func (m *ReportAmbiguous) Fields(c *Codec) {
 // Event returns the entry of the event log for the report.
 func (m *ReportAmbiguous) Event(file string) Event {
 	e := Event{Kind: EventLoss, Subject: cmp.Or(file, m.Origin.Hint, fmt.Sprintf("layer %d", m.Chunk.Layer)),
-		What: "possible: blocks with mismatched checksums were accepted after a power loss"}
+		What: "possible: blocks with mismatched checksums were accepted after a power loss or a salvage"}
 	e.Clip()
 	return e
 }
@@ -194,10 +194,12 @@ func (*RemovedDisks) Kind() Kind { return kindRemovedDisks }
 // Fields implements Message.
 func (m *RemovedDisks) Fields(c *Codec) {
 	U32s(c, &m.Disks, lossDisksMax)
-	List(c, &m.Online, lossDisksMax, func(c *Codec, d *DiskAddr) {
-		U32(c, &d.Disk)
-		Text(c, &d.Addr, textMax)
-	})
+	List(c, &m.Online, lossDisksMax, codeDiskAddr)
+}
+
+func codeDiskAddr(c *Codec, d *DiskAddr) {
+	U32(c, &d.Disk)
+	Text(c, &d.Addr, textMax)
 }
 
 // FindUpToDate asks which replicas of a group are outside the in-sync set, and have missed no change.

@@ -79,7 +79,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 		r.setup, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.disturb, func() error { return r.settle(res) },
 		r.checkRecovery, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
 		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endTrash, r.endScrub,
-		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.flushMasters,
+		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.salvageFiles, r.flushMasters,
 		r.stopAndCheckReplicas, r.checkSnapshotLeftovers,
 	} {
 		if err == nil {

@@ -50,6 +50,8 @@ type Evidence struct {
 	Layered bool
 	// Final says that no more copies will be collected now. Complete says that no disk is missing either.
 	Final, Complete bool
+	// Salvage says that an administrator has accepted the loss of the block.
+	Salvage bool
 }
 
 // Verdict says why a content was chosen.
@@ -63,7 +65,7 @@ const (
 	Restored
 	// Torn is the result of an interrupted write.
 	Torn
-	// Ambiguous is either the result of an interrupted write, or damage. It must be reported.
+	// Ambiguous may be the result of an interrupted write, damaged or outdated. It must be reported.
 	Ambiguous
 )
 
@@ -78,7 +80,7 @@ type Choice struct {
 
 // Choose returns the content of a damaged block (I-15). The first rule that applies decides.
 func Choose(e *Evidence) Choice {
-	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted} {
+	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted, e.salvaged} {
 		if c := rule(); c.Verdict != Unresolved {
 			c.Data = truncated(c.Data, e.Own.Keep)
 			return c
@@ -246,6 +248,34 @@ func (e *Evidence) interrupted() Choice {
 		c.State, c.Data = chunkstore.Absent, nil
 	}
 	return c
+}
+
+// salvaged takes the newest remains of a block that is recorded as unresolved. Zeros under a lost
+// record are no remains, because a missing file leaves them too.
+func (e *Evidence) salvaged() Choice {
+	if !e.Salvage || !e.Primary || !e.Complete || !e.Own.Is(wire.BlockRecorded) {
+		return Choice{}
+	}
+	hasBytes := func(b *wire.Block) bool { return len(b.Data) > 0 && !isZeros(b.Data) }
+	best := Choice{Ambiguous, chunkstore.Data, e.Own.Data, -1}
+	if hasBytes(&e.Own) {
+		return best
+	}
+	best.State, best.Data = chunkstore.Absent, nil
+	for i := range e.Copies {
+		c := &e.Copies[i]
+		usable := c.Place == SameLayer && (c.State != chunkstore.Lost || hasBytes(&c.Block))
+		if usable && (best.Source < 0 || c.LastInSync > e.Copies[best.Source].LastInSync) {
+			best.State, best.Data, best.Source = c.State, c.Data, i
+		}
+	}
+	switch {
+	case best.State == chunkstore.Lost:
+		best.State = chunkstore.Data
+	case best.State == chunkstore.Absent && e.Own.Keep != 0: // the lower layer would show the truncated end
+		best.State = chunkstore.Zero
+	}
+	return best
 }
 
 var zeros [ashlar.BlockSize]byte

@@ -52,8 +52,8 @@ type Repairer struct {
 	Cluster Cluster
 	Epoch   ashlar.Epoch
 	Peers   []Peer
-	// Primary and Ordered are as in Evidence.
-	Primary, Ordered bool
+	// Primary, Ordered and Salvage are as in Evidence.
+	Primary, Ordered, Salvage bool
 	// Settling says that the operation ends the writes of an earlier epoch.
 	Settling bool
 	// Patient makes a repair fail with NotReady, instead of Corrupt, while a replica is absent.
@@ -76,7 +76,7 @@ type Counts struct {
 	Damaged, Repaired uint64
 	// Differed are blocks that were valid on two replicas and yet different.
 	Differed uint64
-	// Accepted are blocks that were taken as an interrupted write has left them.
+	// Accepted are blocks that were taken as an interrupted write has left them, or salvaged.
 	Accepted uint64
 	// Unproven are unresolved blocks of which a replaced replica may have the current content.
 	Unproven uint64
@@ -132,7 +132,9 @@ func (r *Repairer) Blocks(ctx context.Context, k chunkstore.Key, ranges []chunks
 	if err := r.Store.SyncLayer(k.Group, k.Layer); err != nil {
 		return err
 	}
-	if n := r.Accepted - before.Accepted; n > 0 {
+	if n := r.Accepted - before.Accepted; n > 0 && r.Salvage {
+		r.Log.Warn("salvaged unreadable blocks at an administrator's request", "chunk", k.String(), "blocks", n)
+	} else if n > 0 {
 		r.Log.Warn("an interrupted write left partly written blocks; their current contents were accepted", "chunk", k.String(), "blocks", n)
 	} else if repaired > 0 {
 		r.Log.Warn("repaired damaged blocks from another replica", "chunk", k.String(), "blocks", repaired)

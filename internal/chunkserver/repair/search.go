@@ -40,7 +40,7 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 		case !b.Is(wire.BlockTorn) && content != 0:
 			b.Since = min(content, cmp.Or(b.Since, content))
 		}
-		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
+		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
 	}
 	return s
 }
@@ -95,7 +95,7 @@ func (s *search) run(ctx context.Context) error {
 		return err
 	}
 	final := !slices.ContainsFunc(r.Peers, func(p Peer) bool { return r.silent[p.Disk] != nil && (p.inSync() || r.Patient) })
-	complete := final && r.Primary && s.lacks(wire.BlockTorn) && s.noDiskMissing(ctx)
+	complete := final && r.Primary && (r.Salvage || s.lacks(wire.BlockTorn)) && s.noDiskMissing(ctx)
 	for i := range s.evidence {
 		s.evidence[i].Final, s.evidence[i].Complete = final, complete
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // lostBlocksAdvice is the way out for blocks that are damaged on every replica.
-const lostBlocksAdvice = "overwrite, restore or delete the affected files, which `ashlar lost blocks` lists; " +
+const lostBlocksAdvice = "overwrite, restore or delete the affected files, which `ashlar lost blocks` lists and `ashlar lost salvage` can make readable; " +
 	"then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force; for an image: ashlar trash empty --image IMAGE --force"
 
 // damageAdvice says what to do about the damaged blocks of a disk. A drain cannot help with a block that

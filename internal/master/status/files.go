@@ -48,7 +48,7 @@ func (r *report) damagedFiles() {
 			r.unreadableAdvice())
 	}
 	if !r.Ambiguous.isEmpty() {
-		r.risk(topic{kind: wire.RiskBlocksAmbiguous}, warning, "a power loss left blocks that are either partly written or damaged in "+r.Ambiguous.text(),
+		r.risk(topic{kind: wire.RiskBlocksAmbiguous}, warning, "a power loss or a salvage left blocks that may be partly written, outdated or damaged in "+r.Ambiguous.text(),
 			"verify, restore or delete the files that `ashlar lost blocks` lists; to then end this warning: ashlar lost acknowledge --all")
 	}
 }

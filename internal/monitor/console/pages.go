@@ -60,7 +60,7 @@ var pages = []*page{
 		},
 		{
 			title: "Damaged files", command: "lost blocks", every: seldom, empty: "No file has unreadable or ambiguous blocks.",
-			actions: []action{{"Acknowledge", "lost acknowledge"}},
+			actions: []action{{"Salvage", "lost salvage"}, {"Acknowledge", "lost acknowledge"}},
 		},
 	}},
 	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Change", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{

@@ -48,6 +48,7 @@ func New(l leader.Leader) leader.Feature {
 			{Request: &wire.FindUpToDate{}, Serve: f.findUpToDate, NodesOnly: true},
 			{Request: &wire.ListDamaged{}, Serve: f.listDamaged},
 			{Request: &wire.AcknowledgeFiles{}, Serve: f.acknowledgeFiles},
+			{Request: &wire.SalvageFiles{}, Serve: f.salvageFiles},
 		},
 		Tasks:  []leader.Task{{Name: "find the files with damaged blocks", Every: refreshEvery, Step: leader.Pass(f.refresh)}},
 		Status: f.status,

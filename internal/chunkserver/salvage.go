@@ -1,0 +1,92 @@
+package chunkserver
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// salvageTime is the time after which a request ends with the next chunk that becomes readable.
+const salvageTime = 2 * time.Second
+
+// salvage is one request to accept the loss of unresolved blocks.
+type salvage struct {
+	*wire.SalvageLayers
+	end    clock.Time
+	result wire.Salvaged
+}
+
+func (s *Server) handleSalvageLayers(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	l, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	v := &salvage{SalvageLayers: r.Msg.(*wire.SalvageLayers), end: s.clk.Now().Add(salvageTime)}
+	for _, t := range l.all() {
+		if t.isPrimary() && !v.result.More {
+			v.noteFailure(v.group(t))
+		}
+	}
+	return &v.result, nil
+}
+
+func (v *salvage) noteFailure(err error) {
+	if err != nil {
+		v.result.Cause = wire.Clip(err.Error(), wire.StallCauseMax)
+	}
+}
+
+func (v *salvage) group(t *replica) error {
+	chunks := t.d.store.Unresolved().In(t.group)
+	var keys []wire.ChunkKey
+	for _, c := range chunks {
+		if slices.Contains(v.Layers, c.Layer) {
+			keys = append(keys, c.ChunkKey)
+		}
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	e, inSync := t.leading()
+	if len(inSync) == 0 {
+		return ashlar.E("salvage", ashlar.NotReady, t.subject(), nil)
+	}
+	ctx, r := t.job(t.d.number(), e), t.repairer(e)
+	r.Salvage, r.Patient = true, false
+	if err := v.addReplaced(ctx, t, r); err != nil {
+		return err
+	}
+	for _, name := range keys {
+		k, before := t.key(name), r.Repaired
+		err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
+		v.noteFailure(err)
+		if v.result.More = r.Repaired > before && !t.l.s.clk.Now().Before(v.end); v.result.More {
+			break
+		}
+	}
+	v.result.Blocks += r.Accepted
+	return nil
+}
+
+// addReplaced makes the replaced replicas of a group sources of a repair. They may have the best bytes.
+func (v *salvage) addReplaced(ctx context.Context, t *replica, r *repair.Repairer) error {
+	for _, d := range v.Disks {
+		if t.memberOn(d.Disk).Disk != 0 {
+			continue
+		}
+		r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: d.Disk, Addr: d.Addr}, Replaced: true})
+		if kept, err := r.WasInSync(ctx, t.group, d.Disk, 1); err != nil {
+			return err
+		} else if !kept {
+			r.Peers = r.Peers[:len(r.Peers)-1]
+		}
+	}
+	return nil
+}

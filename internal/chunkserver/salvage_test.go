@@ -1,0 +1,91 @@
+package chunkserver
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// salvage asks the primary of group 1 to salvage a layer. It names the disks of the running nodes.
+func (c *testbed) salvage(layer ashlar.LayerID) (result wire.Salvaged) {
+	c.tb.Helper()
+	m := &wire.SalvageLayers{Layers: []ashlar.LayerID{layer}}
+	for _, n := range c.nodes {
+		if n.cs != nil {
+			m.Disks = append(m.Disks, wire.DiskAddr{Disk: n.cs.disks[0].number(), Addr: n.addr})
+		}
+	}
+	if err := c.hard(1, func(ctx context.Context, _ *ashlar.Group, addr string, _ bool) error {
+		return c.asMaster(ctx, addr, m, &result)
+	}); err != nil {
+		c.tb.Fatal(err)
+	}
+	return result
+}
+
+// loseNewerVersion leaves node 1 absent with the only version of layer 5, which is outdated.
+func loseNewerVersion(t *testing.T, nodes int) (c *testbed, old []byte) {
+	c, old = damagedTestbed(t, nodes, 0, 1)
+	c.leader.describesLayers.Store(true)
+	c.leave(1)
+	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 9))
+	c.mustSync(5)
+	n := c.nodes[0]
+	n.stop()
+	n.remove(t, chunkFiles(t, n.fs, "disk/chunks")...)
+	n.start()
+	c.wantUnreadable(5, 0)
+	return c, old
+}
+
+// I-15
+func TestASalvageTakesAnOutdatedVersionOnlyWhenAllDisksHaveAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := loseNewerVersion(t, 2)
+		if got := c.salvage(5); got.Blocks != 0 || got.Cause == "" {
+			t.Fatalf("with an absent disk: %+v", got)
+		}
+		c.rejoin(1, 2)
+		if got := c.salvage(6); got != (wire.Salvaged{}) {
+			t.Fatalf("for another layer: %+v", got)
+		}
+		c.wantUnreadable(5, 0)
+		if got := c.salvage(5); got != (wire.Salvaged{Blocks: 16}) {
+			t.Fatalf("got %+v, want 16 blocks", got)
+		}
+		c.wantStored(5, old, 0, 1)
+		if len(c.leader.health.ambiguous) == 0 {
+			t.Error("the masters were not told of the salvaged blocks")
+		}
+	})
+}
+
+func TestASalvageFindsTheBytesOfAReplacedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := loseNewerVersion(t, 3)
+		c.change(1, func(g *ashlar.Group) {
+			g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
+		})
+		c.eventually("rebuilt", func() bool { return c.inSync(1) == 2 })
+		c.nodes[1].start()
+		c.eventually("offered", func() bool { return len(c.nodes[0].cs.disks[0].store.Unresolved().In(1)[0].Awaited) == 0 })
+		c.salvage(5)
+		c.wantStored(5, old, 0, 2)
+	})
+}
+
+func TestASalvageKeepsTheBytesOfARottedBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		c.nodes[0].stop()
+		c.nodes[0].overwrite(t, testDataOff, []byte("rot"))
+		c.nodes[0].start()
+		c.wantUnreadable(5, 0)
+		c.salvage(5)
+		copy(want, "rot")
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}

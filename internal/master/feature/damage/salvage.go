@@ -1,0 +1,80 @@
+package damage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// salvageFiles serves wire.SalvageFiles. The chunkservers report each salvaged block as ambiguous
+// before it becomes readable.
+func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	files := r.Msg.(*wire.SalvageFiles).Inodes
+	layers, err := leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (map[ashlar.NodeID][]ashlar.LayerID, error) {
+		return f.unreadableLayers(tx, files)
+	})
+	if err != nil || len(layers) == 0 {
+		return &wire.Salvaged{}, err
+	}
+	v, err := f.l.Placement()
+	if err != nil {
+		return nil, err
+	}
+	if err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+		e := wire.Event{Kind: wire.EventLoss, Subject: "unreadable blocks", What: fmt.Sprintf("accepted: salvage of %d files", len(files))}
+		return "salvage of unreadable blocks", f.term.Events(tx, r.Peer).Add(e)
+	}); err != nil {
+		return nil, err
+	}
+	total, disks := new(wire.Salvaged), disksInService(v)
+	for _, node := range slices.Sorted(maps.Keys(layers)) {
+		var step wire.Salvaged
+		if err := f.l.Call(ctx, v.Nodes[node].Addr, &wire.SalvageLayers{Layers: layers[node], Disks: disks}, &step); err != nil {
+			step.Cause = wire.Clip(fmt.Sprintf("node %s: %v", v.Nodes[node].Name, err), wire.StallCauseMax)
+		}
+		total.Blocks, total.Cause = total.Blocks+step.Blocks, cmp.Or(total.Cause, step.Cause)
+		if total.More = step.More; total.More {
+			break
+		}
+	}
+	return total, nil
+}
+
+// unreadableLayers returns the layers of some files that have unreadable blocks, by the node that reports them.
+func (f *tracker) unreadableLayers(tx meta.Tx, files []ashlar.Inode) (map[ashlar.NodeID][]ashlar.LayerID, error) {
+	layers := map[ashlar.NodeID][]ashlar.LayerID{}
+	for _, r := range f.currentReports() {
+		node, err := f.l.Chunkserver(r.Session)
+		if err != nil {
+			return nil, err
+		}
+		for _, layer := range r.Unreadable {
+			owners, _, err := f.owners(tx, layer.Layer, layer.Owner)
+			if err != nil {
+				return nil, err
+			}
+			if slices.ContainsFunc(owners, func(ino ashlar.Inode) bool { return slices.Contains(files, ino) }) {
+				layers[node] = append(layers[node], layer.Layer)
+			}
+		}
+	}
+	return layers, nil
+}
+
+func disksInService(v *placement.View) (disks []wire.DiskAddr) {
+	for _, id := range slices.Sorted(maps.Keys(v.Disks)) {
+		if v.Serves(id) {
+			disks = append(disks, wire.DiskAddr{Disk: id, Addr: v.Nodes[v.Disks[id].Node].Addr})
+		}
+	}
+	return disks
+}
