@@ -53,7 +53,7 @@ const (
 	// them.
 	NoXattrs = 1 << 4
 	// Denied is set if a client of a gateway may hold a share reservation on the file, which denies
-	// other clients read or write access.
+	// other clients read or write access. The bit has another meaning for the root of a volume.
 	Denied = 1 << 5
 	// WriteOnce marks a regular file whose content cannot change, because it is or was protected
 	// by S3 object lock. Use [Attr.IsWriteOnce], because the bit has another meaning for a directory.

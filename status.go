@@ -240,7 +240,22 @@ type VolumeStatus struct {
 	Snapshots   int    `json:"snapshots"`    // number of volume snapshots
 	// Trash is the zero value if the volume's trash is off and empty.
 	Trash TrashStatus `json:"trash,omitzero"`
+	// Snapdir is empty if the leader's release is older than 0.12.0.
+	Snapdir Snapdir `json:"snapdir,omitempty"`
 }
+
+// Snapdir says whether listings of a volume's root include the directory /.snapshots. Programs can
+// always reach that directory by its name.
+type Snapdir string
+
+// The values of [Snapdir].
+const (
+	SnapdirHidden  Snapdir = "hidden"
+	SnapdirVisible Snapdir = "visible"
+)
+
+// Valid reports whether s is one of the two values.
+func (s Snapdir) Valid() bool { return s == SnapdirHidden || s == SnapdirVisible }
 
 // ImagesStatus summarizes the images of a pool.
 type ImagesStatus struct {

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,6 +27,8 @@ type VolumeOptions struct {
 	Mode *uint16
 	// UID and GID are the owner and group of the root directory.
 	UID, GID uint32
+	// Snapdir says whether the root lists /.snapshots. Empty selects ashlar.SnapdirHidden.
+	Snapdir ashlar.Snapdir
 }
 
 // VolumeChange describes a change of a volume. A zero field changes nothing.
@@ -33,6 +37,8 @@ type VolumeChange struct {
 	Rename string
 	// Policy is the layout of new files. Existing files keep their layout.
 	Policy ashlar.Policy
+	// Snapdir says whether the root lists /.snapshots.
+	Snapdir ashlar.Snapdir
 }
 
 // Volumes lists the volumes.
@@ -65,17 +71,23 @@ func findVolume(st *ashlar.Status, name string) (ashlar.VolumeStatus, error) {
 // CreateVolume creates a volume with an empty root directory. It fails with [ashlar.Exist] if the
 // name is in use.
 func (c *Conn) CreateVolume(ctx context.Context, name string, o VolumeOptions) error {
-	if err := checkName("volume", name); err != nil {
+	if err := cmp.Or(checkName("volume", name), checkSnapdir(o.Snapdir)); err != nil {
 		return err
 	}
 	m := &wire.SetVolume{Name: name, Pool: o.Pool, Policy: cmp.Or(o.Policy, ashlar.DefaultPolicy), Mode: defaultRootMode, UID: o.UID, GID: o.GID}
 	if o.Mode != nil {
 		m.Mode = *o.Mode
 	}
-	return c.wire().Do(ctx, m, &wire.VolumeReply{})
+	if err := c.wire().Do(ctx, m, &wire.VolumeReply{}); err != nil || o.Snapdir == "" {
+		return err
+	}
+	if err := c.setSnapdir(ctx, name, o.Snapdir); err != nil {
+		return fmt.Errorf("volume %s was created, but: %w", name, err)
+	}
+	return nil
 }
 
-// UpdateVolume renames a volume or changes its layout policy. It fails with [ashlar.NotExist] if
+// UpdateVolume renames a volume or changes its settings. It fails with [ashlar.NotExist] if
 // there is no such volume.
 func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChange) error {
 	if change.Rename != "" {
@@ -83,7 +95,30 @@ func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChang
 			return err
 		}
 	}
+	if change.Snapdir != "" {
+		if err := c.setSnapdir(ctx, name, change.Snapdir); err != nil || change == (VolumeChange{Snapdir: change.Snapdir}) {
+			return err
+		}
+	}
 	return c.wire().Do(ctx, &wire.SetVolume{Name: name, Update: true, Rename: change.Rename, Policy: change.Policy}, &wire.VolumeReply{})
+}
+
+func (c *Conn) setSnapdir(ctx context.Context, volume string, s ashlar.Snapdir) error {
+	if err := checkSnapdir(s); err != nil {
+		return err
+	}
+	err := masterconn.ExplainOldLeader(c.wire().Do(ctx, &wire.SetSnapdir{Volume: volume, Visible: s == ashlar.SnapdirVisible}, nil))
+	if errors.Is(err, ashlar.Unsupported) {
+		return cmderr.Hintf(fmt.Errorf("cannot set snapdir: %w", err), "upgrade the masters to 0.12.0 or later; `ashlar node list` shows the releases")
+	}
+	return err
+}
+
+func checkSnapdir(s ashlar.Snapdir) error {
+	if s != "" && !s.Valid() {
+		return ashlar.E("snapdir", ashlar.Invalid, strconv.Quote(string(s)), errors.New("the value must be hidden or visible"))
+	}
+	return nil
 }
 
 // DeleteVolume deletes a volume. If the volume contains files, it fails with [ashlar.NotEmpty]

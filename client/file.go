@@ -326,7 +326,7 @@ func (f *File) ReadDir(n int) ([]fs.DirEntry, error) {
 		return nil, pathError("readdir", f.name, refuse(ashlar.NotDir))
 	}
 	if !f.listed {
-		entries, err := f.v.list(f.inode)
+		entries, err := f.v.listVisible(f.inode)
 		if err != nil {
 			return nil, pathError("readdir", f.name, err)
 		}

@@ -16,14 +16,15 @@ import (
 
 // SnapshotsDir is the directory in the root of a volume that lists the volume's snapshots. Each
 // snapshot is a subdirectory that is named after its time, and mirrors the volume's root. Samba's
-// vfs_shadow_copy2(8) expects this layout by default, for any shared directory.
+// vfs_shadow_copy2(8) expects this layout by default, for any shared directory. Listings of the root
+// omit it, unless the volume's [ashlar.Snapdir] is visible.
 const SnapshotsDir = ".snapshots"
 
 const (
 	// versionLayout is the name of such a directory: an @GMT token of [MS-SMB] 2.2.1.1.1.
 	versionLayout = "@GMT-2006.01.02-15.04.05"
 	// markXattr is its attribute that has a mark. Only root sees and sets it.
-	markXattr = "trusted.ashlar.schedule"
+	markXattr = wire.ScheduleXattr
 )
 
 // mark says whose a snapshot is.

@@ -22,7 +22,7 @@ import (
 
 const (
 	// snapshotPrefix begins the name of a tree that is being made.
-	snapshotPrefix = ".ashlar-snapshot-"
+	snapshotPrefix = wire.CloneTempPrefix
 	// restorePrefix begins the temporary names of a restore: a new tree, or a file that is about to replace another.
 	restorePrefix = snapshotPrefix + "restore-"
 	// snapshotsAtOnce is how many names of a tree are made at a time.

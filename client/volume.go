@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"sort"
 	"time"
 
@@ -139,13 +140,27 @@ func (v *Volume) list(dir ashlar.Inode) ([]fs.DirEntry, error) {
 	}
 }
 
-// ReadDir lists a directory, sorted by name.
+// listVisible is list without a hidden SnapshotsDir.
+func (v *Volume) listVisible(dir ashlar.Inode) ([]fs.DirEntry, error) {
+	all, err := v.list(dir)
+	for n, d := range all {
+		if unlisted, err := v.fs.Unlisted(v.ctx, dir, &d.(*dirEntry).d); err != nil {
+			return nil, err
+		} else if unlisted {
+			all = slices.Delete(all, n, n+1)
+			break
+		}
+	}
+	return all, err
+}
+
+// ReadDir lists a directory, sorted by name. It omits [SnapshotsDir] if the volume hides it.
 func (v *Volume) ReadDir(name string) ([]fs.DirEntry, error) {
 	a, err := v.find(v.ctx, name, true)
 	if err != nil {
 		return nil, pathError("readdir", name, err)
 	}
-	out, err := v.list(a.Inode)
+	out, err := v.listVisible(a.Inode)
 	sort.Slice(out, func(i, j int) bool { return out[i].Name() < out[j].Name() })
 	return out, pathError("readdir", name, err)
 }

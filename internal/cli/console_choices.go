@@ -76,6 +76,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"node add NAME": orOther(nodeChoices), "node remove role": fixedChoices("master", "chunkserver", "gateway"),
 
 	"pool create POOL": nil, "pool domain": fixedChoices("disk", "node", "rack"), "volume create VOLUME": nil,
+	"volume snapdir": fixedChoices(snapdirValues...),
 
 	"quota PATH": either(completed((*global).completeQuotas), pathChoices),
 

@@ -262,11 +262,11 @@ var offers = map[string]offer{
 	"upgrade finish": {grant: changes},
 	"upgrade status": {grant: shows},
 
-	"volume create": {grant: changes, flags: "pool uid gid mode inherit " + layoutFlagNames},
+	"volume create": {grant: changes, flags: "pool uid gid mode snapdir inherit " + layoutFlagNames},
 	"volume delete": {grant: destroys, flags: "force"},
 	"volume info":   {grant: shows},
 	"volume list":   {grant: shows},
-	"volume set":    {grant: changes, flags: "rename inherit " + layoutFlagNames},
+	"volume set":    {grant: changes, flags: "rename snapdir inherit " + layoutFlagNames},
 
 	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups", check: needWhyNoun},
 }

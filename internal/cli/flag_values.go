@@ -53,8 +53,8 @@ var emptyAllowed = map[string]string{
 	"target lun add":        "product serial vendor",
 	"target lun set":        "product serial vendor",
 	"target set":            "redirect",
-	"volume create":         "chunk-size pool stripe-unit",
-	"volume set":            "chunk-size rename stripe-unit",
+	"volume create":         "chunk-size pool snapdir stripe-unit",
+	"volume set":            "chunk-size rename snapdir stripe-unit",
 	"why":                   "if-lost",
 }
 

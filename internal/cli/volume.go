@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -62,9 +64,10 @@ for new files. "ashlar volume create --help" explains these settings.
 }
 
 func printVolumes(g *global, vs []ashlar.VolumeStatus) {
-	t := table.New("volume", "pool", "inodes", "data", "chunk", "width", "unit")
+	t := table.New("volume", "pool", "inodes", "data", "chunk", "width", "unit", "snapdir")
 	for _, v := range vs {
-		t.Add(table.Ref(table.Volume, v.Name), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), table.Size(uint64(v.ChunkSize)), v.StripeWidth, table.Size(uint64(v.StripeUnit)))
+		t.Add(table.Ref(table.Volume, v.Name), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), table.Size(uint64(v.ChunkSize)), v.StripeWidth, table.Size(uint64(v.StripeUnit)),
+			cmp.Or(string(v.Snapdir), "-"))
 	}
 	g.printTable(t)
 }
@@ -105,6 +108,7 @@ type volumeOptions struct {
 	uid     uint32
 	gid     uint32
 	rename  string
+	snapdir string
 	inherit bool
 	force   bool
 }
@@ -114,6 +118,21 @@ func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
 	f.StringVar(&o.chunk, "chunk-size", "", "size of the chunks into which files are split: a power of two from 64KiB to 64MiB"+createDefault(c, "64MiB"))
 	f.Uint8Var(&o.width, "stripe-width", 0, "number of placement groups over which a large file is striped, 1 to 8"+createDefault(c, "4"))
 	f.StringVar(&o.unit, "stripe-unit", "", "size of each piece of a stripe: a power of two from 64KiB to the chunk size"+createDefault(c, "the chunk size"))
+}
+
+var snapdirValues = []string{string(ashlar.SnapdirHidden), string(ashlar.SnapdirVisible)}
+
+func (o *volumeOptions) addSnapdirFlag(g *global, c *cobra.Command) {
+	c.Flags().StringVar(&o.snapdir, "snapdir", "", "whether listings show /.snapshots: hidden or visible"+createDefault(c, "hidden"))
+	g.completeFlag(c, "snapdir", cobra.FixedCompletions(snapdirValues, cobra.ShellCompDirectiveNoFileComp))
+}
+
+func (o *volumeOptions) parseSnapdir() (ashlar.Snapdir, error) {
+	s := ashlar.Snapdir(strings.ToLower(o.snapdir))
+	if s != "" && !s.Valid() {
+		return "", usagef("invalid --snapdir %q: must be hidden or visible", o.snapdir)
+	}
+	return s, nil
 }
 
 // createDefault returns the note on a flag's default for a "create" command. It returns nothing for
@@ -169,6 +188,7 @@ and --mode to let other users write to it.
 		RunE: func(c *cobra.Command, a []string) error { return runVolumeCreate(c.Context(), g, o, a[0]) },
 	}
 	o.addPolicyFlags(c)
+	o.addSnapdirFlag(g, c)
 	f := c.Flags()
 	f.StringVar(&o.pool, "pool", "", "pool that stores the volume's data (default: the pool named default)")
 	f.StringVar(&o.mode, "mode", "0755", "permissions of the root directory, in octal")
@@ -186,6 +206,10 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 	if err != nil {
 		return err
 	}
+	snapdir, err := o.parseSnapdir()
+	if err != nil {
+		return err
+	}
 	var mode uint16
 	if _, err := fmt.Sscanf(o.mode, "%o", &mode); err != nil || mode&^ashlar.ModeMask != 0 {
 		return usagef("invalid --mode %q: must be an octal mode such as 0755", o.mode)
@@ -194,7 +218,7 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 		if err := o.checkName(ctx, a, name); err != nil {
 			return err
 		}
-		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid})
+		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid, Snapdir: snapdir})
 		if err != nil {
 			return err
 		}
@@ -206,8 +230,8 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 func newVolumeSetCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
-		Use: "set VOLUME", Short: "rename a volume or change its layout policy",
-		Long: `Renames a volume, or changes its layout policy. Other settings stay unchanged,
+		Use: "set VOLUME", Short: "rename a volume or change its settings",
+		Long: `Renames a volume, or changes the settings that you give. Others stay unchanged,
 but a stripe unit that equals the chunk size follows it. Existing data keeps its
 layout. A new chunk size applies to new files, and to files that are truncated
 to zero. A new stripe width or unit also applies when an existing file grows
@@ -217,11 +241,13 @@ into further placement groups.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume set main --stripe-width 8
+  ashlar volume set main --snapdir hidden
   ashlar volume set main --rename old`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error { return runVolumeSet(c.Context(), g, o, a[0]) },
 	}
 	o.addPolicyFlags(c)
+	o.addSnapdirFlag(g, c)
 	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
 	c.Flags().BoolVar(&o.inherit, "inherit", false, "with --rename: "+inheritHelp)
 	return c
@@ -229,8 +255,12 @@ into further placement groups.
 
 func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) error {
 	layout := o.chunk != "" || o.unit != "" || o.width != 0
-	if !layout && o.rename == "" {
-		return usagef("nothing to set; give --rename, --chunk-size, --stripe-width or --stripe-unit")
+	snapdir, err := o.parseSnapdir()
+	if err != nil {
+		return err
+	}
+	if !layout && o.rename == "" && snapdir == "" {
+		return usagef("nothing to set; give --rename, --snapdir, --chunk-size, --stripe-width or --stripe-unit")
 	}
 	if o.rename != "" && !config.ValidName(o.rename) {
 		return usagef("invalid volume name %q: %s", o.rename, config.NameRule)
@@ -239,7 +269,7 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 		if err := o.checkName(ctx, a, o.rename); err != nil {
 			return err
 		}
-		change := admin.VolumeChange{Rename: o.rename}
+		change := admin.VolumeChange{Rename: o.rename, Snapdir: snapdir}
 		if layout {
 			v, err := a.Volume(ctx, name)
 			if err != nil {
@@ -284,7 +314,11 @@ its trash are both empty. The space is freed in the background.
 					if v.Snapshots > 0 {
 						what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
 					}
-					err = hintf(err, "list its contents with `ashlar fs ls %s:/`, or add --force to delete the volume with %s", a[0], what)
+					list := fmt.Sprintf("`ashlar fs ls %s:/`", a[0])
+					if v.Snapdir == ashlar.SnapdirHidden {
+						list += " (which omits /.snapshots)"
+					}
+					err = hintf(err, "list its contents with %s, or add --force to delete the volume with %s", list, what)
 				}
 				if err != nil {
 					return err

@@ -29,10 +29,6 @@ const (
 	KeyMax        = 1024 // bytes in the key of an object
 )
 
-// SnapshotsDir is the directory in the root of a volume that holds the scheduled snapshots. It is
-// not part of a bucket at that root.
-const SnapshotsDir = ".snapshots"
-
 // The subjects of a NotExist error from a bucket operation.
 const (
 	SubjectBucket  = "bucket"

@@ -51,10 +51,11 @@ const (
 // InSnapshot reports whether an inode belongs to a volume snapshot.
 func InSnapshot(ino ashlar.Inode) bool { return ashlar.PartitionOf(ino) >= FirstSnapshotSlot }
 
-// ChangesSnapshots reports whether an operation creates or deletes a volume snapshot.
+// ChangesSnapshots reports whether an operation creates or deletes a volume snapshot, or changes how
+// snapshots are listed.
 func ChangesSnapshots(m Message) bool {
 	switch m.(type) {
-	case *CreateSnapshot, *DeleteSnapshot, *RollbackSnapshot:
+	case *CreateSnapshot, *DeleteSnapshot, *RollbackSnapshot, *SetSnapdir:
 		return true
 	}
 	return false

@@ -55,7 +55,7 @@ func (r *run) makeVolume(ctx context.Context) error {
 		steps = append(steps, r.makeHome)
 	}
 	if r.c.conf.has(withVolumeSnapshots) {
-		steps = append(steps, r.makeCountersDir)
+		steps = append(steps, r.makeCountersDir, r.chooseSnapdir)
 	}
 	if r.c.conf.has(withTrash) {
 		steps = append(steps, r.makeTrashTree)

@@ -36,6 +36,7 @@ type rolledVolume struct {
 	mount    *file.FS    // in a third one, which buffers changes of names
 	open     []*sdk.File // of either session
 	tree     fileStates  // as it was last read
+	visible  bool        // the volume lists /.snapshots
 	intact   func() bool // no fault may have lost a change
 }
 
@@ -72,7 +73,9 @@ func (w *worker) rollBackVolume() {
 			!exSyncAcrossOutage.applies(w.c.outageSince(began)) && !exErrorsAfterDiskFault.applies(w.c.disksFailed) && !tolerate(ctx.Err())
 	}}
 	for err = r.fill(); err == nil && r.intact() && w.think(); w.linger(rollbackPause) {
-		err = r.round(ctx)
+		if err = r.round(ctx); err == nil {
+			err = r.useSnapdir(ctx)
+		}
 	}
 	for _, f := range r.open {
 		err = errors.Join(err, f.Close())

@@ -169,6 +169,11 @@ func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, s
 		for k := range r.Entries {
 			e := &r.Entries[k]
 			m.Cookie = e.Cookie
+			if unlisted, err := fs.Unlisted(c.ctx, c.cur.ino, e); err != nil {
+				return c.statusOf(err)
+			} else if unlisted {
+				continue
+			}
 			n, st := c.entry(e.Name, e.Inode, e.Attr.Gen)
 			if p := c.mounted(e.Name); c.covers(p, e.Name) {
 				if n, st = c.enter(p); st == ok || st == errWrongSec {

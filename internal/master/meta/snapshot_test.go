@@ -168,6 +168,9 @@ func (w *snapshotWorld) tree(root ashlar.Inode) seenTree {
 		e := w.must(&wire.GetAttr{Inode: ino}).(*wire.Entry)
 		a := &e.Attr
 		a.Inode, a.Gen, a.Atime, a.Project = key.Live(ino), 0, 0, 0
+		if a.Inode == w.volume.Root {
+			a.Flags &^= wire.HidesSnapshots // a setting of the live volume
+		}
 		f := seenFile{Attr: *a, Xattrs: map[string]string{}, Entries: map[string]ashlar.Inode{}}
 		if text := w.content[e.Object.Layer]; a.Type == ashlar.TypeFile && len(e.Object.Layout.Segments) > 0 {
 			f.Content = text[:min(uint64(len(text)), a.Size)]

@@ -140,4 +140,5 @@ func (x *Latencies) IsSlow(s latency.Subject) bool {
 type Volume struct {
 	namespace.VolumeInfo
 	Images, Snapshots int
+	Snapdir           ashlar.Snapdir
 }

@@ -18,7 +18,7 @@ func (r *report) volumes() {
 		r.s.Volumes = append(r.s.Volumes, wire.VolumeStatus{
 			ID: uint32(v.ID), Name: v.Name, Root: uint64(v.Root), Pool: v.PoolName, ChunkSize: v.Policy.ChunkSize,
 			StripeWidth: int(v.Policy.StripeWidth), StripeUnit: v.Policy.StripeUnit, Inodes: v.Inodes, Bytes: v.Bytes,
-			Snapshots: v.Snapshots,
+			Snapshots: v.Snapshots, Snapdir: v.Snapdir,
 		})
 	}
 	r.s.Deleting, r.s.Merging = r.Deleting, r.Merging

@@ -115,7 +115,11 @@ func (f *filesystem) readdir(in *fuse.ReadIn, plus bool, add func(d *wire.DirEnt
 			if e.Cookie <= after {
 				continue
 			}
-			if !add(e, e.Cookie+dots) {
+			unlisted, err := f.fs.Unlisted(ctx, f.inode(in.NodeId), e)
+			if err != nil {
+				return f.status("readdir", err)
+			}
+			if !unlisted && !add(e, e.Cookie+dots) {
 				return fuse.OK
 			}
 			after, pos = e.Cookie, e.Cookie+dots

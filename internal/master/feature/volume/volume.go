@@ -38,6 +38,7 @@ func New(l leader.Leader, opensKnown func() bool) leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.SetVolume{}, Audit: audit.Event(setVolumeEvent)},
+			{Request: &wire.SetSnapdir{}, Audit: audit.Event(setSnapdirEvent)},
 			{Request: &wire.DeleteVolume{}, Audit: audit.Event(deleteVolumeEvent), Wakes: changed},
 			{Request: &wire.SetQuota{}, Audit: audit.Event(setQuotaEvent), Wakes: changed},
 			{Request: &wire.GetQuotas{}, Serve: f.getQuotas},
@@ -60,6 +61,7 @@ func collect(tx meta.Tx, f *status.Facts) error {
 			v.Images = document.Count(tx, ashlar.ImageDocument(pool, ""))
 		} else {
 			v.Snapshots = namespace.CountSnapshots(tx, v.ID)
+			v.Snapdir, _ = namespace.SnapdirOf(tx, &info) // every operation on the volume reports a damaged root
 		}
 		f.Volumes = append(f.Volumes, v)
 	}
@@ -73,6 +75,13 @@ func setVolumeEvent(_ meta.Tx, m *wire.SetVolume) wire.Event {
 	p := m.Policy
 	d.Addf(p.ChunkSize != 0 && (m.Update || p != ashlar.DefaultPolicy), "chunk size %d, stripe width %d, stripe unit %d", p.ChunkSize, p.StripeWidth, p.StripeUnit)
 	return d.Event(wire.EventVolume, m.Name, audit.Verb(!m.Update, "created"))
+}
+
+func setSnapdirEvent(_ meta.Tx, m *wire.SetSnapdir) wire.Event {
+	var d audit.Details
+	d.Addf(m.Visible, "snapdir %s", ashlar.SnapdirVisible)
+	d.Addf(!m.Visible, "snapdir %s", ashlar.SnapdirHidden)
+	return d.Event(wire.EventVolume, m.Volume, "changed")
 }
 
 func deleteVolumeEvent(_ meta.Tx, m *wire.DeleteVolume) wire.Event {

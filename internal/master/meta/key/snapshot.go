@@ -18,6 +18,9 @@ const (
 	KindSnapshotWork    Kind = 0x85 // volume, slot: a snapshot that is temporary, pending or being deleted
 )
 
+// KindSnapdirVisible is in partition 0, since 0.12.0: volume whose /.snapshots an administrator has made visible.
+const KindSnapdirVisible Kind = 0x86
+
 // Kinds of volume snapshots in a volume's partition, since 0.10.0.
 const (
 	KindSaved      Kind = 0x88 // versioned key, snapshot -> its value in that snapshot
@@ -45,6 +48,9 @@ func Snapshot(v ashlar.VolumeID, slot ashlar.Partition) []byte {
 func SnapshotWork(v ashlar.VolumeID, slot ashlar.Partition) []byte {
 	return pair32(KindSnapshotWork, v, uint32(slot))
 }
+
+// SnapdirVisible marks a volume whose /.snapshots an administrator has made visible.
+func SnapdirVisible(v ashlar.VolumeID) []byte { return u32key(KindSnapdirVisible, v) }
 
 // Rollback is the record of a rollback in progress.
 func Rollback(v ashlar.VolumeID) []byte { return u32key(KindRollback, v) }

@@ -20,7 +20,7 @@ func SetDenied(tx key.Tx, ino ashlar.Inode, denied bool) error {
 	i, err := o.inode(ino)
 	if errors.Is(err, ashlar.Stale) || wire.InSnapshot(ino) {
 		return nil
-	} else if err != nil {
+	} else if err != nil || isVolumeRoot(i) { // there the bit is wire.HidesSnapshots
 		return err
 	}
 	if i.Attr.Flags &^= ashlar.Denied; denied {

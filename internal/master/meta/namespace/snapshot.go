@@ -13,6 +13,7 @@ import (
 // A volume snapshot is one record. The files snapshot_*.go implement it:
 //
 //	snapshot_create.go    taking a snapshot, and its entries in /.snapshots
+//	snapshot_dir.go       hiding /.snapshots, and the clones that schedules have made in it
 //	snapshot_save.go      the first change of a key after a snapshot saves the old value
 //	snapshot_view.go      reading a key as of a snapshot
 //	snapshot_data.go      the data that files share with snapshots
@@ -220,6 +221,8 @@ func (o snapshotOp) dispatchSnapshot(body wire.Message) (reply wire.Message, ok 
 		reply, err = o.createSnapshot(m)
 	case *wire.DeleteSnapshot:
 		reply, err = o.deleteSnapshot(m)
+	case *wire.SetSnapdir:
+		reply, err = o.setSnapdir(m)
 	default:
 		return nil, false, nil
 	}

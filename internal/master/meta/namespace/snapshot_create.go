@@ -159,7 +159,7 @@ func PrepareSnapshot(tx key.Tx, now int64, n *NeedSnapshot) error {
 	if dir, err := o.snapshots().snapshotsDir(v); dir != nil || err != nil {
 		return err
 	}
-	if _, err := o.make(&wire.Make{Parent: v.Root, Name: wire.SnapshotsDir, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true}); err != nil {
+	if err := o.snapshots().makeSnapshotsDir(n.Volume, v); err != nil {
 		return err
 	}
 	return o.settle()

@@ -122,6 +122,9 @@ func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 	if !o.admits(i) || o.holdOf(i).Entries > 0 { // a bucket keeps the file as an old version
 		return
 	}
+	if o.snapshots().inScheduledClone(dir, name, i) { // deleted snapshots do not go to the trash
+		return
+	}
 	e := &trashEntry{Parent: dir.Attr.Inode, Name: name, MtimeBefore: mtime, MtimeAfter: dir.Attr.Mtime}
 	o.in(i)
 	if a := o.quota().heads(i); a != nil {

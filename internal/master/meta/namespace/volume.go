@@ -162,7 +162,7 @@ func (o *op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, erro
 	ino, now := ashlar.InPartition[ashlar.Inode](key.VolumePartition, n), o.env.Now
 	i := &Inode{Volume: id, Parent: ino, NextCookie: CookieFirst, Attr: ashlar.Attr{
 		Inode: ino, Gen: 1, Type: ashlar.TypeDir, Mode: mode, Nlink: 2, UID: m.UID, GID: m.GID, Size: ashlar.DirectorySize,
-		Atime: now, Mtime: now, Ctime: now, Btime: now, Version: 1, Flags: wire.CompactInodes,
+		Atime: now, Mtime: now, Ctime: now, Btime: now, Version: 1, Flags: wire.CompactInodes | wire.HidesSnapshots,
 	}}
 	o.put(i)
 	o.in(i)
@@ -210,7 +210,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if root.Entries > 0 && !m.Force {
+	if !m.Force && !o.snapshots().isEmptyVolume(v, root) {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
 	o.quota().noteVolumeQuotas(root, v)
@@ -229,6 +229,7 @@ func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
 		return err
 	}
 	o.tx.Delete(key.PoolVolume(v.Pool, id))
+	o.tx.Delete(key.SnapdirVisible(id))
 	root.Attr.Nlink = 0
 	if root.Entries > 0 {
 		o.put(root)

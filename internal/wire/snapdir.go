@@ -1,0 +1,37 @@
+package wire
+
+import "github.com/ashlarfs/ashlar"
+
+const kindSetSnapdir Kind = 908
+
+var _ = registerChange[SetSnapdir]()
+
+const (
+	// SnapshotsDir is the directory in the root of a volume that holds the snapshots. It is not part
+	// of a bucket at that root.
+	SnapshotsDir = ".snapshots"
+	// CloneTempPrefix begins the name of a cloned tree that is being built or removed.
+	CloneTempPrefix = ".ashlar-snapshot-"
+	// ScheduleXattr marks a directory in SnapshotsDir as a clone that a schedule has made. All
+	// scheduled snapshots from before 0.10.0 are such clones.
+	ScheduleXattr = "trusted.ashlar.schedule"
+)
+
+// HidesSnapshots is the bit of Attr.Flags that marks the root directory of a volume whose SnapshotsDir
+// is hidden. The bit is that of ashlar.Denied, so snapshots do not keep it and rollbacks do not change it.
+const HidesSnapshots = ashlar.Denied
+
+// SetSnapdir sets whether clients list the SnapshotsDir of a volume. Since 0.12.0. Answer: Empty.
+type SetSnapdir struct {
+	Volume  string
+	Visible bool
+}
+
+// Kind implements Message.
+func (*SetSnapdir) Kind() Kind { return kindSetSnapdir }
+
+// Fields implements Message.
+func (m *SetSnapdir) Fields(c *Codec) {
+	Text(c, &m.Volume, nameMax)
+	Bool(c, &m.Visible)
+}
