@@ -138,7 +138,7 @@ func noSuchBucket(name string) error {
 }
 
 // ChangeBucket edits the record of the bucket b by compare-and-swap, and returns the new record. It
-// may call change more than once. change may set PublicRead, Policy, CORS, Lifecycle and Tags, and
+// may call change more than once. change may set Owner, PublicRead, Policy, CORS, Lifecycle and Tags, and
 // is responsible for their syntax.
 //
 // ChangeBucket fails with [ashlar.NotExist] if the bucket was removed, even if its name is in use

@@ -76,6 +76,12 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	return describeReply(b, &list)
 }
 
+// Check refuses a name and options that are wrong in every cluster.
+func (o *BucketOptions) Check(name string) error {
+	_, _, _, err := o.request(name)
+	return err
+}
+
 // request returns the record of a new bucket, the operation that creates it, and its credential.
 func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, cred ashlar.Cred, err error) {
 	if err := CheckBucketName(name); err != nil {

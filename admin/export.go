@@ -111,8 +111,8 @@ func narrowness(to string) int {
 	return p.Bits()
 }
 
-// check validates an export and normalizes it.
-func (e *Export) check() error {
+// Check validates an export and normalizes it.
+func (e *Export) Check() error {
 	fail := func(kind ashlar.Kind, why string) error {
 		return ashlar.E("export", kind, e.Source(), errors.New(why))
 	}
@@ -205,7 +205,7 @@ func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) e
 				})
 				e.Rules = append(kept, e.Rules...)
 			}
-			if err := e.check(); err != nil {
+			if err := e.Check(); err != nil {
 				return err
 			}
 			all[e.Source()] = &e
@@ -244,7 +244,7 @@ func ChangeExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 		if e.Source() != source {
 			return ashlar.E("export", ashlar.Invalid, source, errors.New("the directory of an export cannot be changed"))
 		}
-		return cmp.Or(e.check(), e.checkAnonymous(), e.checkMountIsFree(all))
+		return cmp.Or(e.Check(), e.checkAnonymous(), e.checkMountIsFree(all))
 	})
 }
 

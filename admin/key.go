@@ -130,7 +130,7 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 // the private key, so store it with mode 0600. CreateKey fails with [ashlar.Exist] if a valid key has
 // the name.
 func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key, clientFile []byte, err error) {
-	if err := o.check(name); err != nil {
+	if err := o.Check(name); err != nil {
 		return Key{}, nil, err
 	}
 	t, err := c.Trust(ctx)
@@ -171,8 +171,8 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	return describeKey(&wire.Key{Holder: cred.Holder}, t.status), config.KeyText(cluster, masters, volume, text), nil
 }
 
-// check refuses options that are wrong in every cluster.
-func (o *KeyOptions) check(name string) error {
+// Check refuses a name and options that are wrong in every cluster.
+func (o *KeyOptions) Check(name string) error {
 	switch {
 	case len(o.Images) > 0 && o.Squash:
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key that squashes root cannot use images, because root owns them"))

@@ -133,7 +133,7 @@ func ReadS3Keys(ctx context.Context, docs ashlar.DocumentReader) ([]S3Key, uint6
 //
 // CreateS3Key fails with [ashlar.Exist] if a valid key has the same name or access key.
 func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string, error) {
-	if err := cmp.Or(k.check(), k.checkCredentials(secret)); err != nil {
+	if err := cmp.Or(k.Check(), k.CheckCredentials(secret)); err != nil {
 		return "", err
 	}
 	if secret == "" {
@@ -186,7 +186,7 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 			return err
 		}
 		k.Name, k.AccessKey, k.Sealed = was.Name, was.AccessKey, was.Sealed
-		if err := k.check(); err != nil {
+		if err := k.Check(); err != nil {
 			return err
 		}
 		if k.CreateIn != was.CreateIn {
@@ -209,8 +209,8 @@ func (c *Conn) activateRights(ctx context.Context, k *S3Key) error {
 	return c.activate(ctx, "restrict a key to data", wire.CapabilityS3Rights)
 }
 
-// checkCredentials checks the access key and the secret that come from another S3 server, if any.
-func (k *S3Key) checkCredentials(secret string) error {
+// CheckCredentials validates the access key and its secret. Both may be empty.
+func (k *S3Key) CheckCredentials(secret string) error {
 	switch {
 	case k.AccessKey == "" && secret == "":
 	case !s3AccessKey.MatchString(k.AccessKey):
@@ -221,9 +221,9 @@ func (k *S3Key) checkCredentials(secret string) error {
 	return nil
 }
 
-// check refuses a key that is wrong in every cluster, and normalizes the others.
-func (k *S3Key) check() error {
-	if err := (&KeyOptions{From: k.From}).check(k.Name); err != nil {
+// Check refuses a key that is wrong in every cluster, and normalizes the others.
+func (k *S3Key) Check() error {
+	if err := (&KeyOptions{From: k.From}).Check(k.Name); err != nil {
 		return err
 	}
 	volume, dir, _ := strings.Cut(k.CreateIn, ":")

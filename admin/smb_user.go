@@ -49,11 +49,30 @@ func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 // PutSMBUser adds a user or changes its password. The hash is stored encrypted with the secret from
 // [Conn.Secret].
 func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name, password string) error {
+	hash, err := HashSMBPassword(name, password)
+	if err != nil {
+		return err
+	}
+	return PutSMBUserHash(ctx, docs, secret, name, hash)
+}
+
+// HashSMBPassword validates the password of a user, and returns the value of [SMBUser.Hash] for it.
+func HashSMBPassword(name, password string) ([]byte, error) {
+	if password == "" || len(password) > AccountSecretMax || !utf8.ValidString(password) {
+		return nil, ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password must be 1 to %d bytes of UTF-8", AccountSecretMax))
+	}
+	hash := md4.New()
+	err := binary.Write(hash, binary.LittleEndian, utf16.Encode([]rune(password)))
+	return hash.Sum(nil), err
+}
+
+// PutSMBUserHash is [PutSMBUser] with the hash of the password.
+func PutSMBUserHash(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name string, hash []byte) error {
 	if !smbUserName.MatchString(name) {
 		return ashlar.E("user", ashlar.Invalid, name, errors.New("a user name must start with a letter, followed by up to 31 letters, digits, dots, hyphens and underscores"))
 	}
-	if password == "" || len(password) > AccountSecretMax || !utf8.ValidString(password) {
-		return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password must be 1 to %d bytes of UTF-8", AccountSecretMax))
+	if len(hash) != md4.Size {
+		return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the hash of a password must have %d bytes", md4.Size))
 	}
 	all, err := state.ReadAll[SMBUser](ctx, docs, smbUserPrefix)
 	if err != nil {
@@ -66,11 +85,7 @@ func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 	if err != nil {
 		return err
 	}
-	hash := md4.New()
-	if err := binary.Write(hash, binary.LittleEndian, utf16.Encode([]rune(password))); err != nil {
-		return err
-	}
-	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash.Sum(nil))} })
+	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash)} })
 }
 
 // RemoveSMBUser deletes the password and the privileges of a user, which prevents new logins. It

@@ -156,8 +156,8 @@ func (t *Target) FreeLUN() (uint8, error) {
 	return 0, ashlar.E("add LUN", ashlar.TooBig, t.Name, fmt.Errorf("all LUN numbers up to %d are in use", LUNMax))
 }
 
-// check validates a target and normalizes it.
-func (t *Target) check() error {
+// Check validates a target and normalizes it. [Targets.Check] also compares it with the other targets.
+func (t *Target) Check() error {
 	name, err := ParseKnownName(t.Name)
 	if err != nil {
 		return err

@@ -46,6 +46,20 @@ func (t *Targets) DiscoveryAccounts() (in []string, outgoing string) {
 	return t.settings.DiscoveryAccounts, t.settings.DiscoveryOutgoing
 }
 
+// SetDiscoveryAccounts replaces the accounts of discovery sessions. An empty outgoing binds none.
+func (t *Targets) SetDiscoveryAccounts(in []string, outgoing string) error {
+	t.settings.DiscoveryAccounts, t.settings.DiscoveryOutgoing = nil, ""
+	for _, name := range in {
+		if err := t.Bind(nil, name, false); err != nil {
+			return err
+		}
+	}
+	if outgoing == "" {
+		return nil
+	}
+	return t.Bind(nil, outgoing, true)
+}
+
 // Bind binds an account to a target, or to discovery if the target is nil. An incoming account
 // authenticates initiators, and the outgoing account authenticates the target. Bind fails with
 // ashlar.Exist for a duplicate incoming account, and with [ashlar.Busy] if there is an outgoing

@@ -156,7 +156,7 @@ func (t *Targets) Check() error {
 	var errs []error
 	names, ids := map[string]bool{}, map[uint32]string{}
 	for _, x := range t.List {
-		if err := x.check(); err != nil {
+		if err := x.Check(); err != nil {
 			errs = append(errs, err)
 			continue
 		}

@@ -14,8 +14,12 @@ import (
 // ZoneDocuments is the name prefix of the documents zone/NAME. Each of them holds a [Zone].
 const ZoneDocuments = "zone/"
 
-// ZonesMax limits the number of zones.
-const ZonesMax = 256
+// Limits of zones.
+const (
+	ZonesMax       = 256   // zones in a cluster
+	ZoneServersMax = 8     // entries of Zone.Servers
+	ZoneTTLMax     = 86400 // highest Zone.TTL
+)
 
 // Zone is a DNS name that is delegated to the gateways. The gateways resolve the name to one of the
 // floating addresses, which distributes the clients among them.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,14 @@ type CreateImage struct {
 	Size uint64
 	// BlockSize is 512 or 4096. The default is 512.
 	BlockSize uint32
+}
+
+// Check refuses a name and options that are wrong in every cluster.
+func (o CreateImage) Check(name string) error {
+	if _, err := parseWhole(name); err != nil {
+		return err
+	}
+	return checkGeometry(name, o.Size, cmp.Or(o.BlockSize, 512))
 }
 
 // The changes of images are each one commit of documents: whatever is done

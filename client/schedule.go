@@ -47,6 +47,16 @@ func checkSchedule(s *admin.Schedule) error {
 	return nil
 }
 
+// CheckSchedule validates a schedule and normalizes it, as [Client.AddSchedule] does in a cluster that has
+// the given schedules. It does not check that the source exists.
+func CheckSchedule(s *admin.Schedule, existing []admin.Schedule) error {
+	if err := checkSchedule(s); err != nil {
+		return err
+	}
+	others := slices.DeleteFunc(slices.Clone(existing), func(o admin.Schedule) bool { return o.Name == s.Name })
+	return checkCounts(append(others, *s))
+}
+
 // within reports whether an absolute path is dir or below it.
 func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", dir+"/") }
 
@@ -78,15 +88,11 @@ func checkCounts(all []admin.Schedule) error {
 // replace is set and both schedules have the same source. The new schedule then takes over the
 // existing snapshots, after a run in progress has ended.
 func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool) (admin.Schedule, error) {
-	if err := checkSchedule(&s); err != nil {
-		return s, err
-	}
 	all, _, err := admin.ReadSchedules(ctx, c)
 	if err != nil {
 		return s, err
 	}
-	all = slices.DeleteFunc(all, func(o admin.Schedule) bool { return o.Name == s.Name })
-	if err := checkCounts(append(all, s)); err != nil {
+	if err := CheckSchedule(&s, all); err != nil {
 		return s, err
 	}
 	s.ImageUUID = "" // the name means today's image

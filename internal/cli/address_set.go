@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"regexp"
-
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
 )
-
-var addressPoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
 
 // sharing are the flags that say how addresses are shared out.
 type sharing struct{ pool, failback string }
@@ -21,7 +18,7 @@ func (o *sharing) flags(g *global, c *cobra.Command) {
 }
 
 func (o *sharing) check() error {
-	if !addressPoolRE.MatchString(o.pool) {
+	if !address.PoolRE.MatchString(o.pool) {
 		return usagef("invalid --pool %q: use at most 63 letters, digits, dots, hyphens and underscores", o.pool)
 	}
 	if o.failback != "auto" && o.failback != "never" {

@@ -18,12 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
-const (
-	// zoneServersMax is at how many addresses a zone may be answered, and zoneTTLMax for how many seconds.
-	zoneServersMax = 8
-	zoneTTLMax     = 86400
-	zonesHint      = "run `ashlar dns list` to see the DNS names"
-)
+const zonesHint = "run `ashlar dns list` to see the DNS names"
 
 func newDNSCmd(g *global) *cobra.Command {
 	return newNoun("dns", "balance clients across the gateways with one DNS name",
@@ -66,10 +61,10 @@ the healthy gateways' addresses in turn.
 			switch {
 			case !slices.Contains(policies, string(z.Policy)):
 				return usagef("invalid --policy %q: must be %s", z.Policy, strings.Join(policies, " or "))
-			case z.TTL > zoneTTLMax:
-				return usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, zoneTTLMax)
-			case len(z.Servers) > zoneServersMax:
-				return usagef("too many addresses in --at: the limit is %d", zoneServersMax)
+			case z.TTL > admin.ZoneTTLMax:
+				return usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, admin.ZoneTTLMax)
+			case len(z.Servers) > admin.ZoneServersMax:
+				return usagef("too many addresses in --at: the limit is %d", admin.ZoneServersMax)
 			}
 			return g.admin(func(s *admin.Conn) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -51,8 +52,7 @@ func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
 
 // Change changes the configuration, and waits until no gateway serves the old one.
 func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error) error {
-	edit = c.withBoundFiles(ctx, edit)
-	if err := c.TargetStore.Change(ctx, whileFree(ctx, c.Conn, thatFits(ctx, c.client.SourceInfo, edit))); err != nil {
+	if err := c.TargetStore.Change(ctx, units.Guard(ctx, c.client, c.Conn, edit)); err != nil {
 		return err
 	}
 	all, err := c.Read(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 )
 
 func newTargetDumpCmd(g *global) *cobra.Command {
@@ -21,15 +22,23 @@ targets.conf. "ashlar target apply" reads this format.
 CHAP secrets are replaced by a placeholder. When you apply the dump, each
 account keeps its current secret.
 
+The lines naa and scsi_sn keep each LUN's WWID and serial number. Remove them
+if you copy targets to a second cluster that the same hosts use.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target dump >targets.conf
-  ashlar target dump | ashlar --cluster other.toml target apply -`,
+  ashlar --cluster other.toml target dump`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
 				all, err := s.Read(ctx)
 				if err != nil {
 					return err
+				}
+				for _, t := range all.List {
+					if err := units.PinIdentities(ctx, s.client, t); err != nil {
+						return err
+					}
 				}
 				return tgtadm.WriteConfig(g.Out, all)
 			})
@@ -61,6 +70,7 @@ does, use "ashlar tgt-admin" instead.
 				return exitError{exitUsage, err}
 			}
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				conf.Normalize = func(t *admin.Target) error { return units.UnpinIdentities(ctx, s.client, t) }
 				done, err := conf.Apply(ctx, tgtCluster{s}, true)
 				for _, w := range conf.Warnings() {
 					fmt.Fprintln(g.Err, w)

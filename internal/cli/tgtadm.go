@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 )
 
 // tgtCluster is the cluster as the commands of tgt see it.
@@ -42,7 +43,7 @@ func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, e
 
 // Unit implements tgtadm.Cluster.
 func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, error) {
-	s, _, err := unitState(ctx, c.Conn, key)
+	s, _, err := units.State(ctx, c.Conn, key)
 	if err != nil {
 		return tgtadm.UnitState{}, err
 	}

@@ -123,6 +123,9 @@ func (in *Imported) add(line int, addr, interfaces string, noFailback bool) (net
 // InterfaceRE is what the kernel lets an interface be called, without what only confuses.
 var InterfaceRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:@-]{0,14}$`)
 
+// PoolRE matches the name of an address pool, which may be empty.
+var PoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
+
 // ctdb reads lines ADDRESS/LENGTH INTERFACE[,INTERFACE...].
 func (in *Imported) ctdb(text string) error {
 	for i, line := range strings.Split(text, "\n") {

@@ -166,17 +166,19 @@ func encode(v any) []byte {
 }
 
 // Add stores a new receiver, with its credentials sealed under the cluster's secret.
-func (c *Config) Add(ctx context.Context, s Store, secret []byte, r *Receiver, cred Credentials) (err error) {
-	if r.Authorities, err = certificatesOf(r.Authorities); err == nil {
-		err = r.seal(secret, cred)
-	}
-	if err != nil {
-		return ashlar.E("receiver", ashlar.Invalid, "", err)
-	}
+func (c *Config) Add(ctx context.Context, s Store, secret []byte, r *Receiver, cred Credentials) error {
 	if _, err := c.Receiver(r.Name); err == nil {
 		return ashlar.E("receiver", ashlar.Exist, r.Name, nil)
 	}
-	if len(c.Receivers) >= ReceiversMax {
+	return c.Put(ctx, s, secret, r, cred)
+}
+
+// Put is like Add, but replaces a receiver that has the same name.
+func (c *Config) Put(ctx context.Context, s Store, secret []byte, r *Receiver, cred Credentials) error {
+	if err := r.Prepare(secret, cred); err != nil {
+		return ashlar.E("receiver", ashlar.Invalid, "", err)
+	}
+	if _, err := c.Receiver(r.Name); err != nil && len(c.Receivers) >= ReceiversMax {
 		return ashlar.E("receiver", ashlar.TooBig, r.Name, fmt.Errorf("the cluster already has the maximum of %d alert receivers; remove one first", ReceiversMax))
 	}
 	return c.putReceiver(ctx, s, r.Name, r)

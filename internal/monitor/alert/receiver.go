@@ -110,6 +110,14 @@ func (r *Receiver) check() error {
 	return nil
 }
 
+// Prepare validates and normalizes r, and seals its credentials under the cluster's secret.
+func (r *Receiver) Prepare(secret []byte, cred Credentials) (err error) {
+	if r.Authorities, err = certificatesOf(r.Authorities); err != nil {
+		return err
+	}
+	return r.seal(secret, cred)
+}
+
 // seal checks r, and gives it its credentials. No error shows them.
 func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
@@ -132,7 +140,8 @@ func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	return err
 }
 
-func (r *Receiver) unseal(secret []byte) (cred Credentials, err error) {
+// Unseal decrypts the credentials of r.
+func (r *Receiver) Unseal(secret []byte) (cred Credentials, err error) {
 	if r.Sealed == nil {
 		return cred, nil
 	}

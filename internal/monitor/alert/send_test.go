@@ -175,7 +175,7 @@ func TestCredentialsGoToTheirServerOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Server = "b.invalid:25"
-	if _, err := r.unseal(testSecret); err == nil {
+	if _, err := r.Unseal(testSecret); err == nil {
 		t.Error("they are opened for another")
 	}
 }

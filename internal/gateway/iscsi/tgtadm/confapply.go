@@ -132,6 +132,7 @@ func (f *Config) applyTarget(all *admin.Targets, c *confTarget, update bool) (st
 		if err == nil {
 			expand(x)
 			f.identify(all, c, x, nil)
+			err = f.normalize(x)
 		}
 		return "target " + t.Name + " created", err
 	}
@@ -146,11 +147,21 @@ func (f *Config) applyTarget(all *admin.Targets, c *confTarget, update bool) (st
 	}
 	expand(&t)
 	f.identify(all, c, &t, old)
+	if err := f.normalize(&t); err != nil {
+		return "", err
+	}
 	if same(old, &t) {
 		return "target " + t.Name + " unchanged", nil
 	}
 	*old = t
 	return "target " + t.Name + " updated", nil
+}
+
+func (f *Config) normalize(t *admin.Target) error {
+	if f.Normalize == nil {
+		return nil
+	}
+	return f.Normalize(t)
 }
 
 // expand puts the numbers of target and unit in the place of ${tid} and ${lun}.
@@ -179,28 +190,8 @@ func (f *Config) hasDiscovery() bool {
 // applyDiscovery binds accounts to discovery as the configuration says, if it
 // says anything on it.
 func (f *Config) applyDiscovery(all *admin.Targets) error {
-	want := f.discovery
 	if !f.hasDiscovery() {
 		return nil
 	}
-	in, out := all.DiscoveryAccounts()
-	for _, a := range append([]string(nil), in...) {
-		if err := all.Unbind(nil, a, false); err != nil {
-			return err
-		}
-	}
-	if out != "" {
-		if err := all.Unbind(nil, out, true); err != nil {
-			return err
-		}
-	}
-	for _, a := range want.Accounts {
-		if err := all.Bind(nil, a, false); err != nil {
-			return err
-		}
-	}
-	if want.Outgoing != "" {
-		return all.Bind(nil, want.Outgoing, true)
-	}
-	return nil
+	return all.SetDiscoveryAccounts(f.discovery.Accounts, f.discovery.Outgoing)
 }

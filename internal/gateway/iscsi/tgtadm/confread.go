@@ -25,6 +25,8 @@ type Config struct {
 	// AsTgt has Apply give a disk that has no scsi_id the names that tgt gives it, which are
 	// the same on every host. Otherwise it has names that no other disk has.
 	AsTgt bool
+	// Normalize, unless it is nil, edits each target before Apply compares it with the stored target.
+	Normalize func(*admin.Target) error
 
 	unknown error // lines that tgt ignores too
 

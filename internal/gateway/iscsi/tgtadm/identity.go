@@ -120,6 +120,10 @@ func keepNames(l, was *admin.LUN) {
 	case l.NAA != "":
 	case l.SCSIID == "" && byTgt:
 		l.SCSIID, l.NAA = was.SCSIID, was.NAA
+	case strings.HasPrefix(was.NAA, "3") && l.SCSIID == was.SCSIID: // the unit came from another cluster
+		if l.NAA = was.NAA; l.Serial == "" && was.Serial == was.NAA[1:] {
+			l.Serial = was.Serial
+		}
 	case was.NAA == "" && l.SCSIID[:min(len(l.SCSIID), scsiIDBefore)] == was.SCSIID:
 		l.SCSIID = was.SCSIID
 	case l.SCSIID != "":

@@ -171,10 +171,10 @@ func (f *manager) setMetadataBackup(ctx context.Context, r *rpc.Request) (wire.M
 		return nil, ashlar.E("change metadata backups", ashlar.Invalid, "", fmt.Errorf(format, args...))
 	}
 	switch interval := time.Duration(q.Interval); {
-	case interval != 0 && (interval < backupIntervalMin || interval > backupIntervalMax):
+	case interval != 0 && (interval < wire.IntervalMin || interval > wire.IntervalMax):
 		return invalid("the interval must be between 1s and 365d, or 0 for no automatic backups")
-	case q.Keep > backupKeepMax:
-		return invalid("at most %d backups can be kept", backupKeepMax)
+	case q.Keep > wire.MetadataBackupsMax:
+		return invalid("at most %d backups can be kept", wire.MetadataBackupsMax)
 	case q.Directory != "" && !path.IsAbs(q.Directory):
 		return invalid("the directory must be an absolute path that exists on every master")
 	}

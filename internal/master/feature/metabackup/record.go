@@ -14,10 +14,7 @@ import (
 // Defaults and limits of the settings.
 const (
 	backupIntervalDefault = time.Hour
-	backupIntervalMin     = time.Second
-	backupIntervalMax     = 365 * 24 * time.Hour
 	backupKeepDefault     = 6
-	backupKeepMax         = 200
 )
 
 // Each of these times is shortened to the interval if that is shorter.

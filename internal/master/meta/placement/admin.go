@@ -43,10 +43,10 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	}
 	p.setRepair(m)
 	switch {
-	case m.RepairBytes > 0 && m.RepairBytes < RepairBytesMin:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, RepairBytesMin))
-	case time.Duration(m.RepairAfter) > RepairAfterMax/time.Millisecond || m.RepairAfter > 0 && m.RepairAfter < 1000:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair-after is %d ms, but it must be between 1s and %v", m.RepairAfter, RepairAfterMax))
+	case m.RepairBytes > 0 && m.RepairBytes < wire.BandwidthMin:
+		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, wire.BandwidthMin))
+	case time.Duration(m.RepairAfter) > wire.IntervalMax/time.Millisecond || m.RepairAfter > 0 && m.RepairAfter < 1000:
+		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair-after is %d ms, but it must be between 1s and %v", m.RepairAfter, wire.IntervalMax))
 	case m.Pause && m.Resume:
 		return fail("set pool", ashlar.Invalid, m.Name, "repair cannot be paused and resumed in the same request")
 	case p.Replicas > ashlar.ReplicasMax:

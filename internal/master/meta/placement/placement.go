@@ -65,13 +65,9 @@ const (
 	// RepairAfterDefault is how long a disk may be away before its seats are
 	// given to others.
 	RepairAfterDefault = 10 * time.Minute
-	// RepairAfterMax bounds what a pool may be set to.
-	RepairAfterMax = 365 * 24 * time.Hour
 	// RepairBytesDefault is how many bytes a second a chunkserver sends to
-	// members that are brought up to date, and RepairBytesMin the least that
-	// may be set.
+	// members that are brought up to date.
 	RepairBytesDefault = 200 << 20
-	RepairBytesMin     = 64 << 10
 	// DamagedMax is how many more damaged blocks than the last time make a disk
 	// be drained.
 	DamagedMax = 32

@@ -21,9 +21,6 @@ import (
 const (
 	ScrubEveryDefault     = 30 * 24 * time.Hour
 	ScrubBandwidthDefault = 16 << 20
-	scrubEveryMin         = time.Second
-	scrubEveryMax         = 365 * 24 * time.Hour
-	scrubBandwidthMin     = 64 << 10
 )
 
 // ScrubSettings are the settings of the automatic scrub.
@@ -55,10 +52,10 @@ func SetScrub(tx Tx, now int64, m *wire.SetScrub) error {
 	switch {
 	case m.Pause && m.Resume, m.Off && m.EveryMs != 0:
 		return invalid("the request contradicts itself")
-	case m.EveryMs != 0 && (m.EveryMs < uint64(scrubEveryMin.Milliseconds()) || m.EveryMs > uint64(scrubEveryMax.Milliseconds())):
+	case m.EveryMs != 0 && (m.EveryMs < uint64(wire.IntervalMin.Milliseconds()) || m.EveryMs > uint64(wire.IntervalMax.Milliseconds())):
 		return invalid("the period must be between 1 second and 365 days")
-	case m.Bandwidth != 0 && m.Bandwidth < scrubBandwidthMin:
-		return invalid(fmt.Sprintf("the bandwidth must be at least %d KiB per second", scrubBandwidthMin>>10))
+	case m.Bandwidth != 0 && m.Bandwidth < wire.BandwidthMin:
+		return invalid(fmt.Sprintf("the bandwidth must be at least %d KiB per second", wire.BandwidthMin>>10))
 	}
 	s, err := loadScrubSettings(tx)
 	if err != nil {

@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"crypto/subtle"
 	"errors"
 	"net/netip"
 	"sync"
@@ -46,7 +45,7 @@ func (p *passwords) check(ctx context.Context, name string, u User, password str
 		case <-ctx.Done():
 			return ErrGuesses
 		}
-		if hash, err := u.derive(password); err != nil || subtle.ConstantTimeCompare(hash, u.Hash) != 1 {
+		if !u.HasPassword(password) {
 			return ErrPassword
 		}
 		p.right.Store(name, given)

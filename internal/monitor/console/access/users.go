@@ -8,6 +8,7 @@ import (
 	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,6 +74,12 @@ type User struct {
 
 func (u User) derive(password string) ([]byte, error) {
 	return pbkdf2.Key(sha256.New, password, []byte(u.Salt), rounds, sha256.Size)
+}
+
+// HasPassword reports whether a password is the user's.
+func (u User) HasPassword(password string) bool {
+	hash, err := u.derive(password)
+	return err == nil && subtle.ConstantTimeCompare(hash, u.Hash) == 1
 }
 
 // Login is somebody who has signed in.
@@ -175,20 +182,34 @@ func change(ctx context.Context, store Store, edit func(*State, edits) error) er
 	}
 }
 
+// NewUser validates the password of a user, and returns a Viewer who has it.
+func NewUser(name, password string) (u User, err error) {
+	if utf8.RuneCountInString(password) < PasswordMin || len(password) > PasswordMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00") {
+		return u, ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the password must be one line of UTF-8, with at least %d characters and at most %d bytes", PasswordMin, PasswordMax))
+	}
+	u = User{Role: Viewer, Salt: rand.Text()}
+	u.Hash, err = u.derive(password)
+	return u, err
+}
+
 // PutUser makes a user, or gives one another password. Without a role a user keeps theirs, and a new one is a Viewer.
 func PutUser(ctx context.Context, store Store, name string, role Role, password string) (Role, error) {
+	u, err := NewUser(name, password)
+	if err != nil {
+		return "", err
+	}
+	return StoreUser(ctx, store, name, role, u)
+}
+
+// StoreUser is like PutUser, but takes the salt and the hash of the password from u.
+func StoreUser(ctx context.Context, store Store, name string, role Role, u User) (Role, error) {
 	if !config.ValidName(name) {
 		return "", ashlar.E("user", ashlar.Invalid, name, errors.New(config.NameRule))
 	}
-	if utf8.RuneCountInString(password) < PasswordMin || len(password) > PasswordMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00") {
-		return "", ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the password must be one line of UTF-8, with at least %d characters and at most %d bytes", PasswordMin, PasswordMax))
+	if u.Salt == "" || len(u.Hash) != sha256.Size {
+		return "", ashlar.E("user", ashlar.Invalid, name, errors.New("the salt or the hash of the password is incomplete"))
 	}
-	u := User{Role: Viewer, Salt: rand.Text()}
-	var err error
-	if u.Hash, err = u.derive(password); err != nil {
-		return "", err
-	}
-	err = change(ctx, store, func(s *State, e edits) error {
+	err := change(ctx, store, func(s *State, e edits) error {
 		if role != "" {
 			u.Role = role
 		} else if old, ok := s.Users[name]; ok {

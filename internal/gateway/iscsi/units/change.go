@@ -1,4 +1,6 @@
-package cli
+// Package units checks changes of iSCSI targets against the images and files behind their logical units,
+// and carries the identities of the units from one cluster to another.
+package units
 
 import (
 	"context"
@@ -13,9 +15,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// unitState returns what a logical unit keeps, by Target.UnitKey, and the document that
+// Cluster has the images and files behind logical units. *client.Client implements it.
+type Cluster interface {
+	Cluster() ashlar.ClusterID
+	SourceInfo(ctx context.Context, source string) (*client.ImageInfo, error)
+}
+
+// Guard returns an edit for [admin.TargetStore.Change] that calls edit, and fails if the result would harm
+// an initiator or could not be served.
+func Guard(ctx context.Context, c Cluster, docs ashlar.DocumentStore, edit func(*admin.Targets) error) func(*admin.Targets) error {
+	return whileFree(ctx, docs, thatFits(ctx, c.SourceInfo, withBoundFiles(ctx, c, docs, withUniqueIdentities(ctx, c, edit))))
+}
+
+// State returns what a logical unit keeps, by Target.UnitKey, and the document that
 // it is from, of Version 0 if there is none yet.
-func unitState(ctx context.Context, docs ashlar.DocumentReader, key string) (*scsi.State, ashlar.Document, error) {
+func State(ctx context.Context, docs ashlar.DocumentReader, key string) (*scsi.State, ashlar.Document, error) {
 	name := state.UnitDocuments + key
 	all, _, err := docs.Documents(ctx, name)
 	if err != nil {
@@ -42,7 +56,7 @@ func whileFree(ctx context.Context, docs ashlar.DocumentReader, edit func(*admin
 			if old := was[key].source; old == "" || old == m.source {
 				continue
 			}
-			s, d, err := unitState(ctx, docs, key)
+			s, d, err := State(ctx, docs, key)
 			if err != nil {
 				return err
 			}
@@ -114,7 +128,7 @@ func thatFits(ctx context.Context, about func(context.Context, string) (*client.
 }
 
 // withBoundFiles refuses a further LUN for a path whose LUNs are bound to an earlier file. It would serve that file too.
-func (c configured) withBoundFiles(ctx context.Context, edit func(*admin.Targets) error) func(*admin.Targets) error {
+func withBoundFiles(ctx context.Context, c Cluster, docs ashlar.DocumentStore, edit func(*admin.Targets) error) func(*admin.Targets) error {
 	type use struct {
 		target string
 		number uint8
@@ -142,11 +156,11 @@ func (c configured) withBoundFiles(ctx context.Context, edit func(*admin.Targets
 			if others := before[u.source]; len(others) == 0 || slices.Contains(others, u) {
 				continue
 			}
-			file, err := c.client.SourceInfo(ctx, u.source)
+			file, err := c.SourceInfo(ctx, u.source)
 			if err != nil {
 				return err
 			}
-			if err := state.BindLUNFile(ctx, c.Conn, u.source, file.UUID); err != nil {
+			if err := state.BindLUNFile(ctx, docs, u.source, file.UUID); err != nil {
 				return err
 			}
 		}

@@ -1,4 +1,4 @@
-package cli
+package units
 
 import (
 	"context"
@@ -29,7 +29,7 @@ func TestAMediumStaysWhileAnInitiatorKeepsIt(t *testing.T) {
 	}
 	keep := func(by ...scsi.NexusID) {
 		t.Helper()
-		_, d, err := unitState(t.Context(), docs, name+",1")
+		_, d, err := State(t.Context(), docs, name+",1")
 		if err == nil {
 			d.Value = (&scsi.State{Prevented: by}).Append(nil)
 			err = docs.PutDocuments(t.Context(), d)
