@@ -81,7 +81,7 @@ func (c *Conn) AddAddress(ctx context.Context, a Address) error {
 	if err := c.checkHome(ctx, a.Home); err != nil {
 		return err
 	}
-	if err := c.checkNotOfNode(ctx, addr); err != nil {
+	if err := c.CheckFloatingAddress(ctx, addr); err != nil {
 		return err
 	}
 	a.Moving = a.NoFailback && a.Home != "" // another gateway may see the address first
@@ -141,8 +141,8 @@ func changeAddress(ctx context.Context, docs ashlar.DocumentStore, op string, ad
 	return err
 }
 
-// checkNotOfNode refuses the address of a node, which a gateway would take while the node is down.
-func (c *Conn) checkNotOfNode(ctx context.Context, addr netip.Addr) error {
+// CheckFloatingAddress refuses the address of a node, which a gateway would take while the node is down.
+func (c *Conn) CheckFloatingAddress(ctx context.Context, addr netip.Addr) error {
 	all, err := Gateways(ctx, c)
 	if err != nil {
 		return err

@@ -90,6 +90,8 @@ var offers = map[string]offer{
 	"bucket retention set":    {grant: changes},
 	"bucket retention status": {grant: shows},
 
+	"config export": {grant: confides},
+
 	"console logout":      {grant: changes, silent: true},
 	"console read-only":   {grant: changes},
 	"console status":      {grant: confides},

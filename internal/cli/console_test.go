@@ -38,7 +38,7 @@ var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
-		"metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
+		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
 		"backup keygen", "backup list", "backup ls", "backup find", "backup verify", "backup restore --local", "backup run --new-store",
 		"--secret-key-file", "--password-file", "--secret-file", "--token-file",
 	},
@@ -51,6 +51,7 @@ var notOffered = map[string][]string{
 	"comes from the backup job": {
 		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
 	},
+	"would show stored secrets":         {"config export --secrets"},
 	"is for a cluster without a leader": {"node force-quorum"},
 	"is another name for --force":       {"snapshot delete --yes", "snapshot rollback --yes"},
 }

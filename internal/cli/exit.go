@@ -24,6 +24,7 @@ const (
 	exitDamaged     = 6
 	exitLockLost    = 7
 	exitCheckFailed = 8
+	exitDiffers     = 9
 )
 
 var exitText = map[int]string{
@@ -36,6 +37,7 @@ var exitText = map[int]string{
 	exitDamaged:     "damage was found, or recovery was incomplete (\"ashlar inspect\" only)",
 	exitLockLost:    "the lock was lost while it was held (\"ashlar lock\" only)",
 	exitCheckFailed: "a check of this machine failed (\"ashlar doctor\" only)",
+	exitDiffers:     "the cluster differs from the file (\"ashlar config diff\" only)",
 }
 
 // exits is the help text on exit statuses.

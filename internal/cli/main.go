@@ -99,7 +99,7 @@ of master addresses such as host:port,host:port. "ashlar install", "ashlar key
 create" and "ashlar dev up" write client files. Without --cluster, Ashlar uses
 the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitAtRisk, exitDamaged, exitLockLost, exitCheckFailed),
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitAtRisk, exitDamaged, exitLockLost, exitCheckFailed, exitDiffers),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
   ashlar --cluster ./try/client.toml status`,
 		SilenceUsage:  true,
@@ -125,7 +125,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
-	root.AddCommand(newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newUpgradeCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
+	root.AddCommand(newConfigCmd(g), newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newUpgradeCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
 	checkFlagValues(root)
 	return root
 }

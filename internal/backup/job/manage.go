@@ -12,7 +12,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -23,8 +22,8 @@ const pollEvery = 50 * time.Millisecond
 
 // Add stores a new job. A node then prepares the store and takes the first backup.
 func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*Job, error) {
-	if store.IsReserved(s.Name) { // not in clean, because an existing job with this name must stay usable
-		return nil, cmderr.Usagef("invalid job name %q: every backup store has a file with this name; choose another name", s.Name)
+	if err := checkNewName(s.Name); err != nil {
+		return nil, err
 	}
 	j := &Job{Settings: s, ID: rand.Text(), Created: time.Now().UTC(), Requests: Requests{Prepare: 1, Backup: 1}}
 	if err := j.clean(); err != nil {

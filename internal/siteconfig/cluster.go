@@ -1,0 +1,92 @@
+package siteconfig
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
+)
+
+// cluster gives the kinds access to a cluster.
+type cluster struct {
+	client  *client.Client
+	conn    *admin.Conn
+	docs    ashlar.DocumentStore
+	sources units.Cluster
+	secret  []byte
+	status  *ashlar.Status // before the first change
+	keyDir  string
+	warn    func(string) // may be nil
+}
+
+func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {
+	conn := c.Admin()
+	secret, err := conn.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(secret) == 0 {
+		return nil, ashlar.E("read the configuration", ashlar.Permission, "", errors.New("this needs an administrator key"))
+	}
+	status, err := conn.Summary(ctx)
+	return &cluster{client: c, conn: conn, docs: conn, sources: c, secret: secret, status: status, warn: warn}, err
+}
+
+func (c *cluster) warnf(format string, a ...any) {
+	if c.warn != nil {
+		c.warn(fmt.Sprintf(format, ashlar.PrintableArgs(a)...))
+	}
+}
+
+// warnOfSecret reports a secret that cannot be decrypted, if err is not nil.
+func (c *cluster) warnOfSecret(err error) {
+	if err != nil {
+		c.warnf("a secret is left out: %s", errorText(err))
+	}
+}
+
+func (c *cluster) volumeStatus(name string) *ashlar.VolumeStatus {
+	if i := slices.IndexFunc(c.status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Name == name }); i >= 0 {
+		return &c.status.Volumes[i]
+	}
+	return nil
+}
+
+// volume opens a volume as root.
+func (c *cluster) volume(ctx context.Context, name string) (*client.Volume, error) {
+	v, err := c.client.Volume(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return v.WithContext(ctx).WithCred(ashlar.Cred{}), nil
+}
+
+// directory is an absolute path in a volume.
+type directory struct{ volume, path string }
+
+func (c *cluster) makeDirectories(ctx context.Context, all []directory) error {
+	for _, dir := range all {
+		v, err := c.volume(ctx, dir.volume)
+		if err != nil {
+			return err
+		}
+		if err := v.MkdirAll(client.Clean(dir.path), 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// convert applies f to each element of a list.
+func convert[From, To any](all []From, f func(*From) To) []To {
+	out := make([]To, len(all))
+	for i := range all {
+		out[i] = f(&all[i])
+	}
+	return out
+}

@@ -1,0 +1,204 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
+)
+
+// readTargets returns the items that list finds in the iSCSI configuration.
+func readTargets[T any](list func(context.Context, *cluster, *admin.Targets) ([]T, error)) func(context.Context, *cluster) ([]T, error) {
+	return func(ctx context.Context, c *cluster) ([]T, error) {
+		store, err := admin.NewTargetStore(c.docs, c.secret)
+		if err != nil {
+			return nil, err
+		}
+		all, err := store.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return list(ctx, c, all)
+	}
+}
+
+func (c *cluster) changeTargets(ctx context.Context, edit func(*admin.Targets) error) error {
+	store, err := admin.NewTargetStore(c.docs, c.secret)
+	if err != nil {
+		return err
+	}
+	return store.Change(ctx, units.Guard(ctx, c.sources, c.docs, edit))
+}
+
+func awaitTargets(ctx context.Context, c *admin.Conn) error {
+	store, err := c.TargetStore(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := store.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.AwaitTargets(ctx, all); !errors.Is(err, admin.ErrNoGateway) {
+		return err
+	}
+	return nil
+}
+
+type account struct {
+	Name   string `json:"name"`
+	Secret string `json:"secret"`
+}
+
+var accountKind = &kind[account]{
+	kindInfo: kindInfo{
+		name: "chap_account", stage: Services,
+		required: []string{"name"}, secrets: []string{"secret"}, rehearsed: true, await: awaitTargets,
+	},
+	nameOf: func(a *account) string { return a.Name },
+	read: readTargets(func(_ context.Context, c *cluster, all *admin.Targets) (accounts []account, _ error) {
+		for _, a := range all.Accounts {
+			secret, err := all.Secret(a.Name)
+			c.warnOfSecret(err)
+			accounts = append(accounts, account{a.Name, string(secret)})
+		}
+		return accounts, nil
+	}),
+	check: func(_ context.Context, _ *review, want, _ *account) error {
+		if want.Secret == "" {
+			return missingSecret("secret")
+		}
+		return nil
+	},
+	put: func(ctx context.Context, c *cluster, want, have *account) error {
+		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.AddAccount(want.Name, []byte(want.Secret), have != nil) })
+	},
+}
+
+type discovery struct {
+	Accounts []string `json:"accounts"`
+	Outgoing string   `json:"outgoing"`
+}
+
+var discoveryKind = &kind[discovery]{
+	kindInfo: kindInfo{name: "iscsi_discovery", stage: Services, rehearsed: true, await: awaitTargets},
+	blank:    func(d *discovery) bool { return len(d.Accounts) == 0 && d.Outgoing == "" },
+	read: readTargets(func(_ context.Context, _ *cluster, all *admin.Targets) ([]discovery, error) {
+		accounts, outgoing := all.DiscoveryAccounts()
+		return []discovery{{accounts, outgoing}}, nil
+	}),
+	put: func(ctx context.Context, c *cluster, want, _ *discovery) error {
+		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.SetDiscoveryAccounts(want.Accounts, want.Outgoing) })
+	},
+}
+
+var portalKind = &kind[admin.Portal]{
+	kindInfo: kindInfo{name: "portal", stage: Services, required: []string{"addr"}, rehearsed: true, await: awaitTargets},
+	nameOf: func(p *admin.Portal) string {
+		addr, _ := admin.ParsePortal(p.Addr) // clean reports the error
+		return cmp.Or(addr, p.Addr)
+	},
+	read: readTargets(func(_ context.Context, _ *cluster, all *admin.Targets) ([]admin.Portal, error) {
+		return convert(all.Portals, func(p **admin.Portal) admin.Portal { return **p }), nil
+	}),
+	clean: func(_ context.Context, _ *review, want, _ *admin.Portal) (err error) {
+		want.Addr, err = admin.ParsePortal(want.Addr)
+		return err
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *admin.Portal) error {
+		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.AddPortal(want.Addr) })
+	},
+}
+
+var targetKind = &kind[admin.Target]{
+	kindInfo: kindInfo{
+		name: "target", stage: Services,
+		required: []string{"name"}, kept: []string{"id"}, rehearsed: true, await: awaitTargets,
+	},
+	nameOf: func(t *admin.Target) string { return t.Name },
+	fold:   strings.ToLower,
+	read: readTargets(func(ctx context.Context, c *cluster, all *admin.Targets) (targets []admin.Target, _ error) {
+		for _, t := range all.List {
+			if err := units.PinIdentities(ctx, c.sources, t); err != nil {
+				return nil, err
+			}
+			targets = append(targets, *t)
+		}
+		return targets, nil
+	}),
+	clean: cleanTarget,
+	check: func(ctx context.Context, r *review, want, have *admin.Target) error {
+		for _, l := range want.LUNs {
+			if l.Source != "" && sameUnit(have, &l) == nil {
+				if err := r.needSource(ctx, l.Source); err != nil {
+					return fmt.Errorf("LUN %d: %w", l.Number, err)
+				}
+			}
+		}
+		return nil
+	},
+	put: putTarget,
+}
+
+// sameUnit returns the unit of t that hosts know as the same disk or drive as l, or nil. t may be nil.
+func sameUnit(t *admin.Target, l *admin.LUN) *admin.LUN {
+	if t == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(t.LUNs, func(o admin.LUN) bool { return t.UnitKey(&o, o.Source) == t.UnitKey(l, l.Source) }); i >= 0 {
+		return &t.LUNs[i]
+	}
+	return nil
+}
+
+func cleanTarget(_ context.Context, _ *review, want, have *admin.Target) error {
+	luns := want.LUNs
+	want.LUNs = nil
+	for _, l := range luns {
+		if l.Source != "" {
+			source, err := admin.ParseSource(admin.FullSource(l.Source))
+			if err != nil {
+				return err
+			}
+			l.Source = source.String()
+		}
+		if was := sameUnit(have, &l); was != nil { // hosts must not see a new disk because the file omits the identity
+			l.NAA, l.Serial, l.SCSIID = cmp.Or(l.NAA, was.NAA), cmp.Or(l.Serial, was.Serial), cmp.Or(l.SCSIID, was.SCSIID)
+		}
+		if err := want.AddLUN(l); err != nil {
+			return err
+		}
+	}
+	id := want.ID
+	if id == 0 && have != nil {
+		id = have.ID
+	}
+	want.ID = max(id, 1) // a new target may leave the choice of its ID to the cluster
+	err := want.Check()
+	want.ID = id
+	return err
+}
+
+func putTarget(ctx context.Context, c *cluster, want, have *admin.Target) error {
+	t := *want
+	t.LUNs = slices.Clone(t.LUNs)
+	if err := units.UnpinIdentities(ctx, c.sources, &t); err != nil {
+		return err
+	}
+	return c.changeTargets(ctx, func(all *admin.Targets) error {
+		if have != nil {
+			old, err := all.Find(t.Name)
+			if err != nil {
+				return err
+			}
+			all.Remove(old)
+		}
+		_, err := all.Adopt(t)
+		return err
+	})
+}

@@ -1,0 +1,162 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+type trustSettings struct {
+	EncryptData   bool `json:"encrypt_data"`
+	SecretRetired bool `json:"secret_retired"`
+}
+
+var trustKind = &kind[trustSettings]{
+	kindInfo: kindInfo{name: "trust", stage: Storage, kept: []string{"encrypt_data", "secret_retired"}},
+	read: func(ctx context.Context, c *cluster) ([]trustSettings, error) {
+		t, err := c.conn.Trust(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return []trustSettings{{t.EncryptData, t.SecretRetired}}, nil
+	},
+	clean: func(_ context.Context, r *review, want, have *trustSettings) error {
+		switch {
+		case want.SecretRetired && !have.SecretRetired:
+			r.manual("when every client has a key, run `ashlar trust retire-secret`")
+		case !want.SecretRetired && have.SecretRetired:
+			r.manual("the secret is retired permanently; write secret_retired = true")
+		}
+		want.SecretRetired = have.SecretRetired
+		return nil
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *trustSettings) error {
+		return c.conn.SetDataEncryption(ctx, want.EncryptData)
+	},
+}
+
+// key has the rights of a client key. The key itself is valid only in the cluster that issued it: its client
+// file names that cluster and its certificate authority, and its certificate has that cluster's volume IDs.
+type key struct {
+	Name     string         `json:"name"`
+	Admin    bool           `json:"admin"`
+	Volumes  []string       `json:"volumes"`
+	Images   []string       `json:"images"`
+	ReadOnly bool           `json:"read_only"`
+	Squash   bool           `json:"squash"`
+	Encrypt  bool           `json:"encrypt"`
+	From     []netip.Prefix `json:"from"`
+}
+
+func (k *key) options() *admin.KeyOptions {
+	return &admin.KeyOptions{Admin: k.Admin, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt, Volumes: k.Volumes, Images: k.Images, From: k.From}
+}
+
+func (k *key) normalize() {
+	k.Volumes, k.Images = slices.Compact(slices.Sorted(slices.Values(k.Volumes))), slices.Compact(slices.Sorted(slices.Values(k.Images)))
+	k.From = convert(k.From, func(p *netip.Prefix) netip.Prefix { return p.Masked() })
+}
+
+func (c *cluster) keyFile(k *key) string { return filepath.Join(c.keyDir, k.Name+".toml") }
+
+var keyKind = &kind[key]{
+	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}},
+	nameOf:   func(k *key) string { return k.Name },
+	read:     readKeys,
+	clean: func(_ context.Context, _ *review, want, _ *key) error {
+		want.normalize()
+		return want.options().Check(want.Name)
+	},
+	check: checkKey,
+	put:   createKey,
+}
+
+func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
+	keys, err := c.conn.Keys(ctx)
+	for _, listed := range keys {
+		if !listed.Revoked.IsZero() || strings.HasPrefix(listed.Name, "node:") {
+			continue
+		}
+		k := key{Name: listed.Name, Admin: listed.Admin, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
+		for _, name := range listed.Volumes {
+			if pool, ok := strings.CutPrefix(name, "images:"); ok {
+				k.Images = append(k.Images, pool)
+			} else if c.volumeStatus(name) != nil {
+				k.Volumes = append(k.Volumes, name)
+			}
+		}
+		switch k.normalize(); {
+		case len(listed.Volumes) > 0 && len(k.Volumes)+len(k.Images) == 0: // empty lists would allow all volumes
+			c.warnf("key %s is left out, because all its volumes were deleted", k.Name)
+		case len(all) > 0 && all[len(all)-1].Name == k.Name: // possible after a metadata restore
+			c.warnf("a second key with the name %s is left out", k.Name)
+		default:
+			all = append(all, k)
+		}
+	}
+	return all, err
+}
+
+func checkKey(ctx context.Context, r *review, want, have *key) error {
+	switch {
+	case have != nil:
+		return errors.New("the rights of a key cannot be changed; choose another name, or revoke the key first")
+	case want.Admin && (want.ReadOnly || want.Squash || len(want.Volumes)+len(want.Images) > 0):
+		return errors.New("an administrator key cannot be read-only, squashed or restricted to volumes")
+	case want.Name == "secret" || want.Name == "token":
+		return errors.New("this name is reserved")
+	case r.live.keyDir == "":
+		r.manual("a client key needs a new client file; to write it, apply the file with --key-dir")
+		return errManual
+	}
+	s3, err := state.Find(ctx, r.live.docs, admin.S3KeyDocuments+want.Name)
+	if err == nil && r.need("s3_key", want.Name, s3.Version != 0) == nil {
+		err = errors.New("an S3 key has the same name")
+	}
+	for _, name := range want.Volumes {
+		err = cmp.Or(err, r.needVolume(name))
+	}
+	for _, name := range want.Images {
+		err = cmp.Or(err, r.needPool(name))
+	}
+	if err != nil {
+		return err
+	}
+	file := r.live.keyFile(want)
+	if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
+		return cmp.Or(err, fmt.Errorf("%s already exists; choose another --key-dir", file))
+	}
+	r.change.Notes = append(r.change.Notes, "give the client its new file "+file)
+	return nil
+}
+
+// createKey creates the file first, so that it rarely has to revoke a key that it cannot save.
+func createKey(ctx context.Context, c *cluster, want, _ *key) error {
+	if err := os.MkdirAll(c.keyDir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(c.keyFile(want), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	created, text, err := c.conn.CreateKey(ctx, want.Name, *want.options())
+	if err != nil {
+		return errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	_, err = f.Write(text)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		_, revokeErr := c.conn.RevokeKey(ctx, created.ID, false)
+		return errors.Join(err, revokeErr, os.Remove(f.Name()))
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+var errOldLeader = errors.New("the leading master's release lacks this setting; upgrade the masters first")
+
+type scrub struct {
+	Every     time.Duration `json:"every"`
+	Bandwidth uint64        `json:"bandwidth"`
+}
+
+var scrubKind = &kind[scrub]{
+	kindInfo: kindInfo{name: "scrub", stage: Services, kept: []string{"every", "bandwidth"}},
+	read: func(_ context.Context, c *cluster) ([]scrub, error) {
+		if s := c.status.Scrub; s != nil {
+			return []scrub{{fromSeconds(s.Every), s.Bandwidth}}, nil
+		}
+		return nil, nil
+	},
+	clean: func(_ context.Context, _ *review, want, have *scrub) error {
+		if have == nil {
+			return errOldLeader
+		}
+		want.Bandwidth = cmp.Or(want.Bandwidth, have.Bandwidth)
+		return cmp.Or(checkInterval("every", want.Every), checkBandwidth("bandwidth", want.Bandwidth))
+	},
+	put: func(ctx context.Context, c *cluster, want, have *scrub) error {
+		return c.conn.SetScrub(ctx, admin.ScrubSettings{Every: want.Every, Off: want.Every == 0, Bandwidth: ifChanged(want.Bandwidth, have.Bandwidth)})
+	},
+}
+
+type metadataBackup struct {
+	Interval  time.Duration `json:"interval"`
+	Keep      int           `json:"keep"`
+	Directory string        `json:"directory"`
+}
+
+var metadataBackupKind = &kind[metadataBackup]{
+	kindInfo: kindInfo{name: "metadata_backup", stage: Services, kept: []string{"interval", "keep"}},
+	read: func(_ context.Context, c *cluster) ([]metadataBackup, error) {
+		if s := c.status.MetadataBackup; s != nil {
+			return []metadataBackup{{fromSeconds(s.Interval), s.Keep, s.Directory}}, nil
+		}
+		return nil, nil
+	},
+	check: func(_ context.Context, _ *review, want, have *metadataBackup) error {
+		switch {
+		case have == nil:
+			return errOldLeader
+		case want.Keep < 1 || want.Keep > wire.MetadataBackupsMax:
+			return fmt.Errorf("keep must be between 1 and %d", wire.MetadataBackupsMax)
+		case want.Directory != "" && !path.IsAbs(want.Directory):
+			return errors.New("directory must be an absolute path")
+		}
+		return checkInterval("interval", want.Interval)
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *metadataBackup) error {
+		return c.conn.SetMetadataBackup(ctx, admin.MetadataBackupSettings{Interval: &want.Interval, Keep: &want.Keep, Directory: &want.Directory})
+	},
+}

@@ -1,0 +1,146 @@
+package siteconfig
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+)
+
+type consoleSettings struct {
+	ReadOnly bool `json:"read_only"`
+}
+
+var consoleKind = &kind[consoleSettings]{
+	kindInfo: kindInfo{name: "console", stage: Services, kept: []string{"read_only"}, rehearsed: true},
+	read: func(ctx context.Context, c *cluster) ([]consoleSettings, error) {
+		s, err := access.Read(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		return []consoleSettings{{s.ReadOnly}}, nil
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *consoleSettings) error {
+		return access.SetReadOnly(ctx, c.docs, want.ReadOnly)
+	},
+}
+
+type consoleUser struct {
+	Name string `json:"name"`
+	access.User
+	Password string `json:"password"`
+}
+
+var consoleUserKind = &kind[consoleUser]{
+	kindInfo: kindInfo{
+		name: "console_user", stage: Services,
+		required: []string{"name"}, kept: []string{"role"}, secrets: []string{"salt", "pbkdf2_sha256", "password"}, rehearsed: true,
+	},
+	nameOf: func(u *consoleUser) string { return u.Name },
+	read: func(ctx context.Context, c *cluster) ([]consoleUser, error) {
+		s, err := access.Read(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		return convert(slices.Sorted(maps.Keys(s.Users)), func(name *string) consoleUser { return consoleUser{Name: *name, User: s.Users[*name]} }), nil
+	},
+	clean: func(_ context.Context, r *review, want, _ *consoleUser) error {
+		role, err := access.ParseRole(string(want.Role))
+		if err == nil && r.given("password") && !want.HasPassword(want.Password) {
+			want.User, err = access.NewUser(want.Name, want.Password)
+		}
+		want.Role, want.Password = role, ""
+		return err
+	},
+	check: func(_ context.Context, _ *review, want, _ *consoleUser) error {
+		if len(want.Hash) == 0 {
+			return missingSecret("password")
+		}
+		return nil
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *consoleUser) error {
+		_, err := access.StoreUser(ctx, c.docs, want.Name, want.Role, want.User)
+		return err
+	},
+}
+
+var alertsKind = &kind[alert.Settings]{
+	kindInfo: kindInfo{
+		name: "alerts", stage: Services,
+		kept: []string{"after", "warn_after", "leaderless_after", "repeat", "flapping"}, rehearsed: true,
+	},
+	read: func(ctx context.Context, c *cluster) ([]alert.Settings, error) {
+		conf, err := alert.ReadConfig(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		return []alert.Settings{conf.Settings}, nil
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *alert.Settings) error {
+		conf, err := alert.ReadConfig(ctx, c.docs)
+		if err != nil {
+			return err
+		}
+		return conf.Set(ctx, c.docs, *want)
+	},
+}
+
+type receiver struct {
+	alert.Receiver
+	alert.Credentials
+}
+
+var receiverKind = &kind[receiver]{
+	kindInfo: kindInfo{
+		name: "alert_receiver", stage: Services,
+		required: []string{"name", "kind"}, kept: []string{"server"}, secrets: []string{"url", "password"}, fixed: []string{"kind"}, rehearsed: true,
+	},
+	nameOf: func(r *receiver) string { return r.Name },
+	read: func(ctx context.Context, c *cluster) ([]receiver, error) {
+		conf, err := alert.ReadConfig(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		if err := conf.LoadBundles(ctx, c.docs); err != nil {
+			return nil, err
+		}
+		return convert(conf.Receivers, func(r *alert.Receiver) receiver {
+			credentials, err := r.Unseal(c.secret)
+			c.warnOfSecret(err)
+			return receiver{*r, credentials}
+		}), nil
+	},
+	clean: cleanReceiver,
+	put: func(ctx context.Context, c *cluster, want, _ *receiver) error {
+		conf, err := alert.ReadConfig(ctx, c.docs)
+		if err != nil {
+			return err
+		}
+		return conf.Put(ctx, c.docs, c.secret, &want.Receiver, want.Credentials)
+	},
+}
+
+func cleanReceiver(_ context.Context, r *review, want, have *receiver) error {
+	switch {
+	case (want.Kind == alert.Webhook || want.Kind == alert.Heartbeat) && want.URL == "":
+		return missingSecret("url")
+	case want.User != "" && want.Password == "":
+		return missingSecret("password")
+	case want.Kind == alert.Mail && want.User == "":
+		want.Password = ""
+	}
+	server := want.Server
+	if err := want.Prepare(r.live.secret, want.Credentials); err != nil {
+		return err
+	}
+	switch {
+	case r.given("server") && want.Server != server:
+		return errors.New("server differs from the server in url; give the new url, and omit server")
+	case have != nil && want.Server != have.Server && want.Password != "" && !r.given("password"):
+		return errors.New("the stored password is not sent to another server; add the setting password")
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+type disk struct {
+	Node   string   `json:"node"`
+	Path   string   `json:"path"`
+	Labels []string `json:"labels"`
+
+	id ashlar.DiskID
+}
+
+var diskKind = &kind[disk]{
+	kindInfo: kindInfo{name: "disk", stage: Storage, required: []string{"node", "path"}},
+	nameOf:   func(d *disk) string { return d.Node + ":" + d.Path },
+	blank:    func(d *disk) bool { return len(d.Labels) == 0 },
+	read: func(_ context.Context, c *cluster) ([]disk, error) {
+		return convert(c.status.Disks, func(d *ashlar.DiskStatus) disk { return disk{d.Node, d.Path, d.Labels, ashlar.DiskID(d.ID)} }), nil
+	},
+	check: func(_ context.Context, r *review, want, have *disk) error {
+		if have == nil {
+			r.manual("the cluster has no such disk; label another disk with `ashlar disk set`")
+			return errManual
+		}
+		return checkNames("label", want.Labels...)
+	},
+	put: func(ctx context.Context, c *cluster, want, have *disk) error {
+		return c.conn.SetDiskLabels(ctx, have.id, want.Labels)
+	},
+}
+
+func checkNames(what string, names ...string) error {
+	if len(names) > wire.LabelsMax {
+		return fmt.Errorf("at most %d %ss are allowed", wire.LabelsMax, what)
+	}
+	for _, name := range names {
+		if !config.ValidName(name) {
+			return fmt.Errorf("invalid %s %q: %s", what, name, config.NameRule)
+		}
+	}
+	return nil
+}
+
+type pool struct {
+	Name            string        `json:"name"`
+	Replicas        uint8         `json:"replicas"`
+	WriteMin        uint8         `json:"write_min"`
+	Domain          string        `json:"domain"`
+	Labels          []string      `json:"labels"`
+	RepairAfter     time.Duration `json:"repair_after"`
+	RepairBandwidth uint64        `json:"repair_bandwidth"`
+	// ImageTrash is nil if the pool has never had an image.
+	ImageTrash *time.Duration `json:"image_trash"`
+
+	trashEntries uint64
+}
+
+var poolKind = &kind[pool]{
+	kindInfo: kindInfo{
+		name: "pool", stage: Storage, required: []string{"name"},
+		kept: []string{"replicas", "write_min", "domain", "repair_after", "repair_bandwidth", "image_trash"},
+	},
+	nameOf: func(p *pool) string { return p.Name },
+	read:   readPools,
+	clean: func(_ context.Context, _ *review, want, have *pool) error {
+		if have != nil {
+			want.RepairAfter, want.RepairBandwidth = cmp.Or(want.RepairAfter, have.RepairAfter), cmp.Or(want.RepairBandwidth, have.RepairBandwidth)
+		}
+		return nil
+	},
+	check: checkPool,
+	put:   putPool,
+}
+
+// fromSeconds converts a duration of the status.
+func fromSeconds(s float64) time.Duration {
+	return time.Duration(s * float64(time.Second)).Round(time.Millisecond)
+}
+
+func readPools(_ context.Context, c *cluster) ([]pool, error) {
+	return convert(c.status.Pools, func(s *ashlar.PoolStatus) pool {
+		p := pool{
+			Name: s.Name, Replicas: uint8(s.Replicas), WriteMin: uint8(s.WriteMin), Domain: s.Domain, Labels: s.Labels,
+			RepairAfter: fromSeconds(s.Repair.After), RepairBandwidth: s.Repair.Limit,
+		}
+		if i := slices.IndexFunc(c.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == s.Name }); i >= 0 {
+			trash := c.status.Images[i].Trash
+			p.ImageTrash, p.trashEntries = new(fromSeconds(trash.Retention)), trash.Entries
+		}
+		return p
+	}), nil
+}
+
+func checkPool(_ context.Context, r *review, want, have *pool) error {
+	switch _, known := ashlar.ParseDomain(want.Domain); {
+	case !known:
+		return fmt.Errorf("invalid domain %q: expected disk, node or rack", want.Domain)
+	case want.Replicas < 1 || want.Replicas > ashlar.ReplicasMax:
+		return fmt.Errorf("replicas must be between 1 and %d", ashlar.ReplicasMax)
+	case want.WriteMin < 1 || want.WriteMin > want.Replicas:
+		return errors.New("write_min must be between 1 and the number of replicas")
+	}
+	err := cmp.Or(checkNames("name", want.Name), checkNames("label", want.Labels...),
+		checkInterval("repair_after", want.RepairAfter), checkBandwidth("repair_bandwidth", want.RepairBandwidth))
+	if err != nil || have == nil {
+		return err
+	}
+	return checkTrash(r, want.ImageTrash, have.ImageTrash, have.trashEntries)
+}
+
+// checkInterval and checkBandwidth also accept 0.
+func checkInterval(key string, d time.Duration) error {
+	if d != 0 && (d < wire.IntervalMin || d > wire.IntervalMax || d%time.Millisecond != 0) {
+		return fmt.Errorf("%s must be between %s and %s, in whole milliseconds", key, durationText(wire.IntervalMin), durationText(wire.IntervalMax))
+	}
+	return nil
+}
+
+func checkBandwidth(key string, n uint64) error {
+	if n != 0 && n < wire.BandwidthMin {
+		return fmt.Errorf("%s must be at least %s", key, config.FormatSize(wire.BandwidthMin))
+	}
+	return nil
+}
+
+func checkTrash(r *review, want, have *time.Duration, entries uint64) error {
+	if entries > 0 && *want < *have {
+		return r.risky("the shorter retention deletes entries of the trash")
+	}
+	return nil
+}
+
+// differs reports whether an optional setting is given and needs a change.
+func differs[T comparable](want, have *T) bool { return want != nil && (have == nil || *want != *have) }
+
+// ifChanged returns want, or the zero value if have is the same.
+func ifChanged[T comparable](want, have T) (changed T) {
+	if want != have {
+		return want
+	}
+	return changed
+}
+
+func putPool(ctx context.Context, c *cluster, want, have *pool) error {
+	set := c.conn.UpdatePool
+	if have == nil {
+		set, have = c.conn.CreatePool, new(pool)
+	}
+	domain, _ := ashlar.ParseDomain(ifChanged(want.Domain, have.Domain))
+	err := set(ctx, want.Name, admin.PoolOptions{
+		Replicas: ifChanged(want.Replicas, have.Replicas), WriteMin: ifChanged(want.WriteMin, have.WriteMin), Domain: domain,
+		Labels:      append([]string{}, want.Labels...),
+		RepairAfter: ifChanged(want.RepairAfter, have.RepairAfter), RepairBandwidth: ifChanged(want.RepairBandwidth, have.RepairBandwidth),
+	})
+	if err != nil || !differs(want.ImageTrash, have.ImageTrash) {
+		return err
+	}
+	return c.conn.SetImageTrashRetention(ctx, want.Name, *want.ImageTrash)
+}

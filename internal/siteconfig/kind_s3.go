@@ -1,0 +1,322 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/cors"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+type s3Settings struct {
+	MaxRetentionDays uint32 `json:"max_retention_days"`
+}
+
+var s3Kind = &kind[s3Settings]{
+	kindInfo: kindInfo{name: "s3", stage: Services, kept: []string{"max_retention_days"}},
+	read: func(ctx context.Context, c *cluster) ([]s3Settings, error) {
+		days, err := c.conn.MaxRetentionDays(ctx)
+		return []s3Settings{{days}}, err
+	},
+	check: func(ctx context.Context, r *review, want, _ *s3Settings) error {
+		if want.MaxRetentionDays < 1 || want.MaxRetentionDays > wire.RetentionDaysMax {
+			return fmt.Errorf("max_retention_days must be between 1 and %d", wire.RetentionDaysMax)
+		}
+		buckets, err := r.live.conn.Buckets(ctx)
+		for _, b := range buckets {
+			if retentionDays(b.Retention) > want.MaxRetentionDays {
+				return fmt.Errorf("bucket %s has a longer default retention; shorten that first", b.Name)
+			}
+		}
+		if err = cmp.Or(err, r.needUpgrade("max_retention_days")); err == nil {
+			r.retentionDays = want.MaxRetentionDays
+		}
+		return err
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *s3Settings) error {
+		return c.conn.SetMaxRetention(ctx, admin.Retention{Days: want.MaxRetentionDays})
+	},
+}
+
+func retentionDays(r admin.Retention) uint32 { return 365*r.Years + r.Days }
+
+type bucket struct{ admin.BucketInfo }
+
+func (b *bucket) options() admin.BucketOptions {
+	return admin.BucketOptions{
+		Volume: b.Volume, Path: b.Path, Versioning: b.Versioning == admin.VersioningEnabled, ObjectLock: b.ObjectLock, Retention: b.Retention,
+	}
+}
+
+var bucketKind = &kind[bucket]{
+	kindInfo: kindInfo{
+		name: "bucket", stage: Services,
+		required: []string{"name", "volume", "path"}, kept: []string{"versioning", "owner"}, fixed: []string{"volume", "path"},
+	},
+	nameOf: func(b *bucket) string { return b.Name },
+	read: func(ctx context.Context, c *cluster) ([]bucket, error) {
+		all, err := c.conn.Buckets(ctx)
+		return convert(all, func(b *admin.BucketInfo) bucket { return bucket{*b} }), err
+	},
+	clean: func(_ context.Context, r *review, want, _ *bucket) error {
+		if want.Path = rooted(want.Path); want.ObjectLock && !r.given("versioning") {
+			want.Versioning = admin.VersioningEnabled
+		}
+		return nil
+	},
+	check: checkBucket,
+	put:   putBucket,
+}
+
+func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
+	switch {
+	case !slices.Contains([]admin.Versioning{admin.VersioningOff, admin.VersioningEnabled, admin.VersioningSuspended}, want.Versioning):
+		return fmt.Errorf("invalid versioning %q: expected off, enabled or suspended", want.Versioning)
+	case want.ObjectLock && want.Versioning != admin.VersioningEnabled:
+		return errors.New(`object_lock needs versioning = "enabled"`)
+	case have != nil && have.ObjectLock && !want.ObjectLock:
+		return errors.New("object lock cannot be turned off; write object_lock = true")
+	case have != nil && have.Versioning != admin.VersioningOff && want.Versioning == admin.VersioningOff:
+		return errors.New(`versioning cannot be turned off; write versioning = "suspended"`)
+	}
+	options := want.options()
+	limit, err := r.live.conn.MaxRetentionDays(ctx)
+	if err = cmp.Or(err, options.Check(want.Name), checkBucketRules(&want.Bucket)); err != nil {
+		return err
+	}
+	if limit = cmp.Or(r.retentionDays, limit); retentionDays(want.Retention) > limit {
+		return fmt.Errorf("the retention exceeds the cluster's maximum of %d days", limit)
+	}
+	if want.Lifecycle != "" && (have == nil || have.Lifecycle != want.Lifecycle) {
+		used, err := r.hasFiles(ctx, want.Volume, want.Path)
+		if err == nil && (used || have != nil && have.Versions+have.Unmapped > 0) {
+			err = r.risky("the new lifecycle rules may delete existing objects")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if have != nil {
+		return nil
+	}
+	return r.claimBucketDirectory(ctx, want)
+}
+
+func checkBucketRules(b *admin.Bucket) (err error) {
+	if b.Policy != "" {
+		if _, err := policy.Parse([]byte(b.Policy), b.Name); err != nil {
+			return fmt.Errorf("invalid policy: %w", err)
+		}
+	}
+	if b.CORS != "" {
+		if _, err := cors.Parse([]byte(b.CORS)); err != nil {
+			return fmt.Errorf("invalid cors: %w", err)
+		}
+	}
+	if rules, _ := lifecycle.Split(b.Lifecycle); b.Lifecycle != "" {
+		if _, err := lifecycle.Parse(rules); err != nil {
+			return fmt.Errorf("invalid lifecycle: %w", err)
+		}
+	}
+	var record strings.Builder
+	encoder := json.NewEncoder(&record)
+	encoder.SetEscapeHTML(false)
+	if err = encoder.Encode(b); err == nil && record.Len() > admin.BucketRecordMax {
+		err = fmt.Errorf("policy, cors, lifecycle and tags must not exceed %d bytes together", admin.BucketRecordMax)
+	}
+	return err
+}
+
+// hasFiles reports whether a directory exists and is not empty.
+func (r *review) hasFiles(ctx context.Context, volume, dir string) (bool, error) {
+	if exists, err := r.findDirectory(ctx, volume, dir); !exists || r.live.volumeStatus(volume) == nil {
+		return false, err
+	}
+	v, err := r.live.volume(ctx, volume)
+	if err != nil {
+		return false, err
+	}
+	f, err := v.Open(client.Clean(dir))
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	entries, err := f.(fs.ReadDirFile).ReadDir(1)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return len(entries) > 0, err
+}
+
+// claimBucketDirectory fails if the directory of a new bucket is unusable, or belongs to another bucket.
+func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
+	if r.bucketDirs == nil {
+		all, err := r.live.conn.Buckets(ctx)
+		if err != nil {
+			return err
+		}
+		r.bucketDirs = map[string]string{}
+		for _, other := range all {
+			r.bucketDirs[other.Source()] = other.Name
+		}
+	}
+	if other := r.bucketDirs[b.Source()]; other != "" {
+		return errors.New("the directory belongs to bucket " + other)
+	}
+	_, err := r.findDirectory(ctx, b.Volume, b.Path)
+	if err == nil {
+		r.bucketDirs[b.Source()] = b.Name
+	}
+	return err
+}
+
+func putBucket(ctx context.Context, c *cluster, want, have *bucket) error {
+	if have == nil {
+		created, err := c.conn.CreateBucket(ctx, want.Name, want.options())
+		if err != nil {
+			return err
+		}
+		have = &bucket{*created}
+	}
+	change := admin.BucketChange{Versioning: ifChanged(want.Versioning, have.Versioning)}
+	if want.ObjectLock != have.ObjectLock || want.Retention != have.Retention {
+		change.Lock = &want.Retention
+	}
+	if change != (admin.BucketChange{}) {
+		if _, err := c.conn.UpdateBucket(ctx, &have.Bucket, change); err != nil {
+			return err
+		}
+	}
+	_, err := admin.ChangeBucket(ctx, c.docs, &have.Bucket, func(b *admin.Bucket) {
+		was := *b
+		*b = want.Bucket
+		b.ID, b.Created, b.Volume, b.Path = was.ID, was.Created, was.Volume, was.Path
+	})
+	return err
+}
+
+type s3Key struct {
+	admin.S3Key
+	SecretKey string `json:"secret_key"`
+}
+
+var s3KeyKind = &kind[s3Key]{
+	kindInfo: kindInfo{
+		name: "s3_key", stage: Services,
+		required: []string{"name", "access_key"}, secrets: []string{"secret_key"}, fixed: []string{"access_key", "secret_key"},
+	},
+	nameOf: func(k *s3Key) string { return k.Name },
+	read:   readS3Keys,
+	clean:  func(_ context.Context, _ *review, want, _ *s3Key) error { return want.Check() },
+	check:  checkS3Key,
+	put: func(ctx context.Context, c *cluster, want, have *s3Key) error {
+		if have == nil {
+			_, err := c.conn.CreateS3Key(ctx, &want.S3Key, want.SecretKey)
+			return err
+		}
+		return c.conn.ChangeS3Key(ctx, want.Name, func(k *admin.S3Key) error {
+			was := *k
+			*k = want.S3Key
+			k.Created, k.By = was.Created, was.By
+			return nil
+		})
+	},
+}
+
+func readS3Keys(ctx context.Context, c *cluster) (all []s3Key, _ error) {
+	buckets, _, err := admin.ReadBuckets(ctx, c.docs)
+	if err != nil {
+		return nil, err
+	}
+	ids := map[string]uint64{}
+	for _, b := range buckets {
+		ids[b.Name] = b.ID
+	}
+	keys, _, err := admin.ReadS3Keys(ctx, c.docs)
+	for _, k := range keys {
+		// An entry for a removed bucket must not give access to a later bucket with the same name.
+		k.Buckets = slices.DeleteFunc(k.Buckets, func(entry string) bool {
+			name, _, _ := strings.Cut(entry, "/")
+			return entry != admin.AllBuckets && (ids[name] == 0 || ids[name] != k.BucketIDs[name])
+		})
+		if len(k.Buckets) == 0 && k.CreateIn == "" {
+			c.warnf("S3 key %s is left out, because all its buckets were removed", k.Name)
+			continue
+		}
+		secret, err := k.Secret(c.secret)
+		c.warnOfSecret(err)
+		all = append(all, s3Key{k, secret})
+	}
+	return all, err
+}
+
+func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
+	for _, entry := range want.Buckets {
+		if name, _, _ := strings.Cut(entry, "/"); entry != admin.AllBuckets {
+			_, err := admin.ReadBucket(ctx, r.live.docs, name)
+			if errors.Is(err, ashlar.NotExist) {
+				err = r.need("bucket", name, false)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if volume, _, creates := strings.Cut(want.CreateIn, ":"); creates {
+		err = r.needVolume(volume)
+	}
+	if want.DataOnly {
+		err = cmp.Or(err, r.needUpgrade("data_only"))
+	}
+	switch {
+	case err != nil || have != nil:
+		return err
+	case want.SecretKey == "":
+		return missingSecret("secret_key")
+	}
+	if err := want.CheckCredentials(want.SecretKey); err != nil {
+		return err
+	}
+	return r.claimKey(ctx, want)
+}
+
+// claimKey fails if another key has the name or the access key of a new S3 key.
+func (r *review) claimKey(ctx context.Context, k *s3Key) error {
+	if r.keyNames == nil {
+		s3Keys, _, err := admin.ReadS3Keys(ctx, r.live.docs)
+		if err != nil {
+			return err
+		}
+		clientKeys, err := r.live.conn.Keys(ctx)
+		if err != nil {
+			return err
+		}
+		r.keyNames, r.accessKeys = map[string]bool{}, map[string]string{}
+		for _, other := range s3Keys {
+			r.keyNames[other.Name], r.accessKeys[other.AccessKey] = true, other.Name
+		}
+		for _, other := range clientKeys {
+			r.keyNames[other.Name] = r.keyNames[other.Name] || other.Revoked.IsZero()
+		}
+	}
+	if r.keyNames[k.Name] {
+		return errors.New("another key has the same name; revoke it first")
+	}
+	if other := r.accessKeys[k.AccessKey]; other != "" {
+		return fmt.Errorf("the key %s has the same access key", other)
+	}
+	r.accessKeys[k.AccessKey] = k.Name
+	return nil
+}

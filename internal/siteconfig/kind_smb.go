@@ -1,0 +1,181 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+type smbServer struct {
+	admin.SMBServer
+	// SID is empty in a cluster that has not used one yet.
+	SID string `json:"sid"`
+
+	served bool // files may name the SID
+}
+
+var smbKind = &kind[smbServer]{
+	kindInfo: kindInfo{
+		name: "smb", stage: Services,
+		kept: []string{"enabled", "name", "workgroup", "realm", "sid"},
+	},
+	read: func(ctx context.Context, c *cluster) ([]smbServer, error) {
+		all, err := admin.ReadSMB(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		s := smbServer{all.Server, all.SID, len(all.Nodes) > 0}
+		if s.served {
+			s.SID = all.ServerSID(c.client.Cluster())
+		}
+		return []smbServer{s}, nil
+	},
+	clean: func(_ context.Context, r *review, want, have *smbServer) error {
+		err := want.Check()
+		switch {
+		case want.Realm == have.Realm:
+		case want.Realm == "":
+			r.manual("run `ashlar smb leave` on a gateway")
+		default:
+			r.manual("run `ashlar smb join` on a gateway, for the domain %s", want.Realm)
+		}
+		want.Realm, want.SID = have.Realm, cmp.Or(want.SID, have.SID)
+		return err
+	},
+	check: func(ctx context.Context, r *review, want, have *smbServer) error {
+		err := admin.ChangeSMBServer(ctx, r.rehearsal.docs, want.copyTo)
+		if err != nil || want.SID == have.SID {
+			return err
+		}
+		if err := cmp.Or(admin.CheckSMBSID(want.SID), r.needUpgrade("sid")); err != nil || !have.served {
+			return err
+		}
+		return r.risky("with another SID, local users lose their rights to the files that they have written here")
+	},
+	put: func(ctx context.Context, c *cluster, want, have *smbServer) error {
+		if want.SID != have.SID {
+			if err := c.conn.SetSMBSID(ctx, want.SID); err != nil {
+				return err
+			}
+		}
+		return c.conn.ConfigureSMB(ctx, want.copyTo)
+	},
+}
+
+func (s *smbServer) copyTo(to *admin.SMBServer) {
+	realm := to.Realm
+	*to = s.SMBServer
+	to.Realm = realm
+}
+
+type smbUser struct {
+	Name string `json:"name"`
+	// UID is the user's ID on the gateways' machines, which determines the user's SID. It is nil if no
+	// gateway has reported it.
+	UID      *uint32 `json:"uid"`
+	Hash     []byte  `json:"password_hash"`
+	Password string  `json:"password"`
+}
+
+var smbUserKind = &kind[smbUser]{
+	kindInfo: kindInfo{
+		name: "smb_user", stage: Services,
+		required: []string{"name"}, kept: []string{"uid"}, secrets: []string{"password_hash", "password"}, rehearsed: true,
+	},
+	nameOf: func(u *smbUser) string { return u.Name },
+	fold:   strings.ToLower,
+	read:   readSMBUsers,
+	clean: func(_ context.Context, r *review, want, have *smbUser) (err error) {
+		if have != nil {
+			if have.UID != nil && *want.UID != *have.UID {
+				r.manual("the user has the ID %d on the gateways' machines; change it to %d there, or the user's files are not accessible", *have.UID, *want.UID)
+			}
+			want.UID = have.UID
+		}
+		if r.given("password") {
+			want.Hash, err = admin.HashSMBPassword(want.Name, want.Password)
+			want.Password = ""
+		}
+		return err
+	},
+	check: func(_ context.Context, _ *review, want, _ *smbUser) error {
+		if len(want.Hash) == 0 {
+			return missingSecret("password")
+		}
+		return nil
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *smbUser) error {
+		return admin.PutSMBUserHash(ctx, c.docs, c.secret, want.Name, want.Hash)
+	},
+}
+
+func readSMBUsers(ctx context.Context, c *cluster) ([]smbUser, error) {
+	all, err := admin.ReadSMB(ctx, c.docs)
+	if err != nil {
+		return nil, err
+	}
+	gateways, err := state.ReadSMBHeads(ctx, c.docs)
+	return convert(all.Users, func(u *admin.SMBUser) smbUser {
+		hash, err := u.Hash(c.secret)
+		c.warnOfSecret(err)
+		user := smbUser{Name: u.Name, Hash: hash}
+		for _, g := range gateways {
+			if uid, known := g.Accounts[u.Name]; known && user.UID == nil {
+				user.UID = &uid
+			}
+		}
+		return user
+	}), err
+}
+
+var smbPrivilegeKind = &kind[admin.SMBGrant]{
+	kindInfo: kindInfo{name: "smb_privilege", stage: Services, required: []string{"name", "privileges"}, rehearsed: true},
+	nameOf:   func(g *admin.SMBGrant) string { return strings.TrimSpace(g.Name) },
+	fold:     strings.ToLower,
+	read: func(ctx context.Context, c *cluster) ([]admin.SMBGrant, error) {
+		all, err := admin.ReadSMB(ctx, c.docs)
+		if err != nil {
+			return nil, err
+		}
+		return all.Grants, nil
+	},
+	clean: func(_ context.Context, _ *review, want, have *admin.SMBGrant) error {
+		if len(want.Privileges) == 0 { // Check would grant all
+			return errors.New("privileges is empty; to revoke all, run `ashlar smb privilege revoke`")
+		}
+		if have != nil {
+			want.Name = have.Name
+		}
+		return want.Check()
+	},
+	put: func(ctx context.Context, c *cluster, want, have *admin.SMBGrant) error {
+		if err := admin.GrantSMBPrivileges(ctx, c.docs, want.Name, want.Privileges...); err != nil || have == nil {
+			return err
+		}
+		revoked := slices.DeleteFunc(slices.Clone(have.Privileges), func(p string) bool { return slices.Contains(want.Privileges, p) })
+		if len(revoked) == 0 {
+			return nil
+		}
+		return admin.RevokeSMBPrivileges(ctx, c.docs, want.Name, revoked...)
+	},
+}
+
+var shareKind = &kind[admin.Share]{
+	kindInfo: kindInfo{name: "share", stage: Services, required: []string{"name", "volume", "path"}, rehearsed: true},
+	nameOf:   func(s *admin.Share) string { return s.Name },
+	fold:     func(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) },
+	read:     func(ctx context.Context, c *cluster) ([]admin.Share, error) { return admin.ReadShares(ctx, c.docs) },
+	clean:    func(_ context.Context, _ *review, want, _ *admin.Share) error { return want.Check() },
+	check: func(ctx context.Context, r *review, want, _ *admin.Share) error {
+		dir, _ := want.SplitPath()
+		return r.needDirectory(ctx, want.Volume, dir)
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *admin.Share) error {
+		return admin.AddShares(ctx, c.docs, *want)
+	},
+}

@@ -1,0 +1,49 @@
+package siteconfig
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// overlay is a store that keeps writes in memory, and reads all other records from a cluster.
+// It has only one writer, so it compares no versions.
+type overlay struct {
+	ashlar.DocumentStore
+	written map[string]ashlar.Document
+}
+
+func newOverlay(base ashlar.DocumentStore) *overlay {
+	return &overlay{base, map[string]ashlar.Document{}}
+}
+
+// Documents implements ashlar.DocumentReader.
+func (o *overlay) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
+	docs, revision, err := o.DocumentStore.Documents(ctx, prefix)
+	docs = slices.DeleteFunc(docs, func(d ashlar.Document) bool { return o.written[d.Name].Version != 0 })
+	for name, d := range o.written {
+		if d.Value != nil && strings.HasPrefix(name, prefix) {
+			docs = append(docs, d)
+		}
+	}
+	slices.SortFunc(docs, func(a, b ashlar.Document) int { return strings.Compare(a.Name, b.Name) })
+	return docs, revision, err
+}
+
+// PutDocuments implements ashlar.DocumentStore.
+func (o *overlay) PutDocuments(_ context.Context, docs ...ashlar.Document) error {
+	for _, d := range docs {
+		if len(d.Name) > wire.DocumentNameMax || len(d.Value) > wire.DocumentMax {
+			return fmt.Errorf("the item is too large: its record can have a name of %d bytes and a value of %d bytes", wire.DocumentNameMax, wire.DocumentMax)
+		}
+	}
+	for _, d := range docs {
+		d.Version++
+		o.written[d.Name] = d
+	}
+	return nil
+}

@@ -1,0 +1,205 @@
+package siteconfig
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// changeTimeout bounds one change, which may wait for a lock.
+const changeTimeout = 2 * time.Minute
+
+// planner collects the changes for a file, and knows the cluster as the valid ones would leave it.
+type planner struct {
+	options Options
+	extras  bool // also list the items that the file lacks
+	live    *cluster
+	// rehearsal is the cluster with an overlay in place of its configuration records.
+	rehearsal *cluster
+	changes   []Change
+
+	created       map[[2]string]bool // the valid creations, by kind and name
+	images        map[string]*client.ImageInfo
+	schedules     []admin.Schedule
+	bucketDirs    map[string]string // the buckets by their VOLUME:/path
+	accessKeys    map[string]string // the S3 keys by their access key
+	keyNames      map[string]bool   // the valid keys of all kinds
+	retentionDays uint32            // the new maximum retention, or 0
+}
+
+func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool) ([]Change, error) {
+	live, err := openCluster(ctx, c, o.Warn)
+	if err != nil {
+		return nil, err
+	}
+	live.keyDir = o.KeyDir
+	p := &planner{options: o, extras: extras, live: live, changes: []Change{}, created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}}
+	rehearsal := *live
+	rehearsal.docs, rehearsal.sources = newOverlay(live.docs), plannedSources{c, p.images}
+	p.rehearsal = &rehearsal
+	for _, k := range kinds {
+		info := k.info()
+		items := f.items[info.name]
+		if len(items) == 0 && !extras || len(o.Stages) > 0 && !slices.Contains(o.Stages, info.stage) {
+			continue
+		}
+		if err := k.plan(ctx, p, items); err != nil {
+			return nil, fmt.Errorf("cannot compare the configuration: %s: %w", info.name, err)
+		}
+	}
+	return p.changes, nil
+}
+
+// plannedSources adds the images that a file creates to those of the cluster.
+type plannedSources struct {
+	*client.Client
+	images map[string]*client.ImageInfo
+}
+
+func (s plannedSources) SourceInfo(ctx context.Context, source string) (*client.ImageInfo, error) {
+	if info := s.images[source]; info != nil {
+		return info, nil
+	}
+	return s.Client.SourceInfo(ctx, source)
+}
+
+// review is the validation of one item.
+type review struct {
+	*planner
+	raw         rawItem
+	change      Change
+	manualSteps []string
+	directories []directory // to create before the change
+}
+
+// errManual ends the review of an item that only an administrator can change.
+var errManual = errors.New("the item needs a manual change")
+
+// conclude records the outcome of a review. It fails if err says nothing about the item.
+func (r *review) conclude(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if ashlar.KindOf(err).Retryable() && !errors.Is(err, ashlar.Busy) {
+		return err
+	}
+	if err != nil && !errors.Is(err, errManual) {
+		r.change.Error = errorText(err)
+	}
+	if r.change.Applicable() && r.change.Action == Create {
+		r.created[[2]string{r.change.Kind, r.change.Name}] = true
+	}
+	if r.change.Applicable() || r.change.Error != "" {
+		r.changes = append(r.changes, r.change)
+	}
+	if len(r.manualSteps) > 0 {
+		r.changes = append(r.changes, Change{Kind: r.change.Kind, Name: r.change.Name, Action: Manual, Notes: r.manualSteps})
+	}
+	return nil
+}
+
+// errorText returns an error with its hint, in one line.
+func errorText(err error) string {
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if hint := cmderr.Hint(err); hint != "" {
+		text += "; " + hint
+	}
+	return text
+}
+
+// given reports whether the file has a setting.
+func (r *review) given(key string) bool { return r.raw[key] != nil }
+
+// manual reports a difference that Apply leaves, with the steps that remove it.
+func (r *review) manual(format string, a ...any) {
+	r.manualSteps = append(r.manualSteps, fmt.Sprintf(format, a...))
+}
+
+// risky refuses a change with a dangerous effect, unless it is forced.
+func (r *review) risky(effect string) error {
+	if !r.options.Force {
+		return errors.New(effect + "; to allow that, add --force")
+	}
+	r.change.Notes = append(r.change.Notes, effect)
+	return nil
+}
+
+// missingSecret is the error for a new item without its secret.
+func missingSecret(key string) error {
+	return fmt.Errorf("the file lacks the secret; add the setting %s, or use a file from `ashlar config export --secrets`", key)
+}
+
+// need fails unless the cluster has an item, or the file creates it.
+func (r *review) need(kind, name string, exists bool) error {
+	if exists || r.created[[2]string{kind, name}] {
+		return nil
+	}
+	return fmt.Errorf("%s %q does not exist", kind, name)
+}
+
+func (r *review) needPool(name string) error {
+	return r.need("pool", name, slices.ContainsFunc(r.live.status.Pools, func(p ashlar.PoolStatus) bool { return p.Name == name }))
+}
+
+func (r *review) needVolume(name string) error {
+	return r.need("volume", name, r.live.volumeStatus(name) != nil)
+}
+
+// needSource fails unless an image, a snapshot of an image or a file exists.
+func (r *review) needSource(ctx context.Context, source string) error {
+	_, err := r.rehearsal.sources.SourceInfo(ctx, source)
+	return err
+}
+
+// needUpgrade fails if a node lacks a capability of this release.
+func (r *review) needUpgrade(setting string) error {
+	if u := r.live.status.Upgrade; u == nil || len(u.Outdated) > 0 {
+		return fmt.Errorf("%s needs the current release on all nodes; see `ashlar upgrade status`", setting)
+	}
+	return nil
+}
+
+// needDirectory makes the change create a directory if it is missing.
+func (r *review) needDirectory(ctx context.Context, volume, dir string) error {
+	exists, err := r.findDirectory(ctx, volume, dir)
+	if err == nil && !exists {
+		r.directories = append(r.directories, directory{volume, dir})
+		r.change.Notes = append(r.change.Notes, "a missing directory is created for root")
+	}
+	return err
+}
+
+// findDirectory reports whether a directory exists. It fails if its path leads through a file or a
+// symbolic link, which any user could have pointed to another user's files.
+func (r *review) findDirectory(ctx context.Context, volume, dir string) (bool, error) {
+	if err := r.needVolume(volume); err != nil || dir == "/" || r.live.volumeStatus(volume) == nil {
+		return dir == "/", err
+	}
+	v, err := r.live.volume(ctx, volume)
+	if err != nil {
+		return false, err
+	}
+	at := "."
+	for name := range strings.SplitSeq(client.Clean(dir), "/") {
+		at = path.Join(at, name)
+		switch info, err := v.Lstat(at); {
+		case errors.Is(err, fs.ErrNotExist):
+			return false, nil
+		case err != nil:
+			return false, err
+		case !info.IsDir():
+			return false, fmt.Errorf("%s:/%s is a file or a symbolic link, not a directory", volume, ashlar.Printable(at))
+		}
+	}
+	return true, nil
+}
