@@ -153,14 +153,7 @@ func applyDefaults(ctx context.Context, a *admin.Conn, s *job.Settings, changed 
 	if changed("verify-every") {
 		return nil
 	}
-	if !changed("verify-parts") {
-		if ok, err := job.SupportsPolicies(ctx, a); !ok || err != nil {
-			return err
-		}
-		s.VerifyParts = job.DefaultVerifyParts
-	}
-	s.VerifyEvery = daySeconds
-	return nil
+	return s.VerifyByDefault(ctx, a, changed("verify-parts"))
 }
 
 func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location string) error {

@@ -36,7 +36,7 @@ if you copy targets to a second cluster that the same hosts use.
 					return err
 				}
 				for _, t := range all.List {
-					if err := units.PinIdentities(ctx, s.client, t); err != nil {
+					if err := units.PinIdentities(ctx, s.client, t, g.warnOfConfig); err != nil {
 						return err
 					}
 				}

@@ -21,10 +21,13 @@ type cluster struct {
 	secret  []byte
 	status  *ashlar.Status // before the first change
 	keyDir  string
-	warn    func(string) // may be nil
+	warn    func(string)
 }
 
 func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {
+	if warn == nil {
+		warn = func(string) {}
+	}
 	conn := c.Admin()
 	secret, err := conn.Secret(ctx)
 	if err != nil {
@@ -38,9 +41,7 @@ func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*clu
 }
 
 func (c *cluster) warnf(format string, a ...any) {
-	if c.warn != nil {
-		c.warn(fmt.Sprintf(format, ashlar.PrintableArgs(a)...))
-	}
+	c.warn(fmt.Sprintf(format, ashlar.PrintableArgs(a)...))
 }
 
 // warnOfSecret reports a secret that cannot be decrypted, if err is not nil.

@@ -42,6 +42,7 @@ var imageKind = &kind[image]{
 		pool, name, _ := strings.Cut(want.Name, "/")
 		err := cmp.Or(client.CreateImage{Size: want.Size, BlockSize: want.BlockSize}.Check(want.Name), r.needPool(pool))
 		if err == nil && have == nil {
+			r.imagePools[pool] = true
 			r.images[want.Name] = &client.ImageInfo{Pool: pool, Name: name, UUID: want.Name, Size: want.Size, BlockSize: want.BlockSize}
 		}
 		return err

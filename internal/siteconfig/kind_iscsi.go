@@ -124,7 +124,7 @@ var targetKind = &kind[admin.Target]{
 	fold:   strings.ToLower,
 	read: readTargets(func(ctx context.Context, c *cluster, all *admin.Targets) (targets []admin.Target, _ error) {
 		for _, t := range all.List {
-			if err := units.PinIdentities(ctx, c.sources, t); err != nil {
+			if err := units.PinIdentities(ctx, c.sources, t, c.warn); err != nil {
 				return nil, err
 			}
 			targets = append(targets, *t)

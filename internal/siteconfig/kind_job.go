@@ -77,13 +77,22 @@ type backupJob struct {
 var jobKind = &kind[backupJob]{
 	kindInfo: kindInfo{
 		name: "backup_job", stage: Jobs,
-		required: []string{"name", "location", "public_keys", "every", "keep"}, secrets: []string{"secret_key"}, fixed: []string{"volume", "image", "location"},
+		required: []string{"name", "location", "public_keys", "every", "keep"}, kept: []string{"verify_every", "verify_parts"},
+		secrets: []string{"secret_key"}, fixed: []string{"volume", "image", "location"},
 	},
 	nameOf: func(j *backupJob) string { return j.Name },
 	read:   readJobs,
-	clean: func(_ context.Context, _ *review, want, _ *backupJob) error {
+	clean: func(ctx context.Context, r *review, want, have *backupJob) error {
 		if want.Image != "" {
 			want.Image = admin.FullSource(want.Image)
+		}
+		switch {
+		case r.given("verify_every") && !r.given("verify_parts"):
+			want.VerifyParts = 0
+		case have == nil && !r.given("verify_every"):
+			if err := want.VerifyByDefault(ctx, r.live.conn, r.given("verify_parts")); err != nil {
+				return err
+			}
 		}
 		return want.Normalize()
 	},
@@ -142,7 +151,8 @@ func checkJob(ctx context.Context, r *review, want, have *backupJob) (err error)
 	if err := want.Check(ctx, r.live.conn, want.SecretKey, have == nil); err != nil {
 		return err
 	}
-	if have != nil && shortens(want.Keep, want.Every, have.Keep, have.Every) {
+	if have != nil && (shortens(want.Keep, want.Every, have.Keep, have.Every) ||
+		want.KeepDaily < have.KeepDaily || want.KeepWeekly < have.KeepWeekly || want.KeepMonthly < have.KeepMonthly) {
 		return r.risky("the new retention deletes backups sooner")
 	}
 	return nil

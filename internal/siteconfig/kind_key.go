@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
@@ -127,7 +128,9 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 		err = cmp.Or(err, r.needVolume(name))
 	}
 	for _, name := range want.Images {
-		err = cmp.Or(err, r.needPool(name))
+		if !r.imagePools[name] && !slices.ContainsFunc(r.live.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == name }) {
+			return fmt.Errorf("pool %q has no images; create one first", name)
+		}
 	}
 	if err != nil {
 		return err

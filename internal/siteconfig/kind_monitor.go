@@ -131,6 +131,8 @@ func cleanReceiver(_ context.Context, r *review, want, have *receiver) error {
 		return missingSecret("password")
 	case want.Kind == alert.Mail && want.User == "":
 		want.Password = ""
+	case want.Kind == alert.Webhook && want.Format == "":
+		want.Format = alert.Formats[0]
 	}
 	server := want.Server
 	if err := want.Prepare(r.live.secret, want.Credentials); err != nil {

@@ -114,7 +114,7 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	}
 	err := cmp.Or(checkNames("name", want.Name), checkNames("label", want.Labels...),
 		checkInterval("repair_after", want.RepairAfter), checkBandwidth("repair_bandwidth", want.RepairBandwidth))
-	if err != nil || have == nil {
+	if r.imagePools[want.Name] = err == nil && want.ImageTrash != nil; err != nil || have == nil {
 		return err
 	}
 	return checkTrash(r, want.ImageTrash, have.ImageTrash, have.trashEntries)

@@ -25,7 +25,8 @@ type volume struct {
 	GID  uint32 `json:"gid"`
 	Mode string `json:"mode"`
 	// Trash is nil for the default of a new volume.
-	Trash *time.Duration `json:"trash"`
+	Trash   *time.Duration `json:"trash"`
+	Snapdir ashlar.Snapdir `json:"snapdir"`
 }
 
 func (v *volume) policy() ashlar.Policy {
@@ -45,7 +46,7 @@ func modeText(mode uint16) string { return fmt.Sprintf("%04o", mode&0o7777) }
 var volumeKind = &kind[volume]{
 	kindInfo: kindInfo{
 		name: "volume", stage: Storage, required: []string{"name"}, fixed: []string{"pool"},
-		kept: []string{"pool", "chunk_size", "stripe_width", "stripe_unit", "uid", "gid", "mode", "trash"},
+		kept: []string{"pool", "chunk_size", "stripe_width", "stripe_unit", "uid", "gid", "mode", "trash", "snapdir"},
 	},
 	nameOf: func(v *volume) string { return v.Name },
 	read:   readVolumes,
@@ -54,10 +55,15 @@ var volumeKind = &kind[volume]{
 			want.StripeUnit = want.ChunkSize
 		}
 		mode, err := want.mode()
-		want.Mode = modeText(mode)
+		if want.Mode = modeText(mode); want.Snapdir == "" && have != nil {
+			want.Snapdir = have.Snapdir
+		}
 		return err
 	},
 	check: func(_ context.Context, r *review, want, have *volume) error {
+		if want.Snapdir != "" && !want.Snapdir.Valid() {
+			return fmt.Errorf("invalid snapdir %q: expected hidden or visible", want.Snapdir)
+		}
 		if err := cmp.Or(checkNames("name", want.Name), want.policy().Validate(), r.needPool(want.Pool)); err != nil || have == nil {
 			return err
 		}
@@ -79,7 +85,7 @@ func readVolumes(ctx context.Context, c *cluster) (all []volume, _ error) {
 		root := info.Sys().(*ashlar.Attr)
 		all = append(all, volume{
 			Name: s.Name, Pool: s.Pool, ChunkSize: s.ChunkSize, StripeWidth: uint8(s.StripeWidth), StripeUnit: s.StripeUnit,
-			UID: root.UID, GID: root.GID, Mode: modeText(root.Mode), Trash: new(fromSeconds(s.Trash.Retention)),
+			UID: root.UID, GID: root.GID, Mode: modeText(root.Mode), Trash: new(fromSeconds(s.Trash.Retention)), Snapdir: s.Snapdir,
 		})
 	}
 	return all, nil
@@ -92,7 +98,9 @@ func putVolume(ctx context.Context, c *cluster, want, have *volume) error {
 	}
 	if have == nil {
 		have = new(volume)
-		err = c.conn.CreateVolume(ctx, want.Name, admin.VolumeOptions{Pool: want.Pool, Policy: want.policy(), Mode: &mode, UID: want.UID, GID: want.GID})
+		err = c.conn.CreateVolume(ctx, want.Name, admin.VolumeOptions{
+			Pool: want.Pool, Policy: want.policy(), Mode: &mode, UID: want.UID, GID: want.GID, Snapdir: want.Snapdir,
+		})
 	} else {
 		err = updateVolume(ctx, c, want, have, mode)
 	}
@@ -103,7 +111,8 @@ func putVolume(ctx context.Context, c *cluster, want, have *volume) error {
 }
 
 func updateVolume(ctx context.Context, c *cluster, want, have *volume, mode uint16) error {
-	if change := (admin.VolumeChange{Policy: ifChanged(want.policy(), have.policy())}); change != (admin.VolumeChange{}) {
+	change := admin.VolumeChange{Policy: ifChanged(want.policy(), have.policy()), Snapdir: ifChanged(want.Snapdir, have.Snapdir)}
+	if change != (admin.VolumeChange{}) {
 		if err := c.conn.UpdateVolume(ctx, want.Name, change); err != nil {
 			return err
 		}

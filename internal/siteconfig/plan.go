@@ -30,6 +30,7 @@ type planner struct {
 
 	created       map[[2]string]bool // the valid creations, by kind and name
 	images        map[string]*client.ImageInfo
+	imagePools    map[string]bool // the pools that get their volume for images
 	schedules     []admin.Schedule
 	bucketDirs    map[string]string // the buckets by their VOLUME:/path
 	accessKeys    map[string]string // the S3 keys by their access key
@@ -43,7 +44,10 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 		return nil, err
 	}
 	live.keyDir = o.KeyDir
-	p := &planner{options: o, extras: extras, live: live, changes: []Change{}, created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}}
+	p := &planner{
+		options: o, extras: extras, live: live, changes: []Change{},
+		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},
+	}
 	rehearsal := *live
 	rehearsal.docs, rehearsal.sources = newOverlay(live.docs), plannedSources{c, p.images}
 	p.rehearsal = &rehearsal

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -167,11 +166,11 @@ func (j *Job) OpenStore(ctx context.Context, cluster secretSource, options ...st
 	if err != nil {
 		return nil, err
 	}
-	secretKey, err := state.Unseal(secret, sealLabel, j.sealName(), j.Sealed)
+	secretKey, err := j.SecretKey(secret)
 	if err != nil {
-		return nil, fmt.Errorf("cannot decrypt the S3 secret key of backup job %s: %w", j.Name, err)
+		return nil, err
 	}
-	return store.Open(j.Config, string(secretKey), options...)
+	return store.Open(j.Config, secretKey, options...)
 }
 
 // Read returns a job. It fails with [ashlar.NotExist] if there is none.

@@ -3,7 +3,6 @@ package units
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -13,34 +12,42 @@ import (
 // By default, the NAA designator and the serial number of a unit follow from the IDs of the cluster and
 // the image. Both IDs are new after a restore, so a saved configuration states the two values.
 
-// defaultIdentity returns the default NAA designator and serial number of a unit. Both are empty if its
-// image or file is missing.
-func defaultIdentity(ctx context.Context, c Cluster, t *admin.Target, l *admin.LUN) (naa, serial string, err error) {
+// identity has the values by which hosts know a unit. They are empty if its image or file cannot be opened.
+type identity struct {
+	naa, serial string
+	missing     error
+}
+
+// defaultIdentity fails only if the cluster does not respond, because any user can replace a file.
+func defaultIdentity(ctx context.Context, c Cluster, t *admin.Target, l *admin.LUN) (identity, error) {
 	uuid := ""
 	if !l.Removable {
 		info, err := c.SourceInfo(ctx, l.Source)
-		if errors.Is(err, ashlar.NotExist) {
-			return "", "", nil
+		if err != nil && (ctx.Err() != nil || ashlar.KindOf(err).Retryable()) {
+			return identity{}, err
 		}
 		if err != nil {
-			return "", "", err
+			return identity{missing: err}, nil
 		}
 		uuid = info.UUID
 	}
-	serial = admin.UnitSerial(admin.UnitID(c.Cluster(), t.UnitKey(l, uuid)))
-	return "3" + serial, serial, nil
+	serial := admin.UnitSerial(admin.UnitID(c.Cluster(), t.UnitKey(l, uuid)))
+	return identity{naa: "3" + serial, serial: serial}, nil
 }
 
 // PinIdentities states the NAA designator and the serial number of each unit of t, so that the units
-// have the same identities in another cluster.
-func PinIdentities(ctx context.Context, c Cluster, t *admin.Target) error {
+// have the same identities in another cluster. It calls warn for each unit whose identity is unknown.
+func PinIdentities(ctx context.Context, c Cluster, t *admin.Target, warn func(string)) error {
 	for i := range t.LUNs {
 		l := &t.LUNs[i]
-		naa, serial, err := defaultIdentity(ctx, c, t, l)
+		id, err := defaultIdentity(ctx, c, t, l)
 		if err != nil {
 			return err
 		}
-		l.NAA, l.Serial = cmp.Or(l.NAA, naa), cmp.Or(l.Serial, serial)
+		if id.missing != nil && l.NAA == "" {
+			warn(fmt.Sprintf("the WWID of LUN %d of %s is left out: %v", l.Number, t.Name, id.missing))
+		}
+		l.NAA, l.Serial = cmp.Or(l.NAA, id.naa), cmp.Or(l.Serial, id.serial)
 	}
 	return nil
 }
@@ -49,14 +56,14 @@ func PinIdentities(ctx context.Context, c Cluster, t *admin.Target) error {
 func UnpinIdentities(ctx context.Context, c Cluster, t *admin.Target) error {
 	for i := range t.LUNs {
 		l := &t.LUNs[i]
-		naa, serial, err := defaultIdentity(ctx, c, t, l)
+		id, err := defaultIdentity(ctx, c, t, l)
 		if err != nil {
 			return err
 		}
-		if l.NAA == naa {
+		if l.NAA == id.naa {
 			l.NAA = ""
 		}
-		if l.Serial == serial {
+		if l.Serial == id.serial {
 			l.Serial = ""
 		}
 	}
@@ -85,12 +92,12 @@ func withUniqueIdentities(ctx context.Context, c Cluster, edit func(*admin.Targe
 				if l.NAA != "" {
 					continue
 				}
-				naa, _, err := defaultIdentity(ctx, c, t, &l)
+				id, err := defaultIdentity(ctx, c, t, &l)
 				if err != nil {
 					return err
 				}
-				if key, stated := added[naa]; stated && key != t.UnitKey(&l, l.Source) {
-					return ashlar.E("identity", ashlar.Exist, naa,
+				if key, stated := added[id.naa]; stated && key != t.UnitKey(&l, l.Source) {
+					return ashlar.E("identity", ashlar.Exist, id.naa,
 						fmt.Errorf("%s would have the same identity as LUN %d of %s, so hosts would treat them as one disk; remove its naa and serial number", key, l.Number, t.Name))
 				}
 			}

@@ -27,7 +27,7 @@ func TestAUnitKeepsItsWWIDInAnotherCluster(t *testing.T) {
 			return admin.UnitWWID(&target.LUNs[0], admin.UnitID(c.Cluster(), target.UnitKey(&l, l.Source)))
 		}
 		old := wwid(1)
-		if err := errors.Join(PinIdentities(t.Context(), fakeCluster(1), target), UnpinIdentities(t.Context(), fakeCluster(2), target)); err != nil || wwid(2) != old {
+		if err := errors.Join(PinIdentities(t.Context(), fakeCluster(1), target, nil), UnpinIdentities(t.Context(), fakeCluster(2), target)); err != nil || wwid(2) != old {
 			t.Errorf("the WWID %s became %s: %v", old, wwid(2), err)
 		}
 		if err := UnpinIdentities(t.Context(), fakeCluster(1), target); err != nil || target.LUNs[0].NAA != l.NAA || target.LUNs[0].Serial != "" {
@@ -41,7 +41,7 @@ func TestACopiedUnitCannotTakeTheWWIDOfAnotherImage(t *testing.T) {
 		original := &admin.Target{Name: "t", LUNs: []admin.LUN{{Source: "default/a"}}}
 		err := withUniqueIdentities(t.Context(), fakeCluster(1), func(all *admin.Targets) error {
 			copied := &admin.Target{Name: "u", LUNs: []admin.LUN{{Source: "default/a"}}}
-			err := PinIdentities(t.Context(), fakeCluster(1), copied)
+			err := PinIdentities(t.Context(), fakeCluster(1), copied, nil)
 			copied.LUNs[0].Source, all.List = source, append(all.List, copied)
 			return err
 		})(&admin.Targets{List: []*admin.Target{original}})
