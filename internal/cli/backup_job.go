@@ -86,7 +86,7 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.IntVar(&s.KeepDaily, "keep-daily", 0, "also keep the last backup of this many days")
 	f.IntVar(&s.KeepWeekly, "keep-weekly", 0, "the same for weeks")
 	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
-	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "" for none`)
+	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
 	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to free space`)
 	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"`)
 	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify the next of this many parts each time, instead of all data")
@@ -105,6 +105,9 @@ func (o *jobOptions) parse(g *global) (err error) {
 	}
 	if len(s.Nodes) == 1 && s.Nodes[0] == "any" {
 		s.Nodes = nil
+	}
+	if len(s.Exclude) == 1 && s.Exclude[0] == "none" {
+		s.Exclude = nil
 	}
 	private, err := g.readBackupKeys(o.keyFile)
 	s.PublicKeys = append(s.PublicKeys, job.PublicKeys(private)...)

@@ -2,6 +2,9 @@ package cli
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +82,7 @@ func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, nam
 		return printJSON(g.Out, s)
 	case o.verify:
 		g.sayf("verified the backups of job %s and found no damage", name)
-		g.warnOfArchive(name, &s)
+		return g.warnOfUnverified(ctx, a, name)
 	default:
 		g.sayf("%s backup %s is complete: %s of data, %s stored", backupType(s.Last), s.Last.ID, size(s.Last.Bytes), size(s.Last.Stored))
 		g.sayBackupWarnings(&s)
@@ -87,6 +90,15 @@ func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, nam
 		g.warnOfArchive(name, &s)
 	}
 	return nil
+}
+
+// warnOfUnverified says that a verification has skipped the archived backups of a job, if it has any.
+func (g *global) warnOfUnverified(ctx context.Context, a *admin.Conn, name string) error {
+	_, backups, err := job.Describe(ctx, a, name, time.Now())
+	if slices.ContainsFunc(backups, func(b job.Entry) bool { return b.Archived }) {
+		fmt.Fprintf(g.Err, "warning: objects in an archive storage class were not verified; `ashlar backup status %s` marks their backups\n", name)
+	}
+	return err
 }
 
 // retryObserver returns a function that prints each new report of a retried request.

@@ -190,7 +190,7 @@ func (g *global) warnOfForeignBackup(name string, s *job.State) {
 
 func (g *global) warnOfArchive(name string, s *job.State) {
 	if s.Archived != "" {
-		fmt.Fprintf(g.Err, "warning: backup %s is in an archive storage class, so it cannot be verified or restored directly; see `ashlar backup status %s`\n", ashlar.Printable(s.Archived), name)
+		fmt.Fprintf(g.Err, "warning: backup %s is in an archive storage class, so it cannot be restored directly; see `ashlar backup status %s`\n", ashlar.Printable(s.Archived), name)
 	}
 }
 

@@ -2,12 +2,14 @@ package master
 
 import (
 	"context"
+	"encoding/json"
 	"io/fs"
 	"path"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
@@ -49,12 +51,12 @@ func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *t
 		a, conn, backups := c.administrator(), c.adminConn(), &restrictedBackups{archived: map[string]bool{}}
 		public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
 		c.ok(err)
-		c.ok(c.withClient(func(cl *client.Client) error {
-			_, err := backupjob.Add(c.ctx(), cl, backupjob.Settings{
-				Name: "j", Volume: "vol", Config: store.Config{Location: "/unused"}, Nodes: []string{"n1"}, PublicKeys: []string{public}, Every: 86400, Keep: 86400,
-			}, "")
-			return err
-		}))
+		record, err := json.Marshal(backupjob.Job{
+			Settings: backupjob.Settings{Name: "j", Volume: "vol", PublicKeys: []string{public}, Every: 86400, Keep: 86400},
+			ID:       "j", Created: time.Now(), Requests: backupjob.Requests{Backup: 1},
+		})
+		c.ok(err)
+		c.ok(conn.PutDocuments(c.ctx(), ashlar.Document{Name: "backup/j", Value: record}))
 		var ahead time.Duration // ends the pause after a failure
 		work := func() error {
 			ahead += time.Minute

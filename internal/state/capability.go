@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -14,7 +13,7 @@ import (
 func ActiveCapability(ctx context.Context, call Do) (wire.Capability, error) {
 	var active wire.ActiveCapability
 	err := call(ctx, &wire.GetCapability{}, &active)
-	if masterconn.OldLeader(err) || errors.Is(err, ashlar.Auth) { // some leaders report it only to nodes
+	if errors.Is(err, ashlar.Unsupported) || errors.Is(err, ashlar.Auth) { // some leaders report it only to nodes
 		return 0, nil
 	}
 	return active.Capability, err

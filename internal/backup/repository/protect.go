@@ -66,7 +66,7 @@ func (r *Repository) Delete(ctx context.Context, id string, o DeleteOptions) err
 	}
 	ids := c.withDependents(id)
 	if err := c.checkDeletion(ids, o); err != nil {
-		return ashlar.E("delete backup", ashlar.Conflict, id, err)
+		return fmt.Errorf("cannot delete backup %s: %w", id, err)
 	}
 	for _, id := range slices.Backward(ids) {
 		if err := r.delete(ctx, id, o.Deletions); err != nil {
