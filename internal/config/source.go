@@ -72,6 +72,12 @@ func decodeBytes(file string, b []byte, dst any) (*source, error) {
 	return &source{file: file, places: places(file, b)}, nil
 }
 
+// DecodeTables reads a TOML document whose keys the caller checks. file names it in errors.
+func DecodeTables(file string, text []byte) (tables map[string]any, err error) {
+	_, err = decodeBytes(file, text, &tables)
+	return tables, err
+}
+
 // explain turns the errors of the TOML library into ours.
 func explain(file string, err error, dst any) error {
 	var strict *toml.StrictMissingError

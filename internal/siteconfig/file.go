@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pelletier/go-toml/v2"
-
 	"github.com/ashlarfs/ashlar/internal/config"
 )
 
@@ -41,15 +39,12 @@ func Parse(name string, text []byte) (*File, error) {
 	if len(text) > FileMax {
 		return nil, invalidError(fmt.Sprintf("%s: the file is larger than %d MiB", name, FileMax>>20))
 	}
-	text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
-	f := &File{items: map[string][]rawItem{}}
-	if err := toml.Unmarshal(text, &f.tables); err != nil {
-		if at, ok := errors.AsType[*toml.DecodeError](err); ok {
-			line, column := at.Position()
-			name = fmt.Sprintf("%s:%d:%d", name, line, column)
-		}
-		return nil, invalidError(name + ": invalid TOML: " + strings.TrimPrefix(err.Error(), "toml: "))
+	// A policy of several lines must not change when an editor saves the file with CRLF.
+	tables, err := config.DecodeTables(name, bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
+	if err != nil {
+		return nil, err
 	}
+	f := &File{tables: tables, items: map[string][]rawItem{}}
 	if version, given := f.tables[formatKey]; given && version != int64(format) {
 		return nil, invalidError(fmt.Sprintf("%s: this release reads only %s = %d; use the release that wrote the file", name, formatKey, format))
 	}

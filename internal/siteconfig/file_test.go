@@ -43,6 +43,8 @@ func FuzzAnyTextAndNumberSurvive(f *testing.F) {
 }
 
 func FuzzParse(f *testing.F) {
+	f.Add("")
+	f.Add("[[pool]\nname =")
 	f.Add("[[pool]]\nname = 'a'\nrepair_after = '1h'\n[[target]]\nname = 'x'\nluns = [{lun = 1, limits.iops = 5}]\n")
 	f.Add("[[address]]\naddress = 7\n[smb]\nenabled = [1]\n[[share]]\noptions.a.b = 1\n")
 	f.Fuzz(func(t *testing.T, text string) {
