@@ -23,8 +23,9 @@ Give the names that "ashlar lost blocks" prints. It then lists the blocks as
 ambiguous.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar lost salvage main:/db/table --yes`,
-		Args:    args(1, -1), ValidArgsFunction: g.completeDamaged(isUnreadable),
+		Example: `  ashlar lost salvage main:/db/table
+  ashlar lost salvage main:/db/table default/vm1 --yes`,
+		Args: args(1, -1), ValidArgsFunction: g.completeDamaged(isUnreadable),
 		RunE: func(c *cobra.Command, names []string) error {
 			return g.admin(func(conn *admin.Conn) error { return g.salvage(c.Context(), conn, names, yes) })
 		},
