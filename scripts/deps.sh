@@ -12,8 +12,8 @@
 #   scripts/deps.sh tutorials  also PostgreSQL and the AWS CLI, which test/integration/tutorials runs
 #   scripts/deps.sh domain   also winbind and a domain controller, for the stage smb-long
 #   scripts/deps.sh packages  also the tools of the stage packages
-#   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
-#                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha); on a machine with systemd, stop and
+#   scripts/deps.sh peers    also what make bench, bench-iscsi, bench-nfs and bench-backup compare with
+#                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha, restic); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
 #                            its own
 #   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
@@ -75,6 +75,7 @@ packages)
 	;;
 peers)
 	command -v fio >/dev/null || need+=(fio)
+	command -v restic >/dev/null || need+=(restic)
 	command -v mfsmaster >/dev/null || need+=(moosefs-master moosefs-cli)
 	command -v mfschunkserver >/dev/null || need+=(moosefs-chunkserver)
 	command -v mfsmount >/dev/null || need+=(moosefs-client)

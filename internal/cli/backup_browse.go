@@ -34,9 +34,10 @@ func newBackupLsCmd(g *global) *cobra.Command {
 	var recursive bool
 	c := &cobra.Command{
 		Use: "ls [STORE] JOB", Short: "list the files in a backup",
-		Long:    "Lists a directory in the newest backup of a job. STORE is as for restore.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
-		Example: `  ashlar backup ls nightly --path /docs --key-file backup.key`,
-		Args:    args(1, 2),
+		Long: "Lists a directory in the newest backup of a job. STORE is as for restore.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+		Example: `  ashlar backup ls nightly --path /docs --key-file backup.key
+  ashlar backup ls /mnt/backup nightly -r --key-file backup.key`,
+		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			r, keys, err := o.openWithKeys(c.Context(), g, a)
 			if err != nil {
@@ -87,8 +88,9 @@ PATTERN is a name or the end of a path. It ignores case, and may contain *, ?
 and [a-z]. STORE is as for restore.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
-		Example: `  ashlar backup find nightly 'report*' --key-file backup.key`,
-		Args:    args(2, 3),
+		Example: `  ashlar backup find nightly 'report*' --key-file backup.key
+  ashlar backup find nightly docs/plan.odt --key-file backup.key`,
+		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
 			r, keys, err := o.openWithKeys(c.Context(), g, a[:len(a)-1])
 			if err != nil {

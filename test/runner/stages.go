@@ -297,6 +297,11 @@ var benchmarkStages = []stage{
 		short: "-before=none -reps=1 -phases=large,small -mib=64 -small=200",
 	},
 	{
+		name: "bench-backup", subject: "backups and restores, compared with restic", budget: 2 * time.Minute,
+		program: "go run ./test/bench/backup -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -increments=2 -files=1000 -mib=64",
+	},
+	{
 		name: "bench-smb", subject: "SMB, compared with Samba on a local disk, and its failover times", budget: 2 * time.Minute,
 		packages: "./test/integration/smb", flags: integration, setup: systemPackages, exclusive: true,
 		short: "-run=SpeedOfSmall -before=none -reps=1 -files=50", long: "-run=Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained",

@@ -18,6 +18,7 @@ import (
 
 // A client changes a volume of its own, and sends each of its snapshots to a second volume. Faults
 // and the client itself interrupt the transfers. Every received snapshot must equal its source.
+// So must every restore of a snapshot, which is interrupted and resumed in the same way.
 
 const (
 	withStreams = "streams"
@@ -33,7 +34,8 @@ var errBrokenOff = errors.New("the simulation has broken off the stream")
 type streamer struct {
 	*worker
 	source, target string
-	sent, pending  string // names of snapshots
+	sent, pending  string           // names of snapshots
+	restore        *resumableSource // of the unfinished restore, or nil
 }
 
 func (w *worker) sendSnapshots() {
@@ -42,6 +44,9 @@ func (w *worker) sendSnapshots() {
 		w.linger(streamPause)
 		ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 		err := w.command(ctx, func(ctx context.Context, c *sdk.Client, _ *sdk.Volume) error {
+			if s.restore != nil {
+				return s.restoreSnapshot(ctx, c)
+			}
 			if s.pending == "" {
 				if err := s.changeSource(ctx, c); err != nil {
 					return err
@@ -56,7 +61,7 @@ func (w *worker) sendSnapshots() {
 }
 
 func (s *streamer) changeSource(ctx context.Context, c *sdk.Client) error {
-	for _, name := range []string{s.source, s.target} {
+	for _, name := range []string{s.source, s.target, s.restored()} {
 		if err := c.Admin().CreateVolume(ctx, name, admin.VolumeOptions{}); err != nil && !errors.Is(err, ashlar.Exist) {
 			return err
 		}
@@ -122,6 +127,9 @@ func (s *streamer) transfer(ctx context.Context, c *sdk.Client) error {
 		s.wrong("snapshot %s@%s is %q, and was received as %q", s.source, s.pending, want, got)
 	}
 	from := s.sent
+	if s.rng.IntN(2) == 0 {
+		s.restore = new(resumableSource)
+	}
 	if s.sent, s.pending = s.pending, ""; from == "" {
 		return nil
 	}

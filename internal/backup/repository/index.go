@@ -48,6 +48,8 @@ type index struct {
 	batch    []sorted.Op
 	batched  int
 	sequence uint64
+	// backupStart is the sequence number of the first record of the backup that is being added.
+	backupStart uint64
 	// incremental is set once records can replace earlier ones.
 	incremental bool
 	hasClones   bool
@@ -59,6 +61,7 @@ type item struct {
 	sequence uint64
 	segment  uint32 // position in the chain's list of segments
 	location
+	sourceBefore uint64 // of a Clone record: the sequence number from which the records of the source do not count
 }
 
 func (it *item) code(c *wire.Codec) {
@@ -67,6 +70,9 @@ func (it *item) code(c *wire.Codec) {
 	wire.U32(c, &it.segment)
 	wire.U32(c, &it.block)
 	wire.U32(c, &it.offset)
+	if it.Kind == stream.Clone {
+		wire.U64(c, &it.sourceBefore)
+	}
 }
 
 func (it *item) encode() []byte {
@@ -110,7 +116,9 @@ func nameKey(dir ashlar.Inode, name string) []byte { return append(key(tableName
 // add applies the next record of the chain. The records of deleted inodes stay, because a clone may need them.
 func (x *index) add(it *item) error {
 	x.sequence++
-	it.sequence = x.sequence
+	if it.sequence, it.sourceBefore = x.sequence, x.sequence; it.Older {
+		it.sourceBefore = x.backupStart
+	}
 	value := it.encode()
 	switch it.Kind {
 	case stream.Create:

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -57,10 +58,10 @@ func inconsistent(ino ashlar.Inode, problem string) error {
 type content struct {
 	index   *index
 	records *cursor
-	before  uint64  // the sequence number from which records are ignored
-	active  []*item // the records that were read and may still show
-	clone   *item   // the Clone record that source belongs to
-	source  *content
+	before  uint64   // the sequence number from which records are ignored
+	active  []*item  // the records that were read and may still show
+	clone   *item    // the Clone record that source belongs to
+	source  *content // nil if the index lacks the file
 }
 
 // hole stands for the bytes that no record has set.
@@ -100,11 +101,14 @@ func (c *content) at(offset uint64) (newest *item, end uint64, err error) {
 	if err := c.openSource(newest); err != nil {
 		return nil, 0, err
 	}
+	if c.source == nil {
+		return &item{Record: stream.Record{Kind: stream.Unreadable, Cause: errNoOriginal}}, end, nil
+	}
 	shared, sharedEnd, err := c.source.at(offset)
 	return shared, min(end, sharedEnd), err
 }
 
-// openSource opens the file that a Clone record names, as it was at that record.
+// openSource opens the file that a Clone record names.
 func (c *content) openSource(clone *item) error {
 	if c.clone == clone {
 		return nil
@@ -113,10 +117,10 @@ func (c *content) openSource(clone *item) error {
 	if err != nil {
 		return err
 	}
-	if n.create == nil {
-		return inconsistent(clone.Inode, "is a clone of a file that the backup lacks")
+	if c.clone, c.source = clone, nil; n.create != nil {
+		c.source, n.content.before = &n.content, clone.sourceBefore
 	}
-	n.content.before = clone.sequence
-	c.clone, c.source = clone, &n.content
 	return nil
 }
+
+var errNoOriginal = errors.New("the file is a clone of one that the backup lacks")

@@ -40,7 +40,7 @@ func (rd *Reader) load(ctx context.Context, chain []*manifest, hooks loadHooks) 
 		}
 	})
 	for i, m := range chain {
-		rd.index.incremental = rd.index.incremental || i > 0
+		rd.index.incremental, rd.index.backupStart = rd.index.incremental || i > 0, rd.index.sequence+1
 		for _, s := range m.Segments {
 			d, ok := <-queue
 			if !ok {

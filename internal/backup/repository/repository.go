@@ -143,8 +143,9 @@ func (d *Damage) Error() string {
 func (d *Damage) Unwrap() error { return ashlar.E("read backup", ashlar.Corrupt, d.Object, nil) }
 
 const (
-	problemMissing  = "the object is missing"
-	problemChecksum = "the checksum does not match"
+	problemMissing    = "the object is missing"
+	problemUnreadable = "reading the object fails with an I/O error"
+	problemChecksum   = "the checksum does not match"
 )
 
 func damaged(object, problem string) *Damage {
@@ -166,17 +167,12 @@ func (r *Repository) read(ctx context.Context, name string, offset, length int64
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, damaged(name, problemMissing)
-	case isUnreadable(err):
-		return nil, damaged(name, err.Error())
+	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EBADMSG): // as for a bad sector, which concerns only this object
+		return nil, damaged(name, problemUnreadable)
 	case err == nil && sumOf(b) != sum:
 		return nil, damaged(name, problemChecksum)
 	}
 	return b, err
-}
-
-// isUnreadable reports whether an error concerns one object, as a bad sector does, and not the whole store.
-func isUnreadable(err error) bool {
-	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG)
 }
 
 func (r *Repository) readJSON(ctx context.Context, name string, v any) error {

@@ -24,7 +24,7 @@ const (
 	// A block is closed when it has reached blockTarget bytes. A segment is closed when its data or
 	// its index has reached its target. The targets leave room for one more record.
 	blockTarget = 1 << 20
-	dataTarget  = 32 << 20
+	dataTarget  = 24 << 20
 	indexTarget = 6 << 20
 	plainMax    = indexTarget + stream.RecordMax + 1<<20 // the largest block before compression
 	blocksMax   = 1 << 10

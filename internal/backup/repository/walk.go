@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -119,7 +120,7 @@ func (w *walker) content(ino ashlar.Inode, n *inode) error {
 				segment: it.segment, location: location{it.block, it.offset + uint32(offset-it.Offset)},
 			}
 			if it.Kind == stream.Unreadable {
-				part.Cause = errUnreadableSource
+				part.Cause = cmp.Or(it.Cause, errUnreadableSource)
 			}
 			if err := w.emit(part); err != nil {
 				return err

@@ -3,7 +3,9 @@ package store
 import (
 	"context"
 	"crypto/md5"
+	"crypto/sha256"
 	"encoding/base64"
+	"encoding/hex"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -24,14 +26,18 @@ func (b *bucket) Create(ctx context.Context, name string, data []byte) error {
 }
 
 func (b *bucket) create(ctx context.Context, name string, data []byte) error {
-	// Some servers ignore If-None-Match, so look first. The condition only closes the race.
-	if _, err := b.read(ctx, name, 0, 1); err == nil {
-		return b.checkSame(ctx, name, data)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return err
+	// Some servers ignore If-None-Match, so look first. The condition only closes the race. A name
+	// that contains the checksum of the data needs no look, because no other data can have it.
+	digest := sha256.Sum256(data)
+	if !strings.Contains(name, hex.EncodeToString(digest[:])) {
+		if _, err := b.read(ctx, name, 0, 1); err == nil {
+			return b.checkSame(ctx, name, data)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 	sum := md5.Sum(data) // a bucket with object lock requires a checksum
-	put := request{method: http.MethodPut, key: b.prefix + name, body: data, header: http.Header{
+	put := request{method: http.MethodPut, key: b.prefix + name, body: data, digest: &digest, header: http.Header{
 		"Content-Md5":   {base64.StdEncoding.EncodeToString(sum[:])},
 		"Content-Type":  {"application/octet-stream"},
 		"If-None-Match": {"*"},

@@ -100,6 +100,7 @@ type request struct {
 	query       url.Values
 	header      http.Header
 	body        []byte
+	digest      *[sha256.Size]byte // of the body; nil if there is none
 	// offset and length are the range of a GET that has a Range header, as in [Store.Read].
 	offset, length int64
 }

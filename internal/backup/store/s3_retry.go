@@ -31,7 +31,10 @@ type checkKey struct{}
 
 // do sends a request. It repeats the request in the bucket's region, and after a temporary failure.
 func (b *bucket) do(ctx context.Context, r request) ([]byte, error) {
-	digest := sha256.Sum256(r.body)
+	digest := sha256.Sum256(nil)
+	if r.digest != nil {
+		digest = *r.digest
+	}
 	pauses := backoff.Backoff{Min: 250 * time.Millisecond, Max: 30 * time.Second}
 	var failing clock.Time // end of the first failed attempt
 	var delayed bool

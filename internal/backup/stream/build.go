@@ -139,7 +139,8 @@ func (b *builder) advance(ctx context.Context, at Position) error {
 	if b.next = (Position{at.Item, at.Offset + 1}); time.Since(b.saved) < b.every {
 		return nil
 	}
-	return b.checkpoint(ctx)
+	// A sync reports a lost write only once, so no checkpoint may follow one that has failed.
+	return b.fail("", b.checkpoint(ctx))
 }
 
 func (b *builder) checkpoint(ctx context.Context) error {
@@ -148,7 +149,7 @@ func (b *builder) checkpoint(ctx context.Context) error {
 	}
 	if b.file != nil && b.file.node != nil {
 		if err := b.file.node.sync(ctx); err != nil {
-			return describe(b.file.path(), err)
+			return err
 		}
 	}
 	if err := b.root.node.sync(ctx); err != nil {

@@ -65,6 +65,7 @@ func (w *treeWalk) newFile(ctx context.Context, a ashlar.Attr) error {
 // clone adds a Clone record to the item of the Create record, and then the differences from the original.
 func (w *treeWalk) clone(ctx context.Context, item uint64, c *changedInode) error {
 	r := &Record{Kind: Clone, At: Position{item, 1}, Inode: c.inode & inodeMask, Source: c.before.Inode & inodeMask, Size: c.after.Size}
+	r.Older = c.before.Inode != in(w.to, c.before.Inode)
 	if err := w.add(ctx, item, func() ([]*Record, error) { return []*Record{r}, nil }); err != nil {
 		return err
 	}
@@ -73,7 +74,7 @@ func (w *treeWalk) clone(ctx context.Context, item uint64, c *changedInode) erro
 }
 
 // loadOriginals starts with the files of the older snapshot that have changed or are gone. The first
-// clone of a file counts as a change of it. The stream applies their changes only after all new files.
+// clone of a file counts as a change of it.
 func (w *treeWalk) loadOriginals(ctx context.Context) error {
 	if w.originals.bySize != nil {
 		return nil

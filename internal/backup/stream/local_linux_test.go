@@ -77,3 +77,65 @@ func TestARawFileGetsItsNameLastAndReplacesNothing(t *testing.T) {
 		}
 	}
 }
+
+// tree is the stream of a root with the given entries, which are empty.
+func tree(entries ...Record) (l list) {
+	for i, r := range entries {
+		r.Kind, r.Dir, r.Inode = Create, 1, ashlar.Inode(2+i)
+		l = append(l, r, Record{Kind: Attributes, Inode: r.Inode, Type: r.Type, Mode: 0o700, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())})
+	}
+	return l
+}
+
+func TestARestoreContinuesPastAnEntryThatTheTargetRefuses(t *testing.T) {
+	dir := t.TempDir()
+	// Linux refuses a link without a target, as exFAT refuses every link.
+	result, err := RestoreDirectory(t.Context(), tree(Record{Name: "link", Type: ashlar.TypeSymlink}, Record{Name: "file", Type: ashlar.TypeFile}), dir, RestoreOptions{})
+	if err == nil || len(result.Lost) != 1 || result.Lost[0].Path != "/link" {
+		t.Error(result, err)
+	}
+	_, err = os.Stat(dir + "/file")
+	check(t, err)
+}
+
+func TestATargetMayHaveOnlyAnEmptyLostAndFound(t *testing.T) {
+	for sub, want := range map[string]error{"": nil, "/#12": ashlar.NotEmpty} {
+		dir := t.TempDir()
+		check(t, os.MkdirAll(dir+"/lost+found"+sub, 0o700))
+		if _, err := RestoreDirectory(t.Context(), tree(Record{Name: "lost+found", Type: ashlar.TypeDir}), dir, RestoreOptions{}); !errors.Is(err, want) {
+			t.Errorf("with lost+found%s: %v", sub, err)
+		}
+	}
+}
+
+// numberedList is a stream that can be resumed, as that of a backup.
+type numberedList struct{ list }
+
+func (l numberedList) Header() Header {
+	h := l.list.Header()
+	h.Backup, h.Numbering = "backup", "1"
+	return h
+}
+
+func TestARunningRestoreCannotBeResumed(t *testing.T) {
+	dir, src := t.TempDir(), numberedList{tree(Record{Name: "file", Type: ashlar.TypeFile})}
+	_, err := RestoreDirectory(t.Context(), Observe(src, func(*Record) {
+		if _, err := RestoreDirectory(t.Context(), src, dir, RestoreOptions{Resume: true}); !errors.Is(err, ashlar.Busy) {
+			t.Errorf("got %v", err)
+		}
+	}), dir, RestoreOptions{})
+	check(t, err)
+}
+
+func FuzzATornLineDoesNotChangeAJournal(f *testing.F) {
+	f.Add([]byte("\n"+`{"next":{"item":3,"offset":1},"lost":[["L2E=","eA==",null]]}`), uint8(5))
+	f.Fuzz(func(t *testing.T, text []byte, length uint8) {
+		const line = "\n" + `{"next":{"item":9,"offset":9},"lost":[["L2I=","eA==",null]]}`
+		whole, torn := &journal{wasLost: map[string]bool{}}, &journal{wasLost: map[string]bool{}}
+		whole.parse(text)
+		torn.parse(append(text, line[:int(length)%len(line)]...))
+		if whole.start != torn.start || len(whole.lost) != len(torn.lost) {
+			t.Fatalf("%v became %v", whole.start, torn.start)
+		}
+	})
+}

@@ -78,7 +78,15 @@ func (n *localNode) create(ctx context.Context, r *Record) (node, error) {
 	if errors.Is(err, unix.EPERM) && os.Geteuid() != 0 {
 		err = fmt.Errorf("%w; restore device files as root", err)
 	}
+	if errors.Is(err, unix.EIO) && c.isEmptyFile() && n.remove(ctx, c.name, false) == nil { // exFAT through FUSE makes a regular file
+		err = unix.ENOTSUP
+	}
 	return c, refused("special file", err)
+}
+
+func (n *localNode) isEmptyFile() bool {
+	var st unix.Stat_t
+	return unix.Fstatat(n.dir, n.name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG && st.Size == 0
 }
 
 // open gives the entry the permissions that create gives it. Other users then cannot change a directory

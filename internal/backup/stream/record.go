@@ -39,6 +39,7 @@ func (r *Record) Code(c *wire.Codec) {
 		wire.U64(c, &r.Size)
 	case Clone:
 		wire.U64(c, &r.Source)
+		wire.Bool(c, &r.Older)
 		wire.U64(c, &r.Size)
 	case Data, Zero, Unreadable:
 		wire.U64(c, &r.Offset)

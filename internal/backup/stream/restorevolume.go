@@ -28,7 +28,8 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 		return result, err
 	}
 	v = v.WithContext(ctx).WithCred(superuser)
-	files, err := plumbing.OpenFS(ctx, c, volume, nil)
+	// With a cache, as a mount has, the restore does not wait for each write and each new name.
+	files, err := plumbing.OpenFS(ctx, c, volume, func(ashlar.Inode, uint64, uint64) {})
 	if err != nil {
 		return result, err
 	}

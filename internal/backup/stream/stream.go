@@ -110,8 +110,8 @@ const (
 	// MoreXattrs adds extended attributes that did not fit into the preceding Attributes record. It
 	// has the same item, and the offsets 1 to More.
 	MoreXattrs Kind = 8
-	// Clone gives a new file the first Size bytes that the file Source has at this point of the stream.
-	// Only backups have this record.
+	// Clone gives a new file the first Size bytes that the file Source has at this point of the stream,
+	// or with Older in the older snapshot. Only backups have this record.
 	Clone Kind = 9
 	// Unreadable says that the Size bytes at Offset are lost. Only backups have this record.
 	Unreadable Kind = 10
@@ -133,7 +133,8 @@ type Record struct {
 	Offset, Size uint64
 	Data         []byte
 	Source       ashlar.Inode // of a clone
-	Cause        error        // why a range is unreadable; it is not stored
+	Older        bool
+	Cause        error // why a range is unreadable; it is not stored
 
 	Mode                uint16
 	UID, GID, Nlink     uint32
