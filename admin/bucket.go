@@ -20,7 +20,7 @@ import (
 )
 
 // BucketDocuments is the name prefix of the documents bucket/NAME. Each of them holds a [Bucket].
-const BucketDocuments = "bucket/"
+const BucketDocuments = wire.BucketDocuments
 
 // Limits of buckets.
 const (

@@ -231,7 +231,7 @@ limits, but a directory that the rollback removes loses its quota.
 Stop the programs that use the volume first. Mounts stay connected, but their
 file operations wait during the rollback, and open files change under the
 programs. Once the rollback has begun, the cluster completes it even if you
-interrupt the command. A volume with S3 buckets cannot be rolled back.
+interrupt the command. Locked S3 objects are never removed.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot rollback main@before-upgrade --force

@@ -51,6 +51,7 @@ func (l *lead) permit(r *rpc.Request) error {
 	if o, ok := r.Msg.(*wire.Operation); ok {
 		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
 		o.OldImageWriter = r.Peer.Build.Capability < wire.CapabilityImageWriters
+		o.OldSnapshotReader = r.Peer.Build.Capability < wire.CapabilityBucketSnapshots
 	}
 	if err := l.ownSession(sessionKey(h), r.Msg); err != nil || h.Administers() {
 		return err

@@ -108,6 +108,8 @@ type Operation struct {
 	SplitsJournals bool
 	// OldImageWriter is not sent. The leader notes here that the client never sends SetImageWriter.
 	OldImageWriter bool
+	// OldSnapshotReader is not sent. The leader notes here that the client knows only the files of a snapshot that have names.
+	OldSnapshotReader bool
 }
 
 // Kind implements Message.

@@ -43,14 +43,16 @@ const (
 	CapabilityServerSID
 	// CapabilityBackupFormat2 covers version 2 of the backup format, and the policies of backup jobs.
 	CapabilityBackupFormat2
+	// CapabilityBucketSnapshots covers the buckets in volume snapshots, and imported buckets.
+	CapabilityBucketSnapshots
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityBackupFormat2
+	LatestCapability = CapabilityBucketSnapshots
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
-	if c <= CapabilityBackupFormat2 {
+	if c <= CapabilityBucketSnapshots {
 		return "0.12.0"
 	}
 	return "a later release"

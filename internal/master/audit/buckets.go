@@ -42,6 +42,11 @@ func bucket(log event.Log, body, reply wire.Message, own bool) error {
 			d.objectLock(&m.Settings)
 		}
 		return log.Add(d.Event(wire.EventBucket, m.Name, changed))
+	case *wire.ImportBucket:
+		d.Addf(true, "restore of saved objects started")
+		d.versioning(m.Traits.Settings.Versioning)
+		d.objectLock(&m.Traits.Settings)
+		return log.Add(d.Event(wire.EventBucket, m.Name, changed))
 	case *wire.DeleteBucket:
 		if wire.DocumentsOf(m, reply) != nil { // the last step of the removal
 			d.Addf(m.Purge, "with its old versions")

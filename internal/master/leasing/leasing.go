@@ -146,7 +146,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 			return nil, "", err
 		}
 	}
-	if wire.ChangesSnapshots(o.Body) && err == nil { // the reply does not describe /.snapshots
+	if (wire.ChangesSnapshots(o.Body) || wire.RestoresObjects(o.Body)) && err == nil { // the reply does not describe the changed inodes
 		if err := t.BeforeBackgroundChange(tx); err != nil {
 			tx.Rollback()
 			return nil, "", err

@@ -75,7 +75,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 	if kind >= key.KindUnmapped && kind <= key.KindUpload {
 		b.indexed[bucketIndex{first, kind}]++
 	}
-	switch key.Version(d, 1); kind {
+	switch key.VersionSince(d, 1, 2); kind {
 	case key.KindHold:
 		var h holdRecord
 		wire.U32(d, &h.entries)

@@ -24,7 +24,9 @@ type treeName struct {
 // tree returns the names below a directory, each directory before its contents.
 func (w *bucketWorld) tree(dir ashlar.Inode, base string) (all []treeName) {
 	for _, e := range w.must(&wire.Readdir{Inode: dir, Plus: true}).(*wire.ReaddirReply).Entries {
-		if e.Type == ashlar.TypeDir {
+		if e.Name == wire.SnapshotsDir {
+			continue
+		} else if e.Type == ashlar.TypeDir {
 			all = append(all, treeName{e, dir, base + e.Name + "/"})
 			all = append(all, w.tree(e.Inode, base+e.Name+"/")...)
 		} else {

@@ -59,6 +59,9 @@ func (w *bucketWorld) try(body wire.Message) (wire.Message, error) {
 		reply, err = w.do(body)
 		w.cut = false
 		w.background(namespace.FinishCut(&w.mem, w.env.Now, need.Layer))
+		if ashlar.KindOf(err) == ashlar.NotReady { // the cut has separated the file from a snapshot
+			return w.try(body)
+		}
 	}
 	if wire.Changes(body) && err == nil {
 		w.history = append(w.history, fmt.Sprintf("%T %+v", body, body))
@@ -266,7 +269,7 @@ func (w *bucketWorld) reap() {
 			w.background(namespace.Reap(&w.mem, ino))
 		}
 	}
-	_, err := namespace.Recount(&w.mem, math.MaxInt32)
+	_, err := namespace.Recount(w.view(), math.MaxInt32)
 	w.background(err)
 	for w.backfill(3) {
 	}

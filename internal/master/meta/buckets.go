@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -22,6 +23,15 @@ func changeBucket(tx Tx, env *namespace.Env, call *namespace.Call) (wire.Message
 	}
 	buffer.Flush()
 	return reply, note, nil
+}
+
+// ContinueRollback is namespace.ContinueRollback, and writes the configuration records of the volume's buckets.
+func ContinueRollback(tx Tx, env *Env, volume ashlar.VolumeID, limit int) (namespace.RollbackStep, error) {
+	put := func(d wire.Document) error {
+		_, _, _, err := document.Evaluate(tx, &wire.PutDocuments{Documents: []wire.Document{d}})
+		return err
+	}
+	return namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens, PutDocument: put}, volume, limit)
 }
 
 // Uptime returns the stored value of the clock that bounds retention periods. ok is false if no

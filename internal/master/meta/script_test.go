@@ -56,6 +56,9 @@ func newWorld(t testing.TB) *world {
 	return w
 }
 
+// view returns the state with the files of its snapshots.
+func (w *world) view() key.Tx { return namespace.WithSnapshots(&w.mem, func(err error) { panic(err) }) }
+
 // do evaluates an operation under the next sequence and commits its batch.
 func (w *world) do(body wire.Message) (wire.Message, error) {
 	o := &wire.Operation{Session: w.session, Cred: w.cred, Body: body}
@@ -68,7 +71,7 @@ func (w *world) do(body wire.Message) (wire.Message, error) {
 
 func (w *world) evaluate(o *wire.Operation) (wire.Message, error) {
 	w.env.Now += 1000
-	reply, note, err := meta.Evaluate(&w.mem, &w.env, o)
+	reply, note, err := meta.Evaluate(w.view(), &w.env, o)
 	w.note, w.batch = note, w.mem.Batch()
 	if err != nil {
 		for _, b := range w.batch {

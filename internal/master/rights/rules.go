@@ -111,6 +111,8 @@ var _ = []bool{
 	allow(inSession, (*check).deletesSnapshot),
 	allow(inSession, func(c *check, m *wire.CheckBase) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, _ *wire.ReportRestore) { c.changes() }),
+	allow(inSession, func(c *check, m *wire.HasBuckets) { c.seesVolume(m.Volume) }),
+	allow(inSession, func(c *check, m *wire.RestoreObject) { c.changes(m.Source, m.Target, m.Dir) }),
 
 	// Leases.
 	allow(alone, always[*wire.WatchLeases]),

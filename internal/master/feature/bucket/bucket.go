@@ -48,6 +48,7 @@ func (f *Manager) Feature() leader.Feature {
 			{Request: &wire.CreateBucket{}, Audit: audit.Bucket},
 			{Request: &wire.SetBucket{}, Audit: audit.Bucket},
 			{Request: &wire.DeleteBucket{}, Audit: audit.Bucket},
+			{Request: &wire.ImportBucket{}, Audit: audit.Bucket, Needs: func(wire.Message) wire.Capability { return wire.CapabilityBucketSnapshots }},
 			{Request: &wire.ListBuckets{}, Serve: f.listBuckets},
 		},
 		Tasks: []leader.Task{

@@ -85,7 +85,7 @@ func (f *manager) rollBack(ctx context.Context, volume ashlar.VolumeID) error {
 	for {
 		var step namespace.RollbackStep
 		err := f.inOneEntry(ctx, func(tx meta.Tx, env *meta.Env, limit int) (_ string, err error) {
-			step, err = namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens}, volume, limit)
+			step, err = meta.ContinueRollback(tx, env, volume, limit)
 			return fmt.Sprintf("volume %d is being rolled back", volume), err
 		})
 		if err != nil || step == namespace.RollbackEnded {

@@ -74,6 +74,12 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 	err = f.l.ChangeCached(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		return "create /" + wire.SnapshotsDir, namespace.PrepareSnapshot(tx, env.Timestamp(), need)
 	})
+	for more := true; more && err == nil; {
+		err = f.l.ChangeCached(ctx, func(tx meta.Tx, _ *meta.Env) (_ string, err error) {
+			more, err = namespace.CopyBuckets(tx, volume)
+			return "buckets copied for a snapshot", err
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +90,11 @@ func (f *manager) takeSnapshot(ctx context.Context, by *rpc.Peer, o *wire.Operat
 	}
 	if err := pending.Finish(ctx, volume, id); err != nil {
 		return nil, err
+	}
+	if need.Rollback != 0 { // clients wait already, so no lock can be added after the check
+		if err := f.l.Read(func(tx meta.Tx) error { return namespace.CheckRollback(tx, volume) }); err != nil {
+			return nil, err
+		}
 	}
 	return evaluate(id)
 }

@@ -42,11 +42,7 @@ type all struct {
 
 // Fields implements key.Record.
 func (r *all) Fields(c *wire.Codec) {
-	if r.Guarded || c.Reading() {
-		r.Guarded = key.VersionSince(c, 1, 2) == 2
-	} else {
-		key.Version(c, 1)
-	}
+	r.Guarded = key.Extended(c, r.Guarded)
 	wire.U64(c, &r.Revision)
 	wire.U64(c, &r.Count)
 }

@@ -30,6 +30,28 @@ const (
 	KindLeftXattrs Kind = 0x8c // deleted inode whose extended attributes are still to be deleted
 )
 
+// Kinds for the buckets in volume snapshots, since 0.12.0.
+const (
+	KindBucketSnapshots Kind = 0x87 // in partition 0: the ID of the first snapshot that includes buckets
+	KindBucketCopy      Kind = 0x8f // root of a volume, root of a bucket, part -> the bucket as of the newest snapshot
+)
+
+// BucketSnapshots is the ID of the first snapshot that includes buckets.
+func BucketSnapshots() []byte { return make0(KindBucketSnapshots, 0) }
+
+// BucketCopy is the copy of a bucket's record in its volume.
+func BucketCopy(volumeRoot, root ashlar.Inode) []byte { return bucketCopy(volumeRoot, root, 0) }
+
+// BucketDocumentCopy is the copy of a bucket's configuration record in its volume.
+func BucketDocumentCopy(volumeRoot, root ashlar.Inode) []byte { return bucketCopy(volumeRoot, root, 1) }
+
+func bucketCopy(volumeRoot, root ashlar.Inode, part uint8) []byte {
+	return append(binary.BigEndian.AppendUint64(u64key(KindBucketCopy, volumeRoot, 9), uint64(root)), part)
+}
+
+// BucketCopyRoot returns the root of the bucket in a BucketCopy or BucketDocumentCopy key.
+func BucketCopyRoot(k []byte) ashlar.Inode { return ashlar.Inode(Tail64(k, 1)) }
+
 // SnapshotSupport is present once all masters support volume snapshots.
 func SnapshotSupport() []byte { return make0(KindSnapshotSupport, 0) }
 
@@ -65,7 +87,7 @@ func SharedData(ino ashlar.Inode) []byte { return u64key(KindSharedData, ino, 0)
 func LeftXattrs(ino ashlar.Inode) []byte { return u64key(KindLeftXattrs, ino, 0) }
 
 // Versioned is a key whose old values snapshots keep: an inode, or a dentry, cookie, link or extended
-// attribute of one. It is encoded so that it sorts by inode:
+// attribute of one, or a hold, an index entry or the copy of a bucket. It is encoded so that it sorts by inode:
 //
 //	| inode u64 | kind u8 | the rest of the key |
 type Versioned []byte
@@ -77,7 +99,7 @@ func VersionedOf(k []byte) Versioned {
 	return slices.Concat(k[head:head+8], k[head-1:head], k[head+8:])
 }
 
-// IsVersioned reports whether a key has one of the kinds of Versioned.
+// IsVersioned reports whether a key is one of the versioned keys that clients read in a snapshot.
 func IsVersioned(k []byte) bool {
 	return len(k) >= head+8 && KindOf(k) >= KindInode && KindOf(k) <= KindXattr
 }

@@ -53,6 +53,7 @@ var shapes = map[Kind]shape{
 	KindSnapshot: {"snapshot", "44"}, KindSnapshotWork: {"snapshot-work", "44"}, KindRollback: {"rollback", "4"},
 	KindSaved: {"saved", "81s"}, KindSavedIndex: {"saved-index", "4881s"}, KindRetained: {"retained", "8"},
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"}, KindSnapdirVisible: {"snapdir-visible", "4"},
+	KindBucketSnapshots: {"bucket-snapshots", ""}, KindBucketCopy: {"bucket-copy", "881"},
 
 	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
 	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},

@@ -29,11 +29,13 @@ type Bucket struct {
 	Settings      wire.BucketSettings
 	// The numbers of entries in the three indexes.
 	Unmapped, Versions, Uploads uint64
+	// Generation is as in wire.BucketTraits.
+	Generation uint16
 }
 
-// Fields implements key.Record.
+// Fields implements key.Record. Version 2 is for an imported bucket.
 func (b *Bucket) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	imported := key.Extended(c, b.Generation != 0)
 	wire.U64(c, &b.ID)
 	wire.U64(c, &b.Root)
 	wire.U32(c, &b.Volume)
@@ -43,6 +45,9 @@ func (b *Bucket) Fields(c *wire.Codec) {
 	wire.U64(c, &b.Unmapped)
 	wire.U64(c, &b.Versions)
 	wire.U64(c, &b.Uploads)
+	if imported {
+		wire.U16(c, &b.Generation)
+	}
 }
 
 // bucketOp is the evaluation of an operation on one bucket.
@@ -70,6 +75,9 @@ func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m 
 	if !ok || b.ID != ref.ID {
 		return nil, o.fail(ashlar.NotExist, wire.SubjectBucket)
 	}
+	if o.snapshots().snapshotsOf(b.Volume).rollingBack {
+		return nil, o.reject(ashlar.NotReady, rollbackInProgress)
+	}
 	if b.root, err = o.child(&Dentry{Inode: b.Root}); err != nil {
 		return nil, err
 	}
@@ -85,7 +93,7 @@ func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m 
 	case b.Bucket == Bucket{}:
 		o.tx.Delete(key.Bucket(ref.Name))
 	case b.Bucket != was:
-		key.Store(o.tx, key.Bucket(ref.Name), &b.Bucket)
+		b.store()
 	}
 	return reply, nil
 }
@@ -125,6 +133,18 @@ func (o bucketsOp) dispatchBucket(body wire.Message) (reply wire.Message, handle
 		reply, err = inBucket(o.op, "list parts", &m.BucketRef, m, (*bucketOp).listParts)
 	case *wire.AbortUpload:
 		reply, err = inBucket(o.op, "abort upload", &m.BucketRef, m, (*bucketOp).abortUpload)
+	case *wire.ImportBucket:
+		reply, err = inBucket(o.op, "restore bucket", &m.BucketRef, m, (*bucketOp).importBucket)
+	case *wire.ImportEntry:
+		reply, err = inBucket(o.op, "restore version", &m.BucketRef, m, (*bucketOp).importEntry)
+	case *wire.ImportObject:
+		reply, err = inBucket(o.op, "restore object", &m.BucketRef, m, (*bucketOp).importObject)
+	case *wire.RestoreObject:
+		reply, err = o.restoreObject(m)
+	case *wire.HasBuckets:
+		found := new(wire.BoolReply)
+		found.Yes, err = hasBuckets(o.tx, m.Volume)
+		reply = found
 	default:
 		return nil, false, nil
 	}
@@ -139,6 +159,11 @@ func (o bucketsOp) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 	}
 	if _, taken := o.tx.Get(key.Bucket(m.Name)); taken {
 		return nil, o.fail(ashlar.Exist, m.Name)
+	}
+	for _, volume := range Rollbacks(o.tx) {
+		if r, err := openRollback(o.tx, o.env, volume); err != nil || r.Buckets { // it may bring back a bucket with this name
+			return nil, cmp.Or(err, o.reject(ashlar.NotReady, "a volume with buckets is being rolled back"))
+		}
 	}
 	if err := o.checkSettings(&m.Settings); err != nil {
 		return nil, err
@@ -250,96 +275,6 @@ func (b *bucketOp) setBucket(m *wire.SetBucket) (*wire.BucketList, error) {
 
 // versioned reports whether the bucket has or had versioning.
 func (b *Bucket) versioned() bool { return b.Settings.Versioning != wire.VersioningOff }
-
-// The work of one DeleteBucket. Its writes must fit into one log entry.
-const (
-	purgeEntriesMax = 256
-	purgeUploadsMax = 16
-	purgeBytesMax   = 256 << 10
-)
-
-// deleteBucket evaluates wire.DeleteBucket.
-func (b *bucketOp) deleteBucket(m *wire.DeleteBucket) (*wire.DeleteBucketReply, error) {
-	switch {
-	case b.root.Entries > 0 && (!m.KeepFiles || b.Settings.ObjectLock):
-		return nil, b.fail(ashlar.NotEmpty, wire.SubjectKey)
-	case b.Versions+b.Unmapped > 0 && !m.Purge:
-		return nil, b.fail(ashlar.NotEmpty, wire.SubjectVersion)
-	}
-	b.say(b.name).say(b.bucketName)
-	if err := b.purge(); err != nil {
-		return nil, err
-	}
-	if b.Versions+b.Unmapped+b.Uploads > 0 {
-		return &wire.DeleteBucketReply{}, nil
-	}
-	h := b.holdOf(b.root)
-	h.BucketRoot = false
-	b.setHold(b.root, h)
-	b.put(b.root)
-	if b.OwnsDirectory && b.root.Entries == 0 {
-		if err := b.removeRoot(); err != nil {
-			return nil, err
-		}
-	}
-	b.Bucket = Bucket{}
-	return &wire.DeleteBucketReply{Done: true}, nil
-}
-
-// purge deletes a bounded part of one index.
-func (b *bucketOp) purge() error {
-	switch {
-	case b.Uploads > 0:
-		for _, e := range b.firstEntries(key.KindUpload, b.steps(purgeUploadsMax)) {
-			if err := b.endUpload(e.key, ashlar.Inode(e.number), reapPartsMax/purgeUploadsMax); err != nil {
-				return err
-			}
-		}
-		return nil
-	case b.Versions > 0:
-		return b.purgeVersions(key.KindVersion, b.decodeVersion)
-	}
-	return b.purgeVersions(key.KindUnmapped, func(e indexEntry) (*version, error) {
-		i, err := b.decodeUnmapped(e.value)
-		return &version{inode: i, at: inUnmapped}, err
-	})
-}
-
-// purgeVersions deletes the first versions of an index.
-func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*version, error)) error {
-	written := 0 // an upper bound, in bytes
-	for _, e := range b.firstEntries(kind, b.steps(purgeEntriesMax)) {
-		v, err := decode(e)
-		if err == nil {
-			err = b.erase(&slot{key: e.key}, v, false)
-		}
-		if err != nil {
-			return err
-		}
-		written += 512 + 6*len(e.key) // three index keys, in which a byte may be escaped
-		if v.inode != nil {
-			written += int(v.inode.Xattrs) * (32 + ashlar.XattrNameMax)
-		}
-		if written > purgeBytesMax {
-			break
-		}
-	}
-	return nil
-}
-
-// removeRoot removes the empty directory of the bucket.
-func (b *bucketOp) removeRoot() error {
-	parent, err := b.inode(b.root.Parent)
-	if err != nil {
-		return err
-	}
-	var l Listed
-	if _, err := key.Load(b.tx, key.Cookie(b.root.Parent, b.root.Cookie), &l); err != nil {
-		return err
-	}
-	b.removeDirectory(parent, l.Name, b.root)
-	return nil
-}
 
 // ListBuckets evaluates wire.ListBuckets.
 func ListBuckets(tx key.Tx, m *wire.ListBuckets) (*wire.BucketList, error) {

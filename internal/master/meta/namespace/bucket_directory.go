@@ -193,7 +193,7 @@ func Backfill(tx key.Tx, limit int) (more bool, err error) {
 		dir, err = ashlar.Inode(key.Tail64(k, 0)), key.Decode(v, &progress)
 		return false
 	})
-	if dir == 0 || err != nil {
+	if dir == 0 || err != nil || len(Rollbacks(tx)) > 0 { // during a rollback, a name may lack its inode
 		return false, err
 	}
 	o := &op{tx: tx, name: "summarize"}

@@ -224,7 +224,7 @@ func (b *bucketOp) deleteCurrent(s *slot, current []*version, m *wire.DeleteObje
 		return err
 	}
 	if out.Marker = b.versioned(); out.Marker {
-		if _, err := b.addVersion(s.key, out.Version, 0); err != nil {
+		if err := b.addMarker(s.key, out.Version); err != nil {
 			return err
 		}
 	}

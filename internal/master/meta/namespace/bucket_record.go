@@ -43,20 +43,25 @@ func (r *objectRecord) Fields(c *wire.Codec) {
 // loadRecord returns the S3 metadata of a file or directory, corrected for changes by other
 // protocols. own reports that S3 wrote a record for this inode.
 func (o bucketsOp) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
-	x, ok, err := o.findXattr(i, recordXattr)
+	x, _, err := o.findXattr(i, recordXattr)
 	if err != nil {
 		return r, false, err
 	}
-	if ok && key.Decode(x.Value, &r) != nil {
+	r, own = recordOf(&i.Attr, x.Value)
+	return r, own, nil
+}
+
+// recordOf is loadRecord for the value of recordXattr, which is empty if there is none.
+func recordOf(a *ashlar.Attr, value []byte) (r objectRecord, own bool) {
+	if len(value) > 0 && key.Decode(value, &r) != nil {
 		r = objectRecord{}
 	}
-	a := &i.Attr
 	if own = r.Inode == a.Inode; !own || r.Version == wire.LatestVersion {
 		r.Version = wire.NullVersion
 	}
 	switch {
 	case a.Type == ashlar.TypeDir && own:
-		return r, own, nil
+		return r, own
 	case a.Type == ashlar.TypeDir:
 		r.Info, r.Arrived = wire.ObjectInfo{ETag: emptyETag, Headers: r.Info.Headers, Tags: r.Info.Tags}, a.Ctime
 	case !own || r.Content != a.Version:
@@ -65,7 +70,7 @@ func (o bucketsOp) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
 		r.Info, r.Arrived = wire.ObjectInfo{ETag: etag, Headers: r.Info.Headers, Tags: r.Info.Tags}, a.Ctime
 	}
 	r.Modified = a.Mtime
-	return r, own, nil
+	return r, own
 }
 
 // storeRecord writes the S3 metadata of an inode for its current content. The caller writes the inode.

@@ -138,9 +138,10 @@ func (b *bucketOp) checkOwnKey(s *slot) error {
 }
 
 // endsAt reports whether a directory below the root is not part of the bucket. Another bucket has
-// its own keys, versioning and locks. Scheduled snapshots must outlive the deletion of objects.
+// its own keys, versioning and locks. Scheduled snapshots must outlive the deletion of objects, and
+// so must old versions that wait for their import.
 func (b *bucketOp) endsAt(dir *Inode) bool {
-	return dir.Attr.Inode != b.Root && (b.holdOf(dir).BucketRoot || b.holdsSnapshots(dir))
+	return dir.Attr.Inode != b.Root && (b.holdOf(dir).BucketRoot || b.holdsSnapshots(dir) || b.holdsSavedState(dir))
 }
 
 // holdsSnapshots reports whether a directory is the wire.SnapshotsDir of its volume. A directory of
@@ -242,10 +243,7 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 		if !s.keepOrigin {
 			b.storeOrigin(s, i)
 		}
-		key.StoreNumber(b.tx, key.Indexed(key.KindUnmapped, b.Root, s.key, 0), i.Attr.Inode)
-		b.Unmapped++
-		h.Entries++
-		b.setHold(i, h)
+		b.addUnmapped(s.key, i)
 		b.put(i)
 		return nil
 	}
@@ -270,23 +268,36 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 	return nil
 }
 
+// addUnmapped adds a file to the index of unmapped objects. The caller writes the inode.
+func (b *bucketOp) addUnmapped(name string, i *Inode) {
+	b.setIndexed(key.KindUnmapped, name, 0, new(key.Number(i.Attr.Inode)))
+	b.Unmapped++
+	h := b.holdOf(i)
+	h.Entries++
+	b.setHold(i, h)
+}
+
 // chargeTo moves a file without a name to the quota of a directory.
-func (b *bucketOp) chargeTo(i, dir *Inode) error {
+func (o *op) chargeTo(i, dir *Inode) error {
 	if i.Attr.Project == dir.Attr.Project {
 		return nil
 	}
-	b.add(i.Attr.Project, -1, -bytesOf(i))
+	o.add(i.Attr.Project, -1, -bytesOf(i))
 	i.Attr.Project = dir.Attr.Project
-	return b.charge(i.Attr.Project, 1, bytesOf(i))
+	return o.charge(i.Attr.Project, 1, bytesOf(i))
 }
 
 // pin forbids renaming the directories between the root of the bucket and a slot.
 func (b *bucketOp) pin(s *slot) {
 	for _, dir := range s.dirs[1:] {
-		if h := b.holdOf(dir); !h.Pinned {
-			h.Pinned = true
-			b.setHold(dir, h)
-			b.put(dir)
-		}
+		b.pinDirectory(dir)
+	}
+}
+
+func (o *op) pinDirectory(dir *Inode) {
+	if h := o.holdOf(dir); !h.Pinned {
+		h.Pinned = true
+		o.setHold(dir, h)
+		o.put(dir)
 	}
 }

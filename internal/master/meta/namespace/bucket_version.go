@@ -22,14 +22,19 @@ type oldVersion struct {
 	ID    wire.VersionID
 	Inode ashlar.Inode // 0 for a delete marker
 	Time  int64        // when the version was superseded, or the marker added
+	// Number stands for an imported delete marker in streams. Any other marker uses its position.
+	Number ashlar.Inode
 }
 
-// Fields implements key.Record.
+// Fields implements key.Record. Version 2 is for an imported delete marker.
 func (v *oldVersion) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	imported := key.Extended(c, v.Number != 0)
 	wire.U64(c, &v.ID)
 	wire.U64(c, &v.Inode)
 	wire.I64(c, &v.Time)
+	if imported {
+		wire.U64(c, &v.Number)
+	}
 }
 
 // location says where a version is stored.
@@ -194,7 +199,7 @@ func (b *bucketOp) decodeVersion(e indexEntry) (*version, error) {
 // nextID returns a number that is higher than all earlier version IDs, positions and inodes.
 func (b *bucketOp) nextID() (uint64, error) {
 	n, err := key.Next(b.tx, b.partition, key.CounterID)
-	return ashlar.InPartition[uint64](b.partition, n), err
+	return ashlar.InPartition[uint64](b.partition+ashlar.Partition(b.Generation), n), err
 }
 
 // newVersionID returns an ID that no old version of a key has. Root on a mount can write any ID
@@ -239,7 +244,7 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 	return wire.NullVersion, err
 }
 
-// retire moves a current object into the index of versions.
+// retire moves a current object into the index of versions. It becomes the newest entry, unless it has a position.
 func (b *bucketOp) retire(s *slot, v *version) error {
 	i := v.inode
 	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // a hard link leads into another bucket
@@ -258,20 +263,18 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	if v.at != inUnmapped {
 		b.storeOrigin(s, i)
 	}
-	h := b.holdOf(i)
-	h.Entries++
-	if !i.Attr.IsWriteOnce() { // a program may still have the file open
-		h.Frozen, i.Attr.Flags = true, i.Attr.Flags|ashlar.WriteOnce
+	position := v.position
+	if position == 0 {
+		if position, err = b.nextID(); err != nil {
+			return err
+		}
 	}
-	b.setHold(i, h)
+	var summarized *objectRecord
+	if v.at == atPath {
+		summarized = &v.record
+	}
+	b.addOldFile(s.key, position, &oldVersion{ID: v.id, Time: b.env.Now}, i, summarized)
 	b.put(i)
-	position, err := b.addVersion(s.key, v.id, i.Attr.Inode)
-	if err != nil {
-		return err
-	}
-	if v.at == atPath && h.Entries == 1 { // through another entry, the file could become writable again
-		b.tx.Set(b.versionSummaryKey(s.key, position), key.EncodeSize(newSummary(b.ID, i, &v.record), 160))
-	}
 	return b.vacate(s, v)
 }
 
@@ -309,23 +312,17 @@ func (b *bucketOp) folderFile(v *version) (*Inode, error) {
 	return i, nil
 }
 
-// addVersion adds the newest entry of a key to the index of versions.
-func (b *bucketOp) addVersion(name string, id wire.VersionID, ino ashlar.Inode) (position uint64, err error) {
-	if position, err = b.nextID(); err != nil {
-		return 0, err
-	}
-	key.Store(b.tx, key.Indexed(key.KindVersion, b.Root, name, ^position), &oldVersion{ID: id, Inode: ino, Time: b.env.Now})
-	key.StoreNumber(b.tx, key.Indexed(key.KindVersionID, b.Root, name, uint64(id)), position)
-	b.Versions++
-	return position, nil
-}
-
 // erase deletes a version permanently, unless it is locked.
 func (b *bucketOp) erase(s *slot, v *version, bypass bool) error {
 	if v.inode != nil {
 		h := b.holdOf(v.inode)
 		if b.locked(h, bypass && h.LockedIn == b.Root) {
 			return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
+		}
+	}
+	if v.at == inFolder {
+		if err := b.trashFolder(s, v); err != nil {
+			return err
 		}
 	}
 	return b.vacate(s, v)
@@ -350,13 +347,13 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		b.put(i)
 		return nil
 	case inUnmapped:
-		b.tx.Delete(key.Indexed(key.KindUnmapped, b.Root, s.key, 0))
+		b.setIndexed(key.KindUnmapped, s.key, 0, nil)
 		b.Unmapped--
 	case inVersions:
-		b.tx.Delete(key.Indexed(key.KindVersion, b.Root, s.key, ^v.position))
-		b.tx.Delete(key.Indexed(key.KindVersionID, b.Root, s.key, uint64(v.id)))
+		b.setIndexed(key.KindVersion, s.key, ^v.position, nil)
+		b.setIndexed(key.KindVersionID, s.key, uint64(v.id), nil)
 		if i != nil {
-			b.tx.Delete(b.versionSummaryKey(s.key, v.position))
+			b.setIndexed(key.KindVersionSummary, s.key, ^v.position, nil)
 		}
 		b.Versions--
 	}

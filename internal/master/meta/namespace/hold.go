@@ -58,16 +58,20 @@ func (o *op) holdOf(i *Inode) hold {
 func (o *op) setHold(i *Inode, h hold) {
 	if h != (hold{}) {
 		i.Attr.Flags |= ashlar.Held
-		key.Store(o.tx, key.Hold(i.Attr.Inode), &h)
+		o.setBucketKey(i.Volume, key.Hold(i.Attr.Inode), key.Encode(&h))
 	} else if i.Attr.Flags&ashlar.Held != 0 {
 		i.Attr.Flags &^= ashlar.Held
-		o.tx.Delete(key.Hold(i.Attr.Inode))
+		o.setBucketKey(i.Volume, key.Hold(i.Attr.Inode), nil)
 	}
 }
 
 // retained reports whether the retention period of a hold is still running.
 func (o *op) retained(h hold) bool {
-	return h.Lock.Mode != wire.NoRetention && (o.env.Now < h.Lock.Until || o.env.Uptime < h.Deadline)
+	return h.Lock.Mode != wire.NoRetention && h.retainedAt(o.env.Now, o.env.Uptime)
+}
+
+func (h *hold) retainedAt(now, uptime int64) bool {
+	return h.Lock.Mode != wire.NoRetention && (now < h.Lock.Until || uptime < h.Deadline)
 }
 
 // locked reports whether a hold forbids deleting its file. bypass ignores governance retention.

@@ -32,6 +32,7 @@
 //	     data for snapshots has no name either, and is not counted.
 //	N-9  Inodes, dentries, cookies, links and extended attributes are written only
 //	     by op.set and op.unset, which save their old values for snapshots.
+//	     Holds and the indexes of versions and unmapped objects use op.setBucketKey.
 //	N-10 A trashed inode is the other exception to N-8 and N-5. It has an entry in
 //	     the trash, belongs to no project and counts in no usage.
 //
@@ -112,6 +113,8 @@ type Env struct {
 	Sealed uint64
 	// TrashRetention is the retention of a new volume's trash, in nanoseconds. 0 means no trash.
 	TrashRetention int64
+	// PutDocument writes a configuration record in the same transaction. Only a rollback uses it.
+	PutDocument func(wire.Document) error
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
@@ -125,8 +128,8 @@ type Call struct {
 	By      *wire.Holder // the key that asks, nil for who administers
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
-	// SplitsJournals is as in wire.Operation.
-	SplitsJournals bool
+	// SplitsJournals and OldSnapshotReader are as in wire.Operation.
+	SplitsJournals, OldSnapshotReader bool
 }
 
 // op is an evaluation under way.
@@ -160,12 +163,14 @@ type op struct {
 	snapshotCache snapshotCache
 	client        bool // the operation is a client's, not background work
 	trashWork     trashWork
+
+	oldSnapshotReader bool // as in Call
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true}
+	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true, oldSnapshotReader: call.OldSnapshotReader}
 	o.trashWork.now, o.trashWork.splitsJournals = env.Now, call.SplitsJournals
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {

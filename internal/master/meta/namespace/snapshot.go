@@ -20,6 +20,7 @@ import (
 //	snapshot_changes.go   the differences between two snapshots
 //	snapshot_delete.go    deleting a snapshot in batches
 //	snapshot_rollback.go  returning the volume to a snapshot in batches
+//	bucket_snapshot.go    the buckets of a snapshot
 //
 // docs/internals/protocol/snapshots.md describes the design.
 
@@ -216,7 +217,15 @@ func (o snapshotOp) dispatchSnapshot(body wire.Message) (reply wire.Message, ok 
 	case *wire.LocateInodes:
 		reply, err = o.locateInodes(m)
 	case *wire.ListChanges:
-		reply, err = o.listChanges(m)
+		reply, err = o.listChanges(m, false)
+	case *wire.ListObjectChanges:
+		reply, err = o.listChanges(&m.ListChanges, true)
+	case *wire.ListSavedBuckets:
+		reply, err = o.listSavedBuckets(m)
+	case *wire.ListBucketEntries:
+		reply, err = o.listBucketEntries(m)
+	case *wire.GetSavedObject:
+		reply, err = o.getSavedObject(m)
 	case *wire.CreateSnapshot, *wire.RollbackSnapshot:
 		reply, err = o.createSnapshot(m)
 	case *wire.DeleteSnapshot:
@@ -257,6 +266,8 @@ func (o snapshotOp) checkAccessible(i *Inode) error {
 	switch {
 	case !o.client:
 	case IsHolder(i) || o.trash().inTrash(i):
+		return o.fail(ashlar.Stale, "")
+	case o.oldSnapshotReader && i.Parent == 0 && wire.InSnapshot(i.Attr.Inode): // it would send changes of a file that it has not sent
 		return o.fail(ashlar.Stale, "")
 	case o.snapshotsOf(i.Volume).rollingBack:
 		return o.reject(ashlar.NotReady, rollbackInProgress)

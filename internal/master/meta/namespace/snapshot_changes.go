@@ -9,27 +9,38 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// listChanges evaluates wire.ListChanges. Every key that differs between two snapshots has a saved
-// value in one of the snapshots from the older one up to the newer one.
-func (o snapshotOp) listChanges(m *wire.ListChanges) (wire.Message, error) {
-	o.name = "list changes"
-	all, err := Snapshots(o.tx, m.Volume)
+// snapshotsBetween returns the snapshots from one up to another, which is left out. Every key that differs
+// between the two has a saved value in one of them. A to of 0 is the live volume.
+func (o snapshotOp) snapshotsBetween(volume ashlar.VolumeID, from, to uint64) ([]*Snapshot, error) {
+	all, err := Snapshots(o.tx, volume)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := o.findSnapshot(all, m.From, SnapshotReady); err != nil {
+	if _, err := o.findSnapshot(all, from, SnapshotReady); err != nil {
 		return nil, err
 	}
-	if m.To != 0 {
-		if _, err := o.findSnapshot(all, m.To, SnapshotReady); err != nil {
+	if to != 0 {
+		if _, err := o.findSnapshot(all, to, SnapshotReady); err != nil {
 			return nil, err
 		}
-		if m.To < m.From {
+		if to < from {
 			return nil, o.reject(ashlar.Invalid, "the first snapshot must be older than the second")
 		}
 	}
-	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return s.ID < m.From || m.To != 0 && s.ID >= m.To })
-	keys, next := o.changedKeys(all, m.After)
+	return slices.DeleteFunc(all, func(s *Snapshot) bool { return s.ID < from || to != 0 && s.ID >= to }), nil
+}
+
+// listChanges evaluates wire.ListChanges, or wire.ListObjectChanges if objects is set.
+func (o snapshotOp) listChanges(m *wire.ListChanges, objects bool) (wire.Message, error) {
+	o.name = "list changes"
+	between, err := o.snapshotsBetween(m.Volume, m.From, m.To)
+	if err != nil {
+		return nil, err
+	}
+	keys, next := o.changedKeys(between, m.After, wire.ChangesMax)
+	if next != nil && next.Kind() > key.KindHold { // the indexes of a bucket come last, and have long keys
+		next = key.VersionedOf(key.Inode(next.Owner() + 1))
+	}
 	list := &wire.ChangeList{Next: next}
 	var before, after pastInode
 	for n, v := range keys {
@@ -40,10 +51,15 @@ func (o snapshotOp) listChanges(m *wire.ListChanges) (wire.Message, error) {
 			if after, err = o.inodeAt(ino, m.To); err != nil {
 				return nil, err
 			}
+			if !objects {
+				before, after = before.named(), after.named()
+			}
 		}
 		switch {
 		case v.Kind() == key.KindInode:
 			list.List = appendInodeChange(list.List, v.Owner(), before, after)
+		case v.Kind() == key.KindHold && objects && before.Inode != nil && after.Inode != nil:
+			list.List = append(list.List, wire.Change{Inode: v.Owner(), Before: v.Owner(), After: v.Owner(), Data: before.data != after.data})
 		case v.Kind() == key.KindDentry && before.Inode != nil && after.Inode != nil:
 			if list.List, err = o.appendEntryChange(list.List, v, m); err != nil {
 				return nil, err
@@ -54,8 +70,8 @@ func (o snapshotOp) listChanges(m *wire.ListChanges) (wire.Message, error) {
 }
 
 // changedKeys returns the first keys from a key on that some snapshots have saved, and the key to continue from.
-func (o snapshotOp) changedKeys(snapshots []*Snapshot, from key.Versioned) (keys []key.Versioned, next key.Versioned) {
-	each := max(scanPageMin, wire.ChangesMax/max(len(snapshots), 1))
+func (o snapshotOp) changedKeys(snapshots []*Snapshot, from key.Versioned, limit int) (keys []key.Versioned, next key.Versioned) {
+	each := max(scanPageMin, limit/max(len(snapshots), 1))
 	for _, s := range snapshots {
 		hi := key.SavedIndex(s.Volume, s.ID+1, nil)
 		if next != nil {
@@ -71,8 +87,8 @@ func (o snapshotOp) changedKeys(snapshots []*Snapshot, from key.Versioned) (keys
 	}
 	keys = slices.DeleteFunc(keys, func(v key.Versioned) bool { return next != nil && bytes.Compare(v, next) >= 0 })
 	slices.SortFunc(keys, slices.Compare)
-	if keys = slices.CompactFunc(keys, slices.Equal); len(keys) > wire.ChangesMax {
-		keys, next = keys[:wire.ChangesMax], keys[wire.ChangesMax]
+	if keys = slices.CompactFunc(keys, slices.Equal); len(keys) > limit {
+		keys, next = keys[:limit], keys[limit]
 	}
 	return keys, next
 }

@@ -15,9 +15,9 @@ import (
 
 // NeedSnapshot is the error of a valid request for a snapshot that has not been taken yet. The leader
 //
-//  1. commits PrepareSnapshot;
+//  1. commits PrepareSnapshot and CopyBuckets;
 //  2. recalls the exclusive leases of the volume, and commits BeginSnapshot while there are none;
-//  3. has the chunkservers sync the data;
+//  3. has the chunkservers sync the data, and calls CheckRollback;
 //  4. evaluates the request again with Env.Sealed, or commits AbandonSnapshot.
 type NeedSnapshot struct {
 	wire.CreateSnapshot
@@ -25,6 +25,8 @@ type NeedSnapshot struct {
 	Session ashlar.SessionID
 	// Rollback is the ID of the snapshot that the volume then returns to, or 0.
 	Rollback uint64
+	// Now and Uptime are the time of the request, on the two clocks of object lock.
+	Now, Uptime int64
 }
 
 // Error implements error.
@@ -36,7 +38,7 @@ func (*NeedSnapshot) Unwrap() error { return ashlar.NotReady }
 // createSnapshot evaluates wire.CreateSnapshot and wire.RollbackSnapshot.
 func (o snapshotOp) createSnapshot(body wire.Message) (wire.Message, error) {
 	o.name, o.client = "create snapshot", false
-	need := &NeedSnapshot{Session: o.session}
+	need := &NeedSnapshot{Session: o.session, Now: o.env.Now, Uptime: o.env.Uptime}
 	switch m := body.(type) {
 	case *wire.CreateSnapshot:
 		need.CreateSnapshot = *m
@@ -193,6 +195,9 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	if s.ID, err = key.Next(tx, key.VolumePartition, key.CounterID); err != nil {
 		return nil, err
 	}
+	if err := o.snapshots().includeBuckets(v, s); err != nil {
+		return nil, err
+	}
 	key.StoreMark(tx, key.Snapshotting())
 	o.snapshotCache = snapshotCache{}
 	s.Root = ashlar.InPartition[ashlar.Inode](o.snapshots().snapshotsOf(n.Volume).state.takeSlot(all), uint64(v.Root))
@@ -200,9 +205,9 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	o.snapshots().storeSnapshotState(n.Volume, append(all, s), dir)
 	o.snapshots().guardSnapshots()
 	if n.Rollback != 0 {
-		key.Store(tx, key.Rollback(n.Volume), &rollback{Target: n.Rollback, Safety: s.ID})
+		err = o.snapshots().beginRollback(v, n, s.ID)
 	}
-	return s, o.damage
+	return s, cmp.Or(err, o.damage)
 }
 
 // takeSlot returns a free slot. Slots are used in turn, so that one is reused as late as possible.

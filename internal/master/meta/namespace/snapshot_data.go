@@ -82,7 +82,7 @@ func (o snapshotOp) unsavedData(i *Inode) *Inode {
 		return nil
 	}
 	stored, err := loadInode(o.tx, i.Attr.Inode)
-	if o.damage = cmp.Or(o.damage, err); !hasName(stored) || !hasData(stored) {
+	if o.damage = cmp.Or(o.damage, err); !o.contains(state.Epoch, stored) || !hasData(stored) {
 		return nil
 	}
 	return stored

@@ -16,20 +16,74 @@ import (
 
 const rollbackInProgress = "the volume is being rolled back to a snapshot"
 
+// rollbackPhase is a step of a rollback. A rollback without buckets has only restoringKeys.
+type rollbackPhase uint8
+
+const (
+	retiringLocked rollbackPhase = iota
+	removingBuckets
+	restoringKeys
+	repairingObjects
+	restoringBuckets
+	endingRollback
+)
+
 // rollback is the record of a rollback in progress. It starts when its safety snapshot is ready.
 type rollback struct {
 	Target, Safety uint64
-	Next           []byte // the key of the index of saved values to continue from
+	Next           []byte // where the phase continues; for most phases, a key of the index of saved values
 	Done           uint64 // keys so far
+	Phase          rollbackPhase
+	// Buckets is set if the volume or the target snapshot has a bucket. Now and Uptime are then as in NeedSnapshot.
+	Buckets     bool
+	Now, Uptime int64
 }
 
-// Fields implements key.Record.
+// Fields implements key.Record. Version 2 is for a rollback with buckets.
 func (r *rollback) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	r.Buckets = key.Extended(c, r.Buckets)
 	wire.U64(c, &r.Target)
 	wire.U64(c, &r.Safety)
-	wire.Blob(c, &r.Next, 2*ashlar.NameMax)
+	wire.Blob(c, &r.Next, wire.IndexCursorMax)
 	wire.U64(c, &r.Done)
+	if !r.Buckets {
+		r.Phase = restoringKeys
+		return
+	}
+	wire.U8(c, &r.Phase)
+	wire.I64(c, &r.Now)
+	wire.I64(c, &r.Uptime)
+}
+
+// rollbackOp is the evaluation of a batch of a rollback.
+type rollbackOp struct {
+	snapshotOp
+	*rollback
+	id  ashlar.VolumeID
+	vol *Volume
+}
+
+// openRollback returns an evaluation without a record if the volume is not being rolled back.
+func openRollback(tx key.Tx, env *Env, volume ashlar.VolumeID) (o rollbackOp, err error) {
+	o = rollbackOp{snapshotOp: (&op{tx: tx, env: env, cred: &ashlar.Cred{Checked: true}, name: "roll back", done: true}).snapshots(), id: volume}
+	r := new(rollback)
+	if active, err := key.Load(tx, key.Rollback(volume), r); !active || err != nil {
+		return o, err
+	}
+	if r.Buckets {
+		if o.vol, err = o.volumeOf(&Inode{Volume: volume}); err != nil {
+			return o, err
+		}
+	}
+	r.Next, o.rollback = slices.Clone(r.Next), r
+	return o, nil
+}
+
+// beginRollback stores the record of a rollback.
+func (o snapshotOp) beginRollback(v *Volume, n *NeedSnapshot, safety uint64) error {
+	buckets, err := o.involvesBuckets(n.Volume, v, n.Rollback)
+	key.Store(o.tx, key.Rollback(n.Volume), &rollback{Target: n.Rollback, Safety: safety, Buckets: buckets, Now: n.Now, Uptime: n.Uptime})
+	return err
 }
 
 // checkRollback refuses a rollback that could not be completed.
@@ -41,9 +95,7 @@ func (o snapshotOp) checkRollback(v *Volume, all []*Snapshot, n *NeedSnapshot) e
 	if target.Session != 0 {
 		return o.reject(ashlar.Invalid, "the snapshot is temporary")
 	}
-	if err := o.buckets().checkNoBuckets(n.Volume, v.Name); errors.Is(err, ashlar.Busy) {
-		return ashlar.E(o.name, ashlar.Busy, v.Name, errors.New("the volume holds an S3 bucket, whose versions and object locks a rollback would bypass; copy the files back with `ashlar snapshot restore`"))
-	} else if err != nil {
+	if _, err := o.involvesBuckets(n.Volume, v, target.ID); err != nil {
 		return err
 	}
 	names := []string{n.Name}
@@ -86,38 +138,62 @@ var errCutPending = errors.New("a truncation or snapshot of the file is in progr
 
 // ContinueRollback restores up to limit keys. No client may hold a lease in the volume.
 func ContinueRollback(tx key.Tx, env *Env, volume ashlar.VolumeID, limit int) (RollbackStep, error) {
-	o := &op{tx: tx, env: env, cred: &ashlar.Cred{Checked: true}, name: "roll back", done: true}
-	var r rollback
-	if active, err := key.Load(tx, key.Rollback(volume), &r); !active {
+	o, err := openRollback(tx, env, volume)
+	if o.rollback == nil {
 		return RollbackEnded, err
 	}
 	all, err := Snapshots(tx, volume)
-	if err != nil || !slices.ContainsFunc(all, func(s *Snapshot) bool { return s.ID == r.Safety && s.Phase == SnapshotReady }) {
+	if err != nil || !slices.ContainsFunc(all, func(s *Snapshot) bool { return s.ID == o.Safety && s.Phase == SnapshotReady }) {
 		return RollbackEnded, err
 	}
-	if r.Next = slices.Clone(r.Next); len(r.Next) == 0 {
-		r.Next = key.SavedIndex(volume, r.Target, nil)
+	done, step := true, RollbackMore
+	switch o.Phase {
+	case retiringLocked:
+		done, err = o.eachKey(limit, o.retireLocked)
+	case removingBuckets:
+		done, err = o.removeBuckets()
+	case restoringKeys:
+		done, err = o.eachKey(limit, o.restoreKey)
+	case repairingObjects:
+		done, err = o.eachKey(limit, o.repairObject)
+	case restoringBuckets:
+		done, err = o.restoreBuckets()
 	}
-	// The range includes the safety snapshot, because background work goes on deleting files.
-	keys := indexed(tx, r.Next, key.SavedIndex(volume, r.Safety+1, nil), limit)
-	if len(keys) == 0 {
-		return o.snapshots().endRollback(volume)
+	switch {
+	case errors.Is(err, errCutPending):
+		step = RollbackWaiting
+	case err != nil:
+		return RollbackEnded, err
+	case o.Phase == endingRollback || done && !o.Buckets:
+		return o.endRollback(volume)
+	case done:
+		o.Phase, o.Next = o.Phase+1, nil
 	}
-	step, budget := RollbackMore, batchBytes
-	for n := 0; n < len(keys) && budget > 0; n++ {
-		complete, err := o.snapshots().restoreKey(key.SavedIndexKey(keys[n]), r.Target, &budget)
-		if errors.Is(err, errCutPending) {
-			step = RollbackWaiting
-		} else if err != nil {
-			return RollbackEnded, err
-		}
-		if !complete {
-			break
-		}
-		r.Next, r.Done = append(keys[n], 0), r.Done+1
-	}
-	key.Store(tx, key.Rollback(volume), &r)
+	key.Store(tx, key.Rollback(volume), o.rollback)
 	return step, o.settle()
+}
+
+// nextKeys returns the next keys of the index of saved values. The range includes the safety snapshot, because
+// background work goes on deleting files.
+func (o rollbackOp) nextKeys(limit int) [][]byte {
+	from := o.Next
+	if len(from) == 0 {
+		from = key.SavedIndex(o.id, o.Target, nil)
+	}
+	return indexed(o.tx, from, key.SavedIndex(o.id, o.Safety+1, nil), limit)
+}
+
+// eachKey applies a step to up to limit changed keys, and reports whether there were none left. A step subtracts
+// the bytes that it writes from budget. It reports false if the budget did not suffice, and may be repeated.
+func (o rollbackOp) eachKey(limit int, step func(v key.Versioned, budget *int) (complete bool, err error)) (done bool, err error) {
+	keys, budget := o.nextKeys(limit), batchBytes
+	for n := 0; n < len(keys) && budget > 0; n++ {
+		if complete, err := step(key.SavedIndexKey(keys[n]), &budget); !complete {
+			return false, err
+		}
+		o.Next, o.Done = append(keys[n], 0), o.Done+1
+	}
+	return len(keys) == 0, nil
 }
 
 // endRollback lets clients continue once all restored files that they have open have new layers.
@@ -130,10 +206,13 @@ func (o snapshotOp) endRollback(volume ashlar.VolumeID) (RollbackStep, error) {
 	return RollbackEnded, nil
 }
 
-// restoreKey gives a key its value in a snapshot, and subtracts the bytes written from budget. It may be
-// repeated. It reports false if the budget did not suffice.
-func (o snapshotOp) restoreKey(v key.Versioned, snapshot uint64, budget *int) (complete bool, err error) {
-	owner, err := o.inodeAt(v.Owner(), snapshot)
+// restoreKey gives a key its value in the target snapshot.
+func (o rollbackOp) restoreKey(v key.Versioned, budget *int) (complete bool, err error) {
+	if v.Kind() >= key.KindHold {
+		err := o.restoreBucketKey(v, budget)
+		return err == nil, err
+	}
+	owner, err := o.inodeAt(v.Owner(), o.Target)
 	switch {
 	case err != nil:
 		return false, err
@@ -146,10 +225,11 @@ func (o snapshotOp) restoreKey(v key.Versioned, snapshot uint64, budget *int) (c
 	case owner.Inode == nil:
 		return true, nil // removeNewer deletes it
 	}
-	past, _, err := valueAt(o.tx, v, snapshot)
+	past, _, err := valueAt(o.tx, v, o.Target)
 	if err != nil {
 		return false, err
 	}
+	o.dropSummaryOf(v)
 	live, present := o.tx.Get(v.Key())
 	*budget -= 3*len(v) + len(live) + len(past.Value)
 	switch {
@@ -162,11 +242,27 @@ func (o snapshotOp) restoreKey(v key.Versioned, snapshot uint64, budget *int) (c
 	return true, nil
 }
 
-// removeNewer removes an inode that the snapshot lacks. It leaves an inode without a name to its keeper.
-func (o snapshotOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, err error) {
+// dropSummaryOf deletes the summary of a directory entry that is about to change.
+func (o rollbackOp) dropSummaryOf(v key.Versioned) {
+	if v.Kind() != key.KindDentry {
+		return
+	}
+	k := key.Summary(v.Owner(), v.Name())
+	if _, ok := o.tx.Get(k); ok {
+		o.tx.Delete(k)
+	}
+}
+
+// removeNewer removes an inode that the snapshot lacks. It leaves an inode without a name or an index entry to its keeper.
+func (o rollbackOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, err error) {
 	i, err := loadInode(o.tx, ino)
-	if !hasName(i) {
+	switch {
+	case !o.contains(0, i):
 		return err == nil, err
+	case o.survives(ino) && hasName(i): // retireLocked has taken the names of such files (I-13)
+		return false, ashlar.E(o.name, ashlar.NotOwner, key.String(key.Inode(ino)), errLockedRemoval)
+	case o.survives(ino):
+		return true, nil
 	}
 	for _, kind := range []key.Kind{key.KindDentry, key.KindCookie, key.KindLink} {
 		lo, hi := key.Range64(kind, ino)
@@ -177,6 +273,7 @@ func (o snapshotOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, e
 			return *budget > 0
 		})
 		for _, k := range keys {
+			o.dropSummaryOf(key.VersionedOf(k))
 			o.unset(k)
 		}
 		if len(keys) > 0 && *budget <= 0 {
@@ -185,6 +282,7 @@ func (o snapshotOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, e
 	}
 	*budget -= 1024 + len(i.Target) + 64*len(i.Object.Layout.Segments)
 	i.Attr.Nlink, i.Entries = 0, 0
+	o.setHold(i, hold{})
 	if o.env.Opens.IsOpen(ino) || Shared(o.tx, ino) {
 		key.StoreMark(o.tx, key.Orphan(ino))
 		o.put(i)
@@ -192,161 +290,4 @@ func (o snapshotOp) removeNewer(ino ashlar.Inode, budget *int) (complete bool, e
 		o.destroy(i)
 	}
 	return true, nil
-}
-
-// versionGap separates the version of a deleted file that returns from all versions that it has had.
-const versionGap = 1 << 32
-
-// restoreInode gives the live volume an inode of a snapshot. Its version and its ctime rise, so that
-// every cache notices the change.
-func (o snapshotOp) restoreInode(past pastInode) error {
-	ino := past.Attr.Inode
-	now, err := o.inodeAt(ino, 0)
-	if err != nil || now.Inode != nil && now.data == past.data && past.Xattrs == 0 && sameInSnapshots(now.Inode, past.Inode) {
-		return err
-	}
-	live, err := loadInode(o.tx, ino)
-	if err != nil {
-		return err
-	}
-	i := *past.Inode
-	if i.Attr.Type == ashlar.TypeFile {
-		if err := o.restoreData(&i, past, live); err != nil {
-			return err
-		}
-	}
-	o.in(&i)
-	var deletion *trashEntry // has the quota of a deleted directory
-	if live != nil && live.Attr.Type == ashlar.TypeDir && live.Attr.Nlink == 0 && o.quota().heads(live) == nil {
-		deletion = o.trash().lastEntry(live)
-	}
-	if live == nil {
-		i.Attr.Version += versionGap
-		o.tx.Delete(key.LeftXattrs(ino))
-	} else {
-		o.replaceLive(&i, live)
-	}
-	o.add(i.Attr.Project, 1, bytesOf(&i))
-	i.Attr.Version++
-	o.stamp(&i)
-	if i.Attr.Type == ashlar.TypeDir {
-		if state := &o.snapshotsOf(i.Volume).state; state.Dir == ino {
-			i.Entries += uint64(state.Entries)
-			i.Attr.Nlink += state.Subdirs
-		}
-		o.quota().mark(&i, i.Attr.Project) // its entries may have come from under another quota
-		o.summaries().endSummarized(ino)
-	}
-	if deletion != nil {
-		o.trash().restoreQuota(deletion, &i)
-	}
-	o.put(&i)
-	return o.renewLayer(&i, live)
-}
-
-// replaceLive carries the fields that snapshots do not keep over to a restored inode, and stops counting the old one.
-func (o snapshotOp) replaceLive(i, live *Inode) {
-	a, uncounted := &i.Attr, o.trash().leaveTrash(live)
-	a.Version, a.Ctime = max(a.Version, live.Attr.Version), max(a.Ctime, live.Attr.Ctime)
-	a.Flags |= live.Attr.Flags & liveFlags
-	i.NextCookie = max(i.NextCookie, live.NextCookie)
-	if live.Attr.Nlink == 0 {
-		o.tx.Delete(key.Orphan(a.Inode))
-	}
-	a.Project = live.Attr.Project
-	if !uncounted {
-		o.add(a.Project, -1, -bytesOf(live))
-	}
-}
-
-// restoreData gives a restored file its layer. The file then shares the layer with the snapshot.
-func (o snapshotOp) restoreData(i *Inode, past pastInode, live *Inode) error {
-	var holder *Inode
-	if past.data != 0 {
-		owner, err := o.dataOwner(past)
-		if err != nil {
-			return err
-		}
-		if !IsHolder(owner) {
-			i.Object, i.Cutting = owner.Object, owner.Cutting
-			return nil
-		}
-		holder = owner
-	}
-	if live != nil && live.Cutting || holder != nil && holder.Cutting {
-		return errCutPending
-	}
-	if live != nil {
-		if kept, err := o.keepInTrash(live); err != nil {
-			return err
-		} else if !kept {
-			o.discard(live)
-		}
-	}
-	if holder == nil {
-		id, err := key.Next(o.tx, key.VolumePartition, key.CounterID)
-		i.Object.Layer = ashlar.InPartition[ashlar.LayerID](key.VolumePartition, id)
-		return err
-	}
-	i.Object = holder.Object
-	o.tx.Delete(key.Inode(past.data))
-	key.StoreNumber(o.tx, key.SharedData(i.Attr.Inode), past.data)
-	return o.setHead(i.Object.Layer, i.Attr.Inode)
-}
-
-// keepInTrash is called before a rollback replaces the data of a file. If the file is in the trash and no
-// snapshot has that data, the data and the trash entry pass to a new inode. It reports whether they did.
-func (o snapshotOp) keepInTrash(live *Inode) (bool, error) {
-	m, marked := o.trash().markOf(live.Attr.Inode)
-	if !marked || !hasData(live) || o.sharesData(live) {
-		return false, o.damage
-	}
-	e := o.trash().entryOf(live.Volume, m.Entry)
-	if e == nil {
-		return false, o.damage
-	}
-	id, err := key.Next(o.tx, key.VolumePartition, key.CounterID)
-	if err != nil {
-		return false, err
-	}
-	if o.in(live); o.trash().unmarkTrashed(live, m) {
-		o.add(live.Attr.Project, 1, bytesOf(live)) // it counts like an orphan until it is replaced
-	}
-	kept := *live
-	kept.Attr.Inode, kept.Xattrs = key.Live(ashlar.Inode(id)), 0
-	kept.Attr.Flags &^= liveFlags | ashlar.HasACL | ashlar.HasCapability
-	o.copySomeXattrs(live, &kept)
-	o.add(kept.Attr.Project, 1, bytesOf(&kept))
-	e.Inode = kept.Attr.Inode
-	key.Store(o.tx, key.TrashEntry(live.Volume, e.id), e)
-	key.Store(o.tx, key.Trashed(e.Inode), &trashMark{Entry: e.id})
-	o.trash().trashOrDestroy(&kept)
-	return true, o.setHead(kept.Object.Layer, e.Inode)
-}
-
-// copySomeXattrs copies as many extended attributes as a batch can hold. Access control lists sort early.
-func (o snapshotOp) copySomeXattrs(from, to *Inode) {
-	lo, hi := key.Range64(key.KindXattr, from.Attr.Inode)
-	size := 0
-	for _, k := range indexed(o.tx, lo, hi, XattrsMax) {
-		value, _ := o.tx.Get(k)
-		if size += len(k) + len(value); size > 2*batchBytes {
-			return
-		}
-		name := key.VersionedOf(k).Name()
-		o.set(key.Xattr(to.Attr.Inode, name), slices.Clone(value))
-		to.Xattrs++
-		if to.Attr.Flags |= aclFlags[name]; name == capability {
-			to.Attr.Flags |= ashlar.HasCapability
-		}
-	}
-}
-
-// renewLayer begins a freeze if an open file has got an older layer. A client that has the file open
-// accepts only a layer with a higher number.
-func (o snapshotOp) renewLayer(i, old *Inode) error {
-	if old == nil || i.Attr.Type != ashlar.TypeFile || i.Object.Layer >= old.Object.Layer || !o.env.Opens.IsOpen(i.Attr.Inode) {
-		return nil
-	}
-	return BeginCut(o.tx, newFreeze(i, i.Object.Gen+1, nil))
 }

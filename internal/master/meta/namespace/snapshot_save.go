@@ -13,7 +13,7 @@ import (
 // saved is the value that a versioned key had when a snapshot was taken. It also applies to the
 // older snapshots that have no saved value in between.
 type saved struct {
-	Present bool // an inode without a name counts as absent
+	Present bool // an inode without a name or an index entry counts as absent
 	// NewDir marks a directory that is in no snapshot, so the changes of its entries are not saved.
 	NewDir bool
 	Data   ashlar.Inode // the data version of a file, or 0 if it had no data
@@ -152,10 +152,17 @@ func (o snapshotOp) saveInode(k, value []byte) error {
 			return err
 		}
 	}
+	var before, after *Inode
+	if old != nil && o.contains(o.snapshotsOf(old.Volume).state.Epoch, old) {
+		before = old
+	}
+	if hasName(next) || next != nil && o.keepsBuckets(o.snapshotsOf(next.Volume).state.Epoch) && o.contains(0, next) {
+		after = next
+	}
 	switch {
-	case sameInSnapshots(old, next):
+	case sameInSnapshots(before, after):
 		return nil
-	case hasName(old):
+	case before != nil:
 		return o.saveNamed(old)
 	}
 	s := &saved{}
@@ -204,10 +211,10 @@ func (s *snapshotState) snapshotRecord(live *Inode) *Inode {
 }
 
 // sameInSnapshots reports whether two records of an inode look the same in a snapshot, apart from
-// the access time.
+// the access time. nil is an absent inode.
 func sameInSnapshots(a, b *Inode) bool {
-	if !hasName(a) || !hasName(b) {
-		return hasName(a) == hasName(b)
+	if a == nil || b == nil {
+		return a == b
 	}
 	var none snapshotState
 	x, y := none.snapshotRecord(a), none.snapshotRecord(b)
@@ -240,7 +247,7 @@ func (o snapshotOp) snapshotVolume(ino ashlar.Inode) (ashlar.VolumeID, error) {
 		return 0, err
 	case i != nil && o.snapshotsOf(i.Volume).state.Epoch == 0:
 		return 0, nil
-	case !hasName(i):
+	case i == nil || !o.contains(o.snapshotsOf(i.Volume).state.Epoch, i):
 		return savedVolume(o.tx, ino)
 	case i.Attr.Type != ashlar.TypeDir:
 		return i.Volume, nil
@@ -261,10 +268,15 @@ func (o snapshotOp) saveEntry(k, value []byte) error {
 		}
 		c.owner, c.ownerVolume = ino, volume
 	}
-	volume, v := o.snapshotCache.ownerVolume, key.VersionedOf(k)
-	if volume == 0 {
-		return nil
+	if volume := o.snapshotCache.ownerVolume; volume != 0 {
+		return o.saveValue(volume, k, value)
 	}
+	return nil
+}
+
+// saveValue saves a key other than an inode for the newest snapshot of a volume.
+func (o snapshotOp) saveValue(volume ashlar.VolumeID, k, value []byte) error {
+	v := key.VersionedOf(k)
 	old, present := o.tx.Get(k)
 	old = slices.Clone(old)
 	if !present && value == nil || present && bytes.Equal(old, value) || leadsToSnapshot(v.Kind(), old) || leadsToSnapshot(v.Kind(), value) {

@@ -47,6 +47,14 @@ type pastInode struct {
 	data ashlar.Inode
 }
 
+// named returns p if the inode is in the directory tree, and otherwise an absent inode.
+func (p pastInode) named() pastInode {
+	if !hasName(p.Inode) {
+		return pastInode{}
+	}
+	return p
+}
+
 // inodeAt returns an inode as of a snapshot, or of the live volume for snapshot 0.
 func (o snapshotOp) inodeAt(ino ashlar.Inode, snapshot uint64) (pastInode, error) {
 	s, isLive, err := valueAt(o.tx, key.VersionedOf(key.Inode(ino)), snapshot)
@@ -55,7 +63,7 @@ func (o snapshotOp) inodeAt(ino ashlar.Inode, snapshot uint64) (pastInode, error
 	}
 	i, err := decodeInode(ino, s.Value)
 	switch {
-	case err != nil || !hasName(i):
+	case err != nil || isLive && !o.contains(snapshot, i) || !hasName(i) && !o.keepsBuckets(snapshot):
 		return pastInode{}, err
 	case !isLive:
 		return pastInode{i, s.Data}, nil
@@ -150,7 +158,13 @@ func (o snapshotOp) snapshotInode(s *Snapshot, ino ashlar.Inode) (*Inode, error)
 		i.Object, i.Cutting = owner.Object, owner.Cutting
 	}
 	i.Attr.Gen = uint32(s.ID) // a slot is reused, but a file handle is not
+	named := hasName(i)
+	if i.Attr.Type == ashlar.TypeFile && o.keepsBuckets(s.ID) {
+		i.Attr.Nlink += o.holdAt(ino, s.ID).Entries
+	}
 	switch {
+	case !named:
+		i.Parent, i.Cookie = 0, 0
 	case isVolumeRoot(i) && s.Session == 0:
 		i.Parent, i.Cookie = o.snapshotsOf(s.Volume).state.Dir, s.Cookie
 	case ino != key.Live(ashlar.Inode(s.ID)): // the snapshot's symbolic link is in the live /.snapshots

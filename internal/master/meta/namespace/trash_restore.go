@@ -39,7 +39,7 @@ func (o trashOp) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
 			r.link(e, i, dir, to)
 			return wire.TrashDone, nil
 		case e.IsKey:
-			return r.restoreKey(e, i)
+			return r.restoreKey(e, i, e.Parent, e.Name)
 		}
 		return r.restore(e, i)
 	})
@@ -114,6 +114,9 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 		r.trash().dropEntry(r.id, e.id)
 	case r.mayMerge(i, d):
 		return wire.TrashMerged, nil
+	case d.Type == ashlar.TypeFile && i.Attr.Type == ashlar.TypeFile && i.Xattrs > 0: // it may be a version of an object
+		root, prefix := r.snapshots().keyAt(dir, 0)
+		return r.restoreKey(e, i, root, prefix+e.Name)
 	default:
 		return wire.TrashTaken, nil
 	}
@@ -214,41 +217,4 @@ func (o trashOp) restoreQuota(e *trashEntry, dir *Inode) {
 	case ashlar.KindOf(err) == ashlar.Corrupt:
 		o.damage = err
 	}
-}
-
-// restoreKey makes a file the current object of its key, if the bucket exists and the key is free.
-func (r *restorer) restoreKey(e *trashEntry, i *Inode) (wire.TrashResult, error) {
-	b := &bucketOp{op: r.op}
-	err := scanBuckets(r.tx, "", func(name string, found *Bucket) bool {
-		if found.Root == e.Parent {
-			b.Bucket, b.bucketName = *found, name
-		}
-		return b.bucketName == ""
-	})
-	if err != nil || b.bucketName == "" {
-		return wire.TrashTaken, err
-	}
-	if b.root, err = r.inode(e.Parent); err != nil {
-		return 0, err
-	}
-	s, current, err := b.openKey(e.Name)
-	if err != nil || len(current) > 0 || s.foreign {
-		return wire.TrashTaken, err
-	}
-	record, _, err := r.buckets().loadRecord(i)
-	if err != nil {
-		return 0, err
-	}
-	r.takeOut(e, i, b.root)
-	if err := b.fitReturning(s, i); err != nil {
-		return 0, err
-	}
-	if err := b.place(s, i, &record); err != nil {
-		return 0, err
-	}
-	if i.Attr.Nlink == 0 { // a folder object needs no file
-		b.release(i)
-	}
-	key.Store(r.tx, key.Bucket(b.bucketName), &b.Bucket)
-	return wire.TrashDone, nil
 }

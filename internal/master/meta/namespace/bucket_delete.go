@@ -1,0 +1,100 @@
+package namespace
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The work of one DeleteBucket. Its writes must fit into one log entry.
+const (
+	purgeEntriesMax = 256
+	purgeUploadsMax = 16
+	purgeBytesMax   = 256 << 10
+)
+
+// deleteBucket evaluates wire.DeleteBucket.
+func (b *bucketOp) deleteBucket(m *wire.DeleteBucket) (*wire.DeleteBucketReply, error) {
+	switch {
+	case b.root.Entries > 0 && (!m.KeepFiles || b.Settings.ObjectLock):
+		return nil, b.fail(ashlar.NotEmpty, wire.SubjectKey)
+	case b.Versions+b.Unmapped > 0 && !m.Purge:
+		return nil, b.fail(ashlar.NotEmpty, wire.SubjectVersion)
+	}
+	b.say(b.name).say(b.bucketName)
+	if err := b.purge(); err != nil {
+		return nil, err
+	}
+	if b.Versions+b.Unmapped+b.Uploads > 0 {
+		return &wire.DeleteBucketReply{}, nil
+	}
+	h := b.holdOf(b.root)
+	h.BucketRoot = false
+	b.setHold(b.root, h)
+	b.put(b.root)
+	if b.OwnsDirectory && b.root.Entries == 0 {
+		if err := b.removeRoot(); err != nil {
+			return nil, err
+		}
+	}
+	if err := b.dropBucketCopy(&b.Bucket); err != nil {
+		return nil, err
+	}
+	b.Bucket = Bucket{}
+	return &wire.DeleteBucketReply{Done: true}, nil
+}
+
+// purge deletes a bounded part of one index.
+func (b *bucketOp) purge() error {
+	switch {
+	case b.Uploads > 0:
+		for _, e := range b.firstEntries(key.KindUpload, b.steps(purgeUploadsMax)) {
+			if err := b.endUpload(e.key, ashlar.Inode(e.number), reapPartsMax/purgeUploadsMax); err != nil {
+				return err
+			}
+		}
+		return nil
+	case b.Versions > 0:
+		return b.purgeVersions(key.KindVersion, b.decodeVersion)
+	}
+	return b.purgeVersions(key.KindUnmapped, func(e indexEntry) (*version, error) {
+		i, err := b.decodeUnmapped(e.value)
+		return &version{inode: i, at: inUnmapped}, err
+	})
+}
+
+// purgeVersions deletes the first versions of an index.
+func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*version, error)) error {
+	written := 0 // an upper bound, in bytes
+	for _, e := range b.firstEntries(kind, b.steps(purgeEntriesMax)) {
+		v, err := decode(e)
+		if err == nil {
+			err = b.erase(&slot{key: e.key}, v, false)
+		}
+		if err != nil {
+			return err
+		}
+		written += 512 + 6*len(e.key) // three index keys, in which a byte may be escaped
+		if v.inode != nil {
+			written += int(v.inode.Xattrs) * (32 + ashlar.XattrNameMax)
+		}
+		if written > purgeBytesMax {
+			break
+		}
+	}
+	return nil
+}
+
+// removeRoot removes the empty directory of the bucket.
+func (b *bucketOp) removeRoot() error {
+	parent, err := b.inode(b.root.Parent)
+	if err != nil {
+		return err
+	}
+	var l Listed
+	if _, err := key.Load(b.tx, key.Cookie(b.root.Parent, b.root.Cookie), &l); err != nil {
+		return err
+	}
+	b.removeDirectory(parent, l.Name, b.root)
+	return nil
+}

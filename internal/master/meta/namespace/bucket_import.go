@@ -1,0 +1,285 @@
+package namespace
+
+import (
+	"cmp"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A stream copies a bucket as ordinary files. The operations in this file turn such a copy back into
+// a bucket. Each consumes what it imports, so an interrupted import can be repeated.
+
+// savedObject is the value of wire.SavedObjectXattr.
+type savedObject struct {
+	Record   objectRecord // as S3 showed it. Its Inode is that of the original
+	Own      bool         // as returned by loadRecord
+	Implicit bool
+	Size     uint64
+	Lock     wire.ObjectLock
+}
+
+// Fields implements key.Record.
+func (s *savedObject) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	s.Record.Fields(c)
+	wire.Bool(c, &s.Own)
+	wire.Bool(c, &s.Implicit)
+	wire.U64(c, &s.Size)
+	wire.CodeObjectLock(c, &s.Lock)
+}
+
+// describes reports whether the record applies to a copy. It does not if the copy has been changed.
+func (s *savedObject) describes(i *Inode) bool {
+	if i.Attr.Type == ashlar.TypeDir {
+		return s.Own
+	}
+	return s.Size == i.Attr.Size && s.Record.Modified == i.Attr.Mtime
+}
+
+// applySaved gives a copy the S3 metadata of its original, except for the lock. The caller writes the inode.
+func (o bucketsOp) applySaved(i *Inode, s *savedObject) {
+	if s.describes(i) {
+		o.storeRecord(i, new(s.Record))
+	}
+	if s.Implicit && i.Attr.Type == ashlar.TypeDir && !o.holdOf(i).BucketRoot {
+		i.Attr.Flags |= implicit
+	}
+}
+
+// loadSaved returns the saved state of a copy, or nil.
+func (o bucketsOp) loadSaved(i *Inode) (*savedObject, error) {
+	s := new(savedObject)
+	x, ok, err := o.findXattr(i, wire.SavedObjectXattr)
+	if !ok || err != nil {
+		return nil, err
+	}
+	if key.Decode(x.Value, s) != nil || s.Lock.Mode > wire.Compliance || s.Lock.LegalHold > wire.LegalHoldOff {
+		return nil, o.reject(ashlar.Invalid, "the extended attribute "+wire.SavedObjectXattr+" is damaged or from a newer release; upgrade, or remove it")
+	}
+	r, _, err := o.loadRecord(i)
+	s.Record.Info.Headers, s.Record.Info.Tags = r.Info.Headers, r.Info.Tags
+	return s, err
+}
+
+// importSaved applies the saved state of a copy, and removes it. The caller writes the inode.
+func (b *bucketOp) importSaved(i *Inode, s *savedObject) error {
+	if b.locked(b.holdOf(i), false) { // S3 has locked the copy as it is, and it must not change (I-13)
+		b.replaceXattr(i, wire.SavedObjectXattr, nil)
+		return nil
+	}
+	if s.Lock != (wire.ObjectLock{}) && b.Settings.ObjectLock && i.Attr.Type == ashlar.TypeFile && s.describes(i) {
+		if err := b.checkPeriod(s.Lock); err != nil {
+			return err
+		}
+		if protects(s.Lock) {
+			if err := b.revokeGrants(i); err != nil {
+				return err
+			}
+		}
+		h := b.holdOf(i)
+		h.Lock, h.Deadline = s.Lock, b.deadline(s.Lock)
+		b.storeLock(i, h)
+	}
+	b.buckets().applySaved(i, s)
+	if b.Settings.ObjectLock || !protects(s.Lock) { // otherwise the lock belongs to a hard link in another bucket
+		b.replaceXattr(i, wire.SavedObjectXattr, nil)
+	}
+	b.stamp(i)
+	return nil
+}
+
+// generationMax keeps the sum of a generation and a partition within the top bits of a version ID.
+const generationMax = 1<<ashlar.PartitionBits - 1 - uint16(key.VolumePartition)
+
+// importBucket evaluates wire.ImportBucket.
+func (b *bucketOp) importBucket(m *wire.ImportBucket) (*wire.Empty, error) {
+	t, s := &m.Traits, b.Settings
+	if !s.ObjectLock && (t.Settings.ObjectLock || !b.versioned()) {
+		s = t.Settings
+	}
+	if err := b.buckets().checkSettings(&s); err != nil {
+		return nil, err
+	}
+	b.Settings, b.Created = s, min(b.Created, t.Created)
+	b.Generation = max(b.Generation, min(t.Generation, generationMax-1)+1)
+	b.OwnsDirectory = b.OwnsDirectory || t.OwnsDirectory && !isVolumeRoot(b.root)
+	b.say(b.name).say(b.bucketName)
+	return &wire.Empty{}, nil
+}
+
+// importObject evaluates wire.ImportObject.
+func (b *bucketOp) importObject(m *wire.ImportObject) (*wire.Empty, error) {
+	s, err := b.resolve(m.Key)
+	if err != nil {
+		return nil, err
+	}
+	i := cmp.Or(s.file, s.folder)
+	if i == nil {
+		return &wire.Empty{}, nil
+	}
+	saved, err := b.buckets().loadSaved(i)
+	if saved == nil {
+		return &wire.Empty{}, err
+	}
+	if b.versioned() { // the original may have had its inode number as its ID
+		var other objectRecord
+		if s.unmapped != nil && !protects(saved.Lock) {
+			if other, _, err = b.buckets().loadRecord(s.unmapped); err != nil {
+				return nil, err
+			}
+		}
+		original := &version{inode: &Inode{Attr: ashlar.Attr{Inode: saved.Record.Inode}}, record: saved.Record}
+		saved.Record.Version = b.freeID(m.Key, original, other.Version)
+	}
+	if err := b.importSaved(i, saved); err != nil {
+		return nil, err
+	}
+	b.put(i)
+	b.sayKey(m.Key)
+	if s.file == nil {
+		return &wire.Empty{}, nil
+	}
+	if protects(b.holdOf(i).Lock) {
+		b.pin(s)
+	}
+	r, _, err := b.buckets().loadRecord(i)
+	b.storeSummary(s, i, &r)
+	return &wire.Empty{}, err
+}
+
+// importEntry evaluates wire.ImportEntry.
+func (b *bucketOp) importEntry(m *wire.ImportEntry) (*wire.Empty, error) {
+	b.done = true // the file is charged already
+	e := &m.Entry
+	s, err := b.resolve(e.Key)
+	if err == nil {
+		err = b.checkEntryFree(s, e)
+	}
+	if err != nil {
+		return nil, err
+	}
+	dir, i, err := b.entryFile(m)
+	if err != nil {
+		return nil, err
+	}
+	if e.Marker {
+		err = b.importMarker(e)
+	} else {
+		err = b.importFile(s, e, i, len(m.Names))
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range m.Names {
+		d, ok, err := b.find(dir, name)
+		if err != nil || !ok || d.Inode != i.Attr.Inode {
+			return nil, cmp.Or(err, b.fail(ashlar.NotExist, name))
+		}
+		b.summaries().dropSummary(i)
+		b.dropName(dir, name, d)
+		b.unlink(i, m.Dir, d.Cookie)
+	}
+	b.put(dir)
+	b.sayKey(e.Key)
+	return &wire.Empty{}, nil
+}
+
+func (b *bucketOp) checkEntryFree(s *slot, e *wire.BucketEntry) error {
+	taken := s.unmapped != nil
+	switch {
+	case e.Position == 0 && e.Marker, e.Position != 0 && (e.ID == wire.LatestVersion || !b.versioned()):
+		return b.reject(ashlar.Invalid, "the version has no ID or position, or the bucket has no versioning")
+	case e.Position != 0:
+		_, taken = b.tx.Get(key.Indexed(key.KindVersion, b.Root, e.Key, ^e.Position))
+		taken = taken || b.hasOldVersion(e.Key, e.ID)
+	}
+	if taken {
+		return b.fail(ashlar.Exist, e.Key)
+	}
+	return nil
+}
+
+// holdsSavedState reports whether a directory has the entries of a saved bucket. It is not part of the bucket,
+// unless it is on the path of a locked object (I-13).
+func (b *bucketOp) holdsSavedState(dir *Inode) bool {
+	if dir.Attr.Type != ashlar.TypeDir || dir.Parent != b.Root || dir.Attr.Flags&ashlar.Held != 0 {
+		return false
+	}
+	_, marked, err := b.findXattr(dir, wire.SavedBucketXattr)
+	b.damage = cmp.Or(b.damage, err)
+	return marked
+}
+
+// entryFile returns the directory and the file of an ImportEntry.
+func (b *bucketOp) entryFile(m *wire.ImportEntry) (dir, i *Inode, err error) {
+	if dir, err = b.directory(m.Dir); err != nil {
+		return nil, nil, err
+	}
+	if !b.holdsSavedState(dir) || b.Generation == 0 || len(m.Names) == 0 {
+		return nil, nil, cmp.Or(b.damage, b.reject(ashlar.Invalid, "the directory does not hold the saved state of this bucket"))
+	}
+	d, ok, err := b.find(dir, m.Names[0])
+	if err != nil || !ok {
+		return nil, nil, cmp.Or(err, b.fail(ashlar.NotExist, m.Names[0]))
+	}
+	if i, err = b.file(d.Inode); err == nil && m.Entry.Marker && i.Attr.Size > 0 {
+		err = b.reject(ashlar.Invalid, "the file of a delete marker is not empty")
+	}
+	return dir, i, err
+}
+
+func (b *bucketOp) importMarker(e *wire.BucketEntry) error {
+	number, err := key.Next(b.tx, b.partition, key.CounterID)
+	b.storeVersion(e.Key, e.Position, &oldVersion{ID: e.ID, Time: e.Time, Number: key.Live(ashlar.Inode(number))})
+	return err
+}
+
+// importFile adds the entry of a file, which is about to lose some names. The caller writes the inode.
+func (b *bucketOp) importFile(s *slot, e *wire.BucketEntry, i *Inode, names int) error {
+	saved, err := b.buckets().loadSaved(i)
+	if saved != nil && err == nil {
+		err = b.importOrigin(s, i)
+	}
+	if saved != nil && err == nil {
+		err = b.importSaved(i, saved)
+	}
+	if err != nil {
+		return err
+	}
+	if e.Position == 0 {
+		b.addUnmapped(e.Key, i)
+		return nil
+	}
+	r, _, err := b.buckets().loadRecord(i)
+	summarized := &r
+	if int(i.Attr.Nlink) > names { // through another name, the file could become writable again
+		summarized = nil
+	}
+	b.addOldFile(e.Key, e.Position, &oldVersion{ID: e.ID, Time: e.Time}, i, summarized)
+	return err
+}
+
+// importOrigin replaces the inode numbers in the origin of a copy with those of the copied directories.
+// For any other directory, the recorded permissions apply.
+func (b *bucketOp) importOrigin(s *slot, i *Inode) error {
+	var dirs origin
+	x, ok, err := b.findXattr(i, originXattr)
+	if !ok || key.Decode(x.Value, &dirs) != nil {
+		return err
+	}
+	for n := range dirs {
+		original := dirs[n].Inode
+		if dirs[n].Inode = 0; n+1 >= len(s.dirs) {
+			continue
+		}
+		if saved, err := b.buckets().loadSaved(s.dirs[n+1]); err != nil {
+			return err
+		} else if saved != nil && saved.Record.Inode == original {
+			dirs[n].Inode = s.dirs[n+1].Attr.Inode
+		}
+	}
+	b.replaceXattr(i, originXattr, key.Encode(&dirs))
+	return nil
+}
