@@ -187,6 +187,8 @@ type snapshot struct {
 	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
+	// restoresObjects gives the copies the S3 metadata of their originals.
+	restoresObjects bool
 	// tempPrefix begins the temporary names of files and trees.
 	tempPrefix string
 	// claimed has the temporary names of other restores whose locks were held, by prefix.
@@ -287,6 +289,9 @@ func (s *snapshot) finish() error {
 		}
 		if err == nil {
 			err = s.attributes(&d.a, d.dst)
+		}
+		if err == nil {
+			err = s.objectMetadata(&d.a, d.dst)
 		}
 		if err != nil {
 			return pathError("snapshot", d.src, err)
@@ -410,6 +415,9 @@ func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, 
 	switch a.Type {
 	case ashlar.TypeFile:
 		made, err = v.fs.Clone(v.ctx, v.cred, &wire.Clone{Source: a.Inode, Parent: dst.dir, Name: dst.name})
+		if err == nil {
+			err = s.objectMetadata(a, made.Inode)
+		}
 	case ashlar.TypeSymlink:
 		if m.Target, err = v.fs.Readlink(v.ctx, v.cred, a.Inode); err == nil {
 			made, err = v.fs.Make(v.ctx, v.cred, m)

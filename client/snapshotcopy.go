@@ -1,10 +1,8 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -12,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -136,13 +133,8 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		return nil
 	}
 	hidden := entry{dst.dir, s.tempPrefix + newTag()}
-	if err = s.file(a, src, hidden); err == nil {
-		_, _, err = v.fs.Rename(v.ctx, v.cred, &wire.Rename{OldParent: hidden.dir, OldName: hidden.name, NewParent: dst.dir, NewName: dst.name})
-	}
-	if err != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), discardTime)
-		defer cancel()
-		return errors.Join(err, v.WithContext(ctx).removeTree(hidden, path.Join(path.Dir(src), hidden.name)))
+	if err := s.fileThen(a, src, hidden, func() error { return s.moveOver(a, hidden, dst.name) }); err != nil {
+		return err
 	}
 	if live.Nlink > 1 {
 		s.mu.Lock()
@@ -150,6 +142,20 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		s.unlinked[live.Inode] = src
 	}
 	return nil
+}
+
+// fileThen is file for a temporary name, which move then takes away. It removes the name after a failure.
+func (s *snapshot) fileThen(a *ashlar.Attr, src string, hidden entry, move func() error) error {
+	err := s.file(a, src, hidden)
+	if err == nil {
+		err = move()
+	}
+	if err == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.v.ctx), discardTime)
+	defer cancel()
+	return errors.Join(err, s.v.WithContext(ctx).removeTree(hidden, path.Join(path.Dir(src), hidden.name)))
 }
 
 // claimTempNames returns a prefix for the temporary names of a restore. A named lock shows that the
@@ -286,184 +292,4 @@ func (v *Volume) removeOtherXattrs(ino ashlar.Inode, keep []string) error {
 		}
 	}
 	return err
-}
-
-// RestoreOptions are the options of [Volume.RestoreFrom].
-type RestoreOptions struct {
-	// To is the path of the restored file or tree. By default, it is the original path.
-	To string
-	// MakeParents creates the missing parent directories of To. They get the attributes of the
-	// original parent directories.
-	MakeParents bool
-	// Overwrite allows the destination to exist. Its files are replaced one by one with those of
-	// the snapshot. Files that the snapshot does not have are kept, except for the temporary files
-	// of interrupted restores.
-	Overwrite bool
-	// Restored, if set, is called with the name of each file and directory, from several goroutines.
-	Restored func(name string)
-	// LinkSplit, if set, is called with the path of each replaced file that had a hard link which was not
-	// restored. That link keeps the newer contents, and is a separate file from then on.
-	LinkSplit func(name string)
-	// QuotaSplit, if set, is called with the path of each file that was restored as a separate file,
-	// because its other hard links are under another quota.
-	QuotaSplit func(name string)
-}
-
-// RestoreFrom clones a file or a directory tree out of a snapshot. It copies no data, and keeps
-// owners, modes, times, extended attributes and hard links as far as the caller may set them.
-//
-// A destination that did not exist appears only when it is complete. If it is the original path, its
-// missing parent directories are restored too, without their other contents. A destination in
-// [SnapshotsDir] fails with [ashlar.ReadOnly].
-//
-// Without To, the restore fails with [ashlar.Conflict] if the original path now leads through a
-// symbolic link that is new or has another target.
-func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
-	past, dst := v.InSnapshot(from), cmp.Or(o.To, name)
-	a, err := past.find(v.ctx, name, false)
-	if err != nil {
-		return pathError("restore", from.String()+":"+path.Join("/", name), err)
-	}
-	if err := v.checkOutsideSnapshotsDir(dst); err != nil {
-		return pathError("restore", dst, err)
-	}
-	var live place
-	if o.To == "" {
-		live, err = v.resolveOriginal(past, name)
-	} else {
-		live, err = v.resolve(v.ctx, dst, false)
-	}
-	needsParents := errors.Is(err, ashlar.NotExist) && (dst == name || o.MakeParents)
-	if err == nil && live.exists && !o.Overwrite {
-		err = refuse(ashlar.Exist)
-	} else if err == nil || needsParents {
-		err = state.ReportRestore(v.ctx, v.c.do, wire.ReportRestore{Source: from.String() + ":" + path.Join("/", name), Target: v.Name() + ":" + path.Join("/", dst)})
-	}
-	switch {
-	case err != nil:
-		return pathError("restore", dst, err)
-	case needsParents:
-		return v.restoreWithParents(past, &a, name, dst, o.Restored)
-	case !live.exists:
-		return v.restoreNew(&a, name, dst, o.Restored)
-	}
-	s := v.newSnapshot(o.Restored)
-	s.overwrite = true
-	defer s.reportSplit(name, dst, o)
-	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
-		s.skip = home.Inode
-	}
-	switch {
-	case a.Type != ashlar.TypeDir:
-		return pathError("restore", dst, s.withTempNames(func() error {
-			s.removeAbandoned(live.parent)
-			return s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) })
-		}))
-	case live.attr.Type != ashlar.TypeDir:
-		return pathError("restore", dst, refuse(ashlar.NotDir))
-	}
-	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
-	return s.finishAfter(s.withTempNames(func() error {
-		return s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
-	}))
-}
-
-// restoreNew restores a file or tree to a path that does not exist. Only a tree needs a temporary name.
-func (v *Volume) restoreNew(a *ashlar.Attr, src, dst string, restored func(string)) error {
-	s := v.newSnapshot(restored)
-	if a.Type != ashlar.TypeDir {
-		return s.cloneAs(a, src, dst)
-	}
-	dir, _, err := v.parent(v.ctx, dst)
-	if err != nil {
-		return pathError("restore", dst, err)
-	}
-	return s.withTempNames(func() error {
-		s.removeAbandoned(dir)
-		return s.cloneAs(a, src, dst)
-	})
-}
-
-// resolveOriginal resolves a path of a snapshot in the live volume. It follows only the symbolic links
-// that the snapshot has too. Any other link would lead the restore to unrelated files.
-func (v *Volume) resolveOriginal(past *Volume, name string) (place, error) {
-	return v.resolveChecked(v.ctx, name, false, func(link string, a *ashlar.Attr) error {
-		target, err := v.fs.Readlink(v.ctx, v.cred, a.Inode)
-		if err != nil {
-			return err
-		}
-		was, err := past.find(v.ctx, link, false)
-		if err == nil && was.Type == ashlar.TypeSymlink {
-			if old, err := past.fs.Readlink(v.ctx, v.cred, was.Inode); err != nil || old == target {
-				return err
-			}
-		} else if err != nil && !errors.Is(err, ashlar.NotExist) && !errors.Is(err, ashlar.NotDir) {
-			return err
-		}
-		return ashlar.E("", ashlar.Conflict, "", fmt.Errorf("%s is now a symbolic link to %s, and the snapshot does not have that link",
-			ashlar.Printable("/"+link), ashlar.Printable(target)))
-	})
-}
-
-// checkOutsideSnapshotsDir refuses a path that is SnapshotsDir or leads into it, even through a symbolic link.
-func (v *Volume) checkOutsideSnapshotsDir(name string) error {
-	home, err := v.fs.Lookup(v.ctx, v.cred, v.root, SnapshotsDir)
-	if err != nil {
-		return unlessGone(err)
-	}
-	p, err := v.resolve(v.ctx, name, false)
-	for ; errors.Is(err, ashlar.NotExist) && name != "."; p, err = v.resolve(v.ctx, name, false) {
-		name = path.Dir(name)
-	}
-	for ino, dir := p.attr.Inode, p.parent; err == nil; {
-		if ino == home.Inode {
-			return ashlar.E("", ashlar.ReadOnly, "", errors.New("/"+SnapshotsDir+" is reserved for snapshots; restore to a path outside it"))
-		}
-		if dir == 0 || dir == v.root {
-			break
-		}
-		var up ashlar.Attr
-		up, err = v.fs.Lookup(v.ctx, v.cred, dir, "..")
-		ino, dir = dir, up.Inode
-	}
-	return err
-}
-
-// finishAfter calls finish even if the restore has failed or was canceled. The new directories would
-// otherwise stay closed to their owners.
-func (s *snapshot) finishAfter(err error) error {
-	v, end := s.v.forCleanup()
-	defer end()
-	defer func(outer *Volume) { s.v = outer }(s.v)
-	s.v = v
-	return cmp.Or(err, s.finish())
-}
-
-// restoreWithParents restores a file or tree whose parent directory is missing.
-func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, src, dst string, restored func(string)) error {
-	s := v.newSnapshot(nil)
-	var makeDir func(original, name string) error
-	makeDir = func(original, name string) error {
-		if _, err := v.find(v.ctx, name, false); !errors.Is(err, ashlar.NotExist) {
-			return pathError("restore", name, err)
-		}
-		if err := makeDir(path.Dir(original), path.Dir(name)); err != nil {
-			return err
-		}
-		was, err := past.find(v.ctx, original, true)
-		if err != nil {
-			return pathError("restore", name, err)
-		}
-		dir, base, err := v.parent(v.ctx, name)
-		if err != nil {
-			return pathError("restore", name, err)
-		}
-		_, err = s.emptyDir(&was, name, entry{dir, base})
-		return err
-	}
-	err := makeDir(path.Dir(src), path.Dir(dst))
-	if err == nil {
-		err = v.restoreNew(a, src, dst, restored)
-	}
-	return s.finishAfter(err)
 }
