@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/buckets"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
@@ -97,6 +98,7 @@ type restoreResult struct {
 	Files    uint64          `json:"files"`
 	Bytes    uint64          `json:"bytes"`
 	stream.Restored
+	Buckets []buckets.Result `json:"buckets,omitempty"`
 }
 
 // restoreStream writes a full stream to a target, and prints the result.
@@ -124,10 +126,15 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 		err = g.session(ctx, func(c *client.Client) (err error) {
 			if h.Image {
 				result.Restored, err = stream.RestoreImage(ctx, c, src, target)
-			} else {
-				result.Restored, err = stream.RestoreVolume(ctx, c, src, volume, dir, o)
+				return err
 			}
-			return err
+			if result.Restored, err = stream.RestoreVolume(ctx, c, src, volume, dir, o); err != nil && len(result.Lost) == 0 || len(h.Buckets) == 0 {
+				return err
+			}
+			bar.done(nil)
+			var failed error
+			result.Buckets, failed = g.restoreBuckets(ctx, c, volume, dir, buckets.Options{Only: h.Buckets})
+			return errors.Join(err, failed)
 		})
 	}
 	switch bar.done(err); {
@@ -137,6 +144,7 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 		return errors.Join(err, printJSON(g.Out, result))
 	}
 	g.warnOfRestore(result.Restored)
+	g.reportBuckets(result.Buckets)
 	if err == nil {
 		g.sayf("restored snapshot %q of %q to %s (%s of data)", h.To.Name, h.Name, target, size(result.Bytes))
 	}

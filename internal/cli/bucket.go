@@ -29,7 +29,7 @@ key create --s3". For HTTPS, they also need the CA certificate that "ashlar
 trust authority" prints.`,
 		`  ashlar bucket create backups main:/backups
   ashlar key create restic --s3 --bucket backups --data-only`,
-		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketRemoveCmd(g))
+		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
 }
 
 func newBucketListCmd(g *global) *cobra.Command {

@@ -111,5 +111,8 @@ func (g *global) receive(ctx context.Context, c *client.Client, src stream.Sourc
 		g.sayf("kept the changes of %s in snapshot %s", target, result.Diverged)
 	}
 	g.sayf("received snapshot %q into %s", h.To.Name, target)
+	if len(h.Buckets) > 0 {
+		g.sayf("the volume has copies of S3 buckets; when you stop receiving, serve them with: ashlar bucket restore %s:", target)
+	}
 	return nil
 }

@@ -23,8 +23,6 @@ volume, or an image with --image. With --from, the stream has only the changes
 since an older snapshot. "ashlar receive" reads the stream. The stream is
 neither compressed nor encrypted.
 
-Old versions of S3 objects, and S3 keys that are not paths, are in no snapshot.
-
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar send main@monday | ssh site-b ashlar receive copy
   ashlar send main@tuesday --from monday | ssh site-b ashlar receive copy

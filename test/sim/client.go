@@ -185,6 +185,8 @@ var workloads = []struct {
 	{withSchedules, (*worker).runSchedules},
 	{withNBD, (*worker).runVirtualMachine},
 	{withRotation, (*worker).rotateSnapshots},
+	{withStreams, (*worker).copyBucket},
+	{withRollbacks, (*worker).copyBucket},
 }
 
 // run starts the client's workers.

@@ -42,6 +42,9 @@ type Header struct {
 	BlockSize uint32       `json:"block_size,omitempty"` // logical block size of an image
 	Start     Position     `json:"start,omitzero"`       // where a resumed stream starts
 
+	// Buckets has a [BucketDigest] for each S3 bucket in the snapshot To.
+	Buckets []string `json:"buckets,omitempty"`
+
 	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
 	// positions in the source's own stream, and in other backups of the same snapshot.
 	// Such a stream can be sent again from any position, and then omits only the earlier contents of files.

@@ -22,9 +22,24 @@ const (
 
 // eachChange calls f with each page of the changes between two snapshots. A to of 0 is the live volume.
 func eachChange(ctx context.Context, fs *file.FS, from, to uint64, f func([]wire.Change) error) error {
-	for m := (&wire.ListChanges{Volume: fs.Volume().ID, From: from, To: to}); ; {
+	m := &wire.ListChanges{Volume: fs.Volume().ID, From: from, To: to}
+	return eachPage(ctx, fs, m, m, f)
+}
+
+// eachChangedInode is eachChange for the stream's snapshots. It includes the files in the state directories of buckets.
+func (w *treeWalk) eachChangedInode(ctx context.Context, f func([]wire.Change) error) error {
+	if !w.toBuckets.complete {
+		return eachChange(ctx, w.fs, w.from.ID, w.to.ID, f)
+	}
+	m := &wire.ListObjectChanges{ListChanges: wire.ListChanges{Volume: w.fs.Volume().ID, From: w.from.ID, To: w.to.ID}}
+	return eachPage(ctx, w.fs, m, &m.ListChanges, f)
+}
+
+// eachPage repeats a request, whose position is in m.
+func eachPage(ctx context.Context, fs *file.FS, request wire.Message, m *wire.ListChanges, f func([]wire.Change) error) error {
+	for {
 		var page wire.ChangeList
-		if err := fs.Do(ctx, superuser, m, &page); err != nil {
+		if err := fs.Do(ctx, superuser, request, &page); err != nil {
 			return err
 		}
 		if err := f(page.List); err != nil || len(page.Next) == 0 {
@@ -47,12 +62,21 @@ func (w *treeWalk) exists(ctx context.Context, s client.VolumeSnapshot, ino ashl
 	} else if err != nil {
 		return false, err
 	}
+	if s.ID == w.from.ID && w.omitsBuckets && a.Type == ashlar.TypeFile { // a file without a path may belong to the excluded bucket
+		if at, err := w.filter.from.location(ctx, a.Inode); err != nil || at.Parent == 0 {
+			return false, err
+		}
+	}
 	return w.filter.continues(ctx, a)
 }
 
 // changes adds the removed names, then the new names with the new inodes, then the changed inodes.
 func (w *treeWalk) changes(ctx context.Context) error {
 	if w.start.Item < firstChangedItem {
+		buckets, err := w.removeBuckets(ctx)
+		if err != nil {
+			return err
+		}
 		removed := func(c wire.Change) ashlar.Inode { return c.Before }
 		if err := w.eachName(ctx, w.from, removed, w.unlink); err != nil {
 			return err
@@ -61,9 +85,12 @@ func (w *treeWalk) changes(ctx context.Context) error {
 		if err := w.eachName(ctx, w.to, added, w.entry); err != nil {
 			return err
 		}
+		if err := w.addBuckets(ctx, buckets); err != nil {
+			return err
+		}
 	}
 	var last ashlar.Inode
-	return eachChange(ctx, w.fs, w.from.ID, w.to.ID, func(page []wire.Change) error {
+	return w.eachChangedInode(ctx, func(page []wire.Change) error {
 		var inodes []*changedInode
 		for _, c := range page {
 			// The receiver changes the modification time of a directory when it changes an entry.
@@ -125,12 +152,7 @@ func (w *treeWalk) unlink(ctx context.Context, dir ashlar.Inode, name string, a 
 	}
 	r := &Record{Kind: Unlink, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if a.Type != ashlar.TypeDir {
-		r.At.Item = w.next()
-		return w.add(ctx, r.At.Item, func() ([]*Record, error) {
-			stays, err := w.exists(ctx, w.to, a.Inode)
-			r.Gone = !stays
-			return []*Record{r}, err
-		})
+		return w.unlinkFile(ctx, *r)
 	}
 	stays, err := w.exists(ctx, w.to, a.Inode)
 	if r.Gone = !stays; r.Gone && err == nil {
@@ -140,6 +162,16 @@ func (w *treeWalk) unlink(ctx context.Context, dir ashlar.Inode, name string, a 
 		return err
 	}
 	return w.addRecord(ctx, *r)
+}
+
+// unlinkFile adds the Unlink record of an inode that is not a directory.
+func (w *treeWalk) unlinkFile(ctx context.Context, r Record) error {
+	r.At.Item = w.next()
+	return w.add(ctx, r.At.Item, func() ([]*Record, error) {
+		stays, err := w.exists(ctx, w.to, r.Inode)
+		r.Gone = !stays
+		return []*Record{&r}, err
+	})
 }
 
 // changedInode is an inode that both snapshots have.

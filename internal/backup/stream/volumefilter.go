@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type filteredTree struct {
 	fs         *file.FS
 	snapshot   client.VolumeSnapshot
 	exclusions *Exclusions
+	clones     map[ashlar.Inode]bool // see scheduledClones
 
 	mu          sync.Mutex
 	directories map[ashlar.Inode]placement
@@ -39,23 +41,31 @@ type filteredTree struct {
 	scanErr error
 }
 
-// Exclude makes the stream omit paths. Only a backup can hold such a stream. Call it once, before Header and Send.
+// Exclude makes the stream omit paths, and the snapshots from before 0.10.0. x may be nil.
+// Only a backup can hold such a stream. Call it once, before Header and Send.
 func (s *VolumeSource) Exclude(x *Exclusions) {
-	s.exclusions = x
+	s.filters, s.exclusions = true, x
 	s.header.From.ID, s.header.To.ID = x.SnapshotID(s.header.From.ID), x.SnapshotID(s.header.To.ID)
 }
 
 // volumeFilter applies exclusions during one call of Send. nil excludes nothing.
 type volumeFilter struct{ from, to *filteredTree }
 
-func (s *VolumeSource) newFilter() *volumeFilter {
-	if s.exclusions == nil {
-		return nil
+func (s *VolumeSource) newFilter(ctx context.Context) (_ *volumeFilter, err error) {
+	if !s.filters {
+		return nil, nil
 	}
-	tree := func(snapshot client.VolumeSnapshot) *filteredTree {
-		return &filteredTree{fs: s.fs, snapshot: snapshot, exclusions: s.exclusions, directories: map[ashlar.Inode]placement{}}
+	var trees [2]*filteredTree
+	for n, snapshot := range []client.VolumeSnapshot{s.from, s.to} {
+		trees[n] = &filteredTree{fs: s.fs, snapshot: snapshot, exclusions: cmp.Or(s.exclusions, &Exclusions{}), directories: map[ashlar.Inode]placement{}}
+		if trees[n].clones, err = s.scheduledClones(ctx, snapshot); err != nil {
+			return nil, err
+		}
 	}
-	return &volumeFilter{tree(s.from), tree(s.to)}
+	if s.exclusions == nil && len(trees[0].clones)+len(trees[1].clones) == 0 {
+		return nil, nil
+	}
+	return &volumeFilter{trees[0], trees[1]}, nil
 }
 
 // excludes reports whether an entry is excluded. a is from a snapshot, and the entry is in that snapshot.
@@ -105,7 +115,7 @@ func (t *filteredTree) entry(ctx context.Context, dir ashlar.Inode, name string,
 	if err != nil {
 		return p, err
 	}
-	if parent.included {
+	if parent.included && !t.clones[ino] {
 		state, excluded := t.exclusions.match(parent.state, name, isDir)
 		p = placement{!excluded, state}
 	}
@@ -133,17 +143,29 @@ func (t *filteredTree) directory(ctx context.Context, dir ashlar.Inode) (placeme
 	return t.locate(ctx, dir, true)
 }
 
-// locate returns the placement of one of an inode's names.
-func (t *filteredTree) locate(ctx context.Context, ino ashlar.Inode, isDir bool) (placement, error) {
+// location returns one name of an inode, or the zero value.
+func (t *filteredTree) location(ctx context.Context, ino ashlar.Inode) (wire.Location, error) {
 	var found wire.InodeLocations
-	if err := t.fs.Do(ctx, superuser, &wire.LocateInodes{Inodes: []ashlar.Inode{ino}}, &found); err != nil {
-		return placement{}, err
+	if err := t.fs.Do(ctx, superuser, &wire.LocateInodes{Inodes: []ashlar.Inode{ino}}, &found); err != nil || len(found.List) != 1 {
+		return wire.Location{}, err
 	}
-	if len(found.List) != 1 || found.List[0].Parent == 0 {
+	return found.List[0], nil
+}
+
+// locate returns the placement of one of an inode's names. No pattern matches an old version or an
+// unmapped object of a bucket, which has no path.
+func (t *filteredTree) locate(ctx context.Context, ino ashlar.Inode, isDir bool) (placement, error) {
+	at, err := t.location(ctx, ino)
+	switch {
+	case err != nil:
+		return placement{}, err
+	case at.Parent == 0 && !isDir:
+		return placement{included: true}, nil
+	case at.Parent == 0:
 		return placement{}, ashlar.E("apply exclusions", ashlar.Stale, fmt.Sprint("inode ", ino&inodeMask),
 			errors.New("its path is unknown, perhaps because the snapshot was deleted; if this repeats, take a full backup"))
 	}
-	return t.entry(ctx, in(t.snapshot, found.List[0].Parent), found.List[0].Name, ino, isDir)
+	return t.entry(ctx, in(t.snapshot, at.Parent), at.Name, ino, isDir)
 }
 
 // inode returns the placement of an inode that the snapshot has. A file is included if any of its names is.
@@ -176,7 +198,7 @@ func (t *filteredTree) findLinked(ctx context.Context, dir ashlar.Inode, state m
 	return eachEntry(ctx, t.fs, dir, func(e *wire.DirEntry) error {
 		isDir := e.Attr.Type == ashlar.TypeDir
 		switch next, excluded := t.exclusions.match(state, e.Name, isDir); {
-		case excluded:
+		case excluded || t.clones[e.Attr.Inode]:
 		case isDir:
 			return t.findLinked(ctx, e.Attr.Inode, next)
 		case e.Attr.Nlink > 1:

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -25,6 +23,9 @@ type VolumeSource struct {
 	from, to client.VolumeSnapshot // from is zero in a full stream
 	warnings []string
 
+	fromBuckets, toBuckets bucketSet
+
+	filters    bool // see Exclude
 	exclusions *Exclusions
 }
 
@@ -60,40 +61,19 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 	if err := s.checkBase(ctx); err != nil {
 		return nil, err
 	}
-	if s.warnings, err = bucketWarnings(ctx, c, volume); err != nil {
-		return nil, err
-	}
 	if s.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
 		return nil, err
 	}
 	s.header.Source, s.header.Root = VolumeIdentity(c, s.fs.Volume().ID), s.to.Root&inodeMask
+	if err := s.loadBuckets(ctx); err != nil {
+		return nil, errors.Join(err, s.fs.Close(ctx))
+	}
 	return s, nil
 }
 
 // VolumeIdentity returns the [Header.Source] of a volume.
 func VolumeIdentity(c *client.Client, id ashlar.VolumeID) string {
 	return fmt.Sprintf("%v/%d", c.Cluster(), id)
-}
-
-// bucketWarnings names the S3 buckets of a volume, if the client's key may list them.
-func bucketWarnings(ctx context.Context, c *client.Client, volume string) ([]string, error) {
-	const namesMax = 5
-	buckets, err := c.Admin().Buckets(ctx)
-	if errors.Is(err, ashlar.Permission) {
-		return nil, nil
-	}
-	var names []string
-	for _, b := range slices.DeleteFunc(buckets, func(b admin.BucketInfo) bool { return b.Volume != volume }) {
-		names = append(names, b.Name)
-	}
-	if len(names) == 0 {
-		return nil, err
-	}
-	if len(names) > namesMax {
-		names = append(names[:namesMax], fmt.Sprintf("%d more", len(names)-namesMax))
-	}
-	return []string{fmt.Sprintf("volume %s has S3 buckets (%s); the copy lacks their old object versions, their keys that are not valid paths,"+
-		" and their settings; use an S3 client to copy those", volume, strings.Join(names, ", "))}, err
 }
 
 // Header implements [Source].
@@ -108,7 +88,11 @@ func (s *VolumeSource) Close(ctx context.Context) error { return s.fs.Close(ctx)
 // Send implements [Source].
 func (s *VolumeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
-		w := &treeWalk{pipeline: p, VolumeSource: s, filter: s.newFilter(), unsent: map[ashlar.Inode]uint32{}}
+		filter, err := s.newFilter(ctx)
+		if err != nil {
+			return err
+		}
+		w := &treeWalk{pipeline: p, VolumeSource: s, filter: filter, unsent: map[ashlar.Inode]uint32{}}
 		p.salvages = s.enabled
 		if !s.header.Full() {
 			if err := w.changes(ctx); err != nil {

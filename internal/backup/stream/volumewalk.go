@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,9 @@ type treeWalk struct {
 	filter    *volumeFilter
 	unsent    map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
 	originals originals
+
+	entered      []ashlar.Inode // unchanged directories that have become part of a bucket
+	omitsBuckets bool           // the filter has excluded a bucket of the older snapshot
 }
 
 // eachEntry calls f for the entries of a directory, in an order that is fixed in a snapshot.
@@ -50,14 +54,23 @@ func eachEntry(ctx context.Context, fs *file.FS, dir ashlar.Inode, f func(*wire.
 }
 
 func (w *treeWalk) entries(ctx context.Context, dir ashlar.Inode) error {
-	return eachEntry(ctx, w.fs, dir, func(e *wire.DirEntry) error { return w.entry(ctx, dir, e.Name, e.Attr) })
+	err := eachEntry(ctx, w.fs, dir, func(e *wire.DirEntry) error { return w.entry(ctx, dir, e.Name, e.Attr) })
+	if b := w.toBuckets.byRoot[dir&inodeMask]; b != nil && err == nil {
+		return w.newBucket(ctx, b)
+	}
+	return err
 }
 
-// entry adds a name of the newer snapshot. If its inode is new, it adds the inode and all below it.
+// entry is addName for a name that is not excluded.
 func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a ashlar.Attr) error {
 	if excluded, err := w.filter.excludes(ctx, dir, name, a); err != nil || excluded {
 		return err
 	}
+	return w.addName(ctx, dir, name, a)
+}
+
+// addName adds a name of the newer snapshot. If its inode is new, it adds the inode and all below it.
+func (w *treeWalk) addName(ctx context.Context, dir ashlar.Inode, name string, a ashlar.Attr) error {
 	r := Record{Kind: Link, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if w.unsent[a.Inode] > 0 {
 		if w.unsent[a.Inode]--; w.unsent[a.Inode] == 0 {
@@ -68,6 +81,8 @@ func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a a
 	if !w.header.Full() {
 		if old, err := w.exists(ctx, w.from, a.Inode); err != nil {
 			return err
+		} else if old && a.Type == ashlar.TypeDir {
+			return cmp.Or(w.addRecord(ctx, r), w.noteMove(ctx, a.Inode))
 		} else if old {
 			return w.addRecord(ctx, r)
 		}
@@ -161,25 +176,48 @@ func (w *treeWalk) attributes(ctx context.Context, item uint64, a ashlar.Attr) e
 			UID: a.UID, GID: a.GID, Nlink: a.Nlink, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime,
 		}
 		records, last := []*Record{first}, first
-		if a.Flags&ashlar.NoXattrs != 0 {
-			return records, nil
-		}
-		names, err := w.fs.ListXattr(ctx, superuser, a.Inode)
+		saved, err := w.savedObject(ctx, &w.toBuckets, a.Inode)
 		if err != nil {
 			return nil, err
 		}
-		for _, name := range slices.Sorted(slices.Values(names)) {
-			value, err := w.fs.GetXattr(ctx, superuser, a.Inode, name)
-			if err != nil {
-				return nil, err
-			}
+		if saved.Entries > 0 && !w.header.Full() { // each entry may have several names
+			first.Nlink += wire.EntryNamesMax * saved.Entries
+		}
+		xattrs, err := w.xattrs(ctx, a, saved.Value)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range xattrs {
 			if len(last.Xattrs) == XattrsPerRecord {
 				first.More++
 				last = &Record{Kind: MoreXattrs, At: Position{item, uint64(first.More)}, Inode: first.Inode}
 				records = append(records, last)
 			}
-			last.Xattrs = append(last.Xattrs, Xattr{name, value})
+			last.Xattrs = append(last.Xattrs, x)
 		}
 		return records, nil
 	})
+}
+
+// xattrs returns the extended attributes of an inode in order of name. saved, unless empty, is its S3 state.
+func (w *treeWalk) xattrs(ctx context.Context, a ashlar.Attr, saved []byte) (all []Xattr, err error) {
+	var names []string
+	if a.Flags&ashlar.NoXattrs == 0 {
+		if names, err = w.fs.ListXattr(ctx, superuser, a.Inode); err != nil {
+			return nil, err
+		}
+	}
+	if len(saved) > 0 {
+		names = append(slices.Clone(names), wire.SavedObjectXattr)
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		value := saved
+		if name != wire.SavedObjectXattr || len(saved) == 0 {
+			if value, err = w.fs.GetXattr(ctx, superuser, a.Inode, name); err != nil {
+				return nil, err
+			}
+		}
+		all = append(all, Xattr{name, value})
+	}
+	return all, nil
 }

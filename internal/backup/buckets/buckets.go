@@ -1,0 +1,216 @@
+// Package buckets turns the copy of an S3 bucket in a restored or received volume into a bucket again.
+// Package stream describes the copy.
+package buckets
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+var superuser = ashlar.Cred{Checked: true}
+
+// Options select the buckets of [Restore].
+type Options struct {
+	// Only has the [stream.Header.Buckets] of the stream that was restored. A copy that was already a file of
+	// that stream's source does not match, so a user of the source cannot plant a bucket.
+	Only []string
+	// All selects every copy, whatever Only says.
+	All bool
+	// Name, if set, replaces the name of the bucket. Only the copy in the directory itself is restored.
+	Name string
+	// Progress, if set, is called for each object and version, from several goroutines.
+	Progress func()
+}
+
+// Result describes one copy of a bucket.
+type Result struct {
+	Name     string `json:"name"`
+	Source   string `json:"source"`   // the directory, as VOLUME:/PATH
+	Objects  uint64 `json:"objects"`  // files, folders and unmapped objects
+	Versions uint64 `json:"versions"` // old versions and delete markers
+	// Problem says why the copy has not become a bucket, or why a part of it is left.
+	Problem string `json:"problem,omitempty"`
+}
+
+// restorer is one call of Restore.
+type restorer struct {
+	c      *client.Client
+	fs     *file.FS
+	volume string
+	opts   Options
+	live   []admin.BucketInfo
+}
+
+// Restore turns the copies of buckets at and below a directory into buckets, with their names, settings,
+// versions and locks. If a directory is a bucket already, that bucket gets the objects. If the directory lies
+// within a bucket, its files get their ETags and locks. A call that was interrupted can be repeated.
+func Restore(ctx context.Context, c *client.Client, volume, dir string, o Options) (results []Result, err error) {
+	if !o.All && len(o.Only) == 0 {
+		return nil, nil
+	}
+	r := &restorer{c: c, volume: volume, opts: o}
+	if r.live, err = c.Admin().Buckets(ctx); err != nil {
+		return nil, fmt.Errorf("cannot restore the S3 buckets in %s:%s: %w", volume, path.Join("/", dir), err)
+	}
+	if r.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.fs.Close(ctx)) }()
+	top, err := r.locate(ctx, dir)
+	if err != nil || top.inode == 0 {
+		return nil, err
+	}
+	copies, err := r.findCopies(ctx, top)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range slices.Backward(copies) { // inner buckets first, so that their objects never belong to an outer one
+		result, err := r.restore(ctx, b, results)
+		if err != nil {
+			return results, cmderr.Hintf(fmt.Errorf("cannot restore bucket %s: %w", result.Name, err), "to continue, run `ashlar bucket restore %s`", result.Source)
+		}
+		results = append(results, result)
+	}
+	slices.Reverse(results)
+	if len(copies) > 0 && copies[0].inode == top.inode || o.Name != "" {
+		return results, nil
+	}
+	return results, r.restoreWithin(ctx, top)
+}
+
+// restore restores one bucket. inner has the results so far.
+func (r *restorer) restore(ctx context.Context, b *bucketCopy, inner []Result) (Result, error) {
+	result := Result{Name: cmp.Or(r.opts.Name, b.state.Name), Source: r.volume + ":" + b.path}
+	var record admin.Bucket
+	if len(b.state.Configuration) > 0 {
+		if err := json.Unmarshal(b.state.Configuration, &record); err != nil {
+			return result, ashlar.E("read", ashlar.Corrupt, b.stateFile(), err)
+		}
+	}
+	target := r.bucketAt(b.path)
+	switch {
+	case target != nil:
+		result.Name = target.Name
+	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
+		result.Problem = fmt.Sprintf("another bucket has this name; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Source)
+		return result, nil
+	case slices.ContainsFunc(inner, func(x Result) bool {
+		_, dir, _ := strings.Cut(x.Source, ":")
+		return within(dir, b.path) && r.bucketAt(dir) == nil
+	}):
+		result.Problem = fmt.Sprintf("it would expose the objects of a bucket within it; restore that bucket, and then run `ashlar bucket restore %s`", result.Source)
+		return result, nil
+	}
+	// All masters must know the records of an imported bucket.
+	if err := plumbing.Wire(r.c.Admin()).Call(ctx, &wire.Activate{Capability: wire.CapabilityBucketSnapshots}, &wire.Empty{}); err != nil {
+		return result, err
+	}
+	if target == nil {
+		var err error
+		if target, err = r.create(ctx, b, result.Name, &record); err != nil {
+			return result, err
+		}
+	}
+	return result, r.fill(ctx, b, target, &record, &result)
+}
+
+// bucketAt returns the bucket whose directory has a path, or nil.
+func (r *restorer) bucketAt(dir string) *admin.Bucket {
+	for n := range r.live {
+		if b := &r.live[n].Bucket; b.Volume == r.volume && b.Path == dir {
+			return b
+		}
+	}
+	return nil
+}
+
+// within reports whether a path lies below a directory.
+func within(name, dir string) bool {
+	return name != dir && strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
+}
+
+// create makes a bucket that has no policy and no lifecycle rules yet. Under its own name, the bucket gets
+// its ID back, so that the S3 keys that name it have access again.
+func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved *admin.Bucket) (*admin.Bucket, error) {
+	if err := admin.CheckBucketName(name); err != nil {
+		return nil, err
+	}
+	record := admin.Bucket{Name: name, ID: b.state.ID, Volume: r.volume, Path: b.path, Created: saved.Created, Owner: saved.Owner}
+	if name != b.state.Name {
+		sum := sha256.Sum256(fmt.Append(nil, b.state.ID, " ", name, " ", b.inode))
+		record.ID = 1 + binary.BigEndian.Uint64(sum[:])>>12 // exact as a JSON number
+	}
+	value, err := json.Marshal(record)
+	if err != nil {
+		return nil, err
+	}
+	m := &wire.CreateBucket{BucketRef: wire.BucketRef{Name: name, ID: record.ID}, Volume: r.volume, Path: b.path}
+	m.Documents = *adminconn.PutMessage([]ashlar.Document{{Name: admin.BucketDocuments + name, Value: value}})
+	if err := r.fs.Do(ctx, superuser, m, &wire.BucketList{}); err != nil {
+		return nil, err
+	}
+	r.live = append(r.live, admin.BucketInfo{Bucket: record})
+	return &record, nil
+}
+
+// fill imports a copy into a bucket. The policy and the lifecycle rules apply only once all objects are back.
+func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin.Bucket, result *Result) error {
+	im := r.newImporter(target)
+	if err := r.fs.Do(ctx, superuser, &wire.ImportBucket{BucketRef: im.ref, Traits: b.state.Traits()}, &wire.Empty{}); err != nil {
+		return err
+	}
+	// The entries come first: they decide which version IDs are free, and refer to the saved state of directories.
+	if err := im.entries(ctx, b.stateDir); err != nil {
+		return err
+	}
+	if err := im.tree(ctx, b.inode, ""); err != nil {
+		return err
+	}
+	result.Objects, result.Versions = im.objects.Load(), im.versions.Load()
+	_, err := admin.ChangeBucket(ctx, r.c, target, func(x *admin.Bucket) {
+		x.PublicRead = x.PublicRead || saved.PublicRead
+		x.Policy, x.CORS, x.Lifecycle = cmp.Or(x.Policy, saved.Policy), cmp.Or(x.CORS, saved.CORS), cmp.Or(x.Lifecycle, saved.Lifecycle)
+		if len(x.Tags) == 0 {
+			x.Tags = saved.Tags
+		}
+	})
+	if err != nil {
+		return err
+	}
+	left, err := r.removeState(ctx, b)
+	if left > 0 {
+		result.Problem = fmt.Sprintf("%d files in %s:%s are damaged, or conflict with newer versions; copy out those that you need, and remove the directory",
+			left, r.volume, path.Join(b.path, b.stateName))
+	}
+	return err
+}
+
+// restoreWithin imports the files of a directory that was restored into a bucket.
+func (r *restorer) restoreWithin(ctx context.Context, dir directory) error {
+	for root := dir.path; ; root = path.Dir(root) {
+		if b := r.bucketAt(root); b != nil {
+			prefix := strings.TrimPrefix(strings.TrimPrefix(dir.path, root)+"/", "/")
+			return r.newImporter(b).tree(ctx, dir.inode, prefix)
+		}
+		if root == "/" {
+			return nil
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package buckets
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// importsAtOnce is the number of requests in flight.
+const importsAtOnce = 32
+
+// importer imports objects into one bucket.
+type importer struct {
+	*restorer
+	ref               wire.BucketRef
+	objects, versions atomic.Uint64
+}
+
+func (r *restorer) newImporter(b *admin.Bucket) *importer {
+	return &importer{restorer: r, ref: wire.BucketRef{Name: b.Name, ID: b.ID}}
+}
+
+// timed returns the bucket for a request that may begin a retention period.
+func (im *importer) timed() wire.BucketRef {
+	ref := im.ref
+	ref.Time = time.Now().UnixNano()
+	return ref
+}
+
+// inParallel calls walk with a function that starts a request, and waits for all requests.
+func (im *importer) inParallel(ctx context.Context, walk func(ctx context.Context, start func(key string, m wire.Message, count *atomic.Uint64)) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(importsAtOnce)
+	err := walk(ctx, func(key string, m wire.Message, count *atomic.Uint64) {
+		g.Go(func() error {
+			switch err := im.fs.Do(ctx, superuser, m, &wire.Empty{}); {
+			case errors.Is(err, ashlar.Exist): // the entry stays in the state directory, which reports it
+				return nil
+			case err != nil:
+				return fmt.Errorf("object %q: %w", key, err)
+			}
+			if count.Add(1); im.opts.Progress != nil {
+				im.opts.Progress()
+			}
+			return nil
+		})
+	})
+	return cmp.Or(g.Wait(), err)
+}
+
+// entries imports the old versions, delete markers and unmapped objects of a state directory.
+func (im *importer) entries(ctx context.Context, dir ashlar.Inode) error {
+	var decoder stream.EntryDecoder
+	return im.inParallel(ctx, func(ctx context.Context, start func(string, wire.Message, *atomic.Uint64)) error {
+		return im.eachEntry(ctx, dir, func(d *wire.DirEntry) error {
+			e, names := decoder.Add(d.Name)
+			if e == nil {
+				return nil
+			}
+			count := &im.versions
+			if e.Position == 0 {
+				count = &im.objects
+			}
+			start(e.Key, &wire.ImportEntry{BucketRef: im.timed(), Entry: *e, Dir: dir, Names: names}, count)
+			return nil
+		})
+	})
+}
+
+// tree imports a directory with all below it. prefix is its key, or empty for the directory of the bucket.
+func (im *importer) tree(ctx context.Context, dir ashlar.Inode, prefix string) error {
+	return im.inParallel(ctx, func(ctx context.Context, start func(string, wire.Message, *atomic.Uint64)) error {
+		return im.walk(ctx, dir, prefix, func(key string) { start(key, &wire.ImportObject{BucketRef: im.timed(), Key: key}, &im.objects) })
+	})
+}
+
+// walk calls visit with the keys of a tree. It leaves out the copies of other buckets, and the masters ignore
+// the keys in inner buckets.
+func (im *importer) walk(ctx context.Context, dir ashlar.Inode, prefix string, visit func(key string)) error {
+	if prefix != "" {
+		if other, err := im.isCopy(ctx, dir); err != nil || other {
+			return err
+		}
+		visit(prefix)
+	}
+	return im.eachEntry(ctx, dir, func(e *wire.DirEntry) error {
+		key := prefix + e.Name
+		switch isState, err := im.isState(ctx, e); {
+		case err != nil || isState || im.isSnapshotsDir(dir, e) || !utf8.ValidString(key):
+			return err
+		case e.Type == ashlar.TypeDir && len(key) < wire.KeyMax:
+			return im.walk(ctx, e.Inode, key+"/", visit)
+		case e.Type == ashlar.TypeFile && len(key) <= wire.KeyMax:
+			visit(key)
+		}
+		return nil
+	})
+}
+
+// isCopy reports whether a directory has the state directory of a bucket.
+func (im *importer) isCopy(ctx context.Context, dir ashlar.Inode) (bool, error) {
+	a, err := im.fs.Lookup(ctx, superuser, dir, stream.BucketStateDir)
+	if errors.Is(err, ashlar.NotExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	return im.isState(ctx, &wire.DirEntry{Inode: a.Inode, Type: a.Type, Name: stream.BucketStateDir})
+}

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/buckets"
+)
+
+func newBucketRestoreCmd(g *global) *cobra.Command {
+	o := buckets.Options{All: true}
+	c := &cobra.Command{
+		Use: "restore PATH", Short: "serve the buckets of a received or restored volume",
+		Long: `Turns the copies of buckets at and below PATH into buckets, with their settings,
+versions and object locks. "ashlar receive" leaves such copies. This changes the
+volume, so it then refuses further incremental streams. Repeat an interrupted run.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar bucket restore copy:\n  ashlar bucket restore copy:/photos --name photos-monday",
+		Args:    args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			dir, err := locateDirectory(g, a[0])
+			if err != nil {
+				return err
+			}
+			return g.session(c.Context(), func(cl *client.Client) error { return runBucketRestore(c.Context(), g, cl, dir, o) })
+		},
+	}
+	c.Flags().StringVar(&o.Name, "name", "", "restore the bucket at PATH under another `NAME`")
+	return c
+}
+
+func runBucketRestore(ctx context.Context, g *global, c *client.Client, dir remote, o buckets.Options) error {
+	source := dir.volume + ":" + path.Join("/", dir.name)
+	results, err := g.restoreBuckets(ctx, c, dir.volume, dir.name, o)
+	switch {
+	case err == nil && len(results) == 0:
+		return ashlar.E("restore bucket", ashlar.NotExist, source, errors.New("the directory holds no copy of a bucket; to serve its files, use `ashlar bucket create`"))
+	case err == nil && slices.ContainsFunc(results, func(r buckets.Result) bool { return r.Problem != "" }):
+		err = ashlar.E("restore bucket", ashlar.Conflict, source, errors.New("not all buckets were restored completely"))
+	}
+	if g.json {
+		return errors.Join(err, printJSON(g.Out, results))
+	}
+	g.reportBuckets(results)
+	return err
+}
+
+// restoreBuckets is buckets.Restore with a progress bar.
+func (g *global) restoreBuckets(ctx context.Context, c *client.Client, volume, dir string, o buckets.Options) ([]buckets.Result, error) {
+	bar := newBar(g, "restoring objects", 0, false)
+	o.Progress = func() { bar.add(1) }
+	results, err := buckets.Restore(ctx, c, volume, dir, o)
+	bar.done(err)
+	return results, err
+}
+
+func (g *global) reportBuckets(results []buckets.Result) {
+	for _, r := range results {
+		if r.Problem != "" {
+			fmt.Fprintf(g.Err, "warning: cannot restore all of bucket %q: %s\n", r.Name, ashlar.Printable(r.Problem))
+		} else {
+			g.sayf("restored bucket %q at %s (objects: %d, old versions: %d)", r.Name, ashlar.Printable(r.Source), r.Objects, r.Versions)
+		}
+	}
+}
