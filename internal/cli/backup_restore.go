@@ -133,7 +133,7 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 			}
 			bar.done(nil)
 			var failed error
-			result.Buckets, failed = g.restoreBuckets(ctx, c, volume, dir, buckets.Options{Only: h.Buckets})
+			result.Buckets, failed = g.restoreBuckets(ctx, c, volume, dir, buckets.Options{Only: h.Buckets, File: h.File})
 			return errors.Join(err, failed)
 		})
 	}

@@ -65,7 +65,7 @@ func (g *global) restoreBuckets(ctx context.Context, c *client.Client, volume, d
 func (g *global) reportBuckets(results []buckets.Result) {
 	for _, r := range results {
 		if r.Problem != "" {
-			fmt.Fprintf(g.Err, "warning: cannot restore all of bucket %q: %s\n", r.Name, ashlar.Printable(r.Problem))
+			fmt.Fprintf(g.Err, "warning: the bucket in %s is not completely restored: %s\n", ashlar.Printable(r.Source), ashlar.Printable(r.Problem))
 		} else {
 			g.sayf("restored bucket %q at %s (objects: %d, old versions: %d)", r.Name, ashlar.Printable(r.Source), r.Objects, r.Versions)
 		}

@@ -87,6 +87,7 @@ var offers = map[string]offer{
 	"bucket remove": {grant: destroys, flags: "force"},
 	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read policy-file remove-policy"},
 
+	"bucket restore":          {grant: changes, flags: "name"},
 	"bucket retention set":    {grant: changes},
 	"bucket retention status": {grant: shows},
 

@@ -35,6 +35,8 @@ type Options struct {
 	All bool
 	// Name, if set, replaces the name of the bucket. Only the copy in the directory itself is restored.
 	Name string
+	// File is the [stream.Header.File] of a stream with a single file. Only that file is restored.
+	File string
 	// Progress, if set, is called for each object and version, from several goroutines.
 	Progress func()
 }
@@ -66,7 +68,10 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		return nil, nil
 	}
 	r := &restorer{c: c, volume: volume, opts: o}
-	if r.live, err = c.Admin().Buckets(ctx); err != nil {
+	if r.live, err = c.Admin().Buckets(ctx); errors.Is(err, ashlar.Permission) && !o.All {
+		source := volume + ":" + path.Join("/", dir)
+		return []Result{{Source: source, Problem: fmt.Sprintf("only an administrator can restore buckets; ask for `ashlar bucket restore %s`", source)}}, nil
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot restore the S3 buckets in %s:%s: %w", volume, path.Join("/", dir), err)
 	}
 	if r.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
@@ -74,8 +79,13 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 	}
 	defer func() { err = errors.Join(err, r.fs.Close(ctx)) }()
 	top, err := r.locate(ctx, dir)
-	if err != nil || top.inode == 0 {
+	switch {
+	case err != nil:
 		return nil, err
+	case top.inode == 0:
+		return nil, r.restoreWithin(ctx, directory{path: path.Join("/", dir)})
+	case o.File != "":
+		return nil, r.restoreWithin(ctx, directory{path: path.Join(top.path, o.File)})
 	}
 	copies, err := r.findCopies(ctx, top)
 	if err != nil {
@@ -109,7 +119,7 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, inner []Result) (
 	case target != nil:
 		result.Name = target.Name
 	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
-		result.Problem = fmt.Sprintf("another bucket has this name; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Source)
+		result.Problem = fmt.Sprintf("the name %s is in use; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Name, result.Source)
 		return result, nil
 	case slices.ContainsFunc(inner, func(x Result) bool {
 		_, dir, _ := strings.Cut(x.Source, ":")
@@ -202,12 +212,15 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 	return err
 }
 
-// restoreWithin imports the files of a directory that was restored into a bucket.
+// restoreWithin imports a directory that was restored into a bucket, or a file if its inode is 0.
 func (r *restorer) restoreWithin(ctx context.Context, dir directory) error {
 	for root := dir.path; ; root = path.Dir(root) {
 		if b := r.bucketAt(root); b != nil {
-			prefix := strings.TrimPrefix(strings.TrimPrefix(dir.path, root)+"/", "/")
-			return r.newImporter(b).tree(ctx, dir.inode, prefix)
+			err := r.newImporter(b).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, root), "/"))
+			if errors.Is(err, ashlar.Unsupported) { // the leader runs a release before 0.12.0
+				return nil
+			}
+			return err
 		}
 		if root == "/" {
 			return nil

@@ -64,6 +64,7 @@ func TestOnACluster(t *testing.T) {
 		{"a bucket that is created or moved into between two streams is complete", (*world).adopted},
 		{"a removed bucket returns under its name with higher version IDs", (*world).returned},
 		{"a restore from a snapshot keeps ETags, folders and the replaced version", (*world).restoredInPlace},
+		{"a file that is restored from a backup into its bucket keeps its ETag", (*world).singleFile},
 		{"a backup omits the snapshots from before volume snapshots", (*world).oldSnapshots},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -250,6 +251,22 @@ func (w *world) returned() {
 	}
 	if id := w.put("photo.jpg", "new").Version; ashlar.PartitionOf(id) <= ashlar.PartitionOf(want.Versions[0].ID) {
 		w.t.Errorf("the new version ID %x could have been given out by the original bucket", id)
+	}
+}
+
+func (w *world) singleFile() {
+	w.createBucket(false)
+	w.put("file", "monday")
+	b := w.backUp()
+	w.object(&wire.DeleteObject{BucketRef: w.ref(), Key: "file"})
+	r, err := w.repo.Read(w.ctx, b.ID, repository.ReadOptions{Identities: []age.Identity{w.key}, Path: "/b/file"})
+	w.must(err)
+	_, err = stream.RestoreVolume(w.ctx, w.c, r, w.name, "/b", stream.RestoreOptions{})
+	w.must(errors.Join(err, r.Close()))
+	_, err = buckets.Restore(w.ctx, w.c, w.name, "/b", buckets.Options{Only: r.Header().Buckets, File: r.Header().File})
+	w.must(err)
+	if o := w.object(&wire.GetObject{BucketRef: w.ref(), Key: "file"}); o.Info.ETag != "monday" {
+		w.t.Errorf("got %+v", o)
 	}
 }
 

@@ -78,6 +78,19 @@ func (im *importer) entries(ctx context.Context, dir ashlar.Inode) error {
 	})
 }
 
+// path imports the directory at a path in the bucket, or the file if dir is 0.
+func (im *importer) path(ctx context.Context, dir ashlar.Inode, name string) error {
+	switch {
+	case !utf8.ValidString(name) || len(name) >= wire.KeyMax:
+		return nil
+	case dir == 0:
+		return im.fs.Do(ctx, superuser, &wire.ImportObject{BucketRef: im.timed(), Key: name}, &wire.Empty{})
+	case name != "":
+		name += "/"
+	}
+	return im.tree(ctx, dir, name)
+}
+
 // tree imports a directory with all below it. prefix is its key, or empty for the directory of the bucket.
 func (im *importer) tree(ctx context.Context, dir ashlar.Inode, prefix string) error {
 	return im.inParallel(ctx, func(ctx context.Context, start func(string, wire.Message, *atomic.Uint64)) error {

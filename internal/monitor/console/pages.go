@@ -182,7 +182,7 @@ var pages = []*page{
 			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Revoke", "smb privilege revoke: {name}"}},
 		},
 	}},
-	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
+	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
 		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},
 		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Limit the retention", "bucket retention set"}}},
 	}},
