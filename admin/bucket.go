@@ -20,7 +20,7 @@ import (
 )
 
 // BucketDocuments is the name prefix of the documents bucket/NAME. Each of them holds a [Bucket].
-const BucketDocuments = wire.BucketDocuments
+const BucketDocuments = "bucket/"
 
 // Limits of buckets.
 const (
