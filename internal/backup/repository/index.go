@@ -52,6 +52,7 @@ type index struct {
 	backupStart uint64
 	// incremental is set once records can replace earlier ones.
 	incremental bool
+	changedDirs map[ashlar.Inode]bool // the directories that have keys in tableNames
 	hasClones   bool
 }
 
@@ -98,7 +99,7 @@ func newIndex() (*index, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	return &index{dir: dir, db: db}, nil
+	return &index{dir: dir, db: db, changedDirs: map[ashlar.Inode]bool{}}, nil
 }
 
 func (x *index) close() error { return errors.Join(x.db.Close(), os.RemoveAll(x.dir)) }
@@ -149,6 +150,7 @@ func (x *index) add(it *item) error {
 func (x *index) addName(it *item, value []byte) {
 	if x.incremental = x.incremental || it.Kind == stream.Unlink; x.incremental {
 		x.put(nameKey(it.Dir, it.Name), value)
+		x.changedDirs[it.Dir] = true
 	}
 	if it.Kind == stream.Unlink {
 		return
@@ -206,7 +208,7 @@ func (x *index) get(k []byte) (*item, error) {
 func (x *index) entries(dir ashlar.Inode, f func(*item) error) error {
 	c := x.scan(tableEntries, dir, 0)
 	for e := c.peek(); e != nil; e = c.advance() {
-		if x.incremental {
+		if x.changedDirs[dir] {
 			if last, err := x.get(nameKey(dir, e.Name)); err != nil {
 				return err
 			} else if last != nil && last.sequence != e.sequence {

@@ -28,8 +28,7 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 		return result, err
 	}
 	v = v.WithContext(ctx).WithCred(superuser)
-	// With a cache, as a mount has, the restore does not wait for each write and each new name.
-	files, err := plumbing.OpenFS(ctx, c, volume, func(ashlar.Inode, uint64, uint64) {})
+	files, err := plumbing.OpenFS(ctx, c, volume, nil)
 	if err != nil {
 		return result, err
 	}
