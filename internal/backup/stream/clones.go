@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -158,6 +160,11 @@ func (w *treeWalk) closest(ctx context.Context, a ashlar.Attr, guesses []ashlar.
 	window := min(a.Size, guessWindow)
 	least := window
 	for _, original := range guesses {
+		if stored, err := w.isStored(ctx, original); err != nil {
+			return nil, err
+		} else if !stored {
+			continue
+		}
 		runs, err := w.differences(ctx, a.Inode, original, 0, window)
 		if err != nil {
 			return nil, err
@@ -173,6 +180,16 @@ func (w *treeWalk) closest(ctx context.Context, a ashlar.Attr, guesses []ashlar.
 		}
 	}
 	return best, nil
+}
+
+// isStored reports whether the chain certainly has an original. The older snapshot also has files that
+// its backup may lack: those without a name, and those below /.snapshots.
+func (w *treeWalk) isStored(ctx context.Context, original ashlar.Inode) (bool, error) {
+	if original == in(w.to, original) { // this stream has sent it
+		return true, nil
+	}
+	p, err := w.locate(ctx, w.from, original)
+	return p != "" && !strings.HasPrefix(p, "/"+client.SnapshotsDir+"/"), err
 }
 
 // differences is [file.FS.Differences], but does not fail a backup because of lost data.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -90,18 +91,25 @@ func (w *treeWalk) retryUnreadable(ctx context.Context) error {
 	return nil
 }
 
-// pathOf returns a path of a file of the newer snapshot for a message, or else its number.
-func (s *VolumeSource) pathOf(ctx context.Context, file ashlar.Inode) string {
-	p := ""
-	for ino := in(s.to, file); ino != s.to.Root; {
+// locate returns a path of a file in a snapshot, or "" if no path leads to the file.
+func (s *VolumeSource) locate(ctx context.Context, snapshot client.VolumeSnapshot, file ashlar.Inode) (p string, err error) {
+	for ino := in(snapshot, file); ino != snapshot.Root; {
 		var found wire.InodeLocations
 		err := s.fs.Do(ctx, superuser, &wire.LocateInodes{Inodes: []ashlar.Inode{ino}}, &found)
 		if err != nil || len(found.List) == 0 || found.List[0].Parent == 0 {
-			return fmt.Sprintf("inode %d", file&inodeMask)
+			return "", err
 		}
-		p, ino = "/"+found.List[0].Name+p, in(s.to, found.List[0].Parent)
+		p, ino = "/"+found.List[0].Name+p, in(snapshot, found.List[0].Parent)
 	}
-	return ashlar.Printable(s.header.Name + ":" + p)
+	return p, nil
+}
+
+// pathOf returns a path of a file of the newer snapshot for a message, or else its number.
+func (s *VolumeSource) pathOf(ctx context.Context, file ashlar.Inode) string {
+	if p, err := s.locate(ctx, s.to, file); err == nil && p != "" {
+		return ashlar.Printable(s.header.Name + ":" + p)
+	}
+	return fmt.Sprintf("inode %d", file&inodeMask)
 }
 
 // DescribeUnreadable returns a warning that names the files of some ranges, which are sorted by inode.

@@ -86,6 +86,18 @@ func TestABackupStoresUnchangedClonesOnce(t *testing.T) {
 	s.restoresSnapshot(b)
 }
 
+func TestAFileBelowTheSnapshotsDirectoryIsNoOriginalOfALaterClone(t *testing.T) {
+	const size = 1 << 20
+	s := startStreams(t, "source")
+	v := s.volume("source")
+	s.Check(errors.Join(v.MkdirAll(".snapshots/old", 0o755), v.WriteFile(".snapshots/old/file", randomBytes(1, size), 0o644)))
+	b, _ := s.backUpAsJob(nil, "full")
+	s.Check(v.Clone(".snapshots/old/file", "file"))
+	if b, _ = s.backUpAsJob(&b, "increment"); b.Bytes != size {
+		t.Errorf("the increment has %d bytes", b.Bytes)
+	}
+}
+
 func TestABackupNamesAnUnreadableFileAndIncludesItLater(t *testing.T) {
 	s := startStreams(t, "source", "restored")
 	v, payroll := s.volume("source"), randomBytes(1, 200<<10)
