@@ -16,6 +16,6 @@ file contents, for a cluster that has lost its masters but still has its disks.`
   ashlar backup restore /mnt/backup nightly main:/restored --key-file backup.key`,
 		newBackupKeygenCmd(g), newBackupAddCmd(g), newBackupSetCmd(g), newBackupRemoveCmd(g), newBackupRunCmd(g), newBackupStatusCmd(g),
 		newBackupProtectCmd(g), newBackupUnprotectCmd(g), newBackupDeleteCmd(g),
-		newBackupListCmd(g), newBackupLsCmd(g), newBackupFindCmd(g), newBackupVerifyCmd(g), newBackupRestoreCmd(g),
+		newBackupListCmd(g), newBackupLsCmd(g), newBackupFindCmd(g), newBackupVerifyCmd(g), newBackupRestoreCmd(g), newBackupRestoreSiteCmd(g),
 	)
 }

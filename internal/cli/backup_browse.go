@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
@@ -46,6 +47,9 @@ func newBackupLsCmd(g *global) *cobra.Command {
 			rd, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys})
 			if err != nil {
 				return err
+			}
+			if rd.Header().Name == job.SiteSource {
+				return errors.Join(errNeedsSource(), rd.Close())
 			}
 			return errors.Join(g.listBackup(c.Context(), rd, o.path, recursive), rd.Close())
 		},
@@ -96,7 +100,12 @@ and [a-z]. STORE is as for restore.
 			if err != nil {
 				return err
 			}
-			return g.findInBackups(c.Context(), r, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]})
+			if err = g.findInBackups(c.Context(), r, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]}); err != nil {
+				if _, notSite := r.Site(c.Context(), ""); notSite == nil {
+					return errNeedsSource()
+				}
+			}
+			return err
 		},
 	}
 	o.addFlags(c)

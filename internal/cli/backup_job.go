@@ -120,6 +120,7 @@ func newBackupAddCmd(g *global) *cobra.Command {
 		Use: "add NAME VOLUME:|IMAGE STORE", Short: "add a job that backs up a volume or image on a schedule",
 		Long: `Adds a backup job, which takes one backup now and one at each scheduled time.
 The source is a whole volume, written with a colon as in "main:", or an image.
+"@site" is the configuration and all present and future volumes and images.
 The job needs a key: see "ashlar backup keygen".
 
 ` + storeHelp + `
@@ -166,7 +167,9 @@ func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location s
 	}
 	s := o.settings
 	s.Name = name
-	if volume, path, ok := strings.Cut(source, ":"); !ok {
+	if volume, path, ok := strings.Cut(source, ":"); source == job.SiteSource {
+		s.Site = true
+	} else if !ok {
 		s.Image = source
 	} else if s.Volume = volume; strings.Trim(path, "/") != "" {
 		return usagef("a job backs up a whole volume: write %s: without a path", volume)
@@ -326,7 +329,7 @@ func newBackupRemoveCmd(g *global) *cobra.Command {
 		Use: "remove JOB", Short: "remove a backup job, and keep its backups",
 		Long: `Stops and removes a backup job, and deletes the snapshots that it holds in the
 cluster. Its backups stay in the store, and you can still restore them. To free
-their space, delete the directory or prefix JOB in the store.` + backupJobExits,
+their space, delete the directories or prefixes JOB and _JOB in the store.` + backupJobExits,
 		Example: "  ashlar backup remove nightly\n  ashlar --cluster site-b.toml backup remove db",
 		Args:    args(1, 1), ValidArgsFunction: g.completeBackupJobs,
 		RunE: func(c *cobra.Command, a []string) error {

@@ -83,7 +83,9 @@ func (g *global) printBackups(all []listedBackup) error {
 	t := table.New("job", "backup", "source", "time", "type", "stored", "notes")
 	for _, b := range all {
 		kind := "incremental"
-		if b.Parent == "" {
+		if b.Site {
+			kind = "site"
+		} else if b.Parent == "" {
 			kind = "full"
 		}
 		var keptAs string

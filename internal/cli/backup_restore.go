@@ -9,8 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/buckets"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
@@ -26,11 +28,16 @@ TARGET does not exist and has the name of that file, it becomes the file.`
 
 // backupReadOptions are the flags of the commands that decrypt a backup.
 type backupReadOptions struct {
-	store             storeOptions
-	id, path, keyFile string
+	store                     storeOptions
+	id, path, keyFile, source string
 }
 
 func (o *backupReadOptions) addFlags(c *cobra.Command) {
+	o.addAccess(c)
+	c.Flags().StringVar(&o.source, "source", "", "VOLUME: or image of a site job")
+}
+
+func (o *backupReadOptions) addAccess(c *cobra.Command) {
 	o.store.addFlags(c)
 	c.Flags().StringVar(&o.keyFile, "key-file", "", "file with the private key")
 }
@@ -54,7 +61,32 @@ func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []str
 		fmt.Fprintf(g.Err, "warning: job %s has not completed a backup yet, so the newest backup in the store may come from another cluster\n", a[0])
 	}
 	keys, err := g.readBackupKeys(o.keyFile)
+	if err == nil && o.source != "" {
+		r, err = o.openMember(ctx, r)
+	}
 	return r, keys, err
+}
+
+// openMember opens the backups that --source selects. --backup names a site backup, or a backup of the member itself.
+func (o *backupReadOptions) openMember(ctx context.Context, r *repository.Repository) (*repository.Repository, error) {
+	site, err := r.Site(ctx, o.id)
+	ofMember := o.id != "" && errors.Is(err, ashlar.NotExist)
+	if ofMember {
+		site, err = r.Site(ctx, "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	m, err := site.FindMember(admin.FullSource(strings.TrimSuffix(o.source, "/")))
+	if !ofMember {
+		o.id = m.Backup
+	}
+	return r.Member(m.Key), err
+}
+
+// errNeedsSource refuses to treat the configuration of a site as data.
+func errNeedsSource() error {
+	return usagef("this is a site backup: choose a volume or image with --source, or use `ashlar backup restore-site`")
 }
 
 func newBackupRestoreCmd(g *global) *cobra.Command {
@@ -105,6 +137,9 @@ type restoreResult struct {
 func (g *global) restoreStream(ctx context.Context, src stream.Source, target string, local bool, o stream.RestoreOptions) (err error) {
 	h := src.Header()
 	volume, dir, inVolume := strings.Cut(target, ":")
+	if !local && h.Name == job.SiteSource {
+		return errNeedsSource()
+	}
 	if !local && h.Image == inVolume {
 		return usagef("the target of a volume is VOLUME:/PATH, and that of an image is [POOL/]NAME; add --local to write to %s on this machine", target)
 	}

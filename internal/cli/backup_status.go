@@ -18,7 +18,8 @@ import (
 )
 
 func newBackupStatusCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var onlyUncovered bool
+	c := &cobra.Command{
 		Use: "status [JOB]", Short: "show the backup jobs and their progress, or one job and its backups",
 		Long: `Lists the backup jobs. With JOB, it also shows the job's settings and its newest
 200 backups. It asks only the cluster. "ashlar backup list" reads the store.
@@ -36,24 +37,81 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
 		Args: args(0, 1), ValidArgsFunction: g.completeBackupJobs,
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(conn *admin.Conn) error {
-				if len(a) == 1 {
+				if len(a) == 1 && !onlyUncovered {
 					return g.showBackupJob(c.Context(), conn, a[0])
 				}
-				all, err := job.List(c.Context(), conn, time.Now())
-				if err != nil {
-					return err
-				} else if g.json {
-					return printJSON(g.Out, all)
-				}
-				g.printBackupJobs(all)
-				return nil
+				return g.showBackupJobs(c.Context(), conn, onlyUncovered)
 			})
 		},
 	}
+	c.Flags().BoolVar(&onlyUncovered, "uncovered", false, "list the volumes and images that no job backs up")
+	return c
+}
+
+// uncoveredShown is how many volumes and images without a job the list of jobs names.
+const uncoveredShown = 10
+
+// listedJob is an element of the JSON list of jobs. That list is an array, so each element repeats the cluster's uncovered data.
+type listedJob struct {
+	job.Status
+	Uncovered []job.Source `json:"uncovered"`
+}
+
+func (g *global) showBackupJobs(ctx context.Context, a *admin.Conn, onlyUncovered bool) error {
+	all, err := job.List(ctx, a, time.Now())
+	if err != nil {
+		return err
+	}
+	uncovered, err := job.Uncovered(ctx, a, all)
+	switch {
+	case onlyUncovered && err != nil:
+		return err
+	case onlyUncovered:
+		return g.printUncovered(uncovered)
+	case err != nil:
+		uncovered = nil
+		fmt.Fprintf(g.Err, "warning: cannot list the volumes and images that no job backs up: %v\n", err)
+	}
+	if g.json {
+		listed := make([]listedJob, len(all))
+		for i, s := range all {
+			listed[i] = listedJob{s, uncovered}
+		}
+		return printJSON(g.Out, listed)
+	}
+	g.printBackupJobs(all)
+	var names []string
+	for _, s := range uncovered[:min(len(uncovered), uncoveredShown)] {
+		names = append(names, s.String())
+	}
+	if more := len(uncovered) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("and %d more (see --uncovered)", more))
+	}
+	if len(names) > 0 {
+		g.sayf("not backed up: %s", strings.Join(names, " "))
+	}
+	return nil
+}
+
+func (g *global) printUncovered(all []job.Source) error {
+	if g.json {
+		return printJSON(g.Out, all)
+	}
+	t := table.New("source")
+	for _, s := range all {
+		t.Add(s.String())
+	}
+	g.printTable(t)
+	return nil
 }
 
 // sourceText writes the source of a job as "backup add" reads it.
-func sourceText(s *job.Settings) string { return cmp.Or(s.Image, s.Volume+":") }
+func sourceText(s *job.Settings) string {
+	if s.Site {
+		return job.SiteSource
+	}
+	return cmp.Or(s.Image, s.Volume+":")
+}
 
 // keepText describes the retention of a job.
 func keepText(s *job.Settings) string {
@@ -148,6 +206,9 @@ func backupSettingsTable(s *job.Status) *table.Table {
 	t.Add("next backup", localTime(s.Next))
 	t.Add("last verified", localTime(s.Verified))
 	t.Add("nodes", cmp.Or(strings.Join(s.Nodes, ", "), "any"))
+	if s.Site {
+		t.Add("volumes and images", s.Members.Count)
+	}
 	if s.IsS3() {
 		t.Add("endpoint", s.Endpoint)
 		t.Add("access key", s.AccessKey)

@@ -66,7 +66,7 @@ func (g *global) verifyBackups(ctx context.Context, r *repository.Repository, o 
 		read = p.Stored
 		bar.set(read, 0)
 	}
-	damage, err := r.Verify(ctx, o)
+	damage, err := r.VerifyWithMembers(ctx, o)
 	bar.done(err)
 	keyErr, needKey := errors.AsType[*repository.KeyError](err)
 	switch {

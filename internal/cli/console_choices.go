@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
@@ -52,7 +53,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert add webhook format": fixedChoices(alert.Formats...),
 	"alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
 
-	"backup BACKUP": orOther(backupChoices), "backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices, "backup VOLUME:|IMAGE": either(pathChoices, imageChoices),
+	"backup BACKUP": orOther(backupChoices), "backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices,
+	"backup VOLUME:|IMAGE": either(fixedChoices(job.SiteSource), either(pathChoices, imageChoices)), "backup source": orOther(imageChoices),
 
 	"bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
 

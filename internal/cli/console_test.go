@@ -39,7 +39,7 @@ var notOffered = map[string][]string{
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
-		"backup keygen", "backup list", "backup ls", "backup find", "backup verify", "backup restore --local", "backup run --new-store",
+		"backup keygen", "backup list", "backup ls", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
 		"--secret-key-file", "--password-file", "--secret-file", "--token-file",
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},

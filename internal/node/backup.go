@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig"
 )
 
 // startBackupJobs runs this node's share of the backups of volumes and images.
@@ -16,7 +17,7 @@ func (n *Node) startBackupJobs(ctx context.Context) (stop func()) {
 	wg.Go(func() {
 		job.Serve(ctx, job.Node{
 			Name: n.conf.Name, Documents: n.conn, IsMaster: n.master.Active, Leads: n.master.Leads,
-			Dial: n.dialForBackup, Now: n.clusterNow, Logger: n.log,
+			Dial: n.dialForBackup, Now: n.clusterNow, Logger: n.log, Export: siteconfig.ExportForBackup,
 		})
 	})
 	return func() {

@@ -78,7 +78,7 @@ var jobKind = &kind[backupJob]{
 	kindInfo: kindInfo{
 		name: "backup_job", stage: Jobs,
 		required: []string{"name", "location", "public_keys", "every", "keep"}, kept: []string{"verify_every", "verify_parts"},
-		secrets: []string{"secret_key"}, fixed: []string{"volume", "image", "location"},
+		secrets: []string{"secret_key"}, fixed: []string{"volume", "image", "site", "location"},
 	},
 	nameOf: func(j *backupJob) string { return j.Name },
 	read:   readJobs,
@@ -142,7 +142,7 @@ func checkJob(ctx context.Context, r *review, want, have *backupJob) (err error)
 		return errors.New("a new endpoint or access key needs the setting secret_key")
 	case want.Image != "":
 		err = r.needSource(ctx, want.Image)
-	default:
+	case !want.Site:
 		err = r.needVolume(want.Volume)
 	}
 	if err != nil {

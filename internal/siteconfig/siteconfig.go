@@ -101,6 +101,11 @@ func Export(ctx context.Context, c *client.Client, o ExportOptions) ([]byte, err
 	return []byte(b.String()), nil
 }
 
+// ExportForBackup is [Export] with secrets. It is a job.ExportFunc.
+func ExportForBackup(ctx context.Context, c *client.Client, warn func(string)) ([]byte, error) {
+	return Export(ctx, c, ExportOptions{Secrets: true, Warn: warn})
+}
+
 // Diff returns the differences between a file and a cluster. It compares only the secrets that the file has.
 func Diff(ctx context.Context, c *client.Client, f *File) ([]Change, error) {
 	return plan(ctx, c, f, Options{Force: true}, true)

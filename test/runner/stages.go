@@ -29,6 +29,9 @@ const mountedTests = "^Test(CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeade
 // clusterScripts is the test that runs the command scripts against real clusters.
 const clusterScripts = "^TestStoriesOfACluster$"
 
+// siteRestoreTest is the test of package protocols that CI does not run.
+const siteRestoreTest = "IsRestoredFromItsBackup"
+
 // initiatorTests are the tests of iSCSI in virtual machines.
 const initiatorTests = "Initiator|Multipath|SCSI"
 
@@ -63,7 +66,7 @@ var ciStages = []stage{
 	},
 	{
 		name: "protocols", subject: "writes through FUSE, NFS, SMB, S3, iSCSI and NBD while the leader is killed", budget: 3 * time.Minute,
-		packages: "./test/integration/protocols", flags: integration, setup: systemPackages,
+		packages: "./test/integration/protocols", flags: integration + " -skip=" + siteRestoreTest, setup: systemPackages,
 	},
 }
 
@@ -147,6 +150,10 @@ var fullStages = []stage{
 	{
 		name: "smb", subject: "Samba and CTDB on three gateways, and an update of Samba", budget: 4 * time.Minute,
 		packages: "./test/integration/smb", flags: integration + " -short -skip=NodeNumbers", setup: newerSamba, exclusive: true,
+	},
+	{
+		name: "site-restore", subject: "a site that uses every protocol is destroyed and restored", budget: 4 * time.Minute,
+		packages: "./test/integration/protocols", flags: integration + " -run=" + siteRestoreTest, setup: systemPackages, exclusive: true,
 	},
 	{
 		name: "smb-debian13", subject: "the Samba of Debian 13 on three gateways", budget: 3 * time.Minute,

@@ -25,12 +25,17 @@ func (r *run) maintain(ctx context.Context, s State) error {
 			return err
 		}
 	}
-	now := r.Now()
 	switch failed := s.Backup.Error != ""; {
-	case r.job.backupRequested(&s), !r.job.scheduled(&s, now).After(now), failed && s.Cleanup == "":
+	case r.job.backupDue(&s, r.Now()), failed && (s.Cleanup == "" || r.job.Site):
 		s, err := readState(ctx, r.docs, r.job) // an edit changes it
-		if err != nil {
+		if err == nil && r.job.Requests.Prepare != s.Done.Prepare {
+			err = r.prepareStore(ctx)
+		}
+		switch {
+		case err != nil:
 			return err
+		case r.job.Site:
+			return r.backupSite(ctx, s)
 		}
 		return r.backup(ctx, s)
 	case failed:
@@ -39,24 +44,34 @@ func (r *run) maintain(ctx context.Context, s State) error {
 	return nil
 }
 
-// backup completes one backup. Every step can be repeated after a crash.
-func (r *run) backup(ctx context.Context, s State) error {
-	repo, newStore := r.repo, r.job.Requests.Prepare != s.Done.Prepare
-	src := sourceOf(r.Client, &r.job.Settings)
-	source, errSource := src.identity(ctx)
-	if newStore {
+// prepareStore accepts the location that a user has chosen as the store.
+func (r *run) prepareStore(ctx context.Context) error {
+	if r.job.member == "" { // a new member must not turn an empty mount point into a store
 		if err := store.Prepare(ctx, r.store); err != nil {
 			return err
 		}
-		if err := r.checkStoreIsOutside(ctx); err != nil {
-			return err
-		}
-		// "backup add" waits only for this update, and prints the warning. The next listing reports a failure.
-		backups, _ := repo.List(ctx)
-		if err := r.update(ctx, func(s *State) { s.Done.Prepare, s.Foreign = r.job.Requests.Prepare, s.foreign(backups, source) }); err != nil {
-			return err
-		}
 	}
+	if err := r.checkStoreIsOutside(ctx); err != nil {
+		return err
+	}
+	// "backup add" waits only for this update, and prints the warning. The backup reports the failures.
+	source, _ := r.source().identity(ctx)
+	backups, _ := r.repo.List(ctx)
+	return r.update(ctx, func(s *State) { s.Done.Prepare, s.Foreign = r.job.Requests.Prepare, s.foreign(backups, source) })
+}
+
+func (r *run) source() source {
+	if r.site != nil {
+		return r.site
+	}
+	return sourceOf(r.Client, &r.job.Settings)
+}
+
+// backup completes one backup. Every step can be repeated after a crash. s is the state before [run.prepareStore].
+func (r *run) backup(ctx context.Context, s State) error {
+	repo, newStore := r.repo, r.job.Requests.Prepare != s.Done.Prepare
+	src := r.source()
+	source, errSource := src.identity(ctx)
 	// This backup replaces the history, so no later verification could notice a deleted backup.
 	if !newStore && s.Pending == nil {
 		var err error
@@ -66,7 +81,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	}
 	// The store comes first, so that no snapshot is taken while it is unreachable.
 	backups, lost, err := repo.ListAndCheck(ctx, source)
-	if err = cmp.Or(err, errSource, r.job.checkImage(&s, source)); err != nil {
+	if err = cmp.Or(err, errSource, r.job.checkMember(source), r.job.checkImage(&s, source)); err != nil {
 		return err
 	}
 	if lost, err = r.withoutPruned(ctx, lost, repo.Expected()); err != nil {
@@ -125,6 +140,14 @@ func (r *run) backup(ctx context.Context, s State) error {
 		}
 	}
 	return err
+}
+
+// checkMember refuses another volume or image that has just taken the name of a member.
+func (j *Job) checkMember(source string) error {
+	if j.member == "" || j.member == repository.MemberKey(source) {
+		return nil
+	}
+	return fmt.Errorf("%s was replaced during the backup", j.Source())
 }
 
 // checkImage refuses another image that has taken the name of the job's image, unless a user has asked for a
@@ -192,10 +215,14 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 	if format2 {
 		changes.ForBackup(retry)
 	}
-	b, err = r.repo.Write(ctx, changes, repository.WriteOptions{
+	o := repository.WriteOptions{
 		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, IndexCopies: format2,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
-	})
+	}
+	if r.site != nil {
+		o.Site, o.Members, o.Progress = true, r.site.members, nil
+	}
+	b, err = r.repo.Write(ctx, changes, o)
 	if w, ok := changes.(interface{ Warnings() []string }); ok {
 		warnings = w.Warnings()
 	}

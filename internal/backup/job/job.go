@@ -47,7 +47,7 @@ func ValidName(name string) bool { return namePattern.MatchString(name) }
 // Settings are the part of a job that a user chooses. They contain no secret.
 type Settings struct {
 	Name string `json:"name"`
-	// Either Volume or Image is the source.
+	// Either Volume or Image is the source, unless [Policy.Site] is set.
 	Volume string `json:"volume,omitempty"`
 	Image  string `json:"image,omitempty"`
 
@@ -91,8 +91,8 @@ func (s *Settings) clean() (err error) {
 	switch _, err := time.LoadLocation(s.TimeZone); {
 	case !ValidName(s.Name):
 		return cmderr.Usagef("invalid job name %q: use at most 32 letters, digits, '.', '_' and '-', and begin with a letter or digit", s.Name)
-	case (s.Volume == "") == (s.Image == ""):
-		return cmderr.Usagef("a backup job needs either a volume or an image")
+	case s.Volume != "" && s.Image != "", s.Site != (s.Source() == ""):
+		return cmderr.Usagef("a backup job needs either a volume, an image or the site")
 	case err != nil || strings.HasPrefix(strings.ToLower(s.TimeZone), "local"): // which differs between nodes
 		return cmderr.Usagef("invalid time zone %q: expected a name such as UTC or Europe/Berlin", s.TimeZone)
 	case s.Every <= 0 || daySeconds%s.Every != 0 && s.Every%daySeconds != 0:
@@ -134,6 +134,7 @@ type Job struct {
 	// Removing stops all work on the job, so that Remove can delete its snapshots.
 	Removing bool `json:"removing,omitempty"`
 
+	member        string // the key of a site job's member
 	edit          Edit   // the last that a user has asked for
 	version       uint64 // of the document
 	policyVersion uint64 // of the policy record, or 0

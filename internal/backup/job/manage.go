@@ -191,6 +191,7 @@ func await(ctx context.Context, docs ashlar.DocumentReader, j *Job, t *task, obs
 		if err != nil {
 			return s, err
 		}
+		s = s.withMembers()
 		observe(&s)
 		ts := t.state(&s)
 		switch {
@@ -221,26 +222,26 @@ func Remove(ctx context.Context, c *client.Client, name string) error {
 		defer unlock(ctx, l)
 	}
 	if j != nil { // the snapshots of a corrupt job are unknown
-		src := sourceOf(c, &j.Settings)
-		snapshots, err := src.snapshots(ctx)
-		if err == nil {
-			err = deleteExcept(ctx, src, snapshots)
-		}
-		if err != nil && !errors.Is(err, ashlar.NotExist) {
+		if err := j.deleteSnapshots(ctx, c); err != nil {
 			return cmderr.Hintf(err, "the job is stopped; remove the cause, and run `ashlar backup remove %s` again", name)
 		}
 	}
-	var deletions []ashlar.Document
-	for _, prefix := range []string{jobDocuments, stateDocuments, historyDocuments, policyDocuments} {
-		d, err := state.Find(ctx, c, prefix+name)
-		if err != nil {
-			return err
-		}
-		if d.Version != 0 {
-			deletions = append(deletions, ashlar.Document{Name: d.Name, Version: d.Version})
-		}
+	return deleteDocuments(ctx, c, jobDocuments+name, stateDocuments+name, historyDocuments+name, policyDocuments+name)
+}
+
+func (j *Job) deleteSnapshots(ctx context.Context, c *client.Client) error {
+	if j.Site {
+		return j.removeMembers(ctx, c)
 	}
-	return c.PutDocuments(ctx, deletions...)
+	src := sourceOf(c, &j.Settings)
+	snapshots, err := src.snapshots(ctx)
+	if err == nil {
+		err = deleteExcept(ctx, src, snapshots)
+	}
+	if errors.Is(err, ashlar.NotExist) {
+		return nil
+	}
+	return err
 }
 
 // unlock releases a lock. If that fails, the end of the session releases it.

@@ -30,6 +30,8 @@ const (
 // Policy has the settings that releases before 0.12.0 do not know. Their commands would drop these
 // settings from the job's record, so the policy has its own record.
 type Policy struct {
+	// Site makes the job back up the configuration and all volumes and images.
+	Site bool `json:"site,omitempty"`
 	// Exclude has the patterns of [stream.Exclusions].
 	Exclude []string `json:"exclude,omitempty"`
 	// KeepDaily, KeepWeekly and KeepMonthly keep the last backup of so many days, weeks and months that have a backup.
@@ -55,8 +57,19 @@ func (p *Policy) countsAreValid() bool {
 	return slices.Min(p.counts()) >= 0 && slices.Max(p.counts()) <= countMax
 }
 
+func (p *Policy) checkExclusions() error {
+	patterns := slices.Clone(p.Exclude)
+	for i := range patterns {
+		if _, path, ok := cutVolume(patterns[i]); ok && p.Site {
+			patterns[i] = path
+		}
+	}
+	_, err := stream.ParseExclusions(patterns)
+	return err
+}
+
 func (j *Job) hasPolicy() bool {
-	return len(j.Exclude) > 0 || slices.Max(j.counts()) > 0 || j.edit != Edit{}
+	return j.Site || len(j.Exclude) > 0 || slices.Max(j.counts()) > 0 || j.edit != Edit{}
 }
 
 // cleanPolicy is the part of [Settings.clean] for the policy. It drops empty patterns.
@@ -64,7 +77,7 @@ func (s *Settings) cleanPolicy() error {
 	var patterns []string
 	for _, pattern := range s.Exclude {
 		pattern = strings.TrimSpace(strings.TrimPrefix(pattern, "\ufeff"))
-		if rest, ok := strings.CutPrefix(pattern, s.Volume+":"); ok {
+		if rest, ok := strings.CutPrefix(pattern, s.Volume+":"); ok && !s.Site {
 			pattern = "/" + strings.TrimLeft(rest, "/")
 		}
 		if pattern != strings.ToValidUTF8(pattern, "") {
@@ -79,10 +92,10 @@ func (s *Settings) cleanPolicy() error {
 	if s.VerifyParts == 1 {
 		s.VerifyParts = 0
 	}
-	switch _, err := stream.ParseExclusions(s.Exclude); {
+	switch err := s.checkExclusions(); {
 	case err != nil:
 		return cmderr.Usagef("--exclude: %v", err)
-	case len(s.Exclude) > 0 && s.Volume == "":
+	case len(s.Exclude) > 0 && s.Image != "":
 		return cmderr.Usagef("--exclude applies only to the backup of a volume")
 	case len(s.Exclude) > excludeMax || len(strings.Join(s.Exclude, "")) > excludeBytesMax:
 		return cmderr.Usagef("a job can have at most %d --exclude patterns, with 8 KiB together", excludeMax)
@@ -108,7 +121,7 @@ func (j *Job) checkPolicySupport(ctx context.Context, a *admin.Conn) error {
 		return err
 	}
 	return cmderr.Hintf(ashlar.E("backup job", ashlar.Version, j.Name,
-		errors.New("older nodes would ignore exclusions, retention by day, week or month, partial verification, and the protection or deletion of a backup")),
+		errors.New("older nodes would ignore site backups, exclusions, retention by day, week or month, partial verification, and the protection or deletion of a backup")),
 		"upgrade all nodes, and run `ashlar upgrade finish`")
 }
 
@@ -123,7 +136,7 @@ func (j *Job) decodePolicy(d ashlar.Document) error {
 	if record.JobID != j.ID {
 		record = policyRecord{}
 	}
-	if _, err := stream.ParseExclusions(record.Exclude); err != nil || !record.countsAreValid() {
+	if record.checkExclusions() != nil || !record.countsAreValid() {
 		return ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, errors.New("the exclusions or the retention of the backup job are invalid"))
 	}
 	if j.VerifyEvery == 0 { // the command of an older release has turned the verification off

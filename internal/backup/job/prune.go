@@ -18,8 +18,7 @@ const historyMax = 200
 
 // cleanUp deletes the expired backups, and the snapshots other than that of a complete backup.
 func (r *run) cleanUp(ctx context.Context, id string, snapshots []stream.Snapshot, keep string) error {
-	src := sourceOf(r.Client, &r.job.Settings)
-	if err := errors.Join(deleteExcept(ctx, src, snapshots, keep), r.pruneUnlessVerifying(ctx), r.recordHistory(ctx)); err != nil {
+	if err := errors.Join(deleteExcept(ctx, r.source(), snapshots, keep), r.pruneUnlessVerifying(ctx), r.recordHistory(ctx)); err != nil {
 		return fmt.Errorf("backup %s is complete, but old backups or snapshots could not be deleted: %w", id, err)
 	}
 	return nil
@@ -27,7 +26,7 @@ func (r *run) cleanUp(ctx context.Context, id string, snapshots []stream.Snapsho
 
 // retryCleanup repeats a failed cleanup without taking another backup.
 func (r *run) retryCleanup(ctx context.Context, s *State) error {
-	snapshots, err := sourceOf(r.Client, &r.job.Settings).snapshots(ctx)
+	snapshots, err := r.source().snapshots(ctx)
 	if err == nil {
 		err = r.report(ctx) // If this write succeeds under the lock, the list has no snapshot of a later run.
 	}
@@ -42,6 +41,9 @@ func (r *run) retryCleanup(ctx context.Context, s *State) error {
 
 // pruneUnlessVerifying leaves the pruning to a running verification, which would report the deleted objects as missing.
 func (r *run) pruneUnlessVerifying(ctx context.Context) error {
+	if r.job.member != "" { // see pruneMembers
+		return nil
+	}
 	l, err := r.Client.TryLock(ctx, verifyTask.lock+r.job.Name, client.EX)
 	if l == nil {
 		return err
@@ -64,8 +66,8 @@ func (r *run) takeInventory(ctx context.Context) (in inventory, err error) {
 	}
 	in.state, err = readState(ctx, r.docs, r.job)
 	source := in.state.lastSource(in.backups)
-	if err == nil && source == "" {
-		source, err = sourceOf(r.Client, &r.job.Settings).identity(ctx)
+	if err == nil && source == "" && r.job.member == "" {
+		source, err = r.source().identity(ctx)
 	}
 	if err != nil {
 		return in, err
@@ -93,6 +95,9 @@ func (r *run) prune(ctx context.Context) error {
 		Deletions: r.deletions(ctx, &in.state), Selected: selected,
 		Keep: func(b repository.Backup) bool { return !in.expired[b.ID] },
 	})
+	if err == nil && r.job.Site {
+		return r.pruneMembers(ctx)
+	}
 	return err
 }
 
@@ -133,7 +138,7 @@ func (r *run) beginDeletion(ctx context.Context, id string) error {
 	if err := r.update(ctx, func(s *State) { s.addIncomplete(id) }); err != nil {
 		return err
 	}
-	return r.replace(ctx, historyDocuments, func(d ashlar.Document) any {
+	return r.replace(ctx, r.job.historyName(), func(d ashlar.Document) any {
 		history := []Entry{}
 		_ = state.Decode(d, &history) // recordHistory replaces a missing or corrupt record
 		return slices.DeleteFunc(history, func(e Entry) bool { return e.ID == id })
@@ -160,7 +165,7 @@ func (r *run) recordHistory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.replace(ctx, historyDocuments, func(ashlar.Document) any { return in.history() }); err != nil {
+	if err := r.replace(ctx, r.job.historyName(), func(ashlar.Document) any { return in.history() }); err != nil {
 		return err
 	}
 	var stored uint64

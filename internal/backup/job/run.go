@@ -25,9 +25,14 @@ type Worker struct {
 	Now    func() time.Time
 	// OpenStore returns the store of a job. nil means [Job.OpenStore].
 	OpenStore func(context.Context, *Job) (store.Store, error)
+	// Export returns the configuration for a site backup.
+	Export ExportFunc
 	// Cache, unless nil, keeps the job's manifests from one backup to the next. A verification must have none.
 	Cache *repository.Cache
 }
+
+// ExportFunc returns the cluster's configuration with all secrets. It passes each omission to warn.
+type ExportFunc func(ctx context.Context, c *client.Client, warn func(string)) ([]byte, error)
 
 // Backup takes or resumes a job's backup if one is due, carries out a pending [Edit], and records the outcome. It does nothing while another
 // worker does so. Calls may be interrupted at any point.
@@ -51,6 +56,10 @@ type run struct {
 	repo     *repository.Repository
 	progress atomic.Pointer[repository.Progress]
 	retrying atomic.Value // the last text of [store.OnRetry]
+	// site is the source of a site job, once its members are backed up.
+	site *siteSource
+	// onProgress is set in the run of a member, which does not report by itself.
+	onProgress func(repository.Progress)
 	// finish changes the state in the same commit that records the outcome.
 	finish func(*State)
 }
@@ -126,11 +135,17 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.view = r.store; r.Cache != nil {
 		r.view = r.Cache.ForBackup(r.store)
 	}
-	r.repo = repository.Open(r.view, r.job.Name)
+	r.repo = r.job.openRepository(r.view)
 	return err
 }
 
-func (r *run) setProgress(p repository.Progress) { r.progress.Store(&p) }
+func (r *run) setProgress(p repository.Progress) {
+	if r.onProgress != nil {
+		r.onProgress(p)
+	} else {
+		r.progress.Store(&p)
+	}
+}
 
 func (r *run) report(ctx context.Context) error {
 	return r.update(ctx, func(s *State) {
@@ -162,7 +177,7 @@ func errorText(err error) string {
 
 // update edits the job's state by compare-and-swap. It may call edit more than once.
 func (r *run) update(ctx context.Context, edit func(*State)) error {
-	return r.replace(ctx, stateDocuments, func(d ashlar.Document) any {
+	return r.replace(ctx, r.job.stateName(), func(d ashlar.Document) any {
 		s := stateOf(r.job, d)
 		edit(&s)
 		return s
@@ -170,11 +185,11 @@ func (r *run) update(ctx context.Context, edit func(*State)) error {
 }
 
 // replace writes one of the job's documents. Unlike state.Change, it also replaces a corrupt document.
-func (r *run) replace(ctx context.Context, prefix string, value func(old ashlar.Document) any) (err error) {
+func (r *run) replace(ctx context.Context, name string, value func(old ashlar.Document) any) (err error) {
 	for range state.ChangeTries {
 		var d ashlar.Document
-		if d, err = state.Find(ctx, r.docs, prefix+r.job.Name); err == nil {
-			err = putJSON(ctx, r.docs, prefix+r.job.Name, d.Version, value(d))
+		if d, err = state.Find(ctx, r.docs, name); err == nil {
+			err = putJSON(ctx, r.docs, name, d.Version, value(d))
 		}
 		if !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
 			break

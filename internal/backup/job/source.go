@@ -21,7 +21,7 @@ func snapshotName(job string, t time.Time) string {
 	return snapshotPrefix(job) + t.UTC().Format(snapshotTime)
 }
 
-// source is the volume or image of a job. It sees only the snapshots of that job.
+// source is the volume, image or site of a job. It sees only the snapshots of that job.
 type source interface {
 	// identity returns the [stream.Header.Source] of its streams.
 	identity(ctx context.Context) (string, error)
@@ -42,7 +42,10 @@ type openStream interface {
 }
 
 func sourceOf(c *client.Client, s *Settings) source {
-	if s.Image != "" {
+	switch {
+	case s.Site:
+		return &siteSource{c: c}
+	case s.Image != "":
 		return imageSource{c, s.Image, s.Name}
 	}
 	return volumeSource{c, s.Volume, s.Name, s.Exclude}

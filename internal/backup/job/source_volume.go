@@ -90,6 +90,13 @@ func (v volumeSource) open(ctx context.Context, from, to string) (openStream, er
 // whose directory is in the volume. Neither the name of a mount nor an S3 endpoint identifies a cluster, so
 // it writes a file to the store and looks for that file in the volume.
 func (r *run) checkStoreIsOutside(ctx context.Context) error {
+	if r.job.Site {
+		sources, err := siteSources(ctx, r.Client)
+		for i := 0; i < len(sources) && err == nil; i++ {
+			err = r.memberRun(sources[i]).checkStoreIsOutside(ctx)
+		}
+		return err
+	}
 	if r.job.Volume == "" {
 		return nil
 	}

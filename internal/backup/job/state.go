@@ -62,6 +62,9 @@ type State struct {
 	Damage []repository.Damage `json:"damage,omitempty"`
 	// NeedsFull is set from the discovery of new damage until a full backup is complete.
 	NeedsFull bool `json:"needs_full,omitempty"`
+
+	// Members is set for a site job. In a [Status], the fields above include it.
+	Members MemberTotals `json:"members,omitzero"`
 }
 
 // incompleteMax limits [State.Incomplete]. The objects of a forgotten backup stay in the store.
@@ -133,7 +136,11 @@ type Entry struct {
 func (e *Entry) isSelected() bool { return e.KeptAs != "" && e.KeptAs != KeptNeeded }
 
 func entryOf(b repository.Backup) Entry {
-	return Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Archived: b.Archived, Progress: b.Progress}
+	e := Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Archived: b.Archived, Progress: b.Progress}
+	for _, m := range b.Members {
+		e.Full, e.Files, e.Bytes, e.Stored = e.Full && m.Full, e.Files+m.Files, e.Bytes+m.Bytes, e.Stored+m.Stored
+	}
+	return e
 }
 
 // stateOf decodes the state of a job. A damaged record counts as empty, because the next backup restores it.
@@ -145,13 +152,13 @@ func stateOf(j *Job, d ashlar.Document) (s State) {
 }
 
 func readState(ctx context.Context, docs ashlar.DocumentReader, j *Job) (State, error) {
-	d, err := state.Find(ctx, docs, stateDocuments+j.Name)
+	d, err := state.Find(ctx, docs, j.stateName())
 	return stateOf(j, d), err
 }
 
-func readHistory(ctx context.Context, docs ashlar.DocumentReader, name string) ([]Entry, error) {
+func readHistory(ctx context.Context, docs ashlar.DocumentReader, j *Job) ([]Entry, error) {
 	backups := []Entry{}
-	d, err := state.Find(ctx, docs, historyDocuments+name)
+	d, err := state.Find(ctx, docs, j.historyName())
 	if err == nil && d.Version != 0 {
 		err = state.Decode(d, &backups)
 	}
@@ -177,14 +184,14 @@ func (s *State) foreign(backups []repository.Backup, source string) string {
 // Repository returns the job's backups in its store. The repository knows the job's source, and the
 // backups that the store must have.
 func (j *Job) Repository(ctx context.Context, docs ashlar.DocumentReader, in store.Store, now time.Time) (*repository.Repository, error) {
-	history, err := readHistory(ctx, docs, j.Name)
+	history, err := readHistory(ctx, docs, j)
 	if errors.Is(err, ashlar.Corrupt) { // the next backup replaces the record
 		history = nil
 	} else if err != nil {
 		return nil, err
 	}
 	s, err := readState(ctx, docs, j)
-	return repository.Open(in, j.Name).Of(s.SourceID).Expecting(j.expected(history, s.Last, now)), err
+	return j.openRepository(in).Of(s.SourceID).Expecting(j.expected(history, s.Last, now)), err
 }
 
 // expected omits the backups that a node of an older release may have pruned without recording it yet.
@@ -215,6 +222,10 @@ func (j *Job) scheduled(s *State, now time.Time) time.Time {
 
 func (j *Job) backupRequested(s *State) bool {
 	return s.Pending != nil || j.Requests.Backup != s.Done.Backup
+}
+
+func (j *Job) backupDue(s *State, now time.Time) bool {
+	return j.backupRequested(s) || !j.scheduled(s, now).After(now)
 }
 
 // task is one of the two kinds of work on a job.

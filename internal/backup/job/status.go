@@ -41,6 +41,7 @@ func (s *Settings) grace() time.Duration {
 }
 
 func statusOf(j *Job, s State, now time.Time) Status {
+	s = s.withMembers()
 	st := Status{Settings: j.Settings, State: s, Next: j.scheduled(&s, now).UTC(), Health: OK}
 	st.Overdue = now.Sub(st.Next) > j.grace()
 	switch {
@@ -119,6 +120,6 @@ func Describe(ctx context.Context, docs ashlar.DocumentReader, name string, now 
 	if err != nil {
 		return Status{}, nil, err
 	}
-	backups, err := readHistory(ctx, docs, name)
+	backups, err := readHistory(ctx, docs, j)
 	return statusOf(j, s, now), backups, err
 }

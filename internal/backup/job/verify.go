@@ -58,8 +58,8 @@ func (s *State) selectPart(parts int) func(object string, archived bool) bool {
 // verify compares objects of the job with their checksums. It needs no private key. A verification that
 // a user has asked for reads all parts.
 func (r *run) verify(ctx context.Context, s State) error {
-	parts := max(r.job.VerifyParts, 1)
-	if r.job.Requests.Verify != s.Done.Verify {
+	parts, requested := max(r.job.VerifyParts, 1), r.job.Requests.Verify != s.Done.Verify
+	if requested {
 		parts = 1
 	}
 	repo, err := r.job.Repository(ctx, r.docs, r.store, r.Now())
@@ -67,11 +67,14 @@ func (r *run) verify(ctx context.Context, s State) error {
 		return err
 	}
 	damage, err := repo.Verify(ctx, repository.VerifyOptions{Progress: r.setProgress, Select: s.selectPart(parts)})
+	if err == nil && r.job.Site {
+		err = r.verifyMembers(ctx, requested)
+	}
 	if err != nil {
 		return err
 	}
 	damage = summarize(damage)
-	if len(damage) == 0 {
+	if len(damage) == 0 && r.job.member == "" {
 		// Backups skip the pruning during a verification. The next backup reports a failure of it.
 		if r.prune(ctx) == nil {
 			_ = r.recordHistory(ctx)

@@ -95,6 +95,9 @@ type Backup struct {
 	Recipients []string        `json:"recipients"`
 	// Unreadable has the data that the cluster could not read, sorted by inode. The next increment must include it.
 	Unreadable []stream.Range `json:"unreadable,omitempty"`
+	// Site is set if the backup contains the configuration of a cluster, whose volumes and images are the Members.
+	Site    bool     `json:"site,omitempty"`
+	Members []Member `json:"members,omitempty"`
 	Progress
 	// Protected and Archived come from the listing of the store, and not from the manifest.
 	// Archived is set if an object of the backup is in an archive storage class.

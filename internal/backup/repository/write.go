@@ -29,6 +29,9 @@ type WriteOptions struct {
 	// IndexCopies stores the index of each segment twice, so that a lost segment costs only its own data.
 	// Releases before 0.12.0 never delete the copies.
 	IndexCopies bool
+	// Site and Members are as in [Backup].
+	Site    bool
+	Members []Member
 	// SegmentData is the amount of data after which a segment is closed. 0 selects the maximum.
 	SegmentData uint64
 }
@@ -70,6 +73,9 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 	m, err := c.newManifest(src.Header(), o.Recipients)
 	if err != nil {
 		return Backup{}, err
+	}
+	if o.Site {
+		m.Version, m.Backup.Site, m.Backup.Members = formatVersion, true, o.Members
 	}
 	if done := c.manifests[m.Backup.ID]; done == nil {
 		if err := notify(o.Starting, m.Backup.ID); err != nil {

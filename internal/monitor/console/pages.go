@@ -96,7 +96,7 @@ var pages = []*page{
 		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
 	}},
 	{Path: "/backups", Title: "Backups", actions: []action{{"New backup job", "backup add"}}, panels: []panel{{
-		title: "Backup jobs", command: "backup status", every: often, empty: "No backup job yet. A job copies a volume or an image to a store outside the cluster.",
+		title: "Backup jobs", command: "backup status", every: often, empty: "No backup job yet. A job copies a volume, an image or the whole site to a store outside the cluster.",
 	}}},
 	{
 		Path: "/backup", Title: "Backup job", under: "/backups",

@@ -170,7 +170,7 @@ func jobReferences(r *Report) (all []reference) {
 		}
 	}
 	for _, j := range r.BackupJobs {
-		if !j.Corrupt && j.Backup.Error == "" {
+		if !j.Corrupt && !j.Site && j.Backup.Error == "" {
 			add("backup job "+j.Name, j.Volume, j.Image, j.SourceID)
 		}
 	}

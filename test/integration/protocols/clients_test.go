@@ -28,8 +28,21 @@ type client struct {
 	acknowledged int // the number of pieces
 }
 
-// clients configures every protocol, and waits until it is served.
-func (s *site) clients() []*client {
+// credentials are the logins of the clients.
+type credentials struct {
+	smb                  string // options of smbclient
+	iscsi                string // USER%SECRET@, or empty
+	accessKey, secretKey string
+}
+
+// script returns the start of a script that defines $SMB_LOGIN and the function s3.
+func (c credentials) script() string {
+	return fmt.Sprintf("SMB_LOGIN='%s'; s3() { curl -q -fsS --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u '%s:%s' -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' \"$@\"; }; ",
+		c.smb, c.accessKey, c.secretKey)
+}
+
+// configure sets up every protocol. Only S3 needs a login, whose key gets further flags.
+func (s *site) configure(keyFlags string) credentials {
 	mount := s.mount()
 	s.sh(`mkdir -m 777 ` + mount + `/{nfs,smb,s3}; sync ` + mount + `
 		ashlar address add $ADDRESS/24 --interface eth0
@@ -40,15 +53,21 @@ func (s *site) clients() []*client {
 		ashlar image create iscsi --size 4GiB
 		ashlar image create nbd --size 4GiB
 		ashlar target create $TARGET --lun default/iscsi --allow ALL`)
-	var key map[string]any
-	s.check(json.Unmarshal(s.sh("ashlar key create clients --s3 --bucket pieces -json"), &key))
+	var key struct {
+		Access string `json:"access_key"`
+		Secret string `json:"secret_key"`
+	}
+	s.check(json.Unmarshal(s.sh("ashlar key create clients --s3 --bucket pieces -json "+keyFlags), &key))
+	return credentials{smb: "-N", accessKey: key.Access, secretKey: key.Secret}
+}
+
+// connect waits until every protocol is served.
+func (s *site) connect(login credentials) []*client {
 	s.serve("nbd", "ashlar nbd serve --socket nbd.sock nbd")
-	curl := fmt.Sprintf("curl -q -fsS --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u '%s:%s' -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' ", key["access_key"], key["secret_key"])
+	curl, smb, iscsi := login.script()+"s3 ", "smbclient "+login.smb+" //$ADDRESS/smb ", "iscsi://"+login.iscsi+"$ADDRESS/$TARGET/1"
 	const (
-		smb   = "smbclient -N //$ADDRESS/smb "
-		s3    = "http://$ADDRESS:9000/pieces/"
-		iscsi = "iscsi://$ADDRESS/$TARGET/1"
-		nbd   = "'nbd+unix:///nbd?socket=nbd.sock'"
+		s3  = "http://$ADDRESS:9000/pieces/"
+		nbd = "'nbd+unix:///nbd?socket=nbd.sock'"
 	)
 	for _, ready := range []string{
 		"ashlar smb status --wait; [ $(ashlar smb status | grep -c ' serves') = 3 ]",
@@ -57,7 +76,7 @@ func (s *site) clients() []*client {
 		s.eventually(ready)
 	}
 	return []*client{
-		s.fuseClient(mount),
+		s.fuseClient(s.mount()),
 		s.nfsClient(),
 		s.scriptClient("SMB", true, smb+`-c "put $FILE $N"`, `for i in $(seq 0 $((N-1))); do gets+="get $i -;"; done; `+smb+`-E -c "$gets"`),
 		s.scriptClient("S3", true, curl+"-T $FILE "+s3+"$N", curl+s3+"[0-$((N-1))]"),
@@ -67,7 +86,7 @@ func (s *site) clients() []*client {
 }
 
 func (s *site) fuseClient(mount string) *client {
-	f, err := os.Create(filepath.Join(mount, "pieces"))
+	f, err := os.OpenFile(filepath.Join(mount, "pieces"), os.O_RDWR|os.O_CREATE, 0o666)
 	s.check(err)
 	s.Cleanup(func() { s.check(f.Close()) })
 	return &client{
@@ -93,7 +112,7 @@ func (s *site) nfsClient() *client {
 		c, err = nfstest.Mount(s.Context(), config)
 		return err
 	})
-	f, err := c.Open(s.Context(), c.Root(), "pieces", nfstest.How{Create: nfstest.Guarded})
+	f, err := c.Open(s.Context(), c.Root(), "pieces", nfstest.How{Create: nfstest.Unchecked})
 	s.check(err)
 	return &client{
 		name: "NFS",

@@ -65,7 +65,7 @@ func (c *client) verify(ctx context.Context, t *testing.T, when string) {
 // The leader is also a chunkserver, the gateway of all clients, and the owner of the LUN.
 func TestWritesOfEveryProtocolSurviveTheLossOfTheLeader(t *testing.T) {
 	s := startSite(t)
-	clients := s.clients()
+	clients := s.connect(s.configure(""))
 	leader := s.leader()
 	s.eventually(fmt.Sprintf("ashlar address move $ADDRESS %[1]s; ashlar image own iscsi %[1]s; smbclient -N //$ADDRESS/smb -c ls", leader.Name))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.HangTimeout)

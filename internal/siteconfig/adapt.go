@@ -1,0 +1,107 @@
+package siteconfig
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// These methods adapt an exported file to another cluster. They return a sentence for each adaptation.
+
+// KeepVolumes removes the volumes that keep rejects, and the items on them.
+func (f *File) KeepVolumes(keep func(name string) bool) (notes []string) {
+	for _, k := range kinds {
+		kind, key := k.info().name, "volume"
+		if kind == volumeKind.name {
+			key = "name"
+		}
+		f.items[kind] = slices.DeleteFunc(f.items[kind], func(raw rawItem) bool {
+			volume, _ := raw[key].(string)
+			if volume == "" || keep(volume) {
+				return false
+			}
+			if name, _, _ := k.identify(raw); kind != volumeKind.name { // Parse has checked the item
+				notes = append(notes, fmt.Sprintf("%s %s is left out, because volume %s is not restored", kind, name, volume))
+			}
+			return true
+		})
+	}
+	return notes
+}
+
+// FitPools reduces the pools that the disks of a cluster cannot hold, counting the labels that the file gives them.
+func (f *File) FitPools(st *ashlar.Status) (notes []string) {
+	disks := slices.DeleteFunc(slices.Clone(st.Disks), func(d ashlar.DiskStatus) bool { return d.State != "ok" })
+	for _, raw := range f.items[diskKind.name] {
+		want, _ := diskKind.decode(raw, nil) // Parse has checked the item
+		if i := slices.IndexFunc(disks, func(d ashlar.DiskStatus) bool { return d.Node == want.Node && d.Path == want.Path }); i >= 0 {
+			disks[i].Labels = want.Labels
+		}
+	}
+	for _, raw := range f.items[poolKind.name] {
+		p, _ := poolKind.decode(raw, nil)
+		if len(p.Labels) > 0 && countDomains(p, disks, st.Nodes) == 0 {
+			notes = append(notes, fmt.Sprintf("pool %s uses all disks, because none has the labels %q", p.Name, p.Labels))
+			p.Labels = nil
+			delete(raw, "labels")
+		}
+		if p.Domain == ashlar.DomainRack.String() && countDomains(p, disks, st.Nodes) < int(p.Replicas) {
+			notes = append(notes, fmt.Sprintf("pool %s spreads its replicas over nodes, because there are too few racks", p.Name))
+			p.Domain = ashlar.DomainNode.String()
+			raw["domain"] = p.Domain
+		}
+		if n := max(countDomains(p, disks, st.Nodes), 1); n < int(p.Replicas) {
+			notes = append(notes, fmt.Sprintf("pool %s gets %d of %d replicas, because there are too few %ss", p.Name, n, p.Replicas, p.Domain))
+			raw["replicas"], raw["write_min"] = int64(n), int64(min(n, int(p.WriteMin)))
+		}
+	}
+	return notes
+}
+
+// countDomains returns the number of failure domains that have a disk for a pool.
+func countDomains(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) int {
+	racks := map[string]string{}
+	for _, n := range nodes {
+		racks[n.Name] = n.Rack
+	}
+	domains := map[string]bool{}
+	for _, d := range disks {
+		if slices.ContainsFunc(p.Labels, func(label string) bool { return !slices.Contains(d.Labels, label) }) {
+			continue
+		}
+		switch p.Domain {
+		case ashlar.DomainDisk.String():
+			domains[fmt.Sprint(d.ID)] = true
+		case ashlar.DomainRack.String():
+			domains[racks[d.Node]] = true
+		default:
+			domains[d.Node] = true
+		}
+	}
+	return len(domains)
+}
+
+// FitJobs removes the unknown nodes from the backup jobs. A job that has no node left gets the replacements.
+// Without these, a job with an S3 store may run on any node, and one with a directory stays invalid.
+func (f *File) FitJobs(known, replacements []string) (notes []string) {
+	for _, raw := range f.items[jobKind.name] {
+		j, _ := jobKind.decode(raw, nil) // Parse has checked the item
+		nodes := slices.DeleteFunc(slices.Clone(j.Nodes), func(n string) bool { return !slices.Contains(known, n) })
+		if len(nodes) == len(j.Nodes) {
+			continue
+		}
+		if len(nodes) == 0 {
+			nodes = replacements
+		}
+		if len(nodes) == 0 && !j.IsS3() {
+			notes = append(notes, fmt.Sprintf("backup job %s needs --node: name the node that now has %s", j.Name, j.Location))
+			continue
+		}
+		notes = append(notes, fmt.Sprintf("backup job %s runs on %s instead of %s", j.Name, cmp.Or(strings.Join(nodes, ", "), "any node"), strings.Join(j.Nodes, ", ")))
+		raw["nodes"] = convert(nodes, func(n *string) any { return *n })
+	}
+	return notes
+}
