@@ -44,7 +44,7 @@ func runBucketRestore(ctx context.Context, g *global, c *client.Client, dir remo
 	case err == nil && len(results) == 0:
 		return ashlar.E("restore bucket", ashlar.NotExist, source, errors.New("the directory holds no copy of a bucket; to serve its files, use `ashlar bucket create`"))
 	case err == nil && slices.ContainsFunc(results, func(r buckets.Result) bool { return r.Problem != "" }):
-		err = ashlar.E("restore bucket", ashlar.Conflict, source, errors.New("not all buckets were restored completely"))
+		err = ashlar.E("restore bucket", ashlar.Exist, source, errors.New("not all buckets were restored completely"))
 	}
 	if g.json {
 		return errors.Join(err, printJSON(g.Out, results))

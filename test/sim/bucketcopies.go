@@ -21,7 +21,7 @@ import (
 const (
 	bucketCopyRounds  = 3 // at most
 	bucketCopyChanges = 6 // in each round
-	bucketCopyPause   = 3 * time.Second
+	bucketCopyPause   = 15 * time.Second
 )
 
 // copiedBucket is the state of one bucket and its copy.
