@@ -216,14 +216,15 @@ func (r *run) noteRecovered(files []ashlar.Inode) error {
 	return nil
 }
 
-// hasBlocks reports whether a file has the given blocks. It counts as zeros beyond its size.
+// hasBlocks reports whether a file has the given blocks. It counts as zeros beyond its size, and where no
+// segment covers it, as it does for clients.
 func (w *worker) hasBlocks(ino ashlar.Inode, offsets []uint64, blocks [][]byte) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
 	defer cancel()
 	ref, size, err := w.locate(ctx, &item{inode: ino, removed: true})
 	for i := 0; err == nil && i < len(offsets); i++ {
 		b := make([]byte, history.BlockSize)
-		if offsets[i] < size {
+		if _, hole := ref.Layout.Locate(offsets[i], history.BlockSize); offsets[i] < size && hole == nil {
 			err = w.store.ReadAt(ctx, ref, b[:min(size-offsets[i], history.BlockSize)], offsets[i])
 		}
 		if err == nil && !bytes.Equal(b, blocks[i]) || reportsDamage(err) && w.c.mayBeUnreadable(blockAt(ref, offsets[i])) {
