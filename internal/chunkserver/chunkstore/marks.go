@@ -14,8 +14,8 @@ const (
 	marksLogMax = 192 << 10
 	// Adding an extent to a chunk's mark costs a sync. A token bucket of this size and refill rate
 	// limits those syncs. While it is empty, writers mark whole chunks.
-	growthBurst   = 32
-	growthPerTick = 8
+	growthBurst   = 8
+	growthPerTick = 4
 )
 
 // marks is the disk's write-intent log (I-8). A durable mark covers every change before it is made.
