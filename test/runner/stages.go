@@ -142,7 +142,7 @@ var fullStages = []stage{
 	raceStage("master", "./internal/master/..."),
 	raceStage("gateway", "./internal/gateway/..."),
 	raceStage("other", "./internal/backup/... ./internal/cli/... ./internal/config/... ./internal/monitor/... ./internal/node/... ./internal/plumbing/... "+
-		"./internal/schedule/... ./internal/state/... ./internal/sys/... ./internal/tools/... ./internal/transport/... ./internal/wire/... ./test/..."),
+		"./internal/schedule/... ./internal/siteconfig/... ./internal/state/... ./internal/sys/... ./internal/tools/... ./internal/transport/... ./internal/wire/... ./test/..."),
 	{
 		name: "address", subject: "floating addresses on hosts that are network namespaces", budget: 3 * time.Minute,
 		packages: "./test/integration/address", flags: integration, setup: systemPackages, exclusive: true,
