@@ -62,7 +62,7 @@ func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	// Data under a blank record shows that records were lost, and that the file is not an older one.
 	first, _, _ := pageRegions(page)
 	for ; blank != 0; blank &= blank - 1 {
-		if hasDataAt(c.f, c.at((first + bits.TrailingZeros32(blank)) * perRegion)) {
+		if hasDataAt(c.f, c.at((first+bits.TrailingZeros32(blank))*perRegion)) {
 			for i, r := range p.regions {
 				if r.version != 0 {
 					p.regions[i] = lostRegion(r.version, badRecord)
