@@ -160,10 +160,8 @@ func (o bucketsOp) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 	if _, taken := o.tx.Get(key.Bucket(m.Name)); taken {
 		return nil, o.fail(ashlar.Exist, m.Name)
 	}
-	for _, volume := range Rollbacks(o.tx) {
-		if r, err := openRollback(o.tx, o.env, volume); err != nil || r.Buckets { // it may bring back a bucket with this name
-			return nil, cmp.Or(err, o.reject(ashlar.NotReady, "a volume with buckets is being rolled back"))
-		}
+	if err := o.snapshots().checkNoBucketRollback(); err != nil {
+		return nil, err
 	}
 	if err := o.checkSettings(&m.Settings); err != nil {
 		return nil, err

@@ -83,7 +83,11 @@ func (o bucketsOp) copyMetadata(source ashlar.Inode, i *Inode) error {
 	if err != nil {
 		return err
 	}
-	if s.Record.Version != wire.NullVersion && key.Live(source) != i.Attr.Inode { // the original may still have the ID
+	isOriginal := key.Live(source) == i.Attr.Inode
+	if isOriginal && i.Attr.Type == ashlar.TypeFile && !o.snapshots().keepsContent(i.Attr.Inode, snapshot) {
+		return cmp.Or(o.damage, o.reject(ashlar.Invalid, "the file has changed since the snapshot, so it cannot get its old ETag and version ID; restore a copy of it"))
+	}
+	if s.Record.Version != wire.NullVersion && !isOriginal { // the original may still have the ID
 		root, _ := o.snapshots().keyAt(i, 0)
 		b, err := o.bucketOf(root)
 		if s.Record.Version = wire.NullVersion; b != nil && b.Settings.Versioning == wire.VersioningEnabled {

@@ -41,6 +41,20 @@ func (o snapshotOp) recordAt(i *Inode, snapshot uint64) (r objectRecord, own boo
 	return recordOf(&i.Attr, x.Value)
 }
 
+// sameContent reports whether two states of a file have the same bytes. An ETag does not prove this, because
+// a restore can give it to other bytes.
+func sameContent(a, b pastInode) bool {
+	return a.Inode != nil && b.Inode != nil && a.Attr.Size == b.Attr.Size && (a.Attr.Version == b.Attr.Version || a.data == b.data)
+}
+
+// keepsContent reports whether a live file has the bytes that it has in a snapshot.
+func (o snapshotOp) keepsContent(ino ashlar.Inode, snapshot uint64) bool {
+	now, errNow := o.inodeAt(ino, 0)
+	past, errPast := o.inodeAt(ino, snapshot)
+	o.damage = cmp.Or(o.damage, errNow, errPast)
+	return sameContent(now, past)
+}
+
 // pastObject returns an inode of a snapshot with its live number, and the ID of the snapshot.
 func (o snapshotOp) pastObject(ino ashlar.Inode) (*Inode, uint64, error) {
 	if !wire.InSnapshot(ino) {

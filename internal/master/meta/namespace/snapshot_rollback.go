@@ -95,7 +95,11 @@ func (o snapshotOp) checkRollback(v *Volume, all []*Snapshot, n *NeedSnapshot) e
 	if target.Session != 0 {
 		return o.reject(ashlar.Invalid, "the snapshot is temporary")
 	}
-	if _, err := o.involvesBuckets(n.Volume, v, target.ID); err != nil {
+	buckets, err := o.involvesBuckets(n.Volume, v, target.ID)
+	if buckets && err == nil {
+		err = o.checkNoBucketRollback()
+	}
+	if err != nil {
 		return err
 	}
 	names := []string{n.Name}

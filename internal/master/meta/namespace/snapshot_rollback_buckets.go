@@ -33,6 +33,17 @@ func (o snapshotOp) involvesBuckets(id ashlar.VolumeID, v *Volume, target uint64
 	return found, err
 }
 
+// checkNoBucketRollback delays a request that takes the name of a bucket while a rollback may bring back that name.
+func (o snapshotOp) checkNoBucketRollback() error {
+	for _, volume := range Rollbacks(o.tx) {
+		var r rollback
+		if _, err := key.Load(o.tx, key.Rollback(volume), &r); err != nil || r.Buckets {
+			return cmp.Or(err, o.reject(ashlar.NotReady, "a volume with buckets is being rolled back"))
+		}
+	}
+	return nil
+}
+
 // eachBucketAt calls fn for the buckets of a snapshot from a root on, until fn returns false.
 func (o snapshotOp) eachBucketAt(v *Volume, snapshot uint64, from ashlar.Inode, fn func(*bucketCopy) bool) error {
 	for {

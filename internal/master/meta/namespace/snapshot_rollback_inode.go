@@ -10,8 +10,8 @@ import (
 // versionGap separates the version of a deleted file that returns from all versions that it has had.
 const versionGap = 1 << 32
 
-// restoreInode gives the live volume an inode of a snapshot. Its version and its ctime rise, so that
-// every cache notices the change.
+// restoreInode gives the live volume an inode of a snapshot. Its ctime rises, and usually its version, so
+// that every cache notices the change.
 func (o rollbackOp) restoreInode(past pastInode) error {
 	ino := past.Attr.Inode
 	now, err := o.inodeAt(ino, 0)
@@ -22,8 +22,10 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 	if err != nil {
 		return err
 	}
-	i := *past.Inode
-	if i.Attr.Type == ashlar.TypeFile {
+	i, unchanged := *past.Inode, o.leavesData(now, past)
+	if unchanged {
+		i.Object, i.Cutting = live.Object, live.Cutting
+	} else if i.Attr.Type == ashlar.TypeFile {
 		if err := o.restoreData(&i, past, live); err != nil {
 			return err
 		}
@@ -43,7 +45,9 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 		o.restoreHold(&i)
 	}
 	o.add(i.Attr.Project, 1, bytesOf(&i))
-	i.Attr.Version++
+	if !unchanged {
+		i.Attr.Version++
+	}
 	o.stamp(&i)
 	if i.Attr.Type == ashlar.TypeDir {
 		if state := &o.snapshotsOf(i.Volume).state; state.Dir == ino {
@@ -58,6 +62,13 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 	}
 	o.put(&i)
 	return o.renewLayer(&i, live)
+}
+
+// leavesData reports whether a file in a volume with buckets keeps its layer and its version, so that later
+// rollbacks can tell that it is unchanged. Locking a file gives it a new layer with the same bytes.
+func (o rollbackOp) leavesData(now, past pastInode) bool {
+	return o.Buckets && past.Attr.Type == ashlar.TypeFile && sameContent(now, past) && now.Attr.Mtime == past.Attr.Mtime &&
+		(now.data == past.data || o.locks(o.holdAt(past.Attr.Inode, 0)))
 }
 
 // replaceLive carries the fields that snapshots do not keep over to a restored inode, and stops counting the old one.

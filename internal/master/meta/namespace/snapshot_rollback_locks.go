@@ -72,6 +72,7 @@ func (o rollbackOp) obstacle(l *lockedVersion) (string, error) {
 		return "", err
 	}
 	live, was := o.holdAt(ino, 0), o.holdAt(ino, o.Target)
+	alwaysLocked := was.Lock.Mode == wire.Compliance && o.retains(was)
 	oldFile, wasOld := o.oldFileAtTarget(l)
 	var bucket, pastBucket bucketCopy
 	copyKey := key.BucketCopy(o.vol.Root, live.LockedIn)
@@ -79,7 +80,7 @@ func (o rollbackOp) obstacle(l *lockedVersion) (string, error) {
 	case !o.loadAt(copyKey, 0, &bucket) || !o.loadAt(copyKey, o.Target, &pastBucket) || bucket.ID != pastBucket.ID:
 		return "its bucket is newer than the snapshot", nil
 	case l.inode.Attr.Nlink+live.Entries > 1 || past.Inode != nil && past.Attr.Nlink+was.Entries > 1:
-		if was.Lock.Mode == wire.Compliance && o.retains(was) { // it has been locked all the time
+		if alwaysLocked {
 			return "", nil
 		}
 		return "its file has several hard links", nil
@@ -92,7 +93,7 @@ func (o rollbackOp) obstacle(l *lockedVersion) (string, error) {
 	root, name := o.keyAt(past.Inode, o.Target)
 	unmapped := o.entryAt(key.VersionedOf(key.Indexed(key.KindUnmapped, l.root, l.key, 0)), o.Target)
 	wasCurrent := !wasOld && r.Version == l.id && (root == l.root && name == l.key || unmapped.Inode == ino)
-	if r.Info.ETag != l.etag || !wasCurrent && oldFile != ino {
+	if r.Info.ETag != l.etag || !wasCurrent && oldFile != ino || !alwaysLocked && !o.keepsContent(ino, o.Target) {
 		return "its file was changed or renamed after the snapshot, and before it was locked", nil
 	}
 	return "", nil
