@@ -168,7 +168,7 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 			}
 			bar.done(nil)
 			var failed error
-			result.Buckets, failed = g.restoreBuckets(ctx, c, volume, dir, buckets.Options{Only: h.Buckets, File: h.File})
+			result.Buckets, failed = g.restoreBuckets(ctx, c, volume, dir, buckets.Options{Stream: h})
 			return errors.Join(err, failed)
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
@@ -28,15 +29,13 @@ var superuser = ashlar.Cred{Checked: true}
 
 // Options select the buckets of [Restore].
 type Options struct {
-	// Only has the [stream.Header.Buckets] of the stream that was restored. A copy that was already a file of
-	// that stream's source does not match, so a user of the source cannot plant a bucket.
-	Only []string
-	// All selects every copy, whatever Only says.
+	// Stream is the header of the stream that was restored into the directory. It selects the copies that the sender
+	// has generated, and none that was already a file of the source, so a user of the source cannot plant a bucket.
+	Stream stream.Header
+	// All selects every copy, and is for a call without a Stream. An indirect copy also needs Name.
 	All bool
 	// Name, if set, replaces the name of the bucket. Only the copy in the directory itself is restored.
 	Name string
-	// File is the [stream.Header.File] of a stream with a single file. Only that file is restored.
-	File string
 	// Progress, if set, is called for each object and version, from several goroutines.
 	Progress func()
 }
@@ -61,10 +60,11 @@ type restorer struct {
 }
 
 // Restore turns the copies of buckets at and below a directory into buckets, with their names, settings,
-// versions and locks. If a directory is a bucket already, that bucket gets the objects. If the directory lies
-// within a bucket, its files get their ETags and locks. A call that was interrupted can be repeated.
+// versions and locks. If a directory is a bucket already, that bucket gets the objects of a stream, and
+// keeps its own access settings and lifecycle rules. If the directory lies within a bucket, its files get their
+// ETags and locks. A call that was interrupted can be repeated.
 func Restore(ctx context.Context, c *client.Client, volume, dir string, o Options) (results []Result, err error) {
-	if !o.All && len(o.Only) == 0 {
+	if !o.All && len(o.Stream.Buckets) == 0 {
 		return nil, nil
 	}
 	r := &restorer{c: c, volume: volume, opts: o}
@@ -84,29 +84,38 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		return nil, err
 	case top.inode == 0:
 		return nil, r.restoreWithin(ctx, directory{path: path.Join("/", dir)})
-	case o.File != "":
-		return nil, r.restoreWithin(ctx, directory{path: path.Join(top.path, o.File)})
+	case o.Stream.File != "":
+		return nil, r.restoreWithin(ctx, directory{path: path.Join(top.path, o.Stream.File)})
 	}
-	copies, err := r.findCopies(ctx, top)
+	found, err := r.findCopies(ctx, top)
 	if err != nil {
 		return nil, err
 	}
+	copies, omitted := found.copies, r.omissions(found, top)
 	for _, b := range slices.Backward(copies) { // inner buckets first, so that their objects never belong to an outer one
-		result, err := r.restore(ctx, b, results)
+		result, err := r.restore(ctx, b, copies)
 		if err != nil {
-			return results, cmderr.Hintf(fmt.Errorf("cannot restore bucket %s: %w", result.Name, err), "to continue, run `ashlar bucket restore %s`", result.Source)
+			return results, cmderr.Hintf(fmt.Errorf("cannot restore bucket %s: %w", result.Name, err), "to continue, run `%s`", r.commandFor(result))
 		}
 		results = append(results, result)
 	}
 	slices.Reverse(results)
-	if len(copies) > 0 && copies[0].inode == top.inode || o.Name != "" {
+	if results = append(results, omitted...); len(copies) > 0 && copies[0].inode == top.inode || o.Name != "" {
 		return results, nil
 	}
 	return results, r.restoreWithin(ctx, top)
 }
 
-// restore restores one bucket. inner has the results so far.
-func (r *restorer) restore(ctx context.Context, b *bucketCopy, inner []Result) (Result, error) {
+// commandFor returns the command that continues the restore of a bucket.
+func (r *restorer) commandFor(b Result) string {
+	if r.opts.Name != "" {
+		return "ashlar bucket restore " + b.Source + " --name " + r.opts.Name
+	}
+	return "ashlar bucket restore " + b.Source
+}
+
+// restore restores one of the selected copies.
+func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketCopy) (Result, error) {
 	result := Result{Name: cmp.Or(r.opts.Name, b.state.Name), Source: r.volume + ":" + b.path}
 	var record admin.Bucket
 	if len(b.state.Configuration) > 0 {
@@ -115,30 +124,53 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, inner []Result) (
 		}
 	}
 	target := r.bucketAt(b.path)
-	switch {
-	case target != nil:
+	if target != nil {
 		result.Name = target.Name
-	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
-		result.Problem = fmt.Sprintf("the name %s is in use; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Name, result.Source)
-		return result, nil
-	case slices.ContainsFunc(inner, func(x Result) bool {
-		_, dir, _ := strings.Cut(x.Source, ":")
-		return within(dir, b.path) && r.bucketAt(dir) == nil
-	}):
-		result.Problem = fmt.Sprintf("it would expose the objects of a bucket within it; restore that bucket, and then run `ashlar bucket restore %s`", result.Source)
+	}
+	begun, err := r.begunImport(ctx, b, target)
+	if err != nil {
+		return result, err
+	}
+	if result.Problem = r.obstacle(b, copies, target, begun, result); result.Problem != "" {
 		return result, nil
 	}
 	// All masters must know the records of an imported bucket.
 	if err := plumbing.Wire(r.c.Admin()).Call(ctx, &wire.Activate{Capability: wire.CapabilityBucketSnapshots}, &wire.Empty{}); err != nil {
 		return result, err
 	}
-	if target == nil {
-		var err error
-		if target, err = r.create(ctx, b, result.Name, &record); err != nil {
-			return result, err
-		}
+	switch {
+	case target == nil:
+		target, err = r.create(ctx, b, result.Name, &record)
+	case begun == nil:
+		record, err = admin.Bucket{}, r.beginImport(ctx, b, target, false)
+	case !begun.Created:
+		record = admin.Bucket{}
 	}
-	return result, r.fill(ctx, b, target, &record, &result)
+	if err != nil {
+		return result, err
+	}
+	if err := r.fill(ctx, b, target, &record, &result); err != nil {
+		return result, err
+	}
+	return result, r.endImport(ctx, target)
+}
+
+// obstacle returns the reason why a copy must stay as it is, or "". target is the bucket in its directory, or nil.
+func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.Bucket, begun *importRecord, result Result) string {
+	switch {
+	case target != nil && begun == nil && r.opts.All:
+		return fmt.Sprintf("the directory belongs to bucket %s, and no restore into that bucket has begun with %s, which may be outdated or forged; "+
+			"remove that directory, or restore the backup into another one", target.Name, b.stateName)
+	case target != nil:
+		return ""
+	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
+		return fmt.Sprintf("the name %s is in use; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Name, result.Source)
+	case r.opts.Name == "" && slices.ContainsFunc(copies, func(x *bucketCopy) bool { return x != b && x.state.Name == b.state.Name }):
+		return fmt.Sprintf("there are several copies of bucket %s; to serve this one, run `ashlar bucket restore %s --name %[1]s`", result.Name, result.Source)
+	case slices.ContainsFunc(copies, func(x *bucketCopy) bool { return within(x.path, b.path) && r.bucketAt(x.path) == nil }):
+		return fmt.Sprintf("it would expose the objects of a bucket within it; restore that bucket, and then run `ashlar bucket restore %s`", result.Source)
+	}
+	return ""
 }
 
 // bucketAt returns the bucket whose directory has a path, or nil.
@@ -167,6 +199,9 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 		sum := sha256.Sum256(fmt.Append(nil, b.state.ID, " ", name, " ", b.inode))
 		record.ID = 1 + binary.BigEndian.Uint64(sum[:])>>12 // exact as a JSON number
 	}
+	if err := r.beginImport(ctx, b, &record, true); err != nil {
+		return nil, err
+	}
 	value, err := json.Marshal(record)
 	if err != nil {
 		return nil, err
@@ -183,6 +218,7 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 // fill imports a copy into a bucket. The policy and the lifecycle rules apply only once all objects are back.
 func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin.Bucket, result *Result) error {
 	im := r.newImporter(target)
+	im.indirect = b.indirect
 	if err := r.fs.Do(ctx, superuser, &wire.ImportBucket{BucketRef: im.ref, Traits: b.state.Traits()}, &wire.Empty{}); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,6 +33,7 @@ type world struct {
 	t     *testing.T
 	ctx   context.Context
 	c     *client.Client
+	user  *client.Client // has a key that may not read buckets
 	name  string
 	rng   *rand.Rand
 	repo  *repository.Repository
@@ -55,6 +57,15 @@ func TestOnACluster(t *testing.T) {
 		f.Check(err)
 		defer clients[n].Close(f.Ctx)
 	}
+	_, text, err := clients[0].Admin().CreateKey(f.Ctx, "user", admin.KeyOptions{})
+	f.Check(err)
+	userFile := filepath.Join(f.Dir, "user.conf")
+	f.Check(os.WriteFile(userFile, text, 0o600))
+	conf, err = client.LoadConfig(userFile)
+	f.Check(err)
+	user, err := client.DialConfig(f.Ctx, conf)
+	f.Check(err)
+	defer user.Close(f.Ctx)
 	for n, c := range []struct {
 		name string
 		run  func(*world)
@@ -66,9 +77,17 @@ func TestOnACluster(t *testing.T) {
 		{"a restore from a snapshot keeps ETags, folders and the replaced version", (*world).restoredInPlace},
 		{"a file that is restored from a backup into its bucket keeps its ETag", (*world).singleFile},
 		{"a backup omits the snapshots from before volume snapshots", (*world).oldSnapshots},
+		{"a stale copy in a backup does not take the place of its bucket", (*world).staleCopy},
+		{"a stale copy in a received volume is served only by name", (*world).staleReceivedCopy},
+		{"a bucket that the restore cannot find is reported, unless it was excluded", (*world).missing},
+		{"a copy that is planted in a bucket changes none of its settings", (*world).planted},
+		{"an interrupted import continues under its new name", (*world).interrupted},
+		{"a bucket that exists gets the objects of a backup and stays private", (*world).existing},
+		{"an increment is refused if only one side has the buckets of its base", (*world).otherBase},
+		{"a job takes a full backup if its last one lacks the buckets", (*world).jobBase},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := &world{t: t, ctx: f.Ctx, c: clients[0], name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}
+			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}
 			w.Objects = clients[1]
 			w.Files = w.newVolume(w.name)
 			s, err := store.Open(store.Config{Location: harness.TempDir(t)}, "")
@@ -165,7 +184,7 @@ func (w *world) restoreBackup(b repository.Backup) []buckets.Result {
 	w.must(err)
 	_, err = stream.RestoreVolume(w.ctx, w.c, r, w.name+"-copy", "/", stream.RestoreOptions{})
 	w.must(errors.Join(err, r.Close()))
-	results, err := buckets.Restore(w.ctx, w.c, w.name+"-copy", "/", buckets.Options{Only: r.Header().Buckets})
+	results, err := buckets.Restore(w.ctx, w.c, w.name+"-copy", "/", buckets.Options{Stream: r.Header()})
 	w.must(err)
 	return results
 }
@@ -263,7 +282,7 @@ func (w *world) singleFile() {
 	w.must(err)
 	_, err = stream.RestoreVolume(w.ctx, w.c, r, w.name, "/b", stream.RestoreOptions{})
 	w.must(errors.Join(err, r.Close()))
-	_, err = buckets.Restore(w.ctx, w.c, w.name, "/b", buckets.Options{Only: r.Header().Buckets, File: r.Header().File})
+	_, err = buckets.Restore(w.ctx, w.c, w.name, "/b", buckets.Options{Stream: r.Header()})
 	w.must(err)
 	if o := w.object(&wire.GetObject{BucketRef: w.ref(), Key: "file"}); o.Info.ETag != "monday" {
 		w.t.Errorf("got %+v", o)

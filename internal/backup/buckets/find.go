@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -28,7 +30,9 @@ type bucketCopy struct {
 	directory
 	stateName string
 	stateDir  ashlar.Inode
-	state     stream.BucketState
+	indirect  bool // see stream.IndirectCopy
+	data      []byte
+	state     stream.BucketState // decoded from data
 }
 
 func (b *bucketCopy) stateFile() string {
@@ -67,35 +71,38 @@ func (r *restorer) eachEntry(ctx context.Context, dir ashlar.Inode, f func(*wire
 	}
 }
 
-// isState reports whether an entry is the state directory of a bucket.
-func (r *restorer) isState(ctx context.Context, e *wire.DirEntry) (bool, error) {
+// markOf returns the value of wire.SavedBucketXattr if an entry is the state directory of a bucket, and otherwise "".
+func (r *restorer) markOf(ctx context.Context, e *wire.DirEntry) (string, error) {
 	if e.Type != ashlar.TypeDir || !strings.HasPrefix(e.Name, stream.BucketStateDir) {
-		return false, nil
+		return "", nil
 	}
-	_, err := r.fs.GetXattr(ctx, superuser, e.Inode, wire.SavedBucketXattr)
+	value, err := r.fs.GetXattr(ctx, superuser, e.Inode, wire.SavedBucketXattr)
 	if errors.Is(err, ashlar.NoAttr) {
-		return false, nil
+		return "", nil
 	}
-	return err == nil, err
+	return string(value), err
 }
 
 func (r *restorer) isSnapshotsDir(dir ashlar.Inode, e *wire.DirEntry) bool {
 	return dir == r.fs.Root() && e.Name == wire.SnapshotsDir
 }
 
-// findCopies searches a tree breadth first, until it has all selected copies. Outer ones come first.
-func (r *restorer) findCopies(ctx context.Context, top directory) (copies []*bucketCopy, _ error) {
-	for queue := []directory{top}; len(queue) > 0 && (r.opts.All || len(copies) < len(r.opts.Only)); queue = queue[1:] {
+// search is the result of findCopies.
+type search struct {
+	copies   []*bucketCopy   // those that the options select; outer ones come first
+	indirect []*bucketCopy   // their state is not read
+	marks    map[string]bool // of all state directories
+}
+
+// findCopies searches a tree breadth first, until it has all selected copies.
+func (r *restorer) findCopies(ctx context.Context, top directory) (*search, error) {
+	s := &search{marks: map[string]bool{}}
+	for queue := []directory{top}; len(queue) > 0 && (r.opts.All || len(s.copies) < len(r.opts.Stream.Buckets)); queue = queue[1:] {
 		dir := queue[0]
 		err := r.eachEntry(ctx, dir.inode, func(e *wire.DirEntry) error {
-			isState, err := r.isState(ctx, e)
-			if isState {
-				b := &bucketCopy{directory: dir, stateName: e.Name, stateDir: e.Inode}
-				selected, err := r.readState(ctx, b)
-				if selected {
-					copies = append(copies, b)
-				}
-				return err
+			mark, err := r.markOf(ctx, e)
+			if mark != "" {
+				return r.consider(ctx, s, top, &bucketCopy{directory: dir, stateName: e.Name, stateDir: e.Inode, indirect: mark == stream.IndirectCopy}, mark)
 			}
 			if e.Type == ashlar.TypeDir && r.opts.Name == "" && !r.isSnapshotsDir(dir.inode, e) {
 				queue = append(queue, directory{e.Inode, path.Join(dir.path, e.Name)})
@@ -106,30 +113,89 @@ func (r *restorer) findCopies(ctx context.Context, top directory) (copies []*buc
 			return nil, err
 		}
 	}
-	return copies, nil
+	if r.opts.Name == "" {
+		return s, nil
+	}
+	// The user has chosen this directory. Its direct copy, if it has one, is the newer one.
+	for _, b := range s.indirect {
+		if len(s.copies) > 0 {
+			break
+		}
+		if err := r.selectCopy(ctx, s, b, ""); err != nil {
+			return nil, err
+		}
+	}
+	s.indirect = nil
+	return s, nil
 }
 
-// readState reads the settings of a copy, and reports whether the options select it.
-func (r *restorer) readState(ctx context.Context, b *bucketCopy) (selected bool, err error) {
+// consider adds a state directory to a search.
+func (r *restorer) consider(ctx context.Context, s *search, top directory, b *bucketCopy, mark string) error {
+	s.marks[mark] = true
+	if b.indirect && r.opts.All {
+		s.indirect = append(s.indirect, b)
+	}
+	switch {
+	case b.indirect:
+		return nil
+	case r.opts.All:
+		return r.selectCopy(ctx, s, b, "")
+	case r.opts.Stream.Buckets[mark] == "":
+		return nil
+	}
+	return r.selectCopy(ctx, s, b, path.Join("/", r.opts.Stream.Path, strings.TrimPrefix(b.path, top.path), b.stateName))
+}
+
+// selectCopy reads the settings of a copy, and adds it to a search. source, unless empty, is the path of the
+// state directory in the stream. The header must then list it.
+func (r *restorer) selectCopy(ctx context.Context, s *search, b *bucketCopy, source string) error {
 	a, err := r.fs.Lookup(ctx, superuser, b.stateDir, stream.BucketStateFile)
-	if errors.Is(err, ashlar.NotExist) { // the directory is what an import has left
-		return false, nil
+	if errors.Is(err, ashlar.NotExist) || err == nil && a.Type != ashlar.TypeFile { // for example, what an import has left
+		return nil
 	} else if err != nil {
-		return false, err
+		return err
 	}
 	h, err := r.fs.Open(ctx, superuser, a.Inode, file.Read)
 	if err != nil {
-		return false, err
+		return err
 	}
-	data := make([]byte, min(a.Size, stateMax))
-	_, err = h.ReadAt(ctx, data, 0)
-	if err := errors.Join(err, h.Close(ctx)); err != nil || !r.opts.All && !slices.Contains(r.opts.Only, stream.BucketDigest(data)) {
-		return false, err
+	b.data = make([]byte, min(a.Size, stateMax))
+	_, err = h.ReadAt(ctx, b.data, 0)
+	if err := errors.Join(err, h.Close(ctx)); err != nil {
+		return err
 	}
-	if err := json.Unmarshal(data, &b.state); err != nil {
-		return false, ashlar.E("read", ashlar.Corrupt, b.stateFile(), err)
+	err = json.Unmarshal(b.data, &b.state)
+	switch {
+	case source != "" && r.opts.Stream.Buckets[b.state.Name] != stream.BucketDigest(source, b.data):
+		return nil
+	case err != nil:
+		return ashlar.E("read", ashlar.Corrupt, b.stateFile(), err)
 	}
-	return true, nil
+	s.copies = append(s.copies, b)
+	return nil
+}
+
+// omissions reports the indirect copies of a search, and the buckets of the stream that it has not found.
+func (r *restorer) omissions(s *search, top directory) (results []Result) {
+	for _, b := range s.indirect {
+		source := r.volume + ":" + b.path
+		results = append(results, Result{Source: source, Problem: fmt.Sprintf("%s was an ordinary directory of the source, and may be outdated or forged; "+
+			"if you trust it, run `ashlar bucket restore %s --name NAME`", b.stateName, source)})
+	}
+	found := map[string]bool{}
+	for _, b := range s.copies {
+		found[b.state.Name] = true
+	}
+	for _, b := range r.live { // an interrupted call has restored these
+		found[b.Name] = found[b.Name] || b.Volume == r.volume && (b.Path == top.path || within(b.Path, top.path))
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.opts.Stream.Buckets)) {
+		if !found[name] && (r.opts.Stream.Path == "" || s.marks[name]) { // otherwise it lies outside the restored path
+			results = append(results, Result{Name: name, Source: r.volume + ":" + top.path,
+				Problem: fmt.Sprintf("the settings of bucket %s are missing or damaged; restore another backup, or serve its files with `ashlar bucket create`", name)})
+		}
+	}
+	return results
 }
 
 // removeState removes the state directory of a bucket, unless it has files that were not imported. It returns their number.

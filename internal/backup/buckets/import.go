@@ -24,6 +24,7 @@ const importsAtOnce = 32
 type importer struct {
 	*restorer
 	ref               wire.BucketRef
+	indirect          bool // the copy is indirect, and so are the copies of the buckets within it
 	objects, versions atomic.Uint64
 }
 
@@ -109,8 +110,8 @@ func (im *importer) walk(ctx context.Context, dir ashlar.Inode, prefix string, v
 	}
 	return im.eachEntry(ctx, dir, func(e *wire.DirEntry) error {
 		key := prefix + e.Name
-		switch isState, err := im.isState(ctx, e); {
-		case err != nil || isState || im.isSnapshotsDir(dir, e) || !utf8.ValidString(key):
+		switch mark, err := im.markOf(ctx, e); {
+		case err != nil || prefix == "" && mark != "" || im.isBucket(mark) || im.isSnapshotsDir(dir, e) || !utf8.ValidString(key):
 			return err
 		case e.Type == ashlar.TypeDir && len(key) < wire.KeyMax:
 			return im.walk(ctx, e.Inode, key+"/", visit)
@@ -121,13 +122,24 @@ func (im *importer) walk(ctx context.Context, dir ashlar.Inode, prefix string, v
 	})
 }
 
-// isCopy reports whether a directory has the state directory of a bucket.
+// isBucket reports whether the mark of a state directory stands for a bucket of the source. The files
+// around any other state directory were objects of the outer bucket.
+func (im *importer) isBucket(mark string) bool {
+	return mark != "" && (mark != stream.IndirectCopy || im.indirect)
+}
+
+// isCopy reports whether a directory is the copy of a bucket.
 func (im *importer) isCopy(ctx context.Context, dir ashlar.Inode) (bool, error) {
-	a, err := im.fs.Lookup(ctx, superuser, dir, stream.BucketStateDir)
-	if errors.Is(err, ashlar.NotExist) {
-		return false, nil
-	} else if err != nil {
-		return false, err
+	for n := 0; ; n++ {
+		name := stream.BucketStateName(n)
+		a, err := im.fs.Lookup(ctx, superuser, dir, name)
+		if errors.Is(err, ashlar.NotExist) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		if mark, err := im.markOf(ctx, &wire.DirEntry{Inode: a.Inode, Type: a.Type, Name: name}); err != nil || im.isBucket(mark) {
+			return err == nil, err
+		}
 	}
-	return im.isState(ctx, &wire.DirEntry{Inode: a.Inode, Type: a.Type, Name: stream.BucketStateDir})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -43,10 +42,23 @@ func (v volumeSource) snapshots(ctx context.Context) (own []stream.Snapshot, err
 		return nil, err
 	}
 	_, all, err := v.list(ctx)
-	for _, s := range all {
-		own = append(own, stream.Snapshot{ID: exclusions.SnapshotID(strconv.FormatUint(s.ID, 10)), Name: s.Name, Created: s.Created})
+	if err != nil {
+		return nil, err
 	}
-	return own, err
+	volume, err := v.c.VolumeID(ctx, v.volume)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range all {
+		id, err := stream.VolumeSnapshotID(ctx, v.c, volume, s)
+		if errors.Is(err, ashlar.NotExist) { // it has just been deleted
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		own = append(own, stream.Snapshot{ID: exclusions.SnapshotID(id), Name: s.Name, Created: s.Created})
+	}
+	return own, nil
 }
 
 func (v volumeSource) createSnapshot(ctx context.Context, name string) error {

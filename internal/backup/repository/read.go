@@ -151,6 +151,7 @@ func (rd *Reader) choose(p string) error {
 		rd.header.Root, dir = e.Inode, path.Join(dir, e.Name)
 		rd.header.Ancestors[dir] = all
 	}
+	rd.header.Path = dir
 	rd.header.Source += ":" + path.Clean("/"+p) // a part is no base for an incremental stream of the whole
 	return nil
 }

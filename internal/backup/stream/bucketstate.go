@@ -17,8 +17,10 @@ import (
 
 const (
 	// BucketStateDir is the name of a state directory, or its prefix if a file has that name. The
-	// directory has the extended attribute wire.SavedBucketXattr.
+	// directory has the extended attribute wire.SavedBucketXattr, whose value is the name of the bucket.
 	BucketStateDir = ".ashlar-bucket"
+	// IndirectCopy replaces that value on an ordinary directory of the source, which root on a mount may have written.
+	IndirectCopy = "(indirect)"
 	// BucketStateFile is the file in a state directory that holds a [BucketState].
 	BucketStateFile = "bucket.json"
 
@@ -60,9 +62,17 @@ func (s *BucketState) Traits() wire.BucketTraits {
 	}}
 }
 
-// BucketDigest returns the entry of [Header.Buckets] for the contents of a [BucketStateFile].
-func BucketDigest(state []byte) string {
-	sum := sha256.Sum256(state)
+// BucketStateName returns the nth candidate for the name of a state directory, counting from 0.
+func BucketStateName(n int) string {
+	if n == 0 {
+		return BucketStateDir
+	}
+	return fmt.Sprintf("%s.%d", BucketStateDir, n)
+}
+
+// BucketDigest identifies a state directory by its absolute path and the contents of its [BucketStateFile].
+func BucketDigest(stateDir string, state []byte) string {
+	sum := sha256.Sum256(append([]byte(stateDir+"\x00"), state...))
 	return fmt.Sprintf("%x", sum[:16])
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -63,6 +64,14 @@ func divergedName() string { return "diverged-" + time.Now().UTC().Format("20060
 
 func errDiverged(target, base string) error {
 	return ashlar.E("receive", ashlar.Conflict, target, fmt.Errorf("the target has changed since snapshot %q; add --keep-diverged to keep the changes in a snapshot and roll back", base))
+}
+
+func errOtherForm(volume string, s Snapshot) error {
+	cause := "with its S3 buckets, but the stream lacks them; send it with an administrator's key and release 0.12.0 or later"
+	if strings.HasSuffix(s.ID, withBuckets) {
+		cause = "without its S3 buckets, but the stream has them; receive a full stream into a new volume"
+	}
+	return ashlar.E("receive", ashlar.Conflict, volume, fmt.Errorf("the volume has received snapshot %q %s", s.Name, cause))
 }
 
 // origin returns the Owner of a received snapshot, which identifies the snapshot of the source.
@@ -148,6 +157,10 @@ func (t *transfer) run(ctx context.Context) error {
 	case find(h.To) >= 0:
 		t.result.Existed = true
 		return nil
+	case find(otherForm(h.To)) >= 0:
+		return errOtherForm(name, h.To)
+	case !h.Full() && find(otherForm(h.From)) >= 0:
+		return errOtherForm(name, h.From)
 	case named(h.To) && h.Source == t.identity:
 		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the stream came from this volume, and cannot be sent back into it; receive a full stream into a new volume"))
 	case named(h.To):

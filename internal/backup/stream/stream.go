@@ -42,8 +42,8 @@ type Header struct {
 	BlockSize uint32       `json:"block_size,omitempty"` // logical block size of an image
 	Start     Position     `json:"start,omitzero"`       // where a resumed stream starts
 
-	// Buckets has a [BucketDigest] for each S3 bucket in the snapshot To.
-	Buckets []string `json:"buckets,omitempty"`
+	// Buckets has the [BucketDigest] of each S3 bucket in the snapshot To, by name.
+	Buckets map[string]string `json:"buckets,omitempty"`
 
 	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
 	// positions in the source's own stream, and in other backups of the same snapshot.
@@ -51,6 +51,8 @@ type Header struct {
 	Numbering string `json:"-"`
 	// Backup is the ID of the backup from which a stream is read.
 	Backup string `json:"-"`
+	// Path is set if a backup is limited to a path. It is the source's path of Root, without a leading slash.
+	Path string `json:"-"`
 	// File is set if a backup is limited to one file. The root is that file's directory, without its other entries.
 	File string `json:"-"`
 	// Ancestors is set if a backup is limited to a path. It has the Attributes records of the directories

@@ -4,96 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // This file adds the state directories of buckets to the stream of a volume: see bucketstate.go.
-
-// savedBucket is a bucket in one snapshot.
-type savedBucket struct {
-	wire.SavedBucket
-	state []byte // of BucketStateFile
-}
-
-func (b *savedBucket) dir() ashlar.Inode  { return b.Number & inodeMask }
-func (b *savedBucket) file() ashlar.Inode { return b.dir() + 1 }
-
-// bucketSet is the buckets of a snapshot.
-type bucketSet struct {
-	complete bool // the snapshot keeps buckets, and the client may read them
-	list     []*savedBucket
-	byRoot   map[ashlar.Inode]*savedBucket
-}
-
-func (s *VolumeSource) do(ctx context.Context, m, reply wire.Message) error {
-	return s.fs.Do(ctx, superuser, m, reply)
-}
-
-// loadBuckets reads the buckets of both snapshots, and warns if the newer one lacks them.
-func (s *VolumeSource) loadBuckets(ctx context.Context) (err error) {
-	if s.toBuckets, err = s.bucketsOf(ctx, s.to); err == nil && !s.header.Full() {
-		s.fromBuckets, err = s.bucketsOf(ctx, s.from)
-	}
-	for _, b := range s.toBuckets.list {
-		s.header.Buckets = append(s.header.Buckets, BucketDigest(b.state))
-	}
-	if err == nil && !s.toBuckets.complete {
-		s.warnings, err = s.bucketWarnings(ctx)
-	}
-	return err
-}
-
-func (s *VolumeSource) bucketsOf(ctx context.Context, snapshot client.VolumeSnapshot) (set bucketSet, err error) {
-	all, complete, err := state.SavedBuckets(ctx, s.do, s.fs.Volume().ID, snapshot.ID)
-	if errors.Is(err, ashlar.Permission) {
-		return set, nil
-	}
-	set = bucketSet{complete: complete, byRoot: map[ashlar.Inode]*savedBucket{}}
-	for n := 0; n < len(all) && err == nil; n++ {
-		b := &savedBucket{SavedBucket: all[n]}
-		b.state, err = encodeBucketState(&all[n])
-		set.list, set.byRoot[b.Root&inodeMask] = append(set.list, b), b
-	}
-	return set, err
-}
-
-// bucketWarnings names the S3 buckets of a volume whose stream lacks them.
-func (s *VolumeSource) bucketWarnings(ctx context.Context) ([]string, error) {
-	const (
-		namesMax = 5
-		lacks    = "the copy lacks their old object versions, unmapped objects, locks and settings"
-	)
-	buckets, err := s.c.Admin().Buckets(ctx)
-	if errors.Is(err, ashlar.Permission) {
-		var found wire.BoolReply
-		if err := s.do(ctx, &wire.HasBuckets{Volume: s.fs.Volume().ID}, &found); err != nil && !errors.Is(err, ashlar.Unsupported) && !errors.Is(err, ashlar.Permission) {
-			return nil, err
-		} else if !found.Yes {
-			return nil, nil
-		}
-		return []string{fmt.Sprintf("volume %s has S3 buckets; %s, because only an administrator can read those", s.header.Name, lacks)}, nil
-	}
-	var names []string
-	for _, b := range slices.DeleteFunc(buckets, func(b admin.BucketInfo) bool { return b.Volume != s.header.Name }) {
-		names = append(names, b.Name)
-	}
-	if len(names) == 0 {
-		return nil, err
-	}
-	if len(names) > namesMax {
-		names = append(names[:namesMax], fmt.Sprintf("%d more", len(names)-namesMax))
-	}
-	return []string{fmt.Sprintf("volume %s has S3 buckets (%s); %s, because the snapshot was taken before `ashlar upgrade finish`",
-		s.header.Name, strings.Join(names, ", "), lacks)}, err
-}
 
 // savedObject returns the S3 state of an inode in a snapshot.
 func (w *treeWalk) savedObject(ctx context.Context, set *bucketSet, ino ashlar.Inode) (saved wire.SavedObject, err error) {
@@ -104,10 +22,10 @@ func (w *treeWalk) savedObject(ctx context.Context, set *bucketSet, ino ashlar.I
 }
 
 // stateName returns the first name for a state directory that is free in a bucket's directory.
-func (w *treeWalk) stateName(ctx context.Context, s client.VolumeSnapshot, b *savedBucket) (string, error) {
-	for name, n := BucketStateDir, 1; ; name, n = fmt.Sprintf("%s.%d", BucketStateDir, n), n+1 {
-		if _, err := w.fs.Lookup(ctx, superuser, in(s, b.Root), name); errors.Is(err, ashlar.NotExist) {
-			return name, nil
+func (s *VolumeSource) stateName(ctx context.Context, snapshot client.VolumeSnapshot, b *savedBucket) (string, error) {
+	for n := 0; ; n++ {
+		if _, err := s.fs.Lookup(ctx, superuser, in(snapshot, b.Root), BucketStateName(n)); errors.Is(err, ashlar.NotExist) {
+			return BucketStateName(n), nil
 		} else if err != nil {
 			return "", err
 		}

@@ -46,6 +46,9 @@ type filteredTree struct {
 func (s *VolumeSource) Exclude(x *Exclusions) {
 	s.filters, s.exclusions = true, x
 	s.header.From.ID, s.header.To.ID = x.SnapshotID(s.header.From.ID), x.SnapshotID(s.header.To.ID)
+	if x != nil {
+		s.withdrawBuckets(x)
+	}
 }
 
 // volumeFilter applies exclusions during one call of Send. nil excludes nothing.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -46,7 +45,7 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 			return client.VolumeSnapshot{}, Snapshot{}, ashlar.E("send", ashlar.NotExist, volume+"@"+name, errors.New("the volume has no such snapshot"))
 		}
 		s := snapshots[i]
-		return s, Snapshot{ID: strconv.FormatUint(s.ID, 10), Name: s.Name, Created: s.Created}, nil
+		return s, Snapshot{ID: snapshotID(s, 0), Name: s.Name, Created: s.Created}, nil
 	}
 	s := &VolumeSource{c: c, header: Header{Name: volume}}
 	if s.to, s.header.To, err = find(to); err == nil && from != "" {

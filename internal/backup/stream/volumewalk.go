@@ -212,7 +212,9 @@ func (w *treeWalk) xattrs(ctx context.Context, a ashlar.Attr, saved []byte) (all
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		value := saved
-		if name != wire.SavedObjectXattr || len(saved) == 0 {
+		if name == wire.SavedBucketXattr {
+			value = []byte(IndirectCopy)
+		} else if name != wire.SavedObjectXattr || len(saved) == 0 {
 			if value, err = w.fs.GetXattr(ctx, superuser, a.Inode, name); err != nil {
 				return nil, err
 			}

@@ -147,7 +147,7 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 			return err
 		}
 	}
-	if m.result.Buckets, err = buckets.Restore(ctx, m.c, volume, "/", buckets.Options{Only: src.Header().Buckets}); err != nil {
+	if m.result.Buckets, err = buckets.Restore(ctx, m.c, volume, "/", buckets.Options{Stream: src.Header()}); err != nil {
 		return err
 	}
 	for _, b := range m.result.Buckets {
