@@ -96,11 +96,11 @@ and [a-z]. STORE is as for restore.
   ashlar backup find nightly docs/plan.odt --key-file backup.key`,
 		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
-			r, keys, err := o.openWithKeys(c.Context(), g, a[:len(a)-1])
+			r, keys, err := o.openJob(c.Context(), g, a[:len(a)-1])
 			if err != nil {
 				return err
 			}
-			if err = g.findInBackups(c.Context(), r, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]}); err != nil {
+			if err = g.findInBackups(c.Context(), r, &o, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]}); err != nil && o.source == "" {
 				if _, notSite := r.Site(c.Context(), ""); notSite == nil {
 					return errNeedsSource()
 				}
@@ -112,10 +112,15 @@ and [a-z]. STORE is as for restore.
 	return c
 }
 
-func (g *global) findInBackups(ctx context.Context, r *repository.Repository, o repository.FindOptions) error {
+func (g *global) findInBackups(ctx context.Context, r *repository.Repository, read *backupReadOptions, o repository.FindOptions) (err error) {
 	bar := newBar(g, "searching backups", 0, false)
 	o.Searched = func(done, total int) { bar.set(uint64(done), uint64(total)) }
-	found, err := r.Find(ctx, o)
+	var found []repository.Version
+	if read.source == "" {
+		found, err = r.Find(ctx, o)
+	} else {
+		found, err = r.FindInMember(ctx, read.memberName(), o)
+	}
 	bar.done(err)
 	switch {
 	case found == nil:

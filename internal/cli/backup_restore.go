@@ -48,8 +48,8 @@ func (o *backupReadOptions) addSelection(c *cobra.Command, pathHelp string) {
 	c.Flags().StringVar(&o.path, "path", "", pathHelp)
 }
 
-// openWithKeys opens the backups that the arguments [STORE] JOB name, and reads the private keys.
-func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []string) (*repository.Repository, repository.Identities, error) {
+// openJob opens the backups that the arguments [STORE] JOB name, and reads the private keys.
+func (o *backupReadOptions) openJob(ctx context.Context, g *global, a []string) (*repository.Repository, repository.Identities, error) {
 	if o.keyFile == "" {
 		return nil, nil, usagef("this command needs the private key of the backup; give its file with --key-file")
 	}
@@ -61,27 +61,20 @@ func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []str
 		fmt.Fprintf(g.Err, "warning: job %s has not completed a backup yet, so the newest backup in the store may come from another cluster\n", a[0])
 	}
 	keys, err := g.readBackupKeys(o.keyFile)
+	return r, keys, err
+}
+
+// openWithKeys is like openJob, but opens the backups that --source selects.
+func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []string) (*repository.Repository, repository.Identities, error) {
+	r, keys, err := o.openJob(ctx, g, a)
 	if err == nil && o.source != "" {
-		r, err = o.openMember(ctx, r)
+		r, o.id, err = r.OpenMember(ctx, o.memberName(), o.id)
 	}
 	return r, keys, err
 }
 
-// openMember opens the backups that --source selects. --backup names a site backup, or a backup of the member itself.
-func (o *backupReadOptions) openMember(ctx context.Context, r *repository.Repository) (*repository.Repository, error) {
-	site, err := r.Site(ctx, o.id)
-	ofMember := o.id != "" && errors.Is(err, ashlar.NotExist)
-	if ofMember {
-		site, err = r.Site(ctx, "")
-	}
-	if err != nil {
-		return nil, err
-	}
-	m, err := site.FindMember(admin.FullSource(strings.TrimSuffix(o.source, "/")))
-	if !ofMember {
-		o.id = m.Backup
-	}
-	return r.Member(m.Key), err
+func (o *backupReadOptions) memberName() string {
+	return admin.FullSource(strings.TrimSuffix(o.source, "/"))
 }
 
 // errNeedsSource refuses to treat the configuration of a site as data.

@@ -37,6 +37,9 @@ func (m *Member) Volume() (string, bool) { return strings.CutSuffix(m.Name, ":")
 // MemberKey names the repository of a [Backup.Source]. It therefore survives a rename.
 func MemberKey(source string) string { return sumOf([]byte(source))[:16] }
 
+// Job returns the name of the job that writes to the repository.
+func (r *Repository) Job() string { return r.job }
+
 // Member returns the repository of a member. No job's name begins with an underscore.
 func (r *Repository) Member(key string) *Repository { return Open(r.store, "_"+r.job+"/"+key) }
 
@@ -57,16 +60,6 @@ func (r *Repository) Site(ctx context.Context, id string) (Backup, error) {
 	}
 	return Backup{}, cmderr.Hintf(ashlar.E("read backup", ashlar.Invalid, id, fmt.Errorf("job %s backs up one volume or image, and not the site", r.job)),
 		"use `ashlar backup restore` without --source")
-}
-
-// FindMember returns the member of a site backup with a name.
-func (b *Backup) FindMember(name string) (Member, error) {
-	i := slices.IndexFunc(b.Members, func(m Member) bool { return m.Name == name && m.Backup != "" })
-	if i < 0 {
-		return Member{}, cmderr.Hintf(ashlar.E("read backup", ashlar.NotExist, b.ID, fmt.Errorf("the site backup does not contain %s", ashlar.Printable(name))),
-			"write a volume with a colon, or choose an earlier backup with --backup; `ashlar backup list -json` shows the members")
-	}
-	return b.Members[i], nil
 }
 
 // References are the backups of members that the site backups in a store need.

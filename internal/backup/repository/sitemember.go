@@ -1,0 +1,89 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// memberNamed returns the member with a name, if it has a backup.
+func (b *Backup) memberNamed(name string) (Member, bool) {
+	if i := slices.IndexFunc(b.Members, func(m Member) bool { return m.Name == name && m.Backup != "" }); i >= 0 {
+		return b.Members[i], true
+	}
+	return Member{}, false
+}
+
+// memberKeys returns the keys of the members that have a name in any site backup, oldest first, and the
+// newest of these site backups. There are several keys if a name was reused. It fails if there is none.
+func (r *Repository) memberKeys(ctx context.Context, name string) (keys []string, newest string, err error) {
+	backups, err := r.List(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, b := range backups {
+		if m, ok := b.memberNamed(name); ok {
+			keys, newest = append(slices.DeleteFunc(keys, func(key string) bool { return key == m.Key }), m.Key), b.ID
+		}
+	}
+	if len(keys) > 0 {
+		return keys, newest, nil
+	}
+	if _, err := r.Site(ctx, ""); err != nil {
+		return nil, "", err
+	}
+	return nil, "", cmderr.Hintf(ashlar.E("read the backups of job", ashlar.NotExist, r.job, fmt.Errorf("no site backup contains %s", ashlar.Printable(name))),
+		"write a volume with a colon; `ashlar backup list -json` shows the members")
+}
+
+// OpenMember returns the repository of a volume or image, and the ID of a backup in it. id names a site
+// backup or a backup of the member itself. The default is the newest site backup.
+func (r *Repository) OpenMember(ctx context.Context, name, id string) (*Repository, string, error) {
+	site, err := r.Site(ctx, id)
+	ofMember := id != "" && errors.Is(err, ashlar.NotExist)
+	if err != nil && !ofMember {
+		return nil, "", err
+	}
+	if m, ok := site.memberNamed(name); ok {
+		return r.Member(m.Key), m.Backup, nil
+	}
+	keys, newest, err := r.memberKeys(ctx, name)
+	if err != nil {
+		return nil, "", err
+	}
+	if !ofMember {
+		return nil, "", cmderr.Hintf(ashlar.E("read backup", ashlar.NotExist, site.ID, fmt.Errorf("the site backup does not contain %s", ashlar.Printable(name))),
+			"to use the newest backup that contains it, add --backup %s", newest)
+	}
+	for _, key := range keys[:len(keys)-1] {
+		c, err := r.Member(key).scan(ctx)
+		if err != nil || len(c.objects[id]) > 0 {
+			return r.Member(key), id, err
+		}
+	}
+	return r.Member(keys[len(keys)-1]), id, nil
+}
+
+// FindInMember is like [Repository.Find]. It searches each volume that has a name in any site backup.
+func (r *Repository) FindInMember(ctx context.Context, name string, o FindOptions) ([]Version, error) {
+	keys, _, err := r.memberKeys(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	all := []Version{}
+	var skipped []error
+	for _, key := range keys {
+		found, err := r.Member(key).Find(ctx, o)
+		if found == nil && (len(keys) == 1 || !errors.Is(err, ErrNoBackup)) {
+			return nil, err
+		}
+		all, skipped = append(all, found...), append(skipped, err)
+	}
+	slices.SortStableFunc(all, func(a, b Version) int { return cmp.Compare(a.Path, b.Path) })
+	return all, errors.Join(skipped...)
+}
