@@ -80,6 +80,11 @@ func (g *global) showBackupJobs(ctx context.Context, a *admin.Conn, onlyUncovere
 		return printJSON(g.Out, listed)
 	}
 	g.printBackupJobs(all)
+	for _, s := range all {
+		for _, w := range s.Warnings {
+			g.sayf("warning: %s: %s", s.Name, w)
+		}
+	}
 	var names []string
 	for _, s := range uncovered[:min(len(uncovered), uncoveredShown)] {
 		names = append(names, s.String())

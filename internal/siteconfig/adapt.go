@@ -11,27 +11,6 @@ import (
 
 // These methods adapt an exported file to another cluster. They return a sentence for each adaptation.
 
-// KeepVolumes removes the volumes that keep rejects, and the items on them.
-func (f *File) KeepVolumes(keep func(name string) bool) (notes []string) {
-	for _, k := range kinds {
-		kind, key := k.info().name, "volume"
-		if kind == volumeKind.name {
-			key = "name"
-		}
-		f.items[kind] = slices.DeleteFunc(f.items[kind], func(raw rawItem) bool {
-			volume, _ := raw[key].(string)
-			if volume == "" || keep(volume) {
-				return false
-			}
-			if name, _, _ := k.identify(raw); kind != volumeKind.name { // Parse has checked the item
-				notes = append(notes, fmt.Sprintf("%s %s is left out, because volume %s is not restored", kind, name, volume))
-			}
-			return true
-		})
-	}
-	return notes
-}
-
 // FitPools reduces the pools that the disks of a cluster cannot hold, counting the labels that the file gives them.
 func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 	disks := slices.DeleteFunc(slices.Clone(st.Disks), func(d ashlar.DiskStatus) bool { return d.State != "ok" })

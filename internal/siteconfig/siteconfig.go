@@ -16,6 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 )
 
 // Stage is a part of the configuration that can be applied separately, after the stages before it.
@@ -101,9 +102,28 @@ func Export(ctx context.Context, c *client.Client, o ExportOptions) ([]byte, err
 	return []byte(b.String()), nil
 }
 
-// ExportForBackup is [Export] with secrets. It is a job.ExportFunc.
-func ExportForBackup(ctx context.Context, c *client.Client, warn func(string)) ([]byte, error) {
-	return Export(ctx, c, ExportOptions{Secrets: true, Warn: warn})
+// gapsShown is how many references to missing data the warnings of a backup name.
+const gapsShown = 4
+
+// ExportForBackup is [Export] with secrets. It is a [job.ExportFunc].
+func ExportForBackup(ctx context.Context, c *client.Client, contents job.Contents, warn func(string)) ([]byte, error) {
+	text, err := Export(ctx, c, ExportOptions{Secrets: true, Warn: warn})
+	if err != nil {
+		return nil, err
+	}
+	f, err := Parse("the configuration", text)
+	if err != nil { // the data is still worth a backup
+		warn("a restore of the site will fail: " + errorText(err))
+		return text, nil
+	}
+	notes := f.RestrictToBackup(contents)
+	for _, note := range notes[:min(len(notes), gapsShown)] {
+		warn("in a restore of the site, " + note)
+	}
+	if more := len(notes) - gapsShown; more > 0 {
+		warn(fmt.Sprintf("%d more parts of the configuration refer to data that the backup does not contain", more))
+	}
+	return text, nil
 }
 
 // Diff returns the differences between a file and a cluster. It compares only the secrets that the file has.

@@ -75,15 +75,20 @@ func (j *Job) openRepository(in store.Store) *repository.Repository {
 // memberJob returns the job of a member. Only a backup needs the names in src.
 func (j *Job) memberJob(src Source) *Job {
 	m := *j
-	m.Site, m.member, m.Volume, m.Image, m.Exclude = false, src.key, src.Volume, src.Image, nil
-	for _, pattern := range j.Exclude {
-		if volume, path, ok := cutVolume(pattern); !ok {
-			m.Exclude = append(m.Exclude, pattern)
-		} else if volume == src.Volume {
-			m.Exclude = append(m.Exclude, path)
+	m.Site, m.member, m.Volume, m.Image, m.Exclude = false, src.key, src.Volume, src.Image, patternsOf(j.Exclude, src.Volume)
+	return &m
+}
+
+// patternsOf returns the patterns of a site job that apply to a volume.
+func patternsOf(all []string, volume string) (patterns []string) {
+	for _, pattern := range all {
+		if only, path, ok := cutVolume(pattern); !ok {
+			patterns = append(patterns, pattern)
+		} else if only == volume {
+			patterns = append(patterns, path)
 		}
 	}
-	return &m
+	return patterns
 }
 
 // cutVolume splits a pattern of the form VOLUME:/PATH.

@@ -31,8 +31,9 @@ type Worker struct {
 	Cache *repository.Cache
 }
 
-// ExportFunc returns the cluster's configuration with all secrets. It passes each omission to warn.
-type ExportFunc func(ctx context.Context, c *client.Client, warn func(string)) ([]byte, error)
+// ExportFunc returns the cluster's configuration with all secrets. It passes each omission to warn,
+// including the items that refer to data outside contents.
+type ExportFunc func(ctx context.Context, c *client.Client, contents Contents, warn func(string)) ([]byte, error)
 
 // Backup takes or resumes a job's backup if one is due, carries out a pending [Edit], and records the outcome. It does nothing while another
 // worker does so. Calls may be interrupted at any point.

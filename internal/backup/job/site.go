@@ -85,9 +85,12 @@ func (r *run) backupMembers(ctx context.Context, site *siteSource) (sources []So
 				stallLimit = stallAgainMax
 			}
 		}
-		before := sources
+		before, contents := sources, Contents{}
+		for _, src := range sources {
+			contents[src.String()] = r.job.Exclude
+		}
 		site.warnings = nil
-		if site.text, err = r.Export(ctx, r.Client, func(w string) { site.warnings = append(site.warnings, w) }); err != nil {
+		if site.text, err = r.Export(ctx, r.Client, contents, func(w string) { site.warnings = append(site.warnings, w) }); err != nil {
 			return nil, nil, err
 		}
 		if sources, err = siteSources(ctx, r.Client); err != nil || slices.Equal(sources, before) {

@@ -88,14 +88,17 @@ func NewPlan(ctx context.Context, c *client.Client, o Options) (*Plan, error) {
 			return nil, err
 		}
 	}
+	contents, patterns := job.Contents{}, p.config.Exclusions(o.Repository.Job())
 	for _, m := range p.Members {
-		if m.Stale && m.Backup != "" {
+		switch contents[m.Name] = patterns; {
+		case m.Backup == "":
+			p.notef("%s and the items on it are lost, because its first backup was not complete", m.Name)
+		case m.Stale:
+			contents[m.Name] = nil // the earlier backup may have had other patterns
 			p.notef("%s is from %s, because its later backup failed", m.Name, m.Taken.Local().Format(time.DateTime))
 		}
 	}
-	p.Notes = append(p.Notes, p.config.KeepVolumes(func(name string) bool {
-		return slices.ContainsFunc(p.Members, func(m repository.Member) bool { return m.Name == name+":" })
-	})...)
+	p.Notes = append(p.Notes, p.config.RestrictToBackup(contents)...)
 	return p, p.fit(ctx)
 }
 

@@ -42,6 +42,8 @@ type restore struct {
 	*Plan
 	Observer
 	result Result
+	// leftOut describes the parts of the configuration whose data should have been restored, but is missing.
+	leftOut []string
 }
 
 // Run carries out the plan. It fails if something is missing, unless [Options.AcceptLoss] is set.
@@ -88,8 +90,8 @@ func (r *restore) run(ctx context.Context) error {
 		return r.failure("no service was started; remove the cause and run the command again, or add --accept-loss to continue without this data")
 	}
 	// A share would create its directory in the empty volume, and an administrator could no longer restore into it.
-	leftOut := r.config.KeepVolumes(func(name string) bool { return !unusable[name+":"] })
-	r.result.Missing = append(r.result.Missing, leftOut...)
+	r.leftOut = r.config.Restrict(func(source string) error { return r.lacks(ctx, source, unusable) })
+	r.result.Missing = append(r.result.Missing, r.leftOut...)
 	if err := r.apply(ctx, siteconfig.Services, true); err != nil {
 		return err
 	}
@@ -102,6 +104,24 @@ func (r *restore) run(ctx context.Context) error {
 		return nil
 	}
 	return r.apply(ctx, siteconfig.Jobs, r.options.AcceptLoss)
+}
+
+// lacks returns the reason why the restored data does not have a source, or nil. source is as in job.Contents.Lacks.
+func (r *restore) lacks(ctx context.Context, source string, unusable map[string]bool) error {
+	volume, file, inVolume := strings.Cut(source, ":")
+	switch {
+	case unusable[source] && !inVolume:
+		return fmt.Errorf("image %s is not restored", source)
+	case unusable[volume+":"]:
+		return fmt.Errorf("volume %s is not restored", volume)
+	case file == "" || strings.HasSuffix(file, "/") || r.record.has(siteconfig.Services):
+		return nil
+	}
+	// The file may be lost, or newer than the backup of its volume. Apply reports an unavailable cluster.
+	if _, err := r.c.SourceInfo(ctx, source); err != nil && ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
+		return fmt.Errorf("its file is not restored: %w", err)
+	}
+	return nil
 }
 
 // begin records the backup, unless a concurrent command has chosen another.
@@ -152,7 +172,7 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 	if err != nil && (!failed || ctx.Err() != nil) {
 		return err
 	}
-	if stage != siteconfig.Storage && (failed || slices.ContainsFunc(r.result.Members, MemberResult.isUnusable)) {
+	if stage != siteconfig.Storage && (failed || len(r.leftOut) > 0 || slices.ContainsFunc(r.result.Members, MemberResult.isUnusable)) {
 		return nil // a repetition adds the rest
 	}
 	r.record.Applied = append(r.record.Applied, stage)
