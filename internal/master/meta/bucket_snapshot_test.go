@@ -266,6 +266,39 @@ func (w *bucketWorld) restoreTrash() {
 	w.checkInvariants()
 }
 
+func TestTheTrashRestoresANullVersionAsTheCurrentObject(t *testing.T) {
+	for _, order := range [][]int{{0, 1}, {1, 0}} {
+		w := newBucketWorld(t, 1, versioned)
+		w.must(&wire.SetTrash{Volume: "main", Retention: int64(time.Hour)})
+		w.put("report", 0)
+		w.must(&wire.SetBucket{BucketRef: w.ref, SetVersioning: true, Settings: wire.BucketSettings{Versioning: wire.VersioningSuspended}})
+		w.put("report", 0)
+		want := w.listAll(wire.ListVersions)
+		for _, n := range order {
+			w.must(&wire.DeleteObject{BucketRef: w.ref, Key: "report", Version: want[n].Version})
+		}
+		w.restoreTrash()
+		if got := w.listAll(wire.ListVersions); !slices.Equal(got, want) {
+			t.Errorf("deleted in the order %v:\n got %+v\nwant %+v", order, got, want)
+		}
+	}
+}
+
+func TestTheTrashRestoresAnObjectWhoseKeyHasBecomeADirectory(t *testing.T) {
+	w := newBucketWorld(t, 1, versioned)
+	w.must(&wire.SetTrash{Volume: "main", Retention: int64(time.Hour)})
+	w.put("p", 0)
+	w.put("p/q", 0)
+	want := w.listAll(wire.ListVersions)
+	for _, v := range want {
+		w.must(&wire.DeleteObject{BucketRef: w.ref, Key: v.Key, Version: v.Version})
+	}
+	w.restoreTrash()
+	if got := w.listAll(wire.ListVersions); !slices.Equal(got, want) {
+		t.Errorf(" got %+v\nwant %+v", got, want)
+	}
+}
+
 func TestTheTrashRestoresAllVersionsInTheirOrder(t *testing.T) {
 	for _, name := range []string{"dir/report", "a//b", "folder/"} {
 		for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 0, 2}, {1, 2, 0}, {0, 2, 1}, {2, 0, 1}, {1}} {

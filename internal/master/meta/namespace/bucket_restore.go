@@ -193,7 +193,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name s
 		latest = nil
 	}
 	switch {
-	case latest == nil && !e.IsKey:
+	case latest == nil && !e.IsKey && (s.mappable || !own || i.Attr.Nlink > 0):
 		return wire.TrashTaken, nil
 	case latest != nil && (!own || !b.versioned() || i.Attr.Nlink > 0 || len(current) > 1 || record.Version == latest.id || b.hasOldVersion(name, record.Version)):
 		return wire.TrashTaken, nil
@@ -203,7 +203,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name s
 		b.storeOrigin(s, i)
 	}
 	r.trashWork.bytes += 2 * (trashEntryBytes + 6*len(name))
-	if latest != nil && !b.yieldsTo(latest, record.Version) {
+	if latest != nil && !b.yieldsTo(latest, i, &record) {
 		b.addOldFile(name, positionOf(record.Version, i), &oldVersion{ID: record.Version, Time: r.env.Now}, i, &record)
 		b.put(i)
 	} else if err := b.restoreCurrent(s, latest, i, &record); err != nil {
@@ -214,8 +214,13 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name s
 }
 
 // yieldsTo reports whether a current object is older than a version, and can become an old version without a copy.
-func (b *bucketOp) yieldsTo(v *version, id wire.VersionID) bool {
-	return v.id == v.record.Version && v.id != wire.NullVersion && v.id < id && (v.at != atPath || v.inode.Attr.Nlink == 1)
+func (b *bucketOp) yieldsTo(v *version, i *Inode, r *objectRecord) bool {
+	older := v.id < r.Version
+	if v.id == wire.NullVersion || r.Version == wire.NullVersion { // which has no place among the IDs
+		order := cmp.Or(cmp.Compare(v.record.Arrived, r.Arrived), cmp.Compare(positionOf(v.id, v.inode), positionOf(r.Version, i)))
+		older = order < 0 && v.record.Inode == v.inode.Attr.Inode
+	}
+	return older && v.id == v.record.Version && (v.at != atPath || v.inode.Attr.Nlink == 1)
 }
 
 // positionOf returns the position of a version that returns to the index. IDs and inode numbers come from the

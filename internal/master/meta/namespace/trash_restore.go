@@ -114,7 +114,7 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 		r.trash().dropEntry(r.id, e.id)
 	case r.mayMerge(i, d):
 		return wire.TrashMerged, nil
-	case d.Type == ashlar.TypeFile && i.Attr.Type == ashlar.TypeFile && i.Xattrs > 0: // it may be a version of an object
+	case i.Attr.Type == ashlar.TypeFile && i.Xattrs > 0: // it may be an object
 		root, prefix := r.snapshots().keyAt(dir, 0)
 		return r.restoreKey(e, i, root, prefix+e.Name)
 	default:
