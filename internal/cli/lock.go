@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -115,7 +116,9 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	all, err := c.Locks(ctx)
-	if err != nil {
+	if errors.Is(err, ashlar.Permission) || errors.Is(err, ashlar.Auth) { // only administrators can list locks
+		return hintf(exitError{exitUnavailable, fmt.Errorf("cannot acquire lock %s: another client holds it or waits for it", name)}, "wait longer with --timeout")
+	} else if err != nil {
 		return err
 	}
 	var held, waits []string
