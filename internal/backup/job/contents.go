@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
 
 // ErrExcluded is the cause for a path that a job's patterns exclude.
@@ -26,12 +26,15 @@ func (c Contents) Lacks(source string) error {
 		return c.lacksImage(source)
 	}
 	patterns, ok := c[volume+":"]
+	exclusions, err := stream.ParseExclusions(patternsOf(patterns, volume))
 	switch {
+	case err != nil:
+		return err
 	case !ok:
 		return fmt.Errorf("the backup does not contain volume %s", volume)
 	case strings.HasPrefix(path.Clean(file), "/"+client.SnapshotsDir+"/"):
 		return fmt.Errorf("backups do not contain snapshots such as %s", source)
-	case slices.ContainsFunc(patternsOf(patterns, volume), func(p string) bool { return excludes(p, file) }):
+	case exclusions.Excludes(file):
 		return fmt.Errorf("%s %w", source, ErrExcluded)
 	}
 	return nil
@@ -54,32 +57,4 @@ func (c Contents) lacksImage(source string) error {
 		}
 	}
 	return fmt.Errorf("the backup contains no image of pool %s", pool)
-}
-
-// excludes reports whether a pattern of stream.Exclusions matches a path or one of its parents. The path of
-// a directory ends with a slash.
-func excludes(pattern, file string) bool {
-	isSlash := func(r rune) bool { return r == '/' }
-	globs, names := strings.FieldsFunc(pattern, isSlash), strings.FieldsFunc(file, isSlash)
-	if strings.HasSuffix(pattern, "/") && !strings.HasSuffix(file, "/") && len(names) > 0 {
-		names = names[:len(names)-1]
-	}
-	if !strings.HasPrefix(pattern, "/") {
-		globs = slices.Insert(globs, 0, "**")
-	}
-	// matched[n] says that the globs so far match the first n names.
-	matched := make([]bool, len(names)+1)
-	matched[0] = true
-	for i, glob := range globs {
-		next := make([]bool, len(matched))
-		for n := range next {
-			if glob == "**" && i < len(globs)-1 {
-				next[n] = matched[n] || n > 0 && next[n-1]
-			} else if n > 0 && matched[n-1] {
-				next[n], _ = path.Match(glob, names[n-1]) // the job has checked the syntax
-			}
-		}
-		matched = next
-	}
-	return slices.Contains(matched, true)
 }

@@ -111,6 +111,18 @@ func (x *Exclusions) match(dir matchState, name string, isDir bool) (next matchS
 	return matchState(state), false
 }
 
+// Excludes reports whether a path or one of its parents is excluded. The path of a directory ends with a slash.
+func (x *Exclusions) Excludes(file string) (excluded bool) {
+	if x == nil {
+		return false
+	}
+	state, names := x.root, strings.FieldsFunc(file, func(r rune) bool { return r == '/' })
+	for i := 0; i < len(names) && !excluded; i++ {
+		state, excluded = x.match(state, names[i], i < len(names)-1 || strings.HasSuffix(file, "/"))
+	}
+	return excluded
+}
+
 // SnapshotID returns the [Snapshot.ID] of a snapshot without the excluded paths. It differs for
 // other patterns, so a backup neither builds on nor resumes a backup that had other exclusions.
 func (x *Exclusions) SnapshotID(id string) string {
