@@ -55,15 +55,23 @@ func (c *Cache) add(name string, data []byte) {
 	}
 }
 
-// dropResized removes the manifests whose objects have another size.
-func (c *Cache) dropResized(objects []store.Object) {
+// dropStale removes the manifests that the listing of a prefix lacks, or has with another size.
+func (c *Cache) dropStale(prefix string, objects []store.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	listed := map[string]bool{}
 	for _, o := range objects {
-		if b := c.manifests[o.Name]; b != nil && int64(len(b)) != o.Size {
-			delete(c.manifests, o.Name)
+		if b := c.manifests[o.Name]; b != nil && int64(len(b)) == o.Size {
+			listed[o.Name] = true
 		}
 	}
+	c.names = slices.DeleteFunc(c.names, func(name string) bool {
+		stale := strings.HasPrefix(name, prefix) && !listed[name]
+		if stale {
+			delete(c.manifests, name)
+		}
+		return stale
+	})
 }
 
 type cachedStore struct {
@@ -83,7 +91,7 @@ func (s *cachedStore) List(ctx context.Context, prefix string) ([]store.Object, 
 		if objects, err = s.Store.List(ctx, prefix); err != nil {
 			return nil, err
 		}
-		s.cache.dropResized(objects)
+		s.cache.dropStale(prefix, objects)
 		s.listings[prefix] = objects
 	}
 	return slices.Clone(objects), nil
