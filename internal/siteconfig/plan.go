@@ -64,7 +64,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 	return p.changes, nil
 }
 
-// plannedSources adds the images that a file creates to those of the cluster.
+// plannedSources adds the images that a file creates to the cluster's images.
 type plannedSources struct {
 	*client.Client
 	images map[string]*client.ImageInfo

@@ -260,7 +260,7 @@ func (r *run) recordMemberTotals(ctx context.Context) error {
 	return r.update(ctx, func(s *State) { s.Members = t })
 }
 
-// deleteDocuments deletes those of the named documents that exist, in one commit.
+// deleteDocuments deletes the named documents in one commit. It ignores missing documents.
 func deleteDocuments(ctx context.Context, docs ashlar.DocumentStore, names ...string) error {
 	var deletions []ashlar.Document
 	for _, name := range names {

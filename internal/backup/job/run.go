@@ -59,7 +59,7 @@ type run struct {
 	retrying atomic.Value // the last text of [store.OnRetry]
 	// site is the source of a site job, once its members are backed up.
 	site *siteSource
-	// onProgress is set in the run of a member, which does not report by itself.
+	// onProgress is set in the run of a member, whose progress the site job reports.
 	onProgress func(repository.Progress)
 	// finish changes the state in the same commit that records the outcome.
 	finish func(*State)

@@ -139,7 +139,7 @@ func (b *builder) advance(ctx context.Context, at Position) error {
 	if b.next = (Position{at.Item, at.Offset + 1}); time.Since(b.saved) < b.every {
 		return nil
 	}
-	// A sync reports a lost write only once, so no checkpoint may follow one that has failed.
+	// A sync reports a lost write only once, so no checkpoint may follow a failed sync.
 	return b.fail("", b.checkpoint(ctx))
 }
 

@@ -168,7 +168,7 @@ func (j *journal) tolerate(dir *directory, name string, err error) error {
 	return nil
 }
 
-// create makes an entry, or takes over the one that an interrupted restore has left. It returns nil if the
+// create makes an entry, or reuses the entry from an interrupted restore. It returns nil if the
 // entry or its directory is lost.
 func (j *journal) create(ctx context.Context, dir *directory, r *Record) (n node, err error) {
 	if dir.node == nil || j.wasLost["/"+path.Join(dir.path, r.Name)] {

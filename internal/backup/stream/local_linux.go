@@ -88,7 +88,7 @@ func (s rawFile) Header() Header {
 	return h
 }
 
-// Send uses the items before and after those of the image for the file's own records.
+// Send puts the file's own records before and after the image's items.
 func (s rawFile) Send(ctx context.Context, start Position, emit func(*Record) error) error {
 	err := emit(&Record{Kind: Create, Inode: rawInode, Dir: rawDirectory, Name: s.name, Type: ashlar.TypeFile, Size: s.Source.Header().Size})
 	if err != nil {

@@ -38,7 +38,7 @@ func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-// refused marks the errors that concern only one entry, such as those of a file system without links.
+// refused marks the errors that concern only one entry, for example on a file system without links.
 // A name exists if the file system ignores case.
 func refused(what string, err error) error {
 	if !isAny(err, unix.EPERM, unix.ENOTSUP, unix.ENOSYS, unix.EINVAL, unix.EILSEQ, unix.ENAMETOOLONG, unix.ENOENT, unix.EEXIST, unix.EMLINK) {
