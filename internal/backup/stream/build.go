@@ -41,6 +41,8 @@ type node interface {
 	write(ctx context.Context, r *Record) error
 	// claim locks a file until it is closed, and returns its contents. It fails if the file belongs to another user.
 	claim(ctx context.Context) ([]byte, error)
+	// checkOwner fails if this file or directory belongs to another user.
+	checkOwner(ctx context.Context) error
 	setAttributes(ctx context.Context, r *Record) error
 	// sync makes a file durable. For a directory it makes the whole file system durable.
 	sync(ctx context.Context) error

@@ -77,7 +77,7 @@ func openJournal(ctx context.Context, h Header, dir node, target string, o Resto
 }
 
 var (
-	errOtherOwner   = errors.New("the file belongs to another user; resume the restore as that user")
+	errOtherOwner   = errors.New("it belongs to another user; resume the restore as that user, or choose another target")
 	errOtherRestore = ashlar.E("", ashlar.Busy, "", errors.New("another restore into this directory is running"))
 )
 

@@ -127,6 +127,34 @@ func TestARunningRestoreCannotBeResumed(t *testing.T) {
 	check(t, err)
 }
 
+// oneFile is the stream of a single file from a backup.
+type oneFile struct{ numberedList }
+
+func (l oneFile) Header() Header {
+	h := l.numberedList.Header()
+	h.File = "file"
+	return h
+}
+
+func TestARestoreOfOneFileReusesOnlyItsOwnDirectory(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	src := oneFile{numberedList{tree(Record{Name: "file", Type: ashlar.TypeFile})}}
+	for owner, want := range map[int]error{0: nil, 1234: errOtherOwner} {
+		dir := t.TempDir()
+		private := dir + "/" + journalPrefix + src.Header().Numbering
+		check(t, os.Mkdir(private, 0o700))
+		check(t, os.Chown(private, owner, owner))
+		if _, err := RestoreDirectory(t.Context(), src, dir, RestoreOptions{}); !errors.Is(err, want) {
+			t.Errorf("with the owner %d: got %v, want %v", owner, err, want)
+		}
+		if _, err := os.Lstat(dir + "/file"); (err == nil) != (want == nil) {
+			t.Errorf("with the owner %d, the restored file: %v", owner, err)
+		}
+	}
+}
+
 func FuzzATornLineDoesNotChangeAJournal(f *testing.F) {
 	f.Add([]byte("\n"+`{"next":{"item":3,"offset":1},"lost":[["L2E=","eA==",null]]}`), uint8(5))
 	f.Fuzz(func(t *testing.T, text []byte, length uint8) {

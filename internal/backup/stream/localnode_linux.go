@@ -216,7 +216,7 @@ func (n *localNode) write(_ context.Context, r *Record) error {
 	return nil
 }
 
-func (n *localNode) claim(context.Context) ([]byte, error) {
+func (n *localNode) claim(ctx context.Context) ([]byte, error) {
 	// Any other error means that the file system has no locks.
 	if err := unix.Flock(n.fd, unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		return nil, errOtherRestore
@@ -225,10 +225,19 @@ func (n *localNode) claim(context.Context) ([]byte, error) {
 	if err := unix.Fstat(n.fd, &st); err != nil || st.Size == 0 {
 		return nil, err
 	}
-	if int(st.Uid) != os.Geteuid() && !isWithoutModes(n.fd) {
-		return nil, errOtherOwner
+	if err := n.checkOwner(ctx); err != nil {
+		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(n.file, journalMax))
+}
+
+func (n *localNode) checkOwner(context.Context) error {
+	var st unix.Stat_t
+	err := unix.Fstat(n.fd, &st)
+	if err == nil && int(st.Uid) != os.Geteuid() && !isWithoutModes(n.fd) {
+		return errOtherOwner
+	}
+	return err
 }
 
 // setAttributes sets the owner first, because that clears the setuid bit and the capabilities.

@@ -130,13 +130,19 @@ func restoreFile(ctx context.Context, src Source, dir node, target string, o Res
 	h := src.Header()
 	r := &Record{Kind: Create, Type: ashlar.TypeDir, Name: journalPrefix + cmp.Or(h.Numbering, rand.Text())}
 	private, err := dir.create(ctx, r)
-	if isExisting(err) {
+	reused := isExisting(err)
+	if reused {
 		private, err = dir.open(ctx, r)
 	}
 	if err != nil {
 		return result, describe(h.File, err)
 	}
 	defer func() { err = errors.Join(err, private.close(ctx)) }()
+	if reused { // its owner could replace the file while it is built
+		if err := private.checkOwner(ctx); err != nil {
+			return result, fmt.Errorf("cannot use %s: %w", path.Join(target, r.Name), err)
+		}
+	}
 	o.Resume = true
 	result, err = restoreTree(ctx, withoutRoot{src}, private, path.Join(target, r.Name), o)
 	built := err == nil || len(result.Lost) > 0

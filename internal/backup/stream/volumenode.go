@@ -117,13 +117,21 @@ func (n *volumeNode) claim(ctx context.Context) ([]byte, error) {
 	if err != nil || a.Size == 0 {
 		return nil, err
 	}
-	if a.UID != 0 && !n.fs.Rights().Squash {
-		return nil, errOtherOwner
+	if err := n.checkOwner(ctx); err != nil {
+		return nil, err
 	}
 	b := make([]byte, min(a.Size, journalMax))
 	size, err := n.handle.ReadAt(ctx, b, 0)
 	n.size = a.Size
 	return b[:size], err
+}
+
+func (n *volumeNode) checkOwner(ctx context.Context) error {
+	a, err := n.fs.GetAttr(ctx, superuser, n.inode)
+	if err == nil && a.UID != 0 && !n.fs.Rights().Squash {
+		return errOtherOwner
+	}
+	return err
 }
 
 func (n *volumeNode) sync(ctx context.Context) error {
