@@ -88,8 +88,8 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
 	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
 	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to free space`)
-	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"`)
-	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify the next of this many parts each time, instead of all data")
+	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"; without --verify-parts, each reads all data`)
+	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify only the next of this many parts each time")
 	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")
 	o.store.addFlags(c)
@@ -130,10 +130,13 @@ Any node can run a job with an S3 store, and another node continues if it fails.
 A directory is a path on the node that --node names. Name several nodes only if
 they all mount the same shared directory.
 
-A backup is deleted when it is older than --keep and no newer backup depends on
-it. The job always keeps a full set: with "--every 1d --keep 30d", it keeps the
-newest 30 backups, whatever their age. With --keep-daily, --keep-weekly or
---keep-monthly, --keep defaults to the interval.` + backupJobExits,
+A backup is deleted when it is older than --keep, unless it is protected or a
+newer backup depends on it. The job always keeps a full set: with "--every 1d
+--keep 30d", it keeps the newest 30 backups, whatever their age. --keep-daily,
+--keep-weekly and --keep-monthly retain further backups. With them, --keep
+defaults to the interval.
+
+By default, the job verifies the next of 60 parts of its data each day.` + backupJobExits,
 		Example: `  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key --at 22:30
   ashlar backup add db fast/db s3://backups/site-a --endpoint https://s3.example.com --access-key KEY --key-file backup.key --every 1h`,
 		Args: args(3, 3),

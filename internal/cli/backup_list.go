@@ -27,9 +27,9 @@ func newBackupListCmd(g *global) *cobra.Command {
 		Long: `Lists the complete backups of one job or of all jobs, oldest first. It does not
 need the private key. With STORE, it needs no cluster. A single argument is a
 store if it contains a slash, and otherwise a job. A backup whose manifest is
-damaged causes a warning.
+damaged causes a warning. STORE is as for restore.
 
-` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage),
+` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar backup list /mnt/backup
   ashlar backup list /mnt/backup nightly -json`,
 		Args: args(1, 2),

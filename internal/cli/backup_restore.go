@@ -20,8 +20,8 @@ import (
 // restoreTargetHelp describes the argument TARGET.
 const restoreTargetHelp = `For a volume, TARGET is VOLUME:/PATH, a directory that is empty or does not
 exist. For an image, it is the name of a new image. With --local, TARGET is a
-directory or a raw image file on this machine, and no cluster is needed. Nothing
-is ever overwritten. Run a local restore as root to keep owners and devices.
+directory or a raw image file on this machine. Only --resume overwrites files.
+Run a local restore as root to keep owners and devices.
 
 If --path names a file, TARGET may also be a directory that is not empty. If
 TARGET does not exist and has the name of that file, it becomes the file.`

@@ -21,8 +21,8 @@ func newBackupStatusCmd(g *global) *cobra.Command {
 	var onlyUncovered bool
 	c := &cobra.Command{
 		Use: "status [JOB]", Short: "show the backup jobs and their progress, or one job and its backups",
-		Long: `Lists the backup jobs. With JOB, it also shows the job's settings and its newest
-200 backups. It asks only the cluster. "ashlar backup list" reads the store.
+		Long: `Lists the backup jobs. With JOB, it also shows the job's settings and up to 200
+backups. It asks only the cluster. "ashlar backup list" reads the store.
 
 LAST is the time of the snapshot in the newest backup. STATE is one of:
 

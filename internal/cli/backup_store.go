@@ -27,7 +27,7 @@ variable AWS_SECRET_ACCESS_KEY, the terminal or standard input.`
 const jobStoreHelp = storeHelp + `
 
 If you omit STORE, the cluster supplies the job's store and its credentials.
-It also knows the job's backups, so a prematurely deleted backup is damage.`
+For a directory, run the command on a node of the job.`
 
 // storeOptions are the flags that say how to reach a backup store.
 type storeOptions struct {

@@ -25,7 +25,10 @@ A key file may hold several keys, one on each line. If some backups need another
 key, the command compares their checksums, verifies all other backups, lists
 the backups that it could not decrypt, and fails.
 
-` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+STORE is as for restore. Without STORE, a prematurely deleted backup counts as
+damage.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar backup verify /mnt/backup nightly
   ashlar backup verify /mnt/backup nightly --key-file nightly.key`,
 		Args: args(1, 2),

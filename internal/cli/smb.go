@@ -34,7 +34,7 @@ func newSMBEnableCmd(g *global) *cobra.Command {
 gateway first.
 
 Changing the server name or workgroup restarts Samba on all gateways, which
-closes all open files.
+closes all open files. A domain member cannot change them.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb enable\n  ashlar smb enable --name MYSERVER --workgroup OFFICE",

@@ -28,7 +28,8 @@ both address rules and name rules, an initiator must match one of each kind.`,
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each
 rule exactly as you added it. Initiators that the remaining rules do not allow
-are logged out.`,
+are logged out. You cannot remove the last address rule or name rule while rules
+of the other kind remain.`,
 			func(t *admin.Target, rules []string) error { return deny(&t.ACL, rules) }))
 }
 
