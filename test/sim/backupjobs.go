@@ -43,7 +43,7 @@ func init() {
 	}
 }
 
-// makeBackupJob adds the job and its volume. The job keeps two backups.
+// makeBackupJob adds the job and its volume. The job keeps two backups. It also adds the site job.
 func (r *run) makeBackupJob(ctx context.Context) error {
 	return r.admin.command(ctx, func(ctx context.Context, c *sdk.Client, _ *sdk.Volume) error {
 		if err := c.Admin().CreateVolume(ctx, backupJobName, admin.VolumeOptions{}); err != nil {
@@ -53,26 +53,34 @@ func (r *run) makeBackupJob(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		_, err = backupjob.Add(ctx, c, backupjob.Settings{
-			Name: backupJobName, Volume: backupJobName, PublicKeys: []string{backupJobKey}, Every: 2, Keep: 4, Policy: policy,
+		if err := makeOriginal(ctx, c, backupJobName); err != nil {
+			return err
+		}
+		s := backupjob.Settings{
+			Name: backupJobName, Volume: backupJobName, PublicKeys: []string{backupJobKey}, Every: 2, Keep: 4, VerifyEvery: verifyEvery, Policy: policy,
 			Config: store.Config{Location: "/unused"}, Nodes: []string{r.c.machines[0].name},
-		}, "")
-		return err
+		}
+		if _, err = backupjob.Add(ctx, c, s, ""); err != nil {
+			return err
+		}
+		return makeSiteJob(ctx, c, s)
 	})
 }
 
 // runBackupJob runs the scheduler of a node, and meanwhile changes the volume and checks the store.
 func (w *worker) runBackupJob() {
+	site := &siteChecker{worker: w}
 	w.withService("backups", func(ctx context.Context, c *sdk.Client) {
 		backupjob.Serve(ctx, backupjob.Node{
 			Name: w.c.machines[0].name, Documents: c, IsMaster: func() bool { return false }, Leads: func() bool { return false },
 			Dial: w.dial, Now: time.Now, Logger: w.c.logger(w.name),
-			OpenStore: func(context.Context, *backupjob.Job) (store.Store, error) { return &w.c.backupStore, nil },
+			OpenStore: func(context.Context, *backupjob.Job) (store.Store, error) { return w.c.backupJobStore(), nil },
+			Export:    exportSite, Ignore: isOutsideSite,
 		})
-	}, w.changeBackedUpVolume)
+	}, func() { w.changeBackedUpVolume(site) })
 }
 
-func (w *worker) changeBackedUpVolume() {
+func (w *worker) changeBackedUpVolume(site *siteChecker) {
 	w.linger(backupJobPause)
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
@@ -81,13 +89,20 @@ func (w *worker) changeBackedUpVolume() {
 		if err != nil {
 			return err
 		}
-		if err := v.WithContext(ctx).WithCred(ashlar.Cred{}).MkdirAll(fmt.Sprint("d", w.value()), 0o755); err != nil {
+		v = v.WithContext(ctx).WithCred(ashlar.Cred{})
+		if err := v.MkdirAll(fmt.Sprint("d", w.value()), 0o755); err != nil {
+			return err
+		}
+		if err := w.cloneOriginal(v); err != nil {
 			return err
 		}
 		if err := w.changeBackupPolicy(ctx, c); err != nil {
 			return err
 		}
-		return w.checkBackups(ctx, c)
+		if err := w.checkBackups(ctx, c); err != nil {
+			return err
+		}
+		return site.step(ctx, c)
 	})
 	tolerate(err)
 	w.c.trace.add("client %d checks the backup job, and fails: %v", w.id, err != nil) // the error may contain random names
@@ -109,10 +124,14 @@ func (w *worker) checkBackups(ctx context.Context, c *sdk.Client) error {
 	if !slices.ContainsFunc(backups, func(b repository.Backup) bool { return !b.Snapshot.Created.Before(status.Last.Taken) }) {
 		w.wrong("the store has neither the reported backup %s nor a newer one", status.Last.ID)
 	}
+	w.checkVerification(status)
+	if status.KeepDaily > 0 { // the upgrade was finished before the first backup
+		w.checkStoredOnce(backups)
+	}
 	damage, err := repo.Verify(ctx, repository.VerifyOptions{})
 	if len(damage) > 0 {
 		w.wrong("the backups are damaged: %v", damage)
 	}
-	w.c.trace.add("the store has %d backups", len(backups))
+	w.c.trace.add("the store has %d backups; %d parts are verified, and %d backups are damaged", len(backups), status.PartsVerified, len(status.Damage))
 	return err
 }

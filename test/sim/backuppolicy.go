@@ -28,6 +28,11 @@ const (
 	oldBackupStep = 20 * time.Hour
 )
 
+// oldBackupPrefix returns how the names of an old backup's objects begin.
+func oldBackupPrefix(i int) string {
+	return backupJobName + "/" + oldBackupTime.Add(time.Duration(i)*oldBackupStep).Format("20060102T150405Z")
+}
+
 // oldSource is an empty snapshot.
 type oldSource struct {
 	warmUpSource
@@ -48,7 +53,7 @@ func (r *run) initialBackupPolicy(ctx context.Context, c *sdk.Client) (p backupj
 		src := oldSource{header: stream.Header{Image: true, Source: stream.VolumeIdentity(c, volume), To: snapshot}}
 		_, err = repository.Open(&r.c.backupStore, backupJobName).Write(ctx, src, repository.WriteOptions{Recipients: []string{backupJobKey}})
 	}
-	return backupjob.Policy{KeepDaily: 100, KeepWeekly: 2, KeepMonthly: 2, Exclude: []string{"d*1"}}, err
+	return backupjob.Policy{KeepDaily: 100, KeepWeekly: 2, KeepMonthly: 2, VerifyParts: verifyParts, Exclude: []string{"d*1"}}, err
 }
 
 // changeBackupPolicy sometimes changes the exclusions, or edits a backup that the job has made.
@@ -84,7 +89,7 @@ func (w *worker) checkKeptBackups(ctx context.Context, policy backupjob.Policy) 
 	}
 	var kept []string // prefixes of object names
 	for i := 1; i < oldBackups && policy.KeepDaily > 0; i++ {
-		kept = append(kept, backupJobName+"/"+oldBackupTime.Add(time.Duration(i)*oldBackupStep).Format("20060102T150405Z"))
+		kept = append(kept, oldBackupPrefix(i))
 	}
 	for _, o := range objects {
 		if path.Base(o.Name) == "protected" {

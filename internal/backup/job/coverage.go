@@ -62,6 +62,15 @@ func siteSources(ctx context.Context, c *client.Client) ([]Source, error) {
 	return slices.DeleteFunc(all, Source.isIncoming), err
 }
 
+// members returns the sources that the worker backs up for a site job.
+func (w Worker) members(ctx context.Context) ([]Source, error) {
+	all, err := siteSources(ctx, w.Client)
+	if w.Ignore != nil {
+		all = slices.DeleteFunc(all, w.Ignore)
+	}
+	return all, err
+}
+
 // Uncovered returns the volumes and images that none of the jobs backs up.
 func Uncovered(ctx context.Context, a *admin.Conn, jobs []Status) ([]Source, error) {
 	all, err := listSources(ctx, a)

@@ -231,7 +231,7 @@ func (r *run) pruneMembers(ctx context.Context) error {
 
 // existingMembers returns the keys of the cluster's volumes and images.
 func (r *run) existingMembers(ctx context.Context) (map[string]bool, error) {
-	sources, err := siteSources(ctx, r.Client)
+	sources, err := r.members(ctx)
 	keys := map[string]bool{}
 	for _, src := range sources {
 		keys[src.key] = true

@@ -27,6 +27,8 @@ type Worker struct {
 	OpenStore func(context.Context, *Job) (store.Store, error)
 	// Export returns the configuration for a site backup.
 	Export ExportFunc
+	// Ignore, unless nil, hides sources from a site job. The simulation sets it for the data of its other workloads.
+	Ignore func(Source) bool
 	// Cache, unless nil, keeps the job's manifests from one backup to the next. A verification must have none.
 	Cache *repository.Cache
 }

@@ -67,7 +67,7 @@ func (r *run) backupSite(ctx context.Context, s State) error {
 // backupMembers attempts the backup of each member, and exports the configuration. It returns the
 // sources as they were at the time of the export.
 func (r *run) backupMembers(ctx context.Context, site *siteSource) (sources []Source, outcomes map[Source]error, err error) {
-	if sources, err = siteSources(ctx, r.Client); err != nil {
+	if sources, err = r.members(ctx); err != nil {
 		return nil, nil, err
 	}
 	outcomes = map[Source]error{}
@@ -93,7 +93,7 @@ func (r *run) backupMembers(ctx context.Context, site *siteSource) (sources []So
 		if site.text, err = r.Export(ctx, r.Client, contents, func(w string) { site.warnings = append(site.warnings, w) }); err != nil {
 			return nil, nil, err
 		}
-		if sources, err = siteSources(ctx, r.Client); err != nil || slices.Equal(sources, before) {
+		if sources, err = r.members(ctx); err != nil || slices.Equal(sources, before) {
 			break
 		}
 	}

@@ -103,7 +103,7 @@ func (v volumeSource) open(ctx context.Context, from, to string) (openStream, er
 // it writes a file to the store and looks for that file in the volume.
 func (r *run) checkStoreIsOutside(ctx context.Context) error {
 	if r.job.Site {
-		sources, err := siteSources(ctx, r.Client)
+		sources, err := r.members(ctx)
 		for i := 0; i < len(sources) && err == nil; i++ {
 			err = r.memberRun(sources[i]).checkStoreIsOutside(ctx)
 		}

@@ -30,9 +30,7 @@ func CheckExclusions(ctx context.Context, c *client.Client, volume, from, to str
 			return err
 		}
 		src.Exclude(exclusions)
-		if root := src.Header().Root; t[root] == nil {
-			t[root] = &replicaInode{entries: map[string]ashlar.Inode{}}
-		}
+		t.addRoot(src.Header().Root)
 		return errors.Join(src.Send(ctx, stream.Position{}, t.apply), src.Close(ctx))
 	}
 	got, want := replica{}, replica{}
@@ -56,6 +54,12 @@ type replicaInode struct {
 	data       []byte
 	attributes string
 	gone       bool // its other names are about to be removed
+}
+
+func (t replica) addRoot(root ashlar.Inode) {
+	if t[root] == nil {
+		t[root] = &replicaInode{entries: map[string]ashlar.Inode{}}
+	}
 }
 
 func (t replica) apply(r *stream.Record) error {
