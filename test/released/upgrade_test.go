@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -164,7 +165,9 @@ func (c *Cluster) restart(ctx context.Context, name string) error {
 	if err := harness.Await(ctx, name+" ends", func() bool { return !running(pid) }); err != nil {
 		return err
 	}
-	if err := c.RunDev(ctx, "start", name); err != nil {
+	// The `dev start` of the first release waits for a node by binding its port, which can make the node fail.
+	supervisor := devcluster.Cluster{Dir: c.Dir, Exe: c.Binary}
+	if err := supervisor.Start(ctx, name); err != nil {
 		return err
 	}
 	if err := harness.Await(ctx, name+" registers", func() bool {
