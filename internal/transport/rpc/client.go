@@ -97,7 +97,7 @@ func (c *Client) Call(ctx context.Context, addr string, req, reply wire.Message)
 		return err
 	}
 	for {
-		conn, err := t.get(ctx, classOf(req.Kind()))
+		conn, err := t.get(ctx, classOf(req))
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (c *Client) Send(ctx context.Context, addr string, msg wire.Message) error 
 	if err != nil {
 		return err
 	}
-	conn, err := t.get(ctx, classOf(msg.Kind()))
+	conn, err := t.get(ctx, classOf(msg))
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (c *Client) TrySend(addr string, msg wire.Message) bool {
 	if t == nil {
 		return false
 	}
-	conn := t.first(classOf(msg.Kind()))
+	conn := t.first(classOf(msg))
 	return conn != nil && c.post(conn, msg) == nil
 }
 

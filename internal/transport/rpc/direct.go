@@ -38,7 +38,7 @@ func (c *Client) direct(addr string, req, reply wire.Message) (answered bool, er
 	if q == nil {
 		return false, nil
 	}
-	key := localKey{s, addr, classOf(req.Kind())}
+	key := localKey{s, addr, classOf(req)}
 	c.mu.Lock()
 	sc := c.locals[key] // made by the first Call
 	c.mu.Unlock()

@@ -133,7 +133,7 @@ func (c *Client) callLocal(ctx context.Context, addr string, s *Server, req, rep
 	if ctx.Err() != nil {
 		return contextError(ctx, addr)
 	}
-	sc, err := c.local(ctx, addr, s, classOf(req.Kind()))
+	sc, err := c.local(ctx, addr, s, classOf(req))
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (c *Client) callLocal(ctx context.Context, addr string, s *Server, req, rep
 }
 
 func (c *Client) sendLocal(ctx context.Context, addr string, s *Server, msg wire.Message) error {
-	sc, err := c.local(ctx, addr, s, classOf(msg.Kind()))
+	sc, err := c.local(ctx, addr, s, classOf(msg))
 	if err != nil {
 		return err
 	}

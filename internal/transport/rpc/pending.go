@@ -21,7 +21,7 @@ type Pending struct {
 // used instead, because there is no connection yet or the server is in this
 // process.
 func (c *Client) Begin(addr string, req, reply wire.Message) *Pending {
-	conn := c.open(addr, classOf(req.Kind()), (*target).idlest)
+	conn := c.open(addr, classOf(req), (*target).idlest)
 	if conn == nil {
 		return nil
 	}

@@ -162,7 +162,7 @@ const (
 	classData           // clients with chunkservers; OnConnect applies
 	classReplica        // chunkservers among themselves
 	classRaft           // consensus messages
-	classTransfer       // checkpoints
+	classTransfer       // checkpoints, and other large transfers in the background
 	classForward        // SCSI commands between gateways
 	classes
 )
@@ -173,9 +173,15 @@ var classWidth = [classes]int{classControl: 1, classData: 2, classReplica: 2, cl
 // bulk tells whether the payloads of a class are the contents of files and images.
 func (k class) bulk() bool { return k == classData || k == classReplica || k == classForward }
 
-func classOf(k wire.Kind) class {
-	switch {
-	case k >= 80 && k < 88, k == 235, k == 238: // the last are wire.ReadBeside and wire.LastLoss
+func classOf(m wire.Message) class {
+	switch m.(type) {
+	case *wire.ReadBeside, *wire.LastLoss:
+		return classData
+	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog:
+		return classTransfer
+	}
+	switch k := m.Kind(); {
+	case k >= 80 && k < 88:
 		return classData
 	case k >= 96 && k < 128:
 		return classReplica

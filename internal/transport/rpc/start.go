@@ -20,7 +20,7 @@ type Started struct {
 // returned true, neither req nor reply may be touched. Nil means that nothing was
 // begun and then is not called. A payload of req is at most StartMax.
 func (c *Client) Start(addr string, req, reply wire.Message, then func(error)) *Started {
-	conn := c.open(addr, classOf(req.Kind()), (*target).first)
+	conn := c.open(addr, classOf(req), (*target).first)
 	if conn == nil {
 		return nil
 	}
