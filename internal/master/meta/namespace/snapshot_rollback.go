@@ -162,13 +162,15 @@ func ContinueRollback(tx key.Tx, env *Env, volume ashlar.VolumeID, limit int) (R
 		done, err = o.eachKey(limit, o.repairObject)
 	case restoringBuckets:
 		done, err = o.restoreBuckets()
+	case endingRollback:
+		done, err = o.eachKey(limit, o.promoteLockedFolder)
 	}
 	switch {
 	case errors.Is(err, errCutPending):
 		step = RollbackWaiting
 	case err != nil:
 		return RollbackEnded, err
-	case o.Phase == endingRollback || done && !o.Buckets:
+	case done && (o.Phase == endingRollback || !o.Buckets):
 		return o.endRollback(volume)
 	case done:
 		o.Phase, o.Next = o.Phase+1, nil

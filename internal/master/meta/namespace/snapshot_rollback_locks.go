@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -149,6 +150,33 @@ func (o rollbackOp) retireLocked(v key.Versioned, budget *int) (complete bool, e
 	}
 	b.store()
 	*budget -= 4096 + 16*len(l.key)
+	return err == nil, err
+}
+
+// promoteLockedFolder makes a surviving old version current, if the restored directory is the same version.
+// The lock had moved that folder object into a file.
+func (o rollbackOp) promoteLockedFolder(v key.Versioned, budget *int) (complete bool, err error) {
+	l := o.lockedVersionOf(v)
+	if l == nil || !l.old || !strings.HasSuffix(l.key, "/") || !o.survives(l.inode.Attr.Inode) {
+		return true, nil
+	}
+	b, err := o.bucketOf(l.root)
+	if b == nil {
+		return false, cmp.Or(err, o.fail(ashlar.Corrupt, key.String(v.Key())))
+	}
+	*budget -= 4096 + 16*len(l.key)
+	s, current, err := b.openKey(l.key)
+	if err != nil || len(current) != 1 || current[0].at != inFolder || current[0].record.Version != l.id {
+		return err == nil, err
+	}
+	folder := current[0]
+	locked, err := b.oldVersion(l.key, l.id)
+	if locked == nil || locked.record.Modified != folder.record.Modified {
+		return err == nil, err
+	}
+	s.mappable = false
+	err = cmp.Or(b.vacate(s, folder), b.place(s, locked.inode, &folder.record), b.vacate(s, locked))
+	b.store()
 	return err == nil, err
 }
 
