@@ -1,12 +1,10 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
-	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // backupFile is the JSON form of a file in a backup.
@@ -61,26 +58,18 @@ func newBackupLsCmd(g *global) *cobra.Command {
 }
 
 func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir string, recursive bool) error {
-	var files []repository.Version
+	list := g.newLongList("mode", "uid", "gid", "size", "modified", "path")
 	err := rd.Walk(ctx, dir, func(f repository.File) error {
-		if files = append(files, repository.Version{File: f, Backup: rd.Header().Backup}); !recursive {
+		err := list.add(newBackupFile(f, rd.Header().Backup), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
+		if err == nil && !recursive {
 			return fs.SkipDir
 		}
-		return nil
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(files, func(a, b repository.Version) int { return cmp.Compare(a.Path, b.Path) })
-	if g.json {
-		return g.printBackupFiles(files)
-	}
-	t := table.New("mode", "uid", "gid", "size", "modified", "path")
-	for _, f := range files {
-		t.Add(modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f.File))
-	}
-	g.printTable(t)
-	return nil
+	return list.close()
 }
 
 func newBackupFindCmd(g *global) *cobra.Command {
@@ -125,16 +114,10 @@ func (g *global) findInBackups(ctx context.Context, r *repository.Repository, re
 	switch {
 	case found == nil:
 		return err
-	case g.json:
-		if err := g.printBackupFiles(found); err != nil {
+	case g.json || len(found) > 0:
+		if err := g.printVersions(found); err != nil {
 			return err
 		}
-	case len(found) > 0:
-		t := table.New("backup", "size", "modified", "path")
-		for _, f := range found {
-			t.Add(f.Backup, f.Size, localTime(f.Modified), backupFileLabel(f.File))
-		}
-		g.printTable(t)
 	}
 	if err != nil || len(found) > 0 {
 		return hintf(err, "the search has skipped the backups that it could not read")
@@ -146,10 +129,16 @@ func backupFileLabel(f repository.File) string {
 	return fileEntry{Name: ashlar.Name(f.Path), Target: ashlar.Name(f.Target)}.label()
 }
 
-func (g *global) printBackupFiles(files []repository.Version) error {
-	list := make([]backupFile, len(files))
-	for i, f := range files {
-		list[i] = backupFile{ashlar.Name(f.Path), f.Mode.String(), f.Size, f.UID, f.GID, f.Modified, ashlar.Name(f.Target), f.Backup}
+func (g *global) printVersions(found []repository.Version) error {
+	list := g.newLongList("backup", "size", "modified", "path")
+	for _, f := range found {
+		if err := list.add(newBackupFile(f.File, f.Backup), f.Backup, f.Size, localTime(f.Modified), backupFileLabel(f.File)); err != nil {
+			return err
+		}
 	}
-	return printJSON(g.Out, list)
+	return list.close()
+}
+
+func newBackupFile(f repository.File, backup string) backupFile {
+	return backupFile{ashlar.Name(f.Path), f.Mode.String(), f.Size, f.UID, f.GID, f.Modified, ashlar.Name(f.Target), backup}
 }

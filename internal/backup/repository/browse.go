@@ -1,10 +1,13 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -20,8 +23,8 @@ type File struct {
 	Target   string // of a symbolic link
 }
 
-// Walk calls f for each file below a directory, or for the file itself if p is no directory. A directory
-// precedes its entries, which are not sorted. If f returns [fs.SkipDir], Walk omits those entries.
+// Walk calls f for each file below a directory, or for the file itself if p is no directory. The files are
+// sorted by path. If f returns [fs.SkipDir] for a directory, Walk omits its entries.
 // Paths start at the root of the volume, regardless of [ReadOptions.Path]. Walk does not access the store.
 func (rd *Reader) Walk(ctx context.Context, p string, f func(File) error) error {
 	if rd.header.Image {
@@ -31,38 +34,69 @@ func (rd *Reader) Walk(ctx context.Context, p string, f func(File) error) error 
 	if err != nil {
 		return err
 	}
-	parents := map[ashlar.Inode]bool{}
-	var directory func(dir ashlar.Inode, p string) error
-	visit := func(e *item, p string) error {
-		file, err := rd.describe(e.Inode, p)
-		if err == nil {
-			err = f(file)
-		}
-		switch {
-		case errors.Is(err, fs.SkipDir):
-		case err != nil:
-			return err
-		case file.Mode.IsDir():
-			return directory(e.Inode, p)
-		}
-		return ctx.Err()
-	}
-	directory = func(dir ashlar.Inode, p string) error {
-		if parents[dir] {
-			return inconsistent(dir, "contains itself")
-		}
-		parents[dir] = true
-		defer delete(parents, dir)
-		return rd.index.entries(dir, func(e *item) error { return visit(e, path.Join(p, e.Name)) })
-	}
+	b := &browser{Reader: rd, parents: map[ashlar.Inode]bool{}, f: f}
 	if p = path.Clean("/" + p); len(entries) == 0 {
-		return directory(rd.root, p)
+		return b.directory(ctx, rd.root, p)
 	}
 	last := entries[len(entries)-1]
 	if last.Type == ashlar.TypeDir {
-		return directory(last.Inode, p)
+		return b.directory(ctx, last.Inode, p)
 	}
-	return visit(last, p)
+	_, err = b.visit(last.Inode, p)
+	return err
+}
+
+// browser is the state of one call of Walk.
+type browser struct {
+	*Reader
+	parents map[ashlar.Inode]bool
+	f       func(File) error
+}
+
+func (b *browser) visit(ino ashlar.Inode, p string) (skip bool, err error) {
+	file, err := b.describe(ino, p)
+	if err == nil {
+		err = b.f(file)
+	}
+	if errors.Is(err, fs.SkipDir) {
+		return true, nil
+	}
+	return false, err
+}
+
+func (b *browser) directory(ctx context.Context, dir ashlar.Inode, p string) error {
+	if b.parents[dir] {
+		return inconsistent(dir, "contains itself")
+	}
+	b.parents[dir] = true
+	defer delete(b.parents, dir)
+	type entry struct {
+		name  string // with a final slash, it stands for the entries of a subdirectory
+		inode ashlar.Inode
+	}
+	var entries []entry
+	err := b.index.entries(dir, func(e *item) error {
+		if entries = append(entries, entry{e.Name, e.Inode}); e.Type == ashlar.TypeDir {
+			entries = append(entries, entry{e.Name + "/", e.Inode})
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(entries, func(x, y entry) int { return strings.Compare(x.name, y.name) })
+	skipped := make([]bool, len(entries))
+	for i, e := range entries {
+		if name, isContents := strings.CutSuffix(e.name, "/"); !isContents {
+			skipped[i], err = b.visit(e.inode, path.Join(p, name))
+		} else if at, _ := slices.BinarySearchFunc(entries, name, func(x entry, name string) int { return strings.Compare(x.name, name) }); !skipped[at] {
+			err = b.directory(ctx, e.inode, path.Join(p, name))
+		}
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func errImage(name string) error {
