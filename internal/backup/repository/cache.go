@@ -31,7 +31,7 @@ func (c *Cache) ForBackup(s store.Store) store.Store {
 		delete(c.manifests, name)
 	}
 	c.names = c.names[len(oldest):]
-	return &cachedStore{Store: s, cache: c, listings: map[string][]store.Object{}}
+	return &cachedStore{Store: s, cache: c, rereads: oldest, listings: map[string][]store.Object{}}
 }
 
 func (c *Cache) get(name string) []byte {
@@ -80,6 +80,7 @@ type cachedStore struct {
 
 	mu       sync.Mutex                // is held during a listing, so that a concurrent change discards it
 	listings map[string][]store.Object // by prefix
+	rereads  []string                  // the manifests to read during the first listing
 }
 
 func (s *cachedStore) List(ctx context.Context, prefix string) ([]store.Object, error) {
@@ -88,13 +89,25 @@ func (s *cachedStore) List(ctx context.Context, prefix string) ([]store.Object, 
 	objects, ok := s.listings[prefix]
 	if !ok {
 		var err error
-		if objects, err = s.Store.List(ctx, prefix); err != nil {
+		if objects, err = s.listAndReread(ctx, prefix); err != nil {
 			return nil, err
 		}
 		s.cache.dropStale(prefix, objects)
 		s.listings[prefix] = objects
 	}
 	return slices.Clone(objects), nil
+}
+
+// listAndReread saves a round trip to the store. A manifest that it cannot read stays out of the cache,
+// so the caller reads it again and gets the error.
+func (s *cachedStore) listAndReread(ctx context.Context, prefix string) ([]store.Object, error) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, name := range s.rereads {
+		wg.Go(func() { _, _ = s.Read(ctx, name, 0, store.ToEnd) })
+	}
+	s.rereads = nil
+	return s.Store.List(ctx, prefix)
 }
 
 func (s *cachedStore) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
