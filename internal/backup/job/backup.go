@@ -216,7 +216,7 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 		changes.ForBackup(retry)
 	}
 	o := repository.WriteOptions{
-		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, IndexCopies: format2,
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: format2,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
 	}
 	if r.site != nil {

@@ -38,7 +38,7 @@ func (s *State) damageWarning(found []repository.Damage) string {
 		}
 		return ""
 	}
-	warning := ashlar.Printable(fresh[0].Error()) + "; that backup and the later backups of its chain cannot be restored, so check the store"
+	warning := ashlar.Printable(fresh[0].Error()) + "; this may affect the later backups of its chain too, so check the store"
 	if len(fresh) > 1 {
 		warning += fmt.Sprintf(" (%d backups are newly damaged)", len(fresh))
 	}

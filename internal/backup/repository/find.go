@@ -36,7 +36,7 @@ type Version struct {
 // oldest first. It reads no file data. If some backups are damaged or need another key, it returns the
 // versions from all others together with an error. After any other error the result is nil.
 func (r *Repository) Find(ctx context.Context, o FindOptions) ([]Version, error) {
-	c, err := r.load(ctx)
+	c, err := r.loadWithCopies(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ type indexedSegment struct {
 // Read opens a backup, or the newest one if id is empty. It reads the indexes of its chain into a
 // temporary directory, but no file data. The caller must close the Reader.
 func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reader, error) {
-	c, err := r.scan(ctx)
+	c, err := r.scanWithCopies(ctx)
 	if err == nil && id == "" {
 		id, err = c.defaultBackup()
 	}

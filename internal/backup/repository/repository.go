@@ -72,7 +72,7 @@ func Jobs(ctx context.Context, s store.Store) ([]string, error) {
 	objects, err := s.List(ctx, "")
 	jobs := map[string]bool{}
 	for _, o := range objects {
-		if strings.HasSuffix(o.Name, manifestSuffix) && strings.Count(o.Name, "/") >= 2 {
+		if (strings.HasSuffix(o.Name, manifestSuffix) || strings.HasSuffix(o.Name, manifestCopySuffix)) && strings.Count(o.Name, "/") >= 2 {
 			jobs[path.Dir(path.Dir(o.Name))] = true
 		}
 	}
@@ -128,6 +128,8 @@ type manifest struct {
 	Sequence uint64 `json:"sequence,omitempty"`
 	// Follows has the IDs of earlier backups whose own sequence number may be unknown.
 	Follows []string `json:"follows,omitempty"`
+
+	isCopy bool // the original is unreadable
 }
 
 // Damage describes an object that is missing or damaged.
@@ -179,7 +181,8 @@ func (r *Repository) read(ctx context.Context, name string, offset, length int64
 }
 
 func (r *Repository) readJSON(ctx context.Context, name string, v any) error {
-	b, err := r.read(ctx, name, 0, store.ToEnd, strings.TrimSuffix(path.Base(name), path.Ext(name)))
+	sum, _, _ := strings.Cut(path.Base(name), ".")
+	b, err := r.read(ctx, name, 0, store.ToEnd, sum)
 	if err != nil {
 		return err
 	}
@@ -254,23 +257,8 @@ func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 			names = append(names, o.Name)
 		}
 	}
-	manifests, errs := make([]manifest, len(names)), make([]error, len(names))
-	var group errgroup.Group
-	group.SetLimit(readsAtOnce)
-	for i, name := range names {
-		group.Go(func() error {
-			errs[i] = r.readJSON(ctx, name, &manifests[i])
-			return ctx.Err()
-		})
-	}
-	if err := group.Wait(); err != nil {
+	if err := c.readManifests(ctx, names); err != nil {
 		return nil, err
-	}
-	for i, name := range names {
-		id := path.Base(path.Dir(name))
-		if err := c.addManifest(id, name, &manifests[i], errs[i]); err != nil {
-			c.failures[id] = err
-		}
 	}
 	for _, id := range r.expected {
 		if c.manifests[id] == nil && !slices.ContainsFunc(c.damage, func(d Damage) bool { return d.Backup == id }) {
@@ -279,6 +267,29 @@ func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 	}
 	c.sort()
 	return c, nil
+}
+
+// readManifests adds the named objects to the catalog.
+func (c *catalog) readManifests(ctx context.Context, names []string) error {
+	manifests, errs := make([]manifest, len(names)), make([]error, len(names))
+	var group errgroup.Group
+	group.SetLimit(readsAtOnce)
+	for i, name := range names {
+		group.Go(func() error {
+			errs[i] = c.repo.readJSON(ctx, name, &manifests[i])
+			return ctx.Err()
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	for i, name := range names {
+		id := path.Base(path.Dir(name))
+		if err := c.addManifest(id, name, &manifests[i], errs[i]); err != nil {
+			c.failures[id] = err
+		}
+	}
+	return nil
 }
 
 // addManifest takes the result of reading a manifest.
@@ -343,13 +354,17 @@ func (c *catalog) chain(id string) (chain []*manifest, err error) {
 
 // List returns the complete backups, oldest first. It omits backups whose manifest is damaged.
 func (r *Repository) List(ctx context.Context) ([]Backup, error) {
-	backups, _, err := r.ListWithDamage(ctx)
-	return backups, err
+	c, err := r.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	backups, _ := c.list()
+	return backups, nil
 }
 
-// ListWithDamage is like [Repository.List], and also describes the omitted backups.
+// ListWithDamage is like [Repository.List], but also uses the copies of manifests, and describes the omitted backups.
 func (r *Repository) ListWithDamage(ctx context.Context) ([]Backup, []Damage, error) {
-	c, err := r.load(ctx)
+	c, err := r.loadWithCopies(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -357,7 +372,7 @@ func (r *Repository) ListWithDamage(ctx context.Context) ([]Backup, []Damage, er
 	return backups, damage, nil
 }
 
-// ListAndCheck is like [Repository.ListWithDamage], and also reports each backup of a source that has a
+// ListAndCheck is like [Repository.List]. It also reports the omitted backups, and each backup of a source that has a
 // missing segment or a segment of the wrong size. It reads no segments.
 func (r *Repository) ListAndCheck(ctx context.Context, source string) ([]Backup, []Damage, error) {
 	c, err := r.load(ctx)

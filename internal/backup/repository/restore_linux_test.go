@@ -63,7 +63,7 @@ func (v *volume) overwrite(ino ashlar.Inode, offset, size int) {
 
 func (f *fixture) writeWith(s stream.Source, segmentData uint64) Backup {
 	f.Helper()
-	b, err := f.repo.Write(f.Context(), s, WriteOptions{Recipients: f.options().Recipients, SegmentData: segmentData, IndexCopies: true})
+	b, err := f.repo.Write(f.Context(), s, WriteOptions{Recipients: f.options().Recipients, SegmentData: segmentData, Copies: true})
 	check(f, err)
 	return b
 }

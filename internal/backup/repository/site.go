@@ -45,7 +45,7 @@ func (r *Repository) Member(key string) *Repository { return Open(r.store, "_"+r
 
 // Site returns a site backup, or the newest one if id is empty.
 func (r *Repository) Site(ctx context.Context, id string) (Backup, error) {
-	c, err := r.scan(ctx)
+	c, err := r.scanWithCopies(ctx)
 	if err == nil && id == "" {
 		id, err = c.defaultBackup()
 	}

@@ -22,7 +22,7 @@ func (b *Backup) memberNamed(name string) (Member, bool) {
 // memberKeys returns the keys of the members that have a name in any site backup, oldest first, and the
 // newest of these site backups. There are several keys if a name was reused. It fails if there is none.
 func (r *Repository) memberKeys(ctx context.Context, name string) (keys []string, newest string, err error) {
-	backups, err := r.List(ctx)
+	backups, _, err := r.ListWithDamage(ctx)
 	if err != nil {
 		return nil, "", err
 	}

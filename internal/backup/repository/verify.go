@@ -67,6 +67,14 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 		if _, err := c.chain(m.Backup.ID); note(err) != nil {
 			return found, err
 		}
+		for _, name := range c.manifestCopies(m.Backup.ID) {
+			if o.Select != nil && !o.Select(name, c.archived[name]) {
+				continue
+			}
+			if err := note(r.readJSON(ctx, name, new(manifest))); err != nil {
+				return found, err
+			}
+		}
 		identities := o.Identities
 		for _, s := range m.Segments {
 			name := r.name(m.Backup.ID, s.Sum, segmentSuffix)

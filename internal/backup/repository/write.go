@@ -26,9 +26,9 @@ type WriteOptions struct {
 	Progress   func(Progress)   // may be nil
 	// Starting, unless nil, is called before the first write to a backup that has no manifest. An error ends the backup.
 	Starting func(id string) error
-	// IndexCopies stores the index of each segment twice, so that a lost segment costs only its own data.
+	// Copies stores the manifest and the index of each segment twice, so that a lost object costs only its own data.
 	// Releases before 0.12.0 never delete the copies.
-	IndexCopies bool
+	Copies bool
 	// Site and Members are as in [Backup].
 	Site    bool
 	Members []Member
@@ -99,7 +99,7 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 func (w *writer) storeSegments(ctx context.Context, c *catalog, src stream.Source) error {
 	m := w.manifest
 	group, ctx := errgroup.WithContext(ctx)
-	w.uploader = &uploader{repo: w.repo, id: m.Backup.ID, indexCopies: w.opts.IndexCopies, group: group, slots: make(chan struct{}, uploadsAtOnce)}
+	w.uploader = &uploader{repo: w.repo, id: m.Backup.ID, indexCopies: w.opts.Copies, group: group, slots: make(chan struct{}, uploadsAtOnce)}
 	start, err := w.resume(ctx, c)
 	if err == nil {
 		err = src.Send(ctx, start, func(rec *stream.Record) error { return w.add(ctx, rec) })
@@ -214,7 +214,7 @@ func (w *writer) commit(ctx context.Context) (Backup, error) {
 		now = time.Now
 	}
 	m.Backup.Finished = now().UTC()
-	name, err := w.repo.writeJSON(ctx, m.Backup.ID, manifestSuffix, m)
+	names, err := w.repo.writeManifest(ctx, m, w.opts.Copies)
 	if err != nil {
 		return Backup{}, err
 	}
@@ -224,7 +224,7 @@ func (w *writer) commit(ctx context.Context) (Backup, error) {
 	}
 	if _, ok := c.extensible(m, m.Backup.Recipients); !ok || c.missing(m) != nil {
 		lost := ashlar.E("write backup", ashlar.Conflict, m.Backup.ID, errors.New("objects that the backup needs were deleted while it ran; run it again"))
-		return Backup{}, errors.Join(lost, w.repo.store.Delete(ctx, name))
+		return Backup{}, errors.Join(lost, w.repo.deleteObjects(ctx, names))
 	}
 	return m.Backup, nil
 }

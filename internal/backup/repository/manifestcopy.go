@@ -1,0 +1,78 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// manifestCopySuffix ends with indexSuffix, so that earlier versions delete the copy with its backup.
+const manifestCopySuffix = manifestSuffix + indexSuffix
+
+// writeManifest stores a manifest, and its copy if withCopy is set. It returns the names of the objects.
+func (r *Repository) writeManifest(ctx context.Context, m *manifest, withCopy bool) ([]string, error) {
+	suffixes := []string{manifestSuffix}
+	if withCopy {
+		suffixes = append(suffixes, manifestCopySuffix)
+	}
+	names := make([]string, len(suffixes))
+	var group errgroup.Group
+	for i, suffix := range suffixes {
+		group.Go(func() (err error) {
+			names[i], err = r.writeJSON(ctx, m.Backup.ID, suffix, m)
+			return err
+		})
+	}
+	return names, group.Wait()
+}
+
+// scanWithCopies is like scan, but replaces each unreadable manifest with its copy. Only readers use it.
+// For a job such a backup stays damaged, so that the job reports it and starts a new chain.
+func (r *Repository) scanWithCopies(ctx context.Context) (*catalog, error) {
+	c, err := r.scan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, id := range slices.Sorted(maps.Keys(c.objects)) {
+		if c.manifests[id] == nil {
+			names = append(names, c.manifestCopies(id)...)
+		}
+	}
+	intact := maps.Clone(c.manifests)
+	if err := c.readManifests(ctx, names); err != nil {
+		return nil, err
+	}
+	for id, m := range c.manifests {
+		if m.isCopy = intact[id] == nil; m.isCopy {
+			delete(c.failures, id)
+		}
+	}
+	c.sort()
+	return c, nil
+}
+
+// loadWithCopies is like load. See scanWithCopies.
+func (r *Repository) loadWithCopies(ctx context.Context) (*catalog, error) {
+	c, err := r.scanWithCopies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c, c.failure()
+}
+
+func (c *catalog) manifestCopies(id string) []string {
+	return slices.DeleteFunc(slices.Clone(c.objects[id]), func(name string) bool { return !strings.HasSuffix(name, manifestCopySuffix) })
+}
+
+// deleteObjects tries to delete each of the named objects.
+func (r *Repository) deleteObjects(ctx context.Context, names []string) (err error) {
+	for _, name := range names {
+		err = errors.Join(err, r.store.Delete(ctx, name))
+	}
+	return err
+}
