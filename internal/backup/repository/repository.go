@@ -422,7 +422,7 @@ func (c *catalog) newestID() (id string, err error) {
 
 // Base returns the backup on which the next incremental backup should build. It returns nil if a
 // full backup is due: there is no backup, the keys have changed, the newest chain lacks an object
-// or too much data, or its increments outweigh its full backup.
+// or too much data, its increments outweigh its full backup, or too much of its data is obsolete.
 func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, error) {
 	c, err := r.load(ctx)
 	if err != nil {
@@ -440,10 +440,25 @@ func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, er
 	for _, m := range chain[1:] {
 		increments += m.Backup.Stored
 	}
-	if increments > chain[0].Backup.Stored {
+	if increments > chain[0].Backup.Stored || isFragmented(chain) {
 		return nil, nil
 	}
 	return &newest.Backup, nil
+}
+
+// isFragmented reports whether a restore could download more than 1.5 times its data after another increment
+// like the last one. A restore fetches whole blocks, so after scattered changes it needs all blocks of the chain.
+func isFragmented(chain []*manifest) bool {
+	var download, cloned, replaced, overwritten uint64
+	for _, m := range chain {
+		before := replaced
+		for _, s := range m.Segments {
+			cloned, replaced = cloned+s.Cloned, replaced+s.Replaced
+		}
+		download, overwritten = download+m.Backup.Bytes, min(replaced-before, m.Backup.Bytes)
+	}
+	data := download + cloned - min(replaced, download+cloned)
+	return len(chain) > 1 && replaced >= blockTarget && download+overwritten > data+data/2
 }
 
 // extensible returns the chain of a backup, and reports whether it is whole and has the given keys.

@@ -429,3 +429,64 @@ func TestFindNamesTheNewestBackupOfEachVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestScatteredOverwritesEndAChainBeforeARestoreDownloadsTooMuch(t *testing.T) {
+	const size, piece = 4 << 20, 4 << 10
+	f, v := newFixture(t), newVolume(1)
+	v.fill("a/disk", size)
+	base, increments := new(f.writeWith(v.change(0), 0)), 0
+	for ; base != nil; increments++ {
+		for offset := increments * piece; offset < size; offset += 7 * piece {
+			v.overwrite(v.last, offset, piece)
+			v.changes[len(v.changes)-1].Replaced = piece
+		}
+		f.writeWith(v.change(0), 0)
+		f.store.read.Store(0)
+		check(t, f.open("").Send(t.Context(), stream.Position{}, func(*stream.Record) error { return nil }))
+		if read := f.store.read.Load(); read > size*3/2 {
+			t.Fatalf("after %d increments, a restore of %d bytes downloads %d", increments+1, size, read)
+		}
+		var err error
+		base, err = f.repo.Base(t.Context(), base.Recipients)
+		check(t, err)
+	}
+	if increments != 3 {
+		t.Errorf("the chain ended after %d increments", increments)
+	}
+}
+
+func TestNewDataAndDeletedClonesDoNotEndAChain(t *testing.T) {
+	const size = 2 << 20
+	f, v := newFixture(t), newVolume(1)
+	v.fill("a/original", size)
+	original := v.last
+	v.fill("a/clone", 0)
+	v.changes = append(v.changes, stream.Record{Kind: stream.Clone, Inode: v.last, Source: original, Size: size})
+	full := f.writeWith(v.change(0), 0)
+	v.name(stream.Unlink, "a/clone", v.last)
+	v.changes[0].Replaced = size
+	f.writeWith(v.change(0), 0)
+	v.fill("a/new", size*3/4)
+	f.writeWith(v.change(0), 0)
+	if base, err := f.repo.Base(t.Context(), full.Recipients); err != nil || base == nil {
+		t.Error(base, err)
+	}
+}
+
+func TestWalkSortsByPath(t *testing.T) {
+	f, v := newFixture(t), newVolume(1)
+	v.fill("a/2", 1)
+	v.fill("a/1", 1)
+	v.changes = append(v.changes, stream.Record{Kind: stream.Link, Dir: 1, Name: "a.txt", Inode: v.last, Type: ashlar.TypeFile})
+	f.write(v.change(0))
+	for result, want := range map[error]string{nil: "/a /a.txt /a/1 /a/2 /b ", fs.SkipDir: "/a /a.txt /b "} {
+		got := ""
+		check(t, f.open("").Walk(t.Context(), "/", func(file File) error {
+			got += file.Path + " "
+			return result
+		}))
+		if got != want {
+			t.Error(got)
+		}
+	}
+}

@@ -42,6 +42,9 @@ type segment struct {
 	IndexCopy bool `json:"index_copy,omitempty"`
 	// Version is the format version that the records need, if that is above 1.
 	Version int `json:"version,omitempty"`
+	// Replaced and Cloned are the bytes of older data that the records remove and share.
+	Replaced uint64 `json:"replaced,omitempty"`
+	Cloned   uint64 `json:"cloned,omitempty"`
 }
 
 func (s segment) invalid() bool {
@@ -86,9 +89,11 @@ func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, e
 	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(identities) == 0 {
 		return nil, ashlar.E("read backup", ashlar.Auth, object, errOtherKey)
 	}
-	b := make([]byte, 0, len(stored)+bytes.MinRead)
+	var b []byte
 	if err == nil {
-		compressed := bytes.NewBuffer(b)
+		buffer := blockBuffers.Get(len(stored) + bytes.MinRead)
+		defer blockBuffers.Put(buffer)
+		compressed := bytes.NewBuffer(buffer[:0])
 		if _, err = compressed.ReadFrom(r); err == nil {
 			b, err = z.DecodeAll(compressed.Bytes(), nil)
 		}

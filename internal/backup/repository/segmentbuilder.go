@@ -10,8 +10,12 @@ import (
 	"filippo.io/age"
 
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// blockBuffers holds the buffers of the blocks that are being built, sealed or decrypted.
+var blockBuffers = bufpool.New(blockTarget+stream.DataMax, 0)
 
 // segmentBuilder collects records in memory. It seals (compresses and encrypts) its blocks in the background.
 type segmentBuilder struct {
@@ -19,7 +23,7 @@ type segmentBuilder struct {
 	data       []byte // of the open block
 	records    []byte
 	progress   Progress
-	version    int // see [segment.Version]
+	summary    segment // the fields that depend on the records
 	unreadable []stream.Range
 
 	// sealing has a channel for each of the last blocks, which is closed when the block is in out.
@@ -40,13 +44,15 @@ func (b *segmentBuilder) add(r *stream.Record) error {
 	if r.Kind == stream.Attributes {
 		b.progress.Files++
 	} else if r.Kind > stream.MoreXattrs {
-		b.version = formatVersion
+		b.summary.Version = formatVersion
 	}
-	if len(b.data) == 0 {
-		b.data = slices.Clip(r.Data) // a record that fills a block needs no copy
-	} else {
-		b.data = append(b.data, r.Data...)
+	if b.summary.Replaced += r.Replaced; r.Kind == stream.Clone {
+		b.summary.Cloned += r.Size
 	}
+	if b.data == nil && len(r.Data) > 0 {
+		b.data = blockBuffers.Get(blockTarget + stream.DataMax)[:0]
+	}
+	b.data = append(b.data, r.Data...)
 	if len(b.data) >= blockTarget {
 		b.closeBlock()
 	}
@@ -68,6 +74,8 @@ func (b *segmentBuilder) closeBlock() {
 	go func() {
 		defer close(done)
 		stored, err := seal(plain, b.recipients)
+		defer blockBuffers.Put(stored)
+		blockBuffers.Put(plain)
 		sum := sha256.Sum256(stored)
 		for _, c := range previous {
 			<-c
@@ -80,14 +88,16 @@ func (b *segmentBuilder) closeBlock() {
 	}()
 }
 
+// seal returns a buffer of blockBuffers.
 func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
 	z, err := compressor()
 	if err != nil {
 		return nil, err
 	}
 	const overhead = 4 << 10 // of age with a few recipients
-	compressed := z.EncodeAll(plain, make([]byte, 0, z.MaxEncodedSize(len(plain))))
-	out := bytes.NewBuffer(make([]byte, 0, len(compressed)+overhead))
+	compressed := z.EncodeAll(plain, blockBuffers.Get(z.MaxEncodedSize(len(plain)))[:0])
+	defer blockBuffers.Put(compressed)
+	out := bytes.NewBuffer(blockBuffers.Get(len(compressed) + overhead)[:0])
 	w, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return nil, err
@@ -118,5 +128,7 @@ func (b *segmentBuilder) finish() (segment, []byte, error) {
 	}
 	out, offset := append(b.out, index...), len(b.out)
 	b.out, b.records, b.progress.Stored = nil, nil, uint64(len(out))
-	return segment{Sum: sumOf(out), Size: int64(len(out)), IndexOffset: int64(offset), IndexSum: sumOf(index), Version: b.version}, out, nil
+	s := b.summary
+	s.Sum, s.Size, s.IndexOffset, s.IndexSum = sumOf(out), int64(len(out)), int64(offset), sumOf(index)
+	return s, out, nil
 }

@@ -123,7 +123,9 @@ func split(file Record, b []byte, offset uint64, zeros bool) (records []*Record)
 			}
 		}
 		if last.Size += uint64(len(block)); kind == Data {
-			last.Data = b[last.Offset-offset:][:last.Size]
+			if last.Data = b[last.Offset-offset:][:last.Size]; zeros {
+				last.Replaced = last.Size
+			}
 		}
 	}
 	return records

@@ -140,6 +140,8 @@ type Record struct {
 	Source       ashlar.Inode // of a clone
 	Older        bool
 	Cause        error // why a range is unreadable; it is not stored
+	// Replaced estimates the bytes of older data that the record overwrites or deletes. It is not stored.
+	Replaced uint64
 
 	Mode                uint16
 	UID, GID, Nlink     uint32

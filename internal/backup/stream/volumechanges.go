@@ -152,6 +152,7 @@ func (w *treeWalk) unlink(ctx context.Context, dir ashlar.Inode, name string, a 
 	}
 	r := &Record{Kind: Unlink, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if a.Type != ashlar.TypeDir {
+		r.Replaced = allocated(a) / uint64(max(a.Nlink, 1))
 		return w.unlinkFile(ctx, *r)
 	}
 	stays, err := w.exists(ctx, w.to, a.Inode)
@@ -169,10 +170,15 @@ func (w *treeWalk) unlinkFile(ctx context.Context, r Record) error {
 	r.At.Item = w.next()
 	return w.add(ctx, r.At.Item, func() ([]*Record, error) {
 		stays, err := w.exists(ctx, w.to, r.Inode)
-		r.Gone = !stays
+		if r.Gone = !stays; stays {
+			r.Replaced = 0
+		}
 		return []*Record{&r}, err
 	})
 }
+
+// allocated estimates the bytes of a file that are not holes.
+func allocated(a ashlar.Attr) uint64 { return min(a.Size, a.Blocks*512) }
 
 // changedInode is an inode that both snapshots have.
 type changedInode struct {
@@ -216,6 +222,7 @@ func (w *treeWalk) changedData(ctx context.Context, c *changedInode) (err error)
 	ino := c.inode & inodeMask
 	if c.before.Size != c.after.Size {
 		resize := &Record{Kind: Resize, At: Position{Item: c.item}, Inode: ino, Size: c.after.Size}
+		resize.Replaced = allocated(c.before) - min(allocated(c.before), c.after.Size)
 		if err := w.add(ctx, c.item, func() ([]*Record, error) { return []*Record{resize}, nil }); err != nil {
 			return err
 		}
