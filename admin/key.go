@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -130,29 +131,15 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 // the private key, so store it with mode 0600. CreateKey fails with [ashlar.Exist] if a valid key has
 // the name.
 func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key, clientFile []byte, err error) {
-	if err := o.Check(name); err != nil {
-		return Key{}, nil, err
-	}
-	t, err := c.Trust(ctx)
+	holder, st, err := c.newKeyHolder(ctx, name, o)
 	if err != nil {
 		return Key{}, nil, err
 	}
-	s3, err := state.Find(ctx, c, S3KeyDocuments+name)
+	cluster, err := ashlar.ParseClusterID(st.Cluster)
 	if err != nil {
 		return Key{}, nil, err
 	}
-	if s3.Version != 0 {
-		return Key{}, nil, keyNameTaken(name)
-	}
-	rights, err := o.rights(t.status)
-	if err != nil {
-		return Key{}, nil, err
-	}
-	cluster, err := ashlar.ParseClusterID(t.status.Cluster)
-	if err != nil {
-		return Key{}, nil, err
-	}
-	cred, err := c.certify(ctx, wire.Holder{Kind: wire.HolderKey, Name: name, Rights: rights})
+	cred, err := c.certify(ctx, holder)
 	if err != nil {
 		return Key{}, nil, err
 	}
@@ -161,14 +148,50 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 		return Key{}, nil, err
 	}
 	var masters []config.Master
-	for _, m := range t.status.Masters {
+	for _, m := range st.Masters {
 		masters = append(masters, config.Master{Name: m.Name, Addr: m.Addr})
 	}
 	volume := c.wire().DefaultVolume()
 	if len(o.Volumes) > 0 {
 		volume = strings.TrimSpace(o.Volumes[0])
 	}
-	return describeKey(&wire.Key{Holder: cred.Holder}, t.status), config.KeyText(cluster, masters, volume, text), nil
+	return describeKey(&wire.Key{Holder: cred.Holder}, st), config.KeyText(cluster, masters, volume, text), nil
+}
+
+// ImportKey gives rights in this cluster to a key of a cluster that it has replaced. id is the [Key.ID] in
+// that cluster. The key's client file works once "ashlar config apply" has added that cluster's successor key.
+func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) error {
+	number, err := strconv.ParseUint(id, 16, 64)
+	if err != nil {
+		return ashlar.E("import key", ashlar.Invalid, name, errors.New("the ID is not a hexadecimal number"))
+	}
+	holder, _, err := c.newKeyHolder(ctx, name, o)
+	if err != nil {
+		return err
+	}
+	holder.ID = wire.KeyID(number)
+	return c.wire().Call(ctx, &wire.ImportKey{Holder: holder}, nil)
+}
+
+// newKeyHolder validates a new key, and resolves its rights.
+func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Holder, _ *ashlar.Status, _ error) {
+	if err := o.Check(name); err != nil {
+		return h, nil, err
+	}
+	st, err := c.Summary(ctx)
+	if err != nil {
+		return h, nil, err
+	}
+	s3, err := state.Find(ctx, c, S3KeyDocuments+name)
+	if err != nil {
+		return h, nil, err
+	}
+	if s3.Version != 0 {
+		return h, nil, keyNameTaken(name)
+	}
+	h = wire.Holder{Kind: wire.HolderKey, Name: name}
+	h.Rights, err = o.rights(st)
+	return h, st, err
 }
 
 // Check refuses a name and options that are wrong in every cluster.
@@ -221,7 +244,7 @@ func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, e
 		err = cmderr.Hintf(err, "choose another name, or revoke the existing key first with `ashlar key revoke %v`", h)
 	}
 	if err != nil {
-		return nil, err
+		return nil, hintUpgrade(err)
 	}
 	return trust.NewCredential(key, r.Certificate, r.Trust.Authority)
 }

@@ -196,6 +196,7 @@ func (n *Node) initRPC() {
 	n.leader.NotifyMasters(n.mastersChanged)
 	n.conn = n.newConn("")
 	enrol.Invite(n.server, n.conf, n.ring, n.leader, n.conn, n.reportEvent)
+	enrol.ServePredecessors(n.server, n.conf, n.ring, n.leader, n.conn)
 	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
 		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})

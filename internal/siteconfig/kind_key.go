@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,37 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-type trustSettings struct {
-	EncryptData   bool `json:"encrypt_data"`
-	SecretRetired bool `json:"secret_retired"`
-}
-
-var trustKind = &kind[trustSettings]{
-	kindInfo: kindInfo{name: "trust", stage: Storage, kept: []string{"encrypt_data", "secret_retired"}},
-	read: func(ctx context.Context, c *cluster) ([]trustSettings, error) {
-		t, err := c.conn.Trust(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return []trustSettings{{t.EncryptData, t.SecretRetired}}, nil
-	},
-	clean: func(_ context.Context, r *review, want, have *trustSettings) error {
-		switch {
-		case want.SecretRetired && !have.SecretRetired:
-			r.manual("when every client has a key, run `ashlar trust retire-secret`")
-		case !want.SecretRetired && have.SecretRetired:
-			r.manual("the secret is retired permanently; write secret_retired = true")
-		}
-		want.SecretRetired = have.SecretRetired
-		return nil
-	},
-	put: func(ctx context.Context, c *cluster, want, _ *trustSettings) error {
-		return c.conn.SetDataEncryption(ctx, want.EncryptData)
-	},
-}
-
-// key has the rights of a client key. The key itself is valid only in the cluster that issued it: its client
-// file names that cluster and its certificate authority, and its certificate has that cluster's volume IDs.
+// key has the rights of a client key.
 type key struct {
 	Name     string         `json:"name"`
 	Admin    bool           `json:"admin"`
@@ -57,6 +28,8 @@ type key struct {
 	Squash   bool           `json:"squash"`
 	Encrypt  bool           `json:"encrypt"`
 	From     []netip.Prefix `json:"from"`
+	// ID lets a successor of the cluster accept the existing client file. Without it, a key needs a new file.
+	ID string `json:"id"`
 }
 
 func (k *key) options() *admin.KeyOptions {
@@ -71,15 +44,22 @@ func (k *key) normalize() {
 func (c *cluster) keyFile(k *key) string { return filepath.Join(c.keyDir, k.Name+".toml") }
 
 var keyKind = &kind[key]{
-	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}},
+	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}, secrets: []string{"id"}},
 	nameOf:   func(k *key) string { return k.Name },
 	read:     readKeys,
-	clean: func(_ context.Context, _ *review, want, _ *key) error {
-		want.normalize()
+	clean: func(_ context.Context, _ *review, want, have *key) error {
+		if want.normalize(); have != nil { // the key may have been replaced since the export
+			want.ID = have.ID
+		}
 		return want.options().Check(want.Name)
 	},
 	check: checkKey,
-	put:   createKey,
+	put: func(ctx context.Context, c *cluster, want, _ *key) error {
+		if want.ID != "" {
+			return c.conn.ImportKey(ctx, want.Name, want.ID, *want.options())
+		}
+		return createKey(ctx, c, want)
+	},
 }
 
 func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
@@ -88,7 +68,7 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 		if !listed.Revoked.IsZero() || strings.HasPrefix(listed.Name, "node:") {
 			continue
 		}
-		k := key{Name: listed.Name, Admin: listed.Admin, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
+		k := key{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
 		for _, name := range listed.Volumes {
 			if pool, ok := strings.CutPrefix(name, "images:"); ok {
 				k.Images = append(k.Images, pool)
@@ -109,6 +89,9 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 }
 
 func checkKey(ctx context.Context, r *review, want, have *key) error {
+	if err := r.claimKeyID(ctx, want); err != nil {
+		return err
+	}
 	switch {
 	case have != nil:
 		return errors.New("the rights of a key cannot be changed; choose another name, or revoke the key first")
@@ -116,7 +99,7 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 		return errors.New("an administrator key cannot be read-only, squashed or restricted to volumes")
 	case want.Name == "secret" || want.Name == "token":
 		return errors.New("this name is reserved")
-	case r.live.keyDir == "":
+	case want.ID == "" && r.live.keyDir == "":
 		r.manual("a client key needs a new client file; to write it, apply the file with --key-dir")
 		return errManual
 	}
@@ -132,7 +115,7 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 			return fmt.Errorf("pool %q has no images; create one first", name)
 		}
 	}
-	if err != nil {
+	if err != nil || want.ID != "" {
 		return err
 	}
 	file := r.live.keyFile(want)
@@ -143,8 +126,41 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 	return nil
 }
 
+// claimKeyID removes the ID of a key whose client file cannot work in this cluster. That is the case if the
+// cluster has no predecessor, or already knows the ID, as it does after a revocation.
+func (r *review) claimKeyID(ctx context.Context, k *key) error {
+	if k.ID == "" {
+		return nil
+	}
+	if !keyIDPattern.MatchString(k.ID) {
+		return errors.New("the id must have 16 hexadecimal digits in lower case; copy it from `ashlar key list`")
+	}
+	if r.keyIDs == nil {
+		predecessors, _, err := r.live.docs.Documents(ctx, state.PredecessorDocuments)
+		if err != nil {
+			return err
+		}
+		keys, err := r.live.conn.Keys(ctx)
+		if err != nil {
+			return err
+		}
+		r.keyIDs, r.hasPredecessor = map[string]bool{}, r.hasPredecessor || len(predecessors) > 0
+		for _, known := range keys {
+			r.keyIDs[known.ID] = true
+		}
+	}
+	if !r.hasPredecessor || r.keyIDs[k.ID] {
+		k.ID = ""
+		return nil
+	}
+	r.keyIDs[k.ID] = true
+	return nil
+}
+
+var keyIDPattern = regexp.MustCompile(`^[0-9a-f]{16}$`)
+
 // createKey creates the file first, so that it rarely has to revoke a key that it cannot save.
-func createKey(ctx context.Context, c *cluster, want, _ *key) error {
+func createKey(ctx context.Context, c *cluster, want *key) error {
 	if err := os.MkdirAll(c.keyDir, 0o700); err != nil {
 		return err
 	}

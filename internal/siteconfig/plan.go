@@ -28,14 +28,16 @@ type planner struct {
 	rehearsal *cluster
 	changes   []Change
 
-	created       map[[2]string]bool // the valid creations, by kind and name
-	images        map[string]*client.ImageInfo
-	imagePools    map[string]bool // the pools that get their volume for images
-	schedules     []admin.Schedule
-	bucketDirs    map[string]string // the buckets by their VOLUME:/path
-	accessKeys    map[string]string // the S3 keys by their access key
-	keyNames      map[string]bool   // the valid keys of all kinds
-	retentionDays uint32            // the new maximum retention, or 0
+	created        map[[2]string]bool // the valid creations, by kind and name
+	images         map[string]*client.ImageInfo
+	imagePools     map[string]bool // the pools that get their volume for images
+	schedules      []admin.Schedule
+	bucketDirs     map[string]string // the buckets by their VOLUME:/path
+	accessKeys     map[string]string // the S3 keys by their access key
+	keyNames       map[string]bool   // the valid keys of all kinds
+	keyIDs         map[string]bool   // the client keys, including the revoked ones
+	hasPredecessor bool
+	retentionDays  uint32 // the new maximum retention, or 0
 }
 
 func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool) ([]Change, error) {
@@ -94,7 +96,7 @@ func (r *review) conclude(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if ashlar.KindOf(err).Retryable() && !errors.Is(err, ashlar.Busy) {
+	if isUnavailable(err) {
 		return err
 	}
 	if err != nil && !errors.Is(err, errManual) {
@@ -110,6 +112,11 @@ func (r *review) conclude(ctx context.Context, err error) error {
 		r.changes = append(r.changes, Change{Kind: r.change.Kind, Name: r.change.Name, Action: Manual, Notes: r.manualSteps})
 	}
 	return nil
+}
+
+// isUnavailable reports whether an error is about the cluster, and not about an item.
+func isUnavailable(err error) bool {
+	return ashlar.KindOf(err).Retryable() && !errors.Is(err, ashlar.Busy)
 }
 
 // errorText returns an error with its hint, in one line.

@@ -27,10 +27,12 @@ type HolderKind uint8
 
 // The kinds of holders.
 const (
-	HolderSecret HolderKind = iota // the cluster's secret
-	HolderNode                     // a node's certificate
-	HolderKey                      // a client's
-	HolderToken                    // a token, which is good for Join alone
+	HolderSecret         HolderKind = iota // the cluster's secret
+	HolderNode                             // a node's certificate
+	HolderKey                              // a client's
+	HolderToken                            // a token, which is good for Join alone
+	HolderSuccessor                        // a server of a cluster that has replaced the client's cluster
+	HolderPredecessorKey                   // a client key of a replaced cluster, which can only send Recertify
 )
 
 // Rights are what a key may do.

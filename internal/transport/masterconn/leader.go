@@ -227,9 +227,15 @@ func (l *Leader) find(ctx context.Context) (*view, error) {
 		if v := l.view(); v != nil {
 			return v, nil
 		}
+		unbound := l.rpc.MayFollowSuccessor()
 		err := l.search(ctx)
 		if v := l.view(); v != nil {
 			return v, nil
+		}
+		if unbound && err != nil {
+			if err = l.rpc.FollowSuccessor(ctx, l.Masters(), err); err == nil {
+				continue
+			}
 		}
 		switch ashlar.KindOf(err) {
 		case ashlar.Auth, ashlar.Version, ashlar.WrongCluster:

@@ -33,6 +33,12 @@ func (s *Server) vet(r *Request) error {
 		}
 		return ashlar.E("request", ashlar.Auth, "", errors.New("a join token can be used only to join the cluster"))
 	}
+	if h.Kind == wire.HolderPredecessorKey {
+		if _, ok := r.Msg.(*wire.Recertify); ok {
+			return nil
+		}
+		return ashlar.E("request", ashlar.Auth, "", errors.New("a key of a replaced cluster can be used only to get a new certificate"))
+	}
 	if vet := s.allowed[r.Msg.Kind()]; vet != nil {
 		return vet(r)
 	}

@@ -36,6 +36,8 @@ type Client struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	binding binding
+
 	// callPool is not global, because a call has a channel, which must stay in its synctest bubble.
 	callPool sync.Pool
 

@@ -17,7 +17,19 @@ var errNoTLS = ashlar.E("handshake", ashlar.Unreachable, "",
 
 // dial makes a connection, which nobody reads or writes yet.
 func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, error) {
-	id := c.id
+	for {
+		id := c.identity()
+		conn, err := c.dialAs(ctx, id, addr, k)
+		if c.bind(id.Cluster, err == nil) {
+			return conn, err
+		}
+		if err == nil {
+			_ = conn.conn.Close()
+		}
+	}
+}
+
+func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) (*clientConn, error) {
 	certified := id.Ring.Credential() != nil
 	l, peer, err := c.shake(ctx, addr, func(l *link) (*Peer, error) { return connect(l, &id, k) })
 	switch {
@@ -28,7 +40,7 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 		id.Features |= wire.FeatureTLS
 		l, peer, err = c.shake(ctx, addr, func(l *link) (*Peer, error) { return connectPlain(l, &id) })
 	case kindOf(err) == ashlar.Auth && !id.Cluster.IsZero() && !errors.As(err, new(*refusedError)):
-		if other := c.askCluster(ctx, addr); kindOf(other) == ashlar.WrongCluster {
+		if other := c.askCluster(ctx, id.Cluster, addr); kindOf(other) == ashlar.WrongCluster {
 			err = other
 		}
 	}
@@ -45,9 +57,9 @@ func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, e
 
 // askCluster returns why a server refuses a Hello that names the cluster and nobody. Between
 // two clusters TLS fails before either has said which it is.
-func (c *Client) askCluster(ctx context.Context, addr string) error {
+func (c *Client) askCluster(ctx context.Context, cluster ashlar.ClusterID, addr string) error {
 	_, _, err := c.shake(ctx, addr, func(l *link) (*Peer, error) {
-		nobody := Identity{Cluster: c.id.Cluster, Role: wire.RoleClient, Features: wire.FeatureTLS}
+		nobody := Identity{Cluster: cluster, Role: wire.RoleClient, Features: wire.FeatureTLS}
 		err := sendHandshake(l, []byte(wire.Preface), new(nobody.hello()))
 		if err == nil {
 			_, err = receiveHandshake(l, new(wire.HelloReply))

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -149,15 +150,11 @@ func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 	if !ok || public.Curve != elliptic.P256() {
 		return nil, invalid(errors.New("the public key is not an ECDSA P-256 key"))
 	}
-	h, c := m.Holder, wire.Encoder(nil)
+	h := m.Holder
 	h.ID = IDOf(m.PublicKey)
-	if h.Fields(c); c.Err() != nil {
-		return nil, invalid(c.Err())
-	}
-	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: h.String()}, NotBefore: beginning, NotAfter: never,
-		URIs:     []*url.URL{{Scheme: holderScheme, Opaque: base64.RawURLEncoding.EncodeToString(c.Bytes())}},
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true,
+	template, err := templateFor(h)
+	if err != nil {
+		return nil, invalid(err)
 	}
 	if h.Kind == wire.HolderNode {
 		template.NotBefore, template.NotAfter = now.Add(-24*time.Hour), now.Add(nodeLife)
@@ -177,26 +174,40 @@ func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 	return der, nil
 }
 
-func parseCertificate(der []byte, authority *x509.Certificate) (*x509.Certificate, wire.Holder, error) {
+// templateFor returns the template of a client certificate that never expires.
+func templateFor(h wire.Holder) (*x509.Certificate, error) {
+	c := wire.Encoder(nil)
+	h.Fields(c)
+	return &x509.Certificate{
+		Subject: pkix.Name{CommonName: h.String()}, NotBefore: beginning, NotAfter: never,
+		URIs:     []*url.URL{{Scheme: holderScheme, Opaque: base64.RawURLEncoding.EncodeToString(c.Bytes())}},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true,
+	}, c.Err()
+}
+
+// members are the kinds of certificates that a cluster accepts from its own authority.
+var members = []wire.HolderKind{wire.HolderNode, wire.HolderKey}
+
+func parseCertificate(der []byte, authority *x509.Certificate, kinds ...wire.HolderKind) (*x509.Certificate, wire.Holder, error) {
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, wire.Holder{}, refused("the certificate is damaged: %w", err)
 	}
-	h, err := holderOf(c, authority)
+	h, err := holderOf(c, authority, kinds...)
 	return c, h, err
 }
 
-// holderOf returns whom an authority has given a certificate.
-func holderOf(c, authority *x509.Certificate) (h wire.Holder, err error) {
+// holderOf returns whom an authority has given a certificate. It refuses other kinds of holders.
+func holderOf(c, authority *x509.Certificate, kinds ...wire.HolderKind) (h wire.Holder, err error) {
 	if c.CheckSignatureFrom(authority) != nil {
 		return h, refused("the certificate was not issued by this cluster's certificate authority")
 	}
 	if len(c.URIs) == 1 && c.URIs[0].Scheme == holderScheme {
 		b, err := base64.RawURLEncoding.DecodeString(c.URIs[0].Opaque)
 		d := wire.Decoder(b)
-		if h.Fields(d); err == nil && d.Finish() == nil && (h.Kind == wire.HolderNode || h.Kind == wire.HolderKey) {
+		if h.Fields(d); err == nil && d.Finish() == nil && slices.Contains(kinds, h.Kind) {
 			return h, nil
 		}
 	}
-	return h, refused("the certificate identifies neither a node nor a client key")
+	return h, refused("the certificate does not identify the expected kind of node or client")
 }

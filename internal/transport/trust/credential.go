@@ -23,11 +23,15 @@ type Credential struct {
 
 // NewCredential puts together what belongs together. Certificates are DER.
 func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, error) {
+	return newCredential(key, certificate, authority, members...)
+}
+
+func newCredential(key *KeyPair, certificate, authority []byte, kinds ...wire.HolderKind) (*Credential, error) {
 	root, err := x509.ParseCertificate(authority)
 	if err != nil {
 		return nil, errors.New("the CA certificate is damaged")
 	}
-	leaf, h, err := parseCertificate(certificate, root)
+	leaf, h, err := parseCertificate(certificate, root, kinds...)
 	if err != nil {
 		return nil, errors.New("the certificate is damaged or was not issued by the CA certificate stored with it")
 	}
@@ -37,9 +41,11 @@ func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, er
 	return &Credential{Holder: h, Key: key, authority: root, realm: realm{
 		protocol:    protocolAuthority + IDOf(root.RawSubjectPublicKeyInfo).String(),
 		certificate: tls.Certificate{Certificate: [][]byte{certificate}, PrivateKey: key.private, Leaf: leaf},
-		holder:      func(c *x509.Certificate) (wire.Holder, error) { return holderOf(c, root) },
+		holder:      func(c *x509.Certificate) (wire.Holder, error) { return holderOf(c, root, members...) },
 	}}, nil
 }
+
+func (c *Credential) authorityID() wire.KeyID { return IDOf(c.authority.RawSubjectPublicKeyInfo) }
 
 // Of tells whether the credential is of an authority, whose certificate is DER.
 func (c *Credential) Of(authority []byte) bool { return bytes.Equal(c.authority.Raw, authority) }

@@ -18,6 +18,7 @@ import (
 // offers all that it has, and the two by which a server says that it has none of them.
 const (
 	protocolAuthority = "ashlar/authority/" // and its KeyID
+	protocolSuccessor = "ashlar/successor/" // and the KeyID of the predecessor's authority
 	protocolToken     = "ashlar/token/"     // and its KeyID
 	protocolSecret    = "ashlar/secret"
 	protocolNotYet    = "ashlar/not-yet"
@@ -108,7 +109,7 @@ func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 		case i < 0 && s.NegotiatedProtocol == protocolNotYet:
 			return errNoCertificate
 		case i < 0:
-			return refused("the client's key belongs to a different cluster than the server")
+			return refused("%w", ErrOtherCluster)
 		}
 		chosen = realms[i]
 		if server, err = chosen.holder(s.PeerCertificates[0]); err == nil && server.Kind == wire.HolderKey {
@@ -157,11 +158,15 @@ func (r *Ring) choose(offered []string) *realm {
 	if m := r.token(offered); m != nil {
 		return m
 	}
-	m := sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
+	m, err := r.predecessor(offered)
+	if m != nil {
+		return m
+	}
+	m = sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
 	m.holder = func(*x509.Certificate) (wire.Holder, error) {
 		return wire.Holder{}, refused("the client presented no credentials that this cluster recognizes")
 	}
-	if r.Credential() == nil {
+	if r.Credential() == nil || err != nil {
 		m.protocol = protocolNotYet
 	}
 	return m

@@ -43,7 +43,9 @@ func (c *Credential) Text(t *wire.Trust) ([]byte, error) {
 
 // Parse is the reverse of Credential.Text. It passes over indentation and whatever stands
 // between blocks. Trust is the zero one if the text has none.
-func Parse(text []byte) (*Credential, *wire.Trust, error) {
+func Parse(text []byte) (*Credential, *wire.Trust, error) { return parse(text, members...) }
+
+func parse(text []byte, kinds ...wire.HolderKind) (*Credential, *wire.Trust, error) {
 	var rest []byte
 	begun := bytes.Count(text, []byte("-----BEGIN "))
 	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\ufeff"))) {
@@ -62,7 +64,7 @@ func Parse(text []byte) (*Credential, *wire.Trust, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err := NewCredential(key, certificates[0], certificates[1])
+	c, err := newCredential(key, certificates[0], certificates[1], kinds...)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -30,6 +30,8 @@ type Ring struct {
 	trust      atomic.Pointer[wire.Trust]
 	find       func() // sets the two anew; may be nil
 
+	findSuccessorKey atomic.Pointer[func(wire.KeyID) ([]byte, error)] // see AcceptPredecessors
+
 	mu       sync.Mutex
 	tokens   map[string]*realm // by protocol
 	watchers []*func()
@@ -112,7 +114,7 @@ func (r *Ring) Holder(chain [][]byte) (wire.Holder, error) {
 	if len(chain) == 0 {
 		return wire.Holder{}, refused("the peer presented no certificate")
 	}
-	_, h, err := parseCertificate(chain[0], c.authority)
+	_, h, err := parseCertificate(chain[0], c.authority, members...)
 	return h, err
 }
 
@@ -140,6 +142,9 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	}
 	return nil
 }
+
+// ErrOtherCluster is the cause of a refusal by a server that does not know the authority of the client's key.
+var ErrOtherCluster = errors.New("the client's key belongs to a different cluster than the server")
 
 var errNoCertificate = ashlar.E("handshake", ashlar.NotReady, "", errors.New("the node has no certificate yet"))
 

@@ -63,7 +63,7 @@ func (s *site) configure(keyFlags string) credentials {
 
 // connect waits until every protocol is served.
 func (s *site) connect(login credentials) []*client {
-	s.serve("nbd", "ashlar nbd serve --socket nbd.sock nbd")
+	s.serve("nbd", "ashlar nbd serve --socket nbd.sock nbd "+s.nbdFlags)
 	curl, smb, iscsi := login.script()+"s3 ", "smbclient "+login.smb+" //$ADDRESS/smb ", "iscsi://"+login.iscsi+"$ADDRESS/$TARGET/1"
 	const (
 		s3  = "http://$ADDRESS:9000/pieces/"

@@ -24,6 +24,7 @@ const identities = `
 func TestASiteThatUsesEveryProtocolIsRestoredFromItsBackup(t *testing.T) {
 	safe := "SAFE=" + harness.TempDir(t) // all that outlasts the first site
 	logins := credentials{smb: "-U daemon%secret123456", iscsi: "host%twelveletters@"}
+	const mountFlags, nbdFlags = "--cluster $SAFE/app.toml", "--cluster $SAFE/vm.toml"
 	var before []byte
 	const pieces = 2
 
@@ -46,7 +47,11 @@ func TestASiteThatUsesEveryProtocolIsRestoredFromItsBackup(t *testing.T) {
 				acl.addresses = ["ALL"]
 				luns = [{ lun = 1, source = "default/iscsi" }]
 			END
-			ashlar key create app --volume main --output app.toml`)
+			ashlar key create app --volume main --output $SAFE/app.toml
+			ashlar key create vm --images default --output $SAFE/vm.toml
+			ashlar key create ops --admin --output $SAFE/ops.toml
+			sha256sum $SAFE/*.toml >$SAFE/sums`)
+		s.mountFlags, s.nbdFlags = mountFlags, nbdFlags
 		for _, c := range s.connect(logins) {
 			for range pieces {
 				s.check(c.writeNext(t.Context(), false))
@@ -69,6 +74,7 @@ func TestASiteThatUsesEveryProtocolIsRestoredFromItsBackup(t *testing.T) {
 	s := startSite(t)
 	s.env = append(s.env, safe)
 	t.Logf("%s", s.sh(`ashlar backup restore-site $SAFE/store site --key-file $SAFE/key`))
+	s.mountFlags, s.nbdFlags = mountFlags, nbdFlags
 	clients := s.connect(logins)
 	if after := s.sh(logins.script() + identities); !bytes.Equal(after, before) {
 		t.Errorf("the clients saw\n%s\nand now see\n%s", before, after)
@@ -81,5 +87,5 @@ func TestASiteThatUsesEveryProtocolIsRestoredFromItsBackup(t *testing.T) {
 		s.check(c.writeNext(t.Context(), false))
 		c.verify(t.Context(), t, "after further writes")
 	}
-	s.sh("ashlar fs ls --cluster ashlar-keys/app.toml main:/; ashlar config diff $SAFE/site.toml; ashlar backup run site")
+	s.sh("export ASHLAR_CLUSTER=$SAFE/ops.toml; ashlar config diff $SAFE/site.toml; ashlar backup run site; sha256sum -c $SAFE/sums")
 }

@@ -29,6 +29,8 @@ type site struct {
 	*address.Machines
 	addr netip.Addr
 	env  []string // of scripts
+	// mountFlags and nbdFlags are further flags of the mounts and of the NBD server.
+	mountFlags, nbdFlags string
 }
 
 func startSite(t *testing.T) *site {
@@ -100,7 +102,7 @@ func (s *site) mount() string {
 	s.Helper()
 	dir, err := os.MkdirTemp(s.Client.Dir, "mount-")
 	s.check(err)
-	p := s.serve(filepath.Base(dir), "ashlar mount --foreground main "+dir)
+	p := s.serve(filepath.Base(dir), "ashlar mount --foreground main "+dir+" "+s.mountFlags)
 	dir = fmt.Sprintf("/proc/%d/root%s", p.PID, dir) // Each command has its own mount namespace.
 	harness.Eventually(s, "the volume is mounted", func() bool { return harness.IsMountPoint(dir) })
 	return dir

@@ -46,6 +46,8 @@ func (f *Manager) Feature() leader.Feature {
 			{Request: &wire.Revoke{}, Serve: f.revoke},
 			{Request: &wire.ListKeys{}, Serve: f.listKeys},
 			{Request: &wire.GetSecret{}, Serve: f.getSecret},
+			{Request: &wire.GetSuccessorKey{}, Serve: f.getSuccessorKey},
+			{Request: &wire.ImportKey{}, Serve: f.importKey},
 		},
 		Load: f.Load,
 	}

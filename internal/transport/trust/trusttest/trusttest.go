@@ -38,6 +38,9 @@ func (c *Cluster) check(err error) {
 	}
 }
 
+// Authority returns the cluster's authority.
+func (c *Cluster) Authority() *trust.Authority { return c.authority }
+
 // Credential returns a new credential.
 func (c *Cluster) Credential(h wire.Holder, hosts ...string) *trust.Credential {
 	key, err := trust.NewKeyPair()

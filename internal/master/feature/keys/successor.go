@@ -1,0 +1,39 @@
+package keys
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// getSuccessorKey serves wire.GetSuccessorKey.
+func (f *Manager) getSuccessorKey(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
+	if err := f.ensureAuthority(ctx); err != nil {
+		return nil, err
+	}
+	text, err := f.trusted.Load().authority.SuccessorKey()
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Secret{Secret: text}, f.l.Confirm(ctx)
+}
+
+// importKey serves wire.ImportKey.
+func (f *Manager) importKey(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	k := wire.Key{Holder: r.Msg.(*wire.ImportKey).Holder, Created: f.term.ClusterTime(), By: r.Peer.Holder.String()}
+	if h := &k.Holder; h.Kind != wire.HolderKey || h.ID == 0 || !config.ValidName(h.Name) {
+		return nil, ashlar.E("import key", ashlar.Invalid, h.Name, errors.New("only a client key with an ID and a valid name can be imported"))
+	}
+	return nil, f.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
+		if changed, err := authority.Add(tx, &k); !changed {
+			return nil, err
+		}
+		return keyEvent(&k.Holder, "imported"), nil
+	})
+}

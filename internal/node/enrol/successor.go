@@ -1,0 +1,54 @@
+package enrol
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// leaderWait is how long a client of a predecessor waits for the leader, before it is told to try again.
+const leaderWait = rpc.HandshakeTimeout / 2
+
+// ServePredecessors has a node's server give certificates to the imported keys of the cluster's predecessors.
+func ServePredecessors(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, docs ashlar.DocumentReader) {
+	ring.AcceptPredecessors(func(authority wire.KeyID) ([]byte, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
+		defer cancel()
+		return state.SuccessorKey(ctx, docs, node.Secret, authority)
+	})
+	s.Handle((*wire.Recertify)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		ctx, cancel := context.WithTimeout(ctx, leaderWait)
+		defer cancel()
+		c, err := recertify(ctx, leader, &r.Peer.Holder, r.Msg.(*wire.Recertify).PublicKey)
+		if ctx.Err() != nil {
+			return nil, ashlar.E("recertify", ashlar.NotReady, "", err)
+		} else if err != nil {
+			return nil, err
+		}
+		return &wire.Recertified{Cluster: node.Cluster, Certificate: c.Certificate, Authority: c.Trust.Authority}, nil
+	})
+}
+
+// recertify returns a certificate with the rights that this cluster has recorded for a key.
+func recertify(ctx context.Context, leader Leader, peer *wire.Holder, publicKey []byte) (*wire.Certified, error) {
+	if peer.ID != trust.IDOf(publicKey) {
+		return nil, ashlar.E("recertify", ashlar.Auth, "", errors.New("the public key is not the key of the connection"))
+	}
+	var page wire.Keys
+	if err := leader.Call(ctx, &wire.ListKeys{After: peer.ID - 1}, &page); err != nil {
+		return nil, err
+	}
+	if len(page.Keys) == 0 || page.Keys[0].Holder.ID != peer.ID || page.Keys[0].Holder.Kind != wire.HolderKey {
+		return nil, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
+			"finish the restore, or create a new key with `ashlar key create`", ashlar.Printable(peer.Name)))
+	}
+	c := new(wire.Certified)
+	return c, leader.Call(ctx, &wire.Certify{Holder: page.Keys[0].Holder, PublicKey: publicKey}, c) // refuses a revoked key
+}

@@ -1,0 +1,93 @@
+package siteconfig
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+type trustSettings struct {
+	EncryptData   bool `json:"encrypt_data"`
+	SecretRetired bool `json:"secret_retired"`
+	// SuccessorKeys has the cluster's own successor key, and those from its predecessors. A file only adds to them.
+	SuccessorKeys []string `json:"successor_keys"`
+}
+
+var trustKind = &kind[trustSettings]{
+	kindInfo: kindInfo{name: "trust", stage: Storage, kept: []string{"encrypt_data", "secret_retired"}, secrets: []string{"successor_keys"}},
+	read: func(ctx context.Context, c *cluster) ([]trustSettings, error) {
+		t, err := c.conn.Trust(ctx)
+		if err != nil {
+			return nil, err
+		}
+		keys, err := c.successorKeys(ctx)
+		return []trustSettings{{t.EncryptData, t.SecretRetired, keys}}, err
+	},
+	clean: func(_ context.Context, r *review, want, have *trustSettings) error {
+		switch {
+		case want.SecretRetired && !have.SecretRetired:
+			r.manual("when every client has a key, run `ashlar trust retire-secret`")
+		case !want.SecretRetired && have.SecretRetired:
+			r.manual("the secret is retired permanently; write secret_retired = true")
+		}
+		want.SecretRetired = have.SecretRetired
+		return mergeSuccessorKeys(want, have)
+	},
+	check: func(_ context.Context, r *review, want, have *trustSettings) error {
+		r.hasPredecessor = len(want.SuccessorKeys) > len(have.SuccessorKeys)
+		return nil
+	},
+	put: func(ctx context.Context, c *cluster, want, have *trustSettings) error {
+		for _, key := range want.SuccessorKeys[len(have.SuccessorKeys):] {
+			authority, _ := trust.CheckSuccessorKey([]byte(key)) // clean has checked it
+			if err := state.AddSuccessorKey(ctx, c.docs, c.secret, authority, []byte(key)); err != nil {
+				return err
+			}
+		}
+		return c.conn.SetDataEncryption(ctx, want.EncryptData)
+	},
+}
+
+func (c *cluster) successorKeys(ctx context.Context) (keys []string, _ error) {
+	var own wire.Secret
+	switch err := plumbing.Wire(c.conn).Call(ctx, &wire.GetSuccessorKey{}, &own); {
+	case errors.Is(err, ashlar.Unsupported):
+		c.warnf("the successor key is left out, because the leader runs an older release; in a new cluster, clients need new key files")
+	case err != nil:
+		return nil, err
+	default:
+		keys = append(keys, string(own.Secret))
+	}
+	docs, _, err := c.docs.Documents(ctx, state.PredecessorDocuments)
+	for _, d := range docs {
+		key, err := state.OpenSuccessorKey(d, c.secret)
+		if c.warnOfSecret(err); err == nil {
+			keys = append(keys, string(key))
+		}
+	}
+	return keys, err
+}
+
+// mergeSuccessorKeys gives want the keys of the cluster, followed by its own keys from other authorities.
+func mergeSuccessorKeys(want, have *trustSettings) error {
+	merged, known := slices.Clone(have.SuccessorKeys), map[wire.KeyID]bool{}
+	for i, key := range slices.Concat(have.SuccessorKeys, want.SuccessorKeys) {
+		authority, err := trust.CheckSuccessorKey([]byte(key))
+		if err != nil {
+			return fmt.Errorf("successor_keys: %w; use a file from `ashlar config export --secrets`", err)
+		}
+		if i >= len(have.SuccessorKeys) && !known[authority] {
+			merged = append(merged, key)
+		}
+		known[authority] = true
+	}
+	want.SuccessorKeys = merged
+	return nil
+}

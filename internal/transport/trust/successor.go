@@ -1,0 +1,94 @@
+package trust
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/x509"
+	"math/big"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// SuccessorKey returns the text of the credential with which a restored cluster authenticates to the
+// clients of this authority. The text is always the same. No server accepts it from a client.
+func (a *Authority) SuccessorKey() ([]byte, error) {
+	seed, err := a.key.private.Bytes()
+	if err != nil {
+		return nil, err
+	}
+	private, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), derive(seed, "ashlar successor key 1"))
+	if err != nil {
+		return nil, err
+	}
+	key, err := keyPairOf(private)
+	if err != nil {
+		return nil, err
+	}
+	template, err := templateFor(wire.Holder{Kind: wire.HolderSuccessor, ID: IDOf(key.Public), Name: "successor"})
+	if err != nil {
+		return nil, err
+	}
+	template.SerialNumber, template.ExtKeyUsage = big.NewInt(1), []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+	der, err := x509.CreateCertificate(nil, template, a.certificate, private.Public(), a.key.private) // nil selects RFC 6979
+	if err != nil {
+		return nil, err
+	}
+	c, err := newCredential(key, der, a.Certificate(), wire.HolderSuccessor)
+	if err != nil {
+		return nil, err
+	}
+	return c.Text(nil)
+}
+
+// CheckSuccessorKey validates a result of [Authority.SuccessorKey], and returns the ID of its authority.
+func CheckSuccessorKey(text []byte) (wire.KeyID, error) {
+	c, _, err := parse(text, wire.HolderSuccessor)
+	if err != nil {
+		return 0, err
+	}
+	return c.authorityID(), nil
+}
+
+// AcceptPredecessors lets the client keys of predecessors connect, as [wire.HolderPredecessorKey]. find
+// returns the successor key from an authority, or nil if the cluster has none. It runs during a handshake.
+func (r *Ring) AcceptPredecessors(find func(authority wire.KeyID) ([]byte, error)) {
+	r.findSuccessorKey.Store(&find)
+}
+
+// predecessor returns the realm of the predecessor that is offered first, or nil. It fails if it cannot tell yet.
+func (r *Ring) predecessor(offered []string) (*realm, error) {
+	find := r.findSuccessorKey.Load()
+	if find == nil || len(offered) == 0 {
+		return nil, nil
+	}
+	hex, ok := strings.CutPrefix(offered[0], protocolSuccessor)
+	id, err := strconv.ParseUint(hex, 16, 64)
+	if !ok || err != nil {
+		return nil, nil
+	}
+	text, err := (*find)(wire.KeyID(id))
+	if text == nil {
+		return nil, err
+	}
+	c, _, err := parse(text, wire.HolderSuccessor)
+	if err != nil {
+		return nil, err
+	}
+	return &realm{protocol: offered[0], certificate: c.certificate, holder: func(leaf *x509.Certificate) (wire.Holder, error) {
+		// The predecessor's authority decides neither the ID nor the rights.
+		h, err := holderOf(leaf, c.authority, wire.HolderKey)
+		return wire.Holder{Kind: wire.HolderPredecessorKey, ID: IDOf(leaf.RawSubjectPublicKeyInfo), Name: h.Name}, err
+	}}, nil
+}
+
+// SuccessorRing returns a ring that presents the credential only to a successor of its cluster.
+func (c *Credential) SuccessorRing() *Ring {
+	other := *c
+	other.protocol = protocolSuccessor + c.authorityID().String()
+	other.holder = func(leaf *x509.Certificate) (wire.Holder, error) {
+		return holderOf(leaf, c.authority, wire.HolderSuccessor)
+	}
+	return NewRing(nil, &other)
+}
