@@ -103,6 +103,19 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 	}
 }
 
+// An administrator key can read all secrets. So can the owner of a site job's private key.
+func TestOnlyTheRoleThatCreatesAdministratorKeysChoosesWhoDecryptsBackups(t *testing.T) {
+	all := offered()
+	for name, c := range all {
+		chooses := slices.ContainsFunc(c.Flags, func(f console.Field) bool {
+			return slices.Contains([]string{"public-key", "key-file", "endpoint", "admin"}, f.Name)
+		})
+		if (chooses || strings.HasPrefix(name, "config ") || name == "node token") && c.Role != access.Admin {
+			t.Errorf("%q gives a %s access to secrets", name, c.Role)
+		}
+	}
+}
+
 func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct {
