@@ -191,6 +191,45 @@ func (r *run) verifyMembers(ctx context.Context, all bool) error {
 	return cmp.Or(first, r.recordMemberTotals(ctx))
 }
 
+// adoptMembers records the deleted volumes and images that an earlier job with the same name and store has
+// backed up, so that their backups expire. The proof is a site backup of this cluster that names them. It
+// must therefore run before that site backup is pruned.
+func (r *run) adoptMembers(ctx context.Context, siteBackups []repository.Backup) error {
+	_, states, err := r.memberStates(ctx)
+	if err != nil {
+		return err
+	}
+	existing, err := r.existingMembers(ctx)
+	if err != nil {
+		return err
+	}
+	for _, b := range siteBackups {
+		for _, member := range b.Members {
+			if _, known := states[member.Key]; known || existing[member.Key] || b.Source != SiteIdentity(r.Client) {
+				continue
+			}
+			states[member.Key] = State{}
+			if err := r.memberRun(Source{key: member.Key}).adopt(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// adopt creates the state and the history of a member from its backups in the store.
+func (r *run) adopt(ctx context.Context) error {
+	backups, err := r.repo.List(ctx)
+	if err != nil || len(backups) == 0 {
+		return err
+	}
+	last := backups[len(backups)-1]
+	if err := r.update(ctx, func(s *State) { s.Last, s.SourceID = entryOf(last), last.Source }); err != nil {
+		return err
+	}
+	return r.recordHistory(ctx)
+}
+
 // pruneMembers deletes the members' backups that the remaining site backups do not need.
 func (r *run) pruneMembers(ctx context.Context) error {
 	site, err := readState(ctx, r.docs, r.job)

@@ -82,6 +82,11 @@ func (r *run) prune(ctx context.Context) error {
 	if err != nil || r.job.editPending(&in.state) { // which may protect an expired backup
 		return err
 	}
+	if r.job.Site {
+		if err := r.adoptMembers(ctx, in.backups); err != nil {
+			return err
+		}
+	}
 	// A damaged backup must not take the place of an intact one in its period, so both stay.
 	intact, err := r.job.periodic(in.state.intact(in.backups), in.state.lastSource(in.backups))
 	if err != nil {
