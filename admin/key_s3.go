@@ -136,17 +136,57 @@ func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string
 	if err := cmp.Or(k.Check(), k.CheckCredentials(secret)); err != nil {
 		return "", err
 	}
-	if secret == "" {
-		k.AccessKey, secret = "ASH"+rand.Text()[:17], (rand.Text() + rand.Text())[:40]
-	}
-	if err := c.resolveS3Key(ctx, k); err != nil {
-		return "", err
-	}
-	clusterSecret, err := c.Secret(ctx)
+	creator, err := c.S3KeyCreator(ctx)
 	if err != nil {
 		return "", err
 	}
-	if k.Sealed, err = state.Seal(clusterSecret, s3VaultLabel, k.Name, []byte(secret)); err != nil {
+	return creator.Create(ctx, k, secret)
+}
+
+// S3KeyCreator creates many S3 keys, and reads the existing keys only once. It is not safe for concurrent use.
+type S3KeyCreator struct {
+	conn          *Conn
+	caller        string
+	clusterSecret []byte
+	names         map[string]bool   // of the valid keys of all kinds
+	accessKeys    map[string]string // the names of the S3 keys
+}
+
+// S3KeyCreator reads the existing keys. The result does not notice keys that others create later.
+func (c *Conn) S3KeyCreator(ctx context.Context) (*S3KeyCreator, error) {
+	certified, err := c.listKeys(ctx)
+	if err != nil {
+		return nil, err
+	}
+	others, _, err := ReadS3Keys(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	s := &S3KeyCreator{conn: c, caller: certified.Caller.String(), names: map[string]bool{}, accessKeys: map[string]string{}}
+	for _, o := range certified.Keys {
+		if o.Revoked == 0 {
+			s.names[o.Holder.String()] = true
+		}
+	}
+	for _, o := range others {
+		s.names[o.Name], s.accessKeys[o.AccessKey] = true, o.Name
+	}
+	s.clusterSecret, err = c.Secret(ctx)
+	return s, err
+}
+
+// Create is like [Conn.CreateS3Key].
+func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ string, err error) {
+	if err := cmp.Or(k.Check(), k.CheckCredentials(secret)); err != nil {
+		return "", err
+	}
+	if secret == "" {
+		k.AccessKey, secret = "ASH"+rand.Text()[:17], (rand.Text() + rand.Text())[:40]
+	}
+	if err := s.resolve(ctx, k); err != nil {
+		return "", err
+	}
+	if k.Sealed, err = state.Seal(s.clusterSecret, s3VaultLabel, k.Name, []byte(secret)); err != nil {
 		return "", err
 	}
 	k.Created = time.Now().UTC()
@@ -157,17 +197,20 @@ func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string
 	if len(value) > wire.DocumentMax {
 		return "", ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the buckets and prefixes of a key must fit into %d bytes", wire.DocumentMax))
 	}
-	if err := c.activateRights(ctx, k); err != nil {
+	if err := s.conn.activateRights(ctx, k); err != nil {
 		return "", err
 	}
-	return secret, c.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value})
+	if err = s.conn.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value}); err == nil {
+		s.names[k.Name], s.accessKeys[k.AccessKey] = true, k.Name
+	}
+	return secret, err
 }
 
 // ChangeS3Key edits the rights of the S3 key with a name or access key. It may call change more than once.
 // The name and the credentials stay the same. A bucket that is missing from BucketIDs gets its current ID.
 // ChangeS3Key fails with [ashlar.NotExist] if there is no such S3 key.
 func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) error) error {
-	all, _, err := ReadS3Keys(ctx, c)
+	all, err := s3KeyCandidates(ctx, c, key)
 	if err != nil {
 		return err
 	}
@@ -199,6 +242,16 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		}
 		return c.activateRights(ctx, k)
 	})
+}
+
+// s3KeyCandidates returns the S3 key with a name, or all S3 keys if there is none.
+func s3KeyCandidates(ctx context.Context, docs ashlar.DocumentReader, name string) ([]S3Key, error) {
+	var k S3Key
+	if d, err := state.Find(ctx, docs, S3KeyDocuments+name); err == nil && state.Decode(d, &k) == nil {
+		return []S3Key{k}, nil
+	}
+	all, _, err := ReadS3Keys(ctx, docs)
+	return all, err
 }
 
 // activateRights excludes the gateways that would ignore a restriction of a key.
@@ -266,28 +319,18 @@ func hasEmptyPrefix(entry string) bool {
 	return ok && prefix == ""
 }
 
-// resolveS3Key checks a new key against the cluster, and sets BucketIDs and By.
-func (c *Conn) resolveS3Key(ctx context.Context, k *S3Key) error {
-	certified, err := c.listKeys(ctx)
-	if err != nil {
-		return err
-	}
-	others, _, err := ReadS3Keys(ctx, c)
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(certified.Keys, func(o wire.Key) bool { return o.Revoked == 0 && o.Holder.String() == k.Name }) ||
-		slices.ContainsFunc(others, func(o S3Key) bool { return o.Name == k.Name }) {
+// resolve checks a new key against the cluster, and sets BucketIDs and By.
+func (s *S3KeyCreator) resolve(ctx context.Context, k *S3Key) error {
+	switch other := s.accessKeys[k.AccessKey]; {
+	case s.names[k.Name]:
 		return keyNameTaken(k.Name)
-	}
-	if i := slices.IndexFunc(others, func(o S3Key) bool { return o.AccessKey == k.AccessKey }); i >= 0 {
-		return ashlar.E("key", ashlar.Exist, k.Name, fmt.Errorf("the key %s has the same access key", others[i].Name))
-	}
-	if len(others) >= S3KeysMax {
+	case other != "":
+		return ashlar.E("key", ashlar.Exist, k.Name, fmt.Errorf("the key %s has the same access key", other))
+	case len(s.accessKeys) >= S3KeysMax:
 		return ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the cluster can have at most %d S3 keys", S3KeysMax))
 	}
-	k.BucketIDs, k.By = nil, certified.Caller.String()
-	return cmp.Or(c.checkCreateIn(ctx, k), c.resolveBuckets(ctx, k))
+	k.BucketIDs, k.By = nil, s.caller
+	return cmp.Or(s.conn.checkCreateIn(ctx, k), s.conn.resolveBuckets(ctx, k))
 }
 
 func (c *Conn) checkCreateIn(ctx context.Context, k *S3Key) (err error) {

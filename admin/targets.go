@@ -91,7 +91,11 @@ func (t *Targets) Adopt(x Target) (*Target, error) {
 		return nil, err
 	}
 	x.Name = name
+	used := make([]bool, len(t.List)+2) // one of the IDs 1 to len(t.List)+1 is free
 	for _, o := range t.List {
+		if uint64(o.ID) < uint64(len(used)) {
+			used[o.ID] = true
+		}
 		if o.Name == x.Name {
 			return nil, ashlar.E("target", ashlar.Exist, x.Name, nil)
 		}
@@ -100,7 +104,7 @@ func (t *Targets) Adopt(x Target) (*Target, error) {
 		}
 	}
 	for id := uint32(1); x.ID == 0; id++ {
-		if t.ByID(id) == nil {
+		if !used[id] {
 			x.ID = id
 		}
 	}

@@ -22,6 +22,7 @@ type cluster struct {
 	status  *ashlar.Status // before the first change
 	keyDir  string
 	warn    func(string)
+	s3Keys  *admin.S3KeyCreator // nil until the first S3 key is created
 }
 
 func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {

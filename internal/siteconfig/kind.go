@@ -46,7 +46,7 @@ type kindInfo struct {
 func (k *kindInfo) info() *kindInfo { return k }
 
 // kind describes the items of type T. In its functions, want is the item of the file, and have is the
-// item of the cluster or nil. Only read and put are required.
+// item of the cluster or nil. Only read and either put or editTargets are required.
 type kind[T any] struct {
 	kindInfo
 	// nameOf is nil for a single item.
@@ -61,6 +61,8 @@ type kind[T any] struct {
 	// check validates a change.
 	check func(ctx context.Context, r *review, want, have *T) error
 	put   func(ctx context.Context, c *cluster, want, have *T) error
+	// editTargets replaces put for a part of the iSCSI configuration. Its changes are rehearsed and applied in batches.
+	editTargets func(ctx context.Context, c *cluster, all *admin.Targets, want, have *T) error
 }
 
 func (k *kind[T]) single() bool { return k.nameOf == nil }
@@ -131,6 +133,7 @@ func (k *kind[T]) plan(ctx context.Context, p *planner, items []rawItem) error {
 		_, id := k.names(&current[i])
 		unlisted[id] = &current[i]
 	}
+	first := len(p.changes)
 	for _, raw := range items {
 		name, id, err := k.identify(raw)
 		if err != nil {
@@ -141,6 +144,9 @@ func (k *kind[T]) plan(ctx context.Context, p *planner, items []rawItem) error {
 			return err
 		}
 		delete(unlisted, id)
+	}
+	if err := p.batchTargetEdits(ctx, p.changes[first:]); err != nil {
+		return err
 	}
 	for i := range current {
 		if name, id := k.names(&current[i]); p.extras && unlisted[id] != nil && (k.blank == nil || !k.blank(&current[i])) {
@@ -182,6 +188,12 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 		return err
 	}
 	live, directories := r.live, r.directories
+	if k.editTargets != nil {
+		r.change.edit = func(ctx context.Context, c *cluster, all *admin.Targets) error {
+			return k.editTargets(ctx, c, all, want, have)
+		}
+		return nil
+	}
 	r.change.apply = func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()

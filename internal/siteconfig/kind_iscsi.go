@@ -27,14 +27,6 @@ func readTargets[T any](list func(context.Context, *cluster, *admin.Targets) ([]
 	}
 }
 
-func (c *cluster) changeTargets(ctx context.Context, edit func(*admin.Targets) error) error {
-	store, err := admin.NewTargetStore(c.docs, c.secret)
-	if err != nil {
-		return err
-	}
-	return store.Change(ctx, units.Guard(ctx, c.sources, c.docs, edit))
-}
-
 func awaitTargets(ctx context.Context, c *admin.Conn) error {
 	store, err := c.TargetStore(ctx)
 	if err != nil {
@@ -58,7 +50,7 @@ type account struct {
 var accountKind = &kind[account]{
 	kindInfo: kindInfo{
 		name: "chap_account", stage: Services,
-		required: []string{"name"}, secrets: []string{"secret"}, rehearsed: true, await: awaitTargets,
+		required: []string{"name"}, secrets: []string{"secret"}, await: awaitTargets,
 	},
 	nameOf: func(a *account) string { return a.Name },
 	read: readTargets(func(_ context.Context, c *cluster, all *admin.Targets) (accounts []account, _ error) {
@@ -75,8 +67,8 @@ var accountKind = &kind[account]{
 		}
 		return nil
 	},
-	put: func(ctx context.Context, c *cluster, want, have *account) error {
-		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.AddAccount(want.Name, []byte(want.Secret), have != nil) })
+	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, have *account) error {
+		return all.AddAccount(want.Name, []byte(want.Secret), have != nil)
 	},
 }
 
@@ -86,19 +78,19 @@ type discovery struct {
 }
 
 var discoveryKind = &kind[discovery]{
-	kindInfo: kindInfo{name: "iscsi_discovery", stage: Services, rehearsed: true, await: awaitTargets},
+	kindInfo: kindInfo{name: "iscsi_discovery", stage: Services, await: awaitTargets},
 	blank:    func(d *discovery) bool { return len(d.Accounts) == 0 && d.Outgoing == "" },
 	read: readTargets(func(_ context.Context, _ *cluster, all *admin.Targets) ([]discovery, error) {
 		accounts, outgoing := all.DiscoveryAccounts()
 		return []discovery{{accounts, outgoing}}, nil
 	}),
-	put: func(ctx context.Context, c *cluster, want, _ *discovery) error {
-		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.SetDiscoveryAccounts(want.Accounts, want.Outgoing) })
+	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, _ *discovery) error {
+		return all.SetDiscoveryAccounts(want.Accounts, want.Outgoing)
 	},
 }
 
 var portalKind = &kind[admin.Portal]{
-	kindInfo: kindInfo{name: "portal", stage: Services, required: []string{"addr"}, rehearsed: true, await: awaitTargets},
+	kindInfo: kindInfo{name: "portal", stage: Services, required: []string{"addr"}, await: awaitTargets},
 	nameOf: func(p *admin.Portal) string {
 		addr, _ := admin.ParsePortal(p.Addr) // clean reports the error
 		return cmp.Or(addr, p.Addr)
@@ -110,15 +102,15 @@ var portalKind = &kind[admin.Portal]{
 		want.Addr, err = admin.ParsePortal(want.Addr)
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *admin.Portal) error {
-		return c.changeTargets(ctx, func(all *admin.Targets) error { return all.AddPortal(want.Addr) })
+	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, _ *admin.Portal) error {
+		return all.AddPortal(want.Addr)
 	},
 }
 
 var targetKind = &kind[admin.Target]{
 	kindInfo: kindInfo{
 		name: "target", stage: Services,
-		required: []string{"name"}, kept: []string{"id"}, rehearsed: true, await: awaitTargets,
+		required: []string{"name"}, kept: []string{"id"}, await: awaitTargets,
 	},
 	nameOf: func(t *admin.Target) string { return t.Name },
 	fold:   strings.ToLower,
@@ -142,7 +134,7 @@ var targetKind = &kind[admin.Target]{
 		}
 		return nil
 	},
-	put: putTarget,
+	editTargets: putTarget,
 }
 
 // sameUnit returns the unit of t that hosts know as the same disk or drive as l, or nil. t may be nil.
@@ -184,21 +176,19 @@ func cleanTarget(_ context.Context, _ *review, want, have *admin.Target) error {
 	return err
 }
 
-func putTarget(ctx context.Context, c *cluster, want, have *admin.Target) error {
+func putTarget(ctx context.Context, c *cluster, all *admin.Targets, want, have *admin.Target) error {
 	t := *want
 	t.LUNs = slices.Clone(t.LUNs)
 	if err := units.UnpinIdentities(ctx, c.sources, &t); err != nil {
 		return err
 	}
-	return c.changeTargets(ctx, func(all *admin.Targets) error {
-		if have != nil {
-			old, err := all.Find(t.Name)
-			if err != nil {
-				return err
-			}
-			all.Remove(old)
+	if have != nil {
+		old, err := all.Find(t.Name)
+		if err != nil {
+			return err
 		}
-		_, err := all.Adopt(t)
-		return err
-	})
+		all.Remove(old)
+	}
+	_, err := all.Adopt(t)
+	return err
 }

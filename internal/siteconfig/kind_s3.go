@@ -223,8 +223,7 @@ var s3KeyKind = &kind[s3Key]{
 	check:  checkS3Key,
 	put: func(ctx context.Context, c *cluster, want, have *s3Key) error {
 		if have == nil {
-			_, err := c.conn.CreateS3Key(ctx, &want.S3Key, want.SecretKey)
-			return err
+			return c.createS3Key(ctx, want)
 		}
 		return c.conn.ChangeS3Key(ctx, want.Name, func(k *admin.S3Key) error {
 			was := *k
@@ -233,6 +232,18 @@ var s3KeyKind = &kind[s3Key]{
 			return nil
 		})
 	},
+}
+
+func (c *cluster) createS3Key(ctx context.Context, k *s3Key) error {
+	if c.s3Keys == nil {
+		creator, err := c.conn.S3KeyCreator(ctx)
+		if err != nil {
+			return err
+		}
+		c.s3Keys = creator
+	}
+	_, err := c.s3Keys.Create(ctx, &k.S3Key, k.SecretKey)
+	return err
 }
 
 func readS3Keys(ctx context.Context, c *cluster) (all []s3Key, _ error) {

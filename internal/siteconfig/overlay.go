@@ -36,10 +36,15 @@ func (o *overlay) Documents(ctx context.Context, prefix string) ([]ashlar.Docume
 
 // PutDocuments implements ashlar.DocumentStore.
 func (o *overlay) PutDocuments(_ context.Context, docs ...ashlar.Document) error {
+	size := 0
 	for _, d := range docs {
+		size += len(d.Name) + len(d.Value)
 		if len(d.Name) > wire.DocumentNameMax || len(d.Value) > wire.DocumentMax {
 			return fmt.Errorf("the item is too large: its record can have a name of %d bytes and a value of %d bytes", wire.DocumentNameMax, wire.DocumentMax)
 		}
+	}
+	if size > wire.DocumentsBytesMax {
+		return fmt.Errorf("the item is too large: its records can have %d bytes together", wire.DocumentsBytesMax)
 	}
 	for _, d := range docs {
 		d.Version++

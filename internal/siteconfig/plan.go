@@ -105,7 +105,7 @@ func (r *review) conclude(ctx context.Context, err error) error {
 	if r.change.Applicable() && r.change.Action == Create {
 		r.created[[2]string{r.change.Kind, r.change.Name}] = true
 	}
-	if r.change.Applicable() || r.change.Error != "" {
+	if r.change.Applicable() || r.change.edit != nil || r.change.Error != "" {
 		r.changes = append(r.changes, r.change)
 	}
 	if len(r.manualSteps) > 0 {

@@ -59,6 +59,7 @@ type Change struct {
 
 	kind  *kindInfo
 	apply func(context.Context) error // nil unless the change is valid
+	edit  targetEdit                  // nil unless the change is to the iSCSI configuration
 }
 
 // Item names the changed item, as in "pool fast".
