@@ -29,7 +29,8 @@ func makeSiteJob(ctx context.Context, c *sdk.Client, s backupjob.Settings) error
 	if _, err := c.CreateImage(ctx, backupJobName, sdk.CreateImage{Size: 1 << 20}); err != nil {
 		return err
 	}
-	s.Name, s.Volume, s.Every, s.Keep, s.VerifyEvery = siteJobName, "", siteEvery, siteEvery, siteEvery
+	s.Name, s.Volume, s.Every, s.Keep, s.VerifyEvery = siteJobName, "", siteEvery, 3*siteEvery, siteEvery
+	s.FullEvery = siteEvery // so that older site backups need older chains of their members
 	s.Policy = backupjob.Policy{Site: true, VerifyParts: verifyParts}
 	_, err := backupjob.Add(ctx, c, s, "")
 	return err
