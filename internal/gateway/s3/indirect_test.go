@@ -162,6 +162,15 @@ var indirectPaths = []struct {
 		s.each(func(dir string) { s.must(s.v.Mkdir("b/"+dir, 0o755)) })
 		return s.restoreTrash()
 	}},
+	{name: "trash of a directory that a file has replaced", prepare: func(s *site) access {
+		s.each(func(dir string) {
+			s.ok(put, dir+"/file?tagging", "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>")
+		})
+		s.removeAll()
+		s.each(func(dir string) { s.must(s.v.WriteFile("b/"+dir, nil, 0o644)) })
+		s.restoreTrash()
+		return s.byKey("")
+	}},
 }
 
 func (w *world) indirectPaths() {

@@ -299,6 +299,24 @@ func TestTheTrashRestoresAnObjectWhoseKeyHasBecomeADirectory(t *testing.T) {
 	}
 }
 
+func TestTheTrashRestoresAnObjectWhoseDirectoryHasBecomeAFile(t *testing.T) {
+	for _, name := range []string{"p/q", "p/q/r"} {
+		w := newBucketWorld(t, 1, versioned)
+		w.must(&wire.SetTrash{Volume: "main", Retention: int64(time.Hour)})
+		var want []row
+		for _, key := range []string{name, "p"} {
+			w.put(key, 0)
+			v := w.listAll(wire.ListVersions)
+			want = append(v, want...)
+			w.must(&wire.DeleteObject{BucketRef: w.ref, Key: key, Version: v[0].Version})
+		}
+		w.restoreTrash()
+		if got := w.listAll(wire.ListVersions); !slices.Equal(got, want) {
+			t.Errorf(" got %+v\nwant %+v", got, want)
+		}
+	}
+}
+
 func TestTheTrashRestoresAllVersionsInTheirOrder(t *testing.T) {
 	for _, name := range []string{"dir/report", "a//b", "folder/"} {
 		for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 0, 2}, {1, 2, 0}, {0, 2, 1}, {2, 0, 1}, {1}} {

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -174,8 +175,9 @@ func (b *bucketOp) dropTemporaryName(dir *Inode, name string, i *Inode) error {
 }
 
 // restoreKey returns a file from the trash to a key of the bucket at root. If the key is free, the file becomes
-// its current object. Otherwise a version takes its place in the order of version IDs.
-func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name string) (wire.TrashResult, error) {
+// its current object. Otherwise a version takes its place in the order of version IDs. deleted has the
+// directories of its path that stay in the trash, and that keep protecting it.
+func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name string, deleted []*Inode) (wire.TrashResult, error) {
 	b, err := r.bucketOf(root)
 	if b == nil || !isKey(name) {
 		return wire.TrashTaken, err
@@ -200,7 +202,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name s
 	}
 	r.takeOut(e, i, s.dir())
 	if !e.IsKey {
-		b.storeOrigin(s, i)
+		b.storeOrigin(&slot{names: s.names, dirs: slices.Concat(s.dirs, deleted)}, i)
 	}
 	r.trashWork.bytes += 2 * (trashEntryBytes + 6*len(name))
 	if latest != nil && !b.yieldsTo(latest, i, &record) {

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -39,7 +40,7 @@ func (o trashOp) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
 			r.link(e, i, dir, to)
 			return wire.TrashDone, nil
 		case e.IsKey:
-			return r.restoreKey(e, i, e.Parent, e.Name)
+			return r.restoreKey(e, i, e.Parent, e.Name, nil)
 		}
 		return r.restore(e, i)
 	})
@@ -101,8 +102,10 @@ func (r *restorer) destination(to string) (dir *Inode, last string, err error) {
 // restore gives an entry its name back.
 func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 	dir, err := r.directoryFor(e.Parent)
-	if dir == nil {
-		return wire.TrashTaken, err
+	if err != nil {
+		return 0, err
+	} else if dir == nil {
+		return r.restoreUnmapped(e, i)
 	}
 	d, taken, err := r.find(dir, e.Name)
 	switch {
@@ -114,13 +117,34 @@ func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
 		r.trash().dropEntry(r.id, e.id)
 	case r.mayMerge(i, d):
 		return wire.TrashMerged, nil
-	case i.Attr.Type == ashlar.TypeFile && i.Xattrs > 0: // it may be an object
-		root, prefix := r.snapshots().keyAt(dir, 0)
-		return r.restoreKey(e, i, root, prefix+e.Name)
 	default:
-		return wire.TrashTaken, nil
+		return r.restoreObject(e, i, dir, e.Name, nil)
 	}
 	return wire.TrashDone, nil
+}
+
+// restoreUnmapped is for an entry whose directory cannot return, for example because the object "p" has the name
+// of the directory of "p/q".
+func (r *restorer) restoreUnmapped(e *trashEntry, i *Inode) (wire.TrashResult, error) {
+	var deleted []*Inode
+	name, dir := e.Name, r.inodeIfAny(e.Parent)
+	for dir != nil && dir.Attr.Nlink == 0 {
+		parent := r.trash().lastEntry(dir)
+		if parent == nil || len(name) > wire.KeyMax {
+			return wire.TrashTaken, nil
+		}
+		deleted, name, dir = slices.Insert(deleted, 0, dir), parent.Name+"/"+name, r.inodeIfAny(parent.Parent)
+	}
+	return r.restoreObject(e, i, dir, name, deleted)
+}
+
+// restoreObject returns a file to its key, if it was an object. name is its path from a live directory.
+func (r *restorer) restoreObject(e *trashEntry, i, dir *Inode, name string, deleted []*Inode) (wire.TrashResult, error) {
+	if dir == nil || i.Attr.Type != ashlar.TypeFile || i.Xattrs == 0 {
+		return wire.TrashTaken, nil
+	}
+	root, prefix := r.snapshots().keyAt(dir, 0)
+	return r.restoreKey(e, i, root, prefix+name, deleted)
 }
 
 // mayMerge reports whether the entries of a deleted inode may return into the directory that now has its
