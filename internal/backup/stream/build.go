@@ -39,7 +39,7 @@ type node interface {
 
 	// write applies a Resize, Data or Zero record.
 	write(ctx context.Context, r *Record) error
-	// claim locks a file until it is closed, and returns its contents. It fails if the file belongs to another user.
+	// claim locks a file until it is closed, and returns its contents.
 	claim(ctx context.Context) ([]byte, error)
 	// checkOwner fails if this file or directory belongs to another user.
 	checkOwner(ctx context.Context) error

@@ -65,7 +65,13 @@ func openJournal(ctx context.Context, h Header, dir node, target string, o Resto
 	if err != nil || j.file == nil {
 		return j, err
 	}
-	text, err := j.file.claim(ctx)
+	var text []byte
+	if j.resumed { // even an empty journal makes the restore replace files
+		err = j.file.checkOwner(ctx)
+	}
+	if err == nil {
+		text, err = j.file.claim(ctx)
+	}
 	if err == nil {
 		j.parse(text)
 		err = j.file.sync(ctx)

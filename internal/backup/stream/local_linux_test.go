@@ -127,6 +127,22 @@ func TestARunningRestoreCannotBeResumed(t *testing.T) {
 	check(t, err)
 }
 
+func TestARestoreResumesNoEmptyJournalOfAnotherUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	src := numberedList{tree(Record{Name: "file", Type: ashlar.TypeFile})}
+	for owner, want := range map[int]error{0: nil, 1234: errOtherOwner} {
+		dir := t.TempDir()
+		journal := dir + "/" + journalName(src.Header())
+		check(t, os.WriteFile(journal, nil, 0o600))
+		check(t, os.Chown(journal, owner, owner))
+		if _, err := RestoreDirectory(t.Context(), src, dir, RestoreOptions{Resume: true}); !errors.Is(err, want) {
+			t.Errorf("with the owner %d: got %v, want %v", owner, err, want)
+		}
+	}
+}
+
 // oneFile is the stream of a single file from a backup.
 type oneFile struct{ numberedList }
 

@@ -216,17 +216,10 @@ func (n *localNode) write(_ context.Context, r *Record) error {
 	return nil
 }
 
-func (n *localNode) claim(ctx context.Context) ([]byte, error) {
+func (n *localNode) claim(context.Context) ([]byte, error) {
 	// Any other error means that the file system has no locks.
 	if err := unix.Flock(n.fd, unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		return nil, errOtherRestore
-	}
-	var st unix.Stat_t
-	if err := unix.Fstat(n.fd, &st); err != nil || st.Size == 0 {
-		return nil, err
-	}
-	if err := n.checkOwner(ctx); err != nil {
-		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(n.file, journalMax))
 }

@@ -117,9 +117,6 @@ func (n *volumeNode) claim(ctx context.Context) ([]byte, error) {
 	if err != nil || a.Size == 0 {
 		return nil, err
 	}
-	if err := n.checkOwner(ctx); err != nil {
-		return nil, err
-	}
 	b := make([]byte, min(a.Size, journalMax))
 	size, err := n.handle.ReadAt(ctx, b, 0)
 	n.size = a.Size
