@@ -32,7 +32,8 @@ type Options struct {
 	// Stream is the header of the stream that was restored into the directory. It selects the copies that the sender
 	// has generated, and none that was already a file of the source, so a user of the source cannot plant a bucket.
 	Stream stream.Header
-	// All selects every copy, and is for a call without a Stream. An indirect copy also needs Name.
+	// All selects every copy, and is for a call without a Stream. A copy also needs Name, unless it is
+	// among the [stream.KnownCopies].
 	All bool
 	// Name, if set, replaces the name of the bucket. Only the copy in the directory itself is restored.
 	Name string
@@ -57,6 +58,7 @@ type restorer struct {
 	volume string
 	opts   Options
 	live   []admin.BucketInfo
+	known  *stream.KnownCopies
 }
 
 // Restore turns the copies of buckets at and below a directory into buckets, with their names, settings,
@@ -92,6 +94,9 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		return nil, err
 	}
 	copies, omitted := found.copies, r.omissions(found, top)
+	if err := r.loadKnown(ctx, copies); err != nil {
+		return nil, err
+	}
 	for _, b := range slices.Backward(copies) { // inner buckets first, so that their objects never belong to an outer one
 		result, err := r.restore(ctx, b, copies)
 		if err != nil {
@@ -149,6 +154,10 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 	if err != nil {
 		return result, err
 	}
+	// From here on, the record of the import vouches for the copy.
+	if err := r.known.Change(ctx, nil, []string{b.digest()}); err != nil {
+		return result, err
+	}
 	if err := r.fill(ctx, b, target, &record, &result); err != nil {
 		return result, err
 	}
@@ -163,9 +172,12 @@ func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.B
 			"remove that directory, or restore the backup into another one", target.Name, b.stateName)
 	case target != nil:
 		return ""
+	case r.opts.Name == "" && !b.known:
+		return fmt.Sprintf("no administrator has received or restored %s in this place, so it may be outdated or forged; "+
+			"if you trust the settings in its %s, run `ashlar bucket restore %s --name NAME`", b.stateName, stream.BucketStateFile, result.Source)
 	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
 		return fmt.Sprintf("the name %s is in use; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Name, result.Source)
-	case r.opts.Name == "" && slices.ContainsFunc(copies, func(x *bucketCopy) bool { return x != b && x.state.Name == b.state.Name }):
+	case r.opts.Name == "" && slices.ContainsFunc(copies, func(x *bucketCopy) bool { return x != b && x.known && x.state.Name == b.state.Name }):
 		return fmt.Sprintf("there are several copies of bucket %s; to serve this one, run `ashlar bucket restore %s --name %[1]s`", result.Name, result.Source)
 	case slices.ContainsFunc(copies, func(x *bucketCopy) bool { return within(x.path, b.path) && r.bucketAt(x.path) == nil }):
 		return fmt.Sprintf("it would expose the objects of a bucket within it; restore that bucket, and then run `ashlar bucket restore %s`", result.Source)

@@ -31,6 +31,7 @@ type bucketCopy struct {
 	stateName string
 	stateDir  ashlar.Inode
 	indirect  bool // see stream.IndirectCopy
+	known     bool // see stream.KnownCopies
 	data      []byte
 	state     stream.BucketState // decoded from data
 }

@@ -26,6 +26,21 @@ func (b *bucketCopy) digest() string {
 	return stream.BucketDigest(path.Join(b.path, b.stateName), b.data)
 }
 
+// loadKnown marks the copies that a sender has generated. It records those of a stream, because they may
+// have to wait for a later call.
+func (r *restorer) loadKnown(ctx context.Context, copies []*bucketCopy) (err error) {
+	if r.known, err = stream.ReadKnownCopies(ctx, r.c, r.fs.Volume().ID); err != nil {
+		return err
+	}
+	var digests []string
+	for _, b := range copies {
+		if b.known = !r.opts.All || r.known.Has(b.digest()); b.known {
+			digests = append(digests, b.digest())
+		}
+	}
+	return r.known.Change(ctx, digests, nil)
+}
+
 // begunImport returns the record of an unfinished import of a copy into a bucket, or nil. target may be nil.
 func (r *restorer) begunImport(ctx context.Context, b *bucketCopy, target *admin.Bucket) (*importRecord, error) {
 	if target == nil {

@@ -130,6 +130,77 @@ func (w *world) planted() {
 	}
 }
 
+// plant writes a state directory as root on a mount can.
+func (w *world) plant(v *client.Volume, dir string, state []byte) {
+	dir += "/" + stream.BucketStateDir
+	w.must(errors.Join(v.MkdirAll(dir, 0o700), v.SetXattr(dir, wire.SavedBucketXattr, []byte(w.name), 0), v.WriteFile(dir+"/"+stream.BucketStateFile, state, 0o600)))
+}
+
+func (w *world) plantedOutside() {
+	w.createBucket(false)
+	w.send()
+	w.removeBucket(w.Record)
+	v, err := w.c.Volume(w.ctx, w.name+"-copy")
+	w.must(err)
+	w.plant(v, "a", fmt.Appendf(nil, `{"name":%q,"id":7,"configuration":{"public_read":true}}`, w.name))
+	w.plant(v, "c", fmt.Appendf(nil, `{"name":%q,"id":8,"configuration":{"public_read":true}}`, w.name+"-forged"))
+	w.expectRestore(v.Name(), "/a", buckets.Options{All: true}, "outdated or forged")
+	w.expectRestore(v.Name(), "/c", buckets.Options{All: true}, "outdated or forged")
+	if results, err := buckets.Restore(w.ctx, w.c, v.Name(), "/", buckets.Options{All: true}); err != nil || w.bucket(w.name).Path != "/b" {
+		w.t.Errorf("the received copy was not served: %+v, %v", results, err)
+	}
+	w.expectRestore(v.Name(), "/c", buckets.Options{All: true, Name: w.name + "-trusted"}, "")
+}
+
+func (w *world) replanted() {
+	w.createBucket(false)
+	w.send()
+	w.removeBucket(w.Record)
+	v, err := w.c.Volume(w.ctx, w.name+"-copy")
+	w.must(err)
+	state, err := v.ReadFile("b/" + stream.BucketStateDir + "/" + stream.BucketStateFile)
+	w.must(err)
+	w.expectRestore(v.Name(), "/", buckets.Options{All: true}, "")
+	w.removeBucket(w.bucket(w.name))
+	w.plant(v, "b", state)
+	w.expectRestore(v.Name(), "/", buckets.Options{All: true}, "outdated or forged")
+}
+
+func (w *world) waiting() {
+	w.createBucket(false)
+	b, volume := w.backUp(), w.newVolume(w.name+"-copy").Name()
+	w.expectRestore(volume, "/moved", buckets.Options{Stream: w.restoreFiles(b, "/b", volume, "/moved")}, "is in use")
+	w.removeBucket(w.Record)
+	w.expectRestore(volume, "/", buckets.Options{All: true}, "")
+}
+
+func (w *world) otherOwner() {
+	w.must(errors.Join(w.Files.Mkdir("dir", 0o755), w.Files.WriteFile("dir/file", []byte("data"), 0o644)))
+	b := w.backUp()
+	for _, path := range []string{"/dir", "/dir/file"} {
+		r, err := w.repo.Read(w.ctx, b.ID, repository.ReadOptions{Identities: []age.Identity{w.key}, Path: path})
+		w.must(err)
+		for _, owner := range []int{0, 1234} {
+			target := fmt.Sprint("target-", len(path), "-", owner)
+			w.must(w.Files.Mkdir(target, 0o777))
+			name := target + "/.ashlar-restore-" + b.ID + "." + r.Header().Numbering
+			if r.Header().File == "" {
+				w.must(w.Files.WriteFile(name, nil, 0o600))
+			} else {
+				name = target + "/.ashlar-restore-" + r.Header().Numbering
+				w.must(w.Files.Mkdir(name, 0o700))
+			}
+			w.must(w.Files.Chown(name, owner, owner))
+			_, err := stream.RestoreVolume(w.ctx, w.c, r, w.name, target, stream.RestoreOptions{Resume: true})
+			_, missing := w.Files.Stat(target + "/file")
+			if refused := err != nil && strings.Contains(err.Error(), "another user"); refused != (owner != 0) || refused != (missing != nil) {
+				w.t.Errorf("%s belongs to user %d: the restore returns %v, and its file %v", name, owner, err, missing)
+			}
+		}
+		w.must(r.Close())
+	}
+}
+
 func (w *world) interrupted() {
 	w.createBucket(true)
 	w.put("file", "monday")

@@ -116,7 +116,7 @@ func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume str
 		case <-locked.Done():
 		}
 	}()
-	t := &transfer{dir: stateName(c, fs.Volume().ID), identity: VolumeIdentity(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, src: src, opts: o}
+	t := &transfer{dir: stateName(c, fs.Volume().ID), identity: VolumeIdentity(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, docs: c, src: src, opts: o}
 	err = t.run(locked)
 	// If the lock is lost, the canceled context makes Close drop the writes that are still buffered.
 	err = errors.Join(err, fs.Close(locked))
@@ -132,6 +132,7 @@ type transfer struct {
 	identity string // see VolumeIdentity
 	volume   *client.Volume
 	fs       *file.FS
+	docs     ashlar.DocumentStore
 	src      Source
 	opts     ReceiveOptions
 	result   Received
@@ -187,6 +188,9 @@ func (t *transfer) run(ctx context.Context) error {
 		return err
 	}
 	if err := errors.Join(apply(ctx, t.src, state, want, t.opts), state.close(ctx)); err != nil {
+		return err
+	}
+	if err := t.recordCopies(ctx); err != nil {
 		return err
 	}
 	if _, err := t.volume.CreateSnapshot(client.SnapshotOptions{Name: h.To.Name, Owner: want.To}); err != nil {

@@ -42,6 +42,7 @@ var families = []family{
 	{prefix: "backup-restore/"},
 	{prefix: backupStatePrefix},
 	{prefix: "bucket/", kind: wire.EventBucket, long: []string{"policy", "cors", "lifecycle"}},
+	{prefix: "bucket-copy/"},
 	{prefix: "bucket-restore/"},
 	{prefix: "clients/"},
 	{prefix: "clients-more/"},
