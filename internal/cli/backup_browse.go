@@ -25,6 +25,9 @@ type backupFile struct {
 	Mtime  time.Time   `json:"mtime"`
 	Target ashlar.Name `json:"target,omitempty"`
 	Backup string      `json:"backup"`
+	// Object is the bucket's directory with the key of an S3 object that has no path.
+	Object     string `json:"object,omitempty"`
+	ObjectKind string `json:"object_kind,omitempty"`
 }
 
 func newBackupLsCmd(g *global) *cobra.Command {
@@ -59,7 +62,7 @@ func newBackupLsCmd(g *global) *cobra.Command {
 
 func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir string, recursive bool) error {
 	list := g.newLongList("mode", "uid", "gid", "size", "modified", "path")
-	err := rd.Walk(ctx, dir, func(f repository.File) error {
+	err := rd.WalkWithObjects(ctx, dir, func(f repository.File) error {
 		err := list.add(newBackupFile(f, rd.Header().Backup), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
 		if err == nil && !recursive {
 			return fs.SkipDir
@@ -126,6 +129,9 @@ func (g *global) findInBackups(ctx context.Context, r *repository.Repository, re
 }
 
 func backupFileLabel(f repository.File) string {
+	if o := f.Object; o.Kind != "" {
+		return ashlar.Printable(f.Path) + " (" + o.Kind + " " + ashlar.Printable(o.Path) + ")"
+	}
 	return fileEntry{Name: ashlar.Name(f.Path), Target: ashlar.Name(f.Target)}.label()
 }
 
@@ -140,5 +146,5 @@ func (g *global) printVersions(found []repository.Version) error {
 }
 
 func newBackupFile(f repository.File, backup string) backupFile {
-	return backupFile{ashlar.Name(f.Path), f.Mode.String(), f.Size, f.UID, f.GID, f.Modified, ashlar.Name(f.Target), backup}
+	return backupFile{ashlar.Name(f.Path), f.Mode.String(), f.Size, f.UID, f.GID, f.Modified, ashlar.Name(f.Target), backup, f.Object.Path, f.Object.Kind}
 }

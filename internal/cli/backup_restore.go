@@ -107,6 +107,9 @@ each lost file, and then fails.
 			if err != nil {
 				return err
 			}
+			if n := src.OmittedObjects(); n > 0 {
+				fmt.Fprintf(g.Err, "warning: the restore omits the old versions, delete markers and unmapped objects of this path (%d); to get them, restore the bucket's whole directory\n", n)
+			}
 			return errors.Join(g.restoreStream(c.Context(), src, a[len(a)-1], local, stream.RestoreOptions{Resume: resume}), src.Close())
 		},
 	}

@@ -85,6 +85,8 @@ func TestOnACluster(t *testing.T) {
 		{"a copy that has been served cannot be planted again", (*world).replanted},
 		{"a restored copy waits until its name is free", (*world).waiting},
 		{"a restore into a volume refuses the journal and the directory of another user", (*world).otherOwner},
+		{"exclusions apply to the keys of old versions and unmapped objects", (*world).excludedKeys},
+		{"old versions and unmapped objects are found and restored by their keys", (*world).foundByKey},
 		{"an interrupted import continues under its new name", (*world).interrupted},
 		{"a bucket that exists gets the objects of a backup and stays private", (*world).existing},
 		{"an increment is refused if only one side has the buckets of its base", (*world).otherBase},

@@ -21,6 +21,7 @@ type File struct {
 	UID, GID uint32
 	Modified time.Time
 	Target   string // of a symbolic link
+	Object   Object // set if the file was found by its S3 key
 }
 
 // Walk calls f for each file below a directory, or for the file itself if p is no directory. The files are
@@ -109,7 +110,7 @@ func (rd *Reader) describe(ino ashlar.Inode, p string) (File, error) {
 		return File{}, err
 	}
 	a := n.attributes[0]
-	return File{p, fileMode(n.create.Type, a.Mode), n.size, a.UID, a.GID, time.Unix(0, a.Mtime).UTC(), n.create.Target}, nil
+	return File{p, fileMode(n.create.Type, a.Mode), n.size, a.UID, a.GID, time.Unix(0, a.Mtime).UTC(), n.create.Target, Object{}}, nil
 }
 
 var typeModes = map[ashlar.FileType]fs.FileMode{

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // FindOptions holds the options of [Repository.Find].
@@ -111,13 +112,15 @@ type search struct {
 	matches  map[ashlar.Inode][]*match // the names that match the end of the pattern
 	changed  map[ashlar.Inode]bool
 	dirMoved bool
+	decoder  stream.EntryDecoder
 }
 
 // match is a directory entry, and the version that it had in the last backup.
 type match struct {
 	dir     ashlar.Inode
 	name    string
-	version *Version // nil if the entry is new, or its path does not match
+	entry   *wire.BucketEntry // set if name may stand for an S3 object whose key matches
+	version *Version          // nil if the entry is new, or its path does not match
 }
 
 func (s *search) searchChain(ctx context.Context, r *Repository, chain []*manifest, identities []age.Identity) (err error) {
@@ -146,7 +149,9 @@ func (s *search) observe(r *stream.Record) {
 	switch r.Kind {
 	case stream.Create, stream.Link:
 		s.dirMoved = s.dirMoved || r.Kind == stream.Link && r.Type == ashlar.TypeDir
-		if s.pattern.matchesName(r.Name) {
+		if e, names := s.decoder.Add(r.Name); e != nil && s.pattern.matchesName(path.Base(e.Key)) {
+			s.matches[r.Inode] = append(s.matches[r.Inode], &match{dir: r.Dir, name: names[0], entry: e})
+		} else if s.pattern.matchesName(r.Name) {
 			s.matches[r.Inode] = append(s.matches[r.Inode], &match{dir: r.Dir, name: r.Name})
 		}
 	case stream.Unlink:
@@ -175,14 +180,17 @@ func (s *search) examine(backup *manifest) error {
 			if err != nil {
 				return err
 			}
-			if !s.pattern.matchesPath(dir + "/" + m.name) {
+			object, matches, err := s.matchPath(m, dir)
+			if err != nil {
+				return err
+			} else if !matches {
 				continue
 			}
 			file, err := s.reader.describe(ino, dir+"/"+m.name)
 			if err != nil {
 				return err
 			}
-			if s.versions[file] == nil {
+			if file.Object = object; s.versions[file] == nil {
 				s.versions[file] = &Version{file, id, s.order[id]}
 			}
 			m.version = s.versions[file]
@@ -193,6 +201,16 @@ func (s *search) examine(backup *manifest) error {
 		s.report(len(s.searched), len(s.order))
 	}
 	return nil
+}
+
+// matchPath reports whether the path of an entry matches, or else the path of the object that it stands for.
+func (s *search) matchPath(m *match, dir string) (o Object, matches bool, err error) {
+	if m.entry != nil {
+		if matches, err = s.reader.isStateDir(m.dir, path.Base(dir)); matches {
+			o = newObject(path.Dir(dir), m.entry)
+		}
+	}
+	return o, s.pattern.matchesPath(dir+"/"+m.name) || matches && s.pattern.matchesPath(path.Clean(o.Path)), err
 }
 
 // pathOf returns the path of a directory, and adds it to the known paths.

@@ -35,6 +35,7 @@ type Reader struct {
 	index      *index
 	segments   []indexedSegment
 	only       *item // the entry that Path selects, unless it is a directory
+	omitted    int   // see OmittedObjects
 }
 
 type indexedSegment struct {
@@ -61,7 +62,7 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 		return nil, err
 	}
 	if err = rd.load(ctx, chain, loadHooks{}); err == nil {
-		err = rd.choose(o.Path)
+		o.Path, err = rd.chooseWithObjects(o.Path)
 	}
 	if err != nil {
 		return nil, errors.Join(c.suggestEarlier(err, id), rd.Close())
@@ -181,6 +182,9 @@ func (rd *Reader) errNoPath(p string) error {
 	err := ashlar.E("read backup", ashlar.NotExist, p, fmt.Errorf("backup %s does not contain this path", rd.header.Backup))
 	if volume, rest, ok := strings.Cut(p[1:], ":"); ok && !strings.Contains(volume, "/") {
 		return cmderr.Hintf(err, "give a path without the volume, such as /%s", strings.TrimLeft(rest, "/"))
+	}
+	if rd.omitted > 0 {
+		return cmderr.Hintf(err, "it has %d old versions or unmapped objects there; `ashlar backup ls` with this --path shows the paths of their files", rd.omitted)
 	}
 	return cmderr.Hintf(err, "to search all backups for the name, use `ashlar backup find`")
 }

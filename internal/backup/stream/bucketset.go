@@ -107,12 +107,8 @@ func (s *VolumeSource) announceBuckets(ctx context.Context) error {
 // withdrawBuckets removes the buckets whose directories are excluded from the header.
 func (s *VolumeSource) withdrawBuckets(x *Exclusions) {
 	for _, b := range s.toBuckets.list {
-		at, excluded := x.root, false
-		for _, name := range strings.Split(b.path, "/")[1:] {
-			if at, excluded = x.match(at, name, true); excluded {
-				delete(s.header.Buckets, b.Name)
-				break
-			}
+		if x.Excludes(b.path + "/") {
+			delete(s.header.Buckets, b.Name)
 		}
 	}
 }

@@ -112,11 +112,11 @@ func (x *Exclusions) match(dir matchState, name string, isDir bool) (next matchS
 }
 
 // Excludes reports whether a path or one of its parents is excluded. The path of a directory ends with a slash.
-func (x *Exclusions) Excludes(file string) (excluded bool) {
-	if x == nil {
-		return false
-	}
-	state, names := x.root, strings.FieldsFunc(file, func(r rune) bool { return r == '/' })
+func (x *Exclusions) Excludes(file string) bool { return x != nil && x.excludesBelow(x.root, file) }
+
+// excludesBelow is Excludes for a path or an object's key that starts at a directory.
+func (x *Exclusions) excludesBelow(state matchState, file string) (excluded bool) {
+	names := strings.FieldsFunc(file, func(r rune) bool { return r == '/' })
 	for i := 0; i < len(names) && !excluded; i++ {
 		state, excluded = x.match(state, names[i], i < len(names)-1 || strings.HasSuffix(file, "/"))
 	}
@@ -128,6 +128,9 @@ func (x *Exclusions) Excludes(file string) (excluded bool) {
 func (x *Exclusions) SnapshotID(id string) string {
 	if x == nil || id == "" {
 		return id
+	}
+	if strings.HasSuffix(id, withBuckets) { // an ID without this suffix stands for a stream that has the excluded keys
+		id += "-keys"
 	}
 	return fmt.Sprintf("%s-%x", id, x.sum[:8])
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -32,9 +33,17 @@ func (s *VolumeSource) stateName(ctx context.Context, snapshot client.VolumeSnap
 	}
 }
 
+// eachEntryPage lists the entries of a bucket that differ between two snapshots, without the excluded keys.
 func (w *treeWalk) eachEntryPage(ctx context.Context, b *savedBucket, from, to uint64, f func(*wire.BucketEntryList) error) error {
+	excluded, err := w.filter.excludedEntries(ctx, b, to)
+	if err != nil {
+		return err
+	}
 	m := wire.ListBucketEntries{Volume: w.fs.Volume().ID, Root: b.Root, From: from, To: to}
-	return state.EachBucketEntry(ctx, w.do, m, func(page *wire.BucketEntryList) (bool, error) { return true, f(page) })
+	return state.EachBucketEntry(ctx, w.do, m, func(page *wire.BucketEntryList) (bool, error) {
+		page.Added, page.Removed = slices.DeleteFunc(page.Added, excluded), slices.DeleteFunc(page.Removed, excluded)
+		return true, f(page)
+	})
 }
 
 // newBucket adds the whole state directory of a bucket in the newer snapshot.
@@ -148,7 +157,6 @@ func (w *treeWalk) removeBuckets(ctx context.Context) (map[ashlar.Inode]*bucketC
 		if included, err := w.filter.includedBefore(ctx, root); err != nil {
 			return nil, err
 		} else if !included {
-			w.omitsBuckets = true
 			continue
 		}
 		c, err := w.compareBucket(ctx, b)

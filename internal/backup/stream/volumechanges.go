@@ -62,11 +62,6 @@ func (w *treeWalk) exists(ctx context.Context, s client.VolumeSnapshot, ino ashl
 	} else if err != nil {
 		return false, err
 	}
-	if s.ID == w.from.ID && w.omitsBuckets && a.Type == ashlar.TypeFile { // a file without a path may belong to the excluded bucket
-		if at, err := w.filter.from.location(ctx, a.Inode); err != nil || at.Parent == 0 {
-			return false, err
-		}
-	}
 	return w.filter.continues(ctx, a)
 }
 

@@ -32,6 +32,7 @@ type filteredTree struct {
 	snapshot   client.VolumeSnapshot
 	exclusions *Exclusions
 	clones     map[ashlar.Inode]bool // see scheduledClones
+	keys       keyFilter
 
 	mu          sync.Mutex
 	directories map[ashlar.Inode]placement
@@ -46,9 +47,7 @@ type filteredTree struct {
 func (s *VolumeSource) Exclude(x *Exclusions) {
 	s.filters, s.exclusions = true, x
 	s.header.From.ID, s.header.To.ID = x.SnapshotID(s.header.From.ID), x.SnapshotID(s.header.To.ID)
-	if x != nil {
-		s.withdrawBuckets(x)
-	}
+	s.withdrawBuckets(x)
 }
 
 // volumeFilter applies exclusions during one call of Send. nil excludes nothing.
@@ -61,6 +60,7 @@ func (s *VolumeSource) newFilter(ctx context.Context) (_ *volumeFilter, err erro
 	var trees [2]*filteredTree
 	for n, snapshot := range []client.VolumeSnapshot{s.from, s.to} {
 		trees[n] = &filteredTree{fs: s.fs, snapshot: snapshot, exclusions: cmp.Or(s.exclusions, &Exclusions{}), directories: map[ashlar.Inode]placement{}}
+		trees[n].keys.buckets = [][]*savedBucket{s.fromBuckets.list, s.toBuckets.list}[n]
 		if trees[n].clones, err = s.scheduledClones(ctx, snapshot); err != nil {
 			return nil, err
 		}
@@ -149,21 +149,21 @@ func (t *filteredTree) directory(ctx context.Context, dir ashlar.Inode) (placeme
 // location returns one name of an inode, or the zero value.
 func (t *filteredTree) location(ctx context.Context, ino ashlar.Inode) (wire.Location, error) {
 	var found wire.InodeLocations
-	if err := t.fs.Do(ctx, superuser, &wire.LocateInodes{Inodes: []ashlar.Inode{ino}}, &found); err != nil || len(found.List) != 1 {
+	if err := t.do(ctx, &wire.LocateInodes{Inodes: []ashlar.Inode{ino}}, &found); err != nil || len(found.List) != 1 {
 		return wire.Location{}, err
 	}
 	return found.List[0], nil
 }
 
-// locate returns the placement of one of an inode's names. No pattern matches an old version or an
-// unmapped object of a bucket, which has no path.
+// locate returns the placement of one of an inode's names. A file without a name is excluded only by its keys.
 func (t *filteredTree) locate(ctx context.Context, ino ashlar.Inode, isDir bool) (placement, error) {
 	at, err := t.location(ctx, ino)
 	switch {
 	case err != nil:
 		return placement{}, err
 	case at.Parent == 0 && !isDir:
-		return placement{included: true}, nil
+		included, excluded, err := t.countKeys(ctx, ino)
+		return placement{included: included > 0 || excluded == 0}, err
 	case at.Parent == 0:
 		return placement{}, ashlar.E("apply exclusions", ashlar.Stale, fmt.Sprint("inode ", ino&inodeMask),
 			errors.New("its path is unknown, perhaps because the snapshot was deleted; if this repeats, take a full backup"))
@@ -171,7 +171,7 @@ func (t *filteredTree) locate(ctx context.Context, ino ashlar.Inode, isDir bool)
 	return t.entry(ctx, in(t.snapshot, at.Parent), at.Name, ino, isDir)
 }
 
-// inode returns the placement of an inode that the snapshot has. A file is included if any of its names is.
+// inode returns the placement of an inode that the snapshot has. A file is included if any of its names or keys is.
 // The masters report only one name, so an excluded name of a hard link costs one scan of the included directories.
 func (t *filteredTree) inode(ctx context.Context, a ashlar.Attr) (placement, error) {
 	ino := in(t.snapshot, a.Inode)
@@ -189,6 +189,9 @@ func (t *filteredTree) inode(ctx context.Context, a ashlar.Attr) (placement, err
 	}
 	if a.Nlink <= 1 {
 		return p, nil
+	}
+	if included, _, err := t.countKeys(ctx, ino); err != nil || included > 0 {
+		return placement{included: true}, err
 	}
 	t.scan.Do(func() {
 		t.linked = map[ashlar.Inode]bool{}

@@ -29,8 +29,7 @@ type treeWalk struct {
 	unsent    map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
 	originals originals
 
-	entered      []ashlar.Inode // unchanged directories that have become part of a bucket
-	omitsBuckets bool           // the filter has excluded a bucket of the older snapshot
+	entered []ashlar.Inode // unchanged directories that have become part of a bucket
 }
 
 // eachEntry calls f for the entries of a directory, in an order that is fixed in a snapshot.
