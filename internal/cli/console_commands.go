@@ -221,7 +221,7 @@ var offers = map[string]offer{
 	"snapshot delete":          {grant: destroys, flags: "force"},
 	"snapshot list":            {grant: shows, flags: "space"},
 	"snapshot restore":         {grant: destroys, flags: "to overwrite"},
-	"snapshot rollback":        {grant: destroys, flags: "save-as force", undoable: true},
+	"snapshot rollback":        {grant: destroys, flags: "save-as force bucket-settings", undoable: true},
 	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
 	"snapshot schedule list":   {grant: shows},
 	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots"},

@@ -1,0 +1,60 @@
+package buckets
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+// RollbackRisks describes how a rollback could open buckets or expire their objects.
+func RollbackRisks(ctx context.Context, c *client.Client, s client.VolumeSnapshot) (risks []string, err error) {
+	volume, err := c.VolumeID(ctx, s.Volume)
+	if err != nil {
+		return nil, err
+	}
+	saved, _, err := state.SavedBuckets(ctx, plumbing.Wire(c.Admin()).Do, volume, s.ID)
+	if err != nil || len(saved) == 0 {
+		return nil, err
+	}
+	records, _, err := admin.ReadBuckets(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	live := map[uint64]admin.Bucket{} // a bucket that the rollback brings back has the zero value
+	for _, b := range records {
+		live[b.ID] = b
+	}
+	for _, b := range saved {
+		var past admin.Bucket
+		if json.Unmarshal(b.Document, &past) != nil { // no gateway serves a bucket with such a record
+			continue
+		}
+		if changes := riskyChanges(live[b.ID], past); len(changes) > 0 {
+			risks = append(risks, fmt.Sprintf("bucket %s: %s", b.Name, strings.Join(changes, ", ")))
+		}
+	}
+	return risks, nil
+}
+
+func riskyChanges(now, past admin.Bucket) (changes []string) {
+	if past.PublicRead && !now.PublicRead {
+		changes = append(changes, "public read is turned on")
+	}
+	switch {
+	case past.Policy == now.Policy:
+	case past.Policy == "": // the policy may deny access
+		changes = append(changes, "the policy is removed")
+	default:
+		changes = append(changes, "an earlier policy returns")
+	}
+	if past.Lifecycle != now.Lifecycle && past.Lifecycle != "" {
+		changes = append(changes, "earlier lifecycle rules return")
+	}
+	return changes
+}

@@ -1,0 +1,25 @@
+package buckets
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+func TestARollbackNamesTheSettingsThatOpenABucketOrExpireObjects(t *testing.T) {
+	all := admin.Bucket{PublicRead: true, Policy: "a", Lifecycle: "a"}
+	for _, c := range []struct {
+		now, past admin.Bucket
+		want      string
+	}{
+		{all, all, ""},
+		{all, admin.Bucket{}, "the policy is removed"},
+		{admin.Bucket{}, all, "public read is turned on, an earlier policy returns, earlier lifecycle rules return"},
+		{admin.Bucket{Lifecycle: "b"}, admin.Bucket{Lifecycle: "a"}, "earlier lifecycle rules return"},
+	} {
+		if got := strings.Join(riskyChanges(c.now, c.past), ", "); got != c.want {
+			t.Errorf("from %+v to %+v: got %q, want %q", c.now, c.past, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/buckets"
+)
+
+func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
+	var force, bucketSettings bool
+	var saveAs string
+	c := &cobra.Command{
+		Use: "rollback VOLUME@NAME", Short: "return a whole volume to a snapshot",
+		Long: `Returns all files of a volume to their state in a snapshot. Without --force,
+the command changes nothing. It first takes a snapshot of the current state, so
+you can undo the rollback. All other snapshots are kept. Quotas keep their
+limits, but a directory that the rollback removes loses its quota.
+
+Stop the programs that use the volume first. Mounts stay connected, but their
+file operations wait during the rollback, and open files change under the
+programs. Once the rollback has begun, the cluster completes it even if you
+interrupt the command. Locked S3 objects are never removed.
+
+If the rollback would turn on a bucket's public read, change its policy, or bring
+back other lifecycle rules, it names these changes and needs --bucket-settings.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot rollback main@before-upgrade --force
+  ashlar snapshot rollback main@monday --save-as broken --force`,
+		Args: args(1, 1), ValidArgsFunction: g.completeVolumeSnapshots,
+		RunE: func(c *cobra.Command, a []string) error {
+			warnOfTimeAsName(g, saveAs)
+			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
+				var risks []string
+				err := g.session(c.Context(), func(cl *client.Client) (err error) {
+					risks, err = buckets.RollbackRisks(c.Context(), cl, s)
+					return err
+				})
+				if err = cmp.Or(err, confirmRollback(s, risks, force, bucketSettings)); err != nil {
+					return err
+				}
+				quotas, err := v.Quotas()
+				if err != nil {
+					return err
+				}
+				b := newBar(g, "metadata records restored", 0, false)
+				previous, err := v.Rollback(s, saveAs, func(records uint64) { b.set(records, 0) })
+				switch b.done(err); {
+				case err != nil && previous.ID != 0:
+					return hintf(err, "the cluster continues the rollback; snapshot %s has the previous state", previous)
+				case err != nil:
+					return err
+				}
+				warnOfRemovedQuotas(g, v, s.Volume, quotas)
+				for _, risk := range risks {
+					fmt.Fprintln(g.Err, "ashlar: warning:", risk)
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]any{"snapshot": s, "previous": previous})
+				}
+				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --force", s.Volume, s, previous)
+				return nil
+			})
+		},
+	}
+	addSnapshotConsent(c, &force, "confirm the rollback")
+	c.Flags().BoolVar(&bucketSettings, "bucket-settings", false, "also confirm the changes to the access and lifecycle rules of buckets")
+	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
+	return c
+}
+
+// warnOfRemovedQuotas prints the commands that set the quotas that a rollback has removed.
+func warnOfRemovedQuotas(g *global, v *client.Volume, volume string, before []client.Quota) {
+	after, err := v.Quotas()
+	if err != nil {
+		fmt.Fprintln(g.Err, "ashlar: warning: cannot check whether the rollback has removed quotas:", err)
+		return
+	}
+	remains := map[ashlar.Inode]bool{}
+	for _, q := range after {
+		remains[q.Dir] = true
+	}
+	var commands []ashlar.Name
+	for _, q := range before {
+		if remains[q.Dir] {
+			continue
+		}
+		command := "ashlar quota set " + shellQuoted(volume+":"+q.Path)
+		if q.BytesLimit != 0 {
+			command += fmt.Sprint(" --bytes ", q.BytesLimit)
+		}
+		if q.InodesLimit != 0 {
+			command += fmt.Sprint(" --inodes ", q.InodesLimit)
+		}
+		commands = append(commands, ashlar.Name(command))
+	}
+	warnOfFiles(g, commands, "the rollback has removed directories that had quotas", "if you undo the rollback, run these commands to set the quotas again")
+}
+
+// confirmRollback fails unless the flags confirm all that a rollback does.
+func confirmRollback(s client.VolumeSnapshot, risks []string, force, bucketSettings bool) error {
+	flags, also := "--force", ""
+	if len(risks) > 0 {
+		flags, also = "--force --bucket-settings", ", and can reopen revoked access or expire objects ("+strings.Join(risks, "; ")+")"
+	}
+	if force && (bucketSettings || len(risks) == 0) {
+		return nil
+	}
+	return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s%s", s.Volume, localTime(s.Created), also),
+		"`ashlar snapshot diff %s` lists the changed files; to confirm, stop the programs that use the volume and add %s", s, flags)
+}
