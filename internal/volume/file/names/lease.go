@@ -36,6 +36,9 @@ type leases struct {
 	asks     uint64
 	voids    voids
 	evicting bool
+	// overtaken has the inodes that this client has changed without a lease. The replies to the
+	// operations that had begun by then may show an older state.
+	overtaken voids
 	// downgrading says that a scan of downgrade is scheduled.
 	downgrading bool
 	// waiting is accesses that wait for a lease, or for one to be given back.
@@ -198,7 +201,7 @@ func (t *Tree) DoCommits(ctx context.Context, in ashlar.SessionID, m *wire.Commi
 	}
 	for k := range r.Attrs {
 		o := done(k, &r.Attrs[k])
-		t.learn(asked, &r.Attrs[k], &o, ashlar.LeaseNone)
+		t.learnAfter(asked, true, &r.Attrs[k], &o, ashlar.LeaseNone)
 	}
 }
 
@@ -215,11 +218,11 @@ func (t *Tree) answered(ctx context.Context, asked uint64, m, reply wire.Message
 	}
 	switch r := reply.(type) {
 	case *wire.Entry:
-		t.learnEntry(asked, r)
+		t.learnEntry(asked, wire.Changes(m), r)
 		t.learnNames(m, r)
 		t.leases.learnAnnounced(asked, m, r)
 	case *wire.ReserveReply:
-		t.learnEntry(asked, &r.Entry)
+		t.learnEntry(asked, true, &r.Entry)
 	case *wire.ReaddirReply:
 		t.learnDir(asked, m.(*wire.Readdir), r)
 	}
@@ -279,16 +282,16 @@ func (t *Tree) doubtName(dir ashlar.Inode, s string) {
 	}
 }
 
-func (t *Tree) learnEntry(asked uint64, e *wire.Entry) {
+func (t *Tree) learnEntry(asked uint64, changed bool, e *wire.Entry) {
 	t.ahead(e)
-	t.learn(asked, &e.Attr, &e.Object, e.Lease)
+	t.learnAfter(asked, changed, &e.Attr, &e.Object, e.Lease)
 	if e.Hint != "" {
 		t.leases.named(e.Attr.Inode, e.Hint)
 	}
 	t.orphaned(&e.Attr)
 	for k := range e.Also {
 		a := &e.Also[k]
-		t.learn(asked, &a.Attr, nil, a.Lease)
+		t.learnAfter(asked, changed, &a.Attr, nil, a.Lease)
 		t.orphaned(&a.Attr)
 		t.files.TakeAttr(a.Attr, false)
 	}
@@ -314,12 +317,18 @@ func (t *Tree) ahead(e *wire.Entry) {
 
 // learn takes in the attributes of an inode and a lease that came with them.
 func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.LeaseMode) {
+	t.learnAfter(asked, false, a, o, mode)
+}
+
+// learnAfter is learn for an operation that may have changed the inode. If the cache does not keep
+// the new attributes, it must not accept older ones from a reply that is still on its way.
+func (t *Tree) learnAfter(asked uint64, changed bool, a *ashlar.Attr, o *wire.Object, mode ashlar.LeaseMode) {
 	l := &t.leases
 	l.mu.Lock()
 	x := l.m[a.Inode]
 	if mode != ashlar.LeaseNone && !l.voids.outdated(a.Inode, asked) {
 		if x == nil {
-			x = &Lease{ino: a.Inode}
+			x = &Lease{ino: a.Inode, record: record{unknown: l.overtaken.last(a.Inode)}}
 			l.m[a.Inode] = x
 		}
 		if x.giving == nil && x.suspended == nil && mode > x.mode {
@@ -337,6 +346,9 @@ func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.L
 	}
 	if x != nil {
 		x.learn(asked, l.asks, a, o)
+	}
+	if changed && (x == nil || !x.known) {
+		l.forget(a.Inode)
 	}
 	if len(l.m) > LeasesMax {
 		t.startEvict()
@@ -404,8 +416,15 @@ func (t *Tree) forget(ino ashlar.Inode) {
 	l := &t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.forget(ino)
+}
+
+// forget also makes the client ignore an inode's attributes in the replies that it waits for. mu must be held.
+func (l *leases) forget(ino ashlar.Inode) {
 	if x := l.m[ino]; x != nil {
 		x.forget(l.asks)
+	} else {
+		l.overtaken.add(ino, l.asks)
 	}
 }
 

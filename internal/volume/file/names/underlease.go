@@ -111,7 +111,7 @@ func (t *Tree) evaluate(cred *ashlar.Cred, body wire.Message, e *wire.Entry) (mi
 	for {
 		r.begin()
 		reply, err := r.evaluator.Evaluate(r, &r.env, &r.call)
-		if err != nil || r.unknown || !r.oneProject() {
+		if err != nil || r.unknown || !r.oneProject() || r.racesWithLeader() {
 			return nil
 		}
 		if r.latest < r.env.Now {

@@ -31,6 +31,7 @@ func (v *voids) add(ino ashlar.Inode, asks uint64) {
 func (v *voids) addAll(asks uint64) { *v = voids{all: asks} }
 
 // outdated reports whether the client must ignore a lease in the reply to an operation.
-func (v *voids) outdated(ino ashlar.Inode, asked uint64) bool {
-	return asked <= max(v.all, v.current[ino], v.older[ino])
-}
+func (v *voids) outdated(ino ashlar.Inode, asked uint64) bool { return asked <= v.last(ino) }
+
+// last returns the last operation whose reply is outdated for an inode.
+func (v *voids) last(ino ashlar.Inode) uint64 { return max(v.all, v.current[ino], v.older[ino]) }
