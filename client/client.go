@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -242,7 +243,25 @@ func (c *Client) openFS(ctx context.Context, name string, drop func(ino ashlar.I
 	c.mu.Lock()
 	c.fss = append(c.fss, f)
 	c.mu.Unlock()
+	if err := c.stopSharedJournals(ctx, r.ID); err != nil {
+		return nil, errors.Join(err, f.Close(ctx))
+	}
 	return f, nil
+}
+
+// stopSharedJournals stops the buffering of metadata changes if a volume has several open views. The
+// leader recalls no lease between them, so it would refuse a change whose inode another view has changed.
+func (c *Client) stopSharedJournals(ctx context.Context, volume ashlar.VolumeID) (err error) {
+	views := slices.DeleteFunc(c.volumes(), func(f *file.FS) bool { return f.Volume().ID != volume || f.Closed() })
+	if len(views) == 1 {
+		return nil
+	}
+	for _, f := range views {
+		if stopErr := f.StopJournal(ctx); !f.Closed() {
+			err = errors.Join(err, stopErr)
+		}
+	}
+	return err
 }
 
 // rights returns those of the client's key; without one nothing confines it.

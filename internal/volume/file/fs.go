@@ -195,6 +195,9 @@ func (fs *FS) Close(ctx context.Context) error {
 	return err
 }
 
+// Closed reports whether Close has ended.
+func (fs *FS) Closed() bool { return fs.work.Base.Err() != nil }
+
 // Pending tells whether something was written to a file here that the leader
 // does not know of.
 func (fs *FS) Pending(ino ashlar.Inode) bool {

@@ -366,7 +366,7 @@ func TestAnIncrementalBackupCostsOnlyTheChange(t *testing.T) {
 	s.Check(v.Mkdir("top", 0o755))
 	each((files+perDirectory-1)/perDirectory, func(i int) error { return v.Mkdir(fmt.Sprint("top/", i), 0o755) })
 	// A view with a cache, as a mount has, creates files without waiting for each one.
-	mount, err := plumbing.OpenFS(s.Ctx, s.client, "source", func(ashlar.Inode, uint64, uint64) {})
+	mount, err := plumbing.OpenFS(s.Ctx, s.sdk("mount"), "source", func(ashlar.Inode, uint64, uint64) {})
 	s.Check(err)
 	for first := 0; first < files; first += perDirectory {
 		dir, err := v.Stat(filepath.Dir(name(first)))

@@ -44,6 +44,7 @@ type journal struct {
 	hurry        chan struct{}    // of capacity 1: somebody waits
 	urgent       uint64           // number of the last change that hurry was signaled for
 	running      bool             // it is being sent
+	stopped      bool             // see StopJournal
 	places       map[place]uint64 // names that were changed, by the last change
 	inodes       map[ashlar.Inode]noted
 	free, end    ashlar.Inode // numbers for inodes to be made
@@ -358,6 +359,15 @@ func (t *Tree) settled(ctx context.Context, number uint64) error {
 			return t.work.Base.Err()
 		}
 	}
+}
+
+// StopJournal sends the buffered changes, and leaves all later changes to the leader.
+func (t *Tree) StopJournal(ctx context.Context) error {
+	t.leases.mu.Lock()
+	t.leases.journal.stopped = true
+	made := t.leases.journal.made
+	t.leases.mu.Unlock()
+	return t.settled(ctx, made)
 }
 
 // Settle is settled for the changes of an inode; waited tells whether there were any.

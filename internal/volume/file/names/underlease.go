@@ -25,7 +25,7 @@ func (t *Tree) maker(cred *ashlar.Cred) *leases {
 	l.mu.Lock()
 	j := &l.journal
 	stuck := len(j.waiting) > wire.JournalMax && t.o.Clock.Now().Sub(j.since) > journalStuck
-	if stuck || j.replaying() || len(j.lost) >= lostMax || len(j.waiting) >= JournalWaiting || len(l.m) >= LeasesMax+8*evictBatch {
+	if stuck || j.stopped || j.replaying() || len(j.lost) >= lostMax || len(j.waiting) >= JournalWaiting || len(l.m) >= LeasesMax+8*evictBatch {
 		l.mu.Unlock()
 		return nil
 	}
