@@ -191,9 +191,9 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	return members, errors.Join(r.holdCleanup(), r.record(now), tx.Flush())
 }
 
-// holdCleanup stops all cleanup after an inexact restore. It also warns of entries in the trash, because
-// the disks do not show which entries were in use again. Even an exact restore can lack such a change,
-// which does not wait for the log archive.
+// holdCleanup stops all cleanup after an inexact restore. It also warns of revoked access and of entries
+// in the trash, because the disks show neither a revocation nor which entries were in use again. Even an
+// exact restore can lack such a change, which does not wait for the log archive.
 func (r *reconciliation) holdCleanup() error {
 	if !r.report.Exact {
 		key.StoreMark(r.tx, key.CleanupHold())
@@ -201,6 +201,8 @@ func (r *reconciliation) holdCleanup() error {
 	} else if !r.behind {
 		return nil
 	}
+	r.note("S3 keys, users, passwords and access rules that you revoked or changed after this metadata was saved are valid again; " +
+		"check `ashlar key list`, `ashlar console user list`, `ashlar smb user list` and `ashlar target account list` now, and repeat those changes")
 	all, err := namespace.Trashes(r.tx)
 	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
 		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +

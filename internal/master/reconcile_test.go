@@ -2,7 +2,6 @@ package master
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,7 +61,7 @@ func TestARestoreFromBeforeAnotherRestoreSaysSo(t *testing.T) {
 }
 
 // The log archive can lack any number of entries without making a restore inexact, if none has changed a layer.
-func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrash(t *testing.T) {
+func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testing.T) {
 	t.Parallel()
 	must := func(err error) {
 		t.Helper()
@@ -86,8 +85,10 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrash(t *testing.T) {
 		do(&wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: 1, Size: 1})
 		do(&wire.Remove{Parent: dir, Name: "f"})
 		must(errors.Join(r.holdCleanup(), store.Close()))
-		if slices.ContainsFunc(r.report.Notes, func(s string) bool { return strings.Contains(s, "ashlar trash list") }) != behind {
-			t.Errorf("behind %v: the notes are %q", behind, r.report.Notes)
+		for _, command := range []string{"ashlar trash list", "ashlar key list"} {
+			if strings.Contains(strings.Join(r.report.Notes, "\n"), command) != behind {
+				t.Errorf("behind %v: the notes are %q", behind, r.report.Notes)
+			}
 		}
 	}
 }
