@@ -168,7 +168,7 @@ func TestStatusTellsOfClocks(t *testing.T) {
 		s2 := c.fakeServer("s2", 1, 2)
 		c.well()
 		s2.snapshot(func() { s2.ahead = -time.Hour })
-		c.says(warning, "the clock of node s2 is 1h0m0s behind the cluster time", "data is safe")
+		c.says(warning, "the clock of node s2 is 1h0m0s behind the cluster time", "lifecycle rules")
 		s2.snapshot(func() { s2.ahead = 0 })
 		eventually(t, "it is right again", func() bool {
 			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })

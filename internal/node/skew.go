@@ -49,7 +49,7 @@ func (s *skewWatch) compare(ctx context.Context) {
 	s.ahead.Store(int64(skew))
 	switch off := skew.Abs() > wire.ClockSkewMax; {
 	case off && !s.off:
-		s.log.Warn("this node's clock differs from the cluster's time; data is safe; check NTP with `chronyc tracking` or `timedatectl`",
+		s.log.Warn("this node's clock differs from the cluster's time; check NTP with `chronyc tracking` or `timedatectl`",
 			"ahead", skew.Round(time.Second))
 		s.off = true
 	case !off && s.off:

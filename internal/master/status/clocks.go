@@ -26,5 +26,6 @@ func (r *report) clock(node string, ahead time.Duration) {
 		where = "behind"
 	}
 	r.risk(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s the cluster time", node, ahead.Abs().Round(time.Second), where),
-		fmt.Sprintf("data is safe; check NTP on %s with `timedatectl` or `chronyc tracking`; if that clock is right, check the clocks of the masters", node))
+		fmt.Sprintf("check NTP on %s with `timedatectl` or `chronyc tracking`; if that clock is right, check the clocks of the masters; "+
+			"S3 lifecycle rules expire objects early if the cluster time and a gateway's clock are ahead", node))
 }
