@@ -1,6 +1,7 @@
 package master
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +10,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -155,5 +158,34 @@ func TestAdviceForAStalledGroupEndsWithTheRestartOfItsPrimary(t *testing.T) {
 		c.server.stop()
 		c.fakeServerAt("s1", c.server.addr, 2, 1)
 		a.Healthy()
+	})
+}
+
+func TestASalvageOfManyStepsIsOneEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Owner: c.file.Attr.Inode, Blocks: 3}}})
+		steps := 0
+		salvage := func(context.Context, *rpc.Request) (wire.Message, error) {
+			steps++
+			return &wire.Salvaged{Blocks: 1, More: steps%3 != 0}, nil
+		}
+		c.server.snapshot(func() { c.server.optional = map[wire.Kind]rpc.Handler{(&wire.SalvageLayers{}).Kind(): salvage} })
+		conn := c.adminConn()
+		for want := 1; want <= 2; want++ {
+			if blocks, err := conn.Salvage(c.ctx(), []ashlar.Inode{c.file.Attr.Inode}); blocks != 3 || err != nil {
+				t.Fatalf("salvaged %d blocks: %v", blocks, err)
+			}
+			got := 0
+			for e, err := range conn.Events(c.ctx(), admin.EventQuery{}) {
+				if err != nil {
+					t.Fatal(err)
+				}
+				got += strings.Count(e.What, "accepted: salvage")
+			}
+			if got != want {
+				t.Fatalf("%d salvages have %d events", want, got)
+			}
+		}
 	})
 }

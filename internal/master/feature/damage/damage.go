@@ -35,11 +35,13 @@ type tracker struct {
 	// searched has the results of searches for the files of layers. 0 means that a layer has no file.
 	// The map is replaced, and never modified.
 	searched map[ashlar.LayerID]ashlar.Inode
+	// salvaging has the files of the salvages whose next step is expected.
+	salvaging map[salvager][]ashlar.Inode
 }
 
 // New returns the feature for one term.
 func New(l leader.Leader) leader.Feature {
-	f := &tracker{l: l, term: l.Term(), reports: map[ashlar.NodeID]*wire.ReportHealth{}}
+	f := &tracker{l: l, term: l.Term(), reports: map[ashlar.NodeID]*wire.ReportHealth{}, salvaging: map[salvager][]ashlar.Inode{}}
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.ReportHealth{}, Serve: f.reportHealth, NodesOnly: true},

@@ -15,10 +15,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// salvager identifies the client that runs a salvage.
+type salvager struct {
+	name        string
+	incarnation ashlar.Incarnation
+}
+
 // salvageFiles serves wire.SalvageFiles. The chunkservers report each salvaged block as ambiguous
-// before it becomes readable.
+// before it becomes readable. Only the first step of a salvage is an event.
 func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	files := r.Msg.(*wire.SalvageFiles).Inodes
+	files, by := r.Msg.(*wire.SalvageFiles).Inodes, salvager{r.Peer.Name, r.Peer.Incarnation}
+	f.mu.Lock()
+	continued := slices.Equal(f.salvaging[by], files)
+	delete(f.salvaging, by)
+	f.mu.Unlock()
 	layers, err := leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (map[ashlar.NodeID][]ashlar.LayerID, error) {
 		return f.unreadableLayers(tx, files)
 	})
@@ -29,11 +39,13 @@ func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Messag
 	if err != nil {
 		return nil, err
 	}
-	if err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-		e := wire.Event{Kind: wire.EventLoss, Subject: "unreadable blocks", What: fmt.Sprintf("accepted: salvage of %d files", len(files))}
-		return "salvage of unreadable blocks", f.term.Events(tx, r.Peer).Add(e)
-	}); err != nil {
-		return nil, err
+	if !continued {
+		if err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+			e := wire.Event{Kind: wire.EventLoss, Subject: "unreadable blocks", What: fmt.Sprintf("accepted: salvage of %d files", len(files))}
+			return "salvage of unreadable blocks", f.term.Events(tx, r.Peer).Add(e)
+		}); err != nil {
+			return nil, err
+		}
 	}
 	total, disks := new(wire.Salvaged), disksInService(v)
 	for _, node := range slices.Sorted(maps.Keys(layers)) {
@@ -43,6 +55,9 @@ func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Messag
 		}
 		total.Blocks, total.Cause = total.Blocks+step.Blocks, cmp.Or(total.Cause, step.Cause)
 		if total.More = step.More; total.More {
+			f.mu.Lock()
+			f.salvaging[by] = slices.Clone(files)
+			f.mu.Unlock()
 			break
 		}
 	}
