@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -221,15 +222,17 @@ func TestAdviceForAMasterThatIsNewerThanARestoredMajorityLeadsToAHealthyCluster(
 func TestAdviceForAMasterWithAnIncompleteLogLeadsToAHealthyCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 3, nil)
-		c.down(c.names()...)
-		c.tune = func(cfg *Config) {
-			cfg.recovery = newRecovery()
-			cfg.recovery.setLogIncomplete(cfg.Name == "m1")
-		}
+		c.down("m2", "m3")
+		c.running["m1"].now.Load().master.fail(consensus.ErrLogLost)
+		c.down("m1") // it must remember the fault
 		c.up("m1", "m2")
 		a := c.administrator()
 		a.Problem(wire.RiskMasterWaiting, "master m1 is waiting: its log is incomplete.*\nstart m3$")
 		c.up("m3")
 		a.Healthy()
+		c.awaitHealthy("m1")
+		c.down(c.names()...)
+		c.up("m1", "m2")
+		c.mkdir("without m3")
 	})
 }

@@ -314,6 +314,9 @@ func (m *Master) boot(id *identity, founder bool) error {
 	c.TailBytesMin = logarchive.BacklogBytes
 	c.Transport, c.Machine, c.MembersChanged, c.Dropped, c.Logger = m.trans, (*machine)(m), m.membersChanged, m.dropped, m.log
 	c.Verify = func(dir string) error { return kv.Verify(m.cfg.storeOptions(), dir) }
+	if err := m.loadLogIncomplete(); err != nil {
+		return err
+	}
 	node, err := consensus.Start(c)
 	if err != nil {
 		return err
@@ -349,8 +352,8 @@ func (m *Master) boot(id *identity, founder bool) error {
 // fail notes that this master has ended by itself.
 func (m *Master) fail(err error) {
 	m.fails.Do(func() {
-		if errors.Is(err, consensus.ErrLogLost) {
-			m.recovery.setLogIncomplete(m.node.Load() != nil)
+		if errors.Is(err, consensus.ErrLogLost) && m.node.Load() != nil {
+			m.markLogIncomplete()
 		}
 		m.err = err
 		close(m.failed)

@@ -57,7 +57,7 @@ func (m *Master) runSurvey(node *consensus.Node) {
 	m.wg.Go(func() {
 		select {
 		case <-node.Current():
-			m.recovery.setLogIncomplete(false)
+			m.clearLogIncomplete()
 		case <-node.Done():
 		case <-ctx.Done():
 		}
