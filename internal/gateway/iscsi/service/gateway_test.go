@@ -37,12 +37,13 @@ type world struct {
 	images map[string]*scsitest.Memory
 	owned  map[*scsitest.Memory]chan struct{} // closed when it is given up
 	// members are those that were started last, by name.
-	members map[string]*member
-	settled time.Duration
-	turn    chan struct{} // of Others
-	hold    time.Duration
-	back    time.Duration
-	other   int // how many images were not opened, because another had the name
+	members  map[string]*member
+	settled  time.Duration
+	turn     chan struct{} // of Others
+	hold     time.Duration
+	back     time.Duration
+	wildcard bool // the gateways listen on all addresses
+	other    int  // how many images were not opened, because another had the name
 }
 
 func newWorld() *world {
@@ -303,8 +304,12 @@ func (w *world) start(t testing.TB, name string) (*Gateway, *member, string) {
 	served := make(chan error, 1)
 	go func() { served <- node.Serve(ln) }()
 	addr := sockettest.Addr(t)
+	portal := addr
+	if w.wildcard {
+		portal = addr[strings.LastIndex(addr, ":"):]
+	}
 	g.Store(Start(Config{
-		Name: name, Addr: ln.Addr().String(), Portals: []string{addr}, Cluster: m, Store: w.store(t), Logger: slog.New(slog.DiscardHandler), settled: w.settled, hold: w.hold, back: w.back,
+		Name: name, Addr: ln.Addr().String(), Portals: []string{portal}, Cluster: m, Store: w.store(t), Logger: slog.New(slog.DiscardHandler), settled: w.settled, hold: w.hold, back: w.back,
 	}))
 	t.Cleanup(func() {
 		if err := g.Load().Stop(context.Background()); err != nil {

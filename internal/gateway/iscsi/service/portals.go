@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
@@ -19,6 +20,7 @@ type portals struct {
 	server *iscsi.Server
 	listen func(ctx context.Context, addr string) (net.Listener, error)
 	log    *slog.Logger
+	fixed  []string // the portals of the configuration file
 
 	leaving sync.WaitGroup // initiators that came by portals which are gone
 
@@ -34,7 +36,7 @@ type portal struct {
 }
 
 func newPortals(ctx context.Context, s *iscsi.Server, conf *Config) *portals {
-	return &portals{ctx: ctx, server: s, listen: conf.Listen, log: conf.Logger, each: map[string]*portal{}}
+	return &portals{ctx: ctx, server: s, listen: conf.Listen, log: conf.Logger, fixed: conf.Portals, each: map[string]*portal{}}
 }
 
 // set has the server listen at these addresses and no others. Addresses that are
@@ -93,13 +95,28 @@ func listenTCP(ctx context.Context, addr string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", addr)
 }
 
+// bind opens a portal. It returns no listener if a configured portal listens on the same port of all
+// addresses, because the two would exclude each other. It then only checks that the machine has the address.
+func (p *portals) bind(ctx context.Context, addr string) (net.Listener, error) {
+	host, port, _ := net.SplitHostPort(addr)
+	covers := func(fixed string) bool { return isWildcard(fixed) && strings.HasSuffix(fixed, ":"+port) }
+	if isWildcard(addr) || !slices.ContainsFunc(p.fixed, covers) {
+		return p.listen(ctx, addr)
+	}
+	probe, err := p.listen(ctx, net.JoinHostPort(host, "0"))
+	if err != nil {
+		return nil, err
+	}
+	return nil, probe.Close()
+}
+
 // serve serves one address until ctx ends. first is closed when it was tried
 // once.
 func (p *portals) serve(ctx context.Context, addr string, o *portal, first chan struct{}) {
 	defer close(o.ended)
 	said := false
 	for ctx.Err() == nil {
-		ln, err := p.listen(ctx, addr)
+		ln, err := p.bind(ctx, addr)
 		p.mu.Lock()
 		if o.open = err == nil; o.open {
 			o.last = ln
@@ -109,7 +126,9 @@ func (p *portals) serve(ctx context.Context, addr string, o *portal, first chan 
 			close(first)
 			first = nil
 		}
-		if err == nil {
+		if err == nil && ln == nil {
+			<-ctx.Done()
+		} else if err == nil {
 			p.log.Info("iSCSI portal is listening", "addr", addr)
 			err = p.server.Serve(ctx, ln)
 			p.mu.Lock()
