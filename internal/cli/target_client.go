@@ -48,6 +48,32 @@ node.conn[0].timeo.noop_out_interval = 2
 node.conn[0].timeo.noop_out_timeout = 3
 node.conn[0].timeo.login_timeout = 5`
 
+// multipathDevice is the section for the LUNs with one vendor and product.
+const multipathDevice = `    device {
+        vendor "%s"
+        product "%s"
+        path_grouping_policy group_by_prio
+        prio alua
+        hardware_handler "1 alua"
+        path_checker tur
+        path_selector "service-time 0"
+        failback immediate
+        no_path_retry 30
+        fast_io_fail_tmo 5
+    }
+`
+
+// multipathPattern returns a regular expression for the strings that begin with prefix. A dot stands for
+// each character that is special in the expression or in the file.
+func multipathPattern(prefix string) string {
+	return "^" + strings.Map(func(r rune) rune {
+		if strings.ContainsRune(`"\^$|?*+()[]{}#!`, r) {
+			return '.'
+		}
+		return r
+	}, strings.TrimSpace(prefix))
+}
+
 // multipathConf is the configuration of multipath for the units of a target.
 func multipathConf(t *targetInfo) string {
 	var b strings.Builder
@@ -58,21 +84,15 @@ func multipathConf(t *targetInfo) string {
     max_polling_interval 4
 }
 devices {
-    device {
-        vendor "ASHLAR"
-        product ".*"
-        path_grouping_policy group_by_prio
-        prio alua
-        hardware_handler "1 alua"
-        path_checker tur
-        path_selector "service-time 0"
-        failback immediate
-        no_path_retry 30
-        fast_io_fail_tmo 5
-    }
-}
-multipaths {
 `)
+	fmt.Fprintf(&b, multipathDevice, "ASHLAR", ".*")
+	for _, u := range t.Units {
+		device := fmt.Sprintf(multipathDevice, multipathPattern(u.Vendor), multipathPattern(u.Product))
+		if u.Source != "" && u.Vendor != "" && u.Vendor != "ASHLAR" && !strings.Contains(b.String(), device) {
+			b.WriteString(device)
+		}
+	}
+	b.WriteString("}\nmultipaths {\n")
 	for _, u := range t.Units {
 		if u.WWID != "" && u.Source != "" {
 			alias := strings.Map(func(r rune) rune {
