@@ -13,8 +13,14 @@ import (
 )
 
 // markAttr is the extended attribute of a file that is not yet complete. Its value identifies the lost
-// file. The next run rewrites a file that has the mark.
+// file. The next run rewrites a file that has the mark, unless the mark has the form of gapMark.
 const markAttr = "user.ashlar.rebuild"
+
+// gapMark is the mark of a file that lacks only whole chunks. It has the lost file's identity, the number of
+// chunks that were found, and the modification time. Such a file may be sparse and complete, and so be in use.
+const gapMark = "%s chunks=%d mtime=%d"
+
+func identity(f *inspect.File) string { return f.Inode + "." + f.Layer }
 
 // volumeTarget writes files to a volume of a running cluster.
 type volumeTarget struct {
@@ -31,7 +37,7 @@ func (t *volumeTarget) Create(f *inspect.File) (inspect.Output, error) {
 			return nil, err
 		}
 	}
-	mark := f.Inode + "." + f.Layer
+	mark := identity(f)
 	w, err := t.v.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		w, err = t.reopen(f, name, mark)
@@ -57,8 +63,18 @@ func (t *volumeTarget) reopen(f *inspect.File, name, mark string) (*client.File,
 	}
 	// GetXattr fails if the file has no mark. Any other failure recurs when the file is written.
 	begun, _ := t.v.GetXattr(name, markAttr)
-	switch {
-	case string(begun) == mark, st.Size() == 0:
+	var (
+		lost   string
+		chunks int
+		mtime  int64
+	)
+	_, err = fmt.Sscanf(string(begun), gapMark, &lost, &chunks, &mtime)
+	switch hasGaps := err == nil && lost == mark && st.Size() > 0; {
+	case hasGaps && st.ModTime().UnixNano() != mtime:
+		return nil, fmt.Errorf("%s was modified after an earlier run had recovered it; move it away and run the command again", name)
+	case hasGaps && len(f.Parts) <= chunks:
+		return nil, inspect.ErrThere
+	case hasGaps, string(begun) == mark, st.Size() == 0:
 		return t.v.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
 	case len(begun) > 0:
 		return nil, fmt.Errorf("%s is a partly restored copy of a different file (%s); move it away and run the command again", name, begun)
@@ -91,6 +107,9 @@ func (w *volumeFile) Finish(f *inspect.File) error {
 	}
 	if err := w.v.Chtimes(w.name, f.ModTime(), f.ModTime()); err != nil || !f.Complete() {
 		return err
+	}
+	if f.Absent > 0 {
+		return w.v.SetXattr(w.name, markAttr, fmt.Appendf(nil, gapMark, identity(f), len(f.Parts), f.ModTime().UnixNano()), 0)
 	}
 	return w.v.RemoveXattr(w.name, markAttr)
 }

@@ -1,0 +1,63 @@
+package rebuild
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/tools/inspect"
+	"github.com/ashlarfs/ashlar/test/harness"
+)
+
+func TestARunWithMoreDisksFillsMissingChunks(t *testing.T) {
+	f := harness.NewFixture(t)
+	if f.Binary == "" {
+		f.Binary = filepath.Join(f.Dir, "ashlar")
+		f.Check(harness.Build(f.Ctx, "cmd/ashlar", f.Binary))
+	}
+	f.Up()
+	c, err := client.Dial(f.Ctx, f.ClientFile())
+	f.Check(err)
+	defer c.Close(f.Ctx)
+	v, err := c.Volume(f.Ctx, "main")
+	f.Check(err)
+
+	// Each byte of found stands for a chunk, and a dash for a chunk that is on none of the disks.
+	run := func(name, found string) error {
+		absent := strings.Count(found, "-")
+		file := &inspect.File{
+			Place: "main/" + name, Inode: "7", Layer: "9", Mode: 0o644, Size: uint64(len(found)), Mtime: 1e18,
+			Parts: make([]*inspect.Part, len(found)-absent), Absent: absent, Result: new(inspect.Result),
+		}
+		w, err := (&volumeTarget{v, "main"}).Create(file)
+		if err != nil {
+			return err
+		}
+		_, err = w.WriteAt([]byte(found), 0)
+		return errors.Join(err, w.Finish(file))
+	}
+	want := func(name, contents string) {
+		t.Helper()
+		if got, err := v.ReadFile(name); string(got) != contents {
+			t.Errorf("%s has %q, want %q: %v", name, got, contents, err)
+		}
+	}
+
+	f.Check(run("f", "a--d"))
+	if err := run("f", "a--d"); !errors.Is(err, inspect.ErrThere) {
+		t.Errorf("a run with the same disks: %v", err)
+	}
+	f.Check(errors.Join(run("f", "ab-d"), run("f", "abcd")))
+	want("f", "abcd")
+	if _, err := v.GetXattr("f", markAttr); err == nil {
+		t.Error("the complete file is still marked")
+	}
+
+	f.Check(errors.Join(run("used", "a--d"), v.WriteFile("used", []byte("mine"), 0o644), v.Sync()))
+	if err := run("used", "abcd"); err == nil || errors.Is(err, inspect.ErrThere) {
+		t.Errorf("a run over a modified file: %v", err)
+	}
+	want("used", "mine")
+}
