@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,6 +78,9 @@ func runNodeAdd(ctx context.Context, g *global, a *admin.Conn, o nodeAddOptions,
 	default:
 		g.sayf("added master %s\nnext: if the node is not running at %s yet, install and start it", name, addr)
 	}
+	if !o.learner && (n == nil || n.Master == nil) {
+		warnOfExtraVoter(g.Err, all)
+	}
 	if !o.wait {
 		return nil
 	}
@@ -92,4 +97,17 @@ func runNodeAdd(ctx context.Context, g *global, a *admin.Conn, o nodeAddOptions,
 		g.sayf("master %s has caught up", name)
 	}
 	return err
+}
+
+// warnOfExtraVoter warns if the cluster had no room for another voter. A sixth is useful while a master is replaced.
+func warnOfExtraVoter(w io.Writer, before []admin.Node) {
+	voters := 0
+	for _, n := range before {
+		if n.Master != nil && !n.Master.Learner {
+			voters++
+		}
+	}
+	if voters >= config.MastersMax {
+		fmt.Fprintf(w, "warning: more than %d voting masters are not supported; remove one with `ashlar node remove NAME --role master`\n", config.MastersMax)
+	}
 }
