@@ -212,6 +212,16 @@ func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 	return s, secret, nil
 }
 
+// firstMasters returns as many masters as a configuration file may name, including the node itself if it
+// is a master. The node learns of the others from the leader.
+func firstMasters(all []config.Master, node string) []config.Master {
+	first := slices.Clone(all[:min(len(all), config.MastersMax)])
+	if i := slices.IndexFunc(all, func(m config.Master) bool { return m.Name == node }); i >= len(first) {
+		first[len(first)-1] = all[i]
+	}
+	return first
+}
+
 // setCluster sets the cluster ID and the masters: of a new cluster, of the token, or of the client file.
 // It returns the cluster secret. With a token the secret is nil until useToken.
 func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
@@ -240,7 +250,7 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 		s.Pool.Replicas = config.DefaultReplicas
 	}
 	if o.Guest != nil {
-		s.Cluster, s.Masters = o.Guest.Cluster, o.Guest.Masters
+		s.Cluster, s.Masters = o.Guest.Cluster, firstMasters(o.Guest.Masters, o.Name)
 		return nil, nil
 	}
 	if _, err := os.Stat(o.Join); errors.Is(err, fs.ErrNotExist) {
