@@ -97,7 +97,11 @@ func (c *Cluster) objects(ctx context.Context) (lines []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range []string{PlainBucket, LockedBucket} {
+	names := []string{PlainBucket, LockedBucket}
+	if c.HasSiteBackup() {
+		names = append(names, importedBucket)
+	}
+	for _, name := range names {
 		for _, describe := range []func(context.Context, s3test.Bucket) ([]string, error){versions, uploads} {
 			more, err := describe(ctx, s3.Bucket(name))
 			if err != nil {

@@ -62,6 +62,9 @@ func opens(t *testing.T, archive string) {
 	if t.Failed() {
 		t.Logf("with %s a copy can be opened by hand; docs/operations/upgrade.md has the rule", archive)
 	}
+	if c.HasSiteBackup() {
+		siteBackupStillWorks(t, c)
+	}
 	if c.HasBuckets() {
 		bucketsStillWork(t, c)
 	}

@@ -22,3 +22,11 @@ func (c *making) backupJob(ctx context.Context) error {
 	}
 	return c.MakeBackupJob(ctx)
 }
+
+// siteBackup stores a site backup with a clone, and an imported bucket, if the release has them.
+func (c *making) siteBackup(ctx context.Context) error {
+	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "backup restore-site") {
+		return err
+	}
+	return c.MakeSiteBackup(ctx)
+}

@@ -74,6 +74,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 	if err := c.backups(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.siteBackup(ctx); err != nil { // it exports the configuration, so it comes last
+		return nil, err
+	}
 	c.Stop()
 	if up, err = released.Open(ctx, binary, dir); err != nil {
 		return nil, err
