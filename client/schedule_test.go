@@ -166,8 +166,10 @@ func (x *scheduling) interruptRun(how string, n int) bool {
 	c, conn := x.another()
 	var paused atomic.Bool
 	var takeOver func()
+	tookOver := make(chan struct{})
 	if how == "paused" {
 		takeOver = func() {
+			defer close(tookOver)
 			paused.Store(true)
 			conn.lose()
 			// Requests of the paused client can make this run fail. The caller runs the schedule again.
@@ -176,6 +178,10 @@ func (x *scheduling) interruptRun(how string, n int) bool {
 	}
 	var err error
 	left := x.interrupt(n, how == "after", takeOver, func() { err = c.RunSchedule(x.t.Context(), "hourly") })
+	// Request n may come from the background, and the takeover then outlasts the client's run.
+	if synctest.Wait(); paused.Load() {
+		<-tookOver
+	}
 	return err != nil && left <= 0 || paused.Load()
 }
 
