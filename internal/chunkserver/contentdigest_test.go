@@ -94,6 +94,20 @@ func TestADigestThatACrashHasClearedIsRestored(t *testing.T) {
 	})
 }
 
+// I-16
+func TestARecordThatIsLostWhileTheProcessIsDeadIsRebuiltByItsDigest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		n := c.nodes[0]
+		c.mustWrite(1, 5, 0, 0, want) // an overwrite marks its extent
+		c.mustSync(5)
+		n.kill()
+		n.overwrite(t, 1152, make([]byte, 128)) // the first record
+		n.start()
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
 func (n *node) losePower() {
 	n.kill()
 	n.fs, n.boot = n.fs.CrashClone(nil), n.boot+" again"

@@ -76,7 +76,7 @@ var (
 		unproven)
 	exCrashTakesDigests = knownFault("crash-takes-digests",
 		"After a crash of the last in-sync replica, a replica that has lost power is no source of its lost records.",
-		"A crash clears the digests of the latest writes, and no other record shows that the replica has missed no sync.")
+		"Unsynced writes have no digest, a power loss clears those of the latest writes, and no other record shows that the replica has missed no sync.")
 	exRestartAfterDiskFault = knownFault("restart-after-disk-fault",
 		"A chunkserver is restarted after a disk of its node was full, read-only, failing or very slow to sync.",
 		"Recovery without a restart is not checked, although it is promised for hung disks and for masters.")

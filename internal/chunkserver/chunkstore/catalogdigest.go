@@ -12,9 +12,9 @@ import (
 // ContentDigest identifies the current content of the blocks that one page of records describes. It
 // proves that another replica has that content when the records here are gone.
 //
-// A change of the content clears the digest in the catalog, and the next sync stores a new one. After a
-// crash the digests of the marked extents are cleared, unless their unsynced writes are lost with the
-// file. So a digest is never outdated.
+// A change of the content first clears the digest in the catalog's log, and the next sync stores a new one.
+// If the log may lack such a record after a crash, the digests of the marked extents are cleared, unless
+// their unsynced writes are lost with the file. So a digest is never outdated.
 //
 // A page with unresolved blocks can get no new digest. A write to it therefore keeps the old one, which
 // then describes only the blocks that are recorded as unresolved. A further loss of records clears it.
@@ -102,6 +102,27 @@ func (v *catalog) setDigest(e *entry, page int, sum uint64) {
 		e.digests[page] = sum
 		v.enqueue(e)
 	}
+}
+
+// clearBeforeChange logs that the digests of some pages are gone, before their content changes. The other
+// digests then stay valid if the process is killed. c.wmu must be held.
+func (v *catalog) clearBeforeChange(c *chunk, first, last int) error {
+	cleared := false
+	v.mu.Lock()
+	for e, page := c.entry, first; e.isLive() && page <= last && page < len(e.digests); page++ {
+		switch {
+		case e.digests[page] == 0:
+		case c.state.Load() != opened || c.pages[page] == nil || c.hasLost(page):
+			v.d.table.setDigestOpening(0) // only the result of the change shows whether the digest can stay
+		default:
+			v.setDigest(e, page, 0)
+			c.undigested, cleared = c.undigested|1<<page, true
+		}
+	}
+	if v.mu.Unlock(); !cleared {
+		return nil
+	}
+	return v.flush()
 }
 
 // outdateDigest notes that the content of a page has changed. With keep, the digest still describes the

@@ -69,3 +69,38 @@ func TestADigestNeverMatchesOverwrittenContent(t *testing.T) {
 		})
 	}
 }
+
+// I-16
+func TestADigestSurvivesAKillUnlessItsPageMayHaveChanged(t *testing.T) {
+	for name, tc := range map[string]struct {
+		then func(*cataloged)
+		kept bool
+	}{
+		"synced": {func(*cataloged) {}, true},
+		"written on another page": {func(x *cataloged) {
+			must(x.t, x.d.Write(x.key, &Write{Off: pageData(1).Off, Len: block, Zero: true, ChunkSize: catalogedSize, Epoch: 3}))
+		}, true},
+		"killed inside a change": {func(x *cataloged) {
+			c, err := x.d.lockForWrite(x.key)
+			must(x.t, err)
+			defer x.d.unlock(c)
+			e, err := x.d.edit(c, 0, block, 3)
+			must(x.t, err)
+			must(x.t, x.d.prepare(e, catalogedSize, nil))
+		}, false},
+		"run by an earlier version": {func(x *cataloged) { x.d.table.setDigestOpening(0) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newCataloged(t)
+			x.d.EnableDigests()
+			x.write(0, block, 3)
+			x.write(0, block, 4) // an overwrite marks its extent
+			current := x.firstBlocks()
+			tc.then(x)
+			must(t, x.d.Abandon())
+			if x.open(); x.proves(current) != tc.kept {
+				t.Errorf("the digest was kept: %v, want %v", !tc.kept, tc.kept)
+			}
+		})
+	}
+}

@@ -292,6 +292,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 	if err := v.rewrite(); err != nil {
 		return err
 	}
+	if !v.log.absent {
+		d.table.setDigestOpening(d.id.owner)
+	}
 	if v.started = true; !v.log.absent {
 		v.takeQueue() // the new log has these changes
 	} else if err := v.resume(o.log); err != nil {
@@ -331,7 +334,11 @@ func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 		v.setBounds(e, nil, nil)
 		e.epoch, e.digests = 0, nil
 	}
-	if !survived || !e.missing { // otherwise they describe the last sync, and the later writes are lost
+	switch {
+	case survived && e.missing: // the digests describe the last sync, and the later writes are lost
+	case survived && d.table.digestOpening() == d.id.owner-1:
+		v.clearDigests(e, s.data)
+	default:
 		v.clearDigests(e, marked|s.data)
 	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.

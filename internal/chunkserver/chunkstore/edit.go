@@ -94,6 +94,13 @@ func (d *Disk) editRecords(c *chunk, off, n uint32, epoch ashlar.Epoch) (*edit, 
 func (e *edit) state(b int) State { return e.regs[b/perRegion-e.r0].state(b % perRegion) }
 func (e *edit) sum(b int) uint32  { return e.regs[b/perRegion-e.r0].sums[b%perRegion] }
 
+// pages returns the first and the last page of the edit's records.
+func (e *edit) pages() (first, last int) {
+	first, _ = metaPageOf(e.r0)
+	last, _ = metaPageOf(e.r0 + len(e.regs) - 1)
+	return first, last
+}
+
 // setData records that a block has the content p, whose CRC-32C is sum.
 func (e *edit) setData(b int, sum uint32, p []byte) {
 	e.set(b, Data, sum)
@@ -146,6 +153,10 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	c := e.c
 	e.marked = true
 	err := d.marks.cover(c, extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block), c.f == nil)
+	if err == nil && !e.repair {
+		first, last := e.pages()
+		err = d.catalog.clearBeforeChange(c, first, last)
+	}
 	if err != nil || c.state.Load() != absent {
 		if err == nil && origin != nil {
 			c.restate(origin)

@@ -37,11 +37,13 @@ type table struct {
 	mu sync.Mutex
 }
 
-// Where the name is, and the number of the last frame that was written to the catalog's log.
+// Where the name is, the number of the last frame that was written to the catalog's log, and the
+// value of digestOpening.
 const (
-	tableNameOff  = header.Size
-	tableNameEnd  = tableNameOff + 16
-	tableFrameOff = tableNameEnd
+	tableNameOff   = header.Size
+	tableNameEnd   = tableNameOff + 16
+	tableFrameOff  = tableNameEnd
+	tableDigestOff = tableFrameOff + 4
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -156,6 +158,18 @@ func (t *table) catalogFrame() uint32 {
 	}
 	return binary.LittleEndian.Uint32(t.b[tableFrameOff:])
 }
+
+// setDigestOpening notes the opening whose catalog log has no outdated digest at any moment, or 0 for none.
+func (t *table) setDigestOpening(opening uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.b != nil {
+		binary.LittleEndian.PutUint64(t.b[tableDigestOff:], opening)
+	}
+}
+
+// digestOpening returns that opening.
+func (t *table) digestOpening() uint64 { return binary.LittleEndian.Uint64(t.b[tableDigestOff:]) }
 
 // save leaves the table in the disk's file.
 func (t *table) save(fsys vfs.FS, dir string, opening uint64) error {

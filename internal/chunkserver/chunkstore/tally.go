@@ -126,8 +126,7 @@ func (d *Disk) storeLost(c *chunk, first, end int) error {
 
 // noteWritten raises the bounds of the pages that an edit has written. c.wmu must be held.
 func (d *Disk) noteWritten(e *edit) error {
-	lo, _ := metaPageOf(e.r0)
-	hi, _ := metaPageOf(e.r0 + len(e.regs) - 1)
+	lo, hi := e.pages()
 	var buf [2]tally
 	pages := buf[:0]
 	for page := lo; page <= hi; page++ {
