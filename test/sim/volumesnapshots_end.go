@@ -62,6 +62,9 @@ func (r *run) deleteVolumeSnapshots() error {
 	if !r.c.conf.takesVolumeSnapshots() {
 		return nil
 	}
+	if err := eventually(repairTimeout, r.restoreDeletedVolumes); err != nil {
+		return err
+	}
 	err := r.withAdministrator(func(ctx context.Context, c *sdk.Client) error {
 		volumes, err := c.Admin().Volumes(ctx)
 		for _, v := range volumes {
@@ -72,6 +75,19 @@ func (r *run) deleteVolumeSnapshots() error {
 		return err
 	})
 	return errors.Join(err, r.awaitMerges())
+}
+
+// restoreDeletedVolumes returns an error until the trash has no volumes. They keep their snapshots there.
+func (r *run) restoreDeletedVolumes() error {
+	st, err := r.status()
+	if err != nil || len(st.DeletedVolumes) == 0 {
+		return err
+	}
+	err = fmt.Errorf("the trash still has the volumes %+v", st.DeletedVolumes)
+	for _, v := range st.DeletedVolumes {
+		err = errors.Join(err, r.administer(&wire.RestoreVolume{Volume: ashlar.VolumeID(v.ID), Name: fmt.Sprint("restored", v.ID)}))
+	}
+	return err
 }
 
 // deleteSnapshotsOf returns an error until a volume has no snapshots left.
