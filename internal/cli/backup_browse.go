@@ -75,6 +75,9 @@ func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir stri
 	return list.close()
 }
 
+// findVersionsMax limits the memory of a search. A version takes about 1.5 KiB.
+const findVersionsMax = 100_000
+
 func newBackupFindCmd(g *global) *cobra.Command {
 	var o backupReadOptions
 	c := &cobra.Command{
@@ -92,7 +95,7 @@ and [a-z]. STORE is as for restore.
 			if err != nil {
 				return err
 			}
-			if err = g.findInBackups(c.Context(), r, &o, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1]}); err != nil && o.source == "" {
+			if err = g.findInBackups(c.Context(), r, &o, repository.FindOptions{Identities: keys, Pattern: a[len(a)-1], Limit: findVersionsMax}); err != nil && o.source == "" {
 				if _, notSite := r.Site(c.Context(), ""); notSite == nil {
 					return errNeedsSource()
 				}

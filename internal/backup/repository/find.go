@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -22,6 +23,8 @@ type FindOptions struct {
 	// Pattern is a file name, in which case is ignored. It may have the wildcards of [path.Match].
 	// With slashes it matches the end of a path, and with a leading slash the whole path.
 	Pattern string
+	// Limit, unless 0, makes the search fail with [ashlar.TooBig] if more versions match. They are held in memory.
+	Limit int
 	// Searched, unless nil, is called after each backup.
 	Searched func(done, total int)
 }
@@ -49,7 +52,7 @@ func (r *Repository) Find(ctx context.Context, o FindOptions) ([]Version, error)
 	for _, d := range damage {
 		skipped = append(skipped, &d)
 	}
-	s := &search{pattern: newPattern(o.Pattern), order: map[string]int{}, versions: map[File]*Version{}, searched: map[string]bool{}, report: o.Searched}
+	s := &search{pattern: newPattern(o.Pattern), order: map[string]int{}, versions: map[File]*Version{}, searched: map[string]bool{}, report: o.Searched, limit: o.Limit}
 	isParent := map[string]bool{}
 	for i, m := range c.ordered {
 		s.order[m.Backup.ID], isParent[m.Backup.Parent] = i, true
@@ -105,6 +108,7 @@ type search struct {
 	versions map[File]*Version
 	searched map[string]bool // by backup ID
 	report   func(done, total int)
+	limit    int
 
 	// The other fields belong to the chain that is being loaded.
 	reader   *Reader
@@ -193,7 +197,9 @@ func (s *search) examine(backup *manifest) error {
 			if file.Object = object; s.versions[file] == nil {
 				s.versions[file] = &Version{file, id, s.order[id]}
 			}
-			m.version = s.versions[file]
+			if m.version = s.versions[file]; s.limit > 0 && len(s.versions) > s.limit {
+				return ashlar.E("search backups", ashlar.TooBig, "", fmt.Errorf("more than %d versions match; use a narrower pattern, or list one backup with `ashlar backup ls`", s.limit))
+			}
 		}
 	}
 	s.last, s.changed, s.dirMoved, s.searched[id] = id, map[ashlar.Inode]bool{}, false, true

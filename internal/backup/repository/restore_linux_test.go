@@ -396,6 +396,19 @@ func TestOnlyABackupWithNewRecordsHasVersion2AndListsItsUnreadableData(t *testin
 	}
 }
 
+func TestFindRefusesMoreMatchesThanItsLimit(t *testing.T) {
+	f, v := newFixture(t), newVolume(1)
+	v.fill("a/one.txt", 10)
+	v.fill("a/two.txt", 10)
+	f.write(v.change(0))
+	for limit, want := range map[int]ashlar.Kind{1: ashlar.TooBig, 2: ashlar.Other} {
+		found, err := f.repo.Find(t.Context(), FindOptions{Identities: []age.Identity{f.key}, Pattern: "*.txt", Limit: limit})
+		if ashlar.KindOf(err) != want || (err == nil) != (len(found) == 2) {
+			t.Errorf("limit %d: found %d versions: %v", limit, len(found), err)
+		}
+	}
+}
+
 func TestFindNamesTheNewestBackupOfEachVersion(t *testing.T) {
 	f, v := newFixture(t), newVolume(1)
 	var ids []string
