@@ -9,12 +9,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+var clientRequests = []wire.Message{
+	&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.Write{}, &wire.CopyRange{}, &wire.LastLoss{},
+}
+
 // allowKeys opens the requests of clients to keys that do not administer.
 func (s *Server) allowKeys() {
-	for _, m := range []wire.Message{
-		&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.Write{}, &wire.CopyRange{},
-		&wire.LastLoss{},
-	} {
+	for _, m := range clientRequests {
 		s.cfg.Server.Allow(m.Kind(), s.granted)
 	}
 }

@@ -233,6 +233,7 @@ func (n *Node) start(ctx context.Context) error {
 			return explainStart(err, n.conf.Data)
 		}
 	} else {
+		chunkserver.ServeWithoutRole(n.server)
 		go supervised{n.leader, n.supervisor}.pollLeader(ctx, n.conf.Timing.Renew)
 		go n.deregisterChunkserver(ctx)
 	}

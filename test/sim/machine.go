@@ -135,6 +135,8 @@ func (p *process) start() error {
 		if p.chunkserver, err = chunkserver.Start(context.Background(), conf); err != nil {
 			return errors.Join(fmt.Errorf("chunkserver: %w", err), ln.Close())
 		}
+	} else {
+		chunkserver.ServeWithoutRole(p.server)
 	}
 	if m.roles.gateway {
 		p.startGateway(local, id.Incarnation)
