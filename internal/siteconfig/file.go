@@ -33,6 +33,18 @@ type File struct {
 // MarshalJSON returns the contents of the file as JSON.
 func (f *File) MarshalJSON() ([]byte, error) { return json.Marshal(f.tables) }
 
+// Items returns the settings of each item as text, by [Change.Item].
+func (f *File) Items() map[string]string {
+	all := map[string]string{}
+	for _, k := range kinds {
+		for _, raw := range f.items[k.info().name] {
+			name, _, _ := k.identify(raw) // Parse has checked it
+			all[(&Change{Kind: k.info().name, Name: name}).Item()] = fmt.Sprint(raw)
+		}
+	}
+	return all
+}
+
 // Parse checks the syntax of a file, and the names and types of its settings. It reports all wrong
 // items in one error of the kind ashlar.Invalid. name begins each line of the error.
 func Parse(name string, text []byte) (*File, error) {

@@ -99,6 +99,9 @@ func (r *review) conclude(ctx context.Context, err error) error {
 	if isUnavailable(err) {
 		return err
 	}
+	if skip := r.options.Skip; skip != nil && skip(&r.change) {
+		return nil
+	}
 	if err != nil && !errors.Is(err, errManual) {
 		r.change.Error = errorText(err)
 	}

@@ -136,6 +136,8 @@ func Diff(ctx context.Context, c *client.Client, f *File) ([]Change, error) {
 type Options struct {
 	// Stages restricts the changes to some stages. Empty selects all.
 	Stages []Stage
+	// Skip, unless it is nil, selects changes that are neither made nor reported.
+	Skip func(*Change) bool
 	// DryRun validates and returns the changes, but makes none.
 	DryRun bool
 	// Force allows the changes that make stored data expire sooner, or replace the SID of a used SMB server.

@@ -47,7 +47,10 @@ type memberRestore struct {
 	result   MemberResult
 }
 
-var errNoBackup = ashlar.E("", ashlar.Corrupt, "", errors.New("the job had not completed its first backup"))
+var (
+	errNoBackup  = ashlar.E("", ashlar.Corrupt, "", errors.New("the job had not completed its first backup"))
+	errOtherData = errors.New("it has data that was put there after its restore had failed; to restore it, move that data away; to keep it, add --accept-loss")
+)
 
 func (p *Plan) restoreMember(ctx context.Context, member repository.Member, progress func(int)) MemberResult {
 	m := &memberRestore{Plan: p, member: member, progress: progress, result: MemberResult{Name: member.Name, State: Restored}}
@@ -83,10 +86,14 @@ func (m *memberRestore) run(ctx context.Context) (err error) {
 		return nil
 	}
 	if m.saved.Step == stepDamaged {
-		if m.saved.Step = ""; m.isReplaced(ctx) {
+		switch used := m.hasData(ctx); {
+		case used && !m.options.AcceptLoss: // any client may have written it
+			return errOtherData
+		case used:
 			m.result.Warnings = []string{m.member.Name + " keeps the data that was put there after its restore had failed"}
 			return m.save(ctx, stepDone)
 		}
+		m.saved.Step = ""
 	}
 	var rd *repository.Reader
 	if err = errNoBackup; m.member.Backup != "" {
@@ -113,8 +120,8 @@ func (m *memberRestore) run(ctx context.Context) (err error) {
 	return m.save(ctx, stepDone)
 }
 
-// isReplaced reports whether the member is known to have data. If not, the restore still overwrites nothing.
-func (m *memberRestore) isReplaced(ctx context.Context) bool {
+// hasData reports whether the member is known to have data. If not, the restore still overwrites nothing.
+func (m *memberRestore) hasData(ctx context.Context) bool {
 	if volume, ok := m.member.Volume(); ok {
 		used, err := hasFiles(ctx, m.c, volume)
 		return used && err == nil
@@ -174,7 +181,7 @@ func (m *memberRestore) writeFiles(ctx context.Context, src stream.Source, volum
 		for _, f := range lost[:min(len(lost), lostShown)] {
 			paths = append(paths, fmt.Sprintf("%.200s", f.Path))
 		}
-		m.addLoss(fmt.Sprintf("lost files: %d, including %s", len(lost), strings.Join(paths, ", ")))
+		m.addLoss(fmt.Sprintf("lost files: %d, including %s; restore them with `ashlar backup restore --path`, and then add --accept-loss", len(lost), strings.Join(paths, ", ")))
 	case wasSent && errors.Is(err, ashlar.NotEmpty): // only a complete restore removes its journal
 		m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(
 			"the restore of volume %s was interrupted at its very end; check the attributes of its root, and look for files named *.damaged-*", volume))

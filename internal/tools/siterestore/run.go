@@ -44,6 +44,8 @@ type restore struct {
 	result Result
 	// leftOut describes the parts of the configuration whose data should have been restored, but is missing.
 	leftOut []string
+	// whole has the items of the configuration before those parts were removed.
+	whole map[string]string
 }
 
 // Run carries out the plan. It fails if something is missing, unless [Options.AcceptLoss] is set.
@@ -90,6 +92,7 @@ func (r *restore) run(ctx context.Context) error {
 		return r.failure("no service was started; remove the cause and run the command again, or add --accept-loss to continue without this data")
 	}
 	// A share would create its directory in the empty volume, and an administrator could no longer restore into it.
+	r.whole = r.config.Items()
 	r.leftOut = r.config.Restrict(func(source string) error { return r.lacks(ctx, source, unusable) })
 	r.result.Missing = append(r.result.Missing, r.leftOut...)
 	if err := r.apply(ctx, siteconfig.Services, true); err != nil {
@@ -97,8 +100,8 @@ func (r *restore) run(ctx context.Context) error {
 	}
 	// A site job would make the incomplete site the newest backup in the store.
 	if len(r.result.Missing) > 0 && !r.options.AcceptLoss {
-		return r.failure("schedules and backup jobs were not added; replace what you can with `ashlar backup restore --source`, and run the command again; " +
-			"to finish without the rest, add --accept-loss")
+		return r.failure("schedules and backup jobs were not added; repair the store and run the command again, " +
+			"or replace what you can with `ashlar backup restore --source` and add --accept-loss")
 	}
 	if r.options.NoJobs {
 		return nil
@@ -157,9 +160,11 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 	if r.record.has(stage) {
 		return nil
 	}
-	changes, err := siteconfig.Apply(ctx, r.c, r.config, siteconfig.Options{
-		Stages: []siteconfig.Stage{stage}, Force: true, KeepGoing: keepGoing, KeyDir: r.options.KeyDir, Progress: r.Change, Warn: r.Warn,
-	})
+	o := siteconfig.Options{Stages: []siteconfig.Stage{stage}, Force: true, KeepGoing: keepGoing, KeyDir: r.options.KeyDir, Progress: r.Change, Warn: r.Warn}
+	if stage == siteconfig.Services {
+		o.Skip = r.record.skips
+	}
+	changes, err := siteconfig.Apply(ctx, r.c, r.config, o)
 	r.result.Changes = append(r.result.Changes, changes...)
 	failed := false
 	for _, c := range changes {
@@ -172,10 +177,19 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 	if err != nil && (!failed || ctx.Err() != nil) {
 		return err
 	}
-	if stage != siteconfig.Storage && (failed || len(r.leftOut) > 0 || slices.ContainsFunc(r.result.Members, MemberResult.isUnusable)) {
-		return nil // a repetition adds the rest
+	complete := stage == siteconfig.Storage || !failed && len(r.leftOut) == 0 && !slices.ContainsFunc(r.result.Members, MemberResult.isUnusable)
+	if stage == siteconfig.Services {
+		r.record.notePending(r.whole, r.config.Items(), changes)
+		complete = len(r.record.Pending) == 0
 	}
-	r.record.Applied = append(r.record.Applied, stage)
+	if complete { // otherwise a repetition adds the rest
+		r.record.Applied = append(r.record.Applied, stage)
+	}
+	if err = writeRecord(ctx, r.c, siteDocument, r.record); !errors.Is(err, ashlar.TooBig) {
+		return err
+	}
+	r.Warn("too many services are missing to record them; a repetition applies all services again, so check the keys and users afterwards")
+	r.record.Pending = nil
 	return writeRecord(ctx, r.c, siteDocument, r.record)
 }
 
