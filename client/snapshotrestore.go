@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -49,7 +50,7 @@ type RestoreOptions struct {
 // below the path back.
 func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
 	var buckets wire.BoolReply
-	if err := v.c.do(v.ctx, &wire.HasBuckets{Volume: v.fs.Volume().ID}, &buckets); err != nil && !errors.Is(err, ashlar.Unsupported) {
+	if err := v.c.do(v.ctx, &wire.HasBuckets{Volume: v.fs.Volume().ID}, &buckets); err != nil && !errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) {
 		return pathError("restore", name, err)
 	}
 	r := restore{v, buckets.Yes}

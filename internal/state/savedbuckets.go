@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -15,7 +16,7 @@ func SavedBuckets(ctx context.Context, do func(context.Context, wire.Message, wi
 ) {
 	for m := (&wire.ListSavedBuckets{Volume: volume, Snapshot: snapshot}); ; {
 		var page wire.SavedBucketList
-		if err := do(ctx, m, &page); errors.Is(err, ashlar.Unsupported) && m.From == 0 { // the leader runs a release before 0.12.0
+		if err := do(ctx, m, &page); errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) && m.From == 0 { // the leader runs a release before 0.12.0
 			return nil, false, nil
 		} else if err != nil {
 			return nil, false, err

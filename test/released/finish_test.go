@@ -40,7 +40,15 @@ func TestUpgradeFromThePreviousReleaseAndFinish(t *testing.T) {
 		do()
 		c.Binary = present
 	}
-	with(present, func() { refused("before 0.12.0", "upgrade", "finish") })
+	with(present, func() {
+		refused("before 0.12.0", "upgrade", "finish")
+		// These commands ask for buckets with operations that the old leader does not know.
+		f.Check(replace(filepath.Join(c.MountDir, "kept"), 0))
+		f.Ashlar("snapshot", "create", "main@before")
+		f.Ashlar("snapshot", "restore", "main@before", "/kept", "--to", "/again")
+		f.Ashlar("send", "main@before")
+		f.Ashlar("snapshot", "rollback", "main@before", "--force")
+	})
 	c.change(t, present)
 
 	// A downgrade is still possible, and prevents the use of new rights.

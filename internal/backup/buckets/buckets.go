@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -265,7 +266,7 @@ func (r *restorer) restoreWithin(ctx context.Context, dir directory) error {
 	for root := dir.path; ; root = path.Dir(root) {
 		if b := r.bucketAt(root); b != nil {
 			err := r.newImporter(b).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, root), "/"))
-			if errors.Is(err, ashlar.Unsupported) { // the leader runs a release before 0.12.0
+			if errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) { // the leader runs a release before 0.12.0
 				return nil
 			}
 			return err
