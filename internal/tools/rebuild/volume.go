@@ -74,7 +74,9 @@ func (t *volumeTarget) reopen(f *inspect.File, name, mark string) (*client.File,
 		return nil, fmt.Errorf("%s was modified after an earlier run had recovered it; move it away and run the command again", name)
 	case hasGaps && len(f.Parts) <= chunks:
 		return nil, inspect.ErrThere
-	case hasGaps, string(begun) == mark, st.Size() == 0:
+	case hasGaps: // it may be in use, or have chunks that this run lacks
+		return nil, fmt.Errorf("this run has found more chunks of %s than an earlier run; move that file away and run the command again", name)
+	case string(begun) == mark, st.Size() == 0:
 		return t.v.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
 	case len(begun) > 0:
 		return nil, fmt.Errorf("%s is a partly restored copy of a different file (%s); move it away and run the command again", name, begun)

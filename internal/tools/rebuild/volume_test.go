@@ -11,7 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-func TestARunWithMoreDisksFillsMissingChunks(t *testing.T) {
+func TestARunWithMoreChunksReportsTheFileAndDoesNotOverwriteIt(t *testing.T) {
 	f := harness.NewFixture(t)
 	if f.Binary == "" {
 		f.Binary = filepath.Join(f.Dir, "ashlar")
@@ -49,7 +49,11 @@ func TestARunWithMoreDisksFillsMissingChunks(t *testing.T) {
 	if err := run("f", "a--d"); !errors.Is(err, inspect.ErrThere) {
 		t.Errorf("a run with the same disks: %v", err)
 	}
-	f.Check(errors.Join(run("f", "ab-d"), run("f", "abcd")))
+	if err := run("f", "-bcd"); err == nil || errors.Is(err, inspect.ErrThere) {
+		t.Errorf("a run with more chunks: %v", err)
+	}
+	want("f", "a--d")
+	f.Check(errors.Join(v.Rename("f", "earlier"), run("f", "abcd")))
 	want("f", "abcd")
 	if _, err := v.GetXattr("f", markAttr); err == nil {
 		t.Error("the complete file is still marked")
