@@ -26,7 +26,7 @@ func (b *bucketCopy) digest() string {
 	return stream.BucketDigest(path.Join(b.path, b.stateName), b.data)
 }
 
-// loadKnown marks the copies that a sender has generated. It records those of a stream, because they may
+// loadKnown marks the copies that a sender has generated. It records a stream's copies, because they may
 // have to wait for a later call.
 func (r *restorer) loadKnown(ctx context.Context, copies []*bucketCopy) (err error) {
 	if r.known, err = stream.ReadKnownCopies(ctx, r.c, r.fs.Volume().ID); err != nil {

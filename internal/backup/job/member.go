@@ -115,7 +115,7 @@ func (r *run) memberStates(ctx context.Context) (keys []string, states map[strin
 	return keys, states, err
 }
 
-// continueProgress makes a member's progress add to that of the earlier members.
+// continueProgress adds a member's progress to the earlier members' total.
 func (r *run) continueProgress() func(repository.Progress) {
 	before := *r.progress.Load()
 	return func(p repository.Progress) {

@@ -16,7 +16,7 @@ import (
 // historyMax is how many backups the cluster lists. The store may have more.
 const historyMax = 200
 
-// cleanUp deletes the expired backups, and the snapshots other than that of a complete backup.
+// cleanUp deletes the expired backups, and all snapshots except the complete backup's snapshot.
 func (r *run) cleanUp(ctx context.Context, id string, snapshots []stream.Snapshot, keep string) error {
 	if err := errors.Join(deleteExcept(ctx, r.source(), snapshots, keep), r.pruneUnlessVerifying(ctx), r.recordHistory(ctx)); err != nil {
 		return fmt.Errorf("backup %s is complete, but old backups or snapshots could not be deleted: %w", id, err)

@@ -28,7 +28,7 @@ type Options struct {
 	// Repository has the backups of the site job.
 	Repository *repository.Repository
 	Identities repository.Identities
-	// ID selects a backup. The default is that of an unfinished restore, or else the newest.
+	// ID selects a backup. The default is the backup of an unfinished restore, or else the newest.
 	ID string
 	// FitPools allows pools with fewer replicas or other disks than before.
 	FitPools bool

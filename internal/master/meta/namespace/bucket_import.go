@@ -13,7 +13,7 @@ import (
 
 // savedObject is the value of wire.SavedObjectXattr.
 type savedObject struct {
-	Record   objectRecord // as S3 showed it. Its Inode is that of the original
+	Record   objectRecord // as S3 showed it. Its Inode is the original's inode
 	Own      bool         // as returned by loadRecord
 	Implicit bool
 	Size     uint64
@@ -261,7 +261,7 @@ func (b *bucketOp) importFile(s *slot, e *wire.BucketEntry, i *Inode, names int)
 	return err
 }
 
-// importOrigin replaces the inode numbers in the origin of a copy with those of the copied directories.
+// importOrigin replaces the inode numbers in the origin of a copy with the copied directories' numbers.
 // For any other directory, the recorded permissions apply.
 func (b *bucketOp) importOrigin(s *slot, i *Inode) error {
 	var dirs origin
