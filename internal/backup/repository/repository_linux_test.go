@@ -268,6 +268,35 @@ func TestAnInterruptedBackupResumes(t *testing.T) {
 	}
 }
 
+func TestOnlyTheLossOfASegmentThatAManifestNamesEndsAChain(t *testing.T) {
+	f, v := newFixture(t), newVolume(2)
+	v.fill("a/file", 1000)
+	s := v.change(0)
+	interrupted := Open(hookedStore{f.store, func(name string) error {
+		if strings.HasSuffix(name, manifestSuffix) {
+			return errInterrupted
+		}
+		return nil
+	}}, "job")
+	if _, err := interrupted.Write(t.Context(), s, f.options()); !errors.Is(err, errInterrupted) {
+		t.Fatal(err)
+	}
+	leftover := f.objects(segmentSuffix)[0]
+	b := f.write(s)
+	for wantDamage := range 2 {
+		name := leftover
+		if wantDamage > 0 {
+			name = f.objects(segmentSuffix)[0]
+		}
+		check(t, f.store.Delete(t.Context(), name))
+		_, damage, err := f.repo.ListAndCheck(t.Context(), b.Source)
+		check(t, err)
+		if base, err := f.repo.Base(t.Context(), b.Recipients); err != nil || len(damage) != wantDamage || (base == nil) != (wantDamage > 0) {
+			t.Fatalf("without %s: damage %v, base %v, %v", name, damage, base, err)
+		}
+	}
+}
+
 func TestTwoWritersOfOneBackupLeaveOneIntactBackup(t *testing.T) {
 	f, v := newFixture(t), newVolume(3)
 	first := v.change(100)
