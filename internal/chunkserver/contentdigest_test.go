@@ -159,3 +159,67 @@ func TestAWriteBesideUnresolvedBlocksKeepsTheirProof(t *testing.T) {
 		})
 	}
 }
+
+// Both replicas lose power, one after the other, and the last one also loses the file. I-15, I-16
+func TestASecondPowerLossKeepsTheDigestsOfEarlierEpochs(t *testing.T) {
+	later := func(c *testbed) {
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+		c.mustSync(5)
+	}
+	for name, tc := range map[string]struct {
+		synced, readable bool
+		alone            func(*testbed)
+	}{
+		"synced by both":           {true, true, func(*testbed) {}},
+		"never synced":             {false, true, func(*testbed) {}},
+		"synced by the last alone": {false, true, func(c *testbed) { c.mustSync(5) }},
+		"overwritten meanwhile":    {true, false, later},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			copy(want, pattern(8192, 3))
+			if c.mustWrite(1, 5, 0, 0, want); tc.synced {
+				c.mustSync(5)
+			} else if err := c.nodes[1].cs.disks[0].store.SyncGroup(1); err != nil { // the kernel writes it back
+				t.Fatal(err)
+			}
+			c.nodes[1].losePower()
+			c.dead(1)
+			c.mustRead(1, 5, 0, 0, want)
+			tc.alone(c)
+			n := c.nodes[0]
+			n.losePower()
+			n.remove(t, chunkFiles(t, n.fs, "disk/chunks")...)
+			n.start()
+			if c.rejoin(1, 2); tc.readable {
+				c.wantStored(5, want, 0, 1)
+			} else {
+				c.wantUnreadable(5, 0)
+			}
+		})
+	}
+}
+
+// A power loss has taken the catalog's bounds, so the zeroed record looks like a hole. I-16
+func TestTheBytesUnderAZeroedRecordRepairAnotherReplicaAfterAPowerLoss(t *testing.T) {
+	runInBubble(t, "on a returning replica", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.nodes[1].losePower()
+		c.nodes[1].overwrite(t, 1152, make([]byte, 128)) // the first record
+		c.dead(1)
+		c.nodes[0].overwrite(t, testDataOff, []byte("rot"))
+		c.rejoin(1, 2)
+		c.wantStored(5, want, 0, 1)
+	})
+	runInBubble(t, "on the primary", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.nodes[0].losePower()
+		c.nodes[1].losePower()
+		c.nodes[0].overwrite(t, 1152, make([]byte, 128))
+		c.nodes[1].overwrite(t, testDataOff, []byte("rot"))
+		c.dead(1)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		c.wantStored(5, want, 0, 1)
+	})
+}

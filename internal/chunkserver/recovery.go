@@ -169,6 +169,5 @@ func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.
 	if err := store.TouchSuspect(k, v.epoch); err != nil {
 		return err
 	}
-	store.ClearSuspect(k)
-	return nil
+	return store.ClearSuspect(k)
 }

@@ -258,7 +258,9 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 			return err
 		}
 		for _, ck := range t.d.store.Suspect(m.Group) {
-			t.d.store.ClearSuspect(chunkstore.Key{Group: m.Group, Layer: ck.Layer, Index: ck.Index})
+			if err := unlessDamage(t.d.store.ClearSuspect(t.key(ck))); err != nil {
+				return err
+			}
 		}
 		t.d.store.SetVerified(m.Group)
 		t.d.store.ConfirmInventory(m.Group)

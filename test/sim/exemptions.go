@@ -74,9 +74,6 @@ var (
 	exCatalogIncomplete = knownFault("catalog-incomplete",
 		"The check of a catalog skips damaged chunks, and totals and changes that the catalog does not know.",
 		unproven)
-	exCrashTakesDigests = knownFault("crash-takes-digests",
-		"After a crash of the last in-sync replica, a replica that has lost power is no source of its lost records.",
-		"Unsynced writes have no digest, a power loss clears those of the latest writes, and no other record shows that the replica has missed no sync.")
 	exRestartAfterDiskFault = knownFault("restart-after-disk-fault",
 		"A chunkserver is restarted after a disk of its node was full, read-only, failing or very slow to sync.",
 		"Recovery without a restart is not checked, although it is promised for hung disks and for masters.")
@@ -192,6 +189,9 @@ var (
 	exNoDigests = permitted("no-digests",
 		"For a file from before the end of an upgrade, a disk that has lost power is no source of lost records until its resynchronization.",
 		"No content digest identifies their copy")
+	exWrittenAlone = permitted("written-alone",
+		"A chunk may stay unreadable if a disk crashes and loses its records, and no other copy was in sync for its last change.",
+		"after a crash of the only replica that was in sync for the chunk's last change")
 	exNoCatalog = permitted("no-catalog",
 		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",
 		"after a loss of the catalog")

@@ -31,7 +31,7 @@ func (c *Cluster) newTracker() *survival.Tracker {
 		return all
 	}
 	t := survival.NewTracker(disks, func(b survival.Block) { c.noteDamage("has destroyed %v", b) })
-	t.Trace, t.OnCrashLoss, c.epochs = c.trace.add, exCrashTakesDigests.count, map[ashlar.PGID]ashlar.Epoch{}
+	t.Trace, t.OnCrashLoss, c.epochs = c.trace.add, exWrittenAlone.count, map[ashlar.PGID]ashlar.Epoch{}
 	if exNoDigests.applies(c.conf.has(withUpgrade)) {
 		t.BeginUpgrade()
 	}
@@ -51,6 +51,7 @@ func (c *Cluster) noteGroups(groups []ashlar.Group) (err error) {
 		if g.Epoch <= c.epochs[g.ID] {
 			continue
 		}
+		previous := c.epochs[g.ID]
 		c.epochs[g.ID] = g.Epoch
 		var disks []survival.Disk
 		for _, m := range c.machines {
@@ -60,7 +61,7 @@ func (c *Cluster) noteGroups(groups []ashlar.Group) (err error) {
 				}
 			}
 		}
-		err = errors.Join(err, c.survival.SetInSync(g.ID, disks))
+		err = errors.Join(err, c.survival.SetInSync(g.ID, previous, disks))
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"math/bits"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -15,6 +16,10 @@ import (
 // A change of the content first clears the digest in the catalog's log, and the next sync stores a new one.
 // If the log may lack such a record after a crash, the digests of the marked extents are cleared, unless
 // their unsynced writes are lost with the file. So a digest is never outdated.
+//
+// A new epoch first makes all digests of its group durable, and the first sync of a change in that epoch
+// makes the content epoch durable. So a power loss keeps the digests of a chunk whose content epoch is older.
+// They can differ from the file only by unsynced writes, which ClearSuspect settles before the chunk is served.
 //
 // A page with unresolved blocks can get no new digest. A write to it therefore keeps the old one, which
 // then describes only the blocks that are recorded as unresolved. A further loss of records clears it.
@@ -159,6 +164,70 @@ func (v *catalog) clearDigests(e *entry, x extents) {
 			v.setDigest(e, page, 0)
 		}
 	}
+}
+
+// clearSuspectDigests clears the digests of the suspect extents of a chunk. c.wmu must be held.
+func (v *catalog) clearSuspectDigests(c *chunk) {
+	s, _ := v.d.marks.suspicion(c.key)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.clearDigests(c.entry, s.data)
+}
+
+// differingDigests returns the pages in suspect extents whose records do not have their digest. It leaves
+// out the pages that have nothing but unresolved blocks. c.wmu must be held.
+func (v *catalog) differingDigests(c *chunk, regs []region) (pages []int) {
+	s, _ := v.d.marks.suspicion(c.key)
+	v.mu.Lock()
+	digests := slices.Clone(c.entry.digests)
+	v.mu.Unlock()
+	for page, sum := range digests {
+		if r := pageData(page); sum == 0 || sum&superseded != 0 || s.data&extentsOf(r.Off, r.Len) == 0 {
+			continue
+		}
+		own := regionsOf(regs, page)
+		if slices.ContainsFunc(own, func(r region) bool { return r.states != allLost }) && digestOf(own) != sum {
+			pages = append(pages, page)
+		}
+	}
+	return pages
+}
+
+// regionsOf returns the records of one page among those of a chunk.
+func regionsOf(regs []region, page int) []region {
+	first, n, _ := pageRegions(page)
+	return regs[min(first, len(regs)):min(first+n, len(regs))]
+}
+
+// outdateDiffering durably outdates the digests that a power loss has left different from the records.
+// c.wmu must be held.
+func (v *catalog) outdateDiffering(c *chunk, regs []region) error {
+	pages := v.differingDigests(c, regs)
+	if len(pages) == 0 {
+		return nil
+	}
+	v.mu.Lock()
+	for _, page := range pages {
+		v.outdateDigest(c.entry, page, slices.ContainsFunc(regionsOf(regs, page), func(r region) bool { return r.hasLost() }))
+	}
+	v.mu.Unlock()
+	return v.sync()
+}
+
+// syncDigests makes the digests of a group durable, including those of its unsynced writes.
+func (d *Disk) syncDigests(g ashlar.PGID) error {
+	for _, k := range d.unsynced.in(g) {
+		c := d.handles.acquireNow(k)
+		if c == nil { // closing a chunk stores its digests
+			continue
+		}
+		if c.wmu.TryLock() { // a failover does not wait for a scrub or a repair
+			d.catalog.updateDigests(c)
+			c.wmu.Unlock()
+		}
+		d.handles.releaseNow(c)
+	}
+	return d.catalog.sync()
 }
 
 // updateDigests stores the digests of the pages that were written. c.wmu must be held, or c unused.

@@ -104,3 +104,45 @@ func TestADigestSurvivesAKillUnlessItsPageMayHaveChanged(t *testing.T) {
 		})
 	}
 }
+
+// The file keeps an unsynced write whose record in the log is lost. I-15
+func TestADigestThatAPowerLossHasKeptMatchesTheFileOnceTheChunkIsVerified(t *testing.T) {
+	for name, written := range map[string]bool{"unchanged": false, "written": true} {
+		t.Run(name, func(t *testing.T) {
+			x := newCataloged(t)
+			x.d.EnableDigests()
+			x.write(0, block, 3)
+			old := x.firstBlocks()
+			if must(t, x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 4}})); written {
+				must(t, x.d.Write(x.key, &Write{Len: block, Zero: true, ChunkSize: catalogedSize, Epoch: 4}))
+			}
+			f, err := x.fs.Open(x.name())
+			must(t, err)
+			must(t, errors.Join(f.Sync(), f.Close(), x.d.Abandon()))
+			x.fs = x.fs.CrashClone(nil)
+			if x.open(); !x.d.IsSuspect(x.key) || !x.proves(old) {
+				t.Fatal("the chunk is not suspect, or has lost the digest of the earlier epoch")
+			}
+			x.firstBlocks()
+			must(t, errors.Join(x.d.ClearSuspect(x.key), x.d.Abandon()))
+			x.fs = x.fs.CrashClone(nil)
+			if x.open(); written && x.proves(old) {
+				t.Error("the digest matches content that the chunk no longer has")
+			}
+		})
+	}
+}
+
+// Releases before 0.13.0 accept an epoch while their log lacks a change. I-15
+func TestAPowerLossClearsTheDigestsOfAnOlderRelease(t *testing.T) {
+	x := newCataloged(t)
+	x.d.EnableDigests()
+	x.write(0, block, 3)
+	old := x.firstBlocks()
+	x.d.id.epochSyncs = false
+	must(t, errors.Join(x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 4}}), x.d.id.write(x.fs, "/disk"), x.d.Abandon()))
+	x.fs = x.fs.CrashClone(nil)
+	if x.open(); x.proves(old) {
+		t.Error("the digest was kept")
+	}
+}

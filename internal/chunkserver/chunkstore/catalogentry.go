@@ -248,6 +248,8 @@ func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, 
 	v.raiseHeader(e, c.hdr.changed)
 	if epoch != 0 {
 		e.opening = v.d.id.owner
+	} else if !same { // a hole was filled, and no epoch shows that the digest is outdated
+		e.urgent = e.durable
 	}
 	if epoch <= e.epoch {
 		return flush

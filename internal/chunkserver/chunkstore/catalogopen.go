@@ -300,9 +300,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 	} else if err := v.resume(o.log); err != nil {
 		return err
 	}
-	if d.id.catalog != v.id {
+	if d.id.catalog != v.id || !d.id.epochSyncs {
 		// Without its flag, an older release rebuilds its inventory from the files.
-		d.id.catalog, d.id.inventory = v.id, false
+		d.id.catalog, d.id.inventory, d.id.epochSyncs = v.id, false, true
 		if err := d.id.write(d.fs, d.dir); err != nil {
 			return err
 		}
@@ -334,15 +334,15 @@ func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 		v.setBounds(e, nil, nil)
 		e.epoch, e.digests = 0, nil
 	}
+	// The log may lack the last change. That was not after the last epoch that this disk knows.
+	next, lagging := d.nextEpoch(k.Group), dirty && !survived
 	switch {
 	case survived && e.missing: // the digests describe the last sync, and the later writes are lost
 	case survived && d.table.digestOpening() == d.id.owner-1:
-		v.clearDigests(e, s.data)
+	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && e.epoch < next-1: // see ContentDigest
 	default:
 		v.clearDigests(e, marked|s.data)
 	}
-	// The log may lack the last change. That was not after the last epoch that this disk knows.
-	next, lagging := d.nextEpoch(k.Group), dirty && !survived
 	// A sync makes the content epoch durable, so only the unsynced writes in a file can be newer.
 	if e.epoch == 0 || lagging && !e.missing && (unsynced && marked != 0 || s.torn != 0) {
 		e.epoch = next - 1

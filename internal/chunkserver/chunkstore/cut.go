@@ -133,7 +133,7 @@ func (d *Disk) remove(k Key) error {
 	d.healed.Add(d.rot.gone(k))
 	d.unsynced.drop(k)
 	d.unreadable.Delete(k)
-	d.ClearSuspect(k)
+	d.dropSuspects(k)
 	return d.unresolved.remove(k)
 }
 
@@ -211,7 +211,7 @@ func (d *Disk) forgetSuspects(g ashlar.PGID, layers []ashlar.LayerID) {
 		}
 	}
 	d.marks.mu.Unlock()
-	d.ClearSuspect(keys...)
+	d.dropSuspects(keys...)
 }
 
 // Cut durably cuts an object in a group: chunks in cuts to their lengths, every
@@ -274,7 +274,7 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 	for _, k := range d.Suspect(g) {
 		suspects = append(suspects, Key{g, k.Layer, k.Index})
 	}
-	d.ClearSuspect(suspects...)
+	d.dropSuspects(suspects...)
 	d.SetVerified(g)
 	err := d.fs.RemoveAll(d.groupDir(g))
 	if err == nil {

@@ -153,7 +153,7 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	c := e.c
 	e.marked = true
 	err := d.marks.cover(c, extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block), c.f == nil)
-	if err == nil && !e.repair {
+	if err == nil {
 		first, last := e.pages()
 		err = d.catalog.clearBeforeChange(c, first, last)
 	}

@@ -142,36 +142,3 @@ func (c *chunk) holds(b int, sum uint32, p []byte) bool {
 	clear(p[n:])
 	return checksum.Of(p) == sum
 }
-
-// clearGaps makes blocks without data zeros in the file of a chunk that lost power,
-// durably. There may be data whose record was lost, or whose hole was: were such a
-// block written, and that lost again, it would show what is long gone (I-8). c.wmu must
-// be held.
-func (d *Disk) clearGaps(c *chunk) error {
-	regs, err := d.everyRecord(c)
-	if err != nil {
-		return nil // whoever needs them is told
-	}
-	size, err := c.f.Size()
-	if err != nil {
-		return d.ioErr("get size of", c.key, err)
-	}
-	var left []Region
-	p := make([]byte, block)
-	for b := 0; b < len(regs)*perRegion && c.at(b) < size; b++ {
-		s := regs[b/perRegion].state(b % perRegion)
-		if (s == Absent || s == Zero) && !c.holds(b, checksum.Zero, p) {
-			left = addRegion(left, uint32(b)*block, block)
-		}
-	}
-	if len(left) == 0 {
-		return nil
-	}
-	if err := d.punch(c, left); err != nil {
-		return err
-	}
-	if err := c.f.Sync(); err != nil {
-		return d.lose(err)
-	}
-	return nil
-}

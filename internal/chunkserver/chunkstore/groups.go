@@ -315,6 +315,11 @@ func (d *Disk) SetGroup(r GroupRecord) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
+	if next := d.nextEpoch(r.Config.ID); next > 1 && r.Config.Epoch >= next {
+		if err := d.syncDigests(r.Config.ID); err != nil {
+			return err
+		}
+	}
 	r.Config.Members = slices.Clone(r.Config.Members)
 	return d.groups.put(groupEntry{kind: groupSet, rec: r})
 }

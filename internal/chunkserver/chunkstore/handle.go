@@ -38,6 +38,7 @@ type chunk struct {
 	dirty    bool       // wmu: in unsynced, and marked
 	marked   extents    // wmu: likewise
 	headless bool       // wmu: its file has no header yet
+	unclean  bool       // wmu: a power loss has left bytes or digests that differ from its records
 	restated bool       // wmu: what hdr says of the file is not in its file yet
 	// wmu: bytes written to each writebackRun of the chunk and not given to
 	// Writeback; nil if there are none
@@ -357,7 +358,7 @@ func (d *Disk) open(c *chunk) error {
 	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)
 	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
-		if err := errors.Join(d.clearGaps(c), d.unresolved.relist(c)); err != nil {
+		if err := errors.Join(d.examineSuspect(c), d.unresolved.relist(c)); err != nil {
 			c.f = nil
 			return errors.Join(err, f.Close())
 		}

@@ -28,7 +28,8 @@ import (
 //	96  life         u32 number and u32 nonce of its last registration, wire.Life
 //	104 known        u8, 1 if the masters answered that
 //	105 inventory    u8, 1 if the last opening maintained the inventory (0.6.0 to 0.8.0)
-//	106 reserved     6 bytes, zero
+//	106 epochSyncs   u8, 1 if the last opening synced the catalog before each new epoch (since 0.13.0)
+//	107 reserved     5 bytes, zero
 //	112 catalog      u64, the ID of the catalog that the last opening maintained; older releases write 0
 //	120 crc          u32, CRC-32C of bytes 64-119
 //	124 reserved     u32, zero
@@ -51,8 +52,9 @@ type identity struct {
 	life    wire.Life
 	known   bool
 
-	inventory bool
-	catalog   uint64
+	inventory  bool
+	epochSyncs bool
+	catalog    uint64
 }
 
 func (id *identity) encode() []byte {
@@ -68,6 +70,9 @@ func (id *identity) encode() []byte {
 	}
 	if id.inventory {
 		b[105] = 1
+	}
+	if id.epochSyncs {
+		b[106] = 1
 	}
 	binary.LittleEndian.PutUint64(b[112:], id.catalog)
 	binary.LittleEndian.PutUint32(b[120:], checksum.Of(b[64:120]))
@@ -90,7 +95,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	id.history = ashlar.History(binary.LittleEndian.Uint32(b[80:]))
 	id.owner = binary.LittleEndian.Uint64(b[88:])
 	id.life = wire.Life{N: binary.LittleEndian.Uint32(b[96:]), Nonce: binary.LittleEndian.Uint32(b[100:])}
-	id.known, id.inventory = b[104] == 1, b[105] == 1
+	id.known, id.inventory, id.epochSyncs = b[104] == 1, b[105] == 1, b[106] == 1
 	id.catalog = binary.LittleEndian.Uint64(b[112:])
 	return id, nil
 }

@@ -156,7 +156,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
 	writes := func(b int) bool {
 		x := &in.List[b-e.b0]
-		return x.State == Data || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || !e.repair && (p.moved || x.Is(wire.BlockTorn)))
+		return x.State == Data && (occupied(b) || !c.hasLeftover(b, x)) || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || !e.repair && (p.moved || x.Is(wire.BlockTorn)))
 	}
 	runs := blocksWhere(e.b0, e.b1, writes)
 	holes := blocksWhere(e.b0, e.b1, func(b int) bool { return occupied(b) && !writes(b) && in.List[b-e.b0].State != Lost })
@@ -175,6 +175,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	}
 	for _, r := range runs {
 		first := int(r.Off / block)
+		if err := d.removeLeftovers(c, first, first+int(r.Len/block)); err != nil {
+			return 0, err
+		}
 		if _, err := c.f.WriteAt(joined(in.List[first-e.b0:][:r.Len/block], e.s), c.at(first)); err != nil {
 			return 0, d.writeFailed(e, err)
 		}

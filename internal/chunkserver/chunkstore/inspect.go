@@ -67,31 +67,6 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	return out, d.Failed()
 }
 
-// InspectAsSource is Inspect for another replica. It also returns the bytes behind a damaged header.
-// They are flagged like the remains of unresolved blocks, so only a fingerprint can select them.
-func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
-	k := Key{q.Group, q.Chunk.Layer, q.Chunk.Index}
-	out, err := d.Inspect(k, q.Off, q.Len)
-	if err != nil {
-		return nil, err
-	}
-	if out.Gen = d.Generation(k.Group, k.Layer); out.ChunkSize != 0 || q.ChunkSize == 0 || LostIn(out) == nil {
-		return out, nil
-	}
-	f, err := d.fs.Open(d.chunkPath(k))
-	if err != nil {
-		return out, nil // the whole file is lost
-	}
-	defer f.Close()
-	for i := range out.List {
-		p := make([]byte, block)
-		if n, _ := f.ReadAt(p, dataOff(q.ChunkSize)+int64(q.Off)+int64(i)*block); n == block {
-			out.List[i].Flags, out.List[i].Data = wire.BlockRecorded, p
-		}
-	}
-	return out, nil
-}
-
 // eachBlock calls f for the blocks that overlap a range.
 func eachBlock(in *wire.Blocks, r Region, f func(*wire.Block)) {
 	for at := max(r.Off/block*block, in.Off); at < min(r.Off+r.Len, in.Off+uint32(len(in.List))*block); at += block {

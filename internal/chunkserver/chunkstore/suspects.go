@@ -120,10 +120,19 @@ func (d *Disk) MayBeTorn(k Key) []Region {
 	return s.torn.ranges()
 }
 
-// ClearSuspect records that chunks were verified. If that changed a chunk, its suspect ranges stay
+// ClearSuspect records that a chunk was verified. If that changed the chunk, its suspect ranges stay
 // marked until it is synced. The record becomes durable within a tick. A chunk stays suspect while a full
-// disk cannot list it as unresolved.
-func (d *Disk) ClearSuspect(keys ...Key) {
+// disk cannot list it as unresolved, or while its leftovers cannot be removed.
+func (d *Disk) ClearSuspect(k Key) error {
+	err := d.clean(k)
+	if err == nil {
+		d.dropSuspects(k)
+	}
+	return err
+}
+
+// dropSuspects is ClearSuspect for chunks that are clean or have no file.
+func (d *Disk) dropSuspects(keys ...Key) {
 	m := d.marks
 	keys = slices.DeleteFunc(slices.Clone(keys), d.unresolved.isUnsaved)
 	m.mu.Lock()
@@ -139,6 +148,7 @@ func (d *Disk) ClearSuspect(keys ...Key) {
 			d.unsynced.add(k, s.data)
 			m.set(k, m.chunks[k].marked|s.data)
 		}
+		d.unclean.Delete(k)
 		m.j.add((&mark{kind: markUnsuspect, key: k}).encode())
 		m.suspectMu.Lock()
 		delete(m.suspects[k.Group], k)

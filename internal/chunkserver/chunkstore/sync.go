@@ -106,11 +106,18 @@ func (u *unsynced) each(f func(Key)) {
 
 // in returns the unsynced chunks of a group.
 func (u *unsynced) in(g ashlar.PGID) (keys []Key) {
-	u.each(func(k Key) {
-		if k.Group == g {
-			keys = append(keys, k)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for l, ls := range u.groups[g] {
+		for i := range ls.chunks {
+			keys = append(keys, Key{g, l, i})
 		}
-	})
+		for i := range ls.taken {
+			if _, again := ls.chunks[i]; !again {
+				keys = append(keys, Key{g, l, i})
+			}
+		}
+	}
 	return keys
 }
 

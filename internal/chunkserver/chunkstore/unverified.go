@@ -25,4 +25,4 @@ func (d *Disk) markUnverified() {
 func (d *Disk) Unverified(g ashlar.PGID) bool { return d.IsSuspect(unverifiedKey(g)) }
 
 // SetVerified records that a group is no longer unverified. The record becomes durable in time.
-func (d *Disk) SetVerified(g ashlar.PGID) { d.ClearSuspect(unverifiedKey(g)) }
+func (d *Disk) SetVerified(g ashlar.PGID) { d.dropSuspects(unverifiedKey(g)) }

@@ -205,6 +205,9 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 	if err := d.prepare(e, w.ChunkSize, &w.Origin); err != nil {
 		return err
 	}
+	if err := d.removeLeftovers(c, e.b0, e.b1); err != nil {
+		return err
+	}
 	at := c.at(e.b0)
 	for _, p := range pieces {
 		if len(p) == 0 {
@@ -351,6 +354,9 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 		for _, x := range edges[:n] {
 			if x.late != late {
 				continue
+			}
+			if err := d.removeLeftovers(e.c, x.b, x.b+1); err != nil {
+				return err
 			}
 			if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b)); err != nil {
 				return d.ioErr("write", e.c.key, err)

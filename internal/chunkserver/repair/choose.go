@@ -120,7 +120,11 @@ func (e *Evidence) sameBytes(c *Copy) bool {
 // first returns the first copy that meets a condition.
 func (e *Evidence) first(ok func(*Copy) bool) Choice {
 	for i := range e.Copies {
-		if c := &e.Copies[i]; ok(c) {
+		switch c := &e.Copies[i]; {
+		case !ok(c):
+		case c.State == chunkstore.Absent: // its bytes are leftovers
+			return Choice{Restored, c.State, nil, i}
+		default:
 			return Choice{Restored, c.State, c.Data, i}
 		}
 	}
@@ -273,7 +277,9 @@ func (e *Evidence) salvaged() Choice {
 	case best.State == chunkstore.Lost:
 		best.State = chunkstore.Data
 	case best.State == chunkstore.Absent && e.Own.Keep != 0: // the lower layer would show the truncated end
-		best.State = chunkstore.Zero
+		best.State, best.Data = chunkstore.Zero, nil
+	case best.State == chunkstore.Absent:
+		best.Data = nil
 	}
 	return best
 }

@@ -250,6 +250,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		if theirs == nil || theirs.ChunkSize == 0 {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), r.silent[disk])
 		}
+		r.useLeftovers(k, theirs)
 		if whole && r.Store.InventoryRebuilt(k.Group) {
 			if err := r.reportTorn(ctx, k, theirs); err != nil {
 				return err
@@ -274,4 +275,20 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	}
 	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", r.Damaged-before)
 	return r.Store.SyncLayer(k.Group, k.Layer)
+}
+
+// useLeftovers replaces another replica's damaged blocks by the bytes under the holes here, if these have
+// their fingerprints (I-16).
+func (r *Repairer) useLeftovers(k chunkstore.Key, theirs *wire.Blocks) {
+	if chunkstore.LostIn(theirs) == nil {
+		return
+	}
+	own, err := chunkstore.InspectAsSource(r.Store, r.request(Peer{}, k, chunkstore.Region{Off: theirs.Off, Len: uint32(len(theirs.List)) * block}))
+	for i := 0; err == nil && i < min(len(own.List), len(theirs.List)); i++ { // storing the result reports a failed disk
+		b := &theirs.List[i]
+		e := Evidence{Own: *b, Copies: []Copy{{Block: own.List[i]}}}
+		if p := e.matching(b); b.State == chunkstore.Lost && p != nil {
+			*b = wire.Block{State: chunkstore.Data, Data: p, Fingerprint: chunkstore.FingerprintOf(p)}
+		}
+	}
 }

@@ -10,7 +10,8 @@ import (
 // A disk that has lost the records of a file needs a proof that another replica has missed no change of
 // it. A replica that is in sync needs none. Otherwise the disk's catalog has two: the epoch of the last
 // change, and a content digest. Only the digest holds for a replica that has lost power. Without a proof,
-// the chunk counts as destroyed. If only a crash has taken the digest, that is a known fault of the product.
+// the chunk counts as destroyed. A crash can take the digest of a write that the other replica has
+// received only outside the in-sync set.
 
 // proofs are the faults that have taken such proofs.
 type proofs struct {
@@ -20,18 +21,29 @@ type proofs struct {
 	upgrading   bool
 	undigested  map[string]bool // the files from before the end of the upgrade
 	inSync      map[ashlar.PGID][]Disk
-	// outlived has the replicas that were not in sync when another disk crashed, and so lost the
-	// digests of its latest writes.
-	outlived map[outlived]bool
+	left        map[member]ashlar.Epoch // the epoch in which a replica has last left the in-sync set
+	// outlived has the replicas that were not in sync when another disk crashed, and since when.
+	outlived map[outlived]ashlar.Epoch
+}
+
+type member struct {
+	group ashlar.PGID
+	disk  Disk
 }
 
 type outlived struct {
-	group    ashlar.PGID
-	disk, by Disk
+	member
+	by Disk
 }
 
-// SetInSync records the disks that the masters count as in sync for a group.
-func (t *Tracker) SetInSync(g ashlar.PGID, disks []Disk) error {
+// SetInSync records the disks that the masters count as in sync for a group. The last call was for
+// the epoch previous.
+func (t *Tracker) SetInSync(g ashlar.PGID, previous ashlar.Epoch, disks []Disk) error {
+	for _, d := range t.inSync[g] {
+		if !slices.Contains(disks, d) {
+			t.left[member{g, d}] = previous + 1
+		}
+	}
 	t.inSync[g] = disks
 	return t.checkProofsOf(func(r replica) bool { return r.group == g && slices.Contains(t.noCatalog, r.disk) })
 }
@@ -46,8 +58,9 @@ func (t *Tracker) noteFailure(d Disk) error {
 func (t *Tracker) Crash(d Disk) error {
 	for _, other := range t.disks() {
 		for g, inSync := range t.inSync {
-			if slices.Contains(inSync, d) && !slices.Contains(inSync, other) {
-				t.outlived[outlived{g, other, d}] = true
+			k := outlived{member{g, other}, d}
+			if _, earlier := t.outlived[k]; !earlier && slices.Contains(inSync, d) && !slices.Contains(inSync, other) {
+				t.outlived[k] = t.left[k.member]
 			}
 		}
 	}
@@ -89,7 +102,7 @@ func (t *Tracker) noteOneSided(d Disk) error {
 		theirs, lerr := listChunks(other, func(g ashlar.PGID) bool { return groups[g] && slices.Contains(t.inSync[g], other) })
 		for _, name := range theirs {
 			if p, ok := placeOf(name); ok && !slices.Contains(own, name) {
-				t.lostRecords = append(t.lostRecords, replica{new(chunkFile), p, d, name})
+				t.lostRecords = append(t.lostRecords, replica{chunkFile: new(chunkFile), place: p, disk: d, name: name})
 			}
 		}
 		err = errors.Join(err, lerr)
@@ -109,7 +122,14 @@ func (t *Tracker) canProve(lost replica, other Disk) bool {
 	if slices.Contains(t.noCatalog, lost.disk) {
 		return !failed && slices.Contains(t.inSync[lost.group], other)
 	}
-	return !failed || !t.upgrading && !t.undigested[lost.name] && !t.outlived[outlived{lost.group, other, lost.disk}]
+	return !t.writtenWithout(lost, other) && (!failed || !t.upgrading && !t.undigested[lost.name])
+}
+
+// writtenWithout reports whether a lost file was last changed while another disk was not in sync, and
+// whether its own disk has crashed meanwhile.
+func (t *Tracker) writtenWithout(lost replica, other Disk) bool {
+	left, crashed := t.outlived[outlived{member{lost.group, other}, lost.disk}]
+	return crashed && lost.changed >= left && !slices.Contains(t.inSync[lost.group], other)
 }
 
 // checkProofs destroys the chunks whose lost records no proof can bring back.
@@ -136,7 +156,7 @@ func (t *Tracker) checkProofsOf(affected func(replica) bool) error {
 		other := func(r replica) bool { return r.disk != lost.disk }
 		if slices.ContainsFunc(same, other) && !slices.ContainsFunc(same, reliable) {
 			t.destroy(whole)
-			if slices.ContainsFunc(same, func(r replica) bool { return t.outlived[outlived{lost.group, r.disk, lost.disk}] }) && t.OnCrashLoss != nil {
+			if slices.ContainsFunc(same, func(r replica) bool { return t.writtenWithout(lost, r.disk) }) && t.OnCrashLoss != nil {
 				t.OnCrashLoss()
 			}
 		}

@@ -91,7 +91,7 @@ type Tracker struct {
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
 	return &Tracker{
 		disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{},
-		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, outlived: map[outlived]bool{}},
+		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, outlived: map[outlived]ashlar.Epoch{}},
 	}
 }
 
@@ -185,6 +185,9 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 	}
 	for _, old := range before {
 		now := old.laterIn(after)
+		for _, r := range old.records {
+			now.changed = max(now.changed, ashlar.Epoch(r.epoch))
+		}
 		if t.Trace != nil && old.changesIn(now.chunkFile) != nil {
 			t.Trace("fault changes %v to %v", old, now.chunkFile)
 		}
@@ -232,6 +235,8 @@ type replica struct {
 	place
 	disk Disk
 	name string // relative to the directory of chunk files
+	// changed is the epoch of the last change before a fault, if the file is as that fault has left it.
+	changed ashlar.Epoch
 }
 
 // laterIn returns the same file from a later reading of its disk. A missing file is empty.
@@ -281,7 +286,7 @@ func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err er
 				if err != nil {
 					return nil, err
 				}
-				replicas = append(replicas, replica{c, p, d, name})
+				replicas = append(replicas, replica{chunkFile: c, place: p, disk: d, name: name})
 			}
 		}
 	}

@@ -77,7 +77,10 @@ func noDigests(t *Tracker, _ []Disk) error {
 
 func finishUpgrade(t *Tracker, _ []Disk) error { return t.FinishUpgrade() }
 
-func secondLeaves(t *Tracker, disks []Disk) error { return t.SetInSync(7, disks[:1]) }
+func secondLeaves(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, disks[:1]) }
+
+// secondLeftEarlier has the files written after the second disk has left the in-sync set.
+func secondLeftEarlier(t *Tracker, disks []Disk) error { return t.SetInSync(7, 1, disks[:1]) }
 
 func resynchronized(t *Tracker, _ []Disk) error {
 	t.Resynchronized()
@@ -132,7 +135,9 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{}, false},
 		"the same, and an absence":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
 		"both lose power at once":        {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
-		"one after the other":            {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
+		"one after the other":            {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{}, false},
+		"written alone":                  {"ab", current, []step{secondLeftEarlier, rot(0, recordsStart)}, [2]bool{}, false},
+		"written alone, and a crash":     {"ab", current, []step{secondLeftEarlier, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
 		"the catalog first":              {"ab", current, []step{secondLeaves, loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
 		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
 		"a resynchronized disk":          {"ab", current, []step{noDigests, losePower(1), resynchronized, rot(0, recordsStart)}, [2]bool{}, false},
@@ -154,7 +159,7 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			disks := []Disk{newDisk(t, "ab", current), newDisk(t, c.second, c.epoch)}
 			tracker := NewTracker(func() []Disk { return disks }, func(b Block) { t.Log("destroyed", b) })
-			must(t, tracker.SetInSync(7, disks))
+			must(t, tracker.SetInSync(7, 0, disks))
 			for _, s := range c.steps {
 				must(t, s(tracker, disks))
 			}
