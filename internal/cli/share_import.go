@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb/smbconf"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newShareImportCmd(g *global) *cobra.Command {
@@ -66,9 +67,19 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 		fmt.Fprintln(g.Err, n)
 	}
 	server := admin.SMBServer{Name: conf.Name, Workgroup: conf.Workgroup}
-	if err := errors.Join(err, server.Check()); err != nil {
-		return err
+	if err != nil {
+		return errors.Join(err, server.Check())
 	}
+	if err = server.Check(); err == nil {
+		err = importShares(ctx, g, file, conf, places)
+	}
+	if len(conf.Commented) > 0 && (cmderr.IsUsage(err) || errors.Is(err, ashlar.Invalid) || errors.Is(err, ashlar.NotExist)) {
+		return hintf(err, "the comment at the end of line %d may be the cause: move it to a line of its own", conf.Commented[0])
+	}
+	return err
+}
+
+func importShares(ctx context.Context, g *global, file string, conf smbconf.File, places []string) error {
 	conf.Entries = slices.DeleteFunc(conf.Entries, func(e smbconf.Entry) bool {
 		if !e.Share.IsHomes() {
 			return false

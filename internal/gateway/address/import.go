@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -22,6 +23,9 @@ const (
 	// hooksDir holds the hooks, which run in order of their names when an address is taken or released.
 	hooksDir = "address.d"
 )
+
+// programMax is how long a hook may take.
+const programMax = 5 * time.Second
 
 // Imported is what a configuration of CTDB or keepalived says of floating addresses.
 type Imported struct {

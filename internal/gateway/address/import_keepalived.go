@@ -150,6 +150,8 @@ func (k *keepalived) block(outer *statement, kind string, first netip.Addr) {
 			if s.word(0) == "notify" { // the last argument is a priority: all gateways have the default
 				command = fmt.Sprintf("%s sh %s %s $state 100", shell(s.word(1)+` "$@"`), kind, quoted(ashlar.Printable(outer.word(1))))
 			}
+			k.Notes = append(k.Notes, fmt.Sprintf("line %d: %s becomes a hook with a time limit of %v, which keepalived does not have: start longer work in the background",
+				s.line(), s.word(0), programMax))
 			// What it returns means nothing to keepalived.
 			k.program(s.line(), hooksDir, fmt.Sprintf("[ \"${2%%/*}\" = %s ] || exit 0\n%s\n%s || :", first, when, command))
 		}

@@ -238,3 +238,15 @@ func TestTheTimingOfKeepalivedIsImported(t *testing.T) {
 		}
 	}
 }
+
+func TestAnImportStatesTheTimeLimitOfNotifyScripts(t *testing.T) {
+	in, err := Import(keepalivedConf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"notify_master", "notify_fault"} {
+		if !strings.Contains(strings.Join(in.Notes, "\n"), name+" becomes a hook with a time limit of 5s") {
+			t.Errorf("the notes %q lack the limit of %s", in.Notes, name)
+		}
+	}
+}

@@ -10,12 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 )
 
-const (
-	// programMax is how long a hook may take.
-	programMax = 5 * time.Second
-	// routeMax is how long one may take to bring an address here that is routed: clouds are slow.
-	routeMax = time.Minute
-)
+// routeMax is how long a hook may take to bring a routed address here, because cloud APIs are slow.
+const routeMax = time.Minute
 
 // hook tells the administrator's programs that an address is to be taken, or was released.
 // One that fails is the last that is told.

@@ -21,6 +21,8 @@ type File struct {
 	Entries         []Entry
 	// Notes say what is not, by line.
 	Notes []string
+	// Commented lists the lines whose value seems to end in a comment.
+	Commented []int
 }
 
 // Entry is a share of the server.
@@ -45,12 +47,14 @@ type remark struct {
 }
 
 type parser struct {
-	global      *section
-	sections    []*section
-	byName      map[string]*section
-	omitted     map[string]parameter // the harmless parameters of [global]
-	notes, errs []remark
-	malformed   []int // lines that are neither a section nor a parameter
+	global       *section
+	sections     []*section
+	byName       map[string]*section
+	omitted      map[string]parameter // the harmless parameters of [global]
+	notes, errs  []remark
+	malformed    []int             // lines that are neither a section nor a parameter
+	trailing     map[int]parameter // by line, the parameters that may end in a comment
+	dropComments bool              // read the file as its author may have meant it
 }
 
 func (p *parser) note(line int, format string, a ...any) {
@@ -83,7 +87,20 @@ func Read(r io.Reader) (f File, err error) {
 	if err != nil || strings.ContainsRune(text, 0) {
 		return f, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not text: save it as UTF-8"))
 	}
-	p := &parser{global: &section{own: map[string]parameter{}}, byName: map[string]*section{}, omitted: map[string]parameter{}}
+	f, p := parse(text, false)
+	f.Commented = p.explainComments(text)
+	f.Notes = byLine(p.notes)
+	var errs []error
+	for _, text := range byLine(p.errs) {
+		errs = append(errs, ashlar.E("", ashlar.Invalid, "", errors.New(text)))
+	}
+	return f, errors.Join(errs...)
+}
+
+// parse reads the text of a file. The parser has the notes and the errors.
+func parse(text string, dropComments bool) (f File, p *parser) {
+	p = &parser{global: &section{own: map[string]parameter{}}, byName: map[string]*section{}, omitted: map[string]parameter{}}
+	p.trailing, p.dropComments = map[int]parameter{}, dropComments
 	p.read(text)
 	p.checkDomain()
 	f.Name, f.Workgroup = p.serverName("netbiosname"), p.serverName("workgroup")
@@ -101,12 +118,7 @@ func Read(r io.Reader) (f File, err error) {
 			p.fail(line, "expected [SECTION] or NAME = VALUE; a comment begins with # or ;")
 		}
 	}
-	f.Notes = byLine(p.notes)
-	var errs []error
-	for _, text := range byLine(p.errs) {
-		errs = append(errs, ashlar.E("", ashlar.Invalid, "", errors.New(text)))
-	}
-	return f, errors.Join(errs...)
+	return f, p
 }
 
 func (p *parser) serverName(key string) string {
@@ -131,7 +143,7 @@ func (p *parser) flag(s *section, key string, unset bool) bool {
 	case "no", "false", "off", "0":
 		return inverse
 	}
-	p.fail(v.line, "%s = %.40s: expected yes or no; a comment needs a line of its own", v.name, v.value)
+	p.fail(v.line, "%s = %.40s: expected yes or no", v.name, v.value)
 	return unset
 }
 

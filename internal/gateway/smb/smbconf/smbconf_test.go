@@ -125,7 +125,7 @@ func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 		{"[a", "line 1: the section name has no closing ]"},
 		{"[a]\npath=/srv/%m", "line 2: path must be an absolute path"},
 		{"[a]\npath=srv", "line 2: path must be an absolute path"},
-		{share + "writable = no ; for now", "line 3: writable = no ; for now: expected yes or no"},
+		{share + "writable = no ; for now", `line 3: writable ends in the comment "; for now"`},
 		{share + "include = users.conf", "line 3: cannot import the configuration that include"},
 		{share + "copy = b", "line 3: cannot copy [b]"},
 		{share + "root preexec close = yes", "line 3: root preexec close restricts access and cannot be imported"},

@@ -114,7 +114,7 @@ func (p *parser) read(text string) {
 				return
 			}
 		} else if name, value, ok := strings.Cut(line, "="); ok && name != "" {
-			p.set(in, parameter{n, squeeze(name), squeeze(value)})
+			p.set(in, p.noteComment(parameter{n, squeeze(name), squeeze(value)}))
 		} else {
 			p.malformed = append(p.malformed, n)
 		}
