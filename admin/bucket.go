@@ -47,6 +47,18 @@ type Bucket struct {
 	CORS       string            `json:"cors,omitempty"`      // CORS configuration, as XML
 	Lifecycle  string            `json:"lifecycle,omitempty"` // lifecycle configuration, as XML
 	Tags       map[string]string `json:"tags,omitempty"`      // tags of the bucket
+
+	// Location is the region that the bucket reports. If it is empty, each client gets its own region.
+	Location string `json:"location,omitempty"`
+	// ACLs lets S3 keys publish objects and the listing with the ACL public-read. No S3 request changes it.
+	ACLs bool `json:"acls,omitempty"`
+	// PublicACL means that the bucket has the ACL public-read. With ACLs, anyone can then list it.
+	PublicACL bool `json:"public_acl,omitempty"`
+	// PublicAccessBlock is nil if the bucket has none.
+	PublicAccessBlock *PublicAccessBlock `json:"public_access_block,omitempty"`
+	// PolicyByOwner means that the key Owner has set the policy. The uploads and deletes that the policy
+	// allows to everyone then act as that key's user.
+	PolicyByOwner bool `json:"policy_by_owner,omitempty"`
 }
 
 // Source returns the directory as VOLUME:/path.
@@ -138,8 +150,11 @@ func noSuchBucket(name string) error {
 }
 
 // ChangeBucket edits the record of the bucket b by compare-and-swap, and returns the new record. It
-// may call change more than once. change may set Owner, PublicRead, Policy, CORS, Lifecycle and Tags, and
+// may call change more than once. change may set all fields but Name, ID, Volume, Path and Created, and
 // is responsible for their syntax.
+//
+// The first use of ACLs or PublicAccessBlock needs 0.13.0 on all nodes, and ends the option to downgrade
+// them. docs must be a [Conn] for such a change.
 //
 // ChangeBucket fails with [ashlar.NotExist] if the bucket was removed, even if its name is in use
 // again. It fails with [ashlar.TooBig] if the record would exceed [BucketRecordMax].
@@ -159,6 +174,9 @@ func ChangeBucket(ctx context.Context, docs ashlar.DocumentStore, b *Bucket, cha
 		}
 		if bytes.Equal(d.Value, was) {
 			return current, nil
+		}
+		if err := activateForBucket(ctx, docs, was, d.Value); err != nil {
+			return nil, err
 		}
 		if err := docs.PutDocuments(ctx, d); !errors.Is(err, ashlar.Conflict) {
 			return current, err

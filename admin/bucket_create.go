@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,10 @@ type BucketOptions struct {
 	Retention  Retention         // default retention of new objects; this requires ObjectLock
 	PublicRead bool              // see Bucket
 	Tags       map[string]string // see Bucket
+
+	Location          string             // see Bucket
+	ACLs              bool               // see Bucket and ChangeBucket
+	PublicAccessBlock *PublicAccessBlock // see Bucket and ChangeBucket
 }
 
 // CreateBucket makes a directory a bucket. It fails with:
@@ -67,6 +72,9 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
 		return nil, err
 	}
+	if err := activateForBucket(ctx, c, nil, m.Documents.Documents[0].Value); err != nil {
+		return nil, err
+	}
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
 	var list wire.BucketList
@@ -84,12 +92,12 @@ func (o *BucketOptions) Check(name string) error {
 
 // request returns the record of a new bucket, the operation that creates it, and its credential.
 func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, cred ashlar.Cred, err error) {
-	if err := CheckBucketName(name); err != nil {
+	if err := cmp.Or(CheckBucketName(name), CheckBucketLocation(o.Location)); err != nil {
 		return nil, nil, cred, err
 	}
 	b = &Bucket{
 		Name: name, ID: 1 + rand.Uint64N(bucketIDMax), Volume: o.Volume, Path: rooted(o.Path), Created: time.Now().UTC(),
-		PublicRead: o.PublicRead, Tags: o.Tags,
+		PublicRead: o.PublicRead, Tags: o.Tags, Location: o.Location, ACLs: o.ACLs, PublicAccessBlock: o.PublicAccessBlock,
 	}
 	m = &wire.CreateBucket{BucketRef: b.ref(), Settings: wire.BucketSettings{ObjectLock: o.ObjectLock}}
 	m.AsOwner = true

@@ -29,7 +29,7 @@ key create --s3". For HTTPS, they also need the CA certificate that "ashlar
 trust authority" prints.`,
 		`  ashlar bucket create backups main:/backups
   ashlar key create restic --s3 --bucket backups --data-only`,
-		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
+		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketProxyCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
 }
 
 func newBucketListCmd(g *global) *cobra.Command {
@@ -84,6 +84,15 @@ func bucketAccess(b *admin.BucketInfo) string {
 	}
 	if b.PublicRead {
 		access += ", public read"
+	}
+	if b.ACLs {
+		access += ", ACLs"
+	}
+	if b.ACLs && b.PublicACL {
+		access += ", public listing"
+	}
+	if b.Block() != (admin.PublicAccessBlock{}) {
+		access += " (with public access block)"
 	}
 	return access
 }
@@ -146,6 +155,12 @@ func runBucketInfo(ctx context.Context, g *global, a *admin.Conn, name string) e
 		g.sayf("owner: %s", b.Owner)
 	}
 	g.sayf("versioning: %s\nobject lock: %s\naccess: %s", b.Versioning, objectLockText(b), bucketAccess(b))
+	if block := blockText(b.Block()); block != "" {
+		g.sayf("public access block: %s", block)
+	}
+	if b.Location != "" {
+		g.sayf("location: %s", b.Location)
+	}
 	g.sayf("keys: %s\nendpoints: %s", orNone(strings.Join(d.Keys, ", ")), orNone(strings.Join(d.Endpoints, " ")))
 	g.sayf("old versions and delete markers: %d\nunfinished uploads: %d\nunmapped objects: %d", b.Versions, b.Uploads, b.Unmapped)
 	for _, tag := range slices.Sorted(maps.Keys(b.Tags)) {

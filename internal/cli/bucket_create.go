@@ -47,6 +47,7 @@ func completeRetention(g *global, c *cobra.Command) {
 func newBucketCreateCmd(g *global) *cobra.Command {
 	var o admin.BucketOptions
 	var retention string
+	var access accessFlags
 	c := &cobra.Command{
 		Use: "create NAME PATH", Short: "serve a directory as a bucket",
 		Long: `Serves a directory as the S3 bucket NAME. PATH is VOLUME:/PATH or a path on a
@@ -82,6 +83,13 @@ a cluster, they must also all be running.
 			if o.Retention != (admin.Retention{}) && !o.ObjectLock {
 				return usagef("--retention requires --object-lock")
 			}
+			if err := access.parse(c); err != nil {
+				return err
+			}
+			if err := access.checkBlock(admin.Bucket{Name: a[0]}, o.PublicRead, ""); err != nil {
+				return err
+			}
+			o.ACLs, o.PublicAccessBlock, o.Location = access.acls, access.parsedBlock, access.location
 			dir, err := locateDirectory(g, a[1])
 			if err != nil {
 				return err
@@ -95,6 +103,7 @@ a cluster, they must also all be running.
 	f.BoolVar(&o.ObjectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
 	f.StringVar(&retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`; requires --object-lock")
 	f.BoolVar(&o.PublicRead, "public-read", false, "allow anyone to read world-readable objects without a key, but not to list them")
+	access.register(g, c)
 	completeRetention(g, c)
 	return c
 }
@@ -123,6 +132,7 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 	if err != nil {
 		return err
 	}
+	warnOfPrivateACL(g, &b.Bucket)
 	awaitS3(ctx, g, a)
 	d, err := detailsOfBucket(ctx, a, b)
 	if err != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ type bucketSetOptions struct {
 
 	hasObjectLock, hasPublicRead bool // the flag was given, possibly as false
 	parsedRetention              admin.Retention
+	access                       accessFlags
 }
 
 func newBucketSetCmd(g *global) *cobra.Command {
@@ -41,7 +43,7 @@ clients, replace it with --policy-file or delete it with --remove-policy.
 		Args: args(1, 1), ValidArgsFunction: g.completeBuckets,
 		RunE: func(c *cobra.Command, names []string) error {
 			o.hasObjectLock, o.hasPublicRead = c.Flags().Changed("object-lock"), c.Flags().Changed("public-read")
-			if err := o.check(); err != nil {
+			if err := cmp.Or(o.access.parse(c), o.check()); err != nil {
 				return err
 			}
 			text, err := o.readPolicy(g, names[0])
@@ -60,6 +62,7 @@ clients, replace it with --policy-file or delete it with --remove-policy.
 	f.BoolVar(&o.removePolicy, "remove-policy", false, "delete the bucket policy")
 	states := []string{string(admin.VersioningEnabled), string(admin.VersioningSuspended)}
 	g.completeFlag(c, "versioning", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp))
+	o.access.register(g, c)
 	completeRetention(g, c)
 	return c
 }
@@ -115,7 +118,7 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 		return err
 	}
 	change, err := o.change(b)
-	if err != nil {
+	if err := cmp.Or(err, o.access.checkBlock(b.Bucket, o.publicRead, policyText)); err != nil {
 		return err
 	}
 	if change != (admin.BucketChange{}) {
@@ -128,18 +131,20 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 			b.PublicRead = o.publicRead
 		}
 		if o.removePolicy || policyText != "" {
-			b.Policy = policyText
+			b.Policy, b.PolicyByOwner = policyText, false
 		}
+		o.access.apply(b)
 	})
 	if err != nil {
 		return err
 	}
-	if o.hasPublicRead || o.removePolicy || policyText != "" {
+	if o.hasPublicRead || o.removePolicy || policyText != "" || o.access != (accessFlags{}) {
 		awaitS3Caches(ctx)
 	}
 	if b, err = a.Bucket(ctx, name); err != nil {
 		return err
 	}
+	warnOfPrivateACL(g, &b.Bucket)
 	if g.json {
 		return printJSON(g.Out, b)
 	}

@@ -81,12 +81,14 @@ var offers = map[string]offer{
 	"backup status":    {grant: shows, flags: "uncovered"},
 	"backup unprotect": {grant: destroys},
 
-	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read"},
+	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location"},
 	"bucket info":   {grant: shows},
 	"bucket list":   {grant: shows},
 	"bucket remove": {grant: destroys, flags: "force"},
-	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read policy-file remove-policy"},
+	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read acls block-public-access location policy-file remove-policy"},
 
+	"bucket proxy set":        {grant: changes},
+	"bucket proxy status":     {grant: shows},
 	"bucket restore":          {grant: changes, flags: "name"},
 	"bucket retention set":    {grant: changes},
 	"bucket retention status": {grant: shows},

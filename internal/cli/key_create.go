@@ -86,16 +86,22 @@ func (o *keyOptions) check(name string) error {
 func (o *keyOptions) parseFrom() error {
 	for _, s := range o.from {
 		s = strings.TrimSpace(s)
-		p, err := netip.ParsePrefix(s)
-		if a, aerr := netip.ParseAddr(s); aerr == nil {
-			p, err = a.Unmap().Prefix(a.Unmap().BitLen())
-		}
-		if err != nil || p.Addr().Is4In6() {
+		p, ok := parseAddressOrNetwork(s)
+		if !ok {
 			return usagef("invalid --from %q: must be an IP address, or a network such as 10.0.0.0/8", s)
 		}
-		o.From = append(o.From, p.Masked())
+		o.From = append(o.From, p)
 	}
 	return nil
+}
+
+// parseAddressOrNetwork parses a network, or an address as the network that has only that address.
+func parseAddressOrNetwork(s string) (p netip.Prefix, ok bool) {
+	p, err := netip.ParsePrefix(s)
+	if a, aerr := netip.ParseAddr(s); aerr == nil {
+		p, err = a.Unmap().Prefix(a.Unmap().BitLen())
+	}
+	return p.Masked(), err == nil && !p.Addr().Is4In6()
 }
 
 func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o *keyOptions) (err error) {

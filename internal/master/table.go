@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -88,7 +89,7 @@ func (l *lead) Evaluate(ctx context.Context, by *rpc.Peer, o *wire.Operation, ad
 				env = &own
 				adjust(env)
 			}
-			addEvents := op.Audit(l.info.Events(tx, by), &by.Holder, o)
+			addEvents := op.Audit(audit.ForS3Client(l.info.Events(tx, by), &by.Holder, o), &by.Holder, o)
 			reply, note, err := eval(tx, env)
 			// A retry gets the stored result and no note, so its events are not added twice (I-3).
 			if err == nil && note != "" {

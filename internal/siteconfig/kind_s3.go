@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -21,16 +22,29 @@ import (
 )
 
 type s3Settings struct {
-	MaxRetentionDays uint32 `json:"max_retention_days"`
+	MaxRetentionDays uint32         `json:"max_retention_days"`
+	TrustedProxies   []netip.Prefix `json:"trusted_proxies"`
 }
 
 var s3Kind = &kind[s3Settings]{
 	kindInfo: kindInfo{name: "s3", stage: Services, kept: []string{"max_retention_days"}},
 	read: func(ctx context.Context, c *cluster) ([]s3Settings, error) {
 		days, err := c.conn.MaxRetentionDays(ctx)
-		return []s3Settings{{days}}, err
+		if err != nil {
+			return nil, err
+		}
+		proxies, err := c.conn.TrustedProxies(ctx)
+		return []s3Settings{{days, proxies}}, err
 	},
-	check: func(ctx context.Context, r *review, want, _ *s3Settings) error {
+	check: func(ctx context.Context, r *review, want, have *s3Settings) error {
+		if len(want.TrustedProxies) > 0 && len(have.TrustedProxies) == 0 {
+			if err := r.needUpgrade("trusted_proxies"); err != nil {
+				return err
+			}
+		}
+		if err := admin.CheckTrustedProxies(want.TrustedProxies); err != nil {
+			return err
+		}
 		if want.MaxRetentionDays < 1 || want.MaxRetentionDays > wire.RetentionDaysMax {
 			return fmt.Errorf("max_retention_days must be between 1 and %d", wire.RetentionDaysMax)
 		}
@@ -45,7 +59,10 @@ var s3Kind = &kind[s3Settings]{
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, _ *s3Settings) error {
+	put: func(ctx context.Context, c *cluster, want, have *s3Settings) error {
+		if err := c.conn.SetTrustedProxies(ctx, want.TrustedProxies); err != nil || want.MaxRetentionDays == have.MaxRetentionDays {
+			return err
+		}
 		return c.conn.SetMaxRetention(ctx, admin.Retention{Days: want.MaxRetentionDays})
 	},
 }
@@ -57,13 +74,14 @@ type bucket struct{ admin.BucketInfo }
 func (b *bucket) options() admin.BucketOptions {
 	return admin.BucketOptions{
 		Volume: b.Volume, Path: b.Path, Versioning: b.Versioning == admin.VersioningEnabled, ObjectLock: b.ObjectLock, Retention: b.Retention,
+		Location: b.Location, PublicAccessBlock: b.PublicAccessBlock,
 	}
 }
 
 var bucketKind = &kind[bucket]{
 	kindInfo: kindInfo{
 		name: "bucket", stage: Services,
-		required: []string{"name", "volume", "path"}, kept: []string{"versioning", "owner"}, fixed: []string{"volume", "path"},
+		required: []string{"name", "volume", "path"}, kept: []string{"versioning", "owner", "location"}, fixed: []string{"volume", "path"},
 	},
 	nameOf: func(b *bucket) string { return b.Name },
 	read: func(ctx context.Context, c *cluster) ([]bucket, error) {
@@ -90,6 +108,11 @@ func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 		return errors.New("object lock cannot be turned off; write object_lock = true")
 	case have != nil && have.Versioning != admin.VersioningOff && want.Versioning == admin.VersioningOff:
 		return errors.New(`versioning cannot be turned off; write versioning = "suspended"`)
+	}
+	if want.ACLs && (have == nil || !have.ACLs) || want.PublicAccessBlock != nil && (have == nil || have.PublicAccessBlock == nil) {
+		if err := r.needUpgrade("acls or public_access_block"); err != nil {
+			return err
+		}
 	}
 	options := want.options()
 	limit, err := r.live.conn.MaxRetentionDays(ctx)

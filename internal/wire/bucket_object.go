@@ -76,7 +76,7 @@ type Checksum struct{ Algorithm, Type, Value string }
 // ObjectInfo is the S3 metadata of an object.
 //
 // If another protocol changes the file, the masters report the ETag "INODE-VERSION" and clear
-// Checksum, Parts and Upload. Headers and Tags remain.
+// Checksum, Parts, Upload and the ACL. The other Headers and the Tags remain.
 type ObjectInfo struct {
 	ETag     string // without quotes
 	Checksum Checksum

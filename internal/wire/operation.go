@@ -100,8 +100,10 @@ type Operation struct {
 	// Leases asks for leases on the inodes that the answer shows.
 	Leases bool
 	// For is the tenant that it is done for, if any.
-	For  Tenancy
-	Body Message
+	For Tenancy
+	// S3Client is nil unless an S3 gateway changes a bucket for a client.
+	S3Client *S3Client
+	Body     Message
 	// By is not sent. The leader notes here the key that has asked, unless that administers.
 	By *Holder
 	// SplitsJournals is not sent. The leader notes here that the client splits a journal that is too large.
@@ -127,6 +129,7 @@ func (m *Operation) Fields(c *Codec) {
 	Bool(c, &m.Cred.Checked)
 	Bool(c, &m.Leases)
 	codeTenancy(c, &m.For)
+	codeS3Client(c, &m.S3Client)
 	if _, nested := m.Body.(*Operation); nested {
 		c.Fail("an operation cannot contain another operation")
 		return

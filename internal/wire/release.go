@@ -45,15 +45,20 @@ const (
 	CapabilityBackupFormat2
 	// CapabilityBucketSnapshots covers the buckets in volume snapshots, and imported buckets.
 	CapabilityBucketSnapshots
+	// CapabilityS3Access covers the ACLs of S3, the public access block, trusted proxies and [S3Client].
+	CapabilityS3Access
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityBucketSnapshots
+	LatestCapability = CapabilityS3Access
 )
 
 // Since returns the first release that has the capability.
 func (c Capability) Since() string {
 	if c <= CapabilityBucketSnapshots {
 		return "0.12.0"
+	}
+	if c <= LatestCapability {
+		return "0.13.0"
 	}
 	return "a later release"
 }

@@ -124,8 +124,8 @@ func (r *restorer) commandFor(b Result) string {
 func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketCopy) (Result, error) {
 	result := Result{Name: cmp.Or(r.opts.Name, b.state.Name), Source: r.volume + ":" + b.path}
 	var record admin.Bucket
-	if len(b.state.Configuration) > 0 {
-		if err := json.Unmarshal(b.state.Configuration, &record); err != nil {
+	if saved := b.state.Record(); len(saved) > 0 {
+		if err := json.Unmarshal(saved, &record); err != nil {
 			return result, ashlar.E("read", ashlar.Corrupt, b.stateFile(), err)
 		}
 	}
@@ -243,7 +243,12 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 		return err
 	}
 	result.Objects, result.Versions = im.objects.Load(), im.versions.Load()
-	_, err := admin.ChangeBucket(ctx, r.c, target, func(x *admin.Bucket) {
+	_, err := admin.ChangeBucket(ctx, r.c.Admin(), target, func(x *admin.Bucket) {
+		x.ACLs, x.PublicACL, x.Location = x.ACLs || saved.ACLs, x.PublicACL || saved.PublicACL, cmp.Or(x.Location, saved.Location)
+		x.PublicAccessBlock = cmp.Or(x.PublicAccessBlock, saved.PublicAccessBlock)
+		if x.Policy == "" {
+			x.PolicyByOwner = saved.PolicyByOwner
+		}
 		x.PublicRead = x.PublicRead || saved.PublicRead
 		x.Policy, x.CORS, x.Lifecycle = cmp.Or(x.Policy, saved.Policy), cmp.Or(x.CORS, saved.CORS), cmp.Or(x.Lifecycle, saved.Lifecycle)
 		if len(x.Tags) == 0 {

@@ -91,6 +91,7 @@ func TestOnACluster(t *testing.T) {
 		{"a bucket that exists gets the objects of a backup and stays private", (*world).existing},
 		{"an increment is refused if only one side has the buckets of its base", (*world).otherBase},
 		{"a job takes a full backup if its last one lacks the buckets", (*world).jobBase},
+		{"backups and restores keep an ACL, but revive none that a write has ended", (*world).acls},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}
@@ -122,7 +123,10 @@ func (w *world) newVolume(name string) *client.Volume {
 }
 
 func (w *world) createBucket(locks bool) {
-	info, err := w.Objects.Admin().CreateBucket(w.ctx, w.name, admin.BucketOptions{Volume: w.name, Path: "/b", Versioning: true, ObjectLock: locks, PublicRead: true})
+	info, err := w.Objects.Admin().CreateBucket(w.ctx, w.name, admin.BucketOptions{
+		Volume: w.name, Path: "/b", Versioning: true, ObjectLock: locks, PublicRead: true,
+		ACLs: true, Location: "eu-west-1", PublicAccessBlock: &admin.PublicAccessBlock{BlockPublicPolicy: true},
+	})
 	w.must(err)
 	w.Record, w.Locks = &info.Bucket, locks
 }
@@ -316,6 +320,35 @@ func (w *world) restoredInPlace() {
 	w.object(&wire.DeleteObject{BucketRef: w.ref(), Key: "tags/v1/link"})
 	if _, err := w.Files.Stat("b/tags"); !errors.Is(err, ashlar.NotExist) {
 		w.t.Errorf("the directory of a deleted object is left: %v", err)
+	}
+}
+
+func (w *world) acls() {
+	w.createBucket(false)
+	setACL := func(key string, public bool) {
+		w.object(&wire.SetObjectACL{BucketRef: w.ref(), Key: key, Public: public})
+	}
+	for _, key := range []string{"kept", "hidden", "late", "rewritten", "a//b"} {
+		w.put(key, key)
+		setACL(key, key != "late")
+	}
+	w.must(w.Files.WriteFile("b/rewritten", []byte("secret"), 0o644))
+	w.backUp()
+	setACL("hidden", false)
+	setACL("late", true)
+	w.restoreBackup(w.backUp())
+	w.checkCopy()
+
+	w.object(&wire.DeleteObject{BucketRef: w.ref(), Key: "kept"})
+	w.object(&wire.DeleteObject{BucketRef: w.ref(), Key: "rewritten"})
+	w.must(w.Files.RestoreFrom(w.taken[1], "b", client.RestoreOptions{Overwrite: true}))
+	for _, name := range []string{w.name, w.name + "-copy"} {
+		ref := wire.BucketRef{Name: name, ID: w.bucket(name).ID}
+		for key, want := range map[string]bool{"kept": true, "hidden": false, "late": true, "rewritten": false, "a//b": true} {
+			if o := w.object(&wire.GetObject{BucketRef: ref, Key: key}); o.Info.Public() != want {
+				w.t.Errorf("%s/%s has the headers %v", name, key, o.Info.Headers)
+			}
+		}
 	}
 }
 

@@ -46,6 +46,13 @@ func riskyChanges(now, past admin.Bucket) (changes []string) {
 	if past.PublicRead && !now.PublicRead {
 		changes = append(changes, "public read is turned on")
 	}
+	if past.HonorsACLs() { // an object may have become private since
+		changes = append(changes, "earlier ACLs return")
+	}
+	if a, b := now.Block(), past.Block(); a.BlockPublicACLs && !b.BlockPublicACLs || a.IgnorePublicACLs && !b.IgnorePublicACLs ||
+		a.BlockPublicPolicy && !b.BlockPublicPolicy || a.RestrictPublicBuckets && !b.RestrictPublicBuckets {
+		changes = append(changes, "the public access block is weakened")
+	}
 	switch {
 	case past.Policy == now.Policy:
 	case past.Policy == "": // the policy may deny access

@@ -14,6 +14,9 @@ func TestARollbackNamesTheSettingsThatOpenABucketOrExpireObjects(t *testing.T) {
 		want      string
 	}{
 		{all, all, ""},
+		{admin.Bucket{ACLs: true}, admin.Bucket{ACLs: true}, "earlier ACLs return"},
+		{admin.Bucket{PublicAccessBlock: &admin.PublicAccessBlock{IgnorePublicACLs: true}}, admin.Bucket{}, "the public access block is weakened"},
+		{admin.Bucket{}, admin.Bucket{ACLs: true, PublicAccessBlock: &admin.PublicAccessBlock{IgnorePublicACLs: true}}, ""},
 		{all, admin.Bucket{}, "the policy is removed"},
 		{admin.Bucket{}, all, "public read is turned on, an earlier policy returns, earlier lifecycle rules return"},
 		{admin.Bucket{Lifecycle: "b"}, admin.Bucket{Lifecycle: "a"}, "earlier lifecycle rules return"},

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -40,7 +41,18 @@ type BucketState struct {
 	DefaultMode   wire.RetentionMode `json:"default_mode"`
 	DefaultDays   uint32             `json:"default_days"`
 	DefaultYears  uint32             `json:"default_years"`
-	Configuration json.RawMessage    `json:"configuration,omitempty"` // an admin.Bucket
+	Configuration json.RawMessage    `json:"configuration,omitempty"` // see Record
+	// Guarded replaces Configuration for a bucket with a public access block. A reader before 0.13.0 would
+	// serve such a bucket without its block, so Configuration then has a value that this reader refuses.
+	Guarded json.RawMessage `json:"guarded_configuration,omitempty"`
+}
+
+// Record returns the bucket's admin.Bucket as JSON. It is empty if the bucket had none.
+func (s *BucketState) Record() json.RawMessage {
+	if len(s.Guarded) > 0 {
+		return s.Guarded
+	}
+	return s.Configuration
 }
 
 func encodeBucketState(b *wire.SavedBucket) ([]byte, error) {
@@ -51,6 +63,10 @@ func encodeBucketState(b *wire.SavedBucket) ([]byte, error) {
 	}
 	if json.Valid(b.Document) { // the masters accept any bytes
 		s.Configuration = b.Document
+	}
+	var record admin.Bucket
+	if json.Unmarshal(b.Document, &record) == nil && record.Block() != (admin.PublicAccessBlock{}) {
+		s.Guarded, s.Configuration = b.Document, json.RawMessage(`"needs release 0.13.0"`)
 	}
 	return json.MarshalIndent(s, "", "  ")
 }

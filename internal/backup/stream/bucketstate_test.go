@@ -1,11 +1,13 @@
 package stream
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -33,4 +35,22 @@ func FuzzEntryNames(f *testing.F) {
 			t.Fatalf("got %+v, want %+v", got, want)
 		}
 	})
+}
+
+func TestAnOlderReaderCannotRestoreABucketWithoutItsPublicAccessBlock(t *testing.T) {
+	for document, blocked := range map[string]bool{
+		`{"public_read":true}`: false,
+		`{"public_read":true,"public_access_block":{"restrict_public_buckets":true}}`: true,
+	} {
+		data, err := encodeBucketState(&wire.SavedBucket{Document: []byte(document)})
+		var s BucketState
+		var record admin.Bucket
+		if err != nil || json.Unmarshal(data, &s) != nil || json.Unmarshal(s.Record(), &record) != nil ||
+			!record.PublicRead || record.Block().RestrictPublicBuckets != blocked {
+			t.Errorf("%s became %s: %v", document, data, err)
+		}
+		if refused := json.Unmarshal(s.Configuration, new(admin.Bucket)) != nil; refused != blocked {
+			t.Errorf("an older reader gets %s", s.Configuration)
+		}
+	}
 }

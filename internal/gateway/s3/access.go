@@ -27,6 +27,9 @@ const (
 	actionPutRetention   = "s3:PutObjectRetention"
 	actionGetLegalHold   = "s3:GetObjectLegalHold"
 	actionPutLegalHold   = "s3:PutObjectLegalHold"
+	actionPutACL         = "s3:PutObjectAcl"
+	actionPutVersionACL  = "s3:PutObjectVersionAcl"
+	actionAbort          = "s3:AbortMultipartUpload"
 	actionBypass         = "s3:BypassGovernanceRetention"
 
 	actionList         = "s3:ListBucket"
@@ -34,6 +37,8 @@ const (
 	actionListUploads  = "s3:ListBucketMultipartUploads"
 	actionLocation     = "s3:GetBucketLocation"
 	actionDeleteBucket = "s3:DeleteBucket"
+	actionPutBucketACL = "s3:PutBucketAcl"
+	actionPutBlock     = "s3:PutBucketPublicAccessBlock"
 	actionGetPolicy    = "s3:GetBucketPolicy"
 	actionPutPolicy    = "s3:PutBucketPolicy"
 	actionDeletePolicy = "s3:DeleteBucketPolicy"
@@ -59,8 +64,8 @@ func (r *request) authenticate() error {
 	if err := r.signature.Verify(r.in, k.secret, r.hostBucket); err != nil {
 		return err
 	}
-	if !k.Admits(r.conn.remote) {
-		return s3err.AccessDenied.New("Access Denied because the key must not be used from the address %s.", r.conn.remote)
+	if !k.Admits(r.origin.addr) {
+		return s3err.AccessDenied.New("Access Denied because the key must not be used from the address %s.", r.origin.addr)
 	}
 	r.caller = k
 	if !r.conn.admit(false) {
@@ -79,7 +84,7 @@ type permission struct {
 	anyPrefix bool
 	tags      []wire.Pair     // that the request sets
 	lock      wire.ObjectLock // that the request sets
-	// object is the existing version. It is looked up if it is nil and the policy tests its tags.
+	// object is the existing version. It is looked up if it is nil and its tags or its ACL matter.
 	object *wire.BucketObject
 }
 
@@ -103,10 +108,10 @@ func (r *request) authorize(p permission) (err error) {
 	return nil
 }
 
-// reauthorize checks a permission again with the version that is actually read. Its tags may differ
-// from the tags that the first check has seen.
+// reauthorize checks a permission again with the version that is actually read. Its tags and its ACL may
+// differ from those that the first check has seen.
 func (r *request) reauthorize(c *bucketConfig, p permission, o *wire.BucketObject) error {
-	if p.object = o; c.policy.NeedsExistingTags() && !r.allows(c, p) {
+	if p.object = o; (c.policy.NeedsExistingTags() || c.ACLs) && !r.allows(c, p) {
 		return errAccessDenied
 	}
 	return nil
@@ -134,19 +139,17 @@ func (r *request) view(c *bucketConfig, p permission) (*bucket.Bucket, error) {
 	case err != nil:
 		return nil, err
 	case decision == policy.Deny:
+		return nil, errAccessDenied
 	case k != nil && (selected || k.grants(c, &p)):
 		cred, asOwner := k.Cred()
 		return r.conn.session.Bucket(c.ref(asOwner), cred), nil
-	case decision == policy.Allow || c.PublicRead && p.action == actionGet:
-		// A public right gives a key no more than it gives an anonymous client.
-		return r.conn.session.Bucket(c.ref(false), nobody), nil
 	}
-	return nil, errAccessDenied
+	return r.publicView(c, &p, decision) // a public right gives a key no more than it gives an anonymous client
 }
 
 // changesData reports whether an action changes objects or uploads, and not the configuration of their bucket.
 func changesData(action string) bool {
-	return strings.HasPrefix(action, actionPut) || strings.HasPrefix(action, actionDelete) || action == actionBypass || action == "s3:AbortMultipartUpload"
+	return strings.HasPrefix(action, actionPut) || strings.HasPrefix(action, actionDelete) || action == actionBypass || action == actionAbort
 }
 
 // grants reports whether the key has a permission without the help of a policy.
@@ -185,11 +188,9 @@ func (r *request) decide(c *bucketConfig, p *permission) (decision policy.Decisi
 		return policy.Deny, false, nil
 	}
 	q := policy.Request{
-		Action: p.action, Bucket: c.Name, Key: p.key, Source: r.conn.remote, Time: r.now(),
+		Action: p.action, Bucket: c.Name, Key: p.key, Source: r.origin.addr, Time: r.now(),
 		Header: r.header, Query: r.policyQuery(p), RequestTags: p.tags, Lock: p.lock,
-	}
-	if t := r.in.TLS; t != nil {
-		q.Secure, q.TLSVersion = true, t.Version
+		Secure: r.origin.secure, TLSVersion: r.origin.tlsVersion,
 	}
 	if r.caller != nil {
 		q.KeyName, q.AccessKey = r.caller.Name, r.caller.AccessKey

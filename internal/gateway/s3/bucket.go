@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -19,12 +20,12 @@ const (
 	bucketPageMax = 10000
 )
 
-// region returns the region of every bucket. That is the one for which the client has signed.
-func (r *request) region() string {
-	if r.caller == nil || r.signature.Region == "" {
-		return defaultRegion
+// region returns the region of a bucket. Without a location, that is the region for which the client has signed.
+func (r *request) region(c *bucketConfig) string {
+	if r.caller == nil {
+		return cmp.Or(c.Location, defaultRegion)
 	}
-	return r.signature.Region
+	return cmp.Or(c.Location, r.signature.Region, defaultRegion)
 }
 
 // listBuckets serves ListBuckets. It lists the buckets on which the key itself has rights.
@@ -53,7 +54,7 @@ func (r *request) listBuckets() error {
 		x.open("Bucket")
 		x.text("Name", c.Name)
 		x.time("CreationDate", c.Created.UnixNano())
-		x.text("BucketRegion", r.region())
+		x.text("BucketRegion", r.region(c))
 		x.close("Bucket")
 	}
 	x.close("Buckets")
@@ -65,7 +66,7 @@ func (r *request) listBuckets() error {
 }
 
 // createBucket serves CreateBucket.
-func (r *request) createBucket() (err error) {
+func (r *request) createBucket() error {
 	if r.caller == nil {
 		return errAccessDenied
 	}
@@ -73,25 +74,29 @@ func (r *request) createBucket() (err error) {
 		return s3err.InvalidBucketName.New("The specified bucket is not valid.").With("BucketName", r.bucketName)
 	}
 	if name := r.header.Get("X-Amz-Object-Ownership"); name != "" {
-		if err := checkOwnership(name, invalidArgument("x-amz-object-ownership", "", "Invalid x-amz-object-ownership header: "+name)); err != nil {
+		if err := checkOwnership(name, false, invalidArgument("x-amz-object-ownership", "", "Invalid x-amz-object-ownership header: "+name)); err != nil {
 			return err
 		}
 	}
 	o := admin.BucketOptions{Creator: &r.caller.S3Key, ObjectLock: r.isTrue("X-Amz-Bucket-Object-Lock-Enabled")}
-	if o.Tags, err = r.readBucketConfiguration(); err != nil {
+	if err := r.readBucketConfiguration(&o); err != nil {
 		return err
 	}
 	if r.snapshot.buckets[r.bucketName] != nil {
-		return r.bucketExists()
+		return r.recreateBucket(&o)
 	}
-	if err := r.mayCommit(); err != nil {
+	if r.asksForPublicACL() {
+		return errNoACLs
+	}
+	ctx, err := r.beginBucketChange()
+	if err != nil {
 		return err
 	}
-	_, err = r.server.admin.CreateBucket(r.ctx, r.bucketName, o)
+	_, err = r.server.admin.CreateBucket(ctx, r.bucketName, o)
 	_ = r.refresh() // if it fails, a later request reads the records itself
 	switch ashlar.KindOf(err) {
 	case ashlar.Exist, ashlar.Busy:
-		return r.bucketExists()
+		return r.recreateBucket(&o)
 	case ashlar.Permission:
 		return errAccessDenied
 	case ashlar.TooBig:
@@ -102,17 +107,20 @@ func (r *request) createBucket() (err error) {
 	if err != nil {
 		return err
 	}
-	r.set("Location", "/"+r.bucketName)
-	r.set("x-amz-bucket-arn", "arn:aws:s3:::"+r.bucketName)
+	r.describeBucket()
 	return nil
 }
 
-// readBucketConfiguration reads the optional body of CreateBucket, and returns its tags. It accepts
-// every region.
-func (r *request) readBucketConfiguration() (map[string]string, error) {
+func (r *request) describeBucket() {
+	r.set("Location", "/"+r.bucketName)
+	r.set("x-amz-bucket-arn", "arn:aws:s3:::"+r.bucketName)
+}
+
+// readBucketConfiguration reads the location and the tags from the optional body of CreateBucket.
+func (r *request) readBucketConfiguration(o *admin.BucketOptions) error {
 	data, err := r.readDocument(documentMax)
 	if err != nil || len(data) == 0 {
-		return nil, err
+		return err
 	}
 	var doc struct {
 		LocationConstraint string
@@ -120,36 +128,60 @@ func (r *request) readBucketConfiguration() (map[string]string, error) {
 		Unknown            s3xml.Unknown `xml:",any"`
 	}
 	if err := s3xml.Decode(data, "CreateBucketConfiguration", &doc); err != nil {
-		return nil, err
+		return err
 	}
 	if len(doc.Unknown) > 0 {
-		return nil, s3err.NotImplemented.New("The element %.64q of a bucket's configuration is not supported.", doc.Unknown[0].XMLName.Local)
+		return s3err.NotImplemented.New("The element %.64q of a bucket's configuration is not supported.", doc.Unknown[0].XMLName.Local)
+	}
+	if o.Location = strings.TrimSpace(doc.LocationConstraint); admin.CheckBucketLocation(o.Location) != nil {
+		return s3err.InvalidLocationConstraint.New("The specified location-constraint is not valid")
 	}
 	tags, err := checkTags(doc.Tags, bucketTagsMax)
-	return tagMap(tags), err
+	o.Tags = tagMap(tags)
+	return err
 }
 
-// bucketExists returns the error for a name that a bucket or a directory already has. Clients such as
+// recreateBucket answers CreateBucket for a name that a bucket or a directory already has. Clients such as
 // rclone create their bucket before each use, so the bucket counts as the caller's if it may use it.
-func (r *request) bucketExists() error {
-	if c := r.snapshot.buckets[r.bucketName]; c != nil && r.caller.knows(c) {
-		return s3err.BucketAlreadyOwnedByYou.New("Your previous request to create the named bucket succeeded and you already own it.").
-			With("BucketName", r.bucketName)
+//
+// As in Amazon S3, the request succeeds only in us-east-1, and then resets the bucket's ACL. It does not
+// succeed if it asks for a setting that the bucket may lack.
+func (r *request) recreateBucket(o *admin.BucketOptions) error {
+	c := r.snapshot.buckets[r.bucketName]
+	if c == nil || !r.caller.knows(c) {
+		return s3err.BucketAlreadyExists.New("The requested bucket name is not available. The bucket namespace is shared by all users "+
+			"of the system. Please select a different name and try again.").With("BucketName", r.bucketName)
 	}
-	return s3err.BucketAlreadyExists.New("The requested bucket name is not available. The bucket namespace is shared by all users "+
-		"of the system. Please select a different name and try again.").With("BucketName", r.bucketName)
+	r.config = c
+	owned := s3err.BucketAlreadyOwnedByYou.New("Your previous request to create the named bucket succeeded and you already own it.").
+		With("BucketName", r.bucketName)
+	if r.region(c) != defaultRegion || cmp.Or(o.Location, defaultRegion) != defaultRegion || len(o.Tags) > 0 || r.asksForPublicACL() {
+		return owned
+	}
+	if o.ObjectLock {
+		if s, err := r.settings(); err != nil {
+			return err
+		} else if !s.ObjectLock {
+			return owned
+		}
+	}
+	r.describeBucket()
+	if c.PublicACL && r.allows(c, permission{action: actionPutBucketACL}) {
+		return r.configure(http.StatusOK, func(b *admin.Bucket) { b.PublicACL = false })
+	}
+	return nil
 }
 
 // headBucket serves HeadBucket.
 func (r *request) headBucket() error {
-	r.set("x-amz-bucket-region", r.region())
+	r.set("x-amz-bucket-region", r.region(r.config))
 	return r.authorize(permission{action: actionList, anyPrefix: true})
 }
 
 // getLocation serves GetBucketLocation.
 func (r *request) getLocation() error {
 	x := newXML("LocationConstraint")
-	if region := r.region(); region != defaultRegion {
+	if region := r.region(r.config); region != defaultRegion {
 		x.escape(region)
 	}
 	return r.sendXML(x)
@@ -157,10 +189,11 @@ func (r *request) getLocation() error {
 
 // deleteBucket serves DeleteBucket.
 func (r *request) deleteBucket() error {
-	if err := r.mayCommit(); err != nil {
+	ctx, err := r.beginBucketChange()
+	if err != nil {
 		return err
 	}
-	err := r.server.admin.RemoveBucket(r.ctx, &r.config.Bucket, admin.RemoveBucketOptions{})
+	err = r.server.admin.RemoveBucket(ctx, &r.config.Bucket, admin.RemoveBucketOptions{})
 	if errors.Is(err, ashlar.NotEmpty) {
 		return r.bucketNotEmpty()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 	watchPause = 500 * time.Millisecond
 )
 
-// catalog caches the configuration records of buckets and S3 keys.
+// catalog caches the configuration records of buckets, S3 keys and trusted proxies.
 //
 // One goroutine reads them, so concurrent refreshes share a read. A read that finds no change costs
 // one small request.
@@ -137,7 +138,18 @@ func (c *catalog) read(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	d, err := state.Find(ctx, c.docs, wire.ProxiesDocument)
+	if err != nil {
+		return nil, err
+	}
+	var proxies wire.TrustedProxies
+	if d.Version != 0 { // a damaged record fails all requests, because a proxy's address could pass for a client's
+		if err := state.Decode(d, &proxies); err != nil {
+			return nil, err
+		}
+	}
 	s := old.update(c.conf, buckets, keys)
+	s.proxies = proxies.Networks
 	s.began, s.revision = began, revision
 	return s, nil
 }

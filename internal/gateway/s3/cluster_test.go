@@ -63,7 +63,7 @@ func TestOnACluster(t *testing.T) {
 	f.Up("--nodes", "1", "--replicas", "1")
 	conf, err := client.LoadConfig(f.ClientFile())
 	f.Check(err)
-	conf.Name, conf.Cred = "test", &ashlar.Cred{}
+	conf.Name, conf.Cred = "s3 test", &ashlar.Cred{} // the event log recognizes a gateway by its name
 	c := &cluster{ctx: f.Ctx, conf: conf, admin: plumbing.Conn(conf)}
 	defer c.admin.Close()
 	c.secret, err = c.admin.Secret(f.Ctx)
@@ -98,6 +98,18 @@ func TestOnACluster(t *testing.T) {
 		{"a data-only key cannot configure its bucket", (*world).dataOnly},
 		{"a lock cannot exceed the maximum retention", (*world).maxRetention},
 		{"public read allows only current objects", (*world).publicRead},
+		{"the ACL public-read publishes one object if the administrator allows it", (*world).objectACLs},
+		{"an ACL overrides neither a Deny nor file permissions", (*world).aclLimits},
+		{"a file user cannot publish other content with an ACL", (*world).aclsOfFiles},
+		{"an ACL stays with its version", (*world).aclsOfVersions},
+		{"the ACL of a bucket publishes only its listing", (*world).bucketACLs},
+		{"a public bucket accepts public-read without storing it", (*world).redundantACLs},
+		{"each setting of the public access block has its effect", (*world).publicAccessBlock},
+		{"only the owner's policy lends the owner's user to anonymous uploads", (*world).anonymousUploads},
+		{"only a trusted proxy names the client", (*world).proxies},
+		{"a bucket keeps its location, and can be created again in us-east-1", (*world).locations},
+		{"a presigned URL carries content headers", (*world).presignedHeaders},
+		{"a health check needs no key", (*world).healthChecks},
 		{"a form uploads an object", (*world).forms},
 		{"a revoked key cannot finish an upload", (*world).revocation},
 		{"a client that has hung up changes nothing", (*world).hangUp},

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"errors"
 	"net/http"
 
@@ -10,14 +11,44 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// accessCapability reports whether the cluster has activated wire.CapabilityS3Access.
+func (r *request) accessCapability() (bool, error) {
+	var active wire.ActiveCapability
+	err := r.server.conf.Store.Route().Call(r.ctx, &wire.GetCapability{}, &active)
+	if errors.Is(err, ashlar.Unsupported) { // the leader runs a release before 0.12.0
+		return false, nil
+	}
+	return active.Capability >= wire.CapabilityS3Access, err
+}
+
+// beginBucketChange is mayCommit for a change of a bucket. The event log attributes the changes in the
+// returned context to the client.
+func (r *request) beginBucketChange() (context.Context, error) {
+	active, err := r.accessCapability()
+	if err == nil {
+		err = r.mayCommit()
+	}
+	if err != nil || !active {
+		return r.ctx, err
+	}
+	client := &wire.S3Client{Key: "anonymous", Addr: r.origin.addr.String(), Operation: r.op.name}
+	if r.caller != nil {
+		client.Key = r.caller.Name
+	}
+	return masterconn.ForS3Client(r.ctx, client), nil
+}
 
 // configure edits the record of the bucket, and replies with status.
 func (r *request) configure(status int, change func(*admin.Bucket)) error {
-	if err := r.mayCommit(); err != nil {
+	ctx, err := r.beginBucketChange()
+	if err != nil {
 		return err
 	}
-	_, err := admin.ChangeBucket(r.ctx, r.server.admin, &r.config.Bucket, change)
+	_, err = admin.ChangeBucket(ctx, r.server.admin, &r.config.Bucket, change)
 	if errors.Is(err, ashlar.TooBig) {
 		return s3err.InvalidRequest.New("The policy, CORS rules, lifecycle rules and tags of a bucket must not exceed %d bytes together.", admin.BucketRecordMax)
 	}
@@ -122,15 +153,19 @@ func (r *request) putPolicy() error {
 	if err != nil {
 		return err
 	}
-	if _, err := policy.Parse(data, r.bucketName); err != nil {
+	p, err := policy.Parse(data, r.bucketName)
+	if err != nil {
 		return err
 	}
-	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy = string(data) })
+	if r.config.Block().BlockPublicPolicy && p.Public() {
+		return blocked("BlockPublicPolicy")
+	}
+	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy, b.PolicyByOwner = string(data), r.caller.Owns(b) })
 }
 
 // deletePolicy serves DeleteBucketPolicy.
 func (r *request) deletePolicy() error {
-	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy = "" })
+	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy, b.PolicyByOwner = "", false })
 }
 
 // getPolicyStatus serves GetBucketPolicyStatus.

@@ -264,12 +264,13 @@ func (c *objectCopy) copyData() error {
 func (c *objectCopy) metadata(source *wire.BucketObject) (wire.PutObject, error) {
 	c.source = source
 	m := c.requested
-	if !c.replaceHeaders { // the redirect location is never copied
+	if !c.replaceHeaders { // the redirect location and the ACL are never copied
 		isRedirect := func(h wire.Pair) bool { return h.Name == redirectHeader }
 		m.Info.Headers = slices.DeleteFunc(slices.Clone(source.Info.Headers), isRedirect)
 		if i := slices.IndexFunc(c.requested.Info.Headers, isRedirect); i >= 0 {
 			m.Info.Headers = append(m.Info.Headers, c.requested.Info.Headers[i])
 		}
+		m.Info.SetPublic(c.requested.Info.Public())
 	}
 	if c.replaceTags || len(source.Info.Tags) == 0 {
 		return m, nil

@@ -6,6 +6,7 @@
 //	request.go    the bucket and key, time limits and the reply
 //	route.go      the operation, and the refusal of unsupported parameters
 //	access.go     the signature, the rights of the key and the bucket policy
+//	public.go     the rights of everyone, from the policy or from an ACL (acl.go)
 //	other files   one handler for each operation
 //
 // The server caches only the configuration records of buckets and keys (catalog.go). The masters

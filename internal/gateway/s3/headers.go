@@ -20,6 +20,7 @@ const (
 
 const (
 	storageClass       = "STANDARD"
+	reducedRedundancy  = "REDUCED_REDUNDANCY" // accepted, and stored like storageClass
 	defaultContentType = "binary/octet-stream"
 	redirectHeader     = "x-amz-website-redirect-location"
 )
@@ -42,7 +43,7 @@ var (
 	// deleteConditions are supported only by DELETE.
 	deleteConditions = setOf("X-Amz-If-Match-Size", "X-Amz-If-Match-Last-Modified-Time", "X-Amz-If-Match-Initiated-Time")
 
-	otherStorageClasses = setOf("REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER", "GLACIER_IR",
+	otherStorageClasses = setOf("STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER", "GLACIER_IR",
 		"DEEP_ARCHIVE", "OUTPOSTS", "SNOW", "EXPRESS_ONEZONE")
 )
 
@@ -83,10 +84,12 @@ func (r *request) checkHeader(name, value string) error {
 	case !strings.HasPrefix(name, "X-Amz-"), supportedHeaders[name]:
 	case deleteConditions[name]:
 		supported = method == del && r.key != ""
-	case name == "X-Amz-Acl":
+	case name == aclHeader && len(r.header[name]) > 1:
+		return invalidArgument("x-amz-acl", value, "A request can have only one canned ACL.")
+	case name == aclHeader:
 		return checkCannedACL(value)
 	case name == "X-Amz-Storage-Class":
-		if supported = !otherStorageClasses[value]; supported && value != storageClass && value != "" {
+		if supported = !otherStorageClasses[value]; supported && value != storageClass && value != reducedRedundancy && value != "" {
 			return s3err.InvalidStorageClass.New("The storage class you specified is not valid").With("StorageClassRequested", value)
 		}
 	default:

@@ -145,7 +145,7 @@ func (r *request) listObjects() error {
 		}
 		l.close("Contents")
 	}
-	r.set("x-amz-bucket-region", r.region())
+	r.set("x-amz-bucket-region", r.region(r.config))
 	return l.send(r)
 }
 

@@ -305,11 +305,12 @@ func (r *request) putVersioning() error {
 
 // setBucket changes the settings. conflict is the message for object lock without versioning.
 func (r *request) setBucket(m wire.SetBucket, conflict string) error {
-	if err := r.mayCommit(); err != nil {
+	ctx, err := r.beginBucketChange()
+	if err != nil {
 		return err
 	}
 	m.BucketRef = r.config.ref(false)
-	if err := r.server.conf.Store.Do(r.ctx, &m, &wire.BucketList{}); errors.Is(err, ashlar.Conflict) {
+	if err := r.server.conf.Store.Do(ctx, &m, &wire.BucketList{}); errors.Is(err, ashlar.Conflict) {
 		return s3err.InvalidBucketState.New("%s", conflict)
 	} else if err != nil {
 		return err

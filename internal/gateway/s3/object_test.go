@@ -263,7 +263,6 @@ func (w *world) configuration() {
 	w.anonymous().ok(http.MethodOptions, "k", "", append(origin, "Access-Control-Request-Method", get)...).has("Access-Control-Allow-Origin", "*")
 	w.fails(s3err.NoSuchKey, get, "missing", "", origin...).has("Access-Control-Allow-Origin", "*")
 	w.ok(put, "k?acl", string(w.ok(get, "k?acl", "").Body))
-	w.fails(s3err.BucketAlreadyOwnedByYou, put, "", "")
 }
 
 func (w *world) unsupported() {
@@ -273,7 +272,7 @@ func (w *world) unsupported() {
 		w.fails(s3err.NotImplemented, del, "k?"+query, "")
 	}
 	for _, header := range [][]string{
-		{"X-Amz-Server-Side-Encryption", "AES256"}, {"X-Amz-Server-Side-Encryption-Customer-Key", "x"}, {"X-Amz-Acl", "public-read"},
+		{"X-Amz-Server-Side-Encryption", "AES256"}, {"X-Amz-Server-Side-Encryption-Customer-Key", "x"}, {"X-Amz-Acl", "public-read-write"},
 		{"X-Amz-Grant-Read", "id=x"}, {"X-Amz-Storage-Class", "GLACIER"}, {"If-Unmodified-Since", httpTime(0)}, {"If-None-Match", "x"},
 		{"X-Amz-Write-Offset-Bytes", "4"}, {"Content-Range", "bytes 0-4/9"},
 	} {

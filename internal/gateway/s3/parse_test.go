@@ -140,6 +140,7 @@ func FuzzDocuments(f *testing.F) {
 	for _, seed := range []string{
 		"<Delete><Quiet>true</Quiet><Object><Key>k</Key><VersionId>null</VersionId></Object></Delete>",
 		"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>e</ETag><ChecksumCRC32>AAAAAA==</ChecksumCRC32></Part></CompleteMultipartUpload>",
+		"<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>", aclDocument("id", true),
 		"<Tagging><TagSet><Tag><Key>k</Key><Value/></Tag></TagSet></Tagging>",
 		"<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>",
 		"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule></ObjectLockConfiguration>",
@@ -149,6 +150,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var c lockConfiguration
 		refusedProperly(t, second(parseDeleteRequest(data)), second(parsePartList(data)), second(parseTagging(data, objectTagsMax)),
+			second(parseACL(data, "id")), second(parsePublicAccessBlock(data)),
 			second(parseRetention(data, time.Unix(1, 0))), s3xml.Decode(data, "ObjectLockConfiguration", &c), second(c.settings()))
 	})
 }

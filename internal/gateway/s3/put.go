@@ -29,18 +29,24 @@ func (r *request) newObject() (m wire.PutObject, err error) {
 	return m, err
 }
 
-// authorizeNew authorizes the creation of an object. Tags and a lock need permissions of their own.
+// authorizeNew authorizes the creation of an object, and sets its ACL. Tags, a lock and a public ACL need
+// permissions of their own.
 func (r *request) authorizeNew(m *wire.PutObject) error {
 	p := permission{action: actionPut, key: r.key, tags: m.Info.Tags, lock: m.Lock}
 	if err := r.authorize(p); err != nil {
 		return err
 	}
+	public, err := r.publishes(permission{action: actionGet, key: r.key, tags: m.Info.Tags})
+	if err != nil {
+		return err
+	}
+	m.Info.SetPublic(public)
 	lacks := func(action string) bool {
 		p.action = action
 		return !r.allows(r.config, p)
 	}
 	if len(m.Info.Tags) > 0 && lacks(actionPutTags) || m.Lock.Mode != wire.NoRetention && lacks(actionPutRetention) ||
-		m.Lock.LegalHold != wire.LegalHoldUnset && lacks(actionPutLegalHold) {
+		m.Lock.LegalHold != wire.LegalHoldUnset && lacks(actionPutLegalHold) || public && lacks(actionPutACL) {
 		return errAccessDenied
 	}
 	return nil

@@ -117,7 +117,7 @@ func (r *request) keepAlive(work func() error) error {
 // location returns the URL of the object.
 func (r *request) location() string {
 	u := url.URL{Scheme: "http", Host: r.in.Host, Path: "/" + r.key}
-	if r.in.TLS != nil {
+	if r.origin.secure {
 		u.Scheme = "https"
 	}
 	if r.hostBucket == "" {

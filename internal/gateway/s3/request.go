@@ -36,6 +36,7 @@ type request struct {
 	watchdog *time.Timer
 	patience time.Duration
 
+	origin     origin
 	header     http.Header // of in, or the fields of a form
 	query      url.Values
 	body       clientBody
@@ -67,6 +68,7 @@ func (s *Server) serveHTTP(out http.ResponseWriter, in *http.Request) {
 		ctx: ctx, watchdog: time.AfterFunc(clusterTimeout, cancel), patience: clusterTimeout,
 	}
 	defer r.watchdog.Stop()
+	r.origin = directOrigin(r.conn.remote, in)
 	r.body = clientBody{r: r, ended: in.ContentLength == 0}
 	if in.ContentLength != 0 {
 		r.conn.expectData(clientTimeout) // net/http reads a body that the handler leaves
@@ -85,7 +87,6 @@ func (s *Server) serveHTTP(out http.ResponseWriter, in *http.Request) {
 func (r *request) serve() (err error) {
 	if r.conn.session == nil {
 		r.set("Connection", "close")
-		return errUnavailable
 	}
 	if err := checkHeaderSize(r.header); err != nil {
 		return err
@@ -93,10 +94,19 @@ func (r *request) serve() (err error) {
 	if err := r.parseTarget(); err != nil {
 		return err
 	}
+	if r.op = r.healthCheck(); r.op != nil {
+		return r.op.handle(r)
+	}
+	if r.conn.session == nil {
+		return errUnavailable
+	}
 	if r.op, err = r.route(); err != nil {
 		return err
 	}
 	if r.snapshot, err = r.server.catalog.recent(r.ctx); err != nil {
+		return err
+	}
+	if r.origin, err = forwardedOrigin(r.origin, r.header, r.snapshot.proxies); err != nil {
 		return err
 	}
 	if c := r.snapshot.buckets[r.bucketName]; c != nil && r.in.Method != http.MethodOptions {
@@ -301,7 +311,7 @@ func (r *request) count(began meter.Instant) {
 	if r.caller != nil {
 		who.Name = r.caller.Name
 	} else {
-		who.Addr = r.conn.remote
+		who.Addr = r.origin.addr
 	}
 	if r.config != nil {
 		who.Uses = r.config.Name

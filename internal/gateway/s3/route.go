@@ -85,8 +85,8 @@ var (
 		{del, "policy"}:       {"DeleteBucketPolicy", (*request).deletePolicy, actionDeletePolicy, "", fresh},
 		{get, "policyStatus"}: {"GetBucketPolicyStatus", (*request).getPolicyStatus, "s3:GetBucketPolicyStatus", "", fresh},
 
-		{get, "acl"}:               {"GetBucketAcl", (*request).getACL, "s3:GetBucketAcl", "", fresh},
-		{put, "acl"}:               {"PutBucketAcl", (*request).putACL, "s3:PutBucketAcl", "", fresh},
+		{get, "acl"}:               {"GetBucketAcl", (*request).getBucketACL, "s3:GetBucketAcl", "", fresh},
+		{put, "acl"}:               {"PutBucketAcl", (*request).putBucketACL, actionPutBucketACL, "", fresh},
 		{get, "ownershipControls"}: {"GetBucketOwnershipControls", (*request).getOwnership, "s3:GetBucketOwnershipControls", "", fresh},
 		{put, "ownershipControls"}: {"PutBucketOwnershipControls", (*request).putOwnership, "s3:PutBucketOwnershipControls", "", fresh},
 		{get, "requestPayment"}:    {"GetBucketRequestPayment", (*request).getRequestPayment, "s3:GetBucketRequestPayment", "", fresh},
@@ -94,7 +94,9 @@ var (
 		{get, "logging"}:           {"GetBucketLogging", emptyConfiguration("BucketLoggingStatus"), "s3:GetBucketLogging", "", fresh},
 		{get, "notification"}:      {"GetBucketNotification", emptyConfiguration("NotificationConfiguration"), "s3:GetBucketNotification", "", fresh},
 		{get, "encryption"}:        {"GetBucketEncryption", noConfiguration(errNoEncryption), "s3:GetEncryptionConfiguration", "", fresh},
-		{get, "publicAccessBlock"}: {"GetPublicAccessBlock", noConfiguration(errNoPublicAccessBlock), "s3:GetBucketPublicAccessBlock", "", fresh},
+		{get, "publicAccessBlock"}: {"GetPublicAccessBlock", (*request).getPublicAccessBlock, "s3:GetBucketPublicAccessBlock", "", fresh},
+		{put, "publicAccessBlock"}: {"PutPublicAccessBlock", (*request).putPublicAccessBlock, actionPutBlock, "", fresh},
+		{del, "publicAccessBlock"}: {"DeletePublicAccessBlock", (*request).deletePublicAccessBlock, actionPutBlock, "", fresh},
 		{get, "replication"}:       {"GetBucketReplication", noConfiguration(errNoReplication), "s3:GetReplicationConfiguration", "", fresh},
 		{get, "website"}:           {"GetBucketWebsite", noConfiguration(errNoWebsite), "s3:GetBucketWebsite", "", fresh},
 	}
@@ -111,7 +113,7 @@ var (
 		{put, "uploadId"}:                   {"UploadPart", (*request).uploadPart, actionPut, "", writesData},
 		{put, "uploadId" + copySubresource}: {"UploadPartCopy", (*request).copyPart, actionPut, "", 0},
 		{post, "uploadId"}:                  {"CompleteMultipartUpload", (*request).completeUpload, actionPut, "", ifMatch | ifNoneMatch},
-		{del, "uploadId"}:                   {"AbortMultipartUpload", (*request).abortUpload, "s3:AbortMultipartUpload", "", 0},
+		{del, "uploadId"}:                   {"AbortMultipartUpload", (*request).abortUpload, actionAbort, "", 0},
 		{get, "uploadId"}:                   {"ListParts", (*request).listParts, "s3:ListMultipartUploadParts", "", 0},
 
 		{get, "tagging"}:    {"GetObjectTagging", (*request).getObjectTags, actionGetTags, actionGetVersionTags, 0},
@@ -121,8 +123,8 @@ var (
 		{put, "retention"}:  {"PutObjectRetention", (*request).putRetention, actionPutRetention, actionPutRetention, authorizesItself},
 		{get, "legal-hold"}: {"GetObjectLegalHold", (*request).getLegalHold, actionGetLegalHold, actionGetLegalHold, 0},
 		{put, "legal-hold"}: {"PutObjectLegalHold", (*request).putLegalHold, actionPutLegalHold, actionPutLegalHold, authorizesItself},
-		{get, "acl"}:        {"GetObjectAcl", (*request).getACL, "s3:GetObjectAcl", "s3:GetObjectVersionAcl", 0},
-		{put, "acl"}:        {"PutObjectAcl", (*request).putACL, "s3:PutObjectAcl", "s3:PutObjectVersionAcl", 0},
+		{get, "acl"}:        {"GetObjectAcl", (*request).getObjectACL, "s3:GetObjectAcl", "s3:GetObjectVersionAcl", 0},
+		{put, "acl"}:        {"PutObjectAcl", (*request).putObjectACL, actionPutACL, actionPutVersionACL, 0},
 	}
 )
 

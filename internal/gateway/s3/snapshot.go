@@ -3,6 +3,7 @@ package s3
 import (
 	"errors"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -25,6 +26,7 @@ type snapshot struct {
 	names   []string                 // of the buckets, in order
 	keys    map[string]*accessKey    // by access key
 	byName  map[string]*accessKey
+	proxies []netip.Prefix // that are trusted
 
 	// The same records by document name. A damaged record has no other entry.
 	bucketRecords map[string]parsed[bucketConfig]

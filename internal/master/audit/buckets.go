@@ -7,6 +7,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// ForS3Client returns a log that names the S3 client of an operation as the actor. The host remains the
+// gateway. Only a gateway is trusted to name a client.
+func ForS3Client(log event.Log, by *wire.Holder, o *wire.Operation) event.Log {
+	if c := o.S3Client; c != nil && isOwn(by, log.By.Host) {
+		log.By = wire.Actor{Key: c.Key, Addr: c.Addr, Host: log.By.Host, Command: c.Operation}
+	}
+	return log
+}
+
 // Bucket is the Rule for creating, changing and deleting a bucket.
 func Bucket(log event.Log, by *wire.Holder, o *wire.Operation) func(wire.Message) error {
 	return func(reply wire.Message) error { return bucket(log, o.Body, reply, isOwn(by, log.By.Host)) }
@@ -24,6 +33,8 @@ func bucket(log event.Log, body, reply wire.Message, own bool) error {
 		var record struct {
 			Owner      string
 			PublicRead bool `json:"public_read"`
+			ACLs       bool
+			Block      *struct{} `json:"public_access_block"`
 		}
 		for _, doc := range m.Documents.Documents {
 			_ = json.Unmarshal(doc.Value, &record) // the masters accept any bytes
@@ -31,6 +42,8 @@ func bucket(log event.Log, body, reply wire.Message, own bool) error {
 		d.Addf(true, "directory %s:%s", m.Volume, wire.Clip(m.Path, valueMax))
 		d.Addf(record.Owner != "", "owner %s", wire.Clip(record.Owner, valueMax))
 		d.Addf(record.PublicRead, "public read")
+		d.Addf(record.ACLs, "ACLs")
+		d.Addf(record.Block != nil, "public access block")
 		d.versioning(m.Settings.Versioning)
 		d.objectLock(&m.Settings)
 		return log.Add(d.Event(wire.EventBucket, m.Name, created))

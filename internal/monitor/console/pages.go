@@ -185,6 +185,7 @@ var pages = []*page{
 	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
 		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},
 		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Limit the retention", "bucket retention set"}}},
+		{title: "Proxies", command: "bucket proxy status", every: seldom, actions: []action{{"Set the trusted proxies", "bucket proxy set"}}},
 	}},
 	{
 		Path: "/bucket", Title: "Bucket", under: "/buckets",

@@ -66,7 +66,7 @@ func (c *Conn) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	o := operation{c: c, changes: wire.Changes(body)}
 	defer o.settle()
-	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, Body: body}
+	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, S3Client: s3ClientOf(ctx), Body: body}
 	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
 		in, m.For = a.Host, a.Tenancy
 	}

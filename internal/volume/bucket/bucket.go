@@ -58,6 +58,12 @@ func (b *Bucket) Set(ctx context.Context, m wire.SetObject) (*wire.BucketObject,
 	return b.object(ctx, &m)
 }
 
+// SetACL changes the ACL of a version.
+func (b *Bucket) SetACL(ctx context.Context, m wire.SetObjectACL) (*wire.BucketObject, error) {
+	m.BucketRef = b.ref
+	return b.object(ctx, &m)
+}
+
 // List returns a page of a listing. If the page has More set, it has at least one entry, and the
 // listing continues after its last object or prefix, whichever is higher.
 func (b *Bucket) List(ctx context.Context, m wire.ListObjects) (*wire.ObjectPage, error) {

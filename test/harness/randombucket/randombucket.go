@@ -72,6 +72,9 @@ func (b *Bucket) change(ctx context.Context, r *rand.Rand) error {
 	case 1:
 		return do(ctx, b.Objects, &wire.DeleteObject{BucketRef: ref, Key: key, Version: version}, reply)
 	case 2, 3:
+		if n := tags[0].Value; n[len(n)-1] < '4' {
+			return do(ctx, b.Objects, &wire.SetObjectACL{BucketRef: ref, Key: key, Version: version, Public: n[len(n)-1] > '0'}, reply)
+		}
 		m := &wire.SetObject{BucketRef: ref, Key: key, Version: version, SetTags: true, Tags: tags, Lock: lock}
 		m.SetRetention, m.SetLegalHold = lock.Mode != wire.NoRetention, lock.LegalHold != wire.LegalHoldUnset
 		return do(ctx, b.Objects, m, reply)
@@ -82,6 +85,7 @@ func (b *Bucket) change(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	m := &wire.PutObject{BucketRef: ref, Key: key, Lock: lock, Info: wire.ObjectInfo{ETag: fmt.Sprintf("%x", r.Uint64()), Headers: tags}}
+	m.Info.SetPublic(m.Info.ETag[len(m.Info.ETag)-1] < '8')
 	if !strings.HasSuffix(key, "/") {
 		if err := b.stage(ctx, m, r); err != nil {
 			return err
@@ -159,7 +163,7 @@ func Describe(ctx context.Context, c *client.Client, name string) (s State, err 
 	if err != nil {
 		return s, err
 	}
-	s.Settings = fmt.Sprint(b.Versioning, b.ObjectLock, b.Retention, b.PublicRead, b.Policy, b.Tags)
+	s.Settings = fmt.Sprint(b.Versioning, b.ObjectLock, b.Retention, b.PublicRead, b.Policy, b.Tags, b.ACLs, b.Block(), b.Location)
 	all, err := list(ctx, c, refOf(&b.Bucket))
 	if err != nil {
 		return s, err

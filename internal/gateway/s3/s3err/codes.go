@@ -5,6 +5,7 @@ import "net/http"
 // The error codes, as the S3 API reference lists them. QuotaExceeded and InsufficientStorage are
 // those of other S3 servers, because Amazon S3 is never full.
 var (
+	AccessControlListNotSupported                  = Code{"AccessControlListNotSupported", http.StatusBadRequest}
 	AccessDenied                                   = Code{"AccessDenied", http.StatusForbidden}
 	AccessForbidden                                = Code{"AccessForbidden", http.StatusForbidden}
 	AuthorizationHeaderMalformed                   = Code{"AuthorizationHeaderMalformed", http.StatusBadRequest}
@@ -25,6 +26,7 @@ var (
 	InvalidBucketState                             = Code{"InvalidBucketState", http.StatusConflict}
 	InvalidChunkSizeError                          = Code{"InvalidChunkSizeError", http.StatusBadRequest}
 	InvalidDigest                                  = Code{"InvalidDigest", http.StatusBadRequest}
+	InvalidLocationConstraint                      = Code{"InvalidLocationConstraint", http.StatusBadRequest}
 	InvalidPart                                    = Code{"InvalidPart", http.StatusBadRequest}
 	InvalidPartNumber                              = Code{"InvalidPartNumber", http.StatusRequestedRangeNotSatisfiable}
 	InvalidPartOrder                               = Code{"InvalidPartOrder", http.StatusBadRequest}

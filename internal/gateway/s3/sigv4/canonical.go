@@ -17,7 +17,14 @@ var signatureParameters = []string{"X-Amz-Algorithm", "X-Amz-Credential", "X-Amz
 // IsParameter reports whether a query parameter is part of a signature or stands for a header.
 // Such a parameter does not select an operation.
 func IsParameter(name string) bool {
-	return isAmz(name) || slices.Contains([]string{"AWSAccessKeyId", "Signature", "Expires", "content-type", "content-md5"}, name)
+	return isAmz(name) || isContentHeader(name) || slices.Contains([]string{"AWSAccessKeyId", "Signature", "Expires"}, name)
+}
+
+// contentHeaders are the standard headers that SDKs move to the query of a presigned URL.
+var contentHeaders = []string{"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-MD5", "Content-Type"}
+
+func isContentHeader(name string) bool {
+	return slices.ContainsFunc(contentHeaders, func(h string) bool { return strings.EqualFold(h, name) })
 }
 
 func isAmz(name string) bool {
@@ -149,7 +156,7 @@ func appendHeader(b []byte, r *http.Request, name string) []byte {
 // copyParameters adds the headers that a presigned URL carries as query parameters.
 func (s *Signature) copyParameters(h http.Header) error {
 	for name, values := range s.query {
-		standard := s.Version == V2 && (name == "content-type" || name == "content-md5")
+		standard := isContentHeader(name)
 		if !standard && !isAmz(name) || slices.Contains(signatureParameters, name) {
 			continue
 		}
@@ -161,7 +168,8 @@ func (s *Signature) copyParameters(h http.Header) error {
 		if badName || strings.ContainsAny(strings.Join(values, ""), "\x00\r\n") {
 			return s3err.InvalidArgument.New("The query parameter %.100q is not valid as a header.", name)
 		}
-		if key := http.CanonicalHeaderKey(name); h[key] == nil {
+		// Version 4 signs the whole query, so a parameter overrides a header that is not signed.
+		if key := http.CanonicalHeaderKey(name); h[key] == nil || standard && s.Version == V4 && !s.covers(name) {
 			h[key] = values
 		}
 	}

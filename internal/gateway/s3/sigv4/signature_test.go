@@ -191,7 +191,7 @@ func TestCanonicalRequestsAreSortedAndEscaped(t *testing.T) {
 func TestParametersOfPresignedURLsBecomeHeaders(t *testing.T) {
 	r := request(t, "PUT /?x-amz-meta-a=1&X-Amz-Date=2&x-amz-checksum-crc32=AAAAAA%3D%3D&content-type=3 HTTP/1.1\nHost: h\n\n")
 	s := &Signature{Version: V4, query: r.URL.Query()}
-	if err := s.copyParameters(r.Header); err != nil || len(r.Header) != 1 || r.Header.Get("x-amz-meta-a") != "1" {
+	if err := s.copyParameters(r.Header); err != nil || len(r.Header) != 2 || r.Header.Get("x-amz-meta-a") != "1" || r.Header.Get("Content-Type") != "3" {
 		t.Errorf("got %v, %v", r.Header, err)
 	}
 }

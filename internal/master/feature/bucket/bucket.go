@@ -45,7 +45,7 @@ func New(l leader.Leader) *Manager {
 func (f *Manager) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.CreateBucket{}, Audit: audit.Bucket},
+			{Request: &wire.CreateBucket{}, Audit: audit.Bucket, Needs: capabilityToCreate},
 			{Request: &wire.SetBucket{}, Audit: audit.Bucket},
 			{Request: &wire.DeleteBucket{}, Audit: audit.Bucket},
 			{Request: &wire.ImportBucket{}, Audit: audit.Bucket, Needs: func(wire.Message) wire.Capability { return wire.CapabilityBucketSnapshots }},
@@ -61,6 +61,14 @@ func (f *Manager) Feature() leader.Feature {
 			return err
 		},
 	}
+}
+
+// capabilityToCreate returns the capability that the settings of a new bucket need.
+func capabilityToCreate(m wire.Message) (c wire.Capability) {
+	for _, d := range m.(*wire.CreateBucket).Documents.Documents {
+		c = max(c, wire.BucketCapability(d.Value))
+	}
+	return c
 }
 
 // listBuckets serves wire.ListBuckets without a session. Clients also send it to every master

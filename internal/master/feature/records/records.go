@@ -49,7 +49,7 @@ func New(l leader.Leader) *Watcher { return &Watcher{l: l, term: l.Term()} }
 func (d *Watcher) Feature() leader.Feature {
 	return leader.Feature{
 		Operations: []leader.Operation{
-			{Request: &wire.PutDocuments{}, Audit: audit.Documents, Needs: capabilityOf},
+			{Request: &wire.PutDocuments{}, Audit: audit.Documents, Needs: capabilityOf, InSession: d.putDocuments},
 			{Request: &wire.ListDocuments{}, Serve: d.listDocuments},
 			leader.Anywhere(&wire.WatchDocuments{}, d.watchDocuments),
 		},
@@ -58,13 +58,19 @@ func (d *Watcher) Feature() leader.Feature {
 }
 
 // capabilityOf returns the capability that a leader needs to enforce some records.
-func capabilityOf(m wire.Message) wire.Capability {
+func capabilityOf(m wire.Message) (c wire.Capability) {
 	for _, d := range m.(*wire.PutDocuments).Documents {
-		if d.Name == wire.RetentionDocument && !d.Delete {
-			return wire.CapabilityS3Rights
+		switch {
+		case d.Delete:
+		case d.Name == wire.RetentionDocument:
+			c = max(c, wire.CapabilityS3Rights)
+		case d.Name == wire.ProxiesDocument:
+			c = max(c, wire.CapabilityS3Access)
+		case strings.HasPrefix(d.Name, wire.BucketDocuments):
+			c = max(c, wire.BucketCapability(d.Value))
 		}
 	}
-	return 0
+	return c
 }
 
 func (d *Watcher) load(tx meta.Tx) (err error) {

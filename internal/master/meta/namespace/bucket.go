@@ -121,6 +121,8 @@ func (o bucketsOp) dispatchBucket(body wire.Message) (reply wire.Message, handle
 		reply, err = inBucket(o.op, "expire object", &m.BucketRef, m, (*bucketOp).expireObject)
 	case *wire.SetObject:
 		reply, err = inBucket(o.op, "set object", &m.BucketRef, m, (*bucketOp).setObject)
+	case *wire.SetObjectACL:
+		reply, err = inBucket(o.op, "set object ACL", &m.BucketRef, m, (*bucketOp).setObjectACL)
 	case *wire.ListObjects:
 		reply, err = inBucket(o.op, "list objects", &m.BucketRef, m, (*bucketOp).listObjects)
 	case *wire.BeginUpload:

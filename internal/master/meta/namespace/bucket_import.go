@@ -30,6 +30,15 @@ func (s *savedObject) Fields(c *wire.Codec) {
 	wire.CodeObjectLock(c, &s.Lock)
 }
 
+// setHeadersAndTags replaces the headers and the tags, but keeps the ACL. The ACL in the recordXattr of a
+// copy does not count.
+func (s *savedObject) setHeadersAndTags(headers, tags []wire.Pair) {
+	info := &s.Record.Info
+	public := info.Public()
+	info.Headers, info.Tags = headers, tags
+	info.SetPublic(public)
+}
+
 // describes reports whether the record applies to a copy. It does not if the copy has been changed.
 func (s *savedObject) describes(i *Inode) bool {
 	if i.Attr.Type == ashlar.TypeDir {
@@ -59,7 +68,7 @@ func (o bucketsOp) loadSaved(i *Inode) (*savedObject, error) {
 		return nil, o.reject(ashlar.Invalid, "the extended attribute "+wire.SavedObjectXattr+" is damaged or from a newer release; upgrade, or remove it")
 	}
 	r, _, err := o.loadRecord(i)
-	s.Record.Info.Headers, s.Record.Info.Tags = r.Info.Headers, r.Info.Tags
+	s.setHeadersAndTags(r.Info.Headers, r.Info.Tags)
 	return s, err
 }
 

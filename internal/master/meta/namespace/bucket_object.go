@@ -276,38 +276,55 @@ func (b *bucketOp) tidyPath(s *slot) error {
 
 // setObject evaluates wire.SetObject.
 func (b *bucketOp) setObject(m *wire.SetObject) (*wire.BucketObject, error) {
-	s, v, err := b.openVersion(m.Key, m.Version)
+	return b.changeVersion(m.Key, m.Version, func(s *slot, v *version) (bool, error) {
+		if m.SetRetention || m.SetLegalHold {
+			if err := b.changeLock(s, v, m); err != nil {
+				return false, err
+			}
+		}
+		if m.SetTags {
+			v.record.Info.Tags = m.Tags
+		}
+		return m.SetTags, nil
+	})
+}
+
+// setObjectACL evaluates wire.SetObjectACL.
+func (b *bucketOp) setObjectACL(m *wire.SetObjectACL) (*wire.BucketObject, error) {
+	return b.changeVersion(m.Key, m.Version, func(_ *slot, v *version) (bool, error) {
+		if v.record.Info.SetPublic(m.Public); v.record.Info.Public() != m.Public {
+			return false, b.reject(ashlar.Invalid, "the metadata of the object is too large to add an ACL")
+		}
+		return true, nil
+	})
+}
+
+// changeVersion calls change for a version, unless it is a delete marker. change reports whether it has
+// changed the version's record.
+func (b *bucketOp) changeVersion(name string, id wire.VersionID, change func(*slot, *version) (bool, error)) (*wire.BucketObject, error) {
+	s, v, err := b.openVersion(name, id)
 	if err != nil {
 		return nil, err
 	}
 	if v.inode != nil {
-		if err := b.changeVersion(s, v, m); err != nil {
+		if err := b.may(v.inode, mayWrite); err != nil {
 			return nil, err
 		}
-		b.sayKey(m.Key)
+		changed, err := change(s, v)
+		if err != nil {
+			return nil, err
+		}
+		if changed {
+			b.buckets().storeRecord(v.inode, &v.record)
+		}
+		b.stamp(v.inode)
+		b.put(v.inode)
+		if v.at == atPath && changed {
+			b.storeSummary(s, v.inode, &v.record)
+		}
+		b.sayKey(name)
 	}
-	out := b.describe(m.Key, v)
+	out := b.describe(name, v)
 	out.Info.Headers, out.Info.Tags = nil, nil
 	return &out, nil
-}
-
-func (b *bucketOp) changeVersion(s *slot, v *version, m *wire.SetObject) error {
-	if err := b.may(v.inode, mayWrite); err != nil {
-		return err
-	}
-	if m.SetRetention || m.SetLegalHold {
-		if err := b.changeLock(s, v, m); err != nil {
-			return err
-		}
-	}
-	if m.SetTags {
-		v.record.Info.Tags = m.Tags
-		b.buckets().storeRecord(v.inode, &v.record)
-	}
-	b.stamp(v.inode)
-	b.put(v.inode)
-	if v.at == atPath && m.SetTags {
-		b.storeSummary(s, v.inode, &v.record)
-	}
-	return nil
 }

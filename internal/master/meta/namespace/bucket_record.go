@@ -69,6 +69,9 @@ func recordOf(a *ashlar.Attr, value []byte) (r objectRecord, own bool) {
 		etag := strconv.FormatUint(uint64(a.Inode), 10) + "-" + strconv.FormatUint(a.Version, 10)
 		r.Info, r.Arrived = wire.ObjectInfo{ETag: etag, Headers: r.Info.Headers, Tags: r.Info.Tags}, a.Ctime
 	}
+	if !own || r.Content != a.Version { // an ACL publishes only the content for which a key has set it
+		r.Info.SetPublic(false)
+	}
 	r.Modified = a.Mtime
 	return r, own
 }

@@ -110,7 +110,7 @@ func (o snapshotOp) getSavedObject(m *wire.GetSavedObject) (wire.Message, error)
 	}
 	reply := &wire.SavedObject{Entries: o.holdAt(i.Attr.Inode, snapshot).Entries}
 	if s := o.objectAt(i, snapshot); s != nil && i.Xattrs < XattrsMax {
-		s.Record.Info.Headers, s.Record.Info.Tags = nil, nil // a copy has them in recordXattr
+		s.setHeadersAndTags(nil, nil) // a copy has them in recordXattr
 		reply.Value = key.Encode(s)
 	}
 	return reply, o.damage
