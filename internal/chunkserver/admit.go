@@ -85,6 +85,7 @@ func (s *Server) handlers() {
 	node((*wire.SetHidden)(nil).Kind(), s.handleSetHidden)
 	node((*wire.CheckReplica)(nil).Kind(), s.handleCheckReplica)
 	node((*wire.DescribeReplica)(nil).Kind(), s.handleDescribeReplica)
+	node((*wire.OpenDisk)(nil).Kind(), s.handleOpenDisk)
 	node((*wire.GetDiskPositions)(nil).Kind(), s.handleGetDiskPositions)
 	node((*wire.RemoveBackupFile)(nil).Kind(), s.handleRemoveBackupFile)
 	node((*wire.AppendLog)(nil).Kind(), s.handleAppendLog)

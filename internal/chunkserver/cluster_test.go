@@ -60,6 +60,7 @@ type fakeLeader struct {
 	refuse   bool                // reports of changes fail
 	changes  []wire.ReportChange // that were received
 
+	retired []wire.UUID    // disks that were removed
 	shared  ashlar.LayerID // that a snapshot shares
 	rules   []wire.PoolRule
 	origins map[ashlar.Inode]wire.Origin
@@ -161,6 +162,10 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	}
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
+	}
+	if retired, ok := reply.(*wire.RetiredDisks); ok {
+		retired.Disks = f.retired
+		return nil
 	}
 	if served, err := f.serveHealth(req, reply); served {
 		return err
@@ -495,7 +500,9 @@ func (n *node) kill() {
 	n.srv.Close()
 	n.cs.tasks.Wait()
 	for _, d := range n.cs.disks {
-		_ = d.watch.close(d.store.Abandon)
+		if d.store != nil {
+			_ = d.watch.close(d.store.Abandon)
+		}
 	}
 	n.cs.keepers.Wait()
 	_ = n.cs.id.lock.Close()

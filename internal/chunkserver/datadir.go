@@ -2,6 +2,9 @@ package chunkserver
 
 import "time"
 
+// DataDirName is the name of Config.DataDir in a node's data directory.
+const DataDirName = "chunkserver"
+
 // roomEvery is how often it is looked how much room is left beside the data directory.
 const roomEvery = 5 * time.Second
 

@@ -27,6 +27,10 @@ type disk struct {
 	watch  *watch           // of store
 	broken error            // why it did not; guarded by Server.openMu
 	opened *watch           // since, for the next incarnation; likewise
+	added  bool             // an administrator is adding it, so its directory may have held another disk
+
+	detached        atomic.Bool // it has left Server.disks
+	failureReported atomic.Bool // the masters know that it has failed
 
 	serving atomic.Int64  // client reads and writes in progress
 	pace    pace          // of the copies that are read from this disk
@@ -165,7 +169,7 @@ func (d *disk) take(w *watch) {
 
 // errEmpty is why an empty directory is not opened later: what was there when
 // the process began is not mounted any more.
-var errEmpty = errors.New("the directory is empty; mount the disk, or restart the node to format the directory as a new disk")
+var errEmpty = errors.New("the directory is empty; mount the disk, or run `ashlar disk add` to format the directory as a new disk")
 
 // open opens the disk under a watch, which ends if that fails; fresh allows to format
 // an empty directory in which none of this node was open before.
@@ -194,7 +198,7 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	ok, err := chunkstore.Formatted(fsys, c.Path)
 	switch {
 	case err != nil || ok:
-	case d.s.known.missing(c.Path) != nil:
+	case !d.added && d.s.known.missing(c.Path) != nil:
 		err = d.s.known.missing(c.Path)
 	case fresh:
 		err = chunkstore.Format(fsys, c.Path, cfg.Cluster)
@@ -209,8 +213,8 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
-		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. When `ashlar status` shows full redundancy, run `ashlar disk remove` for the disk,"+
-			" empty %s, remove its line from %s and restart the node", err, c.Path, d.s.known.name)
+		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. To reuse the drive, make sure that `ashlar lost list` lists no files,"+
+			" empty %s and run `ashlar disk replace` for the disk", err, c.Path)
 	}
 	if err != nil {
 		return nil, err
@@ -256,11 +260,15 @@ func (d *disk) reopen(now bool) {
 	s := d.s
 	tick := s.clk.NewTicker(reopenEvery)
 	defer tick.Stop()
-	for ; s.ctx.Err() == nil; now = true {
-		if now {
+	for ; s.ctx.Err() == nil && !d.detached.Load(); now = true {
+		s.openMu.Lock()
+		claimed := s.claimed == d.path
+		s.openMu.Unlock()
+		if now && !claimed && !d.detached.Load() {
 			w := d.watched()
 			err := d.open(w, false)
 			if err == nil {
+				s.log.Info("a previously unavailable disk was opened", "disk", d.path)
 				d.rejoin(w)
 				return
 			}
@@ -281,9 +289,8 @@ func (d *disk) reopen(now bool) {
 // rejoin has the next incarnation begin, with a disk that has opened.
 func (d *disk) rejoin(w *watch) {
 	s := d.s
-	s.log.Info("a previously unavailable disk was opened", "disk", d.path)
 	s.openMu.Lock()
-	stopped := s.ctx.Err() != nil
+	stopped := s.ctx.Err() != nil || d.detached.Load()
 	if !stopped {
 		d.opened = w
 	}

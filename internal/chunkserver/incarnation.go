@@ -315,6 +315,7 @@ func (l *incarnation) renew() bool {
 	}
 	l.s.heardTerm(rep.Term)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
+	l.noteReported(req.Disks)
 	l.reportSpace(ctx, rep.Term) // first: space reservations depend on the free inodes
 	l.reportReserve(ctx, rep.Term)
 	l.renewPromise(ctx, rep.Term)

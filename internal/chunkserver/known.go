@@ -1,6 +1,8 @@
 package chunkserver
 
 import (
+	"cmp"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +16,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // The file disks in the data directory has a line for each directory in which
@@ -27,19 +31,25 @@ import (
 // An empty directory that has a line is a mount point whose disk is not
 // mounted, and is not formatted: what it would become is a new disk on the
 // wrong file system, while the old one counts as lost.
+//
+// A prefix of the UUID overrides the configuration. Older releases take it for a part of the UUID.
 const (
+	addedPrefix   = "added:"   // the disk is opened although it is not configured
+	removedPrefix = "removed:" // the disk is not opened although it may be configured
+
 	knownName  = "disks"
 	knownMax   = 1 << 20 // bytes
 	knownIntro = `# Directories in which a disk of this node was open, written by the node.
-# An empty one is not mounted. To have a new disk begun there, remove its line
-# and restart the node.
+# An empty one counts as not mounted. To put a new disk there, run
+# "ashlar disk replace" or "ashlar disk add".
 `
 )
 
 // known is what that file says.
 type known struct {
-	fs   vfs.FS
-	name string
+	fs         vfs.FS
+	name       string
+	configured map[string]bool // by path
 
 	mu    sync.Mutex        // held while the file is written
 	disks map[string]string // UUIDs by path
@@ -50,7 +60,10 @@ type known struct {
 }
 
 func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
-	k := &known{fs: fsys, name: path.Join(dir, knownName), disks: map[string]string{}}
+	k := &known{fs: fsys, name: path.Join(dir, knownName), disks: map[string]string{}, configured: map[string]bool{}}
+	for _, d := range disks {
+		k.configured[d.Path] = true
+	}
 	f, err := fsys.Open(k.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k, nil
@@ -63,20 +76,19 @@ func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
 		return nil, err
 	}
 	listed, err := parseKnown(string(b))
-	if err == nil {
-		k.disks = listed
+	if k.disks = listed; err == nil {
 		return k, nil
 	}
 	k.damage, k.awaited = ashlar.E("read list of disks", ashlar.Corrupt, k.name, err), map[string]bool{}
-	for _, d := range disks {
+	for _, d := range k.current(disks) {
 		k.awaited[d.Path] = true
 	}
 	return k, nil
 }
 
-// parseKnown reads the lines of the file.
-func parseKnown(text string) (map[string]string, error) {
-	out := map[string]string{}
+// parseKnown returns the valid lines of the file, and an error for the first invalid one.
+func parseKnown(text string) (out map[string]string, invalid error) {
+	out = map[string]string{}
 	n := 0
 	for line := range strings.Lines(text) {
 		n++
@@ -87,31 +99,110 @@ func parseKnown(text string) (map[string]string, error) {
 		uuid, quoted, _ := strings.Cut(line, " ")
 		p, err := strconv.Unquote(strings.TrimSpace(quoted))
 		if err != nil || p == "" || uuid == "" {
-			return nil, fmt.Errorf("line %d: %.100q: expected a UUID followed by a path in double quotes", n, line)
+			invalid = cmp.Or(invalid, fmt.Errorf("line %d: %.100q: expected a UUID followed by a path in double quotes", n, line))
+			continue
 		}
 		out[p] = uuid
 	}
-	return out, nil
+	return out, invalid
+}
+
+// current applies the additions and removals to the configured disks.
+func (k *known) current(configured []DiskConfig) []DiskConfig {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	disks := slices.DeleteFunc(slices.Clone(configured), func(c DiskConfig) bool { return strings.HasPrefix(k.disks[c.Path], removedPrefix) })
+	for _, p := range slices.Sorted(maps.Keys(k.disks)) {
+		if strings.HasPrefix(k.disks[p], addedPrefix) && !k.configured[p] {
+			disks = append(disks, DiskConfig{Path: p})
+		}
+	}
+	return disks
+}
+
+// CurrentDisks returns the disks that a node opens: those of its configuration, with the changes of
+// `ashlar disk add`, `replace` and `remove`. It writes nothing.
+func CurrentDisks(c *config.Serve) ([]config.Disk, error) {
+	if !c.Chunkserver {
+		return nil, nil
+	}
+	var configured []DiskConfig
+	for _, d := range c.Disks {
+		configured = append(configured, DiskConfig{Path: d.Path})
+	}
+	k, err := openKnown(vfs.ReadOnly, path.Join(c.Data, DataDirName), configured)
+	if err != nil {
+		return c.Disks, err
+	}
+	var disks []config.Disk
+	for _, d := range k.current(configured) {
+		if i := slices.IndexFunc(c.Disks, func(o config.Disk) bool { return o.Path == d.Path }); i >= 0 {
+			disks = append(disks, c.Disks[i])
+		} else {
+			disks = append(disks, config.Disk{Path: d.Path})
+		}
+	}
+	return disks, k.damage
+}
+
+func withoutPrefix(uuid string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(uuid, addedPrefix), removedPrefix)
+}
+
+// uuidAt returns the UUID of the disk that was last open in a directory.
+func (k *known) uuidAt(dir string) (uuid wire.UUID, ok bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	b, err := hex.DecodeString(strings.ReplaceAll(withoutPrefix(k.disks[dir]), "-", ""))
+	return uuid, err == nil && copy(uuid[:], b) == len(uuid)
+}
+
+// writable fails if the file is damaged, and a disk in dir would therefore not be recorded.
+func (k *known) writable(dir string) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.awaited) == 1 && k.awaited[dir] || len(k.awaited) == 0 {
+		return nil
+	}
+	return k.damage
 }
 
 // note has the file say that a disk is open in a directory.
 func (k *known) note(dir string, d *chunkstore.Disk) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	uuid := chunkstore.FormatUUID(d.UUID())
-	if k.disks[dir] == uuid {
+	if k.configured[dir] {
+		return k.set(dir, chunkstore.FormatUUID(d.UUID()))
+	}
+	return k.set(dir, addedPrefix+chunkstore.FormatUUID(d.UUID()))
+}
+
+// retire records that the disk in a directory was removed.
+func (k *known) retire(dir string) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.set(dir, removedPrefix+withoutPrefix(k.disks[dir]))
+}
+
+// set changes the line of a directory. k.mu must be held.
+func (k *known) set(dir, uuid string) error {
+	if k.disks[dir] == uuid && k.damage == nil {
 		return nil
 	}
-	k.disks[dir] = uuid
-	if delete(k.awaited, dir); len(k.awaited) > 0 {
-		return nil
+	next := maps.Clone(k.disks)
+	next[dir] = uuid
+	if delete(k.awaited, dir); len(k.awaited) == 0 {
+		text := knownIntro
+		for _, p := range slices.Sorted(maps.Keys(next)) {
+			text += fmt.Sprintf("%s %q\n", next[p], p)
+		}
+		if err := vfs.ReplaceFile(k.fs, k.name, []byte(text)); err != nil {
+			return err
+		}
+		k.damage = nil
 	}
-	k.damage = nil
-	text := knownIntro
-	for _, p := range slices.Sorted(maps.Keys(k.disks)) {
-		text += fmt.Sprintf("%s %q\n", k.disks[p], p)
-	}
-	return vfs.ReplaceFile(k.fs, k.name, []byte(text))
+	k.disks = next
+	return nil
 }
 
 // missing is why an empty directory with a line is not formatted, nil if it
@@ -129,6 +220,6 @@ func (k *known) missing(dir string) error {
 		return nil
 	}
 	return ashlar.E("open disk", ashlar.NotExist, dir, fmt.Errorf(
-		"the directory is empty, but it previously contained disk %s; mount the disk, or, to format the directory as a new disk, remove its line from %s and restart the node",
-		uuid, k.name))
+		"the directory is empty, but it previously contained disk %s; mount the disk, or run `ashlar disk replace` to format the directory as a new disk",
+		withoutPrefix(uuid)))
 }

@@ -38,7 +38,7 @@ func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
 		}
 		n.start()
 		c.eventually("registered without its disk", leftOut)
-		if err := n.cs.disks[0].failed(); err == nil || !strings.Contains(err.Error(), old) || !strings.Contains(err.Error(), "node/disks") {
+		if err := n.cs.disks[0].failed(); err == nil || !strings.Contains(err.Error(), old) || !strings.Contains(err.Error(), "ashlar disk replace") {
 			t.Errorf("why: %v", err)
 		}
 		if _, err := n.fs.Stat("disk"); err == nil {
@@ -152,7 +152,7 @@ func FuzzKnownDisks(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		disks, err := parseKnown(text)
 		for p, uuid := range disks {
-			if p == "" || uuid == "" || err != nil {
+			if p == "" || uuid == "" {
 				t.Errorf("%q: %q (%v)", p, uuid, err)
 			}
 		}

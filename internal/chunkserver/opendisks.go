@@ -9,13 +9,19 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// openDisks opens the configured disks, and keeps their order. Disks that were open before are opened in
+// openDisks opens the node's disks, and keeps their order. Disks that were open before are opened in
 // parallel. The others may need formatting and take turns, because two paths may lead to one directory.
 func (s *Server) openDisks() error {
-	disks, errs := make([]*disk, len(s.cfg.Disks)), make([]error, len(s.cfg.Disks))
+	current := s.known.current(s.cfg.Disks)
+	for _, c := range s.cfg.Disks {
+		if !slices.ContainsFunc(current, func(o DiskConfig) bool { return o.Path == c.Path }) {
+			s.log.Info("a configured disk was removed from the cluster, and is not opened; to use its directory again, run `ashlar disk add`", "disk", c.Path)
+		}
+	}
+	disks, errs := make([]*disk, len(current)), make([]error, len(current))
 	var opening sync.WaitGroup
 	var fresh []int
-	for i, c := range s.cfg.Disks {
+	for i, c := range current {
 		if s.known.missing(c.Path) == nil {
 			fresh = append(fresh, i)
 		} else {
@@ -25,7 +31,7 @@ func (s *Server) openDisks() error {
 	opening.Wait()
 	for _, i := range fresh {
 		if errors.Join(errs...) == nil {
-			disks[i], errs[i] = s.openDisk(s.cfg.Disks[i])
+			disks[i], errs[i] = s.openDisk(current[i])
 		}
 	}
 	s.openMu.Lock()

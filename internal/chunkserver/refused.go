@@ -82,11 +82,12 @@ func (s *Server) checkDisks(ctx context.Context, disks []*disk) (changed bool, e
 
 // refusedLoop ends the incarnation when the masters admit a disk that they refused at its beginning.
 func (l *incarnation) refusedLoop() {
-	for len(l.refused) > 0 && l.ctx.Err() == nil {
-		if _, err := l.s.checkDisks(l.ctx, l.refused); err != nil {
+	for refused := slices.Clone(l.refused); len(refused) > 0 && l.ctx.Err() == nil; {
+		refused = slices.DeleteFunc(refused, func(d *disk) bool { return d.detached.Load() })
+		if _, err := l.s.checkDisks(l.ctx, refused); err != nil {
 			l.s.log.Debug("cannot ask the masters about the disks that they have refused", "err", err)
 		}
-		if slices.ContainsFunc(l.refused, func(d *disk) bool { return !l.s.isRefused(d.store.UUID()) }) {
+		if slices.ContainsFunc(refused, func(d *disk) bool { return !l.s.isRefused(d.store.UUID()) && !d.detached.Load() }) {
 			l.cancel(errAdmitted)
 		}
 		l.s.sleep(l.ctx, reopenEvery)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -116,6 +115,8 @@ type Config struct {
 	Rotational func(path string) bool
 	// Locate returns the file system and the drives under a path; nil if every disk has its own.
 	Locate func(path string) Location
+	// CheckNewDisk can refuse the mount of a disk that is added at run time; nil accepts all. See wire.AddDisk.
+	CheckNewDisk func(path string, systemDisk bool) error
 
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.
@@ -140,10 +141,14 @@ type Server struct {
 	disks   []*disk
 	joins   chan struct{} // a disk has opened that no incarnation has yet
 	refused sync.Map      // wire.RefusedDisk by UUID
-	budget  *budget
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
+	changes chan func()   // for changeLoop
+	claimed string        // the directory in which a disk is being added; guarded by openMu
+	// failedDisks has the failed disks that this process has closed. openMu guards it.
+	failedDisks map[wire.UUID]bool
+	budget      *budget
+	ctx         context.Context
+	cancel      context.CancelFunc
+	tasks       sync.WaitGroup
 	// keepers watch disks, and open those that are left out. They may have to wait for
 	// a disk that stalls.
 	keepers sync.WaitGroup
@@ -203,6 +208,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		c.Logger.Warn("the node's list of disks is damaged and will be rewritten when all disks are open", "err", known.damage)
 	}
 	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, known: known, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
+	s.changes, s.failedDisks = make(chan func()), map[wire.UUID]bool{}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.catalogs = pebbleenv.NewEngine(catalogCache)
 	if err := s.openDisks(); err != nil {
@@ -212,6 +218,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	s.handlers()
 	s.allowKeys()
 	s.keepers.Go(s.roomLoop)
+	s.keepers.Go(s.changeLoop)
 	s.tasks.Go(s.run)
 	return s, nil
 }
@@ -245,9 +252,7 @@ func within(ctx context.Context, g *sync.WaitGroup) bool {
 
 // closeDisks closes every disk and ends the keepers, in a server that stops.
 func (s *Server) closeDisks(ctx context.Context) error {
-	s.openMu.Lock()
-	disks := slices.Clone(s.disks)
-	s.openMu.Unlock()
+	disks := s.listDisks()
 	errs := make([]error, len(disks))
 	var closing sync.WaitGroup
 	for i, d := range disks {

@@ -209,8 +209,14 @@ func (w *watch) answers() {
 		next.stalls = d.stalls + 1
 	}
 	s.openMu.Lock()
-	s.disks[slices.Index(s.disks, d)] = next
+	i := slices.Index(s.disks, d)
+	if i >= 0 {
+		s.disks[i] = next
+	}
 	s.openMu.Unlock()
+	if i < 0 {
+		return // it was removed or replaced
+	}
 	if next.stalls > 1 {
 		s.sleep(s.ctx, min(stallAfter<<min(next.stalls-2, 10), stallRest))
 	}

@@ -50,6 +50,7 @@ const (
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
 // None may read or write a file of the node, or run a program that its owner has not put there for
 // that: a FILE, and --ca-file, come from the browser through the environment.
+// Only "disk add" and "disk replace" name a directory of a node, which must be empty or an Ashlar disk.
 // What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
 	"address add":    {grant: changes, flags: "interface home pool failback routed"},
@@ -104,10 +105,12 @@ var offers = map[string]offer{
 	"console user set":    {grant: changes, flags: "role"},
 
 	"disk accept":  {grant: destroys, flags: "discard-newer"},
+	"disk add":     {grant: changes, flags: "labels system-disk"},
 	"disk drain":   {grant: operates},
 	"disk info":    {grant: shows},
 	"disk list":    {grant: shows},
 	"disk remove":  {grant: destroys, flags: "force"},
+	"disk replace": {grant: changes, flags: "labels system-disk"},
 	"disk scrub":   {grant: operates},
 	"disk set":     {grant: changes, flags: "labels"},
 	"disk undrain": {grant: operates},

@@ -17,13 +17,11 @@ import (
 
 func newDiskCmd(g *global) *cobra.Command {
 	return newNoun("disk", "manage disks",
-		`Manages the disks that store file and image data. To add a disk, add a [[disk]]
-section to the node's ashlar.toml and restart the node.
-
-The commands take a disk's number, which "ashlar disk list" shows.`,
+		`Manages the disks that store file and image data. Most commands take a disk's
+number, which "ashlar disk list" shows.`,
 		`  ashlar disk list
   ashlar disk scrub --wait`,
-		newDiskListCmd(g), newDiskInfoCmd(g), newDiskSetCmd(g), newDiskDrainCmd(g), newDiskUndrainCmd(g), newDiskAcceptCmd(g), newDiskRemoveCmd(g), newDiskScrubCmd(g))
+		newDiskListCmd(g), newDiskInfoCmd(g), newDiskAddCmd(g), newDiskReplaceCmd(g), newDiskSetCmd(g), newDiskDrainCmd(g), newDiskUndrainCmd(g), newDiskAcceptCmd(g), newDiskRemoveCmd(g), newDiskScrubCmd(g))
 }
 
 func parseDisk(s string) (ashlar.DiskID, error) {
@@ -333,7 +331,8 @@ func newDiskRemoveCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove DISK", Short: "remove a drained or failed disk from the cluster",
 		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
-fails while the disk is in service or holds replicas.
+fails while the disk is in service or holds replicas. Its node then closes the
+disk, and does not open it again.
 
 Even with --force, you cannot remove a disk that still serves as a primary, or
 has the last up-to-date replica of any data. If such a disk is permanently lost,
@@ -351,7 +350,7 @@ use "ashlar lost accept".
 			case ashlar.KindOf(err) == ashlar.Busy && o.force:
 				err = hintf(err, "run `ashlar why disk %s` to see which data the disk holds", a[0])
 			case ashlar.KindOf(err) == ashlar.Busy:
-				err = hintf(err, "move the data off the disk first: `ashlar disk drain %s --wait`", a[0])
+				err = hintf(err, "move the data off the disk first: `ashlar disk drain %s --wait`; if no other disk can take the data, see `ashlar disk replace --help`", a[0])
 			}
 			return err
 		},

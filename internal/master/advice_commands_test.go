@@ -104,6 +104,24 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 		return conn.WaitDiskDrained(ctx, ashlar.DiskID(disk), nil)
 	case command == "lost" && object == "acknowledge" && *all:
 		return conn.AcknowledgeAllAmbiguous(ctx)
+	case command == "disk undrain":
+		return conn.UndrainDisk(ctx, ashlar.DiskID(disk))
+	case command == "disk replace":
+		_, err := conn.ReplaceDisk(ctx, ashlar.DiskID(disk), admin.NewDisk{})
+		return err
+	case strings.HasPrefix(command, "disk replace "):
+		disk, _ = strconv.Atoi(args[2]) // the masters refuse disk 0
+		_, err := conn.ReplaceDisk(ctx, ashlar.DiskID(disk), admin.NewDisk{Path: object})
+		return err
+	case strings.HasPrefix(command, "disk add "):
+		_, err := conn.AddDisk(ctx, args[2], admin.NewDisk{Path: object})
+		return err
+	case command == "lost accept":
+		plan, err := conn.PlanLoss(ctx, []ashlar.DiskID{ashlar.DiskID(disk)})
+		if err == nil {
+			_, err = conn.AcceptLoss(ctx, plan, nil)
+		}
+		return err
 	case command == "repair resume":
 		return conn.ResumeRepair(ctx, object)
 	case command == "disk remove":

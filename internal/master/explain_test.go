@@ -194,7 +194,7 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 			t.Errorf("a disk that stalls is called %q", d.State)
 		}
 		s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
-		c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk drain 2 --wait")
+		c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk replace 2")
 		c.says(atRisk, "16 of 16 placement groups have one replica left", "for an example: ashlar why pg 1")
 		s1.stop()
 		c.says(warning, "node s1 has been down for", "ashlar why node s1")

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/balance"
 	"github.com/ashlarfs/ashlar/internal/master/feature/bucket"
 	"github.com/ashlarfs/ashlar/internal/master/feature/damage"
+	"github.com/ashlarfs/ashlar/internal/master/feature/disks"
 	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
 	"github.com/ashlarfs/ashlar/internal/master/feature/logarchive"
@@ -61,13 +62,15 @@ func newFeatures(l *lead) *features {
 	}
 	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
 	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
+	damaged, awaited := damage.New(l)
 	f.all = []leader.Feature{
 		f.releases.Feature(), // first, because an outdated master may be unable to load the others
 		{Operations: l.coreOperations(), Tasks: l.coreTasks(), Load: l.load},
 		archive.Feature(),
 		balance.New(l),
 		f.buckets.Feature(),
-		damage.New(l),
+		damaged,
+		disks.New(l, awaited),
 		f.events.Feature(),
 		f.keys.Feature(),
 		loss.New(l),

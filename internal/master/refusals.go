@@ -59,6 +59,10 @@ func (l *lead) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.Of
 	if err != nil {
 		return "", "", err
 	}
+	removed, err := placement.Removed(tx, in.UUID)
+	if err != nil {
+		return "", "", err
+	}
 	d := v.DiskOf(in.UUID)
 	unknown := fmt.Sprintf("the disk contains %d chunks but is unknown to the masters, because ", in.Chunks)
 	switch {
@@ -66,6 +70,12 @@ func (l *lead) refusalOf(tx meta.Tx, v *placement.View, node string, in *wire.Of
 		return unknown + "it belongs to metadata that they do not have",
 			"do not empty the disk if you need its data; if the masters have lost their metadata, see " + restorePage +
 				"; if you have restored the metadata without this disk, see " + status.MissedRestorePage, nil
+	case removed != nil && removed.Lost:
+		return unknown + "it was removed or given up as lost",
+			fmt.Sprintf("to save the disk's files or to reuse the disk, see %s; to close the disk and end this warning: ashlar disk remove %d", lostDiskPage, removed.Disk), nil
+	case removed != nil:
+		return "it was removed from the cluster",
+			"the node closes the disk automatically; if the node is older than 0.13.0, delete the disk from its ashlar.toml and restart it", nil
 	case d == nil && in.Chunks > 0:
 		return unknown + "it was removed or given up as lost",
 			"delete the disk from the node's ashlar.toml and restart the node, or stop the node if it has no other disk; " +

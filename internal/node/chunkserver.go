@@ -4,9 +4,11 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -17,11 +19,11 @@ const bootIDFile = "/proc/sys/kernel/random/boot_id"
 func (n *Node) startChunkserver(ctx context.Context) (err error) {
 	c := n.conf
 	conf := chunkserver.Config{
-		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, "chunkserver"),
+		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, chunkserver.DataDirName),
 		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader:  supervised{n.leader, n.supervisor},
 		Process: n.process, Handles: n.files.chunks, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
-		Clock: n.clock, Logger: n.log,
+		Clock: n.clock, Logger: n.log, CheckNewDisk: n.checkNewDisk,
 	}
 	boot, err := os.ReadFile(bootIDFile)
 	if err != nil {
@@ -29,8 +31,10 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 	}
 	conf.BootID = strings.TrimSpace(string(boot))
 	for _, d := range c.Disks {
-		if err := makeDisk(d.Path); err != nil {
-			return err
+		if slices.ContainsFunc(n.disks, func(o config.Disk) bool { return o.Path == d.Path }) { // unless it was removed
+			if err := makeDisk(d.Path); err != nil {
+				return err
+			}
 		}
 		conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.Path, Labels: d.Labels, Reserve: d.Reserve, Catalog: d.Catalog})
 	}

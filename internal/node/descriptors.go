@@ -35,7 +35,8 @@ func share(limit int, c *config.Serve) descriptors {
 	left := rest - d.halfOpen
 	d.tables = min(kv.TablesDefault, rest/8) // every node can become a master while it runs
 	left -= d.tables
-	if n := len(c.Disks); n > 0 {
+	if n := len(c.Disks); n > 0 || c.Chunkserver {
+		n = max(n, 1) // for the next disk that is added
 		each := max(rest/3/n, 1)
 		catalog := min(pebbleenv.OpenFiles, each/8) // only large catalogs have many tables
 		d.chunks = min(chunkstore.HandlesDefault, each-catalog)

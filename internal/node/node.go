@@ -80,6 +80,7 @@ type Node struct {
 	clock    clock.Clock // clock.Real, unless faults are injected
 	log      *slog.Logger
 	files    descriptors
+	disks    []config.Disk // at the start, with those that commands have added and removed
 	meter    meter.Node
 	ring     *trust.Ring
 	keeper   *enrol.Keeper
@@ -122,7 +123,7 @@ func (n *Node) run(ctx context.Context) error {
 		return errors.Join(err, n.stop(), ln.Close())
 	}
 	n.log.Info("node is serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.master.Active(),
-		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", n.version)
+		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.disks), "cluster", n.conf.Cluster, "version", n.version)
 	go (&skewWatch{leader: n.leader, clock: n.clock, log: n.log, ahead: &n.meter.Skew}).run(ctx)
 	n.recordActivity(ctx)
 	n.renewCertificate(ctx)
@@ -177,7 +178,10 @@ func (n *Node) warnOfLoopback(ln net.Listener) {
 // initRPC creates the RPC server and client, and registers the handlers that do not need a running role.
 func (n *Node) initRPC() {
 	n.fatal = make(chan error, 3)
-	n.files = descriptorsOf(n.conf, n.log)
+	n.disks, _ = chunkserver.CurrentDisks(n.conf) // the chunkserver reports the error
+	current := *n.conf
+	current.Disks = n.disks
+	n.files = descriptorsOf(&current, n.log)
 	n.process = randomIncarnation()
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{

@@ -357,6 +357,12 @@ func IsStalled(err error) bool {
 // GiveUp has the disk be lost. What is under way goes on for as long as it takes.
 func (d *Disk) GiveUp(cause error) { _ = d.lose(cause) }
 
+// Retire makes all further requests fail. Unlike GiveUp, it reports no failure. Abandon must follow.
+func (d *Disk) Retire() {
+	closed := error(ashlar.E("disk", ashlar.IO, d.dir, context.Canceled))
+	d.failure.CompareAndSwap(nil, &closed)
+}
+
 // lose gives the disk up after an error of a write or sync: what is on it can
 // not be known any more (I-8). It returns the error to report, which is the first;
 // but whoever only stalled has failed when an error comes in the end.
@@ -467,8 +473,7 @@ func (d *Disk) Abandon() error {
 
 // release lets go of everything; saved tells that the table of writes in flight is in its file.
 func (d *Disk) release(saved bool) error {
-	closed := error(ashlar.E("disk", ashlar.IO, d.dir, context.Canceled))
-	d.failure.CompareAndSwap(nil, &closed)
+	d.Retire()
 	var errs []error
 	if d.marks != nil {
 		errs = append(errs, d.marks.j.close())

@@ -138,6 +138,12 @@ func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 	return nil
 }
 
+// IsFormatLeftover reports whether a name in dir is the temporary file of an interrupted Format.
+func IsFormatLeftover(fsys vfs.FS, dir, name string) bool {
+	info, err := fsys.Stat(path.Join(dir, name))
+	return err == nil && name == identityName+".tmp" && !info.IsDir() && info.Size() <= identitySize
+}
+
 // Formatted tells whether dir is a disk, of whatever cluster.
 func Formatted(fsys vfs.FS, dir string) (bool, error) {
 	_, err := fsys.Stat(path.Join(dir, identityName))

@@ -9,22 +9,63 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A disk leaves the cluster in two steps: it is drained, and then it is removed. The advice
-// names only the step that can succeed now.
+// The advice names only the steps that can succeed now. A drain can finish only if other disks can take
+// all replicas. Otherwise the disk must be replaced.
 
-// lostDiskAdvice says how to give up a disk that is out of service.
+// lostDiskAdvice says how to replace or give up a disk that is out of service.
 func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
-	if slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool { return g.Index(id) >= 0 }) {
-		return fmt.Sprintf("to replace the disk, first move its data to other disks: ashlar disk drain %d --wait", id)
+	d := r.v.Disks[id]
+	replace := fmt.Sprintf("to replace the disk, mount an empty file system at %s and run: ashlar disk replace %d", d.Path, id)
+	switch holds := r.v.Holds(id); {
+	case holds && r.v.HoldsLast(id):
+		return fmt.Sprintf("the disk has the last up-to-date replica of some data; if it is permanently lost, `ashlar lost list` lists the affected files, "+
+			"and `ashlar lost accept %d` continues without it; then mount a new disk and run: ashlar disk add %s DIRECTORY", id, r.nodeName(d))
+	case holds && !r.v.CanEmpty(r.Reports, id):
+		return "no other disk can take its replicas; " + replace
+	case r.isReplaced(id):
+		return r.replacedAdvice(id)
+	case holds:
+		return replace + fmt.Sprintf("; to do without it, first move its data to other disks: ashlar disk drain %d --wait", id)
 	}
-	return fmt.Sprintf("to replace the disk, remove it from the cluster: ashlar disk remove %d", id)
+	return replace + fmt.Sprintf("; to do without it, remove it from the cluster: ashlar disk remove %d", id)
+}
+
+// isReplaced reports whether the leader will remove a disk when it is empty.
+func (r *report) isReplaced(id ashlar.DiskID) bool {
+	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !slices.Contains(r.Unreadable.Awaits, id))
+}
+
+func (r *report) replacedAdvice(id ashlar.DiskID) string {
+	return fmt.Sprintf("disk %d replaces it, and it is removed automatically when its data is on other disks", r.ReplacedBy[id])
+}
+
+// retireAdvice returns the advice for a disk that still works, but should leave the cluster. drain is
+// the advice for the case that other disks can take its replicas.
+func (r *report) retireAdvice(d *placement.Disk, drain string) string {
+	switch {
+	case !r.v.CanEmpty(r.Reports, d.ID):
+		return fmt.Sprintf("no other disk can take its replicas, so mount a new disk on %s and run: ashlar disk replace %d DIRECTORY", r.nodeName(d), d.ID)
+	case r.isReplaced(d.ID):
+		return r.replacedAdvice(d.ID)
+	}
+	return drain
+}
+
+func (r *report) nodeName(d *placement.Disk) string {
+	if n := r.v.Nodes[d.Node]; n != nil {
+		return n.Name
+	}
+	return "NODE"
 }
 
 // drainedAdvice says how to remove an empty disk, and how to return it to service.
 func (r *report) drainedAdvice(d *placement.Disk, st *wire.DiskStatus) string {
+	if r.isReplaced(d.ID) {
+		return r.replacedAdvice(d.ID)
+	}
 	undrain := fmt.Sprintf("ashlar disk undrain %d", d.ID)
 	if !d.Drain {
 		undrain = "ashlar node undrain " + st.Node
 	}
-	return fmt.Sprintf("to remove the disk: ashlar disk remove %d, then delete it from the node's ashlar.toml; to keep using it: %s", d.ID, undrain)
+	return fmt.Sprintf("to remove the disk: ashlar disk remove %d; to keep using it: %s", d.ID, undrain)
 }

@@ -84,13 +84,13 @@ func (r *report) diskFilling(st *wire.DiskStatus) {
 	if st.State == healthy && st.Groups > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
 		r.risk(ofDisk(wire.RiskDiskFilling, st), warning,
 			fmt.Sprintf("%s has only %s free: when it is full, writes to the files on it fail", diskName(st), config.FormatSize(st.Free)),
-			fmt.Sprintf("wait for rebalancing, remove other data from the disk's file system, or add a disk to node %s; for details: ashlar why disk %d", st.Node, st.ID))
+			fmt.Sprintf("wait for rebalancing, remove other data from the disk's file system, or mount another disk and run: ashlar disk add %s DIRECTORY; for details: ashlar why disk %d", st.Node, st.ID))
 	}
 }
 
 // diskInodes reports a disk whose inodes run out before its bytes.
 func (r *report) diskInodes(st *wire.DiskStatus) {
-	next := fmt.Sprintf("delete small files, or enlarge the disk's file system; or add a disk with more inodes, such as one with XFS, and run: ashlar disk drain %d", st.ID)
+	next := fmt.Sprintf("delete small files, or enlarge the disk's file system; or mount a disk with more inodes on %s, such as one with XFS, and run: ashlar disk replace %d DIRECTORY", st.Node, st.ID)
 	switch {
 	case st.State == diskFull && st.Free > 0:
 		r.risk(ofDisk(wire.RiskDiskInodes, st), degraded,

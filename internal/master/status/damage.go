@@ -23,7 +23,7 @@ func (r *report) damageAdvice(d *placement.Disk) string {
 	case d.Drain:
 		return repair + "; the disk is already being drained"
 	}
-	return repair + fmt.Sprintf("; then drain the disk and replace it: ashlar disk drain %d", d.ID)
+	return repair + "; " + r.retireAdvice(d, fmt.Sprintf("then drain the disk and replace it: ashlar disk drain %d", d.ID))
 }
 
 // mayLackIntactReplica reports whether a disk is in a group whose disks all have unrepaired damage.

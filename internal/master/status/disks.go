@@ -89,12 +89,12 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		}
 	case diskFull:
 		if st.Free == 0 { // otherwise it lacks inodes: see diskInodes
-			r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files or add a disk"+why)
+			r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files, or mount another disk and run: ashlar disk add "+st.Node+" DIRECTORY"+why)
 		}
 	case diskDraining:
 		if d.Why != "" {
 			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
-				fmt.Sprintf("replace the disk when it is empty; to keep using it: ashlar disk undrain %d%s", d.ID, why))
+				r.retireAdvice(d, "replace the disk when it is empty")+fmt.Sprintf("; to keep using it: ashlar disk undrain %d%s", d.ID, why))
 		}
 	case diskDrained:
 		text := name + " is drained and empty"

@@ -43,8 +43,12 @@ func (r *report) smartRisk(d *wire.DiskStatus) {
 	if len(failing) == 0 {
 		return
 	}
-	next := fmt.Sprintf("move the data off the disk, then replace the drive: ashlar disk drain %d --wait && ashlar disk remove %[1]d", d.ID)
-	switch id := ashlar.DiskID(d.ID); {
+	id := ashlar.DiskID(d.ID)
+	next := r.retireAdvice(r.v.Disks[id], fmt.Sprintf("move the data off the disk, then replace the drive: ashlar disk drain %d --wait && ashlar disk remove %[1]d", d.ID))
+	switch {
+	case !r.v.Serves(id) && r.v.Holds(id):
+		next = r.lostDiskAdvice(id)
+	case r.isReplaced(id):
 	case d.Groups == 0 && (r.v.Draining(id) || !r.v.Serves(id)): // a disk in service must be drained first
 		next = fmt.Sprintf("the disk holds no data; remove it, then replace the drive: ashlar disk remove %d", d.ID)
 	case len(failing) < len(d.Drives):

@@ -48,6 +48,7 @@ type Facts struct {
 	ReplicasChosen map[uint32]bool              // an administrator has set the pool's number of replicas
 	Growth         map[uint32]placement.Growth  // by pool
 	Latencies      Latencies
+	ReplacedBy     map[ashlar.DiskID]ashlar.DiskID
 	Scrubs         *placement.Scrubs
 
 	Stalled               map[ashlar.PGID]wire.StalledGroup

@@ -49,7 +49,7 @@ func (r *report) slowDisk(f latency.Finding) {
 	d := r.v.Disks[f.Disk]
 	node := r.v.Nodes[d.Node].Name
 	next := "reads avoid the disk where possible, but writes still wait for it; check its SMART data and the kernel log; " +
-		drainAdvice(r.v.Draining(d.ID), r.v.MayDrainDisk(d.ID), "disk", fmt.Sprint(d.ID))
+		r.retireAdvice(d, drainAdvice(r.v.Draining(d.ID), true, "disk", fmt.Sprint(d.ID)))
 	r.risk(topic{wire.RiskDiskSlow, fmt.Sprint(d.ID), node}, warning, withFigures(fmt.Sprintf("disk %d (%s on %s) is slow", d.ID, d.Path, node), f), next)
 }
 

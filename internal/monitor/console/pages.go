@@ -30,7 +30,7 @@ var pages = []*page{
 		actions: []action{{"Drain", "gateway drain: {}"}, {"Undrain", "gateway undrain: {}"}},
 		panels:  []panel{{title: "Services and sessions", command: "gateway info: {}", every: seldom}},
 	},
-	{Path: "/disks", Title: "Disks", actions: []action{{"Scrub all", "disk scrub"}}, panels: []panel{
+	{Path: "/disks", Title: "Disks", actions: []action{{"Add a disk", "disk add"}, {"Scrub all", "disk scrub"}}, panels: []panel{
 		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
 		{title: "Automatic scrub", command: "scrub status", actions: []action{{"Change", "scrub set"}, {"Pause", "scrub pause"}, {"Resume", "scrub resume"}}},
 		{title: "Load", make: (*visit).listDiskLoads},
@@ -39,7 +39,7 @@ var pages = []*page{
 		Path: "/disk", Title: "Disk", under: "/disks",
 		actions: []action{
 			{"Scrub", "disk scrub: {}"}, {"Drain", "disk drain: {}"}, {"Undrain", "disk undrain: {}"}, {"Label", "disk set: {}"},
-			{"Accept", "disk accept: {}"}, {"Remove", "disk remove: {}"},
+			{"Accept", "disk accept: {}"}, {"Replace", "disk replace: {}"}, {"Remove", "disk remove: {}"},
 		},
 		panels: []panel{
 			{title: "Current state", command: "why: disk {}", every: often, actions: []action{{"What if it fails?", "why: --if-lost={}"}}},

@@ -195,3 +195,12 @@ func (n *Node) Disks() map[string]*Disk {
 	defer n.mu.RUnlock()
 	return maps.Clone(n.disks)
 }
+
+// RemoveDisk forgets the disk at path. It does nothing if n is nil.
+func (n *Node) RemoveDisk(path string) {
+	if n != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.disks, path)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/hostcheck"
 )
@@ -100,6 +101,10 @@ func (d *Doctor) loadNode() {
 		return
 	}
 	d.loaded.OKf("%s is a valid configuration for node %s", d.nodeFile, n.Name)
+	if n.Disks, err = chunkserver.CurrentDisks(n); err != nil {
+		d.loaded.Addf(hostcheck.Warning, "run the check as the user that runs the node, and see the node's log",
+			"cannot read the node's list of disks, so added disks may not be checked: %v", err)
+	}
 	d.node, d.host.Node, d.secrets = n, n, append(d.secrets, string(n.Secret))
 	d.client = &config.Client{Cluster: n.Cluster, Secret: n.Secret, NodeFile: config.TrustFile(n.Data)}
 	for _, m := range n.Masters {

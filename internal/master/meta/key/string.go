@@ -56,6 +56,7 @@ var shapes = map[Kind]shape{
 	KindBucketSnapshots: {"bucket-snapshots", ""}, KindBucketCopy: {"bucket-copy", "881"},
 
 	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
+	KindRemovedDisk: {"removed-disk", "u"}, KindReplacement: {"replacement", "4"}, KindSlowDrain: {"slow-drain", "4"},
 	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},
 }
 

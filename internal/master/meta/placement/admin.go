@@ -148,6 +148,11 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 		return err
 	}
 	d, subject := v.Disks[m.Disk], fmt.Sprintf("disk %d", m.Disk)
+	if d == nil && m.Remove {
+		if found, err := retireLost(tx, m.Disk); found || err != nil {
+			return err
+		}
+	}
 	switch {
 	case d == nil:
 		return fail("set", ashlar.NotExist, subject, "")
@@ -170,6 +175,9 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 		if err := v.noteOlderDisk(tx, d.ID); err != nil {
 			return err
 		}
+	}
+	if m.Undrain {
+		tx.Delete(key.Replacement(d.ID))
 	}
 	if m.Drain || m.Undrain {
 		d.Drain, d.Why = m.Drain, ""
@@ -218,6 +226,9 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	}
 	tx.Delete(key.Disk(d.ID))
 	tx.Delete(key.DiskUUID(d.UUID))
+	tx.Delete(key.Replacement(d.ID))
+	tx.Delete(key.SlowDrain(d.ID))
+	putTombstone(tx, &Tombstone{UUID: d.UUID, Disk: d.ID})
 	return nil
 }
 

@@ -124,7 +124,7 @@ func TestReplicasThatCannotBeMovedApartAreKeptAndReported(t *testing.T) {
 	if s := w.sharing(); w.worst() != StateAtRisk || !s.Stuck {
 		t.Errorf("the pool is %s, with %+v", w.worst(), s)
 	}
-	if w.view().MayDrainDisk(1) {
+	if v := w.view(); v.CanEmpty(&Facts{}, 1) || v.mayDrain("", "", func(d *Disk) bool { return d.ID == 1 }) == nil {
 		t.Error("a drain that can never end is allowed")
 	}
 	w.start("n2", "", "d")

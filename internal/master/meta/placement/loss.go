@@ -129,6 +129,7 @@ func (v *View) AcceptLoss(tx Tx, now int64, l *ashlar.Loss) error {
 	for _, id := range l.Disks {
 		if err == nil {
 			err = v.removeDisk(tx, now, v.Disks[id], true)
+			putTombstone(tx, &Tombstone{UUID: v.Disks[id].UUID, Disk: id, Lost: true})
 		}
 	}
 	return err

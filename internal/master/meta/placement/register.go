@@ -28,7 +28,7 @@ type Registered struct {
 // or another address lives under its name, or one of its disks on another live
 // node; with Fenced if a disk is older than it was and comes from elsewhere, or
 // had the last copy of anything; with WrongCluster if a disk that nobody knows
-// holds chunks. Repeating a registration changes nothing.
+// holds chunks, or a disk was removed. Repeating a registration changes nothing.
 func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, error), m *wire.Register) (*Registered, error) {
 	v, err := Load(tx)
 	if err != nil {
@@ -40,6 +40,9 @@ func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, erro
 	}
 	old, err := v.claimDisks(m, n)
 	if err != nil {
+		return nil, err
+	}
+	if err := refuseRemoved(tx, m); err != nil {
 		return nil, err
 	}
 	first, known := n == nil, v.DiskIDs()
