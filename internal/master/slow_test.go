@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/master/latency"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -71,5 +72,52 @@ func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
 		})
 		c.start(c.peers[slices.IndexFunc(c.peers, func(p Peer) bool { return c.nodes[p.Name] == nil })])
 		a.Healthy(wire.RiskDiskDrained)
+	})
+}
+
+// stayUndrained waits longer than a drain for slowness would take to begin, and checks that none has.
+func (s *diskSite) stayUndrained(why string) {
+	s.t.Helper()
+	<-time.After(latency.VerySlowTime + 10*time.Second)
+	if d := s.status().Disks[0]; d.State != "ok" {
+		s.t.Fatalf("the disk is %s, although %s", d.State, why)
+	}
+}
+
+func TestAVerySlowDiskIsDrainedOnceAndWithoutLosingRedundancy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 3, disks: 1})
+		s.slowDown(time.Second)
+		<-time.After(latency.VerySlowTime / 2)
+		s.change(func() { s.sync = 50 * time.Millisecond })
+		<-time.After(5 * time.Second)
+		s.change(func() { s.sync = time.Second })
+		<-time.After(latency.VerySlowTime - 5*time.Second)
+		if d := s.status().Disks[0]; d.State != "ok" {
+			t.Fatalf("the disk is %s after two short episodes", d.State)
+		}
+		eventually(t, "the disk is drained", func() bool {
+			st := s.status()
+			if !st.Redundant {
+				t.Fatalf("the drain has reduced the redundancy: %+v", st.Problems)
+			}
+			return st.Disks[0].State == "drained"
+		})
+		s.Follow(s.Problem(wire.RiskDiskDrained, "because it was very slow: a synced write takes 1000.0 ms").Next, "disk undrain")
+		s.stayUndrained("an administrator has undrained it")
+	})
+}
+
+func TestAVerySlowDiskStaysWhileItIsNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 3, disks: 1})
+		s.servers[2].setFree(10 << 30)
+		s.slowDown(time.Second)
+		s.stayUndrained("the other disks have little space")
+		s.servers[2].setFree(90 << 30)
+		s.Problem(wire.RiskDiskDrained, "very slow")
+
+		s.servers[2].snapshot(func() { s.servers[2].disks[0].Error = "smoke" })
+		eventually(t, "the slow disk has taken over", func() bool { st := s.status(); return st.Redundant && st.Disks[0].Groups > 0 })
 	})
 }

@@ -27,6 +27,12 @@ const (
 	// ReadRecoveryTime replaces RecoveryTime for a disk that is slow only at reading. Such a disk
 	// serves no reads once it is no primary, so it would always seem to recover at once.
 	ReadRecoveryTime = 10 * time.Minute
+
+	// A disk is very slow if its synced writes have taken verySlowFloor, and verySlowFactor times as long
+	// as on its peers, in every comparison for VerySlowTime.
+	VerySlowTime   = 2 * time.Minute
+	verySlowFactor = 10
+	verySlowFloor  = 100 * time.Millisecond
 )
 
 // Subject is something that can be slow: a disk, all links of a node, or the link between two nodes.
@@ -69,7 +75,8 @@ type state struct {
 
 // Detector turns measurements into findings, with hysteresis. The zero value is ready.
 type Detector struct {
-	states map[Subject]*state
+	states        map[Subject]*state
+	verySlowSince map[ashlar.DiskID]clock.Time
 }
 
 // Restore marks a subject as slow that an earlier leader has found.
@@ -79,7 +86,9 @@ func (d *Detector) Restore(now clock.Time, s Subject) {
 
 // Update takes the current figures of all disks and links.
 func (d *Detector) Update(now clock.Time, disks []Disk, links Links) {
-	for _, f := range slices.Concat(d.slowDisks(disks), d.slowLinks(links)) {
+	slow := d.slowDisks(disks)
+	d.trackVerySlow(now, disks, slow)
+	for _, f := range slices.Concat(slow, d.slowLinks(links)) {
 		s := d.see(now, f)
 		s.confirmed = s.confirmed || now.Sub(s.first) >= ConfirmTime
 	}

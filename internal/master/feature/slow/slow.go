@@ -1,4 +1,5 @@
-// Package slow finds slow disks and network links in the latency reports of the chunkservers.
+// Package slow finds slow disks and network links in the latency reports of the chunkservers, and
+// drains very slow disks.
 package slow
 
 import (
@@ -139,7 +140,7 @@ func (f *Monitor) compareLatency(ctx context.Context) error {
 	}
 	f.latest.Store(x)
 	if slices.EqualFunc(x.Findings, f.logged, func(a, b latency.Finding) bool { return a.Subject == b.Subject }) {
-		return nil
+		return f.drainVerySlow(ctx, v, now)
 	}
 	err = f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "slow disks and links", audit.Slow(f.term.Events(tx, nil), x.Findings)
@@ -148,6 +149,28 @@ func (f *Monitor) compareLatency(ctx context.Context) error {
 		f.logged = x.Findings
 	}
 	return err
+}
+
+// drainVerySlow drains at most one disk at a time. The copies of a drain may slow other disks down, so
+// their figures count only afterwards.
+func (f *Monitor) drainVerySlow(ctx context.Context, v *placement.View, now clock.Time) error {
+	if v.DrainsSlowDisk() {
+		f.detector.RestartVerySlow()
+	}
+	for _, slow := range f.detector.VerySlow(now) {
+		facts := f.l.Facts(v)
+		ok, err := leader.Query(f.l, func(tx meta.Tx) (bool, error) { return v.MayDrainSlow(tx, facts, slow.Disk) })
+		if err != nil {
+			return err
+		}
+		if ok {
+			defer f.term.Wakeups.Placement.Notify()
+			return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+				return "drain a very slow disk", placement.DrainSlow(tx, facts, slow.Disk, slow.Figures())
+			})
+		}
+	}
+	return nil
 }
 
 // figures returns the recent figures of disks and links, and forgets older reports.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// planDrains drains the disks on which damage keeps being found. It ends such a drain if a group would
+// planDrains drains the disks on which damage keeps being found. It ends any automatic drain if a group would
 // otherwise stay without one of its replicas, because a replica on a bad disk is better than none.
 func (t *ticker) planDrains() {
 	if t.f.Damaged == nil {

@@ -1,6 +1,23 @@
 package placement
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+)
+
+const (
+	// slowWhy begins the reason of an automatic drain for slowness.
+	slowWhy = "it was very slow: "
+	// slowDrainEvery is the least time between two such drains of a disk. It prevents flapping, and
+	// makes an administrator's undrain last.
+	slowDrainEvery = 7 * 24 * time.Hour
+	// slowKeepFree is the part of their size that the other disks must have free after such a drain.
+	slowKeepFree = 0.2
+)
 
 func (f *Facts) slow(d ashlar.DiskID) bool { return f.Slow != nil && f.Slow(d) }
 
@@ -23,12 +40,51 @@ func (t *ticker) relieve(p *Pool, g *Group, epoch ashlar.Epoch) {
 	}
 }
 
-// MayDrainDisk reports whether the pools have enough failure domains to drain a disk.
-func (v *View) MayDrainDisk(id ashlar.DiskID) bool {
-	return v.mayDrain("", "", func(d *Disk) bool { return d.ID == id }) == nil
-}
-
 // MayDrainNode reports whether the pools have enough failure domains to drain a node.
 func (v *View) MayDrainNode(id ashlar.NodeID) bool {
 	return v.mayDrain("", "", func(d *Disk) bool { return d.Node == id }) == nil
+}
+
+// DrainsSlowDisk reports whether replicas are being moved off a disk because it is very slow.
+func (v *View) DrainsSlowDisk() bool {
+	for id, d := range v.Disks {
+		if d.Drain && strings.HasPrefix(d.Why, slowWhy) && v.Serves(id) && v.Holds(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// MayDrainSlow reports whether a very slow disk should be drained. Fast disks must have ample space
+// for all its replicas, and repair must not be paused.
+func (v *View) MayDrainSlow(tx Tx, f *Facts, id ashlar.DiskID) (bool, error) {
+	last, drained, err := key.LoadNumber(tx, key.SlowDrain(id))
+	if err != nil || drained && !f.since(int64(last), slowDrainEvery) || !v.Serves(id) || v.Draining(id) || !v.Holds(id) {
+		return false, err
+	}
+	paused := func(g *Group) bool { p := v.Pool(g.Pool); return g.Index(id) >= 0 && p != nil && p.Paused }
+	return !slices.ContainsFunc(v.Groups, paused) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
+		u, ok := f.usage(other)
+		if !ok || f.slow(other) {
+			return 0
+		}
+		return float64(u.writable()) - slowKeepFree*float64(u.Total)
+	}), nil
+}
+
+// DrainSlow begins the automatic drain of a very slow disk, if MayDrainSlow still allows it. Each replica
+// stays in sync until its successor is complete, and planDrains ends the drain if the disk is needed.
+func DrainSlow(tx Tx, f *Facts, id ashlar.DiskID, figures string) error {
+	v, err := Load(tx)
+	if err != nil {
+		return err
+	}
+	if ok, err := v.MayDrainSlow(tx, f, id); !ok || err != nil {
+		return err
+	}
+	d := v.Disks[id]
+	d.Drain, d.Why = true, slowWhy+figures
+	putDisk(tx, d)
+	key.StoreNumber(tx, key.SlowDrain(id), uint64(f.Now))
+	return nil
 }
