@@ -21,6 +21,8 @@ const withActions = "administrator"
 // action, and then for the action's duration.
 const (
 	addDisk      = "add-disk"      // to a machine, which becomes a chunkserver if it is none
+	plugDisk     = "plug-disk"     // adds a disk to a running chunkserver
+	swapDisk     = "swap-disk"     // replaces the last disk of a running chunkserver
 	removeDisk   = "remove-disk"   // drains and removes a machine's last disk
 	moveDisk     = "move-disk"     // takes a machine's last disk to another machine
 	addNode      = "add-node"      // a new machine with one disk
@@ -40,7 +42,7 @@ const (
 
 // actions has the function for each action. The machine is nil if the action names none.
 var actions = map[string]func(*run, Fault, *Machine) error{
-	addDisk: (*run).addDisk, removeDisk: (*run).removeDisk, moveDisk: (*run).moveDisk,
+	addDisk: (*run).addDisk, removeDisk: (*run).removeDisk, moveDisk: (*run).moveDisk, plugDisk: (*run).plugDisk, swapDisk: (*run).swapDisk,
 	addNode: (*run).addNode, removeNode: (*run).removeNode, addMaster: (*run).addMaster, removeMaster: (*run).removeMaster,
 	setRack: (*run).setRack, setPool: (*run).setPool, disaster: (*run).disaster,
 }
@@ -58,9 +60,11 @@ func drawActions(d dice) (out Schedule) {
 	}
 	for range 3 + d.IntN(5) {
 		at := d.at()
-		switch kind := d.oneOf(addDisk, removeDisk, moveDisk, moveDisk, addNode, removeNode, addMaster, removeMaster, setRack, setPool, setPool, setPool); kind {
+		switch kind := d.oneOf(addDisk, plugDisk, swapDisk, removeDisk, moveDisk, moveDisk, addNode, removeNode, addMaster, removeMaster, setRack, setPool, setPool, setPool); kind {
 		case addNode:
 			add(at, kind, "", "")
+		case plugDisk, swapDisk:
+			add(at, kind, d.chunkserver(), "")
 		case moveDisk:
 			add(at, kind, d.chunkserver(), d.chunkserver())
 		case setRack:
@@ -284,7 +288,7 @@ func (r *run) moveDisk(f Fault, from *Machine) error {
 	err := r.reconfigure(func() error {
 		from.disks, to.disks = from.disks[:len(from.disks)-1], append(to.disks, d)
 		was := d.path
-		d.host, d.path = to.name, r.c.newPath()
+		d.host, d.path, d.unlisted = to.name, r.c.newPath(), false
 		return errors.Join(d.mem.Rename(was, d.path), d.mem.SyncDir("/"))
 	}, from, to)
 	return errors.Join(err, r.forgetIfDiskless(from))

@@ -134,6 +134,9 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 // The process must not run.
 func (m *Machine) replaceDisk(d *Disk) error {
 	d.Replace()
+	for _, other := range m.disks {
+		other.unlisted = false // the node forgets its added disks
+	}
 	return errors.Join(d.mem.MkdirAll(d.path), d.mem.SyncDir("/"), m.disks[0].mem.Remove(m.disks[0].path+"/chunkserver/disks"))
 }
 

@@ -30,6 +30,7 @@ type Disk struct {
 	trace      *Trace
 	survival   *survival.Tracker
 	model      *harddisk.Disk // nil unless it is a hard disk
+	unlisted   bool           // it was added at run time, and is not in the configuration
 
 	mu       sync.Mutex
 	rng      *rand.Rand
@@ -191,7 +192,7 @@ func (d *Disk) inject(op errfs.Op) error {
 }
 
 // machineFS is all disks of a machine, each under its path.
-type machineFS []*mounted
+type machineFS struct{ mounts *[]*mounted }
 
 type mounted struct {
 	path string
@@ -201,15 +202,18 @@ type mounted struct {
 }
 
 func mount(disks []*Disk) machineFS {
-	var out machineFS
+	out := machineFS{new([]*mounted)}
 	for _, d := range disks {
-		out = append(out, &mounted{d.path, d.FS(), d.mem, d})
+		out.add(d)
 	}
 	return out
 }
 
+// add mounts a disk, also while a process uses m.
+func (m machineFS) add(d *Disk) { *m.mounts = append(*m.mounts, &mounted{d.path, d.FS(), d.mem, d}) }
+
 func (m machineFS) of(name string) *mounted {
-	for _, d := range m {
+	for _, d := range *m.mounts {
 		if name == d.path || strings.HasPrefix(name, d.path+"/") {
 			return d
 		}
@@ -250,7 +254,7 @@ func (m machineFS) Region(n string, s int) (vfs.Region, error) { return m.of(n).
 func (m machineFS) Finished(name string) func() uint64 {
 	d, n := m.of(name).disk, uint64(0)
 	return func() uint64 {
-		if !d.stuck() {
+		if d == nil || !d.stuck() { // a node may remember a disk that its machine no longer has
 			n++
 		}
 		return n

@@ -47,6 +47,7 @@ type process struct {
 	server *rpc.Server
 	client *rpc.Client
 	served chan struct{}
+	fs     machineFS
 
 	stopping, stopped bool // a clean stop has begun, or is complete
 
@@ -61,7 +62,7 @@ func (m *Machine) start() {
 	if m.proc != nil || !m.on {
 		return
 	}
-	p := &process{m: m, node: m.c.newNode(), ready: make(chan struct{}), served: make(chan struct{})}
+	p := &process{m: m, node: m.c.newNode(), ready: make(chan struct{}), served: make(chan struct{}), fs: mount(m.disks)}
 	m.proc = p
 	if m.roles.chunkserver {
 		m.c.chunkserverStarts++
@@ -92,10 +93,9 @@ func (p *process) start() error {
 	if err != nil {
 		return err
 	}
-	fsys := mount(m.disks)
 	if m.roles.master {
 		p.master, err = master.Start(master.Config{
-			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Dir: m.disks[0].path + "/master", FS: fsys,
+			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Dir: m.disks[0].path + "/master", FS: p.fs,
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
@@ -120,14 +120,16 @@ func (p *process) start() error {
 		conf := chunkserver.Config{
 			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
 			BootID: m.bootID(), Server: p.server, RPC: p.client,
-			Leader: observedLeader{leader, c}, FS: fsys, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
+			Leader: observedLeader{leader, c}, FS: p.fs, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
 			Handles: c.conf.Handles, Reserve: c.conf.DiskBytes / reserveShare, Rotational: func(string) bool { return c.conf.HardDisk != nil },
 		}
 		if !c.conf.NoWitness {
 			conf.Process = id.Incarnation
 		}
-		for _, d := range m.disks[1:] {
-			conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.path})
+		for i, d := range m.disks[1:] {
+			if i == 0 || !d.unlisted { // a configuration needs one disk
+				conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.path})
+			}
 		}
 		if err := m.prepareCatalogs(&conf); err != nil {
 			return errors.Join(err, ln.Close())
