@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -60,11 +61,20 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 	}, nil)
 }
 
-// DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes or images.
-// The pool's deleted volumes and images leave the trash permanently.
+// DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes, images or files, or is
+// assigned to a directory. The pool's deleted volumes and images leave the trash permanently.
 func (c *Conn) DeletePool(ctx context.Context, name string) error {
 	volumes, err := c.Volumes(ctx)
 	if err != nil {
+		return err
+	}
+	// This request has no timeout, because the leader may read all inodes.
+	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
+		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ReleasePool{Name: name}, &wire.Empty{})
+	})
+	if masterconn.OldLeader(err) {
+		err = nil
+	} else if err != nil {
 		return err
 	}
 	// A deletion that the masters will refuse must leave the deleted images in the trash.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -39,6 +40,8 @@ type VolumeChange struct {
 	Policy ashlar.Policy
 	// Snapdir says whether the root lists /.snapshots.
 	Snapdir ashlar.Snapdir
+	// Pool is the pool of new files, except below directories that have their own. Existing files stay in their pools.
+	Pool string
 }
 
 // Volumes lists the volumes.
@@ -95,12 +98,28 @@ func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChang
 			return err
 		}
 	}
+	if change.Pool != "" {
+		if err := c.setVolumePool(ctx, name, change.Pool); err != nil || change == (VolumeChange{Pool: change.Pool}) {
+			return err
+		}
+	}
 	if change.Snapdir != "" {
-		if err := c.setSnapdir(ctx, name, change.Snapdir); err != nil || change == (VolumeChange{Snapdir: change.Snapdir}) {
+		if err := c.setSnapdir(ctx, name, change.Snapdir); err != nil || change == (VolumeChange{Snapdir: change.Snapdir, Pool: change.Pool}) {
 			return err
 		}
 	}
 	return c.wire().Do(ctx, &wire.SetVolume{Name: name, Update: true, Rename: change.Rename, Policy: change.Policy}, &wire.VolumeReply{})
+}
+
+func (c *Conn) setVolumePool(ctx context.Context, volume, pool string) error {
+	v, err := c.Volume(ctx, volume)
+	if err != nil || v.Pool == pool {
+		return err
+	}
+	if err := c.wire().Do(ctx, &wire.AssignPool{Inode: ashlar.Inode(v.Root), Pool: pool}, nil); err != nil {
+		return fmt.Errorf("cannot change the pool of volume %s: %w", volume, state.ExplainAssignPool(err))
+	}
+	return nil
 }
 
 func (c *Conn) setSnapdir(ctx context.Context, volume string, s ashlar.Snapdir) error {

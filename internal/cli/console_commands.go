@@ -186,6 +186,10 @@ var offers = map[string]offer{
 	"node token":   {grant: changes, flags: "valid"},
 	"node undrain": {grant: operates},
 
+	"pool assign":      {grant: changes},
+	"pool directories": {grant: confides},
+	"pool unassign":    {grant: changes},
+
 	"pool create": {grant: changes, flags: poolFlagNames},
 	"pool delete": {grant: destroys},
 	"pool info":   {grant: shows},
@@ -274,7 +278,7 @@ var offers = map[string]offer{
 	"volume delete": {grant: destroys, flags: "force"},
 	"volume info":   {grant: shows},
 	"volume list":   {grant: shows},
-	"volume set":    {grant: changes, flags: "rename snapdir inherit " + layoutFlagNames},
+	"volume set":    {grant: changes, flags: "rename pool snapdir inherit " + layoutFlagNames},
 
 	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups", check: needWhyNoun},
 }

@@ -354,9 +354,9 @@ func (o rmOptions) remove(v *client.Volume, r remote) error {
 func newFSInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info VOLUME:/PATH", Short: "show which disks store a file's data",
-		Long: `Shows how a file is divided into chunks. For each chunk, it shows the placement
-group and the disks that hold a replica. The first disk that is in sync is the
-primary.
+		Long: `Shows a file's pool and chunks, or a directory's pool for new files. For each
+chunk, it shows the placement group and the disks that hold a replica. The first
+disk that is in sync is the primary.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs info main:/video.mp4
@@ -389,6 +389,10 @@ func runFSInfo(g *global, v *client.Volume, r remote) error {
 	if err != nil {
 		return err
 	}
+	pool, err := v.PoolOf(r.name)
+	if err != nil {
+		return err
+	}
 	groups := map[ashlar.PGID]*ashlar.Group{}
 	for i := range info.Groups {
 		groups[info.Groups[i].ID] = &info.Groups[i]
@@ -408,9 +412,15 @@ func runFSInfo(g *global, v *client.Volume, r remote) error {
 		return printJSON(g.Out, map[string]any{
 			"path": ashlar.Name(r.text), "inode": info.Attr.Inode, "size": info.Attr.Size, "layer": info.Layer, "generation": info.Gen,
 			"chunk_size": info.Layout.ChunkSize, "segments": info.Layout.Segments, "chunks": chunks,
+			"pool": pool.Pool, "pool_assigned_to": ashlar.Name(pool.Path),
 		})
 	}
+	if info.Attr.Type == ashlar.TypeDir {
+		g.sayf("%s: inode %d, a directory\n  pool for new files: %s (assigned to %s:%s)", r.text, info.Attr.Inode, pool.Pool, v.Name(), pool.Path)
+		return nil
+	}
 	g.sayf("%s: inode %d, %s, layer %d generation %d, chunks of %s", r.text, info.Attr.Inode, size(info.Attr.Size), info.Layer, info.Gen, size(uint64(info.Layout.ChunkSize)))
+	g.sayf("  pool: %s", pool.Pool)
 	for i, s := range info.Layout.Segments {
 		g.sayf("  segment %d: from chunk %d, stripe unit %s, groups %v", i, s.First, size(uint64(s.StripeUnit)), s.Groups)
 	}

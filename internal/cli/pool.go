@@ -21,7 +21,8 @@ how many replicas it keeps, and its failure domain.
 A new cluster has one pool, named "default".`,
 		`  ashlar pool list
   ashlar pool create fast --replicas 3 --labels ssd`,
-		newPoolListCmd(g), newPoolInfoCmd(g), newPoolCreateCmd(g), newPoolSetCmd(g), newPoolDeleteCmd(g))
+		newPoolListCmd(g), newPoolInfoCmd(g), newPoolCreateCmd(g), newPoolSetCmd(g), newPoolDeleteCmd(g),
+		newPoolAssignCmd(g), newPoolUnassignCmd(g), newPoolDirectoriesCmd(g))
 }
 
 func newPoolListCmd(g *global) *cobra.Command {
@@ -253,8 +254,9 @@ stay unchanged. Replicas are added, moved or removed in the background. Run
 func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
-		Long: `Deletes a pool. The command fails if the pool still contains volumes or
-images. Its deleted volumes and images are removed from the trash permanently.
+		Long: `Deletes a pool. The command fails if the pool still contains volumes, images or
+files, or is assigned to a directory. Its deleted volumes and images are removed
+from the trash permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch

@@ -248,6 +248,8 @@ into further placement groups.
 	}
 	o.addPolicyFlags(c)
 	o.addSnapdirFlag(g, c)
+	c.Flags().StringVar(&o.pool, "pool", "", "pool for new files")
+	g.completeFlag(c, "pool", g.completePools)
 	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
 	c.Flags().BoolVar(&o.inherit, "inherit", false, "with --rename: "+inheritHelp)
 	return c
@@ -259,8 +261,8 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 	if err != nil {
 		return err
 	}
-	if !layout && o.rename == "" && snapdir == "" {
-		return usagef("nothing to set; give --rename, --snapdir, --chunk-size, --stripe-width or --stripe-unit")
+	if !layout && o.rename == "" && snapdir == "" && o.pool == "" {
+		return usagef("nothing to set; give --rename, --pool, --snapdir, --chunk-size, --stripe-width or --stripe-unit")
 	}
 	if o.rename != "" && !config.ValidName(o.rename) {
 		return usagef("invalid volume name %q: %s", o.rename, config.NameRule)
@@ -269,7 +271,7 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 		if err := o.checkName(ctx, a, o.rename); err != nil {
 			return err
 		}
-		change := admin.VolumeChange{Rename: o.rename, Snapdir: snapdir}
+		change := admin.VolumeChange{Rename: o.rename, Snapdir: snapdir, Pool: o.pool}
 		if layout {
 			v, err := a.Volume(ctx, name)
 			if err != nil {
@@ -283,6 +285,9 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 			return err
 		}
 		g.sayf("changed volume %s", name)
+		if o.pool != "" {
+			g.sayf("existing files stay in their pools")
+		}
 		if o.rename != "" && o.rename != name {
 			g.warnOfVolumeNameUsers(ctx, a, name)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/balance"
 	"github.com/ashlarfs/ashlar/internal/master/feature/bucket"
 	"github.com/ashlarfs/ashlar/internal/master/feature/damage"
+	"github.com/ashlarfs/ashlar/internal/master/feature/dirpool"
 	"github.com/ashlarfs/ashlar/internal/master/feature/disks"
 	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
@@ -71,6 +72,7 @@ func newFeatures(l *lead) *features {
 		f.buckets.Feature(),
 		damaged,
 		disks.New(l, awaited),
+		dirpool.New(l, space.AllowanceTime),
 		f.events.Feature(),
 		f.keys.Feature(),
 		loss.New(l),

@@ -106,7 +106,7 @@ func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
 		copier := c.dial("copier")
 		c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})
 		c.change(func(tx meta.Tx, env *meta.Env) error {
-			_, err := namespace.BeginSnapshot(tx, env.Timestamp(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1})
+			_, err := namespace.BeginSnapshot(tx, env.Timestamp(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}})
 			return err
 		})
 		if err := copier.Close(c.ctx(), true); err != nil {

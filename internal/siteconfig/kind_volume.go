@@ -45,7 +45,7 @@ func modeText(mode uint16) string { return fmt.Sprintf("%04o", mode&0o7777) }
 
 var volumeKind = &kind[volume]{
 	kindInfo: kindInfo{
-		name: "volume", stage: Storage, required: []string{"name"}, fixed: []string{"pool"},
+		name: "volume", stage: Storage, required: []string{"name"},
 		kept: []string{"pool", "chunk_size", "stripe_width", "stripe_unit", "uid", "gid", "mode", "trash", "snapdir"},
 	},
 	nameOf: func(v *volume) string { return v.Name },
@@ -66,6 +66,11 @@ var volumeKind = &kind[volume]{
 		}
 		if err := cmp.Or(checkNames("name", want.Name), want.policy().Validate(), r.needPool(want.Pool)); err != nil || have == nil {
 			return err
+		}
+		if want.Pool != have.Pool {
+			if err := r.needAssignablePool(want.Pool); err != nil {
+				return err
+			}
 		}
 		return checkTrash(r, want.Trash, have.Trash, r.live.volumeStatus(want.Name).Trash.Entries)
 	},
@@ -112,6 +117,7 @@ func putVolume(ctx context.Context, c *cluster, want, have *volume) error {
 
 func updateVolume(ctx context.Context, c *cluster, want, have *volume, mode uint16) error {
 	change := admin.VolumeChange{Policy: ifChanged(want.policy(), have.policy()), Snapdir: ifChanged(want.Snapdir, have.Snapdir)}
+	change.Pool = ifChanged(want.Pool, have.Pool)
 	if change != (admin.VolumeChange{}) {
 		if err := c.conn.UpdateVolume(ctx, want.Name, change); err != nil {
 			return err

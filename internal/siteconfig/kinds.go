@@ -14,6 +14,7 @@ var kinds = []section{
 	imageKind,
 	scrubKind, metadataBackupKind,
 	s3Kind, bucketKind, s3KeyKind, keyKind, quotaKind,
+	directoryPoolKind,
 	addressKind, zoneKind,
 	keytabKind, principalKind, exportKind,
 	smbUserKind, smbPrivilegeKind, shareKind, smbKind,

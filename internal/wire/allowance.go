@@ -14,7 +14,7 @@ var (
 	_ = register[ReportReserve]()
 )
 
-// GetAllowance asks how much its client may have closed and not written yet, in the pool
+// GetAllowance asks how much its client may have closed and not written yet, in every pool
 // of a volume, of which Inode is one. Answer: AllowanceReply.
 type GetAllowance struct {
 	Inode ashlar.Inode

@@ -47,9 +47,11 @@ const (
 	CapabilityBucketSnapshots
 	// CapabilityS3Access covers the ACLs of S3, the public access block, trusted proxies and [S3Client].
 	CapabilityS3Access
+	// CapabilityDirectoryPools covers volumes whose data is in several pools.
+	CapabilityDirectoryPools
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityS3Access
+	LatestCapability = CapabilityDirectoryPools
 )
 
 // Since returns the first release that has the capability.

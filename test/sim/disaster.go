@@ -115,7 +115,7 @@ func (r *run) disaster(f Fault, _ *Machine) error {
 		r.c.trace.add("no disaster: %v", err)
 		return nil
 	}
-	lost, err := r.worstDomain(f, r.c.domains(st.Pools[0].Domain))
+	lost, err := r.worstDomain(f, r.c.domains(weakestDomain(st)))
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (r *run) disaster(f Fault, _ *Machine) error {
 		return err
 	}
 	if err := eventually(absentTimeout, r.readItems); err != nil {
-		return fmt.Errorf("the status said ok, but after the loss of %s %s: %w", st.Pools[0].Domain, lost.name, err)
+		return fmt.Errorf("the status said ok, but after the loss of %s %s: %w", weakestDomain(st), lost.name, err)
 	}
 	for _, m := range lost.machines {
 		m.power(true)
@@ -136,7 +136,7 @@ func (r *run) disaster(f Fault, _ *Machine) error {
 	r.lastServerFault = time.Now()
 	// The masters refuse to remove the last up-to-date replica of any group, even of an empty one.
 	if err := r.forget(gone, true); err != nil {
-		return fmt.Errorf("the status said ok, but after the loss of %s %s: %w", st.Pools[0].Domain, lost.name, err)
+		return fmt.Errorf("the status said ok, but after the loss of %s %s: %w", weakestDomain(st), lost.name, err)
 	}
 	return r.awaitQuiet()
 }

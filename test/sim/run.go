@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -59,6 +60,9 @@ type run struct {
 	initiators []*initiator
 	mounters   []*mounter
 
+	poolDirs []ashlar.Inode // whose pools change during the faults
+	upgraded atomic.Bool    // the run has finished an upgrade
+
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
 
@@ -76,10 +80,10 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res := &Result{}
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
-		r.setup, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.disturb, func() error { return r.settle(res) },
+		r.setup, r.startSilence, r.startScrub, r.startBackups, r.startUpgrade, r.startReassignments, r.disturb, func() error { return r.settle(res) },
 		r.checkRecovery, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
 		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endTrash, r.endScrub,
-		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.salvageFiles, r.flushMasters,
+		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.checkPools, r.restoreBackup, r.deleteVolumeSnapshots, r.salvageFiles, r.flushMasters,
 		r.stopAndCheckReplicas, r.checkSnapshotLeftovers,
 	} {
 		if err == nil {

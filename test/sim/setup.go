@@ -47,6 +47,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &r.c.volume); err != nil {
 		return fmt.Errorf("make volume: %w", err)
 	}
+	if err := errors.Join(r.makeSecondPool(), r.choosePool(ctx, r.c.volume.Root, "/")); err != nil {
+		return err
+	}
 	if err := errors.Join(r.makeDirs(ctx), r.storeFiles(storedFiles)); err != nil {
 		return err
 	}
@@ -143,5 +146,5 @@ func (r *run) makeDir(ctx context.Context, parent ashlar.Inode, name string) (as
 	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e); err != nil {
 		return 0, fmt.Errorf("make directory %s: %w", name, err)
 	}
-	return e.Attr.Inode, nil
+	return e.Attr.Inode, r.choosePool(ctx, e.Attr.Inode, name)
 }

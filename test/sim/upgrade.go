@@ -34,6 +34,7 @@ func (r *run) startUpgrade() error {
 			if err := r.c.survival.FinishUpgrade(); err != nil {
 				panic(err) // reads of a vfs.Mem do not fail
 			}
+			r.upgraded.Store(true)
 		})
 	}
 	return nil

@@ -76,6 +76,9 @@ func (w *worker) rollBackVolume() {
 		if err = r.round(ctx); err == nil {
 			err = r.useSnapdir(ctx)
 		}
+		if err == nil {
+			err = r.alternatePool()
+		}
 	}
 	for _, f := range r.open {
 		err = errors.Join(err, f.Close())

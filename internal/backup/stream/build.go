@@ -69,6 +69,7 @@ type builder struct {
 	root    *directory
 	journal *journal
 	every   time.Duration
+	pools   map[string]string // see RestoreOptions
 
 	dir    *directory  // receives entries; nil after the end of the root
 	file   *fileWriter // receives records; nil between files
@@ -99,7 +100,7 @@ func build(ctx context.Context, src Source, root node, j *journal, o RestoreOpti
 	b := &builder{
 		root: &directory{node: root, created: make(chan struct{}), inode: src.Header().Root}, journal: j,
 		every: cmp.Or(o.CheckpointEvery, checkpointEvery), linked: map[ashlar.Inode]*linkedFile{}, next: j.start, saved: time.Now(),
-		slots: make(chan struct{}, writesAtOnce), stop: stop,
+		slots: make(chan struct{}, writesAtOnce), stop: stop, pools: o.Pools,
 	}
 	close(b.root.created)
 	b.dir = b.root
@@ -222,6 +223,9 @@ func (b *builder) add(ctx context.Context, r *Record) error {
 		b.start(ctx, r.Name, func() (err error) {
 			defer close(sub.created)
 			sub.node, err = b.journal.create(ctx, dir, r)
+			if n, inVolume := sub.node.(*volumeNode); err == nil && inVolume && b.pools[sub.path] != "" {
+				err = n.assignPool(ctx, b.pools[sub.path])
+			}
 			return err
 		})
 		b.dir = sub

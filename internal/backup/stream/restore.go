@@ -22,6 +22,9 @@ type RestoreOptions struct {
 	Resume bool
 	// CheckpointEvery is the time between two points from which a restore can resume. 0 selects the default.
 	CheckpointEvery time.Duration
+	// Pools has the pools to assign to restored directories before their files are created, by the path
+	// from the target directory. It applies only to a volume.
+	Pools map[string]string
 }
 
 // Restored is the result of a restore. A restore continues past the files that it cannot restore. It then

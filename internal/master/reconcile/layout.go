@@ -56,6 +56,10 @@ func (r *Run) layoutOf(chunks []chunk, old ashlar.Layout, groups []ashlar.PGID) 
 	if !slices.ContainsFunc(chunks, func(c chunk) bool { return !locates(&old, &c) }) {
 		return old
 	}
+	pool := r.groups[chunks[0].group].Pool.ID
+	if !slices.ContainsFunc(old.AllGroups(), func(g ashlar.PGID) bool { return r.groups[g] == nil || r.groups[g].Pool.ID == pool }) {
+		old = ashlar.Layout{ChunkSize: old.ChunkSize} // the data of the old layout was replaced by data in another pool
+	}
 	out := ashlar.Layout{ChunkSize: old.ChunkSize}
 	for _, c := range chunks {
 		out.ChunkSize = cmp.Or(c.Size, out.ChunkSize)
@@ -81,7 +85,7 @@ func (r *Run) layoutOf(chunks []chunk, old ashlar.Layout, groups []ashlar.PGID) 
 			*lane = c.group
 		}
 	}
-	r.fillLanes(&out, &old, slices.Concat(groups, r.pools[r.groups[chunks[0].group].Pool.ID]))
+	r.fillLanes(&out, &old, slices.Concat(groups, r.pools[pool]))
 	if len(out.Segments) == 1 && len(out.Segments[0].Groups) == 1 && !slices.ContainsFunc(chunks, func(c chunk) bool { return c.Index > 0 }) {
 		out.Limit = 1 // the file gets a wider stripe when it grows
 	}

@@ -28,7 +28,7 @@ const (
 // Seal is the seal of one snapshot.
 type Seal struct {
 	l     leader.Leader
-	pool  uint32
+	pools []uint32
 	began *placement.View // from before the commit of the snapshot
 }
 
@@ -38,18 +38,18 @@ type waitingGroup struct {
 	cause error
 }
 
-// Begin is called just before a snapshot is committed. It does not wait for the network.
-func Begin(l leader.Leader, pool uint32) (*Seal, error) {
+// Begin is called just before a snapshot is committed, with the pools of its volume. It does not wait for the network.
+func Begin(l leader.Leader, pools ...uint32) (*Seal, error) {
 	v, err := l.Placement()
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range v.Groups {
-		if _, ok := v.Primary(g); g.Pool == pool && !ok {
+		if _, ok := v.Primary(g); !ok && slices.Contains(pools, g.Pool) {
 			return nil, waitingGroup{g.ID, errNoPrimary}.failure()
 		}
 	}
-	return &Seal{l: l, pool: pool, began: v}, nil
+	return &Seal{l: l, pools: pools, began: v}, nil
 }
 
 var (
@@ -69,7 +69,7 @@ func errWritesLost(g ashlar.PGID) error {
 	return ashlar.E("create snapshot", ashlar.NotReady, "", fmt.Errorf("placement group %d may have lost unsynced writes while the snapshot was taken", g))
 }
 
-// Finish returns nil when every write that was acknowledged in the pool before the commit is on
+// Finish returns nil when every write that was acknowledged in the pools before the commit is on
 // stable storage on every in-sync replica. It fails with NotReady if such a write may be lost.
 func (s *Seal) Finish(ctx context.Context, volume ashlar.VolumeID, epoch uint64) error {
 	l, term := s.l, s.l.Term()
@@ -82,7 +82,7 @@ func (s *Seal) Finish(ctx context.Context, volume ashlar.VolumeID, epoch uint64)
 	}
 	var ids []ashlar.PGID
 	for _, g := range slices.Concat(s.began.Groups, v.Groups) {
-		if g.Pool == s.pool {
+		if slices.Contains(s.pools, g.Pool) {
 			ids = append(ids, g.ID)
 		}
 	}

@@ -174,7 +174,7 @@ func (m *memberRestore) writeFiles(ctx context.Context, src stream.Source, volum
 	}
 	wasSent := m.saved.Step == stepSent
 	src = afterSend{src, func() error { return m.save(ctx, stepSent) }}
-	m.result.Restored, err = stream.RestoreVolume(ctx, m.c, src, volume, "/", stream.RestoreOptions{Resume: true})
+	m.result.Restored, err = stream.RestoreVolume(ctx, m.c, src, volume, "/", stream.RestoreOptions{Resume: true, Pools: m.config.DirectoryPools(volume)})
 	switch lost := m.result.Lost; {
 	case len(lost) > 0:
 		var paths []string

@@ -14,7 +14,7 @@ import (
 func TestTheCleanupKeepsASnapshotThatWasCompletedMeanwhile(t *testing.T) {
 	l := leadertest.New(t)
 	v := l.Do(&wire.SetVolume{Name: "v"}).(*wire.VolumeReply)
-	need := &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1}
+	need := &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}}
 	var found *namespace.Snapshot
 	l.MustChange(func(tx meta.Tx) error { return namespace.PrepareSnapshot(tx, 1, need) })
 	l.MustChange(func(tx meta.Tx) (err error) {

@@ -156,25 +156,32 @@ func (f *manager) pauseForSnapshot(ctx context.Context, need *namespace.NeedSnap
 		} else if err != nil {
 			return 0, nil, err
 		}
-		pending, err := seal.Begin(f.l, need.Pool)
+		pools, err := leader.Query(f.l, func(tx meta.Tx) ([]uint32, error) { return namespace.PoolsOf(tx, need.Volume) })
 		if err != nil {
 			return 0, nil, err
 		}
-		if id, err := f.commitSnapshot(need, writers); id != 0 || err != nil {
+		pending, err := seal.Begin(f.l, pools...)
+		if err != nil {
+			return 0, nil, err
+		}
+		if id, err := f.commitSnapshot(need, writers, pools); id != 0 || err != nil {
 			return id, pending, err
 		}
 	}
 }
 
 // commitSnapshot commits a pending snapshot. It returns 0 if a lease or a truncation was granted after the
-// committed state was looked at. It waits for the result even if the client does not, so that the
-// volume stays locked until then.
-func (f *manager) commitSnapshot(need *namespace.NeedSnapshot, writers lease.Selection) (uint64, error) {
+// committed state was looked at, or if the volume no longer has the sealed pools. It waits for the result even if
+// the client does not, so that the volume stays locked until then.
+func (f *manager) commitSnapshot(need *namespace.NeedSnapshot, writers lease.Selection, sealed []uint32) (uint64, error) {
 	var id uint64
 	err := f.l.Change(f.term.Context, func(tx meta.Tx, env *meta.Env) (string, error) {
 		inos, complete := f.selectLeases(tx, writers)
 		truncations, err := namespace.Truncations(tx, need.Volume)
 		if err != nil || !complete || len(inos)+len(truncations) > 0 {
+			return "", err
+		}
+		if pools, err := namespace.PoolsOf(tx, need.Volume); err != nil || !slices.Equal(pools, sealed) {
 			return "", err
 		}
 		s, err := namespace.BeginSnapshot(tx, env.Timestamp(), need)

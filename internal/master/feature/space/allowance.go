@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// allowanceTime is how long a client may rely on an allowance. A new leader grants none until
+	// AllowanceTime is how long a client may rely on an allowance. A new leader grants none until
 	// the previous leader's allowances have expired.
-	allowanceTime = time.Second
+	AllowanceTime = time.Second
 	// allowanceKept is how long an allowance counts against the reserve. Its data is written by then.
 	allowanceKept = 10 * time.Second
 	// allowancePart divides the remaining reserve for each client, so that some is always left.
@@ -60,8 +60,8 @@ func (a *allowances) grant(to recipient, reserve uint64, now clock.Time) uint64 
 // Allow implements meta.Space.
 func (f *Tracker) Allow(pool uint32, to ashlar.SessionID) (uint64, time.Duration) {
 	t, now := f.table.Load(), f.term.Clock.Now()
-	if t == nil || now.Sub(f.term.Began) < allowanceTime {
-		return 0, allowanceTime
+	if t == nil || now.Sub(f.term.Began) < AllowanceTime {
+		return 0, AllowanceTime
 	}
-	return f.allowances.grant(recipient{to, pool}, t.Kept(pool), now), allowanceTime
+	return f.allowances.grant(recipient{to, pool}, t.Kept(pool), now), AllowanceTime
 }

@@ -68,7 +68,9 @@ func (k *Purger) step(ctx context.Context) (more bool, err error) {
 		}
 		entries += t.Entries
 		if _, images := ashlar.ImagePool(t.Volume.Name); !images { // the size of a thin image says little about its space
-			sizes[t.Volume.Pool] += t.Bytes + t.Usage.Bytes
+			for _, p := range t.Reclaimable() {
+				sizes[p.ID] += p.Trashed
+			}
 		}
 	}
 	k.sizes.Store(&sizes)
@@ -79,6 +81,7 @@ func (k *Purger) step(ctx context.Context) (more bool, err error) {
 	if step == 0 {
 		k.counted = k.term.Clock.Now()
 		clear(k.pools)
+		clear(k.passed)
 	} else if more, err = k.purgeEarly(ctx, all, entries); err == nil {
 		err = k.advanceClock(ctx, step)
 	}
@@ -140,7 +143,7 @@ func (k *Purger) purgeEarly(ctx context.Context, all []namespace.TrashInfo, entr
 	}
 	f := k.l.Facts(v)
 	for _, p := range v.Pools {
-		if t, _ := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.Volume.Pool == p.ID }); t == nil {
+		if t, _ := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.GivesWayIn(p.ID) }); t == nil {
 			delete(k.pools, p.ID)
 			continue
 		}
@@ -219,13 +222,19 @@ func (k *Purger) deleting() bool {
 func (k *Purger) purgeOldest(ctx context.Context, pool uint32, p namespace.Purge, why purgeReason) (freed uint64, more bool, err error) {
 	for range roundsMax {
 		all, err := k.trashes()
+		if err == nil && pool != 0 {
+			more, err = k.narrow(all, pool)
+		}
 		if err != nil {
 			return freed, false, err
 		}
 		var t *namespace.TrashInfo
-		t, p.Until = namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.Volume.Pool == pool || pool == 0 && t.Entries > 0 })
+		t, p.Until = namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.GivesWayIn(pool) || pool == 0 && t.Entries > 0 })
 		if t == nil {
-			return freed, false, nil
+			return freed, more, nil
+		}
+		if p.Pool, p.From = 0, 0; t.Pools != nil {
+			p.Pool, p.From = pool, t.First
 		}
 		done, err := k.purge(ctx, t, p, why)
 		if freed += done.Bytes; err != nil || done == (namespace.Purged{}) || done.Bytes >= p.Bytes && done.Entries >= p.Entries {

@@ -46,6 +46,7 @@ type Purger struct {
 	clock   int64      // namespace.TrashClock
 	counted clock.Time // the moment up to which clock has counted
 	pools   map[uint32]*shortage
+	passed  map[volumeInPool]uint64 // the entries below this number have no data in the pool
 	reports map[string]*purgeReport // by cause
 }
 
@@ -55,6 +56,7 @@ func New(l leader.Leader, c Config, capacity func(pool uint32) placement.Capacit
 	c.Entries = cmp.Or(c.Entries, EntriesDefault)
 	c.Headroom = cmp.Or(c.Headroom, HeadroomDefault)
 	k := &Purger{l: l, term: l.Term(), config: c, capacity: capacity, counted: l.Term().Began, pools: map[uint32]*shortage{}, reports: map[string]*purgeReport{}}
+	k.passed = map[volumeInPool]uint64{}
 	k.sizes.Store(new(map[uint32]uint64))
 	return k
 }

@@ -10,16 +10,19 @@ import (
 // client that guesses its number can get a write grant or an exclusive lease for it.
 
 // newFile returns an empty file without a name that counts towards the quota of dir. The caller
-// writes it.
+// writes it. The file is in the pool of the bucket's directory, because most files are staged before their key is known.
 func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 	vol, err := b.volumeOf(dir)
 	if err != nil {
 		return nil, err
 	}
+	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: b.Root, Type: ashlar.TypeDir, Project: dir.Attr.Project}} // to inherit no ACL
+	if err := b.pools().checkUnnamed(bare, vol); err != nil {
+		return nil, err
+	}
 	if err := b.countNew(dir); err != nil {
 		return nil, err
 	}
-	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: dir.Attr.Inode, Project: dir.Attr.Project}} // to inherit no ACL
 	i, err := b.newInode(&wire.Make{Type: ashlar.TypeFile, Mode: 0o600}, bare, vol)
 	if err != nil {
 		return nil, err
@@ -88,6 +91,9 @@ func (b *bucketOp) cloneStaged(i *Inode, m *wire.StageFiles) error {
 		return b.reject(ashlar.CrossVolume, "the source object is in another volume, so its data cannot be shared with the copy")
 	case !m.OfUpload && src.Attr.Version != m.Content:
 		return b.reject(ashlar.Conflict, "the source object changed during the copy")
+	}
+	if err := b.pools().checkSamePool(src, i); err != nil && !m.OfUpload {
+		return err
 	}
 	if err := b.setSize(i, src.Attr.Size); err != nil {
 		return err

@@ -59,6 +59,11 @@ func (o *op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
 	if err := o.may(src, mayRead); err != nil {
 		return nil, err
 	}
+	if dst, err := o.file(m.Target); err == nil && dst.Volume == src.Volume { // cloneOver refuses other targets
+		if err := o.pools().checkSamePool(src, dst); err != nil {
+			return nil, err
+		}
+	}
 	return o.cloneOver(src, m.Target)
 }
 
@@ -197,13 +202,13 @@ func newFreeze(i *Inode, gen ashlar.Generation, heads []ashlar.LayerID) *NeedCut
 func (o *op) share(src, to *Inode, heads []ashlar.LayerID) error {
 	to.Object = wire.Object{Gen: 1, Layout: src.Object.Layout}
 	if len(heads) == 0 {
-		vol, err := o.volumeOf(src)
+		place, err := o.pools().destinationOf(src)
 		if err != nil {
 			return err
 		}
 		p := ashlar.PartitionOf(to.Attr.Inode)
 		id, err := key.Next(o.tx, p, key.CounterID)
-		to.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), vol)
+		to.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), place)
 		return err
 	}
 	if err := o.stack(src, heads, to.Attr.Inode); err != nil {
@@ -228,6 +233,7 @@ func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 		return err
 	} else if to != nil {
 		err := o.share(i, to, r.Heads)
+		o.pools().useLayout(to)
 		o.put(to)
 		return err
 	}

@@ -169,7 +169,7 @@ func (o *op) shrink(i *Inode, size uint64) error {
 	case !o.getsFreshLayer(i, size):
 		return newNeedCut(i, size, i.Object.Gen+1, false)
 	}
-	vol, err := o.volumeOf(i)
+	to, err := o.pools().destinationOf(i)
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (o *op) shrink(i *Inode, size uint64) error {
 		return err
 	}
 	o.discard(i)
-	i.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), vol)
+	i.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), to)
 	return nil
 }
 

@@ -10,18 +10,18 @@ import (
 // freshObject is the data of a new file: a layer and one group for the first
 // chunk, also if that is full: disks have room for what was closed before it is
 // written. If no group can be had now, the layout is empty and Grow asks again.
-func (o *op) freshObject(layer ashlar.LayerID, vol *Volume) wire.Object {
-	obj := wire.Object{Layer: layer, Gen: 1, Layout: ashlar.Layout{ChunkSize: vol.Policy.ChunkSize}}
-	_ = o.firstSegment(&obj.Layout, layer, vol)
+func (o *op) freshObject(layer ashlar.LayerID, to destination) wire.Object {
+	obj := wire.Object{Layer: layer, Gen: 1, Layout: ashlar.Layout{ChunkSize: to.policy.ChunkSize}}
+	_ = o.firstSegment(&obj.Layout, layer, to)
 	return obj
 }
 
-func (o *op) firstSegment(l *ashlar.Layout, layer ashlar.LayerID, vol *Volume) error {
+func (o *op) firstSegment(l *ashlar.Layout, layer ashlar.LayerID, to destination) error {
 	seed := uint64(layer)
 	if o.env.Together { // of two numbers for each file one is its layer's
 		seed = seed/(2*TogetherMax) + uint64(o.session)<<32
 	}
-	groups, err := o.env.Placer.Choose(vol.Pool, 1, seed)
+	groups, err := o.env.Placer.Choose(to.pool, 1, seed)
 	if len(groups) == 0 {
 		return cmp.Or(err, o.fail(ashlar.NoSpace, ""))
 	}
@@ -237,41 +237,41 @@ func (o *op) extend(i *Inode, chunk uint32) error {
 	if covers(l, chunk) {
 		return nil
 	}
-	vol, err := o.volumeOf(i)
+	to, err := o.pools().destinationOf(i)
 	if err != nil {
 		return err
 	}
 	size := max(i.Attr.Size, uint64(chunk)*uint64(l.ChunkSize)+1)
 	if len(l.Segments) > 1 && o.env.Spreader != nil {
-		return o.cover(i, vol, size)
+		return o.cover(i, to, size)
 	}
-	if err := o.widen(i, vol, chunk); err != nil || l.Limit != 0 || o.env.Spreader == nil {
+	if err := o.widen(i, to, chunk); err != nil || l.Limit != 0 || o.env.Spreader == nil {
 		return err
 	}
-	if isImageVolume(vol) {
-		o.spread(i, vol, 0, size)
+	if to.image {
+		o.spread(i, to, 0, size)
 		return nil
 	}
-	l.Limit = o.env.Spreader.SegmentEnd(vol.Pool, l, size)
-	return o.cover(i, vol, size)
+	l.Limit = o.env.Spreader.SegmentEnd(to.pool, l, size)
+	return o.cover(i, to, size)
 }
 
 // widen makes a new layout cover a chunk. For any chunk but the first, it adds a segment without a limit.
-func (o *op) widen(i *Inode, vol *Volume, chunk uint32) error {
+func (o *op) widen(i *Inode, to destination, chunk uint32) error {
 	l := &i.Object.Layout
 	if len(l.Segments) == 0 {
-		if err := o.firstSegment(l, i.Object.Layer, vol); err != nil {
+		if err := o.firstSegment(l, i.Object.Layer, to); err != nil {
 			return err
 		}
 	}
 	if covers(l, chunk) {
 		return nil
 	}
-	groups, err := o.choose(vol, int(vol.Policy.StripeWidth), uint64(i.Object.Layer)+1)
+	groups, err := o.choose(to, int(to.policy.StripeWidth), uint64(i.Object.Layer)+1)
 	if err != nil {
 		return err
 	}
-	unit := min(vol.Policy.StripeUnit, l.ChunkSize)
+	unit := min(to.policy.StripeUnit, l.ChunkSize)
 	l.Segments = append(l.Segments, ashlar.Segment{First: l.Limit, StripeUnit: unit, Groups: groups})
 	l.Limit = 0
 	return nil
@@ -281,8 +281,8 @@ func covers(l *ashlar.Layout, chunk uint32) bool {
 	return len(l.Segments) > 0 && (l.Limit == 0 || chunk < l.Limit)
 }
 
-func (o *op) choose(vol *Volume, n int, seed uint64) ([]ashlar.PGID, error) {
-	groups, err := o.env.Placer.Choose(vol.Pool, n, seed)
+func (o *op) choose(to destination, n int, seed uint64) ([]ashlar.PGID, error) {
+	groups, err := o.env.Placer.Choose(to.pool, n, seed)
 	if err != nil {
 		return nil, err
 	}

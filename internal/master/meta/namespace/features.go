@@ -33,5 +33,8 @@ func (o *op) dispatchFeatures(body wire.Message) (reply wire.Message, handled bo
 	if reply, handled, err = o.snapshots().dispatchSnapshot(body); handled {
 		return reply, true, err
 	}
+	if reply, handled, err = o.pools().dispatchPool(body); handled {
+		return reply, true, err
+	}
 	return o.trash().dispatchTrash(body)
 }

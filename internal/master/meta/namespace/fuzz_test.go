@@ -13,6 +13,7 @@ func records() []key.Record {
 	return []key.Record{
 		&Inode{}, &Dentry{}, &Listed{}, &Xattr{}, &Volume{}, &Usage{}, &Deletion{}, &cutRecord{},
 		&Quota{}, &recount{}, &Bucket{}, &hold{}, &oldVersion{}, &upload{}, &part{}, &deletedPage{}, &mergeRecord{},
+		&volumePools{},
 	}
 }
 
@@ -28,6 +29,7 @@ func FuzzRecords(f *testing.F) {
 		&Deletion{Groups: []ashlar.PGID{1, 2}}, &cutRecord{Inode: 1, Gen: 2, Size: 3},
 		&Quota{Usage: Usage{Inodes: 1, BytesLimit: 5}, Dir: 7, Parent: 2}, &recount{Project: 1, Cookie: 9},
 		&Bucket{ID: 1, Root: 2}, &hold{Entries: 1}, &oldVersion{ID: 1}, &upload{SlotSize: 5}, &part{Claimed: 5}, &deletedPage{number: 3}, &mergeRecord{MergeUndecided, 7},
+		&volumePools{Revision: 2, List: []UsedPool{{ID: 1, Trashed: 5}, {ID: 2}}},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeDir}, Entries: 1, NextCookie: 4},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeSymlink}, Target: "t"},
 	} {

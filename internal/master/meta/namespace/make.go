@@ -81,6 +81,9 @@ func (o *op) makeUnnamed(m *wire.Make, dir *Inode) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := o.pools().checkUnnamed(dir, vol); err != nil {
+		return nil, err
+	}
 	if err := o.countNew(dir); err != nil {
 		return nil, err
 	}
@@ -176,7 +179,7 @@ func (o *op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 	case ashlar.TypeDir:
 		a.Nlink, a.Size, i.NextCookie = 2, ashlar.DirectorySize, CookieFirst
 	case ashlar.TypeFile:
-		i.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id+1), vol)
+		i.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id+1), o.pools().destinationIn(vol, dir))
 		if atime, mtime, ok := m.Times(); ok {
 			a.Atime, a.Mtime = atime, mtime
 		}

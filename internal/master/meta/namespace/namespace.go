@@ -35,6 +35,8 @@
 //	     Holds and the indexes of versions and unmapped objects use op.setBucketKey.
 //	N-10 A trashed inode is the other exception to N-8 and N-5. It has an entry in
 //	     the trash, belongs to no project and counts in no usage.
+//	N-11 The pools of a volume include the pool of each of its layouts and assignments.
+//	     Each of them has the key pool-volume, so it cannot be deleted.
 //
 // Errors follow the precedence of Linux's VFS, so that a program sees the
 // errno it would see on a local file system.

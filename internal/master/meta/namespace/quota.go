@@ -301,13 +301,13 @@ func (o quotaOp) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error)
 	if err != nil {
 		return nil, err
 	}
-	vol, err := o.volumeOf(i)
+	to, err := o.pools().destinationOf(i)
 	if err != nil {
 		return nil, err
 	}
 	o.in(i)
 	r := &wire.StatFSReply{Left: math.MaxUint64, InodesLeft: math.MaxUint64}
-	r.Total, r.Free = o.env.Space.Space(vol.Pool)
+	r.Total, r.Free = o.env.Space.Space(to.pool)
 	o.around(i.Attr.Project, func(a *account) {
 		if r.Limit == 0 && (a.BytesLimit > 0 || a.project == 0) {
 			r.Limit, r.Used = a.BytesLimit, a.Bytes
@@ -319,7 +319,7 @@ func (o quotaOp) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error)
 		r.InodesLeft = min(r.InodesLeft, left(a.Inodes, a.InodesLimit))
 	})
 	if diskInodes {
-		r.InodesLeft = min(r.InodesLeft, o.env.Space.FreeInodes(vol.Pool))
+		r.InodesLeft = min(r.InodesLeft, o.env.Space.FreeInodes(to.pool))
 	}
 	return r, o.damage
 }
@@ -335,8 +335,12 @@ func (o quotaOp) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	bytes, d := o.env.Space.Allow(vol.Pool, o.session)
-	return &wire.AllowanceReply{Bytes: bytes, Ms: uint32(d.Milliseconds())}, nil
+	r := &wire.AllowanceReply{Bytes: math.MaxUint64, Ms: math.MaxUint32}
+	for _, pool := range o.pools().all(i.Volume, vol) { // the client does not know which of them its files get
+		bytes, d := o.env.Space.Allow(pool, o.session)
+		r.Bytes, r.Ms = min(r.Bytes, bytes), min(r.Ms, uint32(d.Milliseconds()))
+	}
+	return r, nil
 }
 
 // left is how much more a limit allows.

@@ -95,6 +95,7 @@ func SetContent(tx key.Tx, now int64, ino ashlar.Inode, c *Content) error {
 
 func (o *op) setContent(i *Inode, c *Content) error {
 	i.Object, i.Cutting = c.Object, len(c.Heads) > 0
+	o.pools().useLayout(i)
 	if i.Cutting {
 		key.Store(o.tx, key.Cut(c.Object.Layer), &cutRecord{Inode: i.Attr.Inode, Gen: c.Object.Gen + 1, Size: c.Size, Heads: c.Heads})
 	}
@@ -190,14 +191,14 @@ func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, 
 	return i, nil
 }
 
-// recoveryVolume returns a volume in a pool, and creates it if necessary. It prefers the given name.
+// recoveryVolume returns a volume that uses a pool, and creates it if necessary. It prefers the given name.
 // It avoids a volume whose rollback is unfinished, because the rollback would delete the new files.
 func recoveryVolume(tx key.Tx, now int64, name string, pool uint32, poolName string) (*Volume, error) {
 	o := offlineOp(tx, now)
 	for n := 1; ; n++ {
 		if o.checkVolumeName(name) == nil { // the hidden volumes of images have no valid names
 			id, vol, ok, err := o.volumeNamed(name)
-			if err != nil || ok && vol.Pool == pool && !o.snapshots().snapshotsOf(id).rollingBack {
+			if err != nil || ok && slices.Contains(o.pools().all(id, vol), pool) && !o.snapshots().snapshotsOf(id).rollingBack {
 				return vol, err
 			}
 			if !ok {

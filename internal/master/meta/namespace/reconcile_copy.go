@@ -63,6 +63,7 @@ func (o *op) passToPendingCopy(i *Inode, r *cutRecord) (bool, error) {
 	}
 	heir.Object, heir.Cutting, r.Inode, r.Size = i.Object, true, heir.Attr.Inode, heir.Attr.Size
 	key.Store(o.tx, key.Cut(i.Object.Layer), r)
+	o.pools().useLayout(heir)
 	o.put(heir)
 	return true, o.snapshots().setHead(i.Object.Layer, heir.Attr.Inode)
 }

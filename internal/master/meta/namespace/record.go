@@ -117,7 +117,7 @@ func (x *Xattr) Fields(c *wire.Codec) {
 // Volume is the record of a volume.
 type Volume struct {
 	Name     string
-	Pool     uint32
+	Pool     uint32 // for new files, unless a directory has another
 	PoolName string
 	Policy   ashlar.Policy
 	Root     ashlar.Inode

@@ -29,12 +29,12 @@ type Spreader interface {
 const relativesMax = 4 * StackMax
 
 // cover gives a layout that has a limit further segments, until it covers size bytes.
-func (o *op) cover(i *Inode, vol *Volume, size uint64) error {
+func (o *op) cover(i *Inode, to destination, size uint64) error {
 	l := i.Object.Layout
 	if l.Limit == 0 || size <= uint64(l.Limit)*uint64(l.ChunkSize) {
 		return nil
 	}
-	if err := o.env.Spreader.Extend(vol.Pool, &l, vol.Policy, size, uint64(i.Object.Layer)); err != nil {
+	if err := o.env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err != nil {
 		return err
 	}
 	i.Object.Layout = l
@@ -42,24 +42,24 @@ func (o *op) cover(i *Inode, vol *Volume, size uint64) error {
 }
 
 // outgrows reports whether a layout without a limit needs another segment for an object of the given size.
-func (o *op) outgrows(l *ashlar.Layout, vol *Volume, size uint64) bool {
+func (o *op) outgrows(l *ashlar.Layout, to destination, size uint64) bool {
 	if o.env.Spreader == nil || l.Limit != 0 {
 		return false
 	}
-	end := o.env.Spreader.SegmentEnd(vol.Pool, l, size)
+	end := o.env.Spreader.SegmentEnd(to.pool, l, size)
 	return end != 0 && size > uint64(end)*uint64(l.ChunkSize)
 }
 
 // spread gives a layout without a limit the segments for size bytes. The first used bytes stay where they
 // are. If no groups can be chosen, the last segment takes the new data.
-func (o *op) spread(i *Inode, vol *Volume, used, size uint64) {
+func (o *op) spread(i *Inode, to destination, used, size uint64) {
 	l := i.Object.Layout
-	if !o.outgrows(&l, vol, size) {
+	if !o.outgrows(&l, to, size) {
 		return
 	}
-	l.Limit = max(o.env.Spreader.SegmentEnd(vol.Pool, &l, size), stripeSetEnd(&l, used))
+	l.Limit = max(o.env.Spreader.SegmentEnd(to.pool, &l, size), stripeSetEnd(&l, used))
 	size = max(size, uint64(l.Limit)*uint64(l.ChunkSize)+1)
-	if err := o.env.Spreader.Extend(vol.Pool, &l, vol.Policy, size, uint64(i.Object.Layer)); err == nil {
+	if err := o.env.Spreader.Extend(to.pool, &l, to.policy, size, uint64(i.Object.Layer)); err == nil {
 		l.Limit = 0
 		i.Object.Layout = l
 	}
@@ -75,14 +75,14 @@ func stripeSetEnd(l *ashlar.Layout, size uint64) uint32 {
 
 // extendUpload is extend for a file that an S3 gateway writes up to size bytes.
 func (o *op) extendUpload(i *Inode, chunk uint32, size uint64) error {
-	vol, err := o.volumeOf(i)
+	to, err := o.pools().destinationOf(i)
 	if err != nil {
 		return err
 	}
-	if err := o.widen(i, vol, chunk); err != nil {
+	if err := o.widen(i, to, chunk); err != nil {
 		return err
 	}
-	o.spread(i, vol, i.Attr.Size, size)
+	o.spread(i, to, i.Attr.Size, size)
 	return nil
 }
 
@@ -93,15 +93,15 @@ func (o *op) enlarge(i *Inode, size uint64) error {
 	if o.env.Spreader == nil || o.predicted || len(l.Segments) < 2 {
 		return nil
 	}
-	vol, err := o.volumeOf(i)
+	to, err := o.pools().destinationOf(i)
 	if ashlar.KindOf(err) == ashlar.Stale {
 		return nil // an open file of a deleted volume
 	} else if err != nil {
 		return err
 	}
-	if !isImageVolume(vol) || l.Limit != 0 {
+	if !to.image || l.Limit != 0 {
 		// A client asks the leader before each read beyond the limit. Without space, Grow tries again.
-		_ = o.cover(i, vol, size)
+		_ = o.cover(i, to, size)
 		return nil
 	}
 	// The changes between two snapshots are found group by group. The image must therefore agree with
@@ -113,14 +113,14 @@ func (o *op) enlarge(i *Inode, size uint64) error {
 	n := len(l.Segments)
 	adopts := len(longest.Segments) > n && size > uint64(longest.Segments[n].First)*uint64(l.ChunkSize)
 	switch {
-	case i.Attr.Size == 0 || !adopts && !o.outgrows(l, vol, size):
+	case i.Attr.Size == 0 || !adopts && !o.outgrows(l, to, size):
 	case !i.Cutting:
 		need := newNeedCut(i, i.Attr.Size, i.Object.Gen+1, false)
 		need.Enlarges = true
 		return need
 	default:
 		*l = longest
-		o.spread(i, vol, used, size)
+		o.spread(i, to, used, size)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (o *op) noteOutgrown(i *Inode, size uint64) {
 	if o.env.Outgrown == nil || i.Object.Layout.Limit != 0 || size <= i.Attr.Size {
 		return
 	}
-	if vol, err := o.volumeOf(i); err == nil && !isImageVolume(vol) && o.outgrows(&i.Object.Layout, vol, size) {
+	if to, err := o.pools().destinationOf(i); err == nil && !to.image && o.outgrows(&i.Object.Layout, to, size) {
 		o.env.Outgrown(i.Attr.Inode)
 	}
 }

@@ -22,7 +22,7 @@ func CheckBase(tx key.Tx, m *wire.CheckBase) error {
 		return err
 	}
 	number := ashlar.InPartition[uint64](0, cmp.Or(m.Snapshot, uint64(m.Inode)))
-	for _, pool := range []uint32{0, v.Pool} {
+	for _, pool := range append(o.pools().all(i.Volume, v), 0) {
 		switch recovery, _, err := key.LoadNumber(tx, key.Recovery(pool)); {
 		case err != nil:
 			return err
@@ -30,5 +30,5 @@ func CheckBase(tx key.Tx, m *wire.CheckBase) error {
 			return ashlar.E("", ashlar.Conflict, "", errors.New("a recovery from older replicas or older metadata may have changed it"))
 		}
 	}
-	return nil
+	return o.damage
 }

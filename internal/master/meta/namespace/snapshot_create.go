@@ -21,7 +21,6 @@ import (
 //  4. evaluates the request again with Env.Sealed, or commits AbandonSnapshot.
 type NeedSnapshot struct {
 	wire.CreateSnapshot
-	Pool    uint32
 	Session ashlar.SessionID
 	// Rollback is the ID of the snapshot that the volume then returns to, or 0.
 	Rollback uint64
@@ -52,11 +51,9 @@ func (o snapshotOp) createSnapshot(body wire.Message) (wire.Message, error) {
 	if o.env.Sealed != 0 {
 		return o.publishSnapshot(need.Volume, o.env.Sealed)
 	}
-	v, _, err := o.checkNewSnapshot(need)
-	if err != nil {
+	if _, _, err := o.checkNewSnapshot(need); err != nil {
 		return nil, err
 	}
-	need.Pool = v.Pool
 	return nil, need
 }
 

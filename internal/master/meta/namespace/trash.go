@@ -208,6 +208,7 @@ func (o trashOp) trashOrDestroy(i *Inode) {
 	m.Closed, m.Writable = true, i.Attr.Type == ashlar.TypeFile && (!i.Attr.IsWriteOnce() || o.holdOf(i).Frozen)
 	o.tx.Set(key.Trashed(ino), key.EncodeSize(&m, 16))
 	o.trashOf(i.Volume).Bytes += uint64(bytesOf(i))
+	o.pools().countTrashed(i, false)
 	o.setHold(i, hold{})
 	if i.Attr.Type == ashlar.TypeDir {
 		o.summaries().endSummarized(ino)
@@ -236,6 +237,7 @@ func (o trashOp) unmarkTrashed(i *Inode, m trashMark) bool {
 	o.tx.Delete(key.Trashed(i.Attr.Inode))
 	if m.Closed {
 		o.trashOf(i.Volume).Bytes -= uint64(bytesOf(i))
+		o.pools().countTrashed(i, true)
 	}
 	if m.Writable {
 		i.Attr.Flags &^= ashlar.WriteOnce

@@ -70,6 +70,8 @@ type TrashInfo struct {
 	// Deleted is set if the volume itself is in the trash. Usage is then what it holds.
 	Deleted *TrashTime
 	Usage   Usage
+	// Pools is nil unless the volume has several pools.
+	Pools []UsedPool
 }
 
 // Trashes returns the trashes of all volumes that have one, in order of ID.
@@ -91,6 +93,9 @@ func Trashes(tx key.Tx) ([]TrashInfo, error) {
 			o.trash().loadTrashRecord(key.Usage(ashlar.PartitionOf(t.Volume.Root), t.ID), &t.Usage)
 		default:
 			t.Retention = 0
+		}
+		if r := o.pools().recordOf(t.ID); r.several() {
+			t.Pools = r.List
 		}
 		for _, e := range o.trash().oldestEntries(t.ID, 1) {
 			t.Oldest = e.TrashTime
@@ -143,6 +148,9 @@ type Purge struct {
 	Bytes, Entries uint64
 	// SpareOpen starts the retention of open orphans again, instead of purging them.
 	SpareOpen bool
+	// Pool, unless 0, limits the purge to the files in that pool, and to the entries from the number From on.
+	Pool uint32
+	From uint64
 }
 
 // Purged is the result of PurgeTrash.
@@ -165,7 +173,7 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 	due := func(at TrashTime) bool {
 		return (p.Until == nil || !p.Until.before(at)) && (p.Bytes == 0 || done.Bytes < p.Bytes) && (p.Entries == 0 || done.Entries < p.Entries)
 	}
-	entries, gaps, cause := o.trash().oldestEntries(v, purgeMax), o.trash().loadGaps(v), purgeExpired
+	entries, gaps, cause := o.trash().purgeCandidates(v, p), o.trash().loadGaps(v), purgeExpired
 	if p.Bytes != 0 || p.Entries != 0 {
 		cause = purgeEarly
 	}
@@ -173,7 +181,9 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 		if !due(e.TrashTime) || o.trashWork.bytes > trashBytesMax {
 			break
 		}
-		o.trash().trashOf(v).First = e.id
+		if p.Pool == 0 {
+			o.trash().trashOf(v).First = e.id
+		}
 		if _, open := tx.Get(key.Orphan(e.Inode)); open && p.SpareOpen {
 			if m, _ := o.trash().markOf(e.Inode); m.Entry == e.id {
 				o.trash().renewEntry(v, e)
@@ -184,7 +194,7 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 		done.Bytes += o.trash().purge(v, e)
 		done.Entries++
 	}
-	if gaps.store(tx, v); len(entries) > 0 {
+	if gaps.store(tx, v); len(entries) > 0 || p.Pool != 0 {
 		return done, o.settle()
 	}
 	if d := new(deletedVolume); o.trash().loadTrashRecord(key.DeletedVolume(v), d) {

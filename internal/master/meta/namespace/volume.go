@@ -228,7 +228,7 @@ func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
 	if err := o.snapshots().retireAll(id); err != nil {
 		return err
 	}
-	o.tx.Delete(key.PoolVolume(v.Pool, id))
+	o.pools().detachAll(id, v)
 	o.tx.Delete(key.SnapdirVisible(id))
 	root.Attr.Nlink = 0
 	if root.Entries > 0 {

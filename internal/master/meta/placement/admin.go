@@ -115,7 +115,7 @@ func DeletePool(tx Tx, name string) error {
 	lo, hi := key.Range32(key.KindPoolVolume, p.ID)
 	tx.Scan(lo, hi, func(_, _ []byte) bool { used = true; return false })
 	if used {
-		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar volume list` shows the pool of each volume")
+		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar pool directories` shows the pools of all volumes")
 	}
 	groups, err := loadAll[Group](tx, key.KindGroup)
 	if err != nil {

@@ -1,0 +1,257 @@
+package namespace
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A new file gets its placement groups from the pool that is assigned to the nearest directory above it, or
+// else from the volume's own pool. The layout is the only record of a file's pool. The file keeps that pool
+// when it grows, is truncated or is renamed.
+//
+// Snapshots, space reservations and the deletion of pools rely on N-11. This file adds pools to a volume,
+// and pool_release.go removes them.
+
+// poolOp chooses the pools of files.
+type poolOp struct{ *op }
+
+func (o *op) pools() poolOp { return poolOp{o} }
+
+// UsedPool is a pool that may have data of a volume.
+type UsedPool struct {
+	ID uint32
+	// Trashed is the sum of the sizes of the volume's trashed files in the pool. It is maintained only
+	// while the volume has several pools.
+	Trashed uint64
+}
+
+// volumePools is the record of a volume that has had several pools.
+type volumePools struct {
+	// Revision rises whenever a pool without a file or an assignment may get one.
+	Revision uint64
+	List     []UsedPool // includes the volume's own pool
+}
+
+// Fields implements key.Record.
+func (r *volumePools) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &r.Revision)
+	wire.List(c, &r.List, poolsMax, func(c *wire.Codec, p *UsedPool) {
+		wire.U32(c, &p.ID)
+		wire.U64(c, &p.Trashed)
+	})
+}
+
+// poolsMax leaves room for the pools that a restore of the metadata finds on the disks.
+const poolsMax = 2 * wire.PoolsMax
+
+func (r *volumePools) several() bool { return len(r.List) > 1 }
+
+// index returns the position of a pool in the list, or -1.
+func (r *volumePools) index(pool uint32) int {
+	return slices.IndexFunc(r.List, func(p UsedPool) bool { return p.ID == pool })
+}
+
+// recordOf returns the record of a volume, which is empty if it has none. A damaged record fails the operation in settle.
+func (o poolOp) recordOf(v ashlar.VolumeID) (r volumePools) {
+	if o.known != nil { // the leader places the files that a client creates
+		return r
+	}
+	value, ok := o.tx.Get(key.VolumePools(v))
+	if !ok { // most volumes; decoding would allocate
+		return r
+	}
+	decoded := new(volumePools)
+	if err := key.Decode(value, decoded); err != nil {
+		o.damage = ashlar.E(o.name, ashlar.Corrupt, key.String(key.VolumePools(v)), err)
+		return r
+	}
+	return *decoded
+}
+
+// all returns the pools that may have data of a volume.
+func (o poolOp) all(id ashlar.VolumeID, vol *Volume) (pools []uint32) {
+	for _, p := range o.recordOf(id).List {
+		pools = append(pools, p.ID)
+	}
+	if pools == nil {
+		return []uint32{vol.Pool}
+	}
+	return pools
+}
+
+// PoolsOf returns the pools that may have data of a volume or of its snapshots.
+func PoolsOf(tx key.Tx, id ashlar.VolumeID) ([]uint32, error) {
+	o := &op{tx: tx, name: "read the pools of a volume"}
+	vol, err := o.volumeOf(&Inode{Volume: id})
+	if err != nil {
+		return nil, err
+	}
+	pools := o.pools().all(id, vol)
+	return pools, o.damage
+}
+
+// use must be called before a volume gets an assignment of a pool, or data in it from elsewhere (N-11).
+// It reports whether the pool is new to the volume.
+func (o poolOp) use(id ashlar.VolumeID, vol *Volume, pool uint32) (added bool) {
+	r := o.recordOf(id)
+	if !r.several() {
+		if pool == vol.Pool {
+			return false
+		}
+		var t Trash
+		o.trash().loadTrashRecord(key.Trash(id), &t)
+		r.List = []UsedPool{{ID: vol.Pool, Trashed: t.Bytes}}
+	}
+	if added = r.index(pool) < 0; added {
+		r.List = append(r.List, UsedPool{ID: pool})
+		key.StoreMark(o.tx, key.PoolVolume(pool, id))
+	}
+	r.Revision++
+	key.Store(o.tx, key.VolumePools(id), &r)
+	return added
+}
+
+// useLayout calls use for the pools of a layout that a restore of the metadata has given to a file.
+func (o poolOp) useLayout(i *Inode) {
+	vol, _ := o.volumeOrDeleted(i.Volume)
+	if vol == nil {
+		return
+	}
+	var last uint32
+	for _, g := range i.Object.Layout.AllGroups() {
+		if pool := o.ofGroup(g); pool != 0 && pool != last {
+			o.use(i.Volume, vol, pool)
+			last = pool
+		}
+	}
+}
+
+// volumeOrDeleted returns a volume, even if it is in the trash. It returns nil for an erased volume.
+func (o poolOp) volumeOrDeleted(id ashlar.VolumeID) (_ *Volume, inTrash bool) {
+	d := new(deletedVolume)
+	switch {
+	case o.trash().loadTrashRecord(key.Volume(id), &d.Volume):
+		return &d.Volume, false
+	case o.trash().loadTrashRecord(key.DeletedVolume(id), d):
+		return &d.Volume, true
+	}
+	return nil, false
+}
+
+// detachAll detaches a volume that is being erased from its pools.
+func (o poolOp) detachAll(id ashlar.VolumeID, vol *Volume) {
+	for _, pool := range o.all(id, vol) {
+		o.tx.Delete(key.PoolVolume(pool, id))
+	}
+	if _, ok := o.tx.Get(key.VolumePools(id)); ok {
+		o.tx.Delete(key.VolumePools(id))
+	}
+}
+
+// ofGroup returns the pool of a placement group, or 0 if the group was given up.
+func (o poolOp) ofGroup(g ashlar.PGID) uint32 {
+	k := key.Group(g)
+	value, ok := o.tx.Get(k)
+	if !ok {
+		return 0
+	}
+	pool, err := key.GroupPool(k, value)
+	o.damage = cmp.Or(o.damage, err)
+	return pool
+}
+
+// ofLayout returns the pool that has the data of a file, or 0 if its layout has no existing group.
+func (o poolOp) ofLayout(i *Inode) uint32 {
+	for _, s := range i.Object.Layout.Segments {
+		for _, g := range s.Groups {
+			if pool := o.ofGroup(g); pool != 0 {
+				return pool
+			}
+		}
+	}
+	return 0
+}
+
+// inherited returns the pool for new files in a directory, and the directory to which that pool is assigned.
+func (o poolOp) inherited(id ashlar.VolumeID, vol *Volume, dir ashlar.Inode) (pool uint32, from ashlar.Inode) {
+	for dir != 0 && key.Live(dir) != vol.Root {
+		n, assigned, err := key.LoadNumber(o.tx, key.DirectoryPool(id, key.Live(dir)))
+		if o.damage = cmp.Or(o.damage, err); assigned {
+			return uint32(n), dir
+		}
+		i := o.inodeIfAny(dir)
+		if !hasName(i) {
+			break
+		}
+		dir = i.Parent
+	}
+	return vol.Pool, vol.Root
+}
+
+// ofInode returns the pool of a file, or the pool for new files in a directory.
+func (o poolOp) ofInode(i *Inode, vol *Volume) (pool uint32, from ashlar.Inode) {
+	if i.Attr.Type == ashlar.TypeDir {
+		return o.inherited(i.Volume, vol, i.Attr.Inode)
+	}
+	if pool = o.ofLayout(i); pool == 0 {
+		pool, _ = o.inherited(i.Volume, vol, i.Parent)
+	}
+	return pool, 0
+}
+
+// destination says where and how the data of a file is stored.
+type destination struct {
+	pool   uint32
+	policy ashlar.Policy
+	image  bool
+}
+
+// destinationIn returns the destination of more data for a file of a volume, or of new files in a directory.
+func (o poolOp) destinationIn(vol *Volume, i *Inode) destination {
+	to := destination{pool: vol.Pool, policy: vol.Policy, image: isImageVolume(vol)}
+	if r := o.recordOf(i.Volume); r.several() {
+		to.pool, _ = o.ofInode(i, vol)
+	}
+	return to
+}
+
+// destinationOf is destinationIn for the volume of an inode.
+func (o poolOp) destinationOf(i *Inode) (destination, error) {
+	vol, err := o.volumeOf(i)
+	if err != nil {
+		return destination{}, err
+	}
+	return o.destinationIn(vol, i), nil
+}
+
+// checkUnnamed fails while a new file in a directory would get no placement group. A file without
+// a name has no directory from which it could get its pool later.
+func (o poolOp) checkUnnamed(dir *Inode, vol *Volume) error {
+	to := o.destinationIn(vol, dir)
+	if to.pool == vol.Pool {
+		return nil
+	}
+	if groups, err := o.env.Placer.Choose(to.pool, 1, 0); len(groups) == 0 {
+		return cmp.Or(err, o.fail(ashlar.NoSpace, ""))
+	}
+	return nil
+}
+
+// checkSamePool refuses to share data between pools. The caller of a copy that may share data then copies
+// the bytes, so that the new file has the replicas of its own directory.
+func (o poolOp) checkSamePool(src, dst *Inode) error {
+	from, err := o.destinationOf(src)
+	if err != nil {
+		return err
+	}
+	to, err := o.destinationOf(dst)
+	if err == nil && from.pool != to.pool {
+		err = o.reject(ashlar.CrossVolume, "the source and the destination are in different pools, so they cannot share data")
+	}
+	return err
+}

@@ -1,0 +1,79 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+type directoryPool struct {
+	Volume string `json:"volume"`
+	Path   string `json:"path"`
+	Pool   string `json:"pool"`
+}
+
+var directoryPoolKind = &kind[directoryPool]{
+	kindInfo: kindInfo{name: "directory_pool", stage: Services, required: []string{"volume", "path", "pool"}},
+	nameOf:   func(d *directoryPool) string { return d.Volume + ":" + rooted(d.Path) },
+	read:     readDirectoryPools,
+	clean: func(_ context.Context, _ *review, want, _ *directoryPool) error {
+		want.Path = rooted(want.Path)
+		return nil
+	},
+	check: func(ctx context.Context, r *review, want, _ *directoryPool) error {
+		if want.Path == "/" {
+			return errors.New("the root directory has the pool of its volume; set pool in the item [[volume]] instead")
+		}
+		return cmp.Or(r.needAssignablePool(want.Pool), r.needDirectory(ctx, want.Volume, want.Path))
+	},
+	put: func(ctx context.Context, c *cluster, want, _ *directoryPool) error {
+		v, err := c.volume(ctx, want.Volume)
+		if err != nil {
+			return err
+		}
+		return v.AssignPool(client.Clean(want.Path), want.Pool)
+	},
+}
+
+// needAssignablePool fails unless a directory or an existing volume can get a pool.
+func (r *review) needAssignablePool(name string) error {
+	r.change.Notes = append(r.change.Notes, "existing files stay in their pools")
+	return cmp.Or(r.needPool(name), r.needUpgrade("assigning a pool"))
+}
+
+func readDirectoryPools(ctx context.Context, c *cluster) (all []directoryPool, _ error) {
+	for _, s := range c.status.Volumes {
+		v, err := c.volume(ctx, s.Name)
+		if err != nil {
+			return nil, err
+		}
+		list, err := v.DirectoryPools()
+		if err != nil {
+			return nil, err
+		}
+		slices.SortFunc(list, func(a, b client.DirectoryPool) int { return strings.Compare(a.Path, b.Path) })
+		for _, d := range list {
+			if d.Path == "" {
+				c.warnf("an assignment of pool %s in volume %s is left out, because the path of its directory is too long", d.Pool, s.Name)
+				continue
+			}
+			all = append(all, directoryPool{s.Name, d.Path, d.Pool})
+		}
+	}
+	return all, nil
+}
+
+// DirectoryPools returns the pools that the file assigns in a volume, by the path without its leading slash.
+func (f *File) DirectoryPools(volume string) map[string]string {
+	pools := map[string]string{}
+	for _, raw := range f.items[directoryPoolKind.name] {
+		if d, _ := directoryPoolKind.decode(raw, nil); d.Volume == volume { // Parse has checked the item
+			pools[client.Clean(d.Path)] = d.Pool
+		}
+	}
+	return pools
+}
