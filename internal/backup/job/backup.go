@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -202,7 +203,19 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 			return b, nil, err
 		}
 	}
-	changes, err := src.open(ctx, from, p.Snapshot)
+	if b, warnings, err = r.writeStream(ctx, src, from, p.Snapshot, retry); !errors.Is(err, repository.ErrFragmented) {
+		return b, warnings, err
+	}
+	p.Full = true
+	if err := r.update(ctx, func(s *State) { s.Pending = p }); err != nil {
+		return b, nil, err
+	}
+	return r.writeStream(ctx, src, "", p.Snapshot, nil)
+}
+
+// writeStream stores the changes between two snapshots, or the whole snapshot if from is empty.
+func (r *run) writeStream(ctx context.Context, src source, from, to string, retry []stream.Range) (b repository.Backup, warnings []string, err error) {
+	changes, err := src.open(ctx, from, to)
 	if err != nil {
 		return b, nil, err
 	}
@@ -216,7 +229,7 @@ func (r *run) write(ctx context.Context, src source, identity string, snapshots 
 		changes.ForBackup(retry)
 	}
 	o := repository.WriteOptions{
-		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: format2,
+		Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress, Copies: format2, LimitDownload: true,
 		Starting: func(id string) error { return r.update(ctx, func(s *State) { s.addIncomplete(id) }) },
 	}
 	if r.site != nil {

@@ -446,21 +446,6 @@ func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, er
 	return &newest.Backup, nil
 }
 
-// isFragmented reports whether a restore could download more than 1.5 times its data after another increment
-// like the last one. A restore fetches whole blocks, so after scattered changes it needs all blocks of the chain.
-func isFragmented(chain []*manifest) bool {
-	var download, cloned, replaced, overwritten uint64
-	for _, m := range chain {
-		before := replaced
-		for _, s := range m.Segments {
-			cloned, replaced = cloned+s.Cloned, replaced+s.Replaced
-		}
-		download, overwritten = download+m.Backup.Bytes, min(replaced-before, m.Backup.Bytes)
-	}
-	data := download + cloned - min(replaced, download+cloned)
-	return len(chain) > 1 && replaced >= blockTarget && download+overwritten > data+data/2
-}
-
 // extensible returns the chain of a backup, and reports whether it is whole and has the given keys.
 func (c *catalog) extensible(m *manifest, recipients []string) ([]*manifest, bool) {
 	chain, err := c.chain(m.Backup.ID)

@@ -29,6 +29,8 @@ type WriteOptions struct {
 	// Copies stores the manifest and the index of each segment twice, so that a lost object costs only its own data.
 	// Releases before 0.12.0 never delete the copies.
 	Copies bool
+	// LimitDownload ends an increment with [ErrFragmented] once its restore could download too much.
+	LimitDownload bool
 	// Site and Members are as in [Backup].
 	Site    bool
 	Members []Member
@@ -53,7 +55,8 @@ type writer struct {
 	opts      WriteOptions
 	open      *segmentBuilder
 	uploader  *uploader
-	inherited []stream.Range // the unreadable ranges of the parent
+	inherited []stream.Range    // the unreadable ranges of the parent
+	download  *downloadEstimate // nil unless an increment has LimitDownload
 }
 
 // Write stores a stream as a backup. An incremental stream must start from the snapshot of a
@@ -87,7 +90,10 @@ func (r *Repository) Write(ctx context.Context, src stream.Source, o WriteOption
 	o.SegmentData = min(cmp.Or(o.SegmentData, dataTarget), dataTarget)
 	w := &writer{repo: r, manifest: m, opts: o, open: &segmentBuilder{recipients: recipients}}
 	if parent := c.manifests[m.Backup.Parent]; parent != nil {
-		w.inherited = parent.Backup.Unreadable
+		if w.inherited = parent.Backup.Unreadable; o.LimitDownload {
+			chain, _ := c.chain(parent.Backup.ID) // newManifest has checked it
+			w.download = estimateDownload(chain)
+		}
 	}
 	if err := w.storeSegments(ctx, c, src); err != nil {
 		return Backup{}, err
@@ -171,7 +177,10 @@ func (w *writer) resume(ctx context.Context, c *catalog) (stream.Position, error
 	}
 	for _, r := range slices.Backward(adopted) {
 		w.uploader.adopt(*r)
-		w.manifest.Backup.add(r.Progress)
+		if w.manifest.Backup.add(r.Progress); w.download != nil {
+			w.download.stored += r.Progress.Bytes
+			w.download.addSegment(r.Segment)
+		}
 		for _, lost := range r.Unreadable {
 			w.manifest.Backup.Unreadable = addRange(w.manifest.Backup.Unreadable, lost)
 		}
@@ -180,6 +189,11 @@ func (w *writer) resume(ctx context.Context, c *catalog) (stream.Position, error
 }
 
 func (w *writer) add(ctx context.Context, rec *stream.Record) error {
+	if w.download != nil {
+		if w.download.addRecord(rec); w.download.isExcessive() {
+			return ErrFragmented
+		}
+	}
 	if w.open.full(w.opts.SegmentData) {
 		if err := w.closeSegment(ctx, &rec.At); err != nil {
 			return err

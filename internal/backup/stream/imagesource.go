@@ -86,6 +86,7 @@ func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Recor
 			offset = start.Offset
 		}
 		read := func(b []byte, offset uint64) error { return s.to.ReadAt(ctx, b, offset) }
+		readOlder := func(b []byte, offset uint64) error { return s.from.ReadAt(ctx, b, offset) }
 		for offset < s.header.Size {
 			var runs [][2]uint64
 			var err error
@@ -100,7 +101,12 @@ func (s *ImageSource) Send(ctx context.Context, start Position, emit func(*Recor
 				return err
 			}
 			for _, run := range runs {
-				if err := p.addRange(ctx, image, run[0], run[1], compared, read); err != nil {
+				if compared {
+					err = p.addChanges(ctx, image, run[0], run[1], read, readOlder)
+				} else {
+					err = p.addRange(ctx, image, run[0], run[1], false, read)
+				}
+				if err != nil {
 					return err
 				}
 			}

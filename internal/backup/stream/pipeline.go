@@ -85,24 +85,56 @@ func (p *pipeline) addRecord(ctx context.Context, r Record) error {
 // addRange adds the bytes [start, end) of a file or image to the item of file, which names the
 // inode. Blocks of zeros become Zero records if zeros is set, and are omitted otherwise.
 func (p *pipeline) addRange(ctx context.Context, file Record, start, end uint64, zeros bool, read func(p []byte, offset uint64) error) error {
+	return p.addPieces(ctx, file, start, end, func(b []byte, offset uint64) ([]*Record, error) {
+		return p.readPiece(file, b, offset, zeros, read)
+	})
+}
+
+// addChanges is addRange for bytes that the receiver has in an older state. A backup also reads that
+// state, because only it shows whether a record fills a hole or replaces stored data.
+func (p *pipeline) addChanges(ctx context.Context, file Record, start, end uint64, read, readOlder func(p []byte, offset uint64) error) error {
+	return p.addPieces(ctx, file, start, end, func(b []byte, offset uint64) ([]*Record, error) {
+		records, err := p.readPiece(file, b, offset, true, read)
+		if err != nil || !p.salvages {
+			return records, err
+		}
+		older := make([]byte, len(b))
+		if err := readOlder(older, offset); isUnreadable(err) {
+			return records, nil // with the estimate of split
+		} else if err != nil {
+			return nil, err
+		}
+		for _, r := range records {
+			r.Replaced = 0
+			for _, stored := range split(file, older[r.Offset-offset:][:r.Size], r.Offset, false) {
+				r.Replaced += stored.Size
+			}
+		}
+		return records, nil
+	})
+}
+
+// addPieces adds the records that read returns for each piece of [start, end). It passes a new buffer for the piece.
+func (p *pipeline) addPieces(ctx context.Context, file Record, start, end uint64, read func(b []byte, offset uint64) ([]*Record, error)) error {
 	if file.At.Item == p.start.Item {
 		start = max(start, p.start.Offset)
 	}
 	for offset := start; offset < end && file.At.Item >= p.start.Item; offset += DataMax {
-		err := p.add(ctx, file.At.Item, func() ([]*Record, error) {
-			b := make([]byte, min(DataMax, end-offset))
-			if err := read(b, offset); p.salvages && isUnreadable(err) {
-				return salvage(file, b, offset, zeros, read)
-			} else if err != nil {
-				return nil, err
-			}
-			return split(file, b, offset, zeros), nil
-		})
+		err := p.add(ctx, file.At.Item, func() ([]*Record, error) { return read(make([]byte, min(DataMax, end-offset)), offset) })
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (p *pipeline) readPiece(file Record, b []byte, offset uint64, zeros bool, read func([]byte, uint64) error) ([]*Record, error) {
+	if err := read(b, offset); p.salvages && isUnreadable(err) {
+		return salvage(file, b, offset, zeros, read)
+	} else if err != nil {
+		return nil, err
+	}
+	return split(file, b, offset, zeros), nil
 }
 
 var zeroBlock [4096]byte

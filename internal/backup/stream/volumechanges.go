@@ -228,7 +228,7 @@ func (w *treeWalk) changedData(ctx context.Context, c *changedInode) (err error)
 	item, read := Record{At: Position{Item: c.item + 1}, Inode: ino}, w.reader(ctx, c.after.Inode)
 	for runs, next := c.runs, uint64(DataMax); ; next += compareWindow {
 		for _, run := range runs {
-			if err := w.addRange(ctx, item, run[0], run[1], true, read); err != nil {
+			if err := w.addChanges(ctx, item, run[0], run[1], read, w.reader(ctx, c.before.Inode)); err != nil {
 				return err
 			}
 		}
