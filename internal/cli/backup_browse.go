@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,6 +128,9 @@ func (g *global) findInBackups(ctx context.Context, r *repository.Repository, re
 			return err
 		}
 	}
+	if i := slices.IndexFunc(found, func(v repository.Version) bool { return v.Site == "" }); i >= 0 && read.source != "" {
+		fmt.Fprintf(g.Err, "warning: no site backup has some of these versions, so their IDs, such as %s, work only with --source\n", found[i].Backup)
+	}
 	if err != nil || len(found) > 0 {
 		return hintf(err, "the search has skipped the backups that it could not read")
 	}
@@ -141,7 +147,8 @@ func backupFileLabel(f repository.File) string {
 func (g *global) printVersions(found []repository.Version) error {
 	list := g.newLongList("backup", "size", "modified", "path")
 	for _, f := range found {
-		if err := list.add(newBackupFile(f.File, f.Backup), f.Backup, f.Size, localTime(f.Modified), backupFileLabel(f.File)); err != nil {
+		id := cmp.Or(f.Site, f.Backup)
+		if err := list.add(newBackupFile(f.File, id), id, f.Size, localTime(f.Modified), backupFileLabel(f.File)); err != nil {
 			return err
 		}
 	}

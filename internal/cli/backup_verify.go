@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -72,10 +74,22 @@ func (g *global) verifyBackups(ctx context.Context, r *repository.Repository, o 
 	damage, err := r.VerifyWithMembers(ctx, o)
 	bar.done(err)
 	keyErr, needKey := errors.AsType[*repository.KeyError](err)
-	switch {
-	case err != nil && !needKey:
+	if err != nil && !needKey {
 		return err
-	case read == 0 && len(damage) == 0:
+	}
+	if o.ID == "" && len(r.Expected()) == 0 { // otherwise the cluster knows which backups are complete
+		missing, incomplete, err := r.WithoutManifest(ctx)
+		if err != nil {
+			return err
+		}
+		damage = append(damage, slices.DeleteFunc(missing, func(m repository.Damage) bool {
+			return slices.ContainsFunc(damage, func(d repository.Damage) bool { return d.Object == m.Object })
+		})...)
+		for _, id := range incomplete {
+			fmt.Fprintf(g.Err, "warning: cannot verify backup %s, because it has no manifest; it is running, was interrupted, or has lost that object\n", ashlar.Printable(id))
+		}
+	}
+	if read == 0 && len(damage) == 0 {
 		return repository.ErrNoBackup
 	}
 	if err := g.printVerification(read, damage, keyErr); err != nil {

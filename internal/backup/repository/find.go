@@ -27,13 +27,19 @@ type FindOptions struct {
 	Limit int
 	// Searched, unless nil, is called after each backup.
 	Searched func(done, total int)
+
+	// sites has the ID of the newest site backup that refers to each backup of a member.
+	sites map[string]string
 }
 
 // Version is one state of a file.
 type Version struct {
 	File
 	Backup string // ID of the newest backup that has this version
-	order  int    // of that backup
+	// Site is the ID of the newest site backup that has this version. Only [Repository.FindInMember] sets it.
+	Site string
+
+	order, siteOrder int // of Backup, and of the backup to which Site refers
 }
 
 // Find searches all backups, and returns each version of the matching files, sorted by path and then
@@ -52,7 +58,7 @@ func (r *Repository) Find(ctx context.Context, o FindOptions) ([]Version, error)
 	for _, d := range damage {
 		skipped = append(skipped, &d)
 	}
-	s := &search{pattern: newPattern(o.Pattern), order: map[string]int{}, versions: map[File]*Version{}, searched: map[string]bool{}, report: o.Searched, limit: o.Limit}
+	s := &search{pattern: newPattern(o.Pattern), order: map[string]int{}, versions: map[File]*Version{}, searched: map[string]bool{}, report: o.Searched, limit: o.Limit, sites: o.sites}
 	isParent := map[string]bool{}
 	for i, m := range c.ordered {
 		s.order[m.Backup.ID], isParent[m.Backup.Parent] = i, true
@@ -109,10 +115,12 @@ type search struct {
 	searched map[string]bool // by backup ID
 	report   func(done, total int)
 	limit    int
+	sites    map[string]string // see FindOptions
 
 	// The other fields belong to the chain that is being loaded.
 	reader   *Reader
 	last     string                    // ID of the last complete backup
+	lastSite string                    // ID of the last complete backup that is in sites, or ""
 	matches  map[ashlar.Inode][]*match // the names that match the end of the pattern
 	changed  map[ashlar.Inode]bool
 	dirMoved bool
@@ -125,13 +133,14 @@ type match struct {
 	name    string
 	entry   *wire.BucketEntry // set if name may stand for an S3 object whose key matches
 	version *Version          // nil if the entry is new, or its path does not match
+	since   int               // the order of the backup from which the entry has had that version
 }
 
 func (s *search) searchChain(ctx context.Context, r *Repository, chain []*manifest, identities []age.Identity) (err error) {
 	if s.reader, err = r.newReader(chain, identities); err != nil {
 		return err
 	}
-	s.matches, s.changed, s.dirMoved = map[ashlar.Inode][]*match{}, map[ashlar.Inode]bool{}, false
+	s.matches, s.changed, s.dirMoved, s.lastSite = map[ashlar.Inode][]*match{}, map[ashlar.Inode]bool{}, false, ""
 	err = s.reader.load(ctx, chain, loadHooks{record: s.observe, loaded: s.examine})
 	for _, matches := range s.matches {
 		for _, m := range matches {
@@ -145,6 +154,9 @@ func (s *search) searchChain(ctx context.Context, r *Repository, chain []*manife
 func (s *search) endVersion(m *match) {
 	if v := m.version; v != nil && s.order[s.last] > v.order {
 		v.Backup, v.order = s.last, s.order[s.last]
+	}
+	if v, order := m.version, s.order[s.lastSite]; v != nil && s.lastSite != "" && order >= max(m.since, v.siteOrder) {
+		v.Site, v.siteOrder = s.sites[s.lastSite], order
 	}
 	m.version = nil
 }
@@ -195,14 +207,17 @@ func (s *search) examine(backup *manifest) error {
 				return err
 			}
 			if file.Object = object; s.versions[file] == nil {
-				s.versions[file] = &Version{file, id, s.order[id]}
+				s.versions[file] = &Version{File: file, Backup: id, order: s.order[id]}
 			}
-			if m.version = s.versions[file]; s.limit > 0 && len(s.versions) > s.limit {
+			if m.version, m.since = s.versions[file], s.order[id]; s.limit > 0 && len(s.versions) > s.limit {
 				return ashlar.E("search backups", ashlar.TooBig, "", fmt.Errorf("more than %d versions match; use a narrower pattern, or list one backup with `ashlar backup ls`", s.limit))
 			}
 		}
 	}
 	s.last, s.changed, s.dirMoved, s.searched[id] = id, map[ashlar.Inode]bool{}, false, true
+	if s.sites[id] != "" {
+		s.lastSite = id
+	}
 	if s.report != nil {
 		s.report(len(s.searched), len(s.order))
 	}

@@ -76,3 +76,23 @@ func (r *Repository) deleteObjects(ctx context.Context, names []string) (err err
 	}
 	return err
 }
+
+// WithoutManifest finds the backups that have objects but no manifest. A copy of the manifest shows that
+// such a backup was complete, so it is damaged. Of the others, it returns those that may be the newest.
+// These are usually running or interrupted.
+func (r *Repository) WithoutManifest(ctx context.Context) (damage []Damage, incomplete []string, err error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.objects)) {
+		switch {
+		case c.manifests[id] != nil || slices.ContainsFunc(c.damage, func(d Damage) bool { return d.Backup == id }):
+		case len(c.manifestCopies(id)) > 0:
+			damage = append(damage, *damaged(r.name(id, "*", manifestSuffix), problemMissing))
+		case !c.superseded(id):
+			incomplete = append(incomplete, id)
+		}
+	}
+	return damage, incomplete, nil
+}

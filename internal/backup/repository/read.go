@@ -71,6 +71,20 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 	return rd, nil
 }
 
+// Check reads only the manifests of a backup and of those that it depends on. It returns the error
+// that prevents every restore, or else the first missing segment.
+func (r *Repository) Check(ctx context.Context, id string) (missing, err error) {
+	c, err := r.scanWithCopies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	chain, err := c.chain(id)
+	for _, m := range chain {
+		missing = cmp.Or(missing, c.missing(m))
+	}
+	return missing, err
+}
+
 func (r *Repository) newReader(chain []*manifest, identities []age.Identity) (rd *Reader, err error) {
 	last := chain[len(chain)-1]
 	rd = &Reader{repo: r, identities: identities, header: last.Header, root: last.Header.Root}

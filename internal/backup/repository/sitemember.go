@@ -19,25 +19,33 @@ func (b *Backup) memberNamed(name string) (Member, bool) {
 	return Member{}, false
 }
 
-// memberKeys returns the keys of the members that have a name in any site backup, oldest first, and the
-// newest of these site backups. There are several keys if a name was reused. It fails if there is none.
-func (r *Repository) memberKeys(ctx context.Context, name string) (keys []string, newest string, err error) {
+// nameHistory describes the site backups that have a member with one name.
+type nameHistory struct {
+	keys   []string          // of the members, oldest first; there are several if the name was reused
+	newest string            // ID of the newest site backup
+	sites  map[string]string // as in FindOptions
+}
+
+// historyOf fails if no site backup has a member with the name.
+func (r *Repository) historyOf(ctx context.Context, name string) (*nameHistory, error) {
 	backups, _, err := r.ListWithDamage(ctx)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
+	h := &nameHistory{sites: map[string]string{}}
 	for _, b := range backups {
 		if m, ok := b.memberNamed(name); ok {
-			keys, newest = append(slices.DeleteFunc(keys, func(key string) bool { return key == m.Key }), m.Key), b.ID
+			h.keys = append(slices.DeleteFunc(h.keys, func(key string) bool { return key == m.Key }), m.Key)
+			h.newest, h.sites[m.Backup] = b.ID, b.ID
 		}
 	}
-	if len(keys) > 0 {
-		return keys, newest, nil
+	if len(h.keys) > 0 {
+		return h, nil
 	}
 	if _, err := r.Site(ctx, ""); err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	return nil, "", cmderr.Hintf(ashlar.E("read the backups of job", ashlar.NotExist, r.job, fmt.Errorf("no site backup contains %s", ashlar.Printable(name))),
+	return nil, cmderr.Hintf(ashlar.E("read the backups of job", ashlar.NotExist, r.job, fmt.Errorf("no site backup contains %s", ashlar.Printable(name))),
 		"write a volume with a colon; `ashlar backup list -json` shows the members")
 }
 
@@ -52,34 +60,35 @@ func (r *Repository) OpenMember(ctx context.Context, name, id string) (*Reposito
 	if m, ok := site.memberNamed(name); ok {
 		return r.Member(m.Key), m.Backup, nil
 	}
-	keys, newest, err := r.memberKeys(ctx, name)
+	h, err := r.historyOf(ctx, name)
 	if err != nil {
 		return nil, "", err
 	}
 	if !ofMember {
 		return nil, "", cmderr.Hintf(ashlar.E("read backup", ashlar.NotExist, site.ID, fmt.Errorf("the site backup does not contain %s", ashlar.Printable(name))),
-			"to use the newest backup that contains it, add --backup %s", newest)
+			"to use the newest backup that contains it, add --backup %s", h.newest)
 	}
-	for _, key := range keys[:len(keys)-1] {
+	for _, key := range h.keys[:len(h.keys)-1] {
 		c, err := r.Member(key).scan(ctx)
 		if err != nil || len(c.objects[id]) > 0 {
 			return r.Member(key), id, err
 		}
 	}
-	return r.Member(keys[len(keys)-1]), id, nil
+	return r.Member(h.keys[len(h.keys)-1]), id, nil
 }
 
 // FindInMember is like [Repository.Find]. It searches each volume that has a name in any site backup.
 func (r *Repository) FindInMember(ctx context.Context, name string, o FindOptions) ([]Version, error) {
-	keys, _, err := r.memberKeys(ctx, name)
+	h, err := r.historyOf(ctx, name)
 	if err != nil {
 		return nil, err
 	}
+	o.sites = h.sites
 	all := []Version{}
 	var skipped []error
-	for _, key := range keys {
+	for _, key := range h.keys {
 		found, err := r.Member(key).Find(ctx, o)
-		if found == nil && (len(keys) == 1 || !errors.Is(err, ErrNoBackup)) {
+		if found == nil && (len(h.keys) == 1 || !errors.Is(err, ErrNoBackup)) {
 			return nil, err
 		}
 		all, skipped = append(all, found...), append(skipped, err)

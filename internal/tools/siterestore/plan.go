@@ -97,9 +97,23 @@ func NewPlan(ctx context.Context, c *client.Client, o Options) (*Plan, error) {
 			contents[m.Name] = nil // the earlier backup may have had other patterns
 			p.notef("%s is from %s, because its later backup failed", m.Name, m.Taken.Local().Format(time.DateTime))
 		}
+		p.checkMember(ctx, m)
 	}
 	p.Notes = append(p.Notes, p.config.RestrictToBackup(contents)...)
 	return p, p.fit(ctx)
+}
+
+// checkMember notes the damage that the store's listing shows.
+func (p *Plan) checkMember(ctx context.Context, m repository.Member) {
+	if m.Backup == "" {
+		return
+	}
+	switch missing, err := p.options.Repository.Member(m.Key).Check(ctx, m.Backup); {
+	case err != nil:
+		p.notef("%s cannot be restored from this store: %s", m.Name, ashlar.Escaped(err.Error()))
+	case missing != nil:
+		p.notef("%s may lose data: %s", m.Name, ashlar.Escaped(missing.Error()))
+	}
 }
 
 func (p *Plan) notef(format string, a ...any) { p.Notes = append(p.Notes, fmt.Sprintf(format, a...)) }
