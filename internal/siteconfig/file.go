@@ -33,13 +33,18 @@ type File struct {
 // MarshalJSON returns the contents of the file as JSON.
 func (f *File) MarshalJSON() ([]byte, error) { return json.Marshal(f.tables) }
 
-// Items returns the settings of each item as text, by [Change.Item].
-func (f *File) Items() map[string]string {
-	all := map[string]string{}
+// Item is an item of a file as text.
+type Item struct {
+	Name     string // as from [Change.Item]
+	Settings string
+}
+
+// Items returns the items in the order of their application.
+func (f *File) Items() (all []Item) {
 	for _, k := range kinds {
 		for _, raw := range f.items[k.info().name] {
 			name, _, _ := k.identify(raw) // Parse has checked it
-			all[(&Change{Kind: k.info().name, Name: name}).Item()] = fmt.Sprint(raw)
+			all = append(all, Item{(&Change{Kind: k.info().name, Name: name}).Item(), fmt.Sprint(raw)})
 		}
 	}
 	return all

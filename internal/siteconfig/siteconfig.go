@@ -146,6 +146,8 @@ type Options struct {
 	KeepGoing bool
 	// KeyDir is the directory for the client files of new client keys. Without it, they are Manual changes.
 	KeyDir string
+	// Planned, unless it is nil, is called with all changes before the first is made.
+	Planned func([]Change)
 	// Progress, unless it is nil, is called after each attempted change.
 	Progress func(Change)
 	// Warn, unless it is nil, learns of problems that do not fail a change.
@@ -165,6 +167,9 @@ func Apply(ctx context.Context, c *client.Client, f *File, o Options) ([]Change,
 	}
 	if o.DryRun {
 		return changes, nil
+	}
+	if o.Planned != nil {
+		o.Planned(changes)
 	}
 	defer awaitGateways(ctx, c, changes, o.Warn)
 	for i := range changes {

@@ -38,6 +38,9 @@ type Options struct {
 	All bool
 	// Name, if set, replaces the name of the bucket. Only the copy in the directory itself is restored.
 	Name string
+	// Lost has the paths of files that may be restored later. The buckets around them keep their state directories,
+	// so that another call can import those files.
+	Lost []string
 	// Progress, if set, is called for each object and version, from several goroutines.
 	Progress func()
 }
@@ -257,6 +260,9 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 	})
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(r.opts.Lost, func(name string) bool { return within(name, b.path) }) {
+		return nil
 	}
 	left, err := r.removeState(ctx, b)
 	if left > 0 {

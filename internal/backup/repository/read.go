@@ -24,6 +24,8 @@ type ReadOptions struct {
 	// Path selects one file or directory of a volume. A directory becomes the root of the stream.
 	// Any other file becomes the only entry of its directory, which becomes the root.
 	Path string
+	// Files, unless nil, limits the stream of a whole volume to the files with these absolute paths, and their directories.
+	Files []string
 }
 
 // Reader is a backup, merged with those that it depends on into one full stream.
@@ -34,8 +36,9 @@ type Reader struct {
 	root       ashlar.Inode // of the volume, regardless of Path
 	index      *index
 	segments   []indexedSegment
-	only       *item // the entry that Path selects, unless it is a directory
-	omitted    int   // see OmittedObjects
+	only       *item           // the entry that Path selects, unless it is a directory
+	omitted    int             // see OmittedObjects
+	files      map[string]bool // the paths that Files selects, or nil
 }
 
 type indexedSegment struct {
@@ -68,6 +71,14 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 		return nil, errors.Join(c.suggestEarlier(err, id), rd.Close())
 	}
 	rd.header.Numbering = numbering(chain, o.Path)
+	if o.Files != nil {
+		rd.files = map[string]bool{}
+		for _, p := range o.Files {
+			for ; !rd.files[p]; p = path.Dir(p) {
+				rd.files[p] = true
+			}
+		}
+	}
 	return rd, nil
 }
 

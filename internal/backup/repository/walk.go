@@ -20,6 +20,7 @@ type walker struct {
 	item    uint64
 	linked  map[ashlar.Inode]bool // files with several names that were already sent
 	parents map[ashlar.Inode]bool // directories that are being sent
+	dir     string                // the path of the innermost one, if the Reader selects files
 }
 
 // walk calls emit for each record. It omits the file contents before start.
@@ -68,6 +69,12 @@ func (w *walker) entries(ctx context.Context, dir ashlar.Inode) error {
 func (w *walker) entry(ctx context.Context, e *item) error {
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+	if w.files != nil {
+		defer func(parent string) { w.dir = parent }(w.dir)
+		if w.dir += "/" + e.Name; !w.files[w.dir] {
+			return nil
+		}
 	}
 	if w.linked[e.Inode] {
 		return w.send(stream.Record{Kind: stream.Link, Inode: e.Inode, Dir: e.Dir, Name: e.Name, Type: e.Type})

@@ -14,9 +14,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// lostShown is how many lost files the summary of a volume names.
-const lostShown = 5
-
 // The values of [MemberResult.State].
 const (
 	Restored   = "restored"
@@ -82,8 +79,8 @@ func (m *memberRestore) run(ctx context.Context) (err error) {
 	if err := readRecord(ctx, m.c, memberDocuments+m.member.Key, &m.saved); err != nil {
 		return err
 	}
-	if m.result.Earlier = m.saved.Step == stepDone; m.result.Earlier {
-		return nil
+	if m.saved.Step == stepDone {
+		return m.repeat(ctx)
 	}
 	if m.saved.Step == stepDamaged {
 		switch used := m.hasData(ctx); {
@@ -105,10 +102,7 @@ func (m *memberRestore) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, rd.Close()) }()
-	src := stream.Observe(rd, func(r *stream.Record) {
-		m.result.Bytes += uint64(len(r.Data))
-		m.progress(len(r.Data))
-	})
+	src := m.observe(rd)
 	if volume, ok := m.member.Volume(); ok {
 		err = m.restoreVolume(ctx, src, volume)
 	} else {
@@ -118,6 +112,14 @@ func (m *memberRestore) run(ctx context.Context) (err error) {
 		return err
 	}
 	return m.save(ctx, stepDone)
+}
+
+// observe counts the data of a stream.
+func (m *memberRestore) observe(src stream.Source) stream.Source {
+	return stream.Observe(src, func(r *stream.Record) {
+		m.result.Bytes += uint64(len(r.Data))
+		m.progress(len(r.Data))
+	})
 }
 
 // hasData reports whether the member is known to have data. If not, the restore still overwrites nothing.
@@ -154,7 +156,19 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 			return err
 		}
 	}
-	if m.result.Buckets, err = buckets.Restore(ctx, m.c, volume, "/", buckets.Options{Stream: src.Header()}); err != nil {
+	lost, err := m.readLost(ctx)
+	if err != nil {
+		return err
+	}
+	return m.restoreBuckets(ctx, src.Header(), volume, lost)
+}
+
+func (m *memberRestore) restoreBuckets(ctx context.Context, h stream.Header, volume string, lost lostList) (err error) {
+	o := buckets.Options{Stream: h}
+	if !m.options.AcceptLoss {
+		o.Lost = lost.paths()
+	}
+	if m.result.Buckets, err = buckets.Restore(ctx, m.c, volume, "/", o); err != nil {
 		return err
 	}
 	for _, b := range m.result.Buckets {
@@ -177,11 +191,9 @@ func (m *memberRestore) writeFiles(ctx context.Context, src stream.Source, volum
 	m.result.Restored, err = stream.RestoreVolume(ctx, m.c, src, volume, "/", stream.RestoreOptions{Resume: true, Pools: m.config.DirectoryPools(volume)})
 	switch lost := m.result.Lost; {
 	case len(lost) > 0:
-		var paths []string
-		for _, f := range lost[:min(len(lost), lostShown)] {
-			paths = append(paths, fmt.Sprintf("%.200s", f.Path))
+		if err := m.recordLost(ctx, volume, lost); err != nil {
+			return err
 		}
-		m.addLoss(fmt.Sprintf("lost files: %d, including %s; restore them with `ashlar backup restore --path`, and then add --accept-loss", len(lost), strings.Join(paths, ", ")))
 	case wasSent && errors.Is(err, ashlar.NotEmpty): // only a complete restore removes its journal
 		m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(
 			"the restore of volume %s was interrupted at its very end; check the attributes of its root, and look for files named *.damaged-*", volume))

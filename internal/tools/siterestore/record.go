@@ -20,31 +20,11 @@ type siteRecord struct {
 	// Applied has the stages of the configuration that are complete. A repetition leaves them to the administrator.
 	Applied []siteconfig.Stage `json:"applied,omitempty"`
 	// Pending has the services that an earlier command has left out (true), or has restored in part (false).
-	// If it is set, a repetition changes no others, so that a key or user that was removed since stays removed.
+	// Up to Reached, a repetition changes no others, so that a key or user that was removed since stays removed.
 	Pending map[string]bool `json:"pending,omitempty"`
-}
-
-// skips reports whether an earlier command has already made a change of the services.
-func (r *siteRecord) skips(c *siteconfig.Change) bool {
-	mayCreate, pending := r.Pending[c.Item()]
-	return len(r.Pending) > 0 && (!pending || c.Action == siteconfig.Create && !mayCreate)
-}
-
-// notePending records the services that remain. whole and restricted are the items before and after
-// [siteconfig.File.Restrict], and changes are the outcome of applying the restricted ones.
-func (r *siteRecord) notePending(whole, restricted map[string]string, changes []siteconfig.Change) {
-	pending := map[string]bool{}
-	for item, settings := range whole {
-		if mayCreate, was := r.Pending[item]; restricted[item] != settings && (was || len(r.Pending) == 0) {
-			pending[item] = restricted[item] == "" && (mayCreate || !was)
-		}
-	}
-	for _, c := range changes {
-		if mayCreate, was := r.Pending[c.Item()]; c.Error != "" {
-			pending[c.Item()] = c.Action != siteconfig.Update && (mayCreate || !was)
-		}
-	}
-	r.Pending = pending
+	// Reached is the last item of the configuration that a command has handled. Release 0.12.0 omits it, and
+	// sets Pending only after the last item.
+	Reached string `json:"reached,omitempty"`
 }
 
 func (r *siteRecord) has(stage siteconfig.Stage) bool { return slices.Contains(r.Applied, stage) }

@@ -45,7 +45,7 @@ type restore struct {
 	// leftOut describes the parts of the configuration whose data should have been restored, but is missing.
 	leftOut []string
 	// whole has the items of the configuration before those parts were removed.
-	whole map[string]string
+	whole []siteconfig.Item
 }
 
 // Run carries out the plan. It fails if something is missing, unless [Options.AcceptLoss] is set.
@@ -161,8 +161,14 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 		return nil
 	}
 	o := siteconfig.Options{Stages: []siteconfig.Stage{stage}, Force: true, KeepGoing: keepGoing, KeyDir: r.options.KeyDir, Progress: r.Change, Warn: r.Warn}
+	var services *serviceProgress
 	if stage == siteconfig.Services {
-		o.Skip = r.record.skips
+		services = newServiceProgress(&r.record, r.whole, r.config.Items())
+		o.Skip, o.Planned, o.Progress = services.skips, services.noteFailures, func(c siteconfig.Change) {
+			services.noteChange(c)
+			_ = writeRecord(ctx, r.c, siteDocument, r.record) // the next write includes this change
+			r.Change(c)
+		}
 	}
 	changes, err := siteconfig.Apply(ctx, r.c, r.config, o)
 	r.result.Changes = append(r.result.Changes, changes...)
@@ -178,8 +184,8 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 		return err
 	}
 	complete := stage == siteconfig.Storage || !failed && len(r.leftOut) == 0 && !slices.ContainsFunc(r.result.Members, MemberResult.isUnusable)
-	if stage == siteconfig.Services {
-		r.record.notePending(r.whole, r.config.Items(), changes)
+	if services != nil {
+		services.advance(len(r.whole))
 		complete = len(r.record.Pending) == 0
 	}
 	if complete { // otherwise a repetition adds the rest
@@ -189,7 +195,7 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 		return err
 	}
 	r.Warn("too many services are missing to record them; a repetition applies all services again, so check the keys and users afterwards")
-	r.record.Pending = nil
+	r.record.Pending, r.record.Reached = nil, ""
 	return writeRecord(ctx, r.c, siteDocument, r.record)
 }
 

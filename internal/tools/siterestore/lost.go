@@ -1,0 +1,156 @@
+package siterestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A repetition restores the files that a volume has lost. It needs their list, because clients may have
+// deleted other files since.
+
+const (
+	// lostDocuments, followed by KEY/NUMBER, names a part of the list of a member.
+	lostDocuments = "backup-restore/lost/"
+	// lostMax limits the list of one member.
+	lostMax = 100_000
+	// lostShown is how many lost files the summary of a volume names.
+	lostShown = 5
+)
+
+// lostList has the parts of a list, by the names of their documents.
+type lostList map[string][]stream.LostEntry
+
+func (l lostList) entries() (all []stream.LostEntry) {
+	for _, name := range slices.Sorted(maps.Keys(l)) {
+		all = append(all, l[name]...)
+	}
+	return all
+}
+
+func (l lostList) paths() (paths []string) {
+	for _, e := range l.entries() {
+		paths = append(paths, string(e.Path))
+	}
+	return paths
+}
+
+func (m *memberRestore) readLost(ctx context.Context) (lostList, error) {
+	docs, _, err := m.c.Documents(ctx, lostDocuments+m.member.Key+"/")
+	list := lostList{}
+	for i := 0; i < len(docs) && err == nil; i++ {
+		var part []stream.LostEntry
+		err = state.Decode(docs[i], &part)
+		list[docs[i].Name] = part
+	}
+	return list, err
+}
+
+func (m *memberRestore) writeLost(ctx context.Context, list lostList) (err error) {
+	for name, part := range list {
+		if len(part) > 0 {
+			err = writeRecord(ctx, m.c, name, part)
+		} else {
+			err = state.Remove(ctx, m.c, "restore the site", "", name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordLost stores the list of a volume's lost files, and adds their summary to the member's loss.
+func (m *memberRestore) recordLost(ctx context.Context, volume string, lost []stream.LostFile) error {
+	if len(lost) > lostMax || slices.ContainsFunc(lost, func(f stream.LostFile) bool { return len(f.Path) > wire.DocumentMax/4 }) {
+		m.addLoss(fmt.Sprintf("lost files: %d, which this command cannot retry; restore them with `ashlar backup restore --source`, and then add --accept-loss", len(lost)))
+		return nil
+	}
+	entries, err := stream.LocateLost(ctx, m.c, volume, lost)
+	if err != nil {
+		return err
+	}
+	list, name, size := lostList{}, "", wire.DocumentMax
+	for _, e := range entries {
+		if size > wire.DocumentMax/4 { // the rest is for the last entry, and for the encoding
+			name, size = fmt.Sprintf("%s%s/%06d", lostDocuments, m.member.Key, len(list)), 0
+		}
+		list[name], size = append(list[name], e), size+len(e.Path)+len(e.Salvaged)+32
+	}
+	m.addLostFiles(list.paths())
+	return m.writeLost(ctx, list)
+}
+
+func (m *memberRestore) addLostFiles(paths []string) {
+	var shown []string
+	for _, p := range paths[:min(len(paths), lostShown)] {
+		shown = append(shown, fmt.Sprintf("%.200s", p))
+	}
+	if len(paths) > 0 {
+		m.addLoss(fmt.Sprintf("lost files: %d, including %s", len(paths), strings.Join(shown, ", ")))
+	}
+}
+
+// retryLost restores the listed files of a volume that an earlier command has restored otherwise.
+func (m *memberRestore) retryLost(ctx context.Context, list lostList) (err error) {
+	volume, _ := m.member.Volume()
+	rd, err := m.options.Repository.Member(m.member.Key).Read(ctx, m.member.Backup, repository.ReadOptions{Identities: m.options.Identities, Files: list.paths()})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rd.Close()) }()
+	complete, lost, err := stream.RestoreLost(ctx, m.c, m.observe(rd), volume, list.entries())
+	if err != nil {
+		return err
+	}
+	for name, part := range list {
+		list[name] = slices.DeleteFunc(part, func(e stream.LostEntry) bool { return complete[string(e.Path)] })
+	}
+	h, err := m.withLiveBuckets(ctx, rd.Header())
+	if err != nil {
+		return err
+	}
+	before := m.saved.Loss
+	m.result.Lost, m.saved.Loss = lost, ""
+	m.addLostFiles(list.paths())
+	if err := m.restoreBuckets(ctx, h, volume, list); err != nil {
+		m.saved.Loss = before
+		return err
+	}
+	if err := m.save(ctx, stepDone); err != nil {
+		return err
+	}
+	return m.writeLost(ctx, list)
+}
+
+// withLiveBuckets omits the buckets that the cluster lacks, so that a removed bucket stays removed.
+func (m *memberRestore) withLiveBuckets(ctx context.Context, h stream.Header) (stream.Header, error) {
+	live, err := m.c.Admin().Buckets(ctx)
+	h.Buckets = maps.Clone(h.Buckets)
+	maps.DeleteFunc(h.Buckets, func(name, _ string) bool {
+		return !slices.ContainsFunc(live, func(b admin.BucketInfo) bool { return b.Name == name })
+	})
+	return h, err
+}
+
+// repeat handles a member that an earlier command has restored. The member stays usable if the retry fails.
+func (m *memberRestore) repeat(ctx context.Context) error {
+	list, err := m.readLost(ctx)
+	if m.result.Earlier = len(list) == 0; err != nil || m.result.Earlier {
+		return err
+	}
+	if err := m.retryLost(ctx, list); err != nil {
+		m.addLoss("cannot retry the lost files: " + ashlar.Escaped(err.Error()))
+	}
+	return nil
+}
