@@ -84,7 +84,7 @@ func errNeedsSource() error {
 
 func newBackupRestoreCmd(g *global) *cobra.Command {
 	var o backupReadOptions
-	var local, resume bool
+	var local, resume, versions bool
 	c := &cobra.Command{
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
 		Long: `Restores the newest backup of a job, or the one that --backup names. It needs
@@ -103,12 +103,12 @@ each lost file, and then fails.
 			if err != nil {
 				return err
 			}
-			src, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys, Path: o.path})
+			src, err := r.Read(c.Context(), o.id, repository.ReadOptions{Identities: keys, Path: o.path, Versions: versions})
 			if err != nil {
 				return err
 			}
 			if n := src.OmittedObjects(); n > 0 {
-				fmt.Fprintf(g.Err, "warning: the restore omits the old versions, delete markers and unmapped objects of this path (%d); to get them, restore the bucket's whole directory\n", n)
+				fmt.Fprintf(g.Err, "warning: the restore omits the old versions, delete markers and unmapped objects of this path (%d); to get them, restore a directory above them with --versions\n", n)
 			}
 			return errors.Join(g.restoreStream(c.Context(), src, a[len(a)-1], local, stream.RestoreOptions{Resume: resume}), src.Close())
 		},
@@ -116,6 +116,7 @@ each lost file, and then fails.
 	o.addFlags(c)
 	o.addSelection(c, "restore only this file, or the contents of this directory, into TARGET")
 	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
+	c.Flags().BoolVar(&versions, "versions", false, "with --path in a bucket, add old versions and unmapped objects")
 	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore, and replace its unfinished files")
 	return c
 }
@@ -159,7 +160,7 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 				result.Restored, err = stream.RestoreImage(ctx, c, src, target)
 				return err
 			}
-			if result.Restored, err = stream.RestoreVolume(ctx, c, src, volume, dir, o); err != nil && len(result.Lost) == 0 || len(h.Buckets) == 0 {
+			if result.Restored, err = stream.RestoreVolume(ctx, c, src, volume, dir, o); err != nil && len(result.Lost) == 0 || len(h.Buckets) == 0 && h.PartState == "" {
 				return err
 			}
 			bar.done(nil)

@@ -76,7 +76,7 @@ var offers = map[string]offer{
 	"backup delete":    {grant: destroys, flags: "dependents force"},
 	"backup protect":   {grant: changes},
 	"backup remove":    {grant: destroys},
-	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path key-file resume"},
+	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume"},
 	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
 	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
 	"backup status":    {grant: shows, flags: "uncovered"},

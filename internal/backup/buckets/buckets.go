@@ -70,7 +70,7 @@ type restorer struct {
 // keeps its own access settings and lifecycle rules. If the directory lies within a bucket, its files get their
 // ETags and locks. A call that was interrupted can be repeated.
 func Restore(ctx context.Context, c *client.Client, volume, dir string, o Options) (results []Result, err error) {
-	if !o.All && len(o.Stream.Buckets) == 0 {
+	if !o.All && len(o.Stream.Buckets) == 0 && o.Stream.PartState == "" {
 		return nil, nil
 	}
 	r := &restorer{c: c, volume: volume, opts: o}
@@ -105,6 +105,13 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		result, err := r.restore(ctx, b, copies)
 		if err != nil {
 			return results, cmderr.Hintf(fmt.Errorf("cannot restore bucket %s: %w", result.Name, err), "to continue, run `%s`", r.commandFor(result))
+		}
+		results = append(results, result)
+	}
+	if o.Stream.PartState != "" {
+		result, err := r.restorePart(ctx, top)
+		if err != nil {
+			return results, err
 		}
 		results = append(results, result)
 	}
@@ -143,8 +150,7 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 	if result.Problem = r.obstacle(b, copies, target, begun, result); result.Problem != "" {
 		return result, nil
 	}
-	// All masters must know the records of an imported bucket.
-	if err := plumbing.Wire(r.c.Admin()).Call(ctx, &wire.Activate{Capability: wire.CapabilityBucketSnapshots}, &wire.Empty{}); err != nil {
+	if err := r.activate(ctx); err != nil {
 		return result, err
 	}
 	switch {
@@ -166,6 +172,11 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 		return result, err
 	}
 	return result, r.endImport(ctx, target)
+}
+
+// activate makes sure that all masters know the records of an imported bucket.
+func (r *restorer) activate(ctx context.Context) error {
+	return plumbing.Wire(r.c.Admin()).Call(ctx, &wire.Activate{Capability: wire.CapabilityBucketSnapshots}, &wire.Empty{})
 }
 
 // obstacle returns the reason why a copy must stay as it is, or "". target is the bucket in its directory, or nil.
@@ -197,6 +208,16 @@ func (r *restorer) bucketAt(dir string) *admin.Bucket {
 		}
 	}
 	return nil
+}
+
+// bucketAround returns the innermost bucket whose directory has a path or lies above it, or nil.
+func (r *restorer) bucketAround(name string) (found *admin.BucketInfo) {
+	for n := range r.live {
+		if b := &r.live[n]; b.Volume == r.volume && (b.Path == name || within(name, b.Path)) && (found == nil || within(b.Path, found.Path)) {
+			found = b
+		}
+	}
+	return found
 }
 
 // within reports whether a path lies below a directory.
@@ -264,9 +285,14 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 	if slices.ContainsFunc(r.opts.Lost, func(name string) bool { return within(name, b.path) }) {
 		return nil
 	}
+	return r.finishImport(ctx, b, result)
+}
+
+// finishImport removes the state directory, or reports the files that it still has.
+func (r *restorer) finishImport(ctx context.Context, b *bucketCopy, result *Result) error {
 	left, err := r.removeState(ctx, b)
 	if left > 0 {
-		result.Problem = fmt.Sprintf("%d files in %s:%s are damaged, or conflict with newer versions; copy out those that you need, and remove the directory",
+		result.Problem = fmt.Sprintf("%d files in %s:%s are damaged, or conflict with the bucket's versions or settings; copy out those that you need, and remove the directory",
 			left, r.volume, path.Join(b.path, b.stateName))
 	}
 	return err
@@ -274,16 +300,13 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 
 // restoreWithin imports a directory that was restored into a bucket, or a file if its inode is 0.
 func (r *restorer) restoreWithin(ctx context.Context, dir directory) error {
-	for root := dir.path; ; root = path.Dir(root) {
-		if b := r.bucketAt(root); b != nil {
-			err := r.newImporter(b).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, root), "/"))
-			if errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) { // the leader runs a release before 0.12.0
-				return nil
-			}
-			return err
-		}
-		if root == "/" {
-			return nil
-		}
+	b := r.bucketAround(dir.path)
+	if b == nil {
+		return nil
 	}
+	err := r.newImporter(&b.Bucket).path(ctx, dir.inode, strings.TrimPrefix(strings.TrimPrefix(dir.path, b.Path), "/"))
+	if errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) { // the leader runs a release before 0.12.0
+		return nil
+	}
+	return err
 }

@@ -92,6 +92,7 @@ func TestOnACluster(t *testing.T) {
 		{"an increment is refused if only one side has the buckets of its base", (*world).otherBase},
 		{"a job takes a full backup if its last one lacks the buckets", (*world).jobBase},
 		{"backups and restores keep an ACL, but revive none that a write has ended", (*world).acls},
+		{"a part of a bucket is restored with its versions", (*world).partWithVersions},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}

@@ -24,7 +24,9 @@ const importsAtOnce = 32
 type importer struct {
 	*restorer
 	ref               wire.BucketRef
-	indirect          bool // the copy is indirect, and so are the copies of the buckets within it
+	indirect          bool   // the copy is indirect, and so are the copies of the buckets within it
+	prefix            string // precedes the key of each entry
+	unversioned       bool   // the versions stay in the state directory
 	objects, versions atomic.Uint64
 }
 
@@ -66,9 +68,10 @@ func (im *importer) entries(ctx context.Context, dir ashlar.Inode) error {
 	return im.inParallel(ctx, func(ctx context.Context, start func(string, wire.Message, *atomic.Uint64)) error {
 		return im.eachEntry(ctx, dir, func(d *wire.DirEntry) error {
 			e, names := decoder.Add(d.Name)
-			if e == nil {
+			if e == nil || im.unversioned && e.Position != 0 || len(im.prefix)+len(e.Key) > wire.KeyMax {
 				return nil
 			}
+			e.Key = im.prefix + e.Key
 			count := &im.versions
 			if e.Position == 0 {
 				count = &im.objects

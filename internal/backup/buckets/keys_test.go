@@ -2,6 +2,7 @@ package buckets_test
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
@@ -9,8 +10,10 @@ import (
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/buckets"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness/randombucket"
 )
@@ -92,5 +95,39 @@ func (w *world) foundByKey() {
 	w.expectRestore(w.name, "/b", buckets.Options{Stream: h})
 	if o := w.object(&wire.GetObject{BucketRef: w.ref(), Key: "report"}); o.Info.ETag != "dir//report" {
 		w.t.Errorf("the unmapped object was restored as %+v", o)
+	}
+}
+
+func (w *world) partWithVersions() {
+	w.createBucket(false)
+	for n, key := range []string{"dir/a", "dir/a", "dir//a", "dir/" + strings.Repeat("x", 300), "gone/a", "other", "other"} {
+		w.put(key, fmt.Sprint(n))
+	}
+	w.object(&wire.DeleteObject{BucketRef: w.ref(), Key: "gone/a"})
+	want := slices.DeleteFunc(w.describe(w.name).Versions, func(v randombucket.Version) bool { return v.Key == "other" })
+	b, name := w.backUp(), w.newVolume(w.name+"-copy").Name()
+	_, err := w.Objects.Admin().CreateBucket(w.ctx, name, admin.BucketOptions{Volume: name, Path: "/new", Versioning: true})
+	w.must(err)
+	restore := func(path, target, problem string) {
+		w.t.Helper()
+		r, err := w.repo.Read(w.ctx, b.ID, repository.ReadOptions{Identities: []age.Identity{w.key}, Path: path, Versions: true})
+		w.must(err)
+		_, err = stream.RestoreVolume(w.ctx, w.c, r, name, target, stream.RestoreOptions{})
+		if w.must(errors.Join(err, r.Close())); r.OmittedObjects() != 0 {
+			w.t.Errorf("a restore of %s omits %d objects", path, r.OmittedObjects())
+		}
+		w.expectRestore(name, target, buckets.Options{Stream: r.Header()}, problem)
+	}
+	restore("/b/dir", "/new/dir", "")
+	restore("/b/gone", "/new/gone", "")
+	// An empty target is a folder object.
+	got := slices.DeleteFunc(w.describe(name).Versions, func(v randombucket.Version) bool { return v.Key == "gone/" })
+	if diff := cmp.Diff(want, got); diff != "" || w.bucket(name).PublicRead {
+		w.t.Errorf("the bucket is %+v, and its versions differ:\n%s", w.bucket(name), diff)
+	}
+	restore("/b/dir", "/outside", "--name NAME")
+	w.expectRestore(name, "/outside", buckets.Options{All: true, Name: name + "-part"}, "")
+	if got := w.describe(name + "-part").Versions; len(got) != 4 || !slices.ContainsFunc(got, func(v randombucket.Version) bool { return v.Key == "/a" }) {
+		w.t.Errorf("the part has the versions %+v", got)
 	}
 }

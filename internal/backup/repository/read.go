@@ -24,6 +24,8 @@ type ReadOptions struct {
 	// Path selects one file or directory of a volume. A directory becomes the root of the stream.
 	// Any other file becomes the only entry of its directory, which becomes the root.
 	Path string
+	// Versions adds the old versions, delete markers and unmapped objects below Path, if that is a directory within a bucket.
+	Versions bool
 	// Files, unless nil, limits the stream of a whole volume to the files with these absolute paths, and their directories.
 	Files []string
 }
@@ -37,6 +39,7 @@ type Reader struct {
 	index      *index
 	segments   []indexedSegment
 	only       *item           // the entry that Path selects, unless it is a directory
+	part       *bucketPart     // see ReadOptions.Versions
 	omitted    int             // see OmittedObjects
 	files      map[string]bool // the paths that Files selects, or nil
 }
@@ -64,7 +67,9 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 	if err != nil {
 		return nil, err
 	}
-	if err = rd.load(ctx, chain, loadHooks{}); err == nil {
+	if err = rd.load(ctx, chain, loadHooks{}); err == nil && o.Versions {
+		o.Path, err = rd.chooseWithVersions(o.Path)
+	} else if err == nil {
 		o.Path, err = rd.chooseWithObjects(o.Path)
 	}
 	if err != nil {
@@ -209,7 +214,7 @@ func (rd *Reader) errNoPath(p string) error {
 		return cmderr.Hintf(err, "give a path without the volume, such as /%s", strings.TrimLeft(rest, "/"))
 	}
 	if rd.omitted > 0 {
-		return cmderr.Hintf(err, "it has %d old versions or unmapped objects there; `ashlar backup ls` with this --path shows the paths of their files", rd.omitted)
+		return cmderr.Hintf(err, "it has %d old versions or unmapped objects there; `ashlar backup ls` with this --path shows the paths of their files, and --versions restores all", rd.omitted)
 	}
 	return cmderr.Hintf(err, "to search all backups for the name, use `ashlar backup find`")
 }

@@ -38,6 +38,8 @@ func (rd *Reader) walk(ctx context.Context, start stream.Position, emit func(*it
 	}
 	switch err = root.check(rd.header.Root, true); {
 	case err != nil:
+	case rd.part != nil:
+		err = w.partEntries(ctx)
 	case rd.only != nil:
 		err = w.entry(ctx, rd.only)
 	default:

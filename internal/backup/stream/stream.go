@@ -55,6 +55,9 @@ type Header struct {
 	Path string `json:"-"`
 	// File is set if a backup is limited to one file. The root is that file's directory, without its other entries.
 	File string `json:"-"`
+	// PartState is set if Path is a part of a bucket, and the stream has its versions. It is the name of a state
+	// directory in Root, whose keys start at Root. Buckets then lacks that bucket.
+	PartState string `json:"-"`
 	// Ancestors is set if a backup is limited to a path. It has the Attributes records of the directories
 	// along that path, with all extended attributes. A key is a path without a leading slash.
 	Ancestors map[string]*Record `json:"-"`
