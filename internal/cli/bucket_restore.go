@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -68,6 +69,11 @@ func (g *global) reportBuckets(results []buckets.Result) {
 			fmt.Fprintf(g.Err, "warning: the bucket in %s is not completely restored: %s\n", ashlar.Printable(r.Source), ashlar.Printable(r.Problem))
 		} else {
 			g.sayf("restored bucket %q at %s (objects: %d, old versions: %d)", r.Name, ashlar.Printable(r.Source), r.Objects, r.Versions)
+		}
+		if r.Ignored != nil {
+			settings, _ := json.Marshal(r.Ignored) // it has no type that could fail
+			fmt.Fprintf(g.Err, "warning: bucket %s is private, because its saved settings may be forged; check them, and apply those that you need with `ashlar bucket set`: %s\n",
+				r.Name, ashlar.Escaped(string(settings)))
 		}
 	}
 }

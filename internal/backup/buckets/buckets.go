@@ -53,6 +53,8 @@ type Result struct {
 	Versions uint64 `json:"versions"` // old versions and delete markers
 	// Problem says why the copy has not become a bucket, or why a part of it is left.
 	Problem string `json:"problem,omitempty"`
+	// Ignored has the settings of a copy that may be forged, if they differ from those of a new bucket.
+	Ignored *admin.Bucket `json:"ignored_settings,omitempty"`
 }
 
 // restorer is one call of Restore.
@@ -153,6 +155,12 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 	if err := r.activate(ctx); err != nil {
 		return result, err
 	}
+	if target == nil && !b.known { // root on a mount may have written these settings
+		if saved := record; saved.Owner+saved.Policy+saved.CORS+saved.Lifecycle != "" || saved.PublicRead {
+			result.Ignored = &saved
+		}
+		record = admin.Bucket{Created: record.Created}
+	}
 	switch {
 	case target == nil:
 		target, err = r.create(ctx, b, result.Name, &record)
@@ -189,7 +197,7 @@ func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.B
 		return ""
 	case r.opts.Name == "" && !b.known:
 		return fmt.Sprintf("no administrator has received or restored %s in this place, so it may be outdated or forged; "+
-			"if you trust the settings in its %s, run `ashlar bucket restore %s --name NAME`", b.stateName, stream.BucketStateFile, result.Source)
+			"to serve its objects without its access settings, run `ashlar bucket restore %s --name NAME`", b.stateName, result.Source)
 	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
 		return fmt.Sprintf("the name %s is in use; to serve the copy, run `ashlar bucket restore %s --name NEWNAME`", result.Name, result.Source)
 	case r.opts.Name == "" && slices.ContainsFunc(copies, func(x *bucketCopy) bool { return x != b && x.known && x.state.Name == b.state.Name }):
@@ -225,18 +233,18 @@ func within(name, dir string) bool {
 	return name != dir && strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// create makes a bucket that has no policy and no lifecycle rules yet. Under its own name, the bucket gets
+// create makes a bucket that has no policy and no lifecycle rules yet. Under its own name, a known copy gets
 // its ID back, so that the S3 keys that name it have access again.
 func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved *admin.Bucket) (*admin.Bucket, error) {
 	if err := admin.CheckBucketName(name); err != nil {
 		return nil, err
 	}
 	record := admin.Bucket{Name: name, ID: b.state.ID, Volume: r.volume, Path: b.path, Created: saved.Created, Owner: saved.Owner}
-	if name != b.state.Name {
+	if name != b.state.Name || !b.known {
 		sum := sha256.Sum256(fmt.Append(nil, b.state.ID, " ", name, " ", b.inode))
 		record.ID = 1 + binary.BigEndian.Uint64(sum[:])>>12 // exact as a JSON number
 	}
-	if err := r.beginImport(ctx, b, &record, true); err != nil {
+	if err := r.beginImport(ctx, b, &record, b.known); err != nil {
 		return nil, err
 	}
 	value, err := json.Marshal(record)

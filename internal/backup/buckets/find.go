@@ -181,7 +181,7 @@ func (r *restorer) omissions(s *search, top directory) (results []Result) {
 	for _, b := range s.indirect {
 		source := r.volume + ":" + b.path
 		results = append(results, Result{Source: source, Problem: fmt.Sprintf("%s was an ordinary directory of the source, and may be outdated or forged; "+
-			"if you trust it, run `ashlar bucket restore %s --name NAME`", b.stateName, source)})
+			"to serve its objects without its access settings, run `ashlar bucket restore %s --name NAME`", b.stateName, source)})
 	}
 	found := map[string]bool{}
 	for _, b := range s.copies {

@@ -19,7 +19,7 @@ const importDocuments = "bucket-restore/"
 type importRecord struct {
 	ID      uint64 `json:"id"`      // of the bucket
 	Digest  string `json:"digest"`  // of the copy
-	Created bool   `json:"created"` // the import has created the bucket, and so configures it
+	Created bool   `json:"created"` // the import has created the bucket from a known copy, and so configures it
 }
 
 func (b *bucketCopy) digest() string {

@@ -149,7 +149,25 @@ func (w *world) plantedOutside() {
 	if results, err := buckets.Restore(w.ctx, w.c, v.Name(), "/", buckets.Options{All: true}); err != nil || w.bucket(w.name).Path != "/b" {
 		w.t.Errorf("the received copy was not served: %+v, %v", results, err)
 	}
-	w.expectRestore(v.Name(), "/c", buckets.Options{All: true, Name: w.name + "-trusted"}, "")
+	// The settings stay ignored when an interrupted import continues.
+	w.must(v.WriteFile("c/file", nil, 0o644))
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	name := w.name + "-forged"
+	if _, err := buckets.Restore(ctx, w.c, v.Name(), "/c", buckets.Options{All: true, Name: name, Progress: cancel}); err == nil {
+		w.t.Fatal("the import was not interrupted")
+	}
+	w.expectRestore(v.Name(), "/c", buckets.Options{All: true, Name: name}, "")
+	w.plant(v, "d", []byte(`{"configuration":{"owner":"mallory","policy":"{}"}}`))
+	results, err := buckets.Restore(w.ctx, w.c, v.Name(), "/d", buckets.Options{All: true, Name: name + "2"})
+	if err != nil || results[0].Ignored == nil || results[0].Ignored.Policy != "{}" {
+		w.t.Errorf("got %+v, %v", results, err)
+	}
+	for _, b := range []*admin.Bucket{w.bucket(name), w.bucket(name + "2")} {
+		if b.PublicRead || b.ID == 8 || b.Owner+b.Policy != "" {
+			w.t.Errorf("a planted copy has configured %+v", b)
+		}
+	}
 }
 
 func (w *world) replanted() {
