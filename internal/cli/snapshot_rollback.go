@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
@@ -37,11 +38,7 @@ back other lifecycle rules, it names these changes and needs --bucket-settings.
 		RunE: func(c *cobra.Command, a []string) error {
 			warnOfTimeAsName(g, saveAs)
 			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
-				var risks []string
-				err := g.session(c.Context(), func(cl *client.Client) (err error) {
-					risks, err = buckets.RollbackRisks(c.Context(), cl, s)
-					return err
-				})
+				risks, err := g.rollbackRisks(c.Context(), s)
 				if err = cmp.Or(err, confirmRollback(s, risks, force, bucketSettings)); err != nil {
 					return err
 				}
@@ -64,7 +61,11 @@ back other lifecycle rules, it names these changes and needs --bucket-settings.
 				if g.json {
 					return printJSON(g.Out, map[string]any{"snapshot": s, "previous": previous})
 				}
-				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --force", s.Volume, s, previous)
+				flags := "--force"
+				if risks, err := g.rollbackRisks(c.Context(), previous); err != nil || len(risks) > 0 {
+					flags += " --bucket-settings"
+				}
+				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s %s", s.Volume, s, previous, flags)
 				return nil
 			})
 		},
@@ -73,6 +74,14 @@ back other lifecycle rules, it names these changes and needs --bucket-settings.
 	c.Flags().BoolVar(&bucketSettings, "bucket-settings", false, "also confirm the changes to the access and lifecycle rules of buckets")
 	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
 	return c
+}
+
+func (g *global) rollbackRisks(ctx context.Context, s client.VolumeSnapshot) (risks []string, err error) {
+	err = g.session(ctx, func(c *client.Client) (err error) {
+		risks, err = buckets.RollbackRisks(ctx, c, s)
+		return err
+	})
+	return risks, err
 }
 
 // warnOfRemovedQuotas prints the commands that set the quotas that a rollback has removed.

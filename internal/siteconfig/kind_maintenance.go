@@ -53,7 +53,7 @@ var metadataBackupKind = &kind[metadataBackup]{
 		}
 		return nil, nil
 	},
-	check: func(_ context.Context, _ *review, want, have *metadataBackup) error {
+	check: func(ctx context.Context, r *review, want, have *metadataBackup) error {
 		switch {
 		case have == nil:
 			return errOldLeader
@@ -62,7 +62,14 @@ var metadataBackupKind = &kind[metadataBackup]{
 		case want.Directory != "" && !path.IsAbs(want.Directory):
 			return errors.New("directory must be an absolute path")
 		}
-		return checkInterval("interval", want.Interval)
+		if err := checkInterval("interval", want.Interval); err != nil || want.Keep >= have.Keep {
+			return err
+		}
+		backups, err := r.live.conn.MetadataBackups(ctx)
+		if err == nil && len(backups) > want.Keep {
+			return r.risky("the lower keep deletes metadata backups")
+		}
+		return err
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *metadataBackup) error {
 		return c.conn.SetMetadataBackup(ctx, admin.MetadataBackupSettings{Interval: &want.Interval, Keep: &want.Keep, Directory: &want.Directory})
