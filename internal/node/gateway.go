@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	s3service "github.com/ashlarfs/ashlar/internal/gateway/s3/service"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -157,7 +158,12 @@ func nfsConfig(n *Node, c *client.Client) nfs.Config {
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: n.conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
 		Name: n.conf.Name, NoDelegations: n.conf.Gateway.NoNFSDelegations, Lease: plumbing.Sessions(c),
-		TLS: nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
+		TLS: nfs.TLS{
+			Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey,
+			IdentifyPredecessorKey: func(certificate []byte) (wire.Holder, error) {
+				return enrol.IdentifyPredecessorKey(certificate, n.conf.Secret, n.leader, n.conn)
+			},
+		},
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, n.ClientConfig(state.ExportSessions))
 			if err != nil {

@@ -28,6 +28,8 @@ type rawItem = map[string]any
 type File struct {
 	tables rawItem
 	items  map[string][]rawItem // by kind
+
+	secretClients []string // see secretClientComment
 }
 
 // MarshalJSON returns the contents of the file as JSON.
@@ -61,7 +63,7 @@ func Parse(name string, text []byte) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &File{tables: tables, items: map[string][]rawItem{}}
+	f := &File{tables: tables, items: map[string][]rawItem{}, secretClients: parseSecretClients(text)}
 	if version, given := f.tables[formatKey]; given && version != int64(format) {
 		return nil, invalidError(fmt.Sprintf("%s: this release reads only %s = %d; use the release that wrote the file", name, formatKey, format))
 	}

@@ -112,6 +112,11 @@ func ExportForBackup(ctx context.Context, c *client.Client, contents job.Content
 	if err != nil {
 		return nil, err
 	}
+	clients, err := secretClientComments(ctx, c.Admin())
+	if err != nil {
+		return nil, err
+	}
+	text = append(clients, text...)
 	f, err := Parse("the configuration", text)
 	if err != nil { // the data is still worth a backup
 		warn("a restore of the site will fail: " + errorText(err))

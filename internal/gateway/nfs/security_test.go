@@ -278,6 +278,20 @@ func TestAKeysRulesHoldOnTopOfTheExports(t *testing.T) {
 	}
 }
 
+func TestAPredecessorsKeyHasItsRecordedRightsUntilItIsRevoked(t *testing.T) {
+	keys, old := trusttest.New(t, nil), trusttest.New(t, nil).Key("web", wire.Rights{})
+	node, recorded := keys.Node("n1", "nas"), old.Credential().Holder
+	recorded.Squash = true
+	s := newSetting(t).guarded("", "mtls", TLS{Ring: node, IdentifyPredecessorKey: func([]byte) (wire.Holder, error) { return recorded, nil }})
+	p := s.dialTLS(node, old)
+	p.begin("one", "life")
+	p.isTakenFor("65534")
+	keys.Revoke(old)
+	if _, err := (&peer3{t: t, rpc: oncrpc.NewClient(p.c)}).try(programs[0], procCompound, "", 2, 0); !errors.Is(err, oncrpc.ErrRefused) {
+		t.Errorf("after the revocation: %v", err)
+	}
+}
+
 func TestAConfiguredCertificateIsRenewedWithoutARestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "nfs.pem")
 	s := newSetting(t).guarded("", "tls", TLS{Ring: trusttest.New(t, nil).Node("n1"), CertificateFile: file, KeyFile: file})

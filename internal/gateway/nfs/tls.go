@@ -15,6 +15,8 @@ type TLS struct {
 	Ring *trust.Ring
 	// CertificateFile and KeyFile, unless "", are shown in place of the node's. They are read for each connection.
 	CertificateFile, KeyFile string
+	// IdentifyPredecessorKey, unless nil, identifies a certificate that the cluster's CA has not signed.
+	IdentifyPredecessorKey func(certificate []byte) (wire.Holder, error)
 }
 
 // Certificate implements oncrpc.Securer.
@@ -36,6 +38,9 @@ func (s *Server) Certificate() *tls.Certificate {
 // Identify implements oncrpc.Securer. Whether the key is good is asked at each call.
 func (s *Server) Identify(chain [][]byte) (any, error) {
 	h, err := s.tls.Ring.Holder(chain)
+	if err != nil && len(chain) > 0 && s.tls.IdentifyPredecessorKey != nil {
+		h, err = s.tls.IdentifyPredecessorKey(chain[0])
+	}
 	return &h, err
 }
 

@@ -41,14 +41,44 @@ func recertify(ctx context.Context, leader Leader, peer *wire.Holder, publicKey 
 	if peer.ID != trust.IDOf(publicKey) {
 		return nil, ashlar.E("recertify", ashlar.Auth, "", errors.New("the public key is not the key of the connection"))
 	}
-	var page wire.Keys
-	if err := leader.Call(ctx, &wire.ListKeys{After: peer.ID - 1}, &page); err != nil {
+	h, err := importedKey(ctx, leader, peer)
+	if err != nil {
 		return nil, err
 	}
+	c := new(wire.Certified)
+	return c, leader.Call(ctx, &wire.Certify{Holder: h, PublicKey: publicKey}, c) // refuses a revoked key
+}
+
+// IdentifyPredecessorKey returns the rights that this cluster has recorded for the client certificate of a
+// predecessor. The caller must check the result with [trust.Ring.Admits], because the key may be revoked.
+func IdentifyPredecessorKey(certificate, secret []byte, leader Leader, docs ashlar.DocumentReader) (wire.Holder, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), leaderWait)
+	defer cancel()
+	predecessors, _, err := docs.Documents(ctx, state.PredecessorDocuments)
+	if err != nil {
+		return wire.Holder{}, err
+	}
+	for _, d := range predecessors {
+		key, err := state.OpenSuccessorKey(d, secret)
+		if err != nil {
+			continue // "config export" reports the record
+		}
+		if id, err := trust.PredecessorKeyID(key, certificate); err == nil {
+			return importedKey(ctx, leader, &wire.Holder{ID: id, Name: id.String()})
+		}
+	}
+	return wire.Holder{}, ashlar.E("", ashlar.Auth, "", errors.New("the certificate is not a client key of this cluster, or of a cluster that it has replaced"))
+}
+
+// importedKey returns this cluster's record of a predecessor's key.
+func importedKey(ctx context.Context, leader Leader, peer *wire.Holder) (wire.Holder, error) {
+	var page wire.Keys
+	if err := leader.Call(ctx, &wire.ListKeys{After: peer.ID - 1}, &page); err != nil {
+		return wire.Holder{}, err
+	}
 	if len(page.Keys) == 0 || page.Keys[0].Holder.ID != peer.ID || page.Keys[0].Holder.Kind != wire.HolderKey {
-		return nil, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
+		return wire.Holder{}, ashlar.E("", ashlar.Auth, "", fmt.Errorf("the cluster of key %s was restored without this key; "+
 			"finish the restore, or create a new key with `ashlar key create`", ashlar.Printable(peer.Name)))
 	}
-	c := new(wire.Certified)
-	return c, leader.Call(ctx, &wire.Certify{Holder: page.Keys[0].Holder, PublicKey: publicKey}, c) // refuses a revoked key
+	return page.Keys[0].Holder, nil
 }

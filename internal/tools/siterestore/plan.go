@@ -100,6 +100,7 @@ func NewPlan(ctx context.Context, c *client.Client, o Options) (*Plan, error) {
 		p.checkMember(ctx, m)
 	}
 	p.Notes = append(p.Notes, p.config.RestrictToBackup(contents)...)
+	p.Notes = append(p.Notes, p.config.ClientNotes()...)
 	return p, p.fit(ctx)
 }
 

@@ -83,6 +83,19 @@ func (r *Ring) predecessor(offered []string) (*realm, error) {
 	}}, nil
 }
 
+// PredecessorKeyID returns the ID of a client key, if the authority of a successor key has signed its certificate.
+func PredecessorKeyID(successorKey, certificate []byte) (wire.KeyID, error) {
+	c, _, err := parse(successorKey, wire.HolderSuccessor)
+	if err != nil {
+		return 0, err
+	}
+	leaf, _, err := parseCertificate(certificate, c.authority, wire.HolderKey)
+	if err != nil {
+		return 0, err
+	}
+	return IDOf(leaf.RawSubjectPublicKeyInfo), nil
+}
+
 // SuccessorRing returns a ring that presents the credential only to a successor of its cluster.
 func (c *Credential) SuccessorRing() *Ring {
 	other := *c
