@@ -13,6 +13,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// walkLeases is enough for the directory pages that a walk has open. It never returns to a file.
+const walkLeases = 8 * entriesPerRequest
+
 // VolumeSource is the stream of a volume snapshot.
 type VolumeSource struct {
 	backupMode
@@ -63,6 +66,7 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 	if s.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
 		return nil, err
 	}
+	s.fs.LimitLeases(walkLeases)
 	s.header.Source, s.header.Root = VolumeIdentity(c, s.fs.Volume().ID), s.to.Root&inodeMask
 	if err := s.loadBuckets(ctx); err != nil {
 		return nil, errors.Join(err, s.fs.Close(ctx))

@@ -328,7 +328,7 @@ func (t *Tree) evict() {
 	var inos []ashlar.Inode
 	t.files.Lock()
 	l.mu.Lock()
-	looked, full := 0, len(l.m) >= LeasesMax+evictBatch
+	looked, full := 0, len(l.m) >= l.limit+evictBatch
 	for ino, x := range l.m { // any
 		if looked++; looked > evictLook || len(inos) >= evictBatch {
 			break

@@ -31,6 +31,7 @@ type leases struct {
 	mu    sync.Mutex
 	m     map[ashlar.Inode]*Lease
 	names int // in all directories
+	limit int // LeasesMax, unless LimitLeases has lowered it
 	// asks counts operations asked. An answer gives no lease if it was asked
 	// before its inode's lease was given back, or before all were.
 	asks     uint64
@@ -117,11 +118,19 @@ type giving struct {
 }
 
 func (l *leases) init() {
-	l.m = map[ashlar.Inode]*Lease{}
+	l.m, l.limit = map[ashlar.Inode]*Lease{}, LeasesMax
 	l.waiting = map[ashlar.Inode][]*Demand{}
 	l.changing = map[place]int{}
 	l.counts.running = map[ashlar.Inode]int{}
 	l.journal.init()
+}
+
+// LimitLeases lowers the number of leases from which unused ones are returned. It saves the memory of a
+// reader that visits each file once.
+func (t *Tree) LimitLeases(n int) {
+	t.leases.mu.Lock()
+	defer t.leases.mu.Unlock()
+	t.leases.limit = min(n, LeasesMax)
 }
 
 // ask numbers an operation.
@@ -350,7 +359,7 @@ func (t *Tree) learnAfter(asked uint64, changed bool, a *ashlar.Attr, o *wire.Ob
 	if changed && (x == nil || !x.known) {
 		l.forget(a.Inode)
 	}
-	if len(l.m) > LeasesMax {
+	if len(l.m) > l.limit {
 		t.startEvict()
 	}
 	l.mu.Unlock()

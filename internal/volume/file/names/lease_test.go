@@ -362,6 +362,17 @@ func TestStuckPagesHoldUpNoOtherFilesWhenTheSessionsLeaseIsOver(t *testing.T) {
 	}
 }
 
+func TestUnusedLeasesAreReturnedFromALowerLimit(t *testing.T) {
+	tree := treeOf(t, Options{Meta: &namestest.Leader{}, Files: &namestest.Files{}, Lease: func() time.Duration { return time.Hour }})
+	const limit = 100
+	tree.LimitLeases(limit)
+	for ino := ashlar.Inode(1); ino <= limit+2*evictBatch; ino++ {
+		a := namestest.File(ino, 1)
+		tree.learn(tree.leases.ask(), &a, &wire.Object{}, ashlar.LeaseShared)
+	}
+	namestest.Until(t, "some are returned", func() bool { return len(tree.Leases()) < limit+2*evictBatch })
+}
+
 // A mount has more files open than it may hold leases: it gives back some that
 // are open, too, and the leader knows that they are.
 func TestLeasesOfOpenFilesAreGivenBackWhenThereAreTooMany(t *testing.T) {
