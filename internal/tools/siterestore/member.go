@@ -160,6 +160,9 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 	if err != nil {
 		return err
 	}
+	if m.saved.Loss == "" { // an interrupted command may have stored only the list
+		m.addLostFiles(lost.paths())
+	}
 	return m.restoreBuckets(ctx, src.Header(), volume, lost)
 }
 
