@@ -156,7 +156,7 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 		return result, err
 	}
 	if target == nil && !b.known { // root on a mount may have written these settings
-		if saved := record; saved.Owner+saved.Policy+saved.CORS+saved.Lifecycle != "" || saved.PublicRead {
+		if saved := record; saved.Owner+saved.Policy+saved.CORS+saved.Lifecycle != "" || saved.PublicRead || saved.ACLs || saved.PublicAccessBlock != nil {
 			result.Ignored = &saved
 		}
 		record = admin.Bucket{Created: record.Created}
