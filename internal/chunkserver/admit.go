@@ -82,6 +82,7 @@ func (s *Server) handlers() {
 	node((*wire.Merge)(nil).Kind(), s.afterPosition(s.handleMerge))
 	node((*wire.MergeDown)(nil).Kind(), s.afterPosition(s.handleMergeDown))
 	node((*wire.MeasureLayer)(nil).Kind(), s.handleMeasureLayer)
+	node((*wire.MeasureSpace)(nil).Kind(), s.handleMeasureSpace)
 	node((*wire.SetHidden)(nil).Kind(), s.handleSetHidden)
 	node((*wire.CheckReplica)(nil).Kind(), s.handleCheckReplica)
 	node((*wire.DescribeReplica)(nil).Kind(), s.handleDescribeReplica)

@@ -94,6 +94,8 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"trash VOLUME:/PATH": nil, "trash volume": nil, "trash set images": poolChoices,
 
+	"usage by": fixedChoices(usageViews...),
+
 	"why NAME": whyChoices, "why if-lost": orOther(either(nodeChoices, diskChoices)),
 }
 

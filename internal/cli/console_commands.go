@@ -274,6 +274,8 @@ var offers = map[string]offer{
 	"upgrade finish": {grant: changes},
 	"upgrade status": {grant: shows},
 
+	"usage": {grant: confides, args: "[PATH]", flags: "by limit refresh"},
+
 	"volume create": {grant: changes, flags: "pool uid gid mode snapdir inherit " + layoutFlagNames},
 	"volume delete": {grant: destroys, flags: "force"},
 	"volume info":   {grant: shows},

@@ -24,6 +24,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/feature/space"
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
+	"github.com/ashlarfs/ashlar/internal/master/feature/usage"
 	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -85,6 +86,7 @@ func newFeatures(l *lead) *features {
 		snapshot.New(l, &l.leasing),
 		f.space.Feature(),
 		f.trash.Feature(),
+		usage.New(l),
 		volume.New(l, l.opens.complete),
 	}
 	return f

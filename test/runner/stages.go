@@ -320,7 +320,7 @@ var benchmarkStages = []stage{
 	{
 		name: "scale-speed", subject: "metadata operations with 10 million inodes and 64 clients", budget: 4 * time.Minute,
 		program: "go run ./test/bench/scale -bin=$ASHLAR_BIN", exclusive: true,
-		short: "-run=restart,snapshot,commit,serial,creates,nodes -files=20000 -creates=5000 -commits=200 -rounds=1",
+		short: "-run=restart,snapshot,usage,commit,serial,creates,nodes -files=20000 -creates=5000 -commits=200 -rounds=1",
 	},
 	{
 		name: "scale-metadata", subject: "a master on a generated store of 100 million inodes", budget: 2 * time.Minute,

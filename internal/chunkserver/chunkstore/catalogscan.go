@@ -69,7 +69,10 @@ func (c cursor[T]) page(v *catalog, from T, limit int) (out []T, err error) {
 type namedRow struct {
 	wire.ChunkKey
 	unread bool
+	blocks uint64 // that have data
 }
+
+func (e *entry) named() namedRow { return namedRow{e.key.inGroup(), e.unread, blocksOf(e.bounds())} }
 
 // scan returns up to limit chunks of a group from one on, in layers up to last. It lists no directory.
 func (v *catalog) scan(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, limit int) ([]namedRow, error) {
@@ -77,11 +80,11 @@ func (v *catalog) scan(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, l
 		compare: func(a, b namedRow) int { return compareChunkKeys(a.ChunkKey, b.ChunkKey) },
 		stored: func(t *tables, from namedRow, f func(namedRow) bool) error {
 			end := append(chunkKey(Key{g, last, math.MaxUint32}), 0)
-			return t.rows(chunkKey(Key{g, from.Layer, from.Index}), end, func(e *entry) bool { return f(namedRow{e.key.inGroup(), e.unread}) })
+			return t.rows(chunkKey(Key{g, from.Layer, from.Index}), end, func(e *entry) bool { return f(e.named()) })
 		},
 		recent: func(from namedRow, f func(namedRow) bool) {
 			v.recent.Ascend(keyed{key: Key{g, from.Layer, from.Index}}, func(e keyed) bool {
-				return e.key.Group == g && e.key.Layer <= last && (!e.listed() || f(namedRow{e.key.inGroup(), e.unread}))
+				return e.key.Group == g && e.key.Layer <= last && (!e.listed() || f(e.named()))
 			})
 		},
 		hidden: func(r namedRow) bool { return v.find(Key{g, r.Layer, r.Index}) != nil },

@@ -106,6 +106,29 @@ func TestPagingAGroupCostsWhatThePagesHold(t *testing.T) {
 	}
 }
 
+// With -rows and -v, this test shows what `ashlar usage` costs the primaries of so many small files.
+func TestSpaceIsReadFromTheTables(t *testing.T) {
+	n, mem := max(*scaleRows, 5000), vfs.NewMem()
+	generate(t, mem, "/disk", 1, n)
+	d := openIn(t, mem, "/disk")
+	defer d.Close()
+	layers := make([]wire.MeasuredLayer, n)
+	for i := range layers {
+		layers[i].Layer = generatedKey(1, i).Layer
+	}
+	began := time.Now()
+	got, err := MeasureSpace(t.Context(), d, 1, layers, time.Hour)
+	must(t, err)
+	t.Logf("%d layers are measured in %v", n, time.Since(began))
+	var stored uint64
+	for _, space := range got.List {
+		stored += space.Stored
+	}
+	if want := d.catalog.total.blocks * block; stored != want || stored == 0 {
+		t.Errorf("the layers have %d bytes, want %d", stored, want)
+	}
+}
+
 // "make test-long STAGE=catalog-scale" runs this test. A second process opens the disk, so that its memory is its own.
 func TestALargeDiskOpensQuicklyInLittleMemory(t *testing.T) {
 	const groups, timeMax, memoryMax = 64, 10 * time.Second, 256 << 20

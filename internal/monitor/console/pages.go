@@ -107,6 +107,7 @@ var pages = []*page{
 			{"Restore", "backup restore: {} --backup={backup}"}, {"Protect", "backup protect: {} {backup}"}, {"Unprotect", "backup unprotect: {} {backup}"}, {"Delete", "backup delete: {} {backup}"},
 		}}},
 	},
+	{Path: "/usage", Title: "Used space", template: "usage", body: (*visit).usage},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},

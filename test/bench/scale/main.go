@@ -6,13 +6,14 @@
 //	checkpoint  how long a checkpoint delays a request
 //	restart     an idle leader with 1 million files: memory, and time to serve
 //	snapshot    a volume snapshot of 1 million idle files
+//	usage       `ashlar usage` on generated stores of 100,000 and 1 million files
 //	commit      one metadata commit alone on three nodes against fdatasync
 //	serial      the CPU time and thread wake-ups of one commit on three nodes
 //	creates     64 creates at once through the SDK
 //	nodes       what small files cost all nodes, 60 of them beside 3
 //
 // inodes and checkpoint drive meta and kv as a leader does, without a cluster.
-// inodes then starts a master on the generated store. The others run bin/ashlar, every node a process of its own.
+// inodes and usage start a master on a generated store. The others run bin/ashlar, every node a process of its own.
 package main
 
 import (
@@ -51,12 +52,12 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,snapshot,commit,serial,creates,nodes", "what to measure, in this order")
+	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,snapshot,usage,commit,serial,creates,nodes", "what to measure, in this order")
 	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory, removed)")
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
 	flag.IntVar(&o.inodes, "inodes", 10_000_000, "inodes of the capped process")
 	flag.IntVar(&o.inTree, "tree", 1_000_000, "inodes under the checkpoints")
-	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts, and of the volume with snapshots")
+	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts, of the volume with snapshots, and of the store for usage")
 	flag.IntVar(&o.creates, "creates", 100_000, "files created at once, per round")
 	flag.IntVar(&o.commits, "commits", 5000, "files created one after another")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds of which the median counts")
@@ -83,7 +84,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 	for _, what := range strings.Split(o.run, ",") {
 		measure, ok := measures[what]
 		if !ok {
-			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, snapshot, commit, serial, creates and nodes", what)
+			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, snapshot, usage, commit, serial, creates and nodes", what)
 		}
 		if err := measure(ctx, r, &o); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
@@ -98,6 +99,7 @@ var measures = map[string]func(context.Context, *report, *options) error{
 	"checkpoint": measureCheckpoint,
 	"restart":    measureRestart,
 	"snapshot":   measureSnapshot,
+	"usage":      measureUsage,
 	"commit":     measureCommit,
 	"serial":     measureSerial,
 	"creates":    measureCreates,

@@ -112,6 +112,7 @@ var tour = [][2]string{
 	{"nodes", "leader"}, {"node?name=n2", "n2/disk"}, {"gateway?name=n1", "serves"}, {"disks", "n3/disk"}, {"disk?name=1", "default"},
 	{"pools", "default"}, {"pool?name=default", "copies"}, {"group?name=1", "epoch"},
 	{"volumes", "nightly"}, {"volume?name=main", markup}, {"schedule?name=nightly", "default/try"}, {"quotas", markup},
+	{"usage", "images in pool default"}, {"usage?path=main:/", markup},
 	{"images", "default/try"}, {"image?name=default/try", "try@first"}, {"targets", target}, {"target?name=" + target, "default/try"},
 	{"shares", markup}, {"addresses", "No floating address"}, {"clients", markup}, {"locks", markup},
 	{"alerts", "no alert receivers are configured"}, {"access", "127.0.0.1"}, {"commands", "undrain"}, {"run/export/add", "ashlar export add"}, {"sign-in", "Password"},

@@ -328,28 +328,41 @@ func (s *fileScan) visitUpload(k, _ []byte) (err error) {
 // imageDocuments begins the names of the documents that describe images: see ashlar.ImageDocument.
 const imageDocuments = "image/"
 
-func (s *fileScan) visitImage(k, v []byte) error {
-	name, _ := key.DocumentName(k)
+// ImageFiles is the part of an image's document that names its files.
+type ImageFiles struct {
+	Name      string `json:"-"` // POOL/NAME
+	Inode     ashlar.Inode
+	Snapshots []struct {
+		Name  string
+		Inode ashlar.Inode
+		Size  uint64
+	}
+	Size uint64
+}
+
+// decodeImage decodes the document of an image. It returns nil if no client can open the image.
+func decodeImage(k, v []byte) (*ImageFiles, error) {
 	var doc key.DocumentRecord
-	err := key.Decode(v, &doc)
-	if err != nil {
-		return err
+	if err := key.Decode(v, &doc); err != nil {
+		return nil, err
 	}
-	var image struct {
-		Inode     ashlar.Inode
-		Snapshots []struct {
-			Name  string
-			Inode ashlar.Inode
-		}
+	name, _ := key.DocumentName(k)
+	image := &ImageFiles{Name: name[len(imageDocuments):]}
+	if json.Unmarshal(doc.Value, image) != nil {
+		return nil, nil
 	}
-	if json.Unmarshal(doc.Value, &image) != nil {
-		return nil // no client can open this image, and its files are listed without a name
+	return image, nil
+}
+
+func (s *fileScan) visitImage(k, v []byte) error {
+	image, err := decodeImage(k, v)
+	if image == nil {
+		return err // its files are listed without a name
 	}
-	name = name[len(imageDocuments):]
-	_, err = s.add(image.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: name})
+	_, err = s.add(image.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: image.Name})
 	for _, snap := range image.Snapshots {
 		if err == nil {
-			_, err = s.add(snap.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: name + "@" + snap.Name})
+			_, err = s.add(snap.Inode, ashlar.FileName{Type: ashlar.NameImage, Image: image.Name + "@" + snap.Name})
 		}
 	}
 	return err

@@ -1,0 +1,55 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Usage reports what uses the space. It returns the leader's latest figures within a second, and has
+// the leader measure again in the background if they are old. Check the report's State and Age.
+// It needs an administrator's rights, and masters of 0.13.0 or later.
+func (c *Conn) Usage(ctx context.Context, q ashlar.UsageQuery) (*ashlar.Usage, error) {
+	return c.usage(ctx, q, false, nil)
+}
+
+// MeasureUsage is [Conn.Usage] with complete figures that were measured after the call. It calls
+// progress, unless that is nil, about once a second.
+func (c *Conn) MeasureUsage(ctx context.Context, q ashlar.UsageQuery, progress func(percent int)) (*ashlar.Usage, error) {
+	return c.usage(ctx, q, true, progress)
+}
+
+func (c *Conn) usage(ctx context.Context, q ashlar.UsageQuery, refresh bool, progress func(int)) (*ashlar.Usage, error) {
+	switch {
+	case q.Limit < 0 || q.Limit > ashlar.UsageEntriesMax:
+		return nil, ashlar.E("usage", ashlar.Invalid, "", fmt.Errorf("the limit must be between 0 and %d", ashlar.UsageEntriesMax))
+	case len(q.Volume) > ashlar.NameMax || len(q.Path) > ashlar.PathMax:
+		return nil, ashlar.E("usage", ashlar.NameTooLong, "", nil)
+	}
+	m := &wire.GetUsage{By: string(cmp.Or(q.By, ashlar.UsageByDirectory)), Volume: q.Volume, Path: q.Path, Limit: uint32(q.Limit), Refresh: refresh}
+	for {
+		var reply wire.UsageReply
+		switch err := c.wire().Call(ctx, m, &reply); {
+		case errors.Is(err, ashlar.Unsupported):
+			return nil, cmderr.Hintf(fmt.Errorf("cannot report the used space: %w", err), "upgrade the masters to 0.13.0 or later; `ashlar upgrade status` shows the releases")
+		case err != nil:
+			return nil, err
+		}
+		u := new(ashlar.Usage)
+		if err := json.Unmarshal(reply.JSON, u); err != nil {
+			return nil, ashlar.E("usage", ashlar.Corrupt, "", err)
+		}
+		if reply.Await == 0 {
+			return u, nil
+		}
+		if m.Refresh, m.Await = false, reply.Await; progress != nil {
+			progress(u.Percent)
+		}
+	}
+}

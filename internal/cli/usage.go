@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/usage"
+)
+
+var usageViews = []string{
+	string(ashlar.UsageByDirectory), string(ashlar.UsageByOwner), string(ashlar.UsageByImage), string(ashlar.UsageBySnapshot), string(ashlar.UsageByTrash),
+}
+
+type usageOptions struct {
+	by      string
+	limit   int
+	refresh bool
+}
+
+func newUsageCmd(g *global) *cobra.Command {
+	var o usageOptions
+	c := &cobra.Command{
+		Use: "usage [VOLUME|PATH]", Short: "show what uses the space",
+		Long: `Shows what uses the space, largest first. Without an argument, it lists the
+volumes, images, snapshots and trash. With a directory, it lists the
+subdirectories. PATH is VOLUME:/PATH or a path on a mounted volume.
+
+SIZE is the logical size. STORED is the data on the disks, without holes and
+replicas. FREES is the stored data that deleting one snapshot or emptying one
+trash would free.
+
+The command shows the latest figures with their age, and has old figures
+measured again in the background. It needs an administrator's key.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar usage
+  ashlar usage main:/projects --refresh
+  ashlar usage main --by owner
+  ashlar usage --by snapshot`,
+		Args: args(0, 1), ValidArgsFunction: g.completeVolumeNames,
+		RunE: func(c *cobra.Command, a []string) error { return runUsage(c.Context(), g, o, a) },
+	}
+	c.Flags().StringVar(&o.by, "by", usageViews[0], "divide the space by directory, owner, image, snapshot or trash")
+	c.Flags().IntVar(&o.limit, "limit", 50, "list this many entries, at most 2000")
+	c.Flags().BoolVar(&o.refresh, "refresh", false, "measure again, and wait for the result")
+	g.completeFlag(c, "by", cobra.FixedCompletions(usageViews, cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+func (o usageOptions) query(g *global, a []string) (ashlar.UsageQuery, error) {
+	by := strings.ToLower(o.by)
+	q := ashlar.UsageQuery{By: ashlar.UsageView(by), Limit: o.limit}
+	switch {
+	case !slices.Contains(usageViews, by):
+		return q, usagef("invalid --by %q: must be one of %s", o.by, strings.Join(usageViews, ", "))
+	case o.limit < 1 || o.limit > ashlar.UsageEntriesMax:
+		return q, usagef("invalid --limit %d: must be between 1 and %d", o.limit, ashlar.UsageEntriesMax)
+	case len(a) == 0:
+		return q, nil
+	case config.ValidName(a[0]):
+		q.Volume = a[0]
+		return q, nil
+	}
+	text, err := g.locate(a[0], "give a volume, or a directory as VOLUME:/PATH or as a path on a mounted volume")
+	if err != nil {
+		return q, err
+	}
+	r, _ := parseRemote(text)
+	if q.Volume, q.Path = r.volume, r.name; q.Volume == "" {
+		return q, usagef("%q names no volume; write VOLUME:/PATH", a[0])
+	}
+	return q, nil
+}
+
+func runUsage(ctx context.Context, g *global, o usageOptions, a []string) error {
+	q, err := o.query(g, a)
+	if err != nil {
+		return err
+	}
+	return g.admin(func(conn *admin.Conn) error {
+		var u *ashlar.Usage
+		if o.refresh {
+			b := newBar(g, "measuring", 100, false)
+			u, err = conn.MeasureUsage(ctx, q, func(percent int) { b.set(uint64(percent), 100) })
+			b.done(err)
+		} else {
+			u, err = conn.Usage(ctx, q)
+		}
+		switch {
+		case errors.Is(err, ashlar.NotExist) && q.Path == "":
+			return hintf(err, "run `ashlar usage` to see the volumes; for a directory on a mount, write ./%s", q.Volume)
+		case err != nil:
+			return err
+		case g.json:
+			return printJSON(g.Out, u)
+		}
+		g.printTable(usage.Table(u))
+		g.sayf("")
+		for _, line := range slices.Concat(usage.Legend(u.By), []string{usage.Age(u)}, usage.Warnings(u)) {
+			g.sayf("%s", line)
+		}
+		if u.Measuring && !o.refresh {
+			g.sayf("To wait for current figures, add --refresh.")
+		}
+		return nil
+	})
+}

@@ -1,0 +1,186 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/usage"
+)
+
+var usageTabs = []struct {
+	by    ashlar.UsageView
+	title string
+}{
+	{ashlar.UsageByDirectory, "Directories"}, {ashlar.UsageByOwner, "Owners"}, {ashlar.UsageByImage, "Images"},
+	{ashlar.UsageBySnapshot, "Snapshots"}, {ashlar.UsageByTrash, "Trash"},
+}
+
+// usageChart is the body of the page "Used space": a bar chart with one row for each entry.
+type usageChart struct {
+	Trail, Tabs  []link
+	Columns      []string // after the name and the bar
+	Rows         []usageBar
+	Total        usageBar
+	More         string // the address that lists more entries
+	Notes        []string
+	Warnings     []string
+	Empty, Error string
+}
+
+type usageBar struct {
+	Name, URL string
+	Percent   float64 // of the largest entry
+	Class     string
+	Cells     []string
+}
+
+// usageURL returns the address of a report.
+func usageURL(q ashlar.UsageQuery) string {
+	values := url.Values{}
+	if q.By != "" && q.By != ashlar.UsageByDirectory {
+		values.Set("by", string(q.By))
+	}
+	if q.Volume != "" {
+		values.Set("path", q.Volume+":"+path.Clean("/"+q.Path))
+	}
+	return (&url.URL{Path: "/usage", RawQuery: values.Encode()}).String()
+}
+
+// usage makes the chart. Only administrators see directories and owners.
+func (v *visit) usage() any {
+	q := ashlar.UsageQuery{By: cmp.Or(ashlar.UsageView(v.query.Get("by")), ashlar.UsageByDirectory), Limit: rowsFirst}
+	q.Volume, q.Path, _ = strings.Cut(v.query.Get("path"), ":")
+	if q.Path = path.Clean("/" + q.Path); v.query.Has("all") {
+		q.Limit = ashlar.UsageEntriesMax
+	}
+	c := new(usageChart)
+	if !v.maySee(q) {
+		c.navigate(v, ashlar.UsageQuery{})
+		c.Error = fmt.Sprintf("Only the role %s can see directories and owners. Your role is %s.", access.Admin, v.who.Role)
+		return c
+	}
+	c.navigate(v, q)
+	u, _, err := recall(v, fmt.Sprintf("usage %#v", q), v.needsLeader(seldom), func(ctx context.Context) (*ashlar.Usage, error) {
+		return v.conf.Conn.Usage(ctx, q)
+	})
+	switch {
+	case !v.led():
+		c.Empty = "This information is unavailable while the masters have no leader."
+	case errors.Is(err, errNoAnswer):
+		c.Empty = "Waiting for the cluster to respond."
+	case err != nil:
+		c.Error = err.Error()
+	default:
+		c.fill(v, q, u)
+	}
+	return c
+}
+
+// maySee reports whether the visitor may see a report.
+func (v *visit) maySee(q ashlar.UsageQuery) bool {
+	if v.who.Role.Includes(access.Admin) {
+		return true
+	}
+	return q.By != ashlar.UsageByOwner && (q.By != ashlar.UsageByDirectory || q.Volume == "")
+}
+
+// navigate adds the links to the other views and to the parent directories.
+func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
+	for _, tab := range usageTabs {
+		to := ashlar.UsageQuery{By: tab.by, Volume: q.Volume}
+		if tab.by == ashlar.UsageByImage || !v.maySee(to) {
+			to.Volume = ""
+		}
+		if v.maySee(to) {
+			c.Tabs = append(c.Tabs, link{Text: tab.title, URL: usageURL(to), Current: tab.by == q.By})
+		}
+	}
+	to := ashlar.UsageQuery{By: q.By}
+	c.Trail = []link{{Text: "Cluster", URL: usageURL(to)}}
+	if to.Volume = q.Volume; q.Volume != "" {
+		c.Trail = append(c.Trail, link{Text: q.Volume, URL: usageURL(to)})
+		for name := range strings.SplitSeq(q.Path[1:], "/") {
+			if to.Path += "/" + name; name != "" && len(q.Path) <= ashlar.PathMax {
+				c.Trail = append(c.Trail, link{Text: name, URL: usageURL(to)})
+			}
+		}
+	}
+	c.Trail[len(c.Trail)-1].Current = true
+}
+
+func (c *usageChart) fill(v *visit, q ashlar.UsageQuery, u *ashlar.Usage) {
+	c.Notes, c.Warnings = append(usage.Legend(u.By), usage.Age(u)), usage.Warnings(u)
+	if len(u.Entries) == 0 {
+		c.Empty = "Nothing here used space at the time of the measurement."
+		return
+	}
+	amount := func(e ashlar.UsageEntry) uint64 { return e.Size }
+	if u.State == ashlar.UsageComplete {
+		amount = func(e ashlar.UsageEntry) uint64 { return e.Stored }
+	}
+	largest := uint64(1)
+	for _, e := range u.Entries {
+		largest = max(largest, amount(e))
+	}
+	t := usage.Table(u)
+	for _, column := range t.Columns[1:] {
+		c.Columns = append(c.Columns, column.Name)
+	}
+	for n, cells := range t.Rows {
+		bar := usageBar{Name: ashlar.Printable(cells[0].Text)}
+		for _, cell := range cells[1:] {
+			bar.Cells = append(bar.Cells, cell.Text)
+		}
+		if n == len(u.Entries) {
+			c.Total = bar
+			break
+		}
+		e := u.Entries[n]
+		bar.Percent, bar.Class = 100*float64(amount(e))/float64(largest), barClass(e.Kind)
+		if to, ok := drillDown(q, e); ok && v.maySee(to) {
+			bar.URL = usageURL(to)
+		}
+		c.Rows = append(c.Rows, bar)
+	}
+	if len(u.Entries) > q.Limit && q.Limit < ashlar.UsageEntriesMax {
+		c.More = v.with("all", "1")
+	}
+}
+
+// barClass returns the CSS class that gives an entry its colour.
+func barClass(kind ashlar.UsageKind) string {
+	switch kind {
+	case ashlar.UsageVolume, ashlar.UsageDirectory, ashlar.UsageOwner, ashlar.UsageImages, ashlar.UsageImage:
+		return "line0"
+	case ashlar.UsageTrash, ashlar.UsageImageTrash, ashlar.UsageDeletedVolume:
+		return "line1"
+	case ashlar.UsageSnapshots, ashlar.UsageImageSnapshots, ashlar.UsageSnapshot, ashlar.UsageVersions:
+		return "line2"
+	}
+	return "plain"
+}
+
+// drillDown returns the report that divides an entry further.
+func drillDown(q ashlar.UsageQuery, e ashlar.UsageEntry) (to ashlar.UsageQuery, ok bool) {
+	name := string(e.Name)
+	switch {
+	case e.Kind == ashlar.UsageVolume:
+		return ashlar.UsageQuery{By: ashlar.UsageByDirectory, Volume: name}, true
+	case e.Kind == ashlar.UsageDirectory:
+		return ashlar.UsageQuery{By: ashlar.UsageByDirectory, Volume: q.Volume, Path: q.Path + "/" + name}, true
+	case e.Kind == ashlar.UsageImages:
+		return ashlar.UsageQuery{By: ashlar.UsageByImage}, true
+	case e.Kind == ashlar.UsageSnapshots && q.By == ashlar.UsageByDirectory:
+		return ashlar.UsageQuery{By: ashlar.UsageBySnapshot, Volume: name}, true
+	case e.Kind == ashlar.UsageSnapshots || e.Kind == ashlar.UsageImageSnapshots:
+		return ashlar.UsageQuery{By: ashlar.UsageBySnapshot}, true
+	}
+	return ashlar.UsageQuery{By: ashlar.UsageByTrash}, q.By != ashlar.UsageByTrash && barClass(e.Kind) == barClass(ashlar.UsageTrash)
+}
