@@ -191,7 +191,7 @@ var (
 		"No content digest identifies their copy")
 	exWrittenAlone = permitted("written-alone",
 		"A chunk may stay unreadable if a disk crashes and loses its records, and no other copy was in sync for its last change.",
-		"after a crash of the only replica that was in sync for the chunk's last change")
+		"after a crash if they were not in sync for the chunk's last change")
 	exNoCatalog = permitted("no-catalog",
 		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",
 		"after a loss of the catalog")

@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"math/bits"
 	"slices"
 
@@ -166,31 +167,30 @@ func (v *catalog) clearDigests(e *entry, x extents) {
 	}
 }
 
-// clearSuspectDigests clears the digests of the suspect extents of a chunk. c.wmu must be held.
-func (v *catalog) clearSuspectDigests(c *chunk) {
+// suspectDigests returns the digests of a chunk's suspect extents by page, except superseded ones. c.wmu must be held.
+func (v *catalog) suspectDigests(c *chunk) map[int]uint64 {
 	s, _ := v.d.marks.suspicion(c.key)
+	found := map[int]uint64{}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.clearDigests(c.entry, s.data)
-}
-
-// differingDigests returns the pages in suspect extents whose records do not have their digest. It leaves
-// out the pages that have nothing but unresolved blocks. c.wmu must be held.
-func (v *catalog) differingDigests(c *chunk, regs []region) (pages []int) {
-	s, _ := v.d.marks.suspicion(c.key)
-	v.mu.Lock()
-	digests := slices.Clone(c.entry.digests)
-	v.mu.Unlock()
-	for page, sum := range digests {
-		if r := pageData(page); sum == 0 || sum&superseded != 0 || s.data&extentsOf(r.Off, r.Len) == 0 {
-			continue
-		}
-		own := regionsOf(regs, page)
-		if slices.ContainsFunc(own, func(r region) bool { return r.states != allLost }) && digestOf(own) != sum {
-			pages = append(pages, page)
+	for page, sum := range c.entry.digests {
+		if r := pageData(page); sum != 0 && sum&superseded == 0 && s.data&extentsOf(r.Off, r.Len) != 0 {
+			found[page] = sum
 		}
 	}
-	return pages
+	return found
+}
+
+// clearReadableDigests is for a chunk with an unreadable page of records. That chunk may stay suspect while
+// its other pages are served. c.wmu must be held.
+func (v *catalog) clearReadableDigests(c *chunk) {
+	for _, page := range slices.Sorted(maps.Keys(v.suspectDigests(c))) {
+		if _, err := v.d.page(c, min(page, c.pageCount()-1)); err == nil {
+			v.mu.Lock()
+			v.setDigest(c.entry, page, 0)
+			v.mu.Unlock()
+		}
+	}
 }
 
 // regionsOf returns the records of one page among those of a chunk.
@@ -202,12 +202,13 @@ func regionsOf(regs []region, page int) []region {
 // outdateDiffering durably outdates the digests that a power loss has left different from the records.
 // c.wmu must be held.
 func (v *catalog) outdateDiffering(c *chunk, regs []region) error {
-	pages := v.differingDigests(c, regs)
-	if len(pages) == 0 {
+	differing := v.suspectDigests(c)
+	maps.DeleteFunc(differing, func(page int, sum uint64) bool { return digestOf(regionsOf(regs, page)) == sum })
+	if len(differing) == 0 {
 		return nil
 	}
 	v.mu.Lock()
-	for _, page := range pages {
+	for page := range differing {
 		v.outdateDigest(c.entry, page, slices.ContainsFunc(regionsOf(regs, page), func(r region) bool { return r.hasLost() }))
 	}
 	v.mu.Unlock()

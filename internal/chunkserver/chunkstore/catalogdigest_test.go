@@ -146,3 +146,44 @@ func TestAPowerLossClearsTheDigestsOfAnOlderRelease(t *testing.T) {
 		t.Error("the digest was kept")
 	}
 }
+
+// keepDigest returns a disk whose power loss has kept the digest of these blocks, after a fault.
+func keepDigest(t *testing.T, fault func(x *cataloged, logged int64)) (*cataloged, []wire.Block) {
+	x := newCataloged(t)
+	x.d.EnableDigests()
+	x.write(0, block, 3)
+	old := x.firstBlocks()
+	must(t, x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 4}}))
+	fault(x, x.d.catalog.log.file.off)
+	x.fs = x.fs.CrashClone(nil)
+	x.open()
+	return x, old
+}
+
+// The repair takes the version of an unsynced write, and another block of the page stays unresolved. I-15
+func TestARepairAfterAPowerLossOutdatesTheDigestThatWasKept(t *testing.T) {
+	x, old := keepDigest(t, func(x *cataloged, _ int64) {
+		must(t, errors.Join(x.d.Abandon(), x.fs.Overwrite(x.name(), make([]byte, 2*block), dataOff(catalogedSize))))
+	})
+	own, err := x.d.Inspect(x.key, 0, 2*block)
+	must(t, err)
+	newer, in := slices.Repeat([]byte{4}, block), *own
+	in.List = []wire.Block{{State: Data, Data: newer, Fingerprint: FingerprintOf(newer)}, own.List[1]}
+	must(t, errors.Join(x.d.Repair(x.key, own.List, &in, 4), x.d.SyncGroup(1), x.d.ClearSuspect(x.key)))
+	must(t, errors.Join(x.d.Close(), x.fs.Remove(x.name())))
+	x.open()
+	if must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 5)); x.proves(old) {
+		t.Error("the digest matches the content from before the repair")
+	}
+}
+
+// I-15
+func TestADamagedFrameOfTheLogRevivesNoDigest(t *testing.T) {
+	x, old := keepDigest(t, func(x *cataloged, logged int64) {
+		x.write(0, block, 4)
+		must(t, errors.Join(x.d.Abandon(), x.fs.Overwrite(x.d.catalog.log.path(), []byte("rot"), logged+20)))
+	})
+	if x.proves(old) {
+		t.Error("the digest matches content that a synced write has replaced")
+	}
+}

@@ -282,9 +282,13 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 			keys = append(keys, e.key)
 		}
 	}
+	var later map[Key]ashlar.Epoch
+	if o.log != nil {
+		later = o.log.later
+	}
 	slices.SortFunc(keys, compareKeys)
 	for _, k := range slices.Compact(keys) {
-		if err := v.adjust(k, o.dirty[k], survived); err != nil {
+		if err := v.adjust(k, o.dirty[k], later[k], survived); err != nil {
 			return err
 		}
 	}
@@ -314,8 +318,8 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 }
 
 // adjust makes an entry safe to use after the disk was opened. survived says that the page cache
-// outlived the last opening.
-func (v *catalog) adjust(k Key, marked extents, survived bool) error {
+// outlived the last opening. later is as in replayed.
+func (v *catalog) adjust(k Key, marked extents, later ashlar.Epoch, survived bool) error {
 	d := v.d
 	unsynced := d.unsynced.has(k)
 	s, suspect := d.marks.suspicion(k)
@@ -339,7 +343,7 @@ func (v *catalog) adjust(k Key, marked extents, survived bool) error {
 	switch {
 	case survived && e.missing: // the digests describe the last sync, and the later writes are lost
 	case survived && d.table.digestOpening() == d.id.owner-1:
-	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && e.epoch < next-1: // see ContentDigest
+	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && max(e.epoch, later) < next-1: // see ContentDigest
 	default:
 		v.clearDigests(e, marked|s.data)
 	}

@@ -21,6 +21,8 @@ type replayed struct {
 	last      uint32 // number of the last frame that counts
 	// torn says that something follows that frame. It was partly written at a power loss, or is damaged.
 	torn bool
+	// later has the content epochs in the intact frames after that gap.
+	later map[Key]ashlar.Epoch
 }
 
 // replayLog reads a log up to its first bad frame.
@@ -31,7 +33,7 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 	if len(b) < catalogStart || checksum.Of(b[64:68]) != binary.LittleEndian.Uint32(b[68:]) {
 		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file has a truncated or damaged header"))
 	}
-	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}}
+	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}, later: map[Key]ashlar.Epoch{}}
 	r.nonce, r.size = binary.LittleEndian.Uint32(b[64:]), int64(len(b)+7)&^7
 	for at := catalogStart; at < len(b); {
 		records, number, n := decodeFrame(b[at:], r.nonce)
@@ -54,7 +56,7 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 	return r, nil
 }
 
-// apply takes one record in. After a gap in the log, it only takes the hint that a file was touched.
+// apply takes one record in. After a gap in the log, it only takes the hints that a file was touched or changed.
 func (r *replayed) apply(body []byte) error {
 	var rec catalogRecord
 	if err := decodeFields(body, rec.fields); err != nil {
@@ -65,6 +67,8 @@ func (r *replayed) apply(body []byte) error {
 		r.entries[k] = &entry{key: k, state: vacant}
 	case rec.kind == inventoryRemoval:
 		delete(r.entries, k)
+	case r.torn && rec.kind == recordChunk:
+		r.later[k] = max(r.later[k], rec.row.epoch)
 	case r.torn:
 	case rec.kind == recordState, rec.kind == inventoryOpening:
 		r.state = new(rec.state)

@@ -110,7 +110,7 @@ type Disk struct {
 	dirs        dirs
 	handles     handles
 	unexplained sync.Map // by Key: see Unexplained
-	unclean     sync.Map // by Key: suspect chunks that were opened with chunk.unclean
+	unclean     sync.Map // by Key: suspect chunks for which clean may have work
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
 	unreadable  sync.Map // by Key, the clock.Time at which a read error first delayed a merge
 	deleting    sync.Map // by ashlar.PGID: groups that DeleteGroup is removing

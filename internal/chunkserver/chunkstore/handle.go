@@ -38,7 +38,7 @@ type chunk struct {
 	dirty    bool       // wmu: in unsynced, and marked
 	marked   extents    // wmu: likewise
 	headless bool       // wmu: its file has no header yet
-	unclean  bool       // wmu: a power loss has left bytes or digests that differ from its records
+	unclean  bool       // wmu: it may have leftovers of a power loss
 	restated bool       // wmu: what hdr says of the file is not in its file yet
 	// wmu: bytes written to each writebackRun of the chunk and not given to
 	// Writeback; nil if there are none

@@ -14,18 +14,17 @@ import (
 //
 // A leftover must be gone before its block is written. Otherwise a torn write would show it again (I-8).
 
-// examineSuspect notes whether ClearSuspect will have to change a chunk that is being opened. c.wmu must be held.
+// examineSuspect notes whether ClearSuspect may have to change a chunk that is being opened. c.wmu must be held.
 func (d *Disk) examineSuspect(c *chunk) error {
 	regs, err := d.everyRecord(c)
-	if err != nil { // the next use of an unreadable record reports it
-		d.catalog.clearSuspectDigests(c)
-		return nil
-	}
-	left, err := c.leftovers(regs, 0, len(regs)*perRegion)
-	if err != nil {
+	if c.unclean = err != nil; c.unclean { // the next use of an unreadable record reports it
+		d.catalog.clearReadableDigests(c)
+	} else if left, err := c.leftovers(regs, 0, len(regs)*perRegion); err != nil {
 		return d.ioErr("get size of", c.key, err)
+	} else {
+		c.unclean = len(left) > 0
 	}
-	if c.unclean = len(left) > 0 || len(d.catalog.differingDigests(c, regs)) > 0; c.unclean {
+	if c.unclean || len(d.catalog.suspectDigests(c)) > 0 {
 		d.unclean.Store(c.key, true)
 	}
 	return nil

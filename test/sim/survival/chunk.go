@@ -20,6 +20,7 @@ const (
 	blockSize    = 4096
 	regionBlocks = 16
 	regionSize   = regionBlocks * blockSize
+	changedAt    = 96
 	recordsStart = 1152
 	recordSize   = 128
 	// metadataSize covers the header and the records for the first 31 MiB. No workload writes more of a chunk.

@@ -2,6 +2,7 @@ package survival
 
 import (
 	"errors"
+	"io"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -22,8 +23,8 @@ type proofs struct {
 	undigested  map[string]bool // the files from before the end of the upgrade
 	inSync      map[ashlar.PGID][]Disk
 	left        map[member]ashlar.Epoch // the epoch in which a replica has last left the in-sync set
-	// outlived has the replicas that were not in sync when another disk crashed, and since when.
-	outlived map[outlived]ashlar.Epoch
+	// alone has, for a replica that is not in sync, the files that another disk had changed without it when that disk crashed.
+	alone map[member]map[diskFile]bool
 }
 
 type member struct {
@@ -31,9 +32,9 @@ type member struct {
 	disk  Disk
 }
 
-type outlived struct {
-	member
-	by Disk
+type diskFile struct {
+	disk Disk
+	name string
 }
 
 // SetInSync records the disks that the masters count as in sync for a group. The last call was for
@@ -44,27 +45,47 @@ func (t *Tracker) SetInSync(g ashlar.PGID, previous ashlar.Epoch, disks []Disk) 
 			t.left[member{g, d}] = previous + 1
 		}
 	}
+	for _, d := range disks {
+		delete(t.alone, member{g, d})
+	}
 	t.inSync[g] = disks
 	return t.checkProofsOf(func(r replica) bool { return r.group == g && slices.Contains(t.noCatalog, r.disk) })
 }
 
-// noteFailure records the power loss or replacement of a disk.
-func (t *Tracker) noteFailure(d Disk) error {
-	t.failed = append(t.failed, d)
-	return t.Crash(d)
-}
-
 // Crash records that the process of a disk has ended without a sync.
-func (t *Tracker) Crash(d Disk) error {
-	for _, other := range t.disks() {
-		for g, inSync := range t.inSync {
-			k := outlived{member{g, other}, d}
-			if _, earlier := t.outlived[k]; !earlier && slices.Contains(inSync, d) && !slices.Contains(inSync, other) {
-				t.outlived[k] = t.left[k.member]
+func (t *Tracker) Crash(d Disk) error { return errors.Join(t.noteAlone(d), t.checkProofs()) }
+
+// noteAlone adds the files of a disk that is crashing to alone.
+func (t *Tracker) noteAlone(d Disk) error {
+	names, err := listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
+	for _, name := range names {
+		p, _ := placeOf(name)
+		changed, readErr := changedEpoch(d, name)
+		err = errors.Join(err, readErr)
+		for _, other := range t.disks() {
+			if m := (member{p.group, other}); changed >= t.left[m] && !slices.Contains(t.inSync[p.group], other) {
+				if t.alone[m] == nil {
+					t.alone[m] = map[diskFile]bool{}
+				}
+				t.alone[m][diskFile{d, name}] = true
 			}
 		}
 	}
-	return t.checkProofs()
+	return err
+}
+
+// changedEpoch returns the epoch in the header of a chunk file.
+func changedEpoch(d Disk, name string) (ashlar.Epoch, error) {
+	fsys, dir := d.Chunks()
+	f, err := fsys.Open(dir + "/" + name)
+	if err != nil {
+		return 0, err
+	}
+	var b [8]byte
+	if _, err = f.ReadAt(b[:], changedAt); errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return ashlar.Epoch(le.Uint64(b[:])), errors.Join(err, f.Close())
 }
 
 // BeginUpgrade says that the disks store no content digests yet.
@@ -113,7 +134,7 @@ func (t *Tracker) noteOneSided(d Disk) error {
 // Resynchronized says that all replicas are in sync, and that all catalogs are complete.
 func (t *Tracker) Resynchronized() {
 	t.failed, t.noCatalog = nil, nil
-	clear(t.outlived)
+	clear(t.alone)
 }
 
 // canProve reports whether the disk that has lost a file's records can know that another disk is current.
@@ -125,11 +146,9 @@ func (t *Tracker) canProve(lost replica, other Disk) bool {
 	return !t.writtenWithout(lost, other) && (!failed || !t.upgrading && !t.undigested[lost.name])
 }
 
-// writtenWithout reports whether a lost file was last changed while another disk was not in sync, and
-// whether its own disk has crashed meanwhile.
+// writtenWithout reports whether the disk of a lost file has crashed after it changed that file without another disk.
 func (t *Tracker) writtenWithout(lost replica, other Disk) bool {
-	left, crashed := t.outlived[outlived{member{lost.group, other}, lost.disk}]
-	return crashed && lost.changed >= left && !slices.Contains(t.inSync[lost.group], other)
+	return t.alone[member{lost.group, other}][diskFile{lost.disk, lost.name}]
 }
 
 // checkProofs destroys the chunks whose lost records no proof can bring back.

@@ -91,7 +91,7 @@ type Tracker struct {
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
 	return &Tracker{
 		disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{},
-		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, outlived: map[outlived]ashlar.Epoch{}},
+		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, alone: map[member]map[diskFile]bool{}},
 	}
 }
 
@@ -132,8 +132,8 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // Fail runs a fault of a whole disk, such as a power loss or a replacement. That fault counts only
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
-	err := t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) })
-	return errors.Join(err, t.noteFailure(d))
+	t.failed = append(t.failed, d)
+	return errors.Join(t.noteAlone(d), t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) }), t.checkProofs())
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the
@@ -185,9 +185,6 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 	}
 	for _, old := range before {
 		now := old.laterIn(after)
-		for _, r := range old.records {
-			now.changed = max(now.changed, ashlar.Epoch(r.epoch))
-		}
 		if t.Trace != nil && old.changesIn(now.chunkFile) != nil {
 			t.Trace("fault changes %v to %v", old, now.chunkFile)
 		}
@@ -235,8 +232,6 @@ type replica struct {
 	place
 	disk Disk
 	name string // relative to the directory of chunk files
-	// changed is the epoch of the last change before a fault, if the file is as that fault has left it.
-	changed ashlar.Epoch
 }
 
 // laterIn returns the same file from a later reading of its disk. A missing file is empty.

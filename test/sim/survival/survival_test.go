@@ -82,6 +82,8 @@ func secondLeaves(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, dis
 // secondLeftEarlier has the files written after the second disk has left the in-sync set.
 func secondLeftEarlier(t *Tracker, disks []Disk) error { return t.SetInSync(7, 1, disks[:1]) }
 
+func secondReturns(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, disks) }
+
 func resynchronized(t *Tracker, _ []Disk) error {
 	t.Resynchronized()
 	return nil
@@ -137,6 +139,7 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"both lose power at once":        {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
 		"one after the other":            {"ab", current, []step{losePower(1), secondLeaves, losePower(0), rot(0, recordsStart)}, [2]bool{}, false},
 		"written alone":                  {"ab", current, []step{secondLeftEarlier, rot(0, recordsStart)}, [2]bool{}, false},
+		"a crash, and a return":          {"ab", current, []step{secondLeftEarlier, losePower(0), secondReturns, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
 		"written alone, and a crash":     {"ab", current, []step{secondLeftEarlier, losePower(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
 		"the catalog first":              {"ab", current, []step{secondLeaves, loseCatalog(0), rot(0, recordsStart)}, [2]bool{true, true}, true},
 		"a rebuilt catalog":              {"ab", current, []step{loseCatalog(0), resynchronized, secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
