@@ -365,6 +365,8 @@ type node struct {
 
 	local *rpc.Local // who calls it without a socket, nil for nobody
 
+	checkDir func(string) error
+
 	budget   uint64        // for resyncs, 0 for the default
 	patience time.Duration // with damaged blocks, 0 for the default
 	aging    time.Duration // of its disks, 0 for the default
@@ -464,6 +466,7 @@ func (n *node) start() {
 		Name: n.name, Addr: n.addr, DataDir: n.dir + "node", Disks: n.disks, Cluster: testCluster, Secret: testSecret,
 		BootID: n.boot, Reserve: testReserve, Budget: n.budget, Server: n.srv, RPC: n.cli, Leader: client{n.c.leader, n.name}, FS: n.shown, Clock: n.clk, Logger: n.logger(),
 		patience: n.patience, aging: n.aging, audit: cmp.Or(n.audit, time.Hour), Limits: n.limits, Checkpoint: n.checkpoint,
+		CheckDir: n.checkDir,
 	}
 	if n.intercept != nil {
 		conf.Server = interceptor{n.srv, n.intercept}

@@ -196,6 +196,9 @@ func (d *disk) open(w *watch, fresh bool) error {
 func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	c, cfg := &d.conf, &d.s.cfg
 	ok, err := chunkstore.Formatted(fsys, c.Path)
+	if err == nil {
+		c, err = d.s.usableConfig(*c)
+	}
 	switch {
 	case err != nil || ok:
 	case !d.added && d.s.known.missing(c.Path) != nil:

@@ -117,6 +117,8 @@ type Config struct {
 	Locate func(path string) Location
 	// CheckNewDisk can refuse the mount of a disk that is added at run time; nil accepts all. See wire.AddDisk.
 	CheckNewDisk func(path string, systemDisk bool) error
+	// CheckDir returns why no data may be stored in a directory; nil if all are allowed.
+	CheckDir func(dir string) error
 
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.

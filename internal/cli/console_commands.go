@@ -119,6 +119,10 @@ var offers = map[string]offer{
 	"dns list":   {grant: shows},
 	"dns remove": {grant: changes},
 
+	"encryption recovery-key": {grant: changes},
+	"encryption require":      {grant: changes},
+	"encryption status":       {grant: shows},
+
 	"events": {grant: shows, flags: "since kind key after"},
 
 	"export add":              {grant: changes, flags: exportFlagNames},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/tools/metadatafile"
 )
 
 func newMetadataCmd(g *global) *cobra.Command {
@@ -284,7 +286,8 @@ func backupArgument(a []string) (id string, file *os.File, err error) {
 }
 
 func newMetadataVerifyCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var identity string
+	c := &cobra.Command{
 		Use: "verify [BACKUP|FILE]", Short: "check every checksum of a metadata backup",
 		Long: `Reads every copy that the data disks hold of a backup, and checks all its
 checksums. The default is the newest backup. The command fails if a copy is
@@ -304,17 +307,19 @@ That needs no running cluster.
 			}
 			if file != nil {
 				defer file.Close()
-				return verifyMetadataFile(c.Context(), g, file)
+				return verifyMetadataFile(c.Context(), g, file, identity)
 			}
 			return g.admin(func(a *admin.Conn) error { return verifyMetadataBackup(c.Context(), g, a, id) })
 		},
 	}
+	addIdentityFlag(c, &identity)
+	return c
 }
 
 // watchedFile reports its reads, and ends them with its context.
 type watchedFile struct {
 	ctx  context.Context
-	file *os.File
+	file io.Reader
 	bar  *bar
 }
 
@@ -324,13 +329,17 @@ func (f watchedFile) Read(p []byte) (int, error) {
 	return n, cmp.Or(f.ctx.Err(), err)
 }
 
-func verifyMetadataFile(ctx context.Context, g *global, file *os.File) error {
+func verifyMetadataFile(ctx context.Context, g *global, file *os.File, identity string) error {
 	st, err := file.Stat()
 	if err != nil {
 		return err
 	}
+	plain, err := g.decryptedBackup(file, identity)
+	if err != nil {
+		return err
+	}
 	progress := newBar(g, "verifying the file", uint64(st.Size()), true)
-	b, err := admin.VerifyMetadataFile(watchedFile{ctx, file, progress})
+	b, err := admin.VerifyMetadataFile(watchedFile{ctx, plain, progress})
 	if progress.done(err); err != nil {
 		return hintf(fmt.Errorf("cannot verify %s: %w", file.Name(), err), "use another copy of the backup")
 	}
@@ -383,8 +392,14 @@ func runMetadataFetch(ctx context.Context, g *global, a *admin.Conn, id, out str
 	if err != nil {
 		return err
 	}
+	keys, err := a.RecoveryKeys(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot find out whether the backup must be encrypted: %w", err)
+	}
 	if st, err := os.Stat(out); err == nil && st.IsDir() {
-		out = filepath.Join(out, filepath.Base(b.Copies[0].Path))
+		if out = filepath.Join(out, filepath.Base(b.Copies[0].Path)); len(keys) > 0 {
+			out += metadatafile.EncryptedExtension
+		}
 	}
 	if _, err := os.Lstat(out); err == nil {
 		return hintf(failf(ashlar.Exist, "cannot fetch the metadata backup: %s already exists", out), "choose another file with --out")
@@ -394,7 +409,7 @@ func runMetadataFetch(ctx context.Context, g *global, a *admin.Conn, id, out str
 		return err
 	}
 	defer os.Remove(file.Name())
-	err = withSteps(g, func(p admin.StepProgress) error { return a.FetchMetadataBackup(ctx, b, file, p) })
+	err = withSteps(g, func(p admin.StepProgress) error { return metadatafile.Fetch(ctx, a, b, file, keys, p) })
 	st, statErr := file.Stat()
 	if err := cmp.Or(err, errors.Join(statErr, file.Sync(), file.Close())); err != nil {
 		return err
@@ -404,5 +419,8 @@ func runMetadataFetch(ctx context.Context, g *global, a *admin.Conn, id, out str
 	}
 	b.Copies = slices.DeleteFunc(b.Copies, func(at ashlar.MetadataCopy) bool { return at.Error == "" })
 	b.Copies = append(b.Copies, ashlar.MetadataCopy{Path: out, Bytes: uint64(st.Size())})
+	if len(keys) > 0 {
+		g.sayf("the file is encrypted to the recovery key")
+	}
 	return printVerified(g, b)
 }

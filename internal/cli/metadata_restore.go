@@ -22,6 +22,7 @@ var changeKinds = []string{
 
 func newMetadataRestoreCmd(g *global) *cobra.Command {
 	var o admin.RestoreMetadata
+	var identity string
 	c := &cobra.Command{
 		Use: "restore [BACKUP|FILE]", Short: "restore the metadata after all masters have lost it",
 		Long: `Restores the metadata from a backup, and replays the log archive on it. All
@@ -46,23 +47,26 @@ that had changed.
   ashlar metadata restore --accept-data-loss
   ashlar metadata restore /backup/20261226-150000-81234.ashlar-metadata --accept-data-loss`,
 		Args: args(0, 1), ValidArgsFunction: completeBackups(g),
-		RunE: func(c *cobra.Command, a []string) error { return runMetadataRestore(c.Context(), g, o, a) },
+		RunE: func(c *cobra.Command, a []string) error { return runMetadataRestore(c.Context(), g, o, a, identity) },
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Apply, "accept-data-loss", false, "restore the backup, and give up the changes that the log archive lacks")
 	f.BoolVar(&o.WithoutMissing, "without-missing", false, "continue although masters or data disks do not respond, and give up the changes that only they hold")
 	f.BoolVar(&o.ResetKeys, "reset-keys", false, "discard the certificate authority and all keys; required if the cluster secret was lost")
+	addIdentityFlag(c, &identity)
 	return c
 }
 
-func runMetadataRestore(ctx context.Context, g *global, o admin.RestoreMetadata, a []string) error {
+func runMetadataRestore(ctx context.Context, g *global, o admin.RestoreMetadata, a []string, identity string) error {
 	id, file, err := backupArgument(a)
 	if err != nil {
 		return err
 	}
 	if o.Backup = id; file != nil {
 		defer file.Close()
-		o.File = file
+		if o.File, err = g.decryptedBackup(file, identity); err != nil {
+			return err
+		}
 	}
 	var r *ashlar.MetadataRestore
 	err = g.admin(func(conn *admin.Conn) error {

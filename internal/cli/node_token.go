@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 )
 
@@ -92,6 +93,9 @@ To add a new machine, use "ashlar install --join TOKEN" instead.
 		RunE: func(c *cobra.Command, a []string) error {
 			s, err := config.LoadServe(file, config.FromEnv(os.LookupEnv)...)
 			if err != nil {
+				return err
+			}
+			if err := encryption.ThisMachine().CheckUnlocked(s.Data); err != nil {
 				return err
 			}
 			guest, err := g.guest(c.Context(), a[0])

@@ -68,6 +68,10 @@ func runServe(ctx context.Context, g *global, o serveOptions, over []config.Over
 	if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
 		return usagef("invalid --log-level %q: must be debug, info, warn or error", o.logLevel)
 	}
+	log := slog.New(slog.NewTextHandler(g.Err, &slog.HandlerOptions{Level: level}))
+	if node.AwaitUnlocked(ctx, log, o.config, over) != nil {
+		return nil // the node was stopped while it waited
+	}
 	c, err := config.LoadServe(o.config, over...)
 	if err != nil {
 		return err
@@ -75,7 +79,7 @@ func runServe(ctx context.Context, g *global, o serveOptions, over []config.Over
 	return node.Run(ctx, node.Config{
 		Serve:    c,
 		Version:  thisVersion().Version,
-		Logger:   slog.New(slog.NewTextHandler(g.Err, &slog.HandlerOptions{Level: level})),
+		Logger:   log,
 		Commands: func(n *node.Node) console.Commands { return consoleCommands{n} },
 	})
 }

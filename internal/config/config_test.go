@@ -52,7 +52,7 @@ func TestAGoodFileFillsInDefaultsAndResolvesPaths(t *testing.T) {
 	d := filepath.Dir(file)
 	id, _ := ashlar.ParseClusterID(testCluster)
 	want := &Serve{
-		File: file, Cluster: id, Secret: []byte(strings.Repeat("s", 32)), Name: "n1",
+		File: file, Cluster: id, Secret: []byte(strings.Repeat("s", 32)), SecretFile: d + "/secret", Name: "n1",
 		Listen: "127.0.0.1:9501", Advertise: "127.0.0.1:9501", Data: d + "/data",
 		Master: true, Chunkserver: true,
 		Masters: []Master{{"n1", "127.0.0.1:9501"}, {"n2", "127.0.0.1:9502"}},

@@ -75,11 +75,17 @@ func cachedMastersFile(clientFile string, cluster ashlar.ClusterID) (string, err
 	if cluster.IsZero() {
 		name = fmt.Sprintf("masters-%.16x.toml", sha256.Sum256([]byte(abs(clientFile))))
 	}
+	dir, err := CacheDir()
+	return filepath.Join(dir, name), err
+}
+
+// CacheDir returns where this user keeps the files that Ashlar can recreate.
+func CacheDir() (string, error) {
 	if os.Geteuid() == 0 && os.Getenv("XDG_CACHE_HOME") == "" {
-		return filepath.Join(rootCacheDir, name), nil
+		return rootCacheDir, nil
 	}
 	dir, err := os.UserCacheDir()
-	return filepath.Join(dir, "ashlar", name), err
+	return filepath.Join(dir, "ashlar"), err
 }
 
 // addStoredMasters adds the masters that this user and this machine's node have stored. They are only more

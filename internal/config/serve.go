@@ -41,6 +41,7 @@ type Serve struct {
 	File        string // where it came from, "" if from flags alone
 	Cluster     ashlar.ClusterID
 	Secret      []byte
+	SecretFile  string
 	Name        string
 	Listen      string // host:port
 	Advertise   string // host:port that other nodes and clients use
@@ -345,7 +346,7 @@ func (f *serveFile) identity(c *Serve, src *source, a *all) {
 	if f.Data == "" {
 		a.addf(src.at("data"), "data", "set it to a directory on persistent storage, such as /var/lib/ashlar", "missing")
 	}
-	c.Data = src.resolve(f.Data)
+	c.Data, c.SecretFile = src.resolve(f.Data), src.resolve(f.SecretFile)
 }
 
 func (f *serveFile) roles(c *Serve, src *source, a *all) {

@@ -123,6 +123,8 @@ type Config struct {
 	// NoWitness makes this master wait for the dead threshold even where the
 	// end of a process is proven.
 	NoWitness bool
+	// CheckUnlocked, unless it is nil, fails for the extra directory of backups while its device is locked.
+	CheckUnlocked func(paths ...string) error
 	// Chunkserver says that this node also runs a chunkserver on Server. The
 	// master then waits for its disks before it founds a cluster.
 	Chunkserver bool

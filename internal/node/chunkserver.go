@@ -23,7 +23,7 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader:  supervised{n.leader, n.supervisor},
 		Process: n.process, Handles: n.files.chunks, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
-		Clock: n.clock, Logger: n.log, CheckNewDisk: n.checkNewDisk,
+		Clock: n.clock, Logger: n.log, CheckNewDisk: n.checkNewDisk, CheckDir: n.encryption.Check,
 	}
 	boot, err := os.ReadFile(bootIDFile)
 	if err != nil {
@@ -32,7 +32,7 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 	conf.BootID = strings.TrimSpace(string(boot))
 	for _, d := range c.Disks {
 		if slices.ContainsFunc(n.disks, func(o config.Disk) bool { return o.Path == d.Path }) { // unless it was removed
-			if err := makeDisk(d.Path); err != nil {
+			if err := makeDisk(d.Path, n.encryption.Check); err != nil {
 				return err
 			}
 		}
@@ -43,9 +43,10 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 }
 
 // makeDisk creates the directory of a new disk. It ignores a failed disk, on which stat fails (such as XFS
-// after a shutdown). The chunkserver then leaves that disk out, and the node starts without it.
-func makeDisk(dir string) error {
-	if _, err := os.Stat(dir); vfs.OfDisk(err) {
+// after a shutdown). The chunkserver then leaves that disk out, and the node starts without it. The same
+// applies to a missing directory that check refuses.
+func makeDisk(dir string, check func(dir string) error) error {
+	if _, err := os.Stat(dir); vfs.OfDisk(err) || err != nil && check(dir) != nil {
 		return nil
 	}
 	return os.MkdirAll(dir, 0o755)

@@ -14,7 +14,7 @@ func TestADiskThatFailedKeepsNoNodeFromStarting(t *testing.T) {
 			if err := d.Shutdown(); err != nil {
 				t.Fatal(err)
 			}
-			if err := makeDisk(d.Path()); err != nil {
+			if err := makeDisk(d.Path(), func(string) error { return nil }); err != nil {
 				t.Error(err)
 			}
 		})

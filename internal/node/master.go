@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -32,6 +33,7 @@ func (n *Node) startMaster() (err error) {
 			os.Exit(1)
 		},
 		Masters: peersOf(c.Masters), Learned: peersOf(n.storedMasters),
+		CheckUnlocked: encryption.ThisMachine().CheckUnlocked,
 	}
 	if !c.Chunkserver && c.Gateway == nil { // otherwise the node continues with its other roles
 		conf.OnRemoved = func() {

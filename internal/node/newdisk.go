@@ -18,6 +18,9 @@ func (n *Node) checkNewDisk(dir string, systemDisk bool) error {
 		err = errors.New("the path must be absolute")
 	}
 	if err == nil {
+		err = n.encryption.Check(dir)
+	}
+	if err == nil {
 		err = checkMounts(drive.MountOf, target, n.conf.Data, systemDisk)
 	}
 	if err != nil {

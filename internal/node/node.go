@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/profile"
+	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/node/hostcheck"
@@ -103,10 +104,14 @@ type Node struct {
 	gateway     gateway
 	alerts      *alert.Service
 	supervisor  *supervisor
+	encryption  *encryption.Guard
 	fatal       chan error // receives the error of a role that failed
 }
 
 func (n *Node) run(ctx context.Context) error {
+	if n.awaitEncryption(ctx) != nil {
+		return nil // the node was stopped while it waited
+	}
 	ln, err := n.listen()
 	if err != nil {
 		return err
@@ -128,6 +133,7 @@ func (n *Node) run(ctx context.Context) error {
 	n.recordActivity(ctx)
 	n.renewCertificate(ctx)
 	n.watchDrives(ctx)
+	go n.encryption.Follow(ctx, n.conn)
 	stopSchedules := n.startSchedules(ctx)
 	stopBackupJobs := n.startBackupJobs(ctx)
 	stopAlerts := n.startAlerts(ctx)
@@ -178,10 +184,8 @@ func (n *Node) warnOfLoopback(ln net.Listener) {
 // initRPC creates the RPC server and client, and registers the handlers that do not need a running role.
 func (n *Node) initRPC() {
 	n.fatal = make(chan error, 3)
-	n.disks, _ = chunkserver.CurrentDisks(n.conf) // the chunkserver reports the error
-	current := *n.conf
-	current.Disks = n.disks
-	n.files = descriptorsOf(&current, n.log)
+	current := n.currentConfig()
+	n.disks, n.files = current.Disks, descriptorsOf(current, n.log)
 	n.process = randomIncarnation()
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
@@ -205,6 +209,7 @@ func (n *Node) initRPC() {
 		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
 	})
 	n.server.Handle((&wire.GetBuild{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return new(wire.ThisBuild()), nil })
+	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
 	n.initAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {

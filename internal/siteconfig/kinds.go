@@ -12,6 +12,7 @@ import (
 var kinds = []section{
 	trustKind, diskKind, poolKind, volumeKind,
 	imageKind,
+	encryptionKind,
 	scrubKind, metadataBackupKind,
 	s3Kind, bucketKind, s3KeyKind, keyKind, quotaKind,
 	directoryPoolKind,

@@ -49,9 +49,11 @@ const (
 	CapabilityS3Access
 	// CapabilityDirectoryPools covers volumes whose data is in several pools.
 	CapabilityDirectoryPools
+	// CapabilityEncryption covers the requirement of encryption at rest, and the recovery keys.
+	CapabilityEncryption
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityDirectoryPools
+	LatestCapability = CapabilityEncryption
 )
 
 // Since returns the first release that has the capability.

@@ -39,6 +39,8 @@ const (
 	RiskDiskDrained       = "disk_drained"
 	RiskDiskDamaged       = "disk_damaged"
 	RiskDiskSMART         = "disk_smart"
+	RiskEncryptionLocked  = "encryption_locked"
+	RiskEncryptionMissing = "encryption_missing"
 	RiskBlocksLost        = "blocks_lost"
 	RiskBlocksAmbiguous   = "blocks_ambiguous"
 	RiskScrubOverdue      = "scrub_overdue"

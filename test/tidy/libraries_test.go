@@ -19,7 +19,7 @@ var libraries = map[string][]string{
 	"github.com/chromedp":               {"test/harness/browser"},
 	"github.com/minio/crc64nvme":        {"internal/gateway/s3/checksum"},
 	"github.com/zeebo/xxh3":             {"internal/gateway/s3/checksum"},
-	"filippo.io/age":                    {"internal/backup"},
+	"filippo.io/age":                    {"internal/backup", "internal/wire/backupfile/agefile"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},
 }

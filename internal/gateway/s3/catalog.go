@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -148,8 +149,13 @@ func (c *catalog) read(ctx context.Context) (*snapshot, error) {
 			return nil, err
 		}
 	}
+	encryption, err := state.ReadEncryption(ctx, c.docs)
+	if err != nil && !errors.Is(err, ashlar.Corrupt) {
+		return nil, err
+	}
 	s := old.update(c.conf, buckets, keys)
 	s.proxies = proxies.Networks
+	s.encrypted = encryption.Required
 	s.began, s.revision = began, revision
 	return s, nil
 }

@@ -91,6 +91,7 @@ func TestOnACluster(t *testing.T) {
 		{"a locked version cannot be deleted", (*world).locks},
 		{"a bucket's configuration shows at every gateway", (*world).configuration},
 		{"unsupported requests change nothing", (*world).unsupported},
+		{"SSE-S3 works only while encryption at rest is required", (*world).encryption},
 		{"a key has only its rights", (*world).keyRights},
 		{"a policy allows and denies", (*world).policies},
 		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},

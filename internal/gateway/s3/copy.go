@@ -228,7 +228,8 @@ func (c *objectCopy) run() error {
 }
 
 func (c *objectCopy) changesSomething() bool {
-	return c.replaceHeaders || c.algorithm != "" || c.header["X-Amz-Storage-Class"] != nil || c.header.Get(redirectHeader) != ""
+	return c.replaceHeaders || c.algorithm != "" || c.header["X-Amz-Storage-Class"] != nil || c.header.Get(redirectHeader) != "" ||
+		c.header[encryptionHeader] != nil
 }
 
 // publishClone publishes a clone. It keeps the ETag, the checksum and the parts of its source, because

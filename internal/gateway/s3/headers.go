@@ -82,6 +82,8 @@ func (r *request) checkHeader(name, value string) error {
 	case name == "Content-Range":
 		supported = method != put
 	case !strings.HasPrefix(name, "X-Amz-"), supportedHeaders[name]:
+	case name == encryptionHeader:
+		return r.checkEncryption(value)
 	case deleteConditions[name]:
 		supported = method == del && r.key != ""
 	case name == aclHeader && len(r.header[name]) > 1:

@@ -115,6 +115,7 @@ func (r *request) serve() (err error) {
 	if err := r.prepare(); err != nil {
 		return err
 	}
+	r.reportEncryption()
 	err = r.op.handle(r)
 	if r.config != nil && isMissing(err, wire.SubjectBucket) {
 		return r.explainMissingBucket()

@@ -22,6 +22,8 @@ type snapshot struct {
 	began    clock.Time // it has every change from before this time
 	revision uint64
 
+	encrypted bool // the cluster requires encryption at rest
+
 	buckets map[string]*bucketConfig // by name
 	names   []string                 // of the buckets, in order
 	keys    map[string]*accessKey    // by access key

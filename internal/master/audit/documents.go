@@ -49,6 +49,7 @@ var families = []family{
 	{prefix: loginPrefix, kind: wire.EventConsole},
 	{prefix: "console/", kind: wire.EventConsole, secret: true},
 	{prefix: "drives/"},
+	{prefix: wire.EncryptionDocument, kind: wire.EventTrust, label: "encryption at rest"},
 	{prefix: "export/", kind: wire.EventExport},
 	{prefix: "export-keytab", kind: wire.EventExport, label: "keytab", secret: true},
 	{prefix: "export-principal/", kind: wire.EventExport, label: "principal ", quiet: []string{"name"}},

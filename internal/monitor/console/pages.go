@@ -34,6 +34,7 @@ var pages = []*page{
 		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
 		{title: "Automatic scrub", command: "scrub status", actions: []action{{"Change", "scrub set"}, {"Pause", "scrub pause"}, {"Resume", "scrub resume"}}},
 		{title: "Load", make: (*visit).listDiskLoads},
+		{title: "Encryption at rest", command: "encryption status", every: seldom, actions: []action{{"Require", "encryption require"}, {"Recovery key", "encryption recovery-key"}}},
 	}},
 	{
 		Path: "/disk", Title: "Disk", under: "/disks",

@@ -33,6 +33,8 @@ type Report struct {
 	Schedules []schedule.Info            `json:"-"`
 	// BackupJobs are the backups of volumes and images. Status has those of the metadata.
 	BackupJobs []job.Status `json:"-"`
+	// Encryption is nil if it is not known.
+	Encryption *admin.Encryption `json:"-"`
 	// Leaderless is set if no leader answered: Status has Health, Problems and Masters only.
 	Leaderless *Leaderless `json:"-"`
 	// Partial: something could not be read, so a problem that is missing may not be over.
@@ -60,7 +62,7 @@ type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
 func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	r := &Report{Status: st}
 	adviseRemoval(st)
-	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkSources, checkAddresses, checkSMB, checkS3, checkAlerts} {
+	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkSources, checkAddresses, checkSMB, checkS3, checkEncryption, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		risks, err := part(ctx, c, r)
 		cancel()

@@ -50,6 +50,8 @@ var runbooks = map[string]string{
 	wire.RiskDiskDrained:       "operations/disks.md#take-a-disk-out",
 	wire.RiskDiskDamaged:       "operations/disks.md#damage",
 	wire.RiskDiskSMART:         "operations/disks.md#drives-and-smart",
+	wire.RiskEncryptionLocked:  "troubleshoot/problems.md#encryption_locked",
+	wire.RiskEncryptionMissing: "troubleshoot/problems.md#encryption_missing",
 	wire.RiskBlocksLost:        "operations/lost-data.md#unreadable-blocks",
 	wire.RiskBlocksAmbiguous:   "operations/lost-data.md#ambiguous-blocks",
 	wire.RiskGroupsStalled:     "troubleshoot/problems.md#groups_stalled",

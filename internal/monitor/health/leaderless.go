@@ -55,6 +55,7 @@ type Leaderless struct {
 // WithoutLeader says what can be said when no leader answers. cause may be nil.
 func WithoutLeader(ctx context.Context, c *admin.Conn, cause error) *Report {
 	l := judge(probe(ctx, c), cause)
+	l.Problems = append(l.Problems, lockedAtMasters(ctx, c, l.Masters)...)
 	st := &wire.Status{Health: l.Health, Problems: l.Problems}
 	for _, m := range l.Masters {
 		st.Masters = append(st.Masters, wire.MasterStatus{Name: m.Name, Addr: m.Addr, Learner: m.learner, Alive: m.Answers})

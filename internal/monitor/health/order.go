@@ -21,11 +21,13 @@ var (
 var causes = map[string][]string{
 	wire.RiskNoLeader:          slices.Concat([]string{wire.RiskMastersBehind}, masterAway),
 	wire.RiskMasterDown:        nodeAway,
+	wire.RiskMasterWaiting:     {wire.RiskEncryptionLocked},
 	wire.RiskMasterStopped:     {wire.RiskNodeRoom},
 	wire.RiskMastersNoSpare:    masterAway,
 	wire.RiskTimeAhead:         {wire.RiskClockSkew},
 	wire.RiskDiskFailed:        {wire.RiskDiskSMART},
 	wire.RiskDiskStalled:       {wire.RiskDiskSMART},
+	wire.RiskDiskOffline:       {wire.RiskEncryptionLocked, wire.RiskEncryptionMissing},
 	wire.RiskDiskSlow:          {wire.RiskDiskSMART},
 	wire.RiskDiskDamaged:       {wire.RiskDiskSMART},
 	wire.RiskDiskDraining:      {wire.RiskDiskDamaged},

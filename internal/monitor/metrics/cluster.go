@@ -121,6 +121,7 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 	s.pools(r.Status)
 	s.gateways(r)
 	s.s3(r)
+	s.encryption(r.Encryption)
 	s.flag(partial, c.quotas(ctx, s, r.Volumes) != nil || r.Partial)
 	return nil
 }

@@ -67,6 +67,7 @@ func everything() (Config, *health.Report) {
 			List: []admin.Address{{Net: floats}}, Nodes: map[string]state.AddressNode{"n1": {Has: map[netip.Addr]state.AddressClaim{floats.Addr(): {}}}},
 		}},
 	}
+	r.Encryption = &admin.Encryption{Locations: []ashlar.StorageLocation{{Node: "n1", State: "plain"}, {Node: "n1", State: "plain"}}}
 	r.Disks[0].Drives = []ashlar.Drive{{Device: "/dev/sdb", SMART: ashlar.SMARTFailing}}
 	return Config{
 		Meter: m,
@@ -120,6 +121,7 @@ func TestSeriesSayWhatTheReportSays(t *testing.T) {
 		`ashlar_pool_free_bytes{pool="all"} 3`, `ashlar_pool_free_bytes{pool="fast"} 1`, `ashlar_groups{pool="all",state="read_only"} 1`,
 		`ashlar_quota_limit_bytes{path="/1",volume="v"} 8`, `ashlar_address_held{address="192.0.2.1",node="n1"} 1`)
 	wantSeries(t, c, ClusterPath, `ashlar_buckets{volume="v"} 1`, `ashlar_bucket_uploads{bucket="photos"} 3`, `ashlar_gateway_s3_up{node=""} 0`)
+	wantSeries(t, c, ClusterPath, `ashlar_encryption_locations{node="n1",state="plain"} 2`, `ashlar_encryption_required 0`)
 	wantSeries(t, c, NodePath, `ashlar_s3_requests_total{operation="GetObject",status="404"} 1`)
 	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"\\\"a\\n\\xfe\"",operation="read",protocol="ashlar",uses=""} 5`)
 }

@@ -20,6 +20,7 @@ var severities = map[string]Severity{
 	"degraded": Warning, "warning": Warning, "silent": Warning, "full": Warning, "late": Warning, "stopped": Warning, "overdue": Warning,
 	"at risk": Bad, "unavailable": Bad, "read-only": Bad, "unknown": Bad, "down": Bad,
 	"offline": Bad, "stalled": Bad, "failed": Bad, "fails": Bad, "damaged": Bad,
+	"encrypted": Good, "locked": Bad,
 }
 
 // SeverityOf returns the severity of a state code as -json output has it. Any other code is Neutral.

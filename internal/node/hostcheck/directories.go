@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
 
@@ -52,6 +53,9 @@ func (h Host) directoryChecks() (checks []Check) {
 
 func (d directory) check(_ context.Context, f *Findings) {
 	path := d.path
+	if encryption.ThisMachine().CheckUnlocked(path) != nil {
+		return // checkEncryption reports it, and the test below would write
+	}
 	info, err := os.Stat(path)
 	for errors.Is(err, fs.ErrNotExist) && !d.isDisk && d.isNew && path != filepath.Dir(path) { // `ashlar install` will create it
 		path = filepath.Dir(path)

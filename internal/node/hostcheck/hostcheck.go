@@ -70,6 +70,7 @@ func (h Host) Checks() []Check {
 		{"kernel", "the kernel", h.checkKernel},
 		{"fuse", "the FUSE device", h.checkFUSE},
 		{"clock", "the clock", checkClock},
+		{"encryption", "the encryption at rest", h.checkEncryption},
 	}, h.configurationChecks(), h.driveChecks(), h.sambaChecks())
 }
 

@@ -14,9 +14,11 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/encryption"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/node/hostcheck"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
 
 // Config describes the node to install. The fields are the flags of `ashlar install`, and errors name them so.
@@ -60,6 +62,9 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 	s, secret, err := o.serveConfig()
 	if err != nil {
 		return nil, err
+	}
+	if err := encryption.ThisMachine().CheckUnlocked(append([]string{dir, filepath.Join(dir, "secret"), o.Data}, o.Disks...)...); err != nil {
+		return nil, fmt.Errorf("cannot install the node: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -134,10 +139,10 @@ func removeStaleClient(file string, cluster ashlar.ClusterID, secret []byte) err
 }
 
 // writeNew writes a file unless it exists. If secret is not nil, an existing file must contain that
-// secret.
+// secret. A symbolic link is followed, so that the secret can be on an encrypted device from the start.
 func writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return config.WriteFile(file, b, mode)
+		return config.WriteFile(drive.Resolve(file), b, mode)
 	}
 	if secret == nil {
 		return nil

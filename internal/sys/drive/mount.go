@@ -1,5 +1,5 @@
 // Package drive finds the drives under a directory, and reads their model, serial number and SMART
-// state. It uses the mount table, sysfs and the program smartctl.
+// state. It also finds dm-crypt above them. It uses the mount table, sysfs and the program smartctl.
 //
 // A dying drive can block any of these calls indefinitely. Callers must not wait for them in a
 // request.

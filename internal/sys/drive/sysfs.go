@@ -52,8 +52,7 @@ func (s sysfs) devices(m Mount) []string {
 		return []string{s.path("dev/block", m.Number)}
 	}
 	// btrfs has an anonymous device number, and the mount table names only one of its devices.
-	source, _ := filepath.EvalSymlinks(m.Source) // a container may have no device files
-	name := filepath.Base(cmp.Or(source, m.Source))
+	name := s.kernelName(Resolve(m.Source))
 	for _, fileSystem := range entries(s.path("fs/btrfs")) {
 		if devices := filepath.Join(fileSystem, "devices"); exists(filepath.Join(devices, name)) {
 			return entries(devices)

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
 
 // finishedFields are the counters of finished requests in a block device's stat
@@ -24,7 +26,35 @@ func (osFS) Finished(name string) func() uint64 {
 	if err := ignoringEINTR(func() error { return unix.Stat(name, &st) }); err != nil {
 		return nil
 	}
-	return finished(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
+	return finishedBy(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)))
+}
+
+// finishedBy counts for a device in sysfs. Before Linux 6.3, dm-crypt and other stacked devices count
+// a request when it begins. Their count therefore advances only if a drive below has finished one too.
+func finishedBy(device string) func() uint64 {
+	top := finished(device + "/stat")
+	var drives []func() uint64
+	for _, file := range drive.StatisticsBelow(device) {
+		count := finished(file)
+		if count == nil {
+			return top
+		}
+		drives = append(drives, count)
+	}
+	if top == nil || len(drives) == 0 {
+		return top
+	}
+	var last, lastBelow uint64
+	return func() uint64 {
+		var below uint64
+		for _, count := range drives {
+			below += count()
+		}
+		if below != lastBelow {
+			last, lastBelow = top(), below
+		}
+		return last
+	}
 }
 
 func finished(file string) func() uint64 {

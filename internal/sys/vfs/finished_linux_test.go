@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -55,5 +56,32 @@ func TestADiskThatSyncsFinishesRequests(t *testing.T) {
 	}
 	if count() == before {
 		t.Error("a sync finished no request")
+	}
+}
+
+func TestDmCryptFinishesNothingWhileItsDriveHangs(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, text string) {
+		file := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("dm-0/stat", "1")
+	write("dm-0/slaves/sda/stat", "1")
+	write("dm-0/slaves/sda/queue/iostats", "1\n")
+	count := finishedBy(filepath.Join(dir, "dm-0"))
+	before := count()
+	if write("dm-0/stat", "2"); count() != before {
+		t.Error("a request counts although the drive has finished none")
+	}
+	if write("dm-0/slaves/sda/stat", "2"); count() == before {
+		t.Error("a finished request does not count")
+	}
+	write("dm-0/slaves/sda/queue/iostats", "0\n")
+	count = finishedBy(filepath.Join(dir, "dm-0"))
+	before = count()
+	if write("dm-0/stat", "3"); count() == before {
+		t.Error("a drive without statistics seems to hang")
 	}
 }

@@ -29,6 +29,9 @@ type Dir struct {
 	Path string
 	// Fits reports whether the file system can spare n more bytes.
 	Fits func(n uint64) bool
+	// Extension and ReadInfo select files in another format. Extension follows Suffix in their names.
+	Extension string
+	ReadInfo  func(io.Reader) (wire.BackupInfo, error)
 }
 
 func (d Dir) name(id, suffix string) (string, error) {
@@ -46,7 +49,7 @@ func (d Dir) List() ([]wire.BackupFile, error) {
 	}
 	var out []wire.BackupFile
 	for _, name := range names {
-		if id, ok := strings.CutSuffix(name, Suffix); ok && IsID(id) {
+		if id, ok := strings.CutSuffix(name, Suffix+d.Extension); ok && IsID(id) {
 			f := wire.BackupFile{ID: id}
 			if err := d.describe(&f); errors.Is(err, fs.ErrNotExist) {
 				continue // it has just been removed
@@ -60,7 +63,7 @@ func (d Dir) List() ([]wire.BackupFile, error) {
 }
 
 func (d Dir) describe(out *wire.BackupFile) error {
-	f, err := d.FS.Open(path.Join(d.Path, out.ID+Suffix))
+	f, err := d.FS.Open(path.Join(d.Path, out.ID+Suffix+d.Extension))
 	if err != nil {
 		return err
 	}
@@ -70,6 +73,10 @@ func (d Dir) describe(out *wire.BackupFile) error {
 		return err
 	}
 	out.Size = uint64(size)
+	if d.ReadInfo != nil {
+		out.Info, err = d.ReadInfo(io.NewSectionReader(f, 0, size))
+		return err
+	}
 	r, err := NewReader(io.NewSectionReader(f, 0, size))
 	if err == nil {
 		out.Info = r.Info
@@ -100,7 +107,7 @@ func (d Dir) Write(_ context.Context, id string, off uint64, data []byte, last b
 	if err := errors.Join(appendPiece(f, off, data, last), f.Close()); err != nil || !last {
 		return err
 	}
-	if err := d.FS.Rename(partial, path.Join(d.Path, id+Suffix)); err != nil {
+	if err := d.FS.Rename(partial, path.Join(d.Path, id+Suffix+d.Extension)); err != nil {
 		return err
 	}
 	return d.FS.SyncDir(d.Path)
@@ -134,7 +141,7 @@ func (d Dir) removePartials() error {
 
 // Read implements Store.
 func (d Dir) Read(_ context.Context, id string, off uint64) ([]byte, error) {
-	name, err := d.name(id, Suffix)
+	name, err := d.name(id, Suffix+d.Extension)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +167,7 @@ func (d Dir) Read(_ context.Context, id string, off uint64) ([]byte, error) {
 
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, id string) error {
-	name, err := d.name(id, Suffix)
+	name, err := d.name(id, Suffix+d.Extension)
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func TestAFailedReadIsNoReasonToPruneABackup(t *testing.T) {
 		}
 		place := &backupPlace{Store: dir, BackupDisk: wire.BackupDisk{Files: files}}
 		if c.shared {
-			place.Store = &extraDirectory{dir, make(chan struct{}, 1)}
+			place.Store, place.shared = &extraDirectory{dir, make(chan struct{}, 1)}, true
 		}
 		(&backupRun{term: &leader.Term{Context: t.Context()}, id: "20260202-000000-2"}).prune([]*backupPlace{place}, c.keep)
 		if files, err = dir.List(); err != nil || (len(files) == 0) != c.pruned {

@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
 )
 
 const (
@@ -41,6 +42,8 @@ type Places struct {
 	FS         vfs.FS
 	// DirectoryBusy is a semaphore of size 1 for the extra directory. It must outlive restarts of the master.
 	DirectoryBusy chan struct{}
+	// CheckUnlocked, unless it is nil, fails for the extra directory while its device is locked.
+	CheckUnlocked func(paths ...string) error
 }
 
 // backupPlace is a data disk or the extra directory, with the backups that it holds.
@@ -48,12 +51,17 @@ type backupPlace struct {
 	backupfile.Store
 	wire.BackupDisk // UUID is zero for the extra directory
 	node, addr      string
+	shared          bool            // other clusters may write there
+	encrypted       map[string]bool // by the ID of a backup
 }
 
 func (p *backupPlace) String() string { return p.node + ":" + p.Dir }
 
 func (p *backupPlace) copyOf(f *wire.BackupFile) ashlar.MetadataCopy {
 	c := ashlar.MetadataCopy{Node: p.node, Addr: p.addr, Path: path.Join(p.Dir, f.ID+backupfile.Suffix), Bytes: f.Size, Error: f.Error}
+	if p.encrypted[f.ID] {
+		c.Path += agefile.Extension
+	}
 	if p.UUID != (wire.UUID{}) {
 		c.Disk = hex.EncodeToString(p.UUID[:])
 	}
@@ -72,7 +80,7 @@ func (c *Places) onDisks(ctx context.Context, addrs []string) (places []*backupP
 		for _, d := range reply.Disks {
 			if !seen[d.UUID] {
 				seen[d.UUID] = true
-				places = append(places, &backupPlace{backupfile.Disk{Call: c.RPC.Call, Addr: addrs[i], UUID: d.UUID}, d, reply.Node, addrs[i]})
+				places = append(places, &backupPlace{Store: backupfile.Disk{Call: c.RPC.Call, Addr: addrs[i], UUID: d.UUID}, BackupDisk: d, node: reply.Node, addr: addrs[i]})
 			}
 		}
 	}
@@ -177,17 +185,29 @@ func (c *Places) directory(ctx context.Context, name string) (*backupPlace, erro
 		u, err := fsys.Usage(name)
 		return err == nil && u.Free >= u.Total/100*directoryReserve+n
 	}}}
+	encrypted := map[string]bool{}
 	files, err := detach(ctx, d.busy, directoryTimeout, func() ([]wire.BackupFile, error) {
 		if _, err := fsys.Stat(name); err != nil {
 			return nil, err
 		}
-		return d.dir.List()
+		if c.CheckUnlocked != nil {
+			if err := c.CheckUnlocked(name); err != nil {
+				return nil, err
+			}
+		}
+		plain, plainErr := d.dir.List()
+		more, err := agefile.Dir(d.dir).List()
+		for _, f := range more {
+			encrypted[f.ID] = true
+		}
+		plain = slices.DeleteFunc(plain, func(f wire.BackupFile) bool { return encrypted[f.ID] })
+		return append(plain, more...), cmp.Or(plainErr, err)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the directory %s on master %s: %w", name, c.Name, err)
 	}
 	files = slices.DeleteFunc(files, func(f wire.BackupFile) bool { return f.Error == "" && f.Info.Cluster != c.Cluster })
-	return &backupPlace{d, wire.BackupDisk{Dir: name, Files: files}, c.Name, c.Addr}, nil
+	return &backupPlace{Store: d, BackupDisk: wire.BackupDisk{Dir: name, Files: files}, node: c.Name, addr: c.Addr, shared: true, encrypted: encrypted}, nil
 }
 
 // extraDirectory is a backupfile.Store whose file system may hang, like that of an NFS server that is down.
@@ -205,8 +225,13 @@ func (d *extraDirectory) Read(ctx context.Context, id string, off uint64) ([]byt
 	return detach(ctx, d.busy, backupfile.PieceTimeout, func() ([]byte, error) { return d.dir.Read(ctx, id, off) })
 }
 
+// Remove removes a backup whether it is encrypted or not.
 func (d *extraDirectory) Remove(ctx context.Context, id string) error {
-	_, err := detach(ctx, d.busy, backupfile.PieceTimeout, func() (any, error) { return nil, d.dir.Remove(ctx, id) })
+	_, err := detach(ctx, d.busy, backupfile.PieceTimeout, func() (any, error) {
+		plain := d.dir
+		plain.Extension = ""
+		return nil, errors.Join(plain.Remove(ctx, id), agefile.Dir(plain).Remove(ctx, id))
+	})
 	return err
 }
 

@@ -1,6 +1,7 @@
 package metabackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,9 +56,10 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	disks := chooseDisks(places, v, f.archive.Disks(), func(node string) bool { return slices.Contains(f.masters(), node) })
 	var extra []*backupPlace
 	var failures []error
+	keys, keysErr := leader.Query(f.l, loadRecoveryKeys)
 	if rec.Directory != "" {
-		if dir, err := f.places.directory(ctx, rec.Directory); err != nil {
-			failures = append(failures, err)
+		if dir, err := f.places.directory(ctx, rec.Directory); cmp.Or(err, keysErr) != nil {
+			failures = append(failures, cmp.Or(err, keysErr))
 		} else {
 			extra = append(extra, dir)
 		}
@@ -65,6 +67,9 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	b, err := f.beginBackup(ctx, j, rec.Bytes, disks)
 	if err != nil {
 		return nil, err
+	}
+	for _, p := range extra {
+		p.encrypt(keys, b)
 	}
 	stored := b.storeIn(disks, extra)
 	failures = append(failures, b.snap.Close())
@@ -81,7 +86,7 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	}
 	out := backupfile.Describe(b.info)
 	for _, p := range stored {
-		out.Copies = append(out.Copies, p.copyOf(&wire.BackupFile{ID: b.id, Size: b.size}))
+		out.Copies = append(out.Copies, p.copyOf(&wire.BackupFile{ID: b.id, Size: p.storedSize(b.size)}))
 	}
 	// The disks and the directory each keep their own newest backups, in case only one of them works.
 	if len(onDisks) > 0 {
@@ -262,9 +267,8 @@ func (b *backupRun) prune(places []*backupPlace, keep int) *wire.TrimLogs {
 		kept[old.ID] = kept[old.ID] || old.History == 0 && (!enough || old.ID > oldest)
 	}
 	for _, p := range places {
-		_, shared := p.Store.(*extraDirectory) // an unreadable file there may belong to another cluster
 		for _, f := range p.Files {
-			if kept[f.ID] || shared && f.Error != "" {
+			if kept[f.ID] || p.shared && f.Error != "" { // an unreadable file there may belong to another cluster
 				continue
 			}
 			if err := p.Remove(b.term.Context, f.ID); err != nil {

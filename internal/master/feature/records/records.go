@@ -66,6 +66,8 @@ func capabilityOf(m wire.Message) (c wire.Capability) {
 			c = max(c, wire.CapabilityS3Rights)
 		case d.Name == wire.ProxiesDocument:
 			c = max(c, wire.CapabilityS3Access)
+		case d.Name == wire.EncryptionDocument:
+			c = max(c, wire.CapabilityEncryption)
 		case strings.HasPrefix(d.Name, wire.BucketDocuments):
 			c = max(c, wire.BucketCapability(d.Value))
 		}

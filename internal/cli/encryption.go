@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+func newEncryptionCmd(g *global) *cobra.Command {
+	return newNoun("encryption", "show and require encryption at rest",
+		`Ashlar detects LUKS under its storage, and can require it. You format and unlock
+the devices with cryptsetup and clevis.`,
+		"  ashlar encryption status\n  ashlar encryption require",
+		newEncryptionStatusCmd(g), newEncryptionRequireCmd(g), newRecoveryKeyCmd(g))
+}
+
+// showEncryption prints the state of encryption at rest. It first makes the change, unless that is nil.
+func showEncryption(ctx context.Context, g *global, change func(*admin.Conn) error) error {
+	return g.admin(func(a *admin.Conn) error {
+		var nodes []admin.Node // a change prints only the settings
+		var err error
+		if change != nil {
+			err = change(a)
+		}
+		if err == nil && (change == nil || g.json) {
+			nodes, err = a.Nodes(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		e, err := a.Encryption(ctx, nodes)
+		if err != nil {
+			return err
+		}
+		return printEncryption(g, e)
+	})
+}
+
+func printEncryption(g *global, e *admin.Encryption) error {
+	if g.json {
+		return printJSON(g.Out, e)
+	}
+	if len(e.Locations) > 0 {
+		t := table.New("node", "kind", "path", "state", "detail")
+		for _, l := range e.Locations {
+			t.Add(table.Ref(table.Node, l.Node), l.Kind, cmp.Or(l.Path, "-"), table.StateOf(l.State), l.Detail)
+		}
+		g.printTable(t)
+	}
+	if e.Required {
+		g.sayf("encryption at rest is required")
+	} else {
+		g.sayf("encryption at rest is not required")
+	}
+	for _, key := range e.RecoveryKeys {
+		g.sayf("recovery key: %s", key)
+	}
+	if len(e.RecoveryKeys) == 0 {
+		g.sayf("no recovery key: metadata backups outside the data disks are not encrypted")
+	}
+	return nil
+}
+
+func newEncryptionStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "show which storage is encrypted",
+		Long: `Shows each node's data directory, secret file, disks, catalogs and swap space.
+
+  encrypted  dm-crypt is on every path to a drive
+  plain      a drive receives unencrypted data
+  locked     the encrypted file system is not mounted
+  unknown    the node is down, or the drives cannot be found, as under ZFS
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar encryption status\n  ashlar encryption status -json",
+		Args:    args(0, 0),
+		RunE:    func(c *cobra.Command, _ []string) error { return showEncryption(c.Context(), g, nil) },
+	}
+}
+
+func newEncryptionRequireCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "require [on|off]", Short: "make the nodes refuse unencrypted storage",
+		Long: `Fails unless all nodes are running and all their storage is encrypted.
+Afterwards, a node opens no other disk, and waits at its start while its data
+directory, secret file or swap space is not encrypted. S3 accepts and reports
+AES256. "off" undoes this.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar encryption require\n  ashlar encryption require off",
+		Args:    args(0, 1), ValidArgs: []string{"on", "off"},
+		RunE: func(c *cobra.Command, a []string) error {
+			word := "on"
+			if len(a) > 0 {
+				word = strings.ToLower(strings.TrimSpace(a[0]))
+			}
+			if !slices.Contains(c.ValidArgs, word) {
+				return usagef("invalid argument %q: must be on or off", a[0])
+			}
+			return showEncryption(c.Context(), g, func(a *admin.Conn) error { return a.RequireEncryption(c.Context(), word == "on") })
+		},
+	}
+}
+
+func newRecoveryKeyCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "recovery-key PUBLIC-KEY...", Short: "encrypt the metadata backups that leave the cluster",
+		Long: `Sets the keys for new copies in the extra directory and from "ashlar metadata
+fetch". Create a key with "ashlar backup keygen". The word none removes all
+keys. Older copies still need their old key.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar encryption recovery-key age1...\n  ashlar encryption recovery-key none",
+		Args:    args(1, -1),
+		RunE: func(c *cobra.Command, keys []string) error {
+			if len(keys) == 1 && strings.EqualFold(strings.TrimSpace(keys[0]), "none") {
+				keys = nil
+			}
+			return showEncryption(c.Context(), g, func(a *admin.Conn) error { return a.SetRecoveryKeys(c.Context(), keys) })
+		},
+	}
+}

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// checkEncryption must run after checkGateways.
+func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
+	if r.Encryption, err = c.Encryption(ctx, admin.NodesOf(r.Status, r.Gateways)); err != nil {
+		return nil, err
+	}
+	return encryptionRisks(r.Encryption), nil
+}
+
+// lockedAtMasters returns the locked locations of the masters that respond. A master that starts waits
+// for its node's disks, so these can be why there is no leader.
+func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) []wire.Risk {
+	found := parallel.Map(ctx, partTimeout, masters, func(ctx context.Context, m MasterWord) (all []ashlar.StorageLocation) {
+		var report wire.EncryptionReport
+		if !m.Answers || plumbing.Wire(c).Ask(ctx, m.Addr, &wire.GetEncryption{}, &report) != nil || json.Unmarshal(report.Locations, &all) != nil {
+			return nil
+		}
+		return all
+	})
+	risks := encryptionRisks(&admin.Encryption{Locations: slices.Concat(found...)})
+	label(risks)
+	return risks
+}
+
+// encryptionRisks omits the nodes that have not reported, which have their own problems.
+func encryptionRisks(e *admin.Encryption) (out []wire.Risk) {
+	for _, l := range e.Locations {
+		risk := wire.Risk{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
+		switch {
+		case l.State == ashlar.LocationLocked:
+			risk.Kind, risk.Next = wire.RiskEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
+		case l.State != ashlar.LocationEncrypted && l.Kind != ashlar.LocationNode && e.Required:
+			risk.Kind, risk.What = wire.RiskEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
+			risk.Next = "put it on LUKS or stop using it; to allow unencrypted storage: ashlar encryption require off"
+		default:
+			continue
+		}
+		out = append(out, risk)
+	}
+	return out
+}

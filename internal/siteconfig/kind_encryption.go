@@ -1,0 +1,60 @@
+package siteconfig
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
+)
+
+type encryptionSettings struct {
+	Required     bool     `json:"required"`
+	RecoveryKeys []string `json:"recovery_keys"`
+}
+
+var encryptionKind = &kind[encryptionSettings]{
+	kindInfo: kindInfo{name: "encryption", stage: Services, kept: []string{"required", "recovery_keys"}},
+	read: func(ctx context.Context, c *cluster) ([]encryptionSettings, error) {
+		s, err := state.ReadEncryption(ctx, c.docs)
+		return []encryptionSettings{encryptionSettings(s)}, err
+	},
+	clean: func(_ context.Context, _ *review, want, _ *encryptionSettings) (err error) {
+		want.RecoveryKeys, err = agefile.CleanKeys(want.RecoveryKeys)
+		return err
+	},
+	check: checkEncryption,
+	put: func(ctx context.Context, c *cluster, want, have *encryptionSettings) error {
+		if !slices.Equal(want.RecoveryKeys, have.RecoveryKeys) {
+			if err := c.conn.SetRecoveryKeys(ctx, want.RecoveryKeys); err != nil {
+				return err
+			}
+		}
+		if want.Required == have.Required {
+			return nil
+		}
+		return c.conn.RequireEncryption(ctx, want.Required)
+	},
+}
+
+func checkEncryption(ctx context.Context, r *review, want, have *encryptionSettings) error {
+	err := r.needUpgrade("encryption")
+	if err == nil && len(want.RecoveryKeys) == 0 && len(have.RecoveryKeys) > 0 {
+		err = r.risky("copies of metadata backups are no longer encrypted")
+	}
+	switch {
+	case err != nil || want.Required == have.Required:
+		return err
+	case have.Required:
+		return r.risky("the nodes accept unencrypted storage again")
+	}
+	nodes, err := r.live.conn.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := r.live.conn.Encryption(ctx, nodes)
+	if err != nil {
+		return err
+	}
+	return e.Check()
+}
