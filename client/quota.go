@@ -26,23 +26,29 @@ func appendQuotas(all []Quota, more []wire.Quota) []Quota {
 	return all
 }
 
-// Limits holds the arguments of [Volume.SetQuota]. A nil field leaves that limit unchanged, and a
-// pointer to 0 removes it.
+// Limits holds the arguments of [Volume.SetQuota] and [Volume.SetOwnerQuota]. A nil field leaves
+// that limit unchanged, and a pointer to 0 means unlimited.
 type Limits struct {
 	Bytes  *uint64 // limit on the sum of the sizes of the regular files
 	Inodes *uint64 // limit on the number of files and directories
+}
+
+// fields returns the limits as a request carries them.
+func (l Limits) fields() (set uint8, bytes, inodes uint64) {
+	if l.Bytes != nil {
+		set, bytes = set|wire.QuotaBytes, *l.Bytes
+	}
+	if l.Inodes != nil {
+		set, inodes = set|wire.QuotaInodes, *l.Inodes
+	}
+	return set, bytes, inodes
 }
 
 // SetQuota sets a quota on a directory tree. A quota on the root directory applies to the whole
 // volume. Existing files are counted in the background shortly afterwards.
 func (v *Volume) SetQuota(dir string, l Limits) error {
 	m := &wire.SetQuota{}
-	if l.Bytes != nil {
-		m.Set, m.Bytes = m.Set|wire.QuotaBytes, *l.Bytes
-	}
-	if l.Inodes != nil {
-		m.Set, m.Inodes = m.Set|wire.QuotaInodes, *l.Inodes
-	}
+	m.Set, m.Bytes, m.Inodes = l.fields()
 	return v.setQuota("set quota", dir, m)
 }
 

@@ -202,8 +202,9 @@ var offers = map[string]offer{
 
 	"quota get":    {grant: confides},
 	"quota list":   {grant: shows},
-	"quota remove": {grant: changes},
-	"quota set":    {grant: changes, flags: "bytes inodes"},
+	"quota remove": {grant: changes, flags: "user group"},
+	"quota report": {grant: shows},
+	"quota set":    {grant: changes, flags: "user group bytes inodes"},
 
 	"repair pause":  {grant: operates},
 	"repair resume": {grant: operates},

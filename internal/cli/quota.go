@@ -18,25 +18,26 @@ import (
 const quotaUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted volume"
 
 func newQuotaCmd(g *global) *cobra.Command {
-	return newNoun("quota", "limit the size of directories and volumes",
-		`Manages directory quotas. A quota limits the bytes and the inodes (files,
-directories and links) in a directory tree. Quotas can be nested.
+	return newNoun("quota", "limit directories, volumes, users and groups",
+		`Manages quotas. A quota limits the bytes and the inodes (files, directories and
+links) of a directory tree, or of a user or group in a volume.
 
 An operation that would exceed a quota fails with "Disk quota exceeded", even
-for root. A buffered write may report this only at fsync or close. Inside the
-directory, df shows the quota and the remaining space.
+for root. A buffered write may report this only at fsync or close. Inside a
+directory, df shows its quota and the remaining space.
 
 A quota counts file sizes as ls shows them. It does not count the additional
 space for replicas.`,
 		`  ashlar quota set main:/users/anna --bytes 100GiB
   ashlar quota get main:/users/anna
   ashlar quota list`,
-		newQuotaSetCmd(g), newQuotaGetCmd(g), newQuotaListCmd(g), newQuotaRemoveCmd(g))
+		newQuotaSetCmd(g), newQuotaGetCmd(g), newQuotaListCmd(g), newQuotaReportCmd(g), newQuotaRemoveCmd(g))
 }
 
 type quotaOptions struct {
 	bytes  string
 	inodes string
+	ownerOptions
 }
 
 // limits reads what was given; 0 and "none" are no limit.
@@ -68,10 +69,13 @@ func (o *quotaOptions) limits() (l client.Limits, err error) {
 func newQuotaSetCmd(g *global) *cobra.Command {
 	var o quotaOptions
 	c := &cobra.Command{
-		Use: "set PATH", Short: "set the quota of a directory or volume",
+		Use: "set PATH", Short: "set the quota of a directory, volume, user or group",
 		Long: `Sets the quota of a directory tree. PATH is VOLUME:/PATH or a path on a mounted
 volume. Use VOLUME:/ to limit the whole volume. A limit that you do not give
 stays unchanged.
+
+With --user or --group, the quota limits that owner's files in the whole volume.
+The value default applies to all users or groups without their own limit.
 
 Existing files are counted in the background. If they already exceed the limit,
 they are kept, but nothing can be added.
@@ -79,14 +83,22 @@ they are kept, but nothing can be added.
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota set main:/users/anna --bytes 100GiB
   ashlar quota set /mnt/main/scratch --bytes 1TiB --inodes 5000000
-  ashlar quota set main:/ --inodes none`,
+  ashlar quota set main:/ --inodes none
+  ashlar quota set main:/ --user default --bytes 50GiB`,
 		Args: args(1, 1), ValidArgsFunction: g.completeQuotas,
 		RunE: func(c *cobra.Command, a []string) error {
 			l, err := o.limits()
 			if err != nil {
 				return err
 			}
+			owner, err := o.owner(c)
+			if err != nil {
+				return err
+			}
 			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				if owner != nil {
+					return g.setOwnerQuota(v, r, *owner, l)
+				}
 				if err := v.SetQuota(r.name, l); err != nil {
 					return quotaHint(err)
 				}
@@ -97,14 +109,17 @@ they are kept, but nothing can be added.
 	}
 	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB, or none")
 	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and links, or none")
+	o.addFlags(g, c)
 	return c
 }
 
 func newQuotaRemoveCmd(g *global) *cobra.Command {
-	return &cobra.Command{
-		Use: "remove PATH", Short: "remove the quota of a directory or volume",
+	var o ownerOptions
+	c := &cobra.Command{
+		Use: "remove PATH", Short: "remove the quota of a directory, volume, user or group",
 		Long: `Removes the quota of a directory. Use VOLUME:/ to remove the quota of a whole
 volume. Quotas on parent directories and subdirectories remain.
+With --user or --group, that owner returns to the default.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -112,7 +127,14 @@ volume. Quotas on parent directories and subdirectories remain.
   ashlar quota remove /mnt/main/scratch`,
 		Args: args(1, 1), ValidArgsFunction: g.completeQuotas,
 		RunE: func(c *cobra.Command, a []string) error {
+			owner, err := o.owner(c)
+			if err != nil {
+				return err
+			}
 			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				if owner != nil {
+					return g.removeOwnerQuota(v, r, *owner)
+				}
 				if err := v.RemoveQuota(r.name); err != nil {
 					return quotaHint(err)
 				}
@@ -121,6 +143,8 @@ volume. Quotas on parent directories and subdirectories remain.
 			})
 		},
 	}
+	o.addFlags(g, c)
+	return c
 }
 
 func quotaHint(err error) error {
@@ -147,12 +171,14 @@ type quotaEntry struct {
 	Inodes      uint64      `json:"inodes"`
 	InodesLimit uint64      `json:"inodes_limit"`
 	Counting    bool        `json:"counting"` // what was there before is being counted
+	// Owner is set for a user or group quota, for example to "user 1000".
+	Owner string `json:"owner,omitempty"`
 }
 
 func quotaEntries(volume string, list []client.Quota) []quotaEntry {
 	out := []quotaEntry{}
 	for _, q := range list {
-		out = append(out, quotaEntry{ashlar.Name(volume + ":" + q.Path), q.Bytes, q.BytesLimit, q.Inodes, q.InodesLimit, q.Counting})
+		out = append(out, quotaEntry{ashlar.Name(volume + ":" + q.Path), q.Bytes, q.BytesLimit, q.Inodes, q.InodesLimit, q.Counting, ""})
 	}
 	return out
 }
@@ -163,15 +189,10 @@ func printQuotas(g *global, list []quotaEntry) error {
 	}
 	t := table.New("path", "data", "limit", "inodes", "limit", "")
 	for _, q := range list {
-		bytes, inodes, note := table.Of("none"), table.Of("none"), ""
-		if q.BytesLimit > 0 {
-			bytes = table.Limit(q.Bytes, q.BytesLimit, size(q.BytesLimit))
-		}
-		if q.InodesLimit > 0 {
-			inodes = table.Limit(q.Inodes, q.InodesLimit, fmt.Sprint(q.InodesLimit))
-		}
+		bytes, inodes := limitCells(q.Bytes, q.BytesLimit, q.Inodes, q.InodesLimit)
+		note := q.Owner
 		if q.Counting {
-			note = "being counted"
+			note = strings.TrimPrefix(note+", being counted", ", ")
 		}
 		t.Add(q.Path, table.Size(q.Bytes), bytes, q.Inodes, inodes, note)
 	}
@@ -179,11 +200,23 @@ func printQuotas(g *global, list []quotaEntry) error {
 	return nil
 }
 
+// limitCells shows the limits of a quota, and how much of each is used.
+func limitCells(bytes, bytesLimit, inodes, inodesLimit uint64) (bytesCell, inodesCell table.Cell) {
+	bytesCell, inodesCell = table.Of("none"), table.Of("none")
+	if bytesLimit > 0 {
+		bytesCell = table.Limit(bytes, bytesLimit, size(bytesLimit))
+	}
+	if inodesLimit > 0 {
+		inodesCell = table.Limit(inodes, inodesLimit, fmt.Sprint(inodesLimit))
+	}
+	return bytesCell, inodesCell
+}
+
 func newQuotaGetCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "get PATH", Short: "show the quotas that apply to a file or directory",
 		Long: `Shows every quota that applies to PATH, with its usage and limits. The quota of
-the nearest directory comes first.
+the nearest directory comes first, and those of PATH's user and group last.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -196,13 +229,17 @@ the nearest directory comes first.
 				if err != nil {
 					return err
 				}
-				if len(list) == 0 {
+				owners, err := quotasOfOwners(v, r.name)
+				if err != nil {
+					return err
+				}
+				if len(list)+len(owners) == 0 {
 					g.sayf("no quota applies to %s", a[0])
 					if !g.json {
 						return nil
 					}
 				}
-				return printQuotas(g, quotaEntries(v.Name(), list))
+				return printQuotas(g, append(quotaEntries(v.Name(), list), owners...))
 			})
 		},
 	}
@@ -210,9 +247,9 @@ the nearest directory comes first.
 
 func newQuotaListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [VOLUME]...", Short: "list the quotas and their usage",
-		Long: `Lists the quotas of all volumes, or of the volumes that you name, with their
-usage and limits.
+		Use: "list [VOLUME]...", Short: "list the directory quotas and their usage",
+		Long: `Lists the directory quotas of all volumes, or of the volumes that you name, with
+their usage and limits.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota list
@@ -230,7 +267,17 @@ usage and limits.
 // quotas lists the quotas of some volumes, all without names.
 func (g *global) quotas(ctx context.Context, names []string) ([]quotaEntry, error) {
 	list := []quotaEntry{}
-	err := g.files(ctx, func(f *files) error {
+	err := g.eachVolume(ctx, names, func(v *client.Volume) error {
+		qs, err := v.Quotas()
+		list = append(list, quotaEntries(v.Name(), qs)...)
+		return err
+	})
+	return list, err
+}
+
+// eachVolume calls fn for the named volumes, or for all volumes if there are no names.
+func (g *global) eachVolume(ctx context.Context, names []string, fn func(*client.Volume) error) error {
+	return g.files(ctx, func(f *files) error {
 		if len(names) == 0 {
 			all, err := f.c.Admin().Volumes(ctx)
 			if err != nil {
@@ -246,15 +293,12 @@ func (g *global) quotas(ctx context.Context, names []string) ([]quotaEntry, erro
 			if err != nil {
 				return err
 			}
-			qs, err := v.Quotas()
-			if err != nil {
+			if err := fn(v); err != nil {
 				return err
 			}
-			list = append(list, quotaEntries(v.Name(), qs)...)
 		}
 		return nil
 	})
-	return list, err
 }
 
 // completeQuotas offers the directories that have quotas, and local paths.

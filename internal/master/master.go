@@ -117,8 +117,8 @@ type Config struct {
 	CacheBytes int64
 	// Tables is how many files of the store are kept open; 0 means kv.TablesDefault.
 	Tables int
-	// BucketStepsMax, unless 0, lowers the limits on the work of one operation on a bucket, and the
-	// size from which a directory is summarized. The simulation sets it.
+	// BucketStepsMax, unless 0, lowers the limits on the work of one operation on a bucket, the
+	// size from which a directory is summarized, and the batches that count owners. The simulation sets it.
 	BucketStepsMax int
 	// NoWitness makes this master wait for the dead threshold even where the
 	// end of a process is proven.

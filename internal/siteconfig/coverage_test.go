@@ -86,6 +86,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		{admin.KeyOptions{}, key{}, ""},
 		{client.CreateImage{}, image{}, ""},
 		{client.Limits{}, quota{}, ""},
+		{client.Limits{}, ownerQuota{}, ""},
 	} {
 		for f := range reflect.TypeOf(c.options).Fields() {
 			if _, ok := reflect.TypeOf(c.item).FieldByName(f.Name); !ok && !slices.Contains(strings.Fields(c.renamed), f.Name) {

@@ -16,6 +16,7 @@ var kinds = []section{
 	scrubKind, metadataBackupKind,
 	s3Kind, bucketKind, s3KeyKind, keyKind, quotaKind,
 	directoryPoolKind,
+	userQuotaKind, groupQuotaKind,
 	addressKind, zoneKind,
 	keytabKind, principalKind, exportKind,
 	smbUserKind, smbPrivilegeKind, shareKind, smbKind,

@@ -108,7 +108,7 @@ func (r *restriction) restrictItems() {
 	for _, raw := range r.file.items[targetKind.name] {
 		r.restrictLUNs(raw)
 	}
-	for _, k := range []section{quotaKind, exportKind, shareKind, imageOwnerKind, scheduleKind, jobKind, directoryPoolKind} {
+	for _, k := range []section{quotaKind, userQuotaKind, groupQuotaKind, exportKind, shareKind, imageOwnerKind, scheduleKind, jobKind, directoryPoolKind} {
 		r.keep(k, r.checkData)
 	}
 }

@@ -51,9 +51,11 @@ const (
 	CapabilityDirectoryPools
 	// CapabilityEncryption covers the requirement of encryption at rest, and the recovery keys.
 	CapabilityEncryption
+	// CapabilityOwnerQuotas covers user and group quotas.
+	CapabilityOwnerQuotas
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityEncryption
+	LatestCapability = CapabilityOwnerQuotas
 )
 
 // Since returns the first release that has the capability.

@@ -187,6 +187,7 @@ var workloads = []struct {
 	{withRotation, (*worker).rotateSnapshots},
 	{withStreams, (*worker).copyBucket},
 	{withRollbacks, (*worker).copyBucket},
+	{withOwnerQuotas, (*worker).changeOwners},
 }
 
 // run starts the client's workers.

@@ -95,6 +95,7 @@ type Cluster struct {
 	home        home
 	snapshots   volumeSnapshots
 	quotaTop    ashlar.Inode // contains the quotas between which directories move
+	ownersDir   ashlar.Inode // contains the files whose owners change
 	service     standbyService
 	backupStore store.Memory
 	nbd         nbdDisk

@@ -63,6 +63,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withTrash) {
 		steps = append(steps, r.makeTrashTree)
 	}
+	if r.c.conf.usesOwnerQuotas() {
+		steps = append(steps, r.makeOwnersDir)
+	}
 	if r.c.conf.has(withQuotaMoves) {
 		steps = append(steps, r.makeQuotaTrees)
 	}

@@ -97,7 +97,7 @@ func (r *request) explain(err error) *s3err.Error {
 	case ashlar.Unsupported:
 		return s3err.InvalidRequest.New("Bucket is missing ObjectLockConfiguration")
 	case ashlar.Quota:
-		return s3err.QuotaExceeded.New("The quota of the bucket's directory is exceeded. Delete objects, old versions or unfinished uploads, or raise the quota.")
+		return s3err.QuotaExceeded.New("The quota of the bucket's directory, or of the key's user or group, is exceeded. Delete objects, old versions or unfinished uploads, or raise the quota.")
 	case ashlar.NoSpace:
 		return s3err.InsufficientStorage.New("The cluster has no free space. Delete objects or add disks.")
 	case ashlar.TooBig:

@@ -319,6 +319,7 @@ func (w *bucketWorld) checkNothingLeaks() {
 	w.mem.Scan(nil, []byte{0xff}, func(k, _ []byte) bool {
 		switch kind := key.Kind(k[2]); {
 		case kind == key.KindUsage, kind == key.KindDeletion, string(k) == string(key.Inode(w.root)):
+		case kind == key.KindOwnerTable, kind == key.KindOwnerUsage: // they count the root
 		case kind >= key.KindUsage, kind == key.KindBucket:
 			left = append(left, key.String(k))
 		}
@@ -336,6 +337,10 @@ func forSeeds(t *testing.T, test func(w *bucketWorld, s wire.BucketSettings)) {
 			s := []wire.BucketSettings{{}, {}, versioned, withLock, withPeriod}[seed%5]
 			w := newBucketWorld(t, seed, s)
 			w.env.StepsMax = pick(w, 0, 1, 2, 5)
+			if seed%2 == 1 { // checkInvariants then verifies the counters of users and groups
+				w.must(&wire.SetOwnerQuota{Root: w.root, Owner: allUsers, Set: wire.QuotaBytes})
+				countOwners(t, &w.mem, 100)
+			}
 			test(w, s)
 		})
 		if !ok {

@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 )
 
 // census is everything in a state that the invariants of namespace relate.
@@ -39,7 +40,7 @@ func (c *census) wrong(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// checkInvariants walks a whole state and returns what breaks N-2 to N-8.
+// checkInvariants walks a whole state and returns what breaks N-2 to N-8, N-10 and N-12.
 func checkInvariants(tx key.Tx) []string {
 	c := &census{
 		map[ashlar.Inode]*namespace.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]uint32{}, map[ashlar.Inode]uint64{},
@@ -70,7 +71,7 @@ func checkInvariants(tx key.Tx) []string {
 	c.checkProjects()
 	c.checkLayers()
 	c.checkBuckets()
-	return c.problems
+	return append(c.problems, ownertest.Check(tx)...)
 }
 
 // checkLayers looks at the stacks: N-7.

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/ownertest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -55,6 +56,9 @@ func newHistory(t *testing.T) *history {
 	h.upwards = func() bool { return false }
 	key.StoreNumber(&h.meta, key.Capability(), uint64(wire.CapabilityMergeDown))
 	_, err := key.NextN(&h.meta, 0, key.CounterGroup, uint64(len(h.groups)))
+	h.ok(err)
+	h.do(&wire.SetOwnerQuota{Root: h.root, Owner: wire.QuotaOwner{Default: true}, Set: wire.QuotaBytes, Bytes: 1})
+	_, err = namespace.CountOwners(&h.meta, 10)
 	h.ok(err)
 	return h
 }
@@ -137,7 +141,7 @@ func (h *history) write(ino ashlar.Inode, block int) {
 	o := h.inode(ino).Object
 	g, _ := o.Layout.Group(index)
 	s, _ := o.Layout.SegmentOf(index)
-	origin := wire.Origin{Owner: ino, Width: uint8(len(s.Groups)), Unit: s.StripeUnit, First: s.First, Hint: "v:/" + h.names[ino]}
+	origin := wire.Origin{Owner: ino, UID: 7, GID: 8, Width: uint8(len(s.Groups)), Unit: s.StripeUnit, First: s.First, Hint: "v:/" + h.names[ino]}
 	h.disks[g].edit(o.Layer, index, origin, h.now-1).blocks[block%chunkBlocks] = data[block]
 	h.do(&wire.Commit{Inode: ino, Layer: o.Layer, Gen: o.Gen, Size: uint64(block+1) * blockSize, Mtime: h.now})
 	h.change(ino, data)
@@ -433,6 +437,9 @@ func (h *history) checkFiles() {
 func (h *history) check() {
 	h.checkSnapshots()
 	h.checkFiles()
+	if problems := ownertest.Check(&h.meta); len(problems) > 0 {
+		h.fail("%q", problems)
+	}
 	recovered := map[content]bool{{}: true}
 	restored := map[ashlar.Inode]content{}
 	for _, i := range h.namedFiles() {

@@ -59,6 +59,8 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.GetQuotas) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.GetPool) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.ListDirectoryPools) { c.seesVolume(m.Volume) }),
+	allow(inSession, func(c *check, m *wire.GetOwnerQuotas) { c.sees(m.Inode) }),
+	allow(inSession, func(c *check, m *wire.GetRoom) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Access) { c.uses(m.Inode, m.Mask&mayWrite != 0) }),
 	allow(inSession, (*check).opens),
 	allow(inSession, always[*wire.Release]),

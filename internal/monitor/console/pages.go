@@ -112,6 +112,9 @@ var pages = []*page{
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
+	}, {
+		title: "Users and groups", command: "quota report", every: seldom, empty: "No volume has a user or group quota.",
+		each: []action{{"Change", "quota set: {volume}:/ --user={user} --group={group}"}, {"Remove", "quota remove: {volume}:/ --user={user} --group={group}"}},
 	}}},
 	{Path: "/trash", Title: "Trash", actions: []action{{"Search", "trash list"}, {"Restore", "trash restore"}, {"Empty", "trash empty"}}, panels: []panel{
 		{title: "Retention and size", command: "trash status", empty: "No volume yet.", actions: []action{{"Change", "trash set"}}},

@@ -86,6 +86,10 @@ var (
 	quotaBytesMax   = ofCluster.gauge("ashlar_quota_limit_bytes", "The quota's size limit. Absent if the quota has none.", "volume", "path")
 	quotaInodes     = ofCluster.gauge("ashlar_quota_used_inodes", "Number of files and directories in a directory that has a quota.", "volume", "path")
 	quotaInodesMax  = ofCluster.gauge("ashlar_quota_limit_inodes", "The quota's limit on files and directories. Absent if the quota has none.", "volume", "path")
+	ownerBytes      = ofCluster.gauge("ashlar_owner_quota_used_bytes", "Total file size of a user or group that has a limit.", "volume", "type", "id")
+	ownerBytesMax   = ofCluster.gauge("ashlar_owner_quota_limit_bytes", "The owner's size limit, if any.", "volume", "type", "id")
+	ownerInodes     = ofCluster.gauge("ashlar_owner_quota_used_inodes", "Inodes of a user or group that has a limit.", "volume", "type", "id")
+	ownerInodesMax  = ofCluster.gauge("ashlar_owner_quota_limit_inodes", "The owner's inode limit, if any.", "volume", "type", "id")
 	images          = ofCluster.gauge("ashlar_images", "Number of images in the pool.", "pool")
 	imagesSize      = ofCluster.gauge("ashlar_images_size_bytes", "Provisioned size of the pool's images and their snapshots. This is not the space that they use on disk.", "pool")
 	sessions        = ofCluster.gauge("ashlar_sessions", "Number of client sessions of mounts, gateways and other programs.")
@@ -309,6 +313,11 @@ func (c *Config) quotas(ctx context.Context, s *scrape, volumes []wire.VolumeSta
 			if m.After = r.Next; r.Next == 0 {
 				break
 			}
+		}
+	}
+	for n := range volumes {
+		if err := c.ownerQuotas(ctx, s, &volumes[n]); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -76,6 +76,11 @@ func everything() (Config, *health.Report) {
 		},
 		Look: func(context.Context, time.Duration) (*health.Report, error) { return r, nil },
 		Leader: func(_ context.Context, m, reply wire.Message) error {
+			if m, ok := m.(*wire.GetOwnerQuotas); ok {
+				q := wire.OwnerQuota{Owner: wire.QuotaOwner{Group: m.From.Group, ID: 7}, Bytes: 3, BytesLimit: 8, InodesLimit: 1}
+				*reply.(*wire.OwnerQuotas) = wire.OwnerQuotas{List: []wire.OwnerQuota{q}, More: !m.From.Group, Next: wire.QuotaOwner{Group: true}}
+				return nil
+			}
 			page := m.(*wire.GetQuotas).After
 			*reply.(*wire.QuotasReply) = wire.QuotasReply{List: []wire.Quota{{Path: fmt.Sprint("/", page), BytesLimit: 8, InodesLimit: 1}}, Next: 1 - page}
 			return nil
@@ -122,6 +127,7 @@ func TestSeriesSayWhatTheReportSays(t *testing.T) {
 		`ashlar_quota_limit_bytes{path="/1",volume="v"} 8`, `ashlar_address_held{address="192.0.2.1",node="n1"} 1`)
 	wantSeries(t, c, ClusterPath, `ashlar_buckets{volume="v"} 1`, `ashlar_bucket_uploads{bucket="photos"} 3`, `ashlar_gateway_s3_up{node=""} 0`)
 	wantSeries(t, c, ClusterPath, `ashlar_encryption_locations{node="n1",state="plain"} 2`, `ashlar_encryption_required 0`)
+	wantSeries(t, c, ClusterPath, `ashlar_owner_quota_used_bytes{id="7",type="user",volume="v"} 3`, `ashlar_owner_quota_limit_bytes{id="7",type="group",volume="v"} 8`)
 	wantSeries(t, c, NodePath, `ashlar_s3_requests_total{operation="GetObject",status="404"} 1`)
 	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"\\\"a\\n\\xfe\"",operation="read",protocol="ashlar",uses=""} 5`)
 }

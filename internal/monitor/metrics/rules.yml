@@ -122,6 +122,13 @@ groups:
         annotations:
           summary: "{{ $labels.volume }}:{{ $labels.path }} has used over 90 % of its quota."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"
+      - alert: AshlarOwnerQuotaNear
+        expr: max by (cluster, volume, type, id) (ashlar_owner_quota_used_bytes / ashlar_owner_quota_limit_bytes > 0.9 or ashlar_owner_quota_used_inodes / ashlar_owner_quota_limit_inodes > 0.9)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "In volume {{ $labels.volume }}, {{ $labels.type }} {{ $labels.id }} has used over 90 % of its quota."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"
       - alert: AshlarBackupFailed
         expr: max by (cluster, name) (ashlar_backup_failed) > 0
         for: 10m

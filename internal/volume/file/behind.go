@@ -64,10 +64,10 @@ func (i *inode) mayWait(flags Flags) bool {
 		return false
 	}
 	i.mu.Lock()
-	project := i.known.attr.Project
+	quotas := scopeOf(&i.known.attr)
 	ok := i.known.bare && i.known.attr.Size == 0 && i.unsaved.end <= min(BehindSize, uint64(i.known.ref.Layout.ChunkSize)) && i.known.attr.Nlink > 0
 	i.mu.Unlock()
-	ok = ok && !i.syncsAtClose() && fs.rooms.ample(project) && fs.files.untoldErrors() < UntoldMax
+	ok = ok && !i.syncsAtClose() && fs.rooms.ample(quotas) && fs.files.untoldErrors() < UntoldMax
 	b := &fs.behind
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -29,15 +29,21 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 		}
 		defer done()
 	}
-	if i == nil {
+	if i != nil {
+		if err := i.resumed(ctx); err != nil {
+			return ashlar.Attr{}, err
+		}
+	}
+	mayBuffer, err := fs.prepareChown(ctx, &cred, i, m)
+	if err != nil {
+		return ashlar.Attr{}, err
+	}
+	if i == nil && mayBuffer {
 		if a, ok := fs.SetAttrHere(&cred, m); ok {
 			return a, nil
 		}
 	}
 	if i != nil {
-		if err := i.resumed(ctx); err != nil {
-			return ashlar.Attr{}, err
-		}
 		if done, err := fs.setBehind(ctx, i, m); done || err != nil {
 			return i.view(), err
 		}
@@ -66,8 +72,10 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 			return ashlar.Attr{}, err
 		}
 	}
-	if a, ok := fs.SetAttrHere(&cred, m); ok {
-		return a, nil
+	if mayBuffer {
+		if a, ok := fs.SetAttrHere(&cred, m); ok {
+			return a, nil
+		}
 	}
 	e, err := set()
 	if err != nil {

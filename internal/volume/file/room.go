@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Quotas are kept by the leader, when a size is committed. As that is after the
@@ -28,14 +30,31 @@ const ampleRoom = 256 << 20
 // tells some time after it was closed.
 const removalAge = 500 * time.Millisecond
 
-// rooms is what quotas leave, by project. mu guards it, and is a leaf.
-type rooms struct {
-	mu      sync.Mutex
-	m       map[uint32]*room
-	removed time.Time // when a file lost its last name here
+// levels is the number of kinds of quotas: directory, user and group, in this order.
+const levels = 3
+
+// account identifies a project, a user or a group.
+type account struct {
+	level uint8
+	id    uint32
 }
 
-// room is what the quotas around a project leave.
+// scope has the accounts that a file counts towards, one for each level.
+type scope [levels]account
+
+func scopeOf(a *ashlar.Attr) scope { return scope{{0, a.Project}, {1, a.UID}, {2, a.GID}} }
+
+// rooms is the space that remains under quotas, by account. mu guards it, and is a leaf.
+type rooms struct {
+	mu      sync.Mutex
+	m       map[account]*room
+	removed time.Time // when a file lost its last name here
+
+	byOwner bool      // the volume has user or group quotas
+	checked time.Time // when the leader last reported byOwner
+}
+
+// room is the space that remains under the quotas of an account.
 type room struct {
 	left  uint64 // less what was written since it was asked for
 	taken uint64 // what was written, so far
@@ -46,54 +65,97 @@ type room struct {
 // roomsMax bounds how many are known at a time.
 const roomsMax = 1024
 
-// take takes n bytes of a project's room, if there are as many. renew says that
-// it should be asked for again meanwhile, which is then for the caller to do.
-func (r *rooms) take(project uint32, n uint64) (ok, renew bool) {
+// of returns the rooms of a scope, with nil for an unknown one. Only the first n apply. mu must be held.
+func (r *rooms) of(s scope) (list [levels]*room, n int) {
+	if n = 1; r.byOwner {
+		n = levels
+	}
+	for level := range n {
+		list[level] = r.m[s[level]]
+	}
+	return list, n
+}
+
+// take takes bytes from all rooms of a scope, if each has as many. If renew is set, the caller must
+// ask the leader again.
+func (r *rooms) take(s scope, bytes uint64) (ok, renew bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	x := r.m[project]
-	if x == nil || x.left < n {
-		return false, false
+	list, n := r.of(s)
+	for _, x := range list[:n] {
+		if x == nil || x.left < bytes {
+			return false, false
+		}
 	}
-	if x.left != math.MaxUint64 {
-		x.left -= n
-		x.taken += n
+	for _, x := range list[:n] {
+		if x.left != math.MaxUint64 {
+			x.left -= bytes
+			x.taken += bytes
+		}
+		if !x.busy && time.Since(x.asked) > roomAge {
+			x.busy, renew = true, true
+		}
 	}
-	renew = !x.busy && time.Since(x.asked) > roomAge
-	x.busy = x.busy || renew
 	return true, renew
 }
 
-// takenOf returns how much of a project's room was taken so far.
-func (r *rooms) takenOf(project uint32) uint64 {
+// state returns how much of each room of a scope was taken so far, and which rooms may have a limit.
+func (r *rooms) state(s scope) (taken [levels]uint64, limited [levels]bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if x := r.m[project]; x != nil {
-		return x.taken
+	list, n := r.of(s)
+	for level, x := range list[:n] {
+		if limited[level] = x == nil || x.left != math.MaxUint64; x != nil {
+			taken[level] = x.taken
+		}
 	}
-	return 0
+	return taken, limited
 }
 
-// ample tells whether a project has so much room that closes need not wait.
-func (r *rooms) ample(project uint32) bool {
+// ample tells whether a scope has so much room that closes need not wait.
+func (r *rooms) ample(s scope) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	x := r.m[project]
-	return x == nil || x.left >= ampleRoom
+	list, _ := r.of(s)
+	for _, x := range list {
+		if x != nil && x.left < ampleRoom {
+			return false
+		}
+	}
+	return true
 }
 
-// set takes an answer in that was asked for when that much was taken.
-func (r *rooms) set(project uint32, left, taken uint64) {
+// set stores the leader's reply to a request that was sent when the given amounts were taken.
+func (r *rooms) set(s scope, reply wire.Room, taken [levels]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.m == nil || len(r.m) >= roomsMax && r.m[project] == nil {
-		r.m = map[uint32]*room{}
+	r.byOwner, r.checked = reply.ByOwner, time.Now()
+	list, n := r.of(s)
+	if r.m == nil || len(r.m) >= roomsMax && slices.Contains(list[:n], nil) {
+		r.m = map[account]*room{}
 	}
-	if x := r.m[project]; x != nil && left != math.MaxUint64 {
-		left -= min(left, x.taken-min(x.taken, taken))
-		taken = x.taken
+	remaining := [levels]uint64{reply.Tree, reply.User, reply.Group}
+	for level, x := range list[:n] {
+		fresh := &room{left: remaining[level], taken: taken[level], asked: r.checked}
+		if x != nil && fresh.left != math.MaxUint64 {
+			fresh.left -= min(fresh.left, x.taken-min(x.taken, fresh.taken))
+			fresh.taken = x.taken
+		}
+		r.m[s[level]] = fresh
 	}
-	r.m[project] = &room{left: left, taken: taken, asked: time.Now()}
+}
+
+// countsOwners reports whether the volume has user or group quotas, and whether the leader has said so recently.
+func (r *rooms) countsOwners() (byOwner, recent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byOwner, time.Since(r.checked) <= roomAge
+}
+
+func (r *rooms) setByOwner(byOwner bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.byOwner, r.checked = byOwner, time.Now()
 }
 
 // gone notes that a file has lost its last name.
@@ -120,11 +182,13 @@ func (fs *FS) patient(ctx context.Context, fn func() error) error {
 }
 
 // keep lets an answer stand that could not be renewed, until the next who writes.
-func (r *rooms) keep(project uint32) {
+func (r *rooms) keep(s scope) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if x := r.m[project]; x != nil {
-		x.busy = false
+	for _, a := range s {
+		if x := r.m[a]; x != nil {
+			x.busy = false
+		}
 	}
 }
 
@@ -152,14 +216,14 @@ func noRoom() error { return ashlar.E("write", ashlar.Quota, "", nil) }
 const atEnd = math.MaxUint64
 
 func (i *inode) roomFor(ctx context.Context, off, n uint64) (fit uint64, err error) {
-	project, grow := i.growth(off, n)
-	if grow == 0 || i.takeRoom(project, grow) {
+	s, grow := i.growth(off, n)
+	if grow == 0 || i.takeRoom(s, grow) {
 		return n, nil
 	}
-	if _, err := i.askRoom(ctx, project); err != nil { // perhaps for the first time
+	if _, err := i.askRoom(ctx, s); err != nil { // perhaps for the first time
 		return 0, err
 	}
-	if i.takeRoom(project, grow) {
+	if i.takeRoom(s, grow) {
 		return n, nil
 	}
 	err = i.fs.patient(ctx, func() error {
@@ -171,21 +235,21 @@ func (i *inode) roomFor(ctx context.Context, off, n uint64) (fit uint64, err err
 
 // growth returns what a file's size counts towards, and how much n bytes at off
 // add to that, holes included.
-func (i *inode) growth(off, n uint64) (project uint32, grow uint64) {
+func (i *inode) growth(off, n uint64) (s scope, grow uint64) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if off == atEnd || n == 0 { // nothing is no hole, either
-		return i.known.attr.Project, n
+		return scopeOf(&i.known.attr), n
 	}
 	size := i.size()
-	return i.known.attr.Project, max(off+n, size) - size
+	return scopeOf(&i.known.attr), max(off+n, size) - size
 }
 
 // takeRoom is take, and has what is old renewed.
-func (i *inode) takeRoom(project uint32, n uint64) bool {
-	ok, renew := i.fs.rooms.take(project, n)
+func (i *inode) takeRoom(s scope, n uint64) bool {
+	ok, renew := i.fs.rooms.take(s, n)
 	if renew {
-		i.renewRoom(project)
+		i.renewRoom(s)
 	}
 	return ok
 }
@@ -193,14 +257,14 @@ func (i *inode) takeRoom(project uint32, n uint64) bool {
 // lastRoom is Room when there is not enough as far as is known, which may be old:
 // what was written here is committed first.
 func (i *inode) lastRoom(ctx context.Context, off, n uint64) (uint64, error) {
-	project, _ := i.growth(off, n)
-	if err := i.fs.commitProject(ctx, project); err != nil {
+	s, _ := i.growth(off, n)
+	if err := i.fs.commitScope(ctx, s); err != nil {
 		return 0, err
 	}
 	if err := i.refresh(ctx); err != nil {
 		return 0, err
 	}
-	left, err := i.askRoom(ctx, project)
+	left, err := i.askRoom(ctx, s)
 	if err != nil {
 		return 0, err
 	}
@@ -209,29 +273,34 @@ func (i *inode) lastRoom(ctx context.Context, off, n uint64) (uint64, error) {
 	if grow-fits >= n && n > 0 {
 		return 0, noRoom()
 	}
-	i.takeRoom(project, fits)
+	i.takeRoom(s, fits)
 	return n - (grow - fits), nil
 }
 
 // renewRoom asks again, while what is known stands.
-func (i *inode) renewRoom(project uint32) {
+func (i *inode) renewRoom(s scope) {
 	i.fs.work.Go(func() {
 		ctx, cancel := i.fs.work.Context()
 		defer cancel()
-		if _, err := i.askRoom(ctx, project); err != nil {
-			i.fs.rooms.keep(project)
+		if _, err := i.askRoom(ctx, s); err != nil {
+			i.fs.rooms.keep(s)
 		}
 	})
 }
 
-// commitProject commits what was written here of a project's files. Errors are
-// told to who wrote it.
-func (fs *FS) commitProject(ctx context.Context, project uint32) error {
+// commitScope commits this client's writes to the files that share a limit with a scope. Errors
+// are reported to the writers.
+func (fs *FS) commitScope(ctx context.Context, s scope) error {
+	_, limited := fs.rooms.state(s)
 	for _, i := range fs.files.all() {
 		i.mu.Lock()
-		same := i.unsaved.changed && i.known.attr.Project == project
+		changed, other := i.unsaved.changed, scopeOf(&i.known.attr)
 		i.mu.Unlock()
-		if same && i.flush(ctx, false) == nil {
+		shares := false
+		for level := range s {
+			shares = shares || limited[level] && other[level] == s[level]
+		}
+		if changed && shares && i.flush(ctx, false) == nil {
 			_ = i.commit(ctx)
 		}
 	}
@@ -240,23 +309,27 @@ func (fs *FS) commitProject(ctx context.Context, project uint32) error {
 
 // askRoom asks what quotas leave to a file, and takes off what was written here
 // and is not committed.
-func (i *inode) askRoom(ctx context.Context, project uint32) (uint64, error) {
-	taken, ahead := i.fs.rooms.takenOf(project), uint64(0)
+func (i *inode) askRoom(ctx context.Context, s scope) (uint64, error) {
+	taken, _ := i.fs.rooms.state(s)
+	var ahead [levels]uint64
 	for _, other := range i.fs.files.all() { // first: what is committed meanwhile counts twice, not never
 		other.mu.Lock()
-		if other.unsaved.changed && other.known.attr.Project == project {
-			ahead += max(other.unsaved.end, other.known.attr.Size) - other.known.attr.Size
+		for level, a := range scopeOf(&other.known.attr) {
+			if other.unsaved.changed && a == s[level] {
+				ahead[level] += max(other.unsaved.end, other.known.attr.Size) - other.known.attr.Size
+			}
 		}
 		other.mu.Unlock()
 	}
-	s, err := i.fs.StatFS(ctx, ashlar.Cred{Checked: true}, i.id)
+	r, err := i.fs.QuotaRoom(ctx, i.id)
 	if err != nil {
 		return 0, err
 	}
-	left := s.Left
-	if left != math.MaxUint64 {
-		left -= min(left, ahead)
+	for level, left := range []*uint64{&r.Tree, &r.User, &r.Group} {
+		if *left != math.MaxUint64 {
+			*left -= min(*left, ahead[level])
+		}
 	}
-	i.fs.rooms.set(project, left, taken)
-	return left, nil
+	i.fs.rooms.set(s, r, taken)
+	return min(r.Tree, r.User, r.Group), nil
 }

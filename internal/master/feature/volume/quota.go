@@ -62,7 +62,7 @@ func setQuotaEvent(tx meta.Tx, m *wire.SetQuota) wire.Event {
 	return d.Event(wire.EventQuota, namespace.FullPath(tx, m.Inode), audit.Verb(m.Set&wire.QuotaRemove != 0, "removed"))
 }
 
-// getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.
+// getQuotas serves wire.GetQuotas and wire.GetOwnerQuotas without a session, which a scrape would have to write to the log.
 func (f *manager) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		reply, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})

@@ -42,12 +42,15 @@ func New(l leader.Leader, opensKnown func() bool) leader.Feature {
 			{Request: &wire.DeleteVolume{}, Audit: audit.Event(deleteVolumeEvent), Wakes: changed},
 			{Request: &wire.SetQuota{}, Audit: audit.Event(setQuotaEvent), Wakes: changed},
 			{Request: &wire.GetQuotas{}, Serve: f.getQuotas},
+			{Request: &wire.SetOwnerQuota{}, Audit: audit.Event(setOwnerQuotaEvent), Wakes: changed, Needs: needsOwnerQuotas},
+			{Request: &wire.GetOwnerQuotas{}, Serve: f.getQuotas},
 			{Request: &wire.Origins{}, Serve: f.origins, NodesOnly: true},
 			{Request: &wire.FindLayerFile{}, Serve: f.findLayerFile, NodesOnly: true},
 		},
 		Tasks: []leader.Task{
 			{Name: "remove the files of deleted volumes", Wake: changed.Subscribe(), Step: erase},
 			{Name: "recalculate quota usage", Wake: changed.Subscribe(), Step: recount},
+			{Name: "count the usage of users and groups", Wake: changed.Subscribe(), Step: countOwners(l)},
 		},
 		Status: collect,
 	}

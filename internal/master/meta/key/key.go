@@ -173,7 +173,7 @@ const (
 	CounterVolume  uint8 = 7
 	// CounterID numbers inodes and layers together, in a volume's partition.
 	CounterID uint8 = 8
-	// CounterProject numbers quota projects, in a volume's partition.
+	// CounterProject numbers quota projects and tables of owners, in a volume's partition.
 	CounterProject uint8 = 9
 	// CounterLoss numbers the losses of placement groups.
 	CounterLoss uint8 = 16

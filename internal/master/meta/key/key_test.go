@@ -32,6 +32,7 @@ var every = map[string][]byte{
 	`0/name/"n"`: key.Name("n"), `0/namer/3/"n"`: key.Namer(3, "n"),
 	`0/bucket/"b"`: key.Bucket("b"), "0/uptime": key.Uptime(), "1/hold/5": key.Hold(ino), "1/part/5/2": key.Part(ino, 2),
 	`1/version/5/"a\x00"/7`: key.Indexed(key.KindVersion, ino, "a\x00", 7), "1/ended-upload/5": key.EndedUpload(ino),
+	"1/owner-table/3": key.OwnerTable(3), "1/owner-work/3": key.OwnerWork(3), "1/owner-usage/3/2/50": key.OwnerUsage(3, wire.QuotaOwner{Group: true, ID: 50}),
 }
 
 func TestKeysReadAsTheyAreWritten(t *testing.T) {

@@ -60,6 +60,8 @@ var shapes = map[Kind]shape{
 	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
 	KindRemovedDisk: {"removed-disk", "u"}, KindReplacement: {"replacement", "4"}, KindSlowDrain: {"slow-drain", "4"},
 	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},
+
+	KindOwnerTable: {"owner-table", "4"}, KindOwnerUsage: {"owner-usage", "414"}, KindOwnerWork: {"owner-work", "4"},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -45,12 +45,14 @@ type account struct {
 // counted already, and the journal continues after it.
 type savepoint struct {
 	accounts []account
+	owners   *ownerAccounts
 	marks    int
 	quotas   int // length of op.quotaChanges
 }
 
 func (s *savepoint) take(o *op) {
 	s.accounts, s.marks, s.quotas = s.accounts[:0], len(o.marks), len(o.quotaChanges)
+	s.owners = o.ownerAccounts.clone()
 	for _, a := range o.accounts {
 		s.accounts = append(s.accounts, *a)
 	}
@@ -58,6 +60,7 @@ func (s *savepoint) take(o *op) {
 
 func (s *savepoint) restore(o *op) {
 	o.accounts, o.marks, o.quotaChanges = o.accounts[:len(s.accounts)], o.marks[:s.marks], o.quotaChanges[:s.quotas]
+	o.ownerAccounts = s.owners
 	for n, a := range o.accounts {
 		*a = s.accounts[n]
 	}
@@ -149,7 +152,7 @@ func (o *op) in(i *Inode) {
 // limited tells whether any limit on inodes counts for a project.
 func (o *op) limited(project uint32) (yes bool) {
 	o.around(project, func(a *account) { yes = yes || a.InodesLimit > 0 })
-	return yes
+	return yes || o.owners().limitsInodes()
 }
 
 // bytesOf is what an inode counts towards limits of bytes.
@@ -160,16 +163,34 @@ func bytesOf(i *Inode) int64 {
 	return 0
 }
 
-// countNew counts an inode that is made in a directory.
+// chargeAll is charge for the project, the user and the group of an inode.
+func (o *op) chargeAll(a *ashlar.Attr, inodes, bytes int64) error {
+	if err := o.owners().checkBothFit(a, inodes, bytes); err != nil {
+		return err
+	}
+	if err := o.charge(a.Project, inodes, bytes); err != nil {
+		return err
+	}
+	o.owners().addToOwners(a, inodes, bytes)
+	return nil
+}
+
+// count adds an inode to the usage of its project, user and group, whatever their limits. A sign of -1 subtracts it.
+func (o *op) count(i *Inode, sign int64) {
+	o.in(i)
+	o.add(i.Attr.Project, sign, sign*bytesOf(i))
+	o.owners().addToOwners(&i.Attr, sign, sign*bytesOf(i))
+}
+
+// countNew counts the inode that newInode is about to make in a directory.
 func (o *op) countNew(dir *Inode) error {
 	o.in(dir)
-	return o.charge(dir.Attr.Project, 1, 0)
+	return o.chargeAll(&ashlar.Attr{Inode: o.given, Project: dir.Attr.Project, UID: o.cred.UID, GID: o.groupIn(dir)}, 1, 0)
 }
 
 // countGone counts an inode that is removed.
 func (o *op) countGone(i *Inode) {
-	o.in(i)
-	o.add(i.Attr.Project, -1, -bytesOf(i))
+	o.count(i, -1)
 	if p := i.Attr.Project; p != 0 && i.Attr.Type == ashlar.TypeDir {
 		if a := o.account(p); a != nil && a.Dir == i.Attr.Inode {
 			a.Dir = 0
@@ -185,7 +206,7 @@ func (o *op) setSize(i *Inode, size uint64) error {
 		return nil
 	}
 	o.in(i)
-	if err := o.charge(i.Attr.Project, 0, int64(size)-int64(i.Attr.Size)); err != nil {
+	if err := o.chargeAll(&i.Attr, 0, int64(size)-int64(i.Attr.Size)); err != nil {
 		return err
 	}
 	i.Attr.Size = size
@@ -202,6 +223,7 @@ func (o *op) settle() error {
 		return err
 	}
 	o.trash().storeTrash()
+	o.owners().storeOwners()
 	for _, a := range o.accounts {
 		if !a.changed && a.Usage == a.was || o.damage != nil {
 			continue

@@ -180,15 +180,15 @@ func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
 	if err := b.chargeTo(i, dir); err != nil {
 		return nil, err
 	}
+	if err := b.owners().transferIfFits(i, b.cred.UID, b.groupIn(dir)); err != nil {
+		return nil, err
+	}
 	if err := b.resize(i, m.Size); err != nil {
 		return nil, err
 	}
 	a := &i.Attr
 	a.Flags &^= ashlar.WriteOnce
-	a.Mode, a.UID, a.GID, a.Atime, a.Btime = objectMode, b.cred.UID, b.cred.GID, a.Mtime, a.Mtime
-	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
-		a.GID = dir.Attr.GID
-	}
+	a.Mode, a.Atime, a.Btime = objectMode, a.Mtime, a.Mtime
 	return i, b.inheritACL(i, dir, objectUmask)
 }
 

@@ -9,7 +9,7 @@ import (
 // A staged file is an orphan that its gateway has open. It has the flag ashlar.WriteOnce, so no
 // client that guesses its number can get a write grant or an exclusive lease for it.
 
-// newFile returns an empty file without a name that counts towards the quota of dir. The caller
+// newFile returns an empty file without a name that counts towards the same quotas as a new file in dir. The caller
 // writes it. The file is in the pool of the bucket's directory, because most files are staged before their key is known.
 func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 	vol, err := b.volumeOf(dir)
@@ -23,6 +23,7 @@ func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 	if err := b.countNew(dir); err != nil {
 		return nil, err
 	}
+	bare.Attr.Mode, bare.Attr.GID = dir.Attr.Mode&ashlar.ModeSetgid, dir.Attr.GID
 	i, err := b.newInode(&wire.Make{Type: ashlar.TypeFile, Mode: 0o600}, bare, vol)
 	if err != nil {
 		return nil, err
@@ -45,6 +46,10 @@ func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
 		return nil, err
 	}
 	b.add(b.root.Attr.Project, 0, -int64(m.Size))
+	// The object's group depends on its directory, which is not known yet.
+	if err := b.owners().checkFits(wire.QuotaOwner{ID: b.cred.UID}, 0, int64(m.Size)); err != nil {
+		return nil, err
+	}
 	out := &wire.StagedFiles{Hint: FullPath(b.tx, b.Root), UID: b.cred.UID, GID: b.cred.GID}
 	for range m.Count {
 		i, err := b.newFile(b.root)

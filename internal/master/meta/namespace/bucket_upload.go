@@ -242,6 +242,9 @@ func (b *bucketOp) keepPartFile(p *wire.Part, staging *Inode) error {
 	if err := b.chargeTo(i, staging); err != nil {
 		return err
 	}
+	if err := b.owners().transferIfFits(i, i.Attr.UID, staging.Attr.GID); err != nil {
+		return err
+	}
 	if err := b.setSize(i, p.Size); err != nil {
 		return err
 	}

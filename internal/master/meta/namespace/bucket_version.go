@@ -282,7 +282,7 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 // object. The file of that object has other names, through which it stays writable.
 func (b *bucketOp) cloneVersion(v *version) (*Inode, error) {
 	src := v.inode
-	if err := b.charge(src.Attr.Project, 1, bytesOf(src)); err != nil {
+	if err := b.chargeAll(&ashlar.Attr{Project: src.Attr.Project, UID: src.Attr.UID, GID: src.Attr.GID}, 1, bytesOf(src)); err != nil {
 		return nil, err
 	}
 	heads, err := b.freeze(src)
@@ -307,7 +307,8 @@ func (b *bucketOp) folderFile(v *version) (*Inode, error) {
 		return nil, err
 	}
 	a, dir := &i.Attr, &v.inode.Attr
-	a.UID, a.GID, a.Mode, a.Mtime = dir.UID, dir.GID, dir.Mode&objectMode, v.record.Modified
+	b.owners().transfer(i, dir.UID, dir.GID)
+	a.Mode, a.Mtime = dir.Mode&objectMode, v.record.Modified
 	b.buckets().storeRecord(i, &v.record)
 	return i, nil
 }

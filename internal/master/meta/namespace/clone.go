@@ -72,10 +72,7 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	if err := o.mayCreate(dir); err != nil {
 		return nil, err
 	}
-	if err := o.countNew(dir); err != nil {
-		return nil, err
-	}
-	if err := o.charge(dir.Attr.Project, 0, int64(src.Attr.Size)); err != nil {
+	if err := o.countClone(src, dir); err != nil {
 		return nil, err
 	}
 	from, err := o.snapshots().cloneSource(src)
@@ -102,6 +99,24 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	e.Created = true
 	return e, nil
 }
+
+// countClone counts the inode that copyInode is about to make. Root's clone keeps the source's owners.
+// Like root's chown, it may exceed their quotas.
+func (o *op) countClone(src, dir *Inode) error {
+	o.in(dir)
+	a := &ashlar.Attr{Project: dir.Attr.Project, UID: o.cred.UID, GID: o.cred.GID}
+	if o.keepsOwner(src) {
+		a.UID, a.GID = src.Attr.UID, src.Attr.GID
+	}
+	if o.cred.UID != 0 {
+		return o.chargeAll(a, 1, bytesOf(src))
+	}
+	o.owners().addToOwners(a, 1, bytesOf(src))
+	return o.charge(a.Project, 1, bytesOf(src))
+}
+
+// keepsOwner reports whether the caller's clone of a file has the file's user and group.
+func (o *op) keepsOwner(src *Inode) bool { return o.cred.UID == 0 || o.cred.UID == src.Attr.UID }
 
 // cloneOver gives a file the source's data in place of its own.
 func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
@@ -262,7 +277,7 @@ func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 	a.Inode, a.Gen, a.Nlink, a.Project, a.Version = ashlar.InPartition[ashlar.Inode](p, id), 1, 1, dir.Attr.Project, 1
 	a.Ctime, a.Btime = o.env.Now, o.env.Now
 	a.Flags &^= ashlar.Linkable | ashlar.HasCapability | ashlar.Denied | ashlar.WriteOnce | ashlar.Held
-	owner := o.cred.UID == 0 || o.cred.UID == a.UID
+	owner := o.keepsOwner(src)
 	if !owner {
 		a.UID, a.GID = o.cred.UID, o.cred.GID
 		a.Mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid

@@ -17,12 +17,15 @@ type (
 	summaryOp struct{ *op }
 	// quotaOp sets, moves and recounts directory quotas.
 	quotaOp struct{ *op }
+	// ownerOp sets, counts and enforces user and group quotas.
+	ownerOp struct{ *op }
 )
 
 func (o *op) trash() trashOp        { return trashOp{o} }
 func (o *op) snapshots() snapshotOp { return snapshotOp{o} }
 func (o *op) buckets() bucketsOp    { return bucketsOp{o} }
 func (o *op) quota() quotaOp        { return quotaOp{o} }
+func (o *op) owners() ownerOp       { return ownerOp{o} }
 func (o *op) summaries() summaryOp  { return summaryOp{o} }
 
 // dispatchFeatures offers a request to each feature.

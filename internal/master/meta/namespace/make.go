@@ -147,18 +147,25 @@ func (o *op) checkMake(m *wire.Make, dir *Inode) error {
 	return nil
 }
 
+// groupIn returns the group of the caller's new inodes in a directory.
+func (o *op) groupIn(dir *Inode) uint32 {
+	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
+		return dir.Attr.GID
+	}
+	return o.cred.GID
+}
+
 // newInode makes the inode of a new name: the caller's, in the group of a
 // setgid directory if it is in one.
 func (o *op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 	now := o.env.Now
 	i := o.record()
 	*i = Inode{Volume: dir.Volume, Attr: ashlar.Attr{
-		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.cred.UID, GID: o.cred.GID,
+		Gen: 1, Type: m.Type, Mode: m.Mode & ashlar.ModeMask, Nlink: 1, UID: o.cred.UID, GID: o.groupIn(dir),
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Project: dir.Attr.Project, Version: 1,
 	}}
 	a := &i.Attr
 	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
-		a.GID = dir.Attr.GID
 		if m.Type == ashlar.TypeDir {
 			a.Mode |= ashlar.ModeSetgid
 		} else if a.Mode&(ashlar.ModeSetgid|0o010) == ashlar.ModeSetgid|0o010 && !o.cred.Checked && o.cred.UID != 0 && !o.cred.Has(a.GID) {

@@ -37,6 +37,8 @@
 //	     the trash, belongs to no project and counts in no usage.
 //	N-11 The pools of a volume include the pool of each of its layouts and assignments.
 //	     Each of them has the key pool-volume, so it cannot be deleted.
+//	N-12 In a volume with user or group quotas, each inode of N-5 also counts towards
+//	     its user and its group, unless the initial count has yet to visit it.
 //
 // Errors follow the precedence of Linux's VFS, so that a program sees the
 // errno it would see on a local file system.
@@ -160,6 +162,7 @@ type op struct {
 	damage    error   // an account, or a stack of layers, could not be read
 	memory    *memory // nil: what is needed is allocated
 
+	ownerAccounts *ownerAccounts // nil until a table is read
 	quotaChanges  []QuotaChange
 	summaryWork   summaryWork
 	snapshotCache snapshotCache
@@ -246,6 +249,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.deleteVolume(m)
 	case *wire.SetQuota:
 		reply, err = o.quota().setQuota(m)
+	case *wire.SetOwnerQuota:
+		reply, err = o.owners().setOwnerQuota(m)
 	default:
 		return o.dispatchFeatures(body)
 	}
@@ -283,6 +288,10 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.quota().getAllowance(m)
 	case *wire.GetQuotas:
 		reply, err = o.quota().getQuotas(m)
+	case *wire.GetOwnerQuotas:
+		reply, err = o.owners().getOwnerQuotas(m)
+	case *wire.GetRoom:
+		reply, err = o.owners().getRoom(m)
 	case *wire.Access:
 		reply, err = o.access(m)
 	case *wire.FindVolume:

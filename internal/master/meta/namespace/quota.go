@@ -148,26 +148,35 @@ func (o quotaOp) renameProjects(v *move) error {
 	return o.moveTo(v.from, v.newDir, force)
 }
 
-// setQuota evaluates wire.SetQuota. What is in a directory already is counted in
-// the background, by Recount.
-func (o quotaOp) setQuota(m *wire.SetQuota) (wire.Message, error) {
-	o.name = "set quota"
-	i, err := o.inode(m.Inode)
+// openForLimits returns the directory of a request that sets or removes limits, if the request is valid.
+func (o quotaOp) openForLimits(ino ashlar.Inode, set uint8) (*Inode, error) {
+	i, err := o.inode(ino)
 	switch {
 	case err != nil:
 		return nil, err
 	case i.Attr.Type != ashlar.TypeDir:
 		return nil, o.fail(ashlar.NotDir, "")
-	case wire.InSnapshot(m.Inode):
-		return nil, checkLive(o.name, m.Inode)
+	case wire.InSnapshot(ino):
+		return nil, checkLive(o.name, ino)
 	case !o.cred.Checked && o.cred.UID != 0:
 		return nil, o.fail(ashlar.NotOwner, "")
 	case i.Attr.Nlink == 0:
 		return nil, o.reject(ashlar.NotExist, "the directory was removed")
-	case m.Set == 0 || m.Set&wire.QuotaRemove != 0 && m.Set != wire.QuotaRemove || m.Set > wire.QuotaRemove:
+	case set == 0 || set&wire.QuotaRemove != 0 && set != wire.QuotaRemove || set > wire.QuotaRemove:
 		return nil, o.reject(ashlar.Invalid, "a quota request must either set limits or remove the quota")
 	}
 	o.in(i)
+	return i, nil
+}
+
+// setQuota evaluates wire.SetQuota. What is in a directory already is counted in
+// the background, by Recount.
+func (o quotaOp) setQuota(m *wire.SetQuota) (wire.Message, error) {
+	o.name = "set quota"
+	i, err := o.openForLimits(m.Inode, m.Set)
+	if err != nil {
+		return nil, err
+	}
 	a := o.heads(i)
 	if i.Parent == m.Inode { // the root: its quota is the volume's
 		a = o.account(0)
@@ -207,18 +216,24 @@ func (o quotaOp) newProject(i *Inode) (*account, error) {
 	if _, depth := o.within(i.Attr.Project, 0); depth >= projectDepth {
 		return nil, o.reject(ashlar.Invalid, "the maximum nesting depth of quotas would be exceeded")
 	}
-	n, err := key.Next(o.tx, o.partition, key.CounterProject)
+	id, err := o.nextID()
 	if err != nil {
 		return nil, err
 	}
-	if n > math.MaxUint32 {
-		return nil, o.reject(ashlar.NoSpace, "no more quotas can be created, because the cluster has used all of its quota IDs")
-	}
-	a := &account{project: uint32(n), changed: true}
+	a := &account{project: id, changed: true}
 	a.Dir, a.Volume, a.Parent = i.Attr.Inode, i.Volume, i.Attr.Project
 	o.accounts = append(o.accounts, a)
 	o.retag(i, a.project, a.project)
 	return a, nil
+}
+
+// nextID returns an unused number for a project or a table of owners.
+func (o quotaOp) nextID() (uint32, error) {
+	n, err := key.Next(o.tx, o.partition, key.CounterProject)
+	if err == nil && n > math.MaxUint32 {
+		err = o.reject(ashlar.NoSpace, "no more quotas can be created, because the cluster has used all of its quota IDs")
+	}
+	return uint32(n), err
 }
 
 // retag counts an inode towards another project, whatever the limits, and marks
@@ -320,6 +335,8 @@ func (o quotaOp) statFS(ino ashlar.Inode, diskInodes bool) (wire.Message, error)
 	})
 	if diskInodes {
 		r.InodesLeft = min(r.InodesLeft, o.env.Space.FreeInodes(to.pool))
+	} else {
+		o.owners().limitStatFS(r, i)
 	}
 	return r, o.damage
 }

@@ -150,7 +150,8 @@ func AddRecovered(tx key.Tx, now int64, poolName string, r *Recovered) (ashlar.I
 	if err != nil {
 		return 0, err
 	}
-	i.Attr.UID, i.Attr.GID, i.Attr.Mode = r.Origin.UID, r.Origin.GID, r.Origin.Mode&0o777
+	o.owners().transfer(i, r.Origin.UID, r.Origin.GID)
+	i.Attr.Mode = r.Origin.Mode & 0o777
 	if err := o.setContent(i, &r.Content); err != nil {
 		return 0, err
 	}
@@ -177,10 +178,10 @@ func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, 
 		suffix := fmt.Sprint(".", n)
 		name = base[:min(len(base), ashlar.NameMax-len(suffix))] + suffix
 	}
-	if err := o.countNew(dir); err != nil {
+	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: dir.Attr.Inode, Project: dir.Attr.Project}} // to inherit no ACL
+	if err := o.countNew(bare); err != nil {
 		return nil, err
 	}
-	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: dir.Attr.Inode, Project: dir.Attr.Project}} // to inherit no ACL
 	i, err := o.newInode(&wire.Make{Type: t, Mode: 0o700}, bare, vol)
 	if err != nil {
 		return nil, err

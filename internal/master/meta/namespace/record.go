@@ -142,16 +142,25 @@ type Usage struct {
 	// The most there may be, 0 without a limit.
 	InodesLimit uint64
 	BytesLimit  uint64
+	// OwnerTable is the number of a volume's table of user and group quotas, or 0.
+	OwnerTable uint32
 }
 
 // Fields implements key.Record.
 func (u *Usage) Fields(c *wire.Codec) {
-	if v := key.VersionSince(c, 1, 2); v >= 2 { // 1 had no limits
+	v := uint8(2) // older releases can read it
+	if c.Reading() || u.OwnerTable != 0 {
+		v = 3
+	}
+	if v = key.VersionSince(c, 1, v); v >= 2 { // 1 had no limits
 		wire.U64(c, &u.InodesLimit)
 		wire.U64(c, &u.BytesLimit)
 	}
 	wire.U64(c, &u.Inodes)
 	wire.U64(c, &u.Bytes)
+	if v >= 3 {
+		wire.U32(c, &u.OwnerTable)
+	}
 }
 
 // groupsMax is the most groups that the layers of one file can name.

@@ -24,6 +24,9 @@ func (o *op) setAttr(m *wire.SetAttr) (wire.Message, error) {
 	if err := o.checkUnlocked(i); err != nil {
 		return nil, err
 	}
+	if err := o.owners().checkChown(m, i); err != nil {
+		return nil, err
+	}
 	if m.Valid&(wire.SetMode|wire.SetUID|wire.SetGID) != 0 {
 		makeExplicit(i)
 	}
@@ -99,12 +102,8 @@ func (o *op) setOwner(m *wire.SetAttr, i *Inode) {
 		o.dropSetid(i) // by the group that it was in
 		o.dropCapability(i)
 	}
-	if m.Valid&wire.SetUID != 0 {
-		i.Attr.UID = m.UID
-	}
-	if m.Valid&wire.SetGID != 0 {
-		i.Attr.GID = m.GID
-	}
+	uid, gid := m.OwnerAfter(&i.Attr)
+	o.owners().transfer(i, uid, gid)
 }
 
 // setMode changes the mode; setgid is dropped for a caller outside the group.

@@ -44,7 +44,7 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 	if o.Buckets {
 		o.restoreHold(&i)
 	}
-	o.add(i.Attr.Project, 1, bytesOf(&i))
+	o.count(&i, 1)
 	if !unchanged {
 		i.Attr.Version++
 	}
@@ -82,7 +82,7 @@ func (o snapshotOp) replaceLive(i, live *Inode) {
 	}
 	a.Project = live.Attr.Project
 	if !uncounted {
-		o.add(a.Project, -1, -bytesOf(live))
+		o.count(live, -1)
 	}
 }
 
@@ -137,13 +137,13 @@ func (o snapshotOp) keepInTrash(live *Inode) (bool, error) {
 		return false, err
 	}
 	if o.in(live); o.trash().unmarkTrashed(live, m) {
-		o.add(live.Attr.Project, 1, bytesOf(live)) // it counts like an orphan until it is replaced
+		o.count(live, 1) // it counts like an orphan until it is replaced
 	}
 	kept := *live
 	kept.Attr.Inode, kept.Xattrs = key.Live(ashlar.Inode(id)), 0
 	kept.Attr.Flags &^= liveFlags | ashlar.HasACL | ashlar.HasCapability
 	o.copySomeXattrs(live, &kept)
-	o.add(kept.Attr.Project, 1, bytesOf(&kept))
+	o.count(&kept, 1)
 	e.Inode = kept.Attr.Inode
 	key.Store(o.tx, key.TrashEntry(live.Volume, e.id), e)
 	key.Store(o.tx, key.Trashed(e.Inode), &trashMark{Entry: e.id})

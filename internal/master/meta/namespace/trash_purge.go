@@ -38,8 +38,7 @@ func (o trashOp) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
 		return 0
 	}
 	o.trashWork.bytes += variableBytes(i) + int(i.Xattrs)*ashlar.NameMax
-	o.in(i)
-	o.add(0, 1, bytesOf(i)) // destroy subtracts it again
+	o.count(i, 1) // destroy subtracts it again
 	o.destroy(i)
 	if bytesOf(i) == 0 {
 		return 0
@@ -51,8 +50,7 @@ func (o trashOp) purge(v ashlar.VolumeID, e *trashEntry) (freed uint64) {
 func OrphanTrashed(tx key.Tx, i *Inode) error {
 	o := offlineOp(tx, 0)
 	if o.trash().leaveTrash(i) {
-		o.in(i)
-		o.add(0, 1, bytesOf(i))
+		o.count(i, 1)
 		key.StoreMark(tx, key.Orphan(i.Attr.Inode))
 		o.put(i)
 	}

@@ -208,7 +208,7 @@ func (r *restorer) takeOut(e *trashEntry, i, dir *Inode) {
 		}
 	}
 	i.Attr.Project = dir.Attr.Project
-	r.add(i.Attr.Project, 1, bytesOf(i))
+	r.count(i, 1)
 }
 
 // link gives the inode of an entry a free name.

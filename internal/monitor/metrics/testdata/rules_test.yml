@@ -202,6 +202,19 @@ tests:
             exp_annotations: {summary: "v:/a has used over 90 % of its quota.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"}
   - interval: 1m
     input_series:
+      - {series: 'ashlar_owner_quota_used_bytes{volume="v",type="user",id="7"}', values: 95x300}
+      - {series: 'ashlar_owner_quota_limit_bytes{volume="v",type="user",id="7"}', values: 100x300}
+      - {series: 'ashlar_owner_quota_used_inodes{volume="v",type="group",id="7"}', values: 80x300}
+      - {series: 'ashlar_owner_quota_limit_inodes{volume="v",type="group",id="7"}', values: 100x300}
+    alert_rule_test:
+      - {alertname: AshlarOwnerQuotaNear, eval_time: 14m}
+      - alertname: AshlarOwnerQuotaNear
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, volume: v, type: user, id: "7"}
+            exp_annotations: {summary: "In volume v, user 7 has used over 90 % of its quota.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"}
+  - interval: 1m
+    input_series:
       - {series: 'ashlar_problem{kind="smb",subject="n1",runbook="operations/smb.md"}', values: 1x300}
       - {series: 'ashlar_problem{kind="node_down",subject="n2",runbook="operations/node-away.md"}', values: 1x300}
     alert_rule_test:

@@ -257,7 +257,7 @@ func (c *Cluster) unknown(body wire.Message) error {
 		return nil
 	}
 	switch m := body.(type) {
-	case *wire.GetAllowance, *wire.StatSpace, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.JournalCommit, *wire.GetXattrs, *wire.LapseTenant, *wire.FindTenant:
+	case *wire.GetAllowance, *wire.StatSpace, *wire.GetRoom, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.JournalCommit, *wire.GetXattrs, *wire.LapseTenant, *wire.FindTenant:
 		return e(ashlar.Corrupt, "unknown message")
 	case *wire.Journal:
 		for k := range m.List {

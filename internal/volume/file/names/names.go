@@ -3,6 +3,7 @@ package names
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -252,6 +253,18 @@ func (t *Tree) StatSpace(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode
 	err := t.o.Meta.Do(ctx, cred, &wire.StatSpace{Inode: ino}, &r)
 	if kind := ashlar.KindOf(err); kind == ashlar.Corrupt || kind == ashlar.Unsupported { // a leader before 0.7.0
 		return t.StatFS(ctx, cred, ino)
+	}
+	return r, err
+}
+
+// QuotaRoom returns by how much quotas allow a file to grow.
+func (t *Tree) QuotaRoom(ctx context.Context, ino ashlar.Inode) (wire.Room, error) {
+	var r wire.Room
+	cred := ashlar.Cred{Checked: true}
+	err := t.o.Meta.Do(ctx, cred, &wire.GetRoom{Inode: ino}, &r)
+	if kind := ashlar.KindOf(err); kind == ashlar.Corrupt || kind == ashlar.Unsupported { // a leader before 0.13.0
+		s, err := t.StatFS(ctx, cred, ino)
+		return wire.Room{Tree: s.Left, User: math.MaxUint64, Group: math.MaxUint64}, err
 	}
 	return r, err
 }

@@ -1,0 +1,39 @@
+package metrics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ownerQuotas adds the users and groups of a volume that have a limit.
+func (c *Config) ownerQuotas(ctx context.Context, s *scrape, v *wire.VolumeStatus) error {
+	for m := (&wire.GetOwnerQuotas{Inode: ashlar.Inode(v.Root), All: true}); ; {
+		var r wire.OwnerQuotas
+		if err := c.Leader(ctx, m, &r); errors.Is(err, ashlar.Unsupported) { // a leader before 0.13.0
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, q := range r.List {
+			if q.Owner.Default || q.BytesLimit|q.InodesLimit == 0 {
+				continue
+			}
+			labels := []string{v.Name, q.Owner.Type(), fmt.Sprint(q.Owner.ID)}
+			s.count(ownerBytes, q.Bytes, labels...)
+			s.count(ownerInodes, q.Inodes, labels...)
+			if q.BytesLimit > 0 {
+				s.count(ownerBytesMax, q.BytesLimit, labels...)
+			}
+			if q.InodesLimit > 0 {
+				s.count(ownerInodesMax, q.InodesLimit, labels...)
+			}
+		}
+		if m.From = r.Next; !r.More {
+			return nil
+		}
+	}
+}

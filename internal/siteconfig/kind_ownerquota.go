@@ -1,0 +1,80 @@
+package siteconfig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// ownerQuota has the limits that are set for a user, a group or a default. An omitted limit comes from
+// the default, and 0 means unlimited.
+type ownerQuota struct {
+	Volume  string  `json:"volume"`
+	ID      uint32  `json:"id"`
+	Default bool    `json:"default"`
+	Bytes   *uint64 `json:"bytes"`
+	Inodes  *uint64 `json:"inodes"`
+}
+
+var (
+	userQuotaKind  = ownerQuotaKind("user_quota", false)
+	groupQuotaKind = ownerQuotaKind("group_quota", true)
+)
+
+func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
+	return &kind[ownerQuota]{
+		kindInfo: kindInfo{name: name, stage: Services, required: []string{"volume"}},
+		nameOf: func(q *ownerQuota) string {
+			if q.Default {
+				return q.Volume + ":default"
+			}
+			return fmt.Sprint(q.Volume, ":", q.ID)
+		},
+		read: func(ctx context.Context, c *cluster) ([]ownerQuota, error) { return readOwnerQuotas(ctx, c, group) },
+		check: func(_ context.Context, r *review, want, _ *ownerQuota) error {
+			switch {
+			case want.Default == (want.ID != 0):
+				return errors.New("give either an id other than 0, or default = true")
+			case want.Bytes == nil && want.Inodes == nil:
+				return errors.New("give bytes, inodes or both")
+			}
+			return cmp.Or(r.needVolume(want.Volume), r.needUpgrade("a user or group quota"))
+		},
+		put: func(ctx context.Context, c *cluster, want, have *ownerQuota) error {
+			v, err := c.volume(ctx, want.Volume)
+			if err != nil {
+				return err
+			}
+			owner := client.Owner{Group: group, Default: want.Default, ID: want.ID}
+			// Only a removal returns a limit to the default.
+			if have != nil && (have.Bytes != nil && want.Bytes == nil || have.Inodes != nil && want.Inodes == nil) {
+				if err := v.RemoveOwnerQuota(owner); err != nil {
+					return err
+				}
+			}
+			return v.SetOwnerQuota(owner, client.Limits{Bytes: want.Bytes, Inodes: want.Inodes})
+		},
+	}
+}
+
+func readOwnerQuotas(ctx context.Context, c *cluster, group bool) (all []ownerQuota, _ error) {
+	for _, s := range c.status.Volumes {
+		v, err := c.volume(ctx, s.Name)
+		if err != nil {
+			return nil, err
+		}
+		quotas, err := v.OwnerQuotas()
+		if err != nil {
+			return nil, err
+		}
+		for _, q := range quotas {
+			if q.Owner.Group == group && q.Own != (client.Limits{}) {
+				all = append(all, ownerQuota{s.Name, q.Owner.ID, q.Owner.Default, q.Own.Bytes, q.Own.Inodes})
+			}
+		}
+	}
+	return all, nil
+}

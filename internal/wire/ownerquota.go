@@ -1,0 +1,175 @@
+package wire
+
+import (
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// The messages of user and group quotas, since 0.13.0.
+const (
+	kindSetOwnerQuota  Kind = 1340
+	kindGetOwnerQuotas Kind = 1341
+	kindOwnerQuotas    Kind = 1342
+	kindGetRoom        Kind = 1343
+	kindRoom           Kind = 1344
+)
+
+var (
+	_ = registerChange[SetOwnerQuota]()
+	_ = register[GetOwnerQuotas]()
+	_ = register[OwnerQuotas]()
+	_ = register[GetRoom]()
+	_ = register[Room]()
+)
+
+// OwnerQuotasMax is the most users and groups that one reply lists.
+const OwnerQuotasMax = 1024
+
+// QuotaOwner names a user, a group, or the default for all users or all groups.
+type QuotaOwner struct {
+	Group   bool
+	Default bool
+	ID      uint32 // 0 with Default
+}
+
+// Type returns "user" or "group".
+func (o QuotaOwner) Type() string {
+	if o.Group {
+		return "group"
+	}
+	return "user"
+}
+
+// String returns a text such as "user 1000" or "group default".
+func (o QuotaOwner) String() string {
+	if o.Default {
+		return o.Type() + " default"
+	}
+	return fmt.Sprint(o.Type(), " ", o.ID)
+}
+
+func codeQuotaOwner(c *Codec, o *QuotaOwner) {
+	Bool(c, &o.Group)
+	Bool(c, &o.Default)
+	U32(c, &o.ID)
+}
+
+// SetOwnerQuota sets an owner's own limits in a volume. A limit of 0 means unlimited, and overrides
+// the default. QuotaRemove returns the owner to the default. Answer: Empty.
+type SetOwnerQuota struct {
+	Root   ashlar.Inode // of the volume
+	Owner  QuotaOwner
+	Set    uint8 // as in SetQuota
+	Bytes  uint64
+	Inodes uint64
+}
+
+// Kind implements Message.
+func (*SetOwnerQuota) Kind() Kind { return kindSetOwnerQuota }
+
+// Fields implements Message.
+func (m *SetOwnerQuota) Fields(c *Codec) {
+	U64(c, &m.Root)
+	codeQuotaOwner(c, &m.Owner)
+	U8(c, &m.Set)
+	U64(c, &m.Bytes)
+	U64(c, &m.Inodes)
+}
+
+// GetOwnerQuotas asks for the quotas that limit an inode's user and group. With All, it asks for
+// every owner in the inode's volume, starting at From. Answer: OwnerQuotas.
+type GetOwnerQuotas struct {
+	Inode ashlar.Inode
+	All   bool
+	From  QuotaOwner
+}
+
+// Kind implements Message.
+func (*GetOwnerQuotas) Kind() Kind { return kindGetOwnerQuotas }
+
+// Fields implements Message.
+func (m *GetOwnerQuotas) Fields(c *Codec) {
+	U64(c, &m.Inode)
+	Bool(c, &m.All)
+	codeQuotaOwner(c, &m.From)
+}
+
+// OwnerQuotas lists users, their default, groups and their default, in this order.
+type OwnerQuotas struct {
+	List []OwnerQuota
+	// Uncounted is the number of existing inodes that the usage does not include yet.
+	Uncounted uint64
+	// More says that the list continues at Next.
+	More bool
+	Next QuotaOwner
+}
+
+// OwnerQuota is the usage of an owner and the limits in effect. A limit of 0 means unlimited.
+type OwnerQuota struct {
+	Owner               QuotaOwner
+	Bytes, BytesLimit   uint64
+	Inodes, InodesLimit uint64
+	// Own has QuotaBytes and QuotaInodes for the limits that do not come from the default.
+	Own uint8
+}
+
+// Kind implements Message.
+func (*OwnerQuotas) Kind() Kind { return kindOwnerQuotas }
+
+// Fields implements Message.
+func (m *OwnerQuotas) Fields(c *Codec) {
+	List(c, &m.List, OwnerQuotasMax, func(c *Codec, q *OwnerQuota) {
+		codeQuotaOwner(c, &q.Owner)
+		U64(c, &q.Bytes)
+		U64(c, &q.BytesLimit)
+		U64(c, &q.Inodes)
+		U64(c, &q.InodesLimit)
+		U8(c, &q.Own)
+	})
+	U64(c, &m.Uncounted)
+	Bool(c, &m.More)
+	codeQuotaOwner(c, &m.Next)
+}
+
+// GetRoom asks by how much quotas allow a file to grow. Answer: Room.
+type GetRoom struct {
+	Inode ashlar.Inode
+}
+
+// Kind implements Message.
+func (*GetRoom) Kind() Kind { return kindGetRoom }
+
+// Fields implements Message.
+func (m *GetRoom) Fields(c *Codec) { U64(c, &m.Inode) }
+
+// Room has the bytes that remain under a file's directory quotas, and under the quotas of its user
+// and its group. Each figure is math.MaxUint64 if there is no limit.
+type Room struct {
+	Tree, User, Group uint64
+	// ByOwner says that the volume has user or group quotas.
+	ByOwner bool
+}
+
+// Kind implements Message.
+func (*Room) Kind() Kind { return kindRoom }
+
+// Fields implements Message.
+func (m *Room) Fields(c *Codec) {
+	U64(c, &m.Tree)
+	U64(c, &m.User)
+	U64(c, &m.Group)
+	Bool(c, &m.ByOwner)
+}
+
+// OwnerAfter returns the user and the group that an inode has after the change.
+func (m *SetAttr) OwnerAfter(a *ashlar.Attr) (uid, gid uint32) {
+	uid, gid = a.UID, a.GID
+	if m.Valid&SetUID != 0 {
+		uid = m.UID
+	}
+	if m.Valid&SetGID != 0 {
+		gid = m.GID
+	}
+	return uid, gid
+}
