@@ -156,3 +156,30 @@ func TestNoPoolIsAssignedWhileANodeIsOutdated(t *testing.T) {
 		}
 	})
 }
+
+func TestARefusedAssignmentDoesNotFinishTheUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTwoPools(t)
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			tx.Delete(key.Capability())
+			return nil
+		})
+		wantActive := func(when string, want wire.Capability) {
+			t.Helper()
+			var active wire.Capability
+			c.change(func(tx meta.Tx, _ *meta.Env) (err error) {
+				active, err = key.ActiveCapability(tx)
+				return err
+			})
+			if active != want {
+				t.Errorf("%s, the active capability is %d, want %d", when, active, want)
+			}
+		}
+		if err := c.conn.Do(c.ctx(), root, &wire.AssignPool{Inode: c.dir, Pool: "mistyped"}, nil); !errors.Is(err, ashlar.NotExist) {
+			t.Errorf("got %v, want a refusal of the pool's name", err)
+		}
+		wantActive("after the refusal", 0)
+		c.do(c.conn, &wire.AssignPool{Inode: c.dir, Pool: "other"}, nil)
+		wantActive("after the assignment", wire.CapabilityDirectoryPools)
+	})
+}

@@ -239,6 +239,52 @@ func TestAFileWaitsForTheGroupsOfItsPool(t *testing.T) {
 	w.wantIn("the file", e.Attr.Inode, poolSafe)
 }
 
+// unreadyPlacer is the placer of a new leader, which cannot choose groups yet.
+type unreadyPlacer struct{}
+
+func (unreadyPlacer) Choose(uint32, int, uint64) ([]ashlar.PGID, error) { return nil, ashlar.NotReady }
+
+func TestAFileThatIsEmptiedUnderANewLeaderKeepsItsPool(t *testing.T) {
+	w := newPoolWorld(t)
+	root := w.volume.Root
+	dir := w.dirIn(root, "d", "safe")
+	f := w.fileIn(dir, "f")
+	w.must(&wire.Rename{OldParent: dir, OldName: "f", NewParent: root, NewName: "f"})
+	w.env.Placer = unreadyPlacer{}
+	w.must(&wire.SetAttr{Inode: f, Valid: wire.SetSize})
+	clone := w.must(&wire.Clone{Source: f, Parent: root, Name: "clone"}).(*wire.Entry).Attr.Inode
+	w.env.Placer = poolPlacer{}
+	for what, ino := range map[string]ashlar.Inode{"the file": f, "its clone": clone} {
+		w.write(ino, "new data")
+		w.wantIn(what, ino, poolSafe)
+	}
+}
+
+func TestADirectoryWithAPoolOutlivesItsLastObject(t *testing.T) {
+	w := newPoolWorld(t)
+	root, bucket := w.dirIn(w.volume.Root, "b", ""), wire.BucketRef{Name: "b", ID: 7}
+	w.must(&wire.CreateBucket{BucketRef: bucket, Volume: "v", Path: "/b"})
+	w.must(&wire.PutObject{BucketRef: bucket, Key: "d/k"})
+	dir := w.must(&wire.Lookup{Parent: root, Name: "d"}).(*wire.Entry).Attr.Inode
+	w.must(&wire.AssignPool{Inode: dir, Pool: "safe"})
+	w.must(&wire.DeleteObject{BucketRef: bucket, Key: "d/k", Version: wire.LatestVersion})
+	w.must(&wire.PutObject{BucketRef: bucket, Key: "d/other"})
+	dir = w.must(&wire.Lookup{Parent: root, Name: "d"}).(*wire.Entry).Attr.Inode
+	w.wantIn("a new file", w.fileIn(dir, "f"), poolSafe)
+}
+
+func TestOnlyObjectsWithDataWaitForTheGroupsOfTheirPool(t *testing.T) {
+	w := newPoolWorld(t)
+	dir, bucket := w.dirIn(w.volume.Root, "b", ""), wire.BucketRef{Name: "b", ID: 7}
+	w.must(&wire.CreateBucket{BucketRef: bucket, Volume: "v", Path: "/b"})
+	w.must(&wire.PutObject{BucketRef: bucket, Key: "folder/"})
+	w.must(&wire.AssignPool{Inode: dir, Pool: "new"})
+	w.wantRefusal(&wire.StageFiles{BucketRef: bucket, Count: 1}, ashlar.NotReady)
+	w.wantRefusal(&wire.BeginUpload{BucketRef: bucket, Key: "k"}, ashlar.NotReady)
+	w.must(&wire.DeleteObject{BucketRef: bucket, Key: "folder/", Version: wire.LatestVersion})
+	w.must(&wire.PutObject{BucketRef: bucket, Key: "empty"})
+}
+
 func TestACopyDoesNotShareDataWithAnotherPool(t *testing.T) {
 	w := newPoolWorld(t)
 	root := w.volume.Root

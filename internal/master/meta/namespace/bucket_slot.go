@@ -213,11 +213,12 @@ func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 	o.put(parent)
 }
 
-// prune removes the empty implicit directories at the end of the path of a slot.
+// prune removes the empty implicit directories at the end of the path of a slot. It keeps a directory
+// with a quota or a pool.
 func (b *bucketOp) prune(s *slot) error {
 	for n := len(s.dirs) - 1; n > 0; n-- {
 		dir, parent := s.dirs[n], s.dirs[n-1]
-		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.quota().heads(dir) != nil || b.mayDelete(parent, dir) != nil {
+		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.quota().heads(dir) != nil || b.pools().isAssigned(dir) || b.mayDelete(parent, dir) != nil {
 			break
 		}
 		if _, explicit, err := b.buckets().loadRecord(dir); err != nil || explicit {

@@ -17,9 +17,6 @@ func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 		return nil, err
 	}
 	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: b.Root, Type: ashlar.TypeDir, Project: dir.Attr.Project}} // to inherit no ACL
-	if err := b.pools().checkUnnamed(bare, vol); err != nil {
-		return nil, err
-	}
 	if err := b.countNew(dir); err != nil {
 		return nil, err
 	}
@@ -30,6 +27,18 @@ func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 	}
 	i.Attr.Nlink = 0
 	return i, nil
+}
+
+// newDataFile is newFile for a file that gets data before it has a name.
+func (b *bucketOp) newDataFile(dir *Inode) (*Inode, error) {
+	vol, err := b.volumeOf(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.pools().checkUnnamed(b.root, vol); err != nil {
+		return nil, err
+	}
+	return b.newFile(dir)
 }
 
 // stageFiles evaluates wire.StageFiles.
@@ -52,7 +61,7 @@ func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
 	}
 	out := &wire.StagedFiles{Hint: FullPath(b.tx, b.Root), UID: b.cred.UID, GID: b.cred.GID}
 	for range m.Count {
-		i, err := b.newFile(b.root)
+		i, err := b.newDataFile(b.root)
 		if ashlar.KindOf(err) == ashlar.Quota && len(out.Files) > 0 {
 			break
 		}

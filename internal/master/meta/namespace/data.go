@@ -22,6 +22,9 @@ func (o *op) firstSegment(l *ashlar.Layout, layer ashlar.LayerID, to destination
 		seed = seed/(2*TogetherMax) + uint64(o.session)<<32
 	}
 	groups, err := o.env.Placer.Choose(to.pool, 1, seed)
+	if len(groups) == 0 && to.group != 0 {
+		groups = []ashlar.PGID{to.group}
+	}
 	if len(groups) == 0 {
 		return cmp.Or(err, o.fail(ashlar.NoSpace, ""))
 	}

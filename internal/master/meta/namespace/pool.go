@@ -165,16 +165,22 @@ func (o poolOp) ofGroup(g ashlar.PGID) uint32 {
 	return pool
 }
 
-// ofLayout returns the pool that has the data of a file, or 0 if its layout has no existing group.
-func (o poolOp) ofLayout(i *Inode) uint32 {
+// firstGroup returns the first existing group in the layout of a file, and its pool. Both are 0 if there is none.
+func (o poolOp) firstGroup(i *Inode) (_ ashlar.PGID, pool uint32) {
 	for _, s := range i.Object.Layout.Segments {
 		for _, g := range s.Groups {
-			if pool := o.ofGroup(g); pool != 0 {
-				return pool
+			if pool = o.ofGroup(g); pool != 0 {
+				return g, pool
 			}
 		}
 	}
-	return 0
+	return 0, 0
+}
+
+// ofLayout returns the pool that has the data of a file, or 0 if its layout has no existing group.
+func (o poolOp) ofLayout(i *Inode) uint32 {
+	_, pool := o.firstGroup(i)
+	return pool
 }
 
 // inherited returns the pool for new files in a directory, and the directory to which that pool is assigned.
@@ -209,13 +215,17 @@ type destination struct {
 	pool   uint32
 	policy ashlar.Policy
 	image  bool
+	// group, unless 0, starts a new layout while no group can be chosen. An empty layout would not record the pool.
+	group ashlar.PGID
 }
 
 // destinationIn returns the destination of more data for a file of a volume, or of new files in a directory.
 func (o poolOp) destinationIn(vol *Volume, i *Inode) destination {
 	to := destination{pool: vol.Pool, policy: vol.Policy, image: isImageVolume(vol)}
 	if r := o.recordOf(i.Volume); r.several() {
-		to.pool, _ = o.ofInode(i, vol)
+		if to.group, to.pool = o.firstGroup(i); to.group == 0 {
+			to.pool, _ = o.ofInode(i, vol)
+		}
 	}
 	return to
 }

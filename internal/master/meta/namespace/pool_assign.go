@@ -28,6 +28,9 @@ func (o poolOp) dispatchPool(body wire.Message) (reply wire.Message, handled boo
 
 // checkAssignment validates a request. pool is 0 if the request removes an assignment.
 func (o poolOp) checkAssignment(m *wire.AssignPool) (dir *Inode, vol *Volume, pool uint32, err error) {
+	if err := checkLive(o.name, m.Inode); err != nil {
+		return nil, nil, 0, err
+	}
 	if dir, err = o.inode(m.Inode); err == nil {
 		vol, err = o.volumeOf(dir)
 	}
@@ -35,8 +38,6 @@ func (o poolOp) checkAssignment(m *wire.AssignPool) (dir *Inode, vol *Volume, po
 	case err != nil:
 	case dir.Attr.Type != ashlar.TypeDir:
 		err = o.reject(ashlar.NotDir, "a file stays in its pool; assign the pool to a directory, and copy the file")
-	case wire.InSnapshot(m.Inode):
-		err = checkLive(o.name, m.Inode)
 	case !o.cred.Checked && o.cred.UID != 0:
 		err = o.reject(ashlar.NotOwner, "only root can assign a pool")
 	case dir.Attr.Nlink == 0:
@@ -54,6 +55,12 @@ func (o poolOp) checkAssignment(m *wire.AssignPool) (dir *Inode, vol *Volume, po
 	return dir, vol, pool, err
 }
 
+// CheckAssignment returns the error of an invalid request. It changes nothing.
+func CheckAssignment(tx key.Tx, cred *ashlar.Cred, m *wire.AssignPool) error {
+	_, _, _, err := (&op{tx: tx, cred: cred, client: true, name: "assign pool"}).pools().checkAssignment(m)
+	return err
+}
+
 // PrepareAssignment adds the pool of a valid request to its volume, and reports whether the pool is new to it.
 // It ignores an invalid request, whose evaluation returns the error.
 func PrepareAssignment(tx key.Tx, cred *ashlar.Cred, m *wire.AssignPool) (added bool, err error) {
@@ -64,6 +71,12 @@ func PrepareAssignment(tx key.Tx, cred *ashlar.Cred, m *wire.AssignPool) (added 
 	return added, o.damage
 }
 
+// isAssigned reports whether a pool is assigned to a live directory below the root.
+func (o poolOp) isAssigned(dir *Inode) bool {
+	_, assigned := o.tx.Get(key.DirectoryPool(dir.Volume, dir.Attr.Inode))
+	return assigned
+}
+
 // assignPool evaluates wire.AssignPool.
 func (o poolOp) assignPool(m *wire.AssignPool) (wire.Message, error) {
 	o.name = "assign pool"
@@ -72,8 +85,8 @@ func (o poolOp) assignPool(m *wire.AssignPool) (wire.Message, error) {
 		return nil, err
 	}
 	k := key.DirectoryPool(dir.Volume, m.Inode)
-	switch _, assigned := o.tx.Get(k); {
-	case pool == 0 && !assigned:
+	switch {
+	case pool == 0 && !o.isAssigned(dir):
 		return nil, o.reject(ashlar.NotExist, "no pool is assigned to the directory; `ashlar pool directories` lists the assignments")
 	case pool == 0:
 		o.tx.Delete(k)
