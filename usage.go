@@ -26,6 +26,8 @@ type UsageQuery struct {
 	Volume string
 	// Path is a directory in Volume. Only UsageByDirectory accepts another one than the root.
 	Path string
+	// Pool limits the report to the regular files and images whose data is in one pool.
+	Pool string
 	// Limit is the number of largest entries to list. 0 selects UsageEntriesMax.
 	Limit int
 }

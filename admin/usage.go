@@ -29,13 +29,18 @@ func (c *Conn) usage(ctx context.Context, q ashlar.UsageQuery, refresh bool, pro
 	switch {
 	case q.Limit < 0 || q.Limit > ashlar.UsageEntriesMax:
 		return nil, ashlar.E("usage", ashlar.Invalid, "", fmt.Errorf("the limit must be between 0 and %d", ashlar.UsageEntriesMax))
-	case len(q.Volume) > ashlar.NameMax || len(q.Path) > ashlar.PathMax:
+	case max(len(q.Volume), len(q.Pool)) > ashlar.NameMax || len(q.Path) > ashlar.PathMax:
 		return nil, ashlar.E("usage", ashlar.NameTooLong, "", nil)
 	}
-	m := &wire.GetUsage{By: string(cmp.Or(q.By, ashlar.UsageByDirectory)), Volume: q.Volume, Path: q.Path, Limit: uint32(q.Limit), Refresh: refresh}
+	m := &wire.GetPoolUsage{Pool: q.Pool}
+	m.GetUsage = wire.GetUsage{By: string(cmp.Or(q.By, ashlar.UsageByDirectory)), Volume: q.Volume, Path: q.Path, Limit: uint32(q.Limit), Refresh: refresh}
+	var request wire.Message = m
+	if q.Pool == "" {
+		request = &m.GetUsage
+	}
 	for {
 		var reply wire.UsageReply
-		switch err := c.wire().Call(ctx, m, &reply); {
+		switch err := c.wire().Call(ctx, request, &reply); {
 		case errors.Is(err, ashlar.Unsupported):
 			return nil, cmderr.Hintf(fmt.Errorf("cannot report the used space: %w", err), "upgrade the masters to 0.13.0 or later; `ashlar upgrade status` shows the releases")
 		case err != nil:

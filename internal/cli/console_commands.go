@@ -279,7 +279,7 @@ var offers = map[string]offer{
 	"upgrade finish": {grant: changes},
 	"upgrade status": {grant: shows},
 
-	"usage": {grant: confides, args: "[PATH]", flags: "by limit refresh"},
+	"usage": {grant: confides, args: "[PATH]", flags: "by pool limit refresh"},
 
 	"volume create": {grant: changes, flags: "pool uid gid mode snapdir inherit " + layoutFlagNames},
 	"volume delete": {grant: destroys, flags: "force"},

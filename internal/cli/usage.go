@@ -20,6 +20,7 @@ var usageViews = []string{
 
 type usageOptions struct {
 	by      string
+	pool    string
 	limit   int
 	refresh bool
 }
@@ -48,15 +49,17 @@ measured again in the background. It needs an administrator's key.
 		RunE: func(c *cobra.Command, a []string) error { return runUsage(c.Context(), g, o, a) },
 	}
 	c.Flags().StringVar(&o.by, "by", usageViews[0], "divide the space by directory, owner, image, snapshot or trash")
+	c.Flags().StringVar(&o.pool, "pool", "", "count only the files and images in this pool")
 	c.Flags().IntVar(&o.limit, "limit", 50, "list this many entries, at most 2000")
 	c.Flags().BoolVar(&o.refresh, "refresh", false, "measure again, and wait for the result")
 	g.completeFlag(c, "by", cobra.FixedCompletions(usageViews, cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "pool", g.completePools)
 	return c
 }
 
 func (o usageOptions) query(g *global, a []string) (ashlar.UsageQuery, error) {
 	by := strings.ToLower(o.by)
-	q := ashlar.UsageQuery{By: ashlar.UsageView(by), Limit: o.limit}
+	q := ashlar.UsageQuery{By: ashlar.UsageView(by), Pool: o.pool, Limit: o.limit}
 	switch {
 	case !slices.Contains(usageViews, by):
 		return q, usagef("invalid --by %q: must be one of %s", o.by, strings.Join(usageViews, ", "))
@@ -94,7 +97,7 @@ func runUsage(ctx context.Context, g *global, o usageOptions, a []string) error 
 			u, err = conn.Usage(ctx, q)
 		}
 		switch {
-		case errors.Is(err, ashlar.NotExist) && q.Path == "":
+		case errors.Is(err, ashlar.NotExist) && q.Path == "" && q.Pool == "":
 			return hintf(err, "run `ashlar usage` to see the volumes; for a directory on a mount, write ./%s", q.Volume)
 		case err != nil:
 			return err

@@ -32,7 +32,7 @@ func TestStatusWarnsBeforeSpaceOrInodesRunOut(t *testing.T) {
 		servers[0].setFree(5 << 30)
 		admin.Problem(wire.RiskDiskFilling, "on n1. has only 5 GiB free")
 		servers[1].setFree(5 << 30)
-		admin.Problem(wire.RiskPoolFilling, "10 GiB of 150 GiB usable space is free; too little history.*\n.*what uses the space: ashlar usage;")
+		admin.Problem(wire.RiskPoolFilling, "10 GiB of 150 GiB usable space is free; too little history.*\n.*what uses the space: ashlar usage --pool default;")
 		servers[0].setFree(0)
 		admin.Problem(wire.RiskDiskFull, "on n1. is full\ndelete files")
 		for _, f := range servers {

@@ -9,10 +9,12 @@ const (
 	kindUsageReply   Kind = 1321
 	kindMeasureSpace Kind = 1322
 	kindLayerSpaces  Kind = 1323
+	kindGetPoolUsage Kind = 1324
 )
 
 var (
 	_ = register[GetUsage]()
+	_ = register[GetPoolUsage]()
 	_ = register[UsageReply]()
 	_ = register[MeasureSpace]()
 	_ = register[LayerSpaces]()
@@ -43,6 +45,21 @@ func (m *GetUsage) Fields(c *Codec) {
 	U32(c, &m.Limit)
 	Bool(c, &m.Refresh)
 	U64(c, &m.Await)
+}
+
+// GetPoolUsage is GetUsage for the data in one pool. Answer: UsageReply.
+type GetPoolUsage struct {
+	GetUsage
+	Pool string
+}
+
+// Kind implements Message.
+func (*GetPoolUsage) Kind() Kind { return kindGetPoolUsage }
+
+// Fields implements Message.
+func (m *GetPoolUsage) Fields(c *Codec) {
+	m.GetUsage.Fields(c)
+	Text(c, &m.Pool, ashlar.NameMax)
 }
 
 // UsageReply has the latest figures.

@@ -25,6 +25,7 @@ var usageTabs = []struct {
 // usageChart is the body of the page "Used space": a bar chart with one row for each entry.
 type usageChart struct {
 	Trail, Tabs  []link
+	Pools        []link
 	Columns      []string // after the name and the bar
 	Rows         []usageBar
 	Total        usageBar
@@ -47,6 +48,9 @@ func usageURL(q ashlar.UsageQuery) string {
 	if q.By != "" && q.By != ashlar.UsageByDirectory {
 		values.Set("by", string(q.By))
 	}
+	if q.Pool != "" {
+		values.Set("pool", q.Pool)
+	}
 	if q.Volume != "" {
 		values.Set("path", q.Volume+":"+path.Clean("/"+q.Path))
 	}
@@ -55,7 +59,7 @@ func usageURL(q ashlar.UsageQuery) string {
 
 // usage makes the chart. Only administrators see directories and owners.
 func (v *visit) usage() any {
-	q := ashlar.UsageQuery{By: cmp.Or(ashlar.UsageView(v.query.Get("by")), ashlar.UsageByDirectory), Limit: rowsFirst}
+	q := ashlar.UsageQuery{By: cmp.Or(ashlar.UsageView(v.query.Get("by")), ashlar.UsageByDirectory), Pool: v.query.Get("pool"), Limit: rowsFirst}
 	q.Volume, q.Path, _ = strings.Cut(v.query.Get("path"), ":")
 	if q.Path = path.Clean("/" + q.Path); v.query.Has("all") {
 		q.Limit = ashlar.UsageEntriesMax
@@ -94,7 +98,7 @@ func (v *visit) maySee(q ashlar.UsageQuery) bool {
 // navigate adds the links to the other views and to the parent directories.
 func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
 	for _, tab := range usageTabs {
-		to := ashlar.UsageQuery{By: tab.by, Volume: q.Volume}
+		to := ashlar.UsageQuery{By: tab.by, Volume: q.Volume, Pool: q.Pool}
 		if tab.by == ashlar.UsageByImage || !v.maySee(to) {
 			to.Volume = ""
 		}
@@ -102,7 +106,16 @@ func (c *usageChart) navigate(v *visit, q ashlar.UsageQuery) {
 			c.Tabs = append(c.Tabs, link{Text: tab.title, URL: usageURL(to), Current: tab.by == q.By})
 		}
 	}
-	to := ashlar.UsageQuery{By: q.By}
+	if v.known != nil && len(v.known.Pools) > 1 {
+		to := q
+		to.Pool = ""
+		c.Pools = []link{{Text: "All pools", URL: usageURL(to), Current: q.Pool == ""}}
+		for _, p := range v.known.Pools {
+			to.Pool = p.Name
+			c.Pools = append(c.Pools, link{Text: p.Name, URL: usageURL(to), Current: q.Pool == p.Name})
+		}
+	}
+	to := ashlar.UsageQuery{By: q.By, Pool: q.Pool}
 	c.Trail = []link{{Text: "Cluster", URL: usageURL(to)}}
 	if to.Volume = q.Volume; q.Volume != "" {
 		c.Trail = append(c.Trail, link{Text: q.Volume, URL: usageURL(to)})
@@ -145,6 +158,7 @@ func (c *usageChart) fill(v *visit, q ashlar.UsageQuery, u *ashlar.Usage) {
 		e := u.Entries[n]
 		bar.Percent, bar.Class = 100*float64(amount(e))/float64(largest), barClass(e.Kind)
 		if to, ok := drillDown(q, e); ok && v.maySee(to) {
+			to.Pool = q.Pool
 			bar.URL = usageURL(to)
 		}
 		c.Rows = append(c.Rows, bar)

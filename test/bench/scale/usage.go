@@ -121,7 +121,7 @@ func timeUsage(ctx context.Context, r *report, conn *masterconn.Conn, files int)
 	if err := await(wire.GetUsage{Refresh: true}); err != nil {
 		return err
 	}
-	r.say("the first measurement is complete after %.2f s, a later one takes %.2f s, and its result needs %.0f MiB",
+	r.say("the first measurement is complete after %.2f s, a later one takes %.2f s, and the heap with the block cache has grown by %.0f MiB",
 		first.Seconds(), time.Since(began).Seconds(), mib(heap()-before))
 	if want := uint64(files) * usageSize; u.Total.Size != want || len(u.Entries) != usageTop {
 		return fmt.Errorf("%d bytes are counted in %d directories, and %d were made in %d", u.Total.Size, len(u.Entries), want, usageTop)

@@ -26,6 +26,7 @@ func TestTheChartOfTheUsedSpaceLeadsIntoDirectories(t *testing.T) {
 	c.Ashlar("snapshot", "create", "main@monday")
 	check(t, v.WriteFile("projects/build/file", bytes.Repeat([]byte{2}, 4<<20), 0o644))
 	check(t, v.Sync())
+	c.Ashlar("pool", "create", "unused")
 	c.Ashlar("usage", "--refresh")
 
 	b := c.browse("n1")
@@ -41,4 +42,6 @@ func TestTheChartOfTheUsedSpaceLeadsIntoDirectories(t *testing.T) {
 	b.Follow(`#usage a[href*="by=snapshot"]`)
 	b.Sees("#usage tbody tr", "main@monday")
 	b.Sees("#usage tbody tr", "5 MiB")
+	b.Follow(`#usage a[href*="pool=unused"]`)
+	b.Sees("#usage", "Nothing here")
 }

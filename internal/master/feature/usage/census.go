@@ -28,6 +28,7 @@ func minus(a, b figures) figures {
 
 // census is the result of one scan.
 type census struct {
+	pool     pool
 	began    clock.Time
 	measured time.Time
 	percent  atomic.Int32
@@ -80,9 +81,9 @@ type image struct {
 	snapshots                  []*snapshot
 }
 
-func newCensus(t *leader.Term) *census {
+func newCensus(t *leader.Term, p pool) *census {
 	return &census{
-		began: t.Clock.Now(), measured: time.Unix(0, t.ClusterTime()).UTC(), state: ashlar.UsageCounting,
+		pool: p, began: t.Clock.Now(), measured: time.Unix(0, t.ClusterTime()).UTC(), state: ashlar.UsageCounting,
 		volumes: map[ashlar.VolumeID]*volume{}, erasing: volume{deleted: true}, owners: map[owner]*figures{}, dirs: newTree(directoriesMax),
 	}
 }
@@ -139,6 +140,9 @@ func (c *census) loadImages(tx meta.Tx) (map[ashlar.Inode]account, error) {
 	all, err := namespace.Images(tx)
 	files := map[ashlar.Inode]account{}
 	for _, r := range all {
+		if !c.pool.hasImage(r.Name) {
+			continue
+		}
 		m := &image{name: r.Name, size: r.Size}
 		c.images, files[r.Inode] = append(c.images, m), account{image: m}
 		for _, s := range r.Snapshots {

@@ -57,7 +57,7 @@ func (q *query) report(tx meta.Tx, c *census) (*ashlar.Usage, error) {
 			if err != nil {
 				return nil, err
 			}
-			if r.Name = ashlar.Name(name); name == wire.SnapshotsDir && r.Files == 1 {
+			if r.Name = ashlar.Name(name); name == wire.SnapshotsDir && r.UsageFigures == (figures{Files: 1}) {
 				continue // it has only snapshots
 			}
 		}
@@ -113,7 +113,8 @@ func (l *listing) addDeletable(kind ashlar.UsageKind, name string, f figures, fr
 func (l *listing) volumes() iter.Seq[*volume] {
 	return func(yield func(*volume) bool) {
 		for id, v := range l.c.volumes {
-			if (l.volume == 0 || l.volume == id) && !yield(v) {
+			uses := l.c.pool.isAll() || l.whole(v) != figures{}
+			if uses && (l.volume == 0 || l.volume == id) && !yield(v) {
 				return
 			}
 		}
@@ -123,7 +124,7 @@ func (l *listing) volumes() iter.Seq[*volume] {
 // totals returns the figures of a volume's files and trash. Its counters stand in for an unfinished count.
 func (l *listing) totals(v *volume) (files, trash figures) {
 	switch {
-	case l.c.state != ashlar.UsageCounting:
+	case l.c.state != ashlar.UsageCounting || !l.c.pool.isAll():
 		return v.files, v.trash
 	case v.images: // its counters include the snapshots
 		return v.files, v.countedTrash
@@ -176,7 +177,11 @@ func (l *listing) byDirectory() {
 			l.rows[len(l.rows)-1].subdir = x.dir
 		}
 	}
-	l.addUnlessEmpty(ashlar.UsageFiles, "", minus(t.nodes[at].own, figures{Files: 1}))
+	files := t.nodes[at].own
+	if l.c.pool.isAll() { // the directory itself has been counted
+		files = minus(files, figures{Files: 1})
+	}
+	l.addUnlessEmpty(ashlar.UsageFiles, "", files)
 	l.total = totals[at]
 }
 

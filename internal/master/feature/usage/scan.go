@@ -38,6 +38,9 @@ type scan struct {
 	// soleSnapshots caches namespace.SoleSnapshots.
 	soleSnapshots map[ashlar.Inode]uint64
 
+	// inPool caches hasGroups.
+	inPool map[ashlar.PGID]bool
+
 	inodes, expected uint64
 	resumed          clock.Time
 }
@@ -45,7 +48,7 @@ type scan struct {
 // takeCensus fills a census. Without measure, it leaves out the stored bytes.
 func takeCensus(l leader.Leader, c *census, measure measureFunc) error {
 	return l.Read(func(tx meta.Tx) error {
-		s := &scan{l: l, clk: l.Term().Clock, tx: tx, c: c, objects: map[ashlar.Inode]place{}, soleSnapshots: map[ashlar.Inode]uint64{}}
+		s := &scan{l: l, clk: l.Term().Clock, tx: tx, c: c, objects: map[ashlar.Inode]place{}, soleSnapshots: map[ashlar.Inode]uint64{}, inPool: map[ashlar.PGID]bool{}}
 		if measure != nil {
 			s.meter = newMeter(s, measure)
 		}
@@ -136,7 +139,7 @@ func (s *scan) countInodes() error {
 		if err != nil || a.role == oldVersion {
 			return err
 		}
-		if a.role == named && i.Attr.Type == ashlar.TypeDir && a.volume.browsable() {
+		if a.role == named && i.Attr.Type == ashlar.TypeDir && a.volume.browsable() && s.c.pool.isAll() {
 			s.c.dirs.addKnown(i.Attr.Inode, i.Parent)
 		}
 		return s.count(i, &a)
@@ -182,6 +185,10 @@ func (s *scan) countObject(file ashlar.Inode, at place) error {
 // count counts an inode and its top layer, which no other inode uses.
 func (s *scan) count(i *namespace.Inode, a *account) error {
 	s.inodes++
+	groups := groupsOf(&i.Object.Layout)
+	if ok, err := s.hasGroups(groups); !ok {
+		return err
+	}
 	f := figures{Files: 1}
 	if i.Attr.Type == ashlar.TypeFile {
 		f.Size = i.Attr.Size
@@ -192,11 +199,14 @@ func (s *scan) count(i *namespace.Inode, a *account) error {
 		return err
 	}
 	owner := *a
-	return s.meter.add(groupsOf(&i.Object.Layout), share{layer: i.Object.Layer, shown: &owner, whole: a.frees})
+	return s.meter.add(groups, share{layer: i.Object.Layer, shown: &owner, whole: a.frees})
 }
 
 func groupsOf(l *ashlar.Layout) []ashlar.PGID {
-	if len(l.Segments) == 1 && len(l.Segments[0].Groups) == 1 { // most files
+	switch {
+	case len(l.Segments) == 0:
+		return nil
+	case len(l.Segments) == 1 && len(l.Segments[0].Groups) == 1: // most files
 		return l.Segments[0].Groups
 	}
 	return l.AllGroups()

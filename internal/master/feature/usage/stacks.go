@@ -42,6 +42,9 @@ func (s *scan) countStacks() error {
 		if r.Parent != 0 || len(r.Children) == 0 {
 			return nil
 		}
+		if ok, err := s.hasGroups(r.Groups); !ok { // a clone stays in the pool of its source
+			return err
+		}
 		b, err := s.branchTo(r.id, &r.Layer)
 		if b == nil {
 			return err

@@ -33,6 +33,7 @@ type reporter struct {
 	l       leader.Leader
 	term    *leader.Term
 	measure measureFunc
+	pool    pool
 
 	mu sync.Mutex
 	// Measurements have consecutive numbers. The term is in their upper half.
@@ -46,12 +47,15 @@ type reporter struct {
 
 // New returns the feature for one term.
 func New(l leader.Leader) leader.Feature {
-	f := newReporter(l, askPrimary(l))
-	return leader.Feature{Operations: []leader.Operation{{Request: &wire.GetUsage{}, Serve: f.getUsage}}}
+	all, pools := newReporter(l, askPrimary(l), pool{}), &poolReporters{l: l, measure: askPrimary(l)}
+	return leader.Feature{Operations: []leader.Operation{
+		{Request: &wire.GetUsage{}, Serve: all.getUsage},
+		{Request: &wire.GetPoolUsage{}, Serve: pools.getPoolUsage},
+	}}
 }
 
-func newReporter(l leader.Leader, measure measureFunc) *reporter {
-	f := &reporter{l: l, term: l.Term(), measure: measure, due: l.Term().Began}
+func newReporter(l leader.Leader, measure measureFunc, p pool) *reporter {
+	f := &reporter{l: l, term: l.Term(), measure: measure, pool: p, due: l.Term().Began}
 	f.started, f.ended = f.first()-1, f.first()-1
 	return f
 }
@@ -125,7 +129,7 @@ func (f *reporter) startWanted() {
 		return
 	}
 	f.started++
-	f.began, f.end, f.running = f.term.Clock.Now(), make(chan struct{}), newCensus(f.term)
+	f.began, f.end, f.running = f.term.Clock.Now(), make(chan struct{}), newCensus(f.term, f.pool)
 	c, preview := f.running, f.started == f.first()
 	if preview {
 		f.shown = c
@@ -138,7 +142,7 @@ func (f *reporter) run(c *census, preview bool) {
 	var err error
 	if preview {
 		err = takeCensus(f.l, c, nil)
-		c = newCensus(f.term)
+		c = newCensus(f.term, f.pool)
 		f.mu.Lock()
 		f.running = c
 		f.mu.Unlock()

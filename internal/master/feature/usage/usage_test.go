@@ -227,7 +227,7 @@ func TestAnUnfinishedCountShowsTheCountersOfTheVolumes(t *testing.T) {
 		w.create(root, "kept", 0, 100)
 		w.create(root, "deleted", 0, 7)
 		w.do(&wire.Remove{Parent: root, Name: "deleted"})
-		c, tx := newCensus(w.l.Term()), lockingTx{l: w.l.Leader}
+		c, tx := newCensus(w.l.Term(), pool{}), lockingTx{l: w.l.Leader}
 		_, err := c.loadVolumes(tx)
 		w.check(err)
 		u, err := (&query{by: byDirectory, limit: 9}).report(tx, c)
@@ -248,6 +248,21 @@ func TestAGroupThatCannotBeMeasuredIsReported(t *testing.T) {
 		w.beforeMeasure = func() error { w.beforeMeasure = nil; return ashlar.NotReady }
 		if u := w.want(byDirectory, "", "volume v 2 100 100"); u.MissingGroups != 0 {
 			t.Error("a request was not repeated")
+		}
+	})
+}
+
+func TestOnlyTheReportersOfRecentPoolsAreKept(t *testing.T) {
+	inWorld(t, noTrash, func(w *world, _ ashlar.Inode) {
+		f := &poolReporters{l: w.l, measure: w.measure}
+		used, unused := f.of(pool{id: 1}), f.of(pool{id: 2})
+		for id := range uint32(poolsMax) {
+			if f.of(pool{id: 3 + id}); f.of(pool{id: 1}) != used {
+				t.Fatal("the reporter in use was dropped")
+			}
+		}
+		if len(f.recent) != poolsMax || f.of(pool{id: 2}) == unused {
+			t.Errorf("%d reporters are kept, or the unused one is among them", len(f.recent))
 		}
 	})
 }

@@ -53,7 +53,7 @@ func newWorld(t *testing.T, trashRetention int64) *world {
 	w := &world{t: t, l: testLeader{leadertest.New(t)}, bytes: map[ashlar.LayerID]map[uint64]bool{}}
 	w.l.Env.TrashRetention = trashRetention
 	w.volume = w.do(&wire.SetVolume{Name: "v"}).(*wire.VolumeReply)
-	w.f = newReporter(w.l, w.measure)
+	w.f = newReporter(w.l, w.measure, pool{})
 	return w
 }
 
