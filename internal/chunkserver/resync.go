@@ -260,11 +260,9 @@ func (c *resync) begin() (*wire.CatchupReply, error) {
 	}
 	// A freeze or cut that began before the member was attached does not reach it. It must
 	// end first, so that its generation and layers are among those that are sent.
-	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
+	if err := c.awaitChanges(); err != nil {
 		return nil, err
 	}
-	t.unlock(orders)
 	c.pass = t.l.passes.Add(1)
 	req, rep := &wire.Catchup{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass}, new(wire.CatchupReply)
 	t.mu.Lock()
@@ -272,6 +270,25 @@ func (c *resync) begin() (*wire.CatchupReply, error) {
 	t.mu.Unlock()
 	req.Horizons = req.Horizons[:min(len(req.Horizons), wire.InflightMax)]
 	return rep, c.call(req, rep)
+}
+
+// awaitChanges waits until the writes and other changes in progress have ended on all replicas.
+func (c *resync) awaitChanges() error {
+	all := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+	err := c.t.lock(c.ctx, c.epoch, all)
+	if err == nil {
+		c.t.unlock(all)
+	}
+	return err
+}
+
+// changedInEpoch lists the chunks that have changed in this epoch. The member may apply a write before
+// this replica does, so the list is made after the writes in progress.
+func (c *resync) changedInEpoch() (keys []wire.ChunkKey, known bool, err error) {
+	if err := c.awaitChanges(); err != nil {
+		return nil, false, err
+	}
+	return c.t.changedSince(c.epoch-1, false)
 }
 
 // syncCopies waits until the member has synced nearly all that it was sent. No client waits meanwhile.

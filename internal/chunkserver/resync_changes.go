@@ -68,7 +68,7 @@ func (c *resync) sendChanges(need *needs) (reason string, err error) {
 	if same, err = c.sameNames(); err != nil || !same {
 		return "the replicas still have different chunks after the listed changes were sent", err
 	}
-	if keys, known, err = c.t.changedSince(c.epoch-1, false); err != nil || !known {
+	if keys, known, err = c.changedInEpoch(); err != nil || !known {
 		return "the changes of the present epoch are unknown or too many", err
 	}
 	return "", c.checkRewritten(keys)

@@ -248,7 +248,7 @@ func (c *resync) completed() error {
 		}
 		return nil
 	}
-	keys, known, err := t.changedSince(c.epoch-1, false)
+	keys, known, err := c.changedInEpoch()
 	if err != nil {
 		return err
 	}
