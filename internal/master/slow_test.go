@@ -121,3 +121,28 @@ func TestAVerySlowDiskStaysWhileItIsNeeded(t *testing.T) {
 		eventually(t, "the slow disk has taken over", func() bool { st := s.status(); return st.Redundant && st.Disks[0].Groups > 0 })
 	})
 }
+
+func TestAVerySlowDiskReturnsWhenItsSpaceIsNeeded(t *testing.T) {
+	for name, cause := range map[string]func(*diskSite){
+		"the other disks fill up": func(s *diskSite) {
+			for _, f := range s.servers[1:] {
+				f.setFree(5 << 30)
+			}
+		},
+		"a failed disk fits nowhere else": func(s *diskSite) {
+			s.servers[1].setFree(0)
+			s.Problem(wire.RiskDiskFull, "on s2")
+			s.servers[2].report(func(d *wire.DiskInfo) { d.Error = "smoke" })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 4, disks: 1})
+				s.slowDown(time.Second)
+				s.Problem(wire.RiskDiskDrained, "very slow")
+				cause(s)
+				eventually(t, "the slow disk is in service", func() bool { st := s.status(); return st.Redundant && st.Disks[0].State == "ok" })
+			})
+		})
+	}
+}

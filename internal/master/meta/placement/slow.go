@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,8 @@ const (
 	slowDrainEvery = 7 * 24 * time.Hour
 	// slowKeepFree is the part of their size that the other disks must have free after such a drain.
 	slowKeepFree = 0.2
+	// slowNeededBelow is the free part of a pool's other disks at which such a drain ends.
+	slowNeededBelow = slowKeepFree / 2
 )
 
 func (f *Facts) slow(d ashlar.DiskID) bool { return f.Slow != nil && f.Slow(d) }
@@ -87,4 +90,25 @@ func DrainSlow(tx Tx, f *Facts, id ashlar.DiskID, figures string) error {
 	putDisk(tx, d)
 	key.StoreNumber(tx, key.SlowDrain(id), uint64(f.Now))
 	return nil
+}
+
+// needsSlowDisk reports whether a pool needs the space of a disk that was drained for being slow: its
+// other disks are nearly full, or they have the failure domains but not the space for a repair.
+func (t *ticker) needsSlowDisk(p *Pool, d *Disk) bool {
+	v := t.v
+	if !strings.HasPrefix(d.Why, slowWhy) || !v.fits(p, d) {
+		return false
+	}
+	unlimited := func(ashlar.DiskID) float64 { return math.Inf(1) }
+	var free, total float64
+	for _, id := range v.DiskIDs() {
+		if u, ok := t.f.usage(id); ok && v.usable(p, id) {
+			free, total = free+float64(u.writable()), total+float64(u.Total)
+		}
+		lost := !v.Serves(id) && v.fits(p, v.Disks[id]) && v.replaced(t.f, p, id)
+		if lost && !v.CanEmpty(t.f, id) && v.fitsElsewhere(t.f, id, unlimited) {
+			return true
+		}
+	}
+	return free < slowNeededBelow*total
 }
