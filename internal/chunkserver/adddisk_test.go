@@ -168,3 +168,27 @@ func TestADamagedLineDoesNotLoseTheAddedDisks(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
+
+func TestAnotherDiskAtTheConfiguredPathOfARemovedDiskIsOpenedAtAStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		n := c.nodes[0]
+		c.removeDisk(n.cs.listDisks()[0].store.UUID())
+		n.awaitClosed("disk")
+		n.stop()
+		if err := errors.Join(n.fs.Rename("disk", "away"), vfs.MakeDir(n.fs, "disk")); err != nil {
+			t.Fatal(err)
+		}
+		n.start()
+		n.awaitDisks()
+		n.stop()
+		if names, err := n.fs.List("disk"); err != nil || len(names) > 0 {
+			t.Fatalf("the empty mount point has %q: %v", names, err)
+		}
+		if err := chunkstore.Format(n.fs, "disk", testCluster); err != nil { // a disk from another node
+			t.Fatal(err)
+		}
+		n.start()
+		n.awaitDisks("disk")
+	})
+}

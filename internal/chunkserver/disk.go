@@ -216,7 +216,7 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
-		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. To reuse the drive, make sure that `ashlar lost list` lists no files,"+
+		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. To reuse the drive, make sure that `ashlar lost list` and `ashlar lost blocks` list no files,"+
 			" empty %s and run `ashlar disk replace` for the disk", err, c.Path)
 	}
 	if err != nil {

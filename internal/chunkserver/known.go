@@ -149,6 +149,13 @@ func withoutPrefix(uuid string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(uuid, addedPrefix), removedPrefix)
 }
 
+// isRemoved reports whether the disk that was last open in a directory was removed.
+func (k *known) isRemoved(dir string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return strings.HasPrefix(k.disks[dir], removedPrefix)
+}
+
 // uuidAt returns the UUID of the disk that was last open in a directory.
 func (k *known) uuidAt(dir string) (uuid wire.UUID, ok bool) {
 	k.mu.Lock()

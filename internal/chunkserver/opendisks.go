@@ -7,17 +7,13 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // openDisks opens the node's disks, and keeps their order. Disks that were open before are opened in
 // parallel. The others may need formatting and take turns, because two paths may lead to one directory.
 func (s *Server) openDisks() error {
 	current := s.known.current(s.cfg.Disks)
-	for _, c := range s.cfg.Disks {
-		if !slices.ContainsFunc(current, func(o DiskConfig) bool { return o.Path == c.Path }) {
-			s.log.Info("a configured disk was removed from the cluster, and is not opened; to use its directory again, run `ashlar disk add`", "disk", c.Path)
-		}
-	}
 	disks, errs := make([]*disk, len(current)), make([]error, len(current))
 	var opening sync.WaitGroup
 	var fresh []int
@@ -38,6 +34,36 @@ func (s *Server) openDisks() error {
 	defer s.openMu.Unlock()
 	s.disks = slices.DeleteFunc(disks, func(d *disk) bool { return d == nil })
 	return errors.Join(errs...)
+}
+
+// openSuccessors opens the disks that have taken the place of removed disks in configured directories.
+// A removal applies to one disk, and not to its directory.
+func (s *Server) openSuccessors() {
+	for _, c := range s.cfg.Disks {
+		if s.known.isRemoved(c.Path) {
+			go s.openSuccessor(c.Path) // The removed drive may hang, so nothing waits for it.
+		}
+	}
+}
+
+func (s *Server) openSuccessor(dir string) {
+	removed, _ := s.known.uuidAt(dir)
+	m := &wire.OpenDisk{Path: dir}
+	found, err := s.examine(m)
+	if err != nil || found.UUID == (wire.UUID{}) || found.UUID == removed {
+		s.log.Info("a configured disk was removed from the cluster, and is not opened; to use its directory again, run `ashlar disk add`", "disk", dir)
+		return
+	}
+	m.Adopt = found.UUID
+	open := func() {
+		if err := s.addDisk(m, &found); err != nil {
+			s.log.Error("cannot open the disk in the directory of a removed disk; restart the node to try again", "disk", dir, "err", err)
+		}
+	}
+	select {
+	case s.changes <- open:
+	case <-s.ctx.Done():
+	}
 }
 
 // OpenDisk identifies a disk that the chunkserver has opened.

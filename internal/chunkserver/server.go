@@ -221,6 +221,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	s.allowKeys()
 	s.keepers.Go(s.roomLoop)
 	s.keepers.Go(s.changeLoop)
+	s.openSuccessors()
 	s.tasks.Go(s.run)
 	return s, nil
 }
