@@ -260,6 +260,7 @@ func TestAReplacedDiskStaysWhileABlockWaitsForIt(t *testing.T) { // I-16
 		if disks := s.status().Disks; disks[0].ID != 1 || disks[0].Groups != 0 || !slices.Equal(disks[2].Labels, []string{"ssd"}) {
 			t.Fatalf("the disks are %+v", disks)
 		}
+		s.Problem(wire.RiskDiskOffline, "disk 3 has replaced it, but.*ashlar disk remove 1")
 		report()
 		s.Problem(wire.RiskDiskOffline, "disk 3 replaces it, and it is removed automatically")
 		s.healthy()

@@ -64,7 +64,7 @@ func newFeatures(l *lead) *features {
 	}
 	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
 	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
-	damaged, awaited := damage.New(l)
+	damaged, anyUnreadable := damage.New(l)
 	f.all = []leader.Feature{
 		f.releases.Feature(), // first, because an outdated master may be unable to load the others
 		{Operations: l.coreOperations(), Tasks: l.coreTasks(), Load: l.load},
@@ -72,7 +72,7 @@ func newFeatures(l *lead) *features {
 		balance.New(l),
 		f.buckets.Feature(),
 		damaged,
-		disks.New(l, awaited),
+		disks.New(l, anyUnreadable),
 		dirpool.New(l, space.AllowanceTime),
 		f.events.Feature(),
 		f.keys.Feature(),

@@ -30,7 +30,7 @@ func (l *lead) reportSpace(_ context.Context, r *rpc.Request) (wire.Message, err
 // usage returns the last figures of one of a chunkserver's disks, which are of the operation time at.
 func (s *server) usage(in *wire.DiskInfo, at int64) placement.Usage {
 	x := s.space[in.UUID]
-	return placement.Usage{Total: in.Total, Free: in.Free, Kept: s.kept, Reserve: x.Reserve, Inodes: x.Inodes, FreeInodes: x.FreeInodes, At: at}
+	return placement.Usage{Total: in.Total, Free: in.Free, Kept: s.kept, Reserve: x.Reserve, Inodes: x.Inodes, FreeInodes: x.FreeInodes, Chunks: in.Chunks, At: at}
 }
 
 // reportReserve serves wire.ReportReserve.

@@ -2,7 +2,6 @@ package status
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
@@ -24,6 +23,8 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 		return "no other disk can take its replicas; " + replace
 	case r.isReplaced(id):
 		return r.replacedAdvice(id)
+	case !holds && r.ReplacedBy[id] != 0:
+		return fmt.Sprintf("disk %d has replaced it, but it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d", r.ReplacedBy[id], id)
 	case holds:
 		return replace + fmt.Sprintf("; to do without it, first move its data to other disks: ashlar disk drain %d --wait", id)
 	}
@@ -32,7 +33,7 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 
 // isReplaced reports whether the leader will remove a disk when it is empty.
 func (r *report) isReplaced(id ashlar.DiskID) bool {
-	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !slices.Contains(r.Unreadable.Awaits, id))
+	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !r.AnyUnreadable)
 }
 
 func (r *report) replacedAdvice(id ashlar.DiskID) string {

@@ -71,7 +71,8 @@ func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity) bool {
 		what = fmt.Sprintf("pool %s is full: writes of new data fail", p.Name)
 	}
 	r.risk(topic{kind: wire.RiskPoolFilling, subject: p.Name}, warning, what,
-		fmt.Sprintf("delete files or snapshots, or add disks to the nodes that have the least free space; to see what uses the space: ashlar usage --pool %s; to compare the disks: ashlar disk list", p.Name))
+		fmt.Sprintf("delete files or snapshots, or add disks to the nodes that have the least free space: ashlar disk add NODE DIRECTORY; "+
+			"to see what uses the space: ashlar usage --pool %s; to compare the disks: ashlar disk list", p.Name))
 	return true
 }
 

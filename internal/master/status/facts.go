@@ -49,6 +49,7 @@ type Facts struct {
 	Growth         map[uint32]placement.Growth  // by pool
 	Latencies      Latencies
 	ReplacedBy     map[ashlar.DiskID]ashlar.DiskID
+	AnyUnreadable  bool // a primary reports an unreadable block, even if no file has it
 	Scrubs         *placement.Scrubs
 
 	Stalled               map[ashlar.PGID]wire.StalledGroup

@@ -39,8 +39,8 @@ type tracker struct {
 	salvaging map[salvager][]ashlar.Inode
 }
 
-// New returns the feature for one term. awaited reports whether an unreadable block may wait for a disk.
-func New(l leader.Leader) (_ leader.Feature, awaited func(ashlar.DiskID) bool) {
+// New returns the feature for one term. anyUnreadable tells whether a primary reports an unreadable block.
+func New(l leader.Leader) (_ leader.Feature, anyUnreadable func() bool) {
 	f := &tracker{l: l, term: l.Term(), reports: map[ashlar.NodeID]*wire.ReportHealth{}, salvaging: map[salvager][]ashlar.Inode{}}
 	return leader.Feature{
 		Operations: []leader.Operation{
@@ -54,13 +54,11 @@ func New(l leader.Leader) (_ leader.Feature, awaited func(ashlar.DiskID) bool) {
 		},
 		Tasks:  []leader.Task{{Name: "find the files with damaged blocks", Every: refreshEvery, Step: leader.Pass(f.refresh)}},
 		Status: f.status,
-	}, f.awaited
+	}, f.anyUnreadable
 }
 
-func (f *tracker) awaited(id ashlar.DiskID) bool {
-	return slices.ContainsFunc(f.currentReports(), func(r *wire.ReportHealth) bool {
-		return r.Truncated || slices.ContainsFunc(r.Unreadable, func(l wire.UnreadableLayer) bool { return slices.Contains(l.Awaits, id) })
-	})
+func (f *tracker) anyUnreadable() bool {
+	return slices.ContainsFunc(f.currentReports(), func(r *wire.ReportHealth) bool { return r.Truncated || len(r.Unreadable) > 0 })
 }
 
 func (f *tracker) refresh(ctx context.Context) error {

@@ -12,26 +12,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/status"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// emptyFor is how long a replaced disk must be empty before it is removed. In that time, the primaries
-// report the unreadable blocks that the rebuild has found.
-const emptyFor = 5 * time.Second
-
 type manager struct {
-	l       leader.Leader
-	term    *leader.Term
-	awaited func(ashlar.DiskID) bool
+	l             leader.Leader
+	term          *leader.Term
+	anyUnreadable func() bool
 
-	emptySince map[ashlar.DiskID]clock.Time // only the task uses it
+	unneeded map[ashlar.DiskID]observation // only the task uses it
 }
 
-// New returns the feature for one term. awaited reports whether a disk may have the only intact copy of a block.
-func New(l leader.Leader, awaited func(ashlar.DiskID) bool) leader.Feature {
-	f := &manager{l: l, term: l.Term(), awaited: awaited}
+// New returns the feature for one term. anyUnreadable tells whether a primary reports an unreadable block.
+func New(l leader.Leader, anyUnreadable func() bool) leader.Feature {
+	f := &manager{l: l, term: l.Term(), anyUnreadable: anyUnreadable}
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.AddDisk{}, Serve: f.addDisk},
@@ -39,7 +34,7 @@ func New(l leader.Leader, awaited func(ashlar.DiskID) bool) leader.Feature {
 			{Request: &wire.FindRetiredDisks{}, Serve: f.findRetired, NodesOnly: true},
 		},
 		Tasks:  []leader.Task{{Name: "remove replaced disks", Every: time.Second, Step: leader.Pass(f.removeReplaced)}},
-		Status: collect,
+		Status: f.collect,
 	}
 }
 
@@ -53,44 +48,6 @@ func replaceEvent(_ meta.Tx, m *wire.ReplaceDisk) wire.Event {
 
 func diskEvent(id ashlar.DiskID, what string) wire.Event {
 	return wire.Event{Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(id)), What: what}
-}
-
-// removeReplaced removes the replaced disks that are empty. It keeps a disk that may have the last
-// intact copy of a block (I-16).
-func (f *manager) removeReplaced(ctx context.Context) error {
-	before, now := f.emptySince, f.term.Clock.Now()
-	f.emptySince = map[ashlar.DiskID]clock.Time{}
-	all, err := leader.Query(f.l, placement.Replacements)
-	if err != nil || len(all) == 0 {
-		return err
-	}
-	v, err := f.l.Placement()
-	if err != nil {
-		return err
-	}
-	for _, r := range all {
-		if v.Draining(r.Old) && v.Holds(r.Old) || !v.Serves(r.Old) && f.awaited(r.Old) {
-			continue
-		}
-		since, ok := before[r.Old]
-		if !ok {
-			since = now
-		}
-		if f.emptySince[r.Old] = since; now.Sub(since) < emptyFor {
-			continue
-		}
-		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-			removed, err := placement.FinishReplacement(tx, env.Now, r.Old)
-			if removed && err == nil {
-				err = f.term.Events(tx, nil).Add(diskEvent(r.Old, fmt.Sprintf("removed: disk %d has replaced it", r.New)))
-			}
-			return fmt.Sprintf("disk %d is replaced", r.Old), err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // findRetired serves wire.FindRetiredDisks.
@@ -108,11 +65,11 @@ func (f *manager) findRetired(ctx context.Context, r *rpc.Request) (wire.Message
 	})
 }
 
-func collect(tx meta.Tx, f *status.Facts) error {
+func (f *manager) collect(tx meta.Tx, facts *status.Facts) error {
 	all, err := placement.Replacements(tx)
-	f.ReplacedBy = map[ashlar.DiskID]ashlar.DiskID{}
+	facts.ReplacedBy, facts.AnyUnreadable = map[ashlar.DiskID]ashlar.DiskID{}, f.anyUnreadable()
 	for _, r := range all {
-		f.ReplacedBy[r.Old] = r.New
+		facts.ReplacedBy[r.Old] = r.New
 	}
 	return err
 }

@@ -1,0 +1,124 @@
+package master
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// keepsDisk waits longer than the removal of a replaced disk takes, and checks that disk 1 is still known.
+func (s *diskSite) keepsDisk(why string) {
+	s.t.Helper()
+	<-time.After(20 * time.Second)
+	if d := s.status().Disks[0]; d.ID != 1 || d.Groups != 0 {
+		s.t.Fatalf("although %s, the first disk is %+v", why, d)
+	}
+}
+
+func (s *diskSite) replace() {
+	s.t.Helper()
+	if _, err := s.adminConn().ReplaceDisk(s.ctx(), 1, admin.NewDisk{Path: "/new"}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *diskSite) reportUnreadable(f *fakeServer, awaits ...ashlar.DiskID) {
+	s.t.Helper()
+	m := &wire.ReportHealth{Session: f.reg.Session, Unreadable: []wire.UnreadableLayer{{Layer: 5, Blocks: 1, Awaits: awaits}}}
+	if err := f.leader.Call(s.ctx(), m, nil); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestAReplacedDiskStaysUntilItHasDeletedItsReplicas(t *testing.T) { // I-16
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		s.report(func(d *wire.DiskInfo) { d.Chunks = 1 })
+		s.replace()
+		s.keepsDisk("it keeps a replica as a source of repairs")
+		s.report(func(d *wire.DiskInfo) { d.Chunks = 0 })
+		s.healthy()
+	})
+}
+
+// A block does not await a disk that has answered, even if only a salvage can use that disk's copy.
+func TestAReplacedDiskThatGoesOfflineStaysWhileBlocksAreUnreadable(t *testing.T) { // I-16
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		s.report(func(d *wire.DiskInfo) { d.Chunks = 1 })
+		s.reportUnreadable(s.servers[1])
+		s.replace()
+		eventually(t, "the disk is drained", func() bool { return s.status().Disks[0].Groups == 0 })
+		s.unmount()
+		s.keepsDisk("a block is unreadable")
+	})
+}
+
+func TestAReplacedDiskStaysWhileAPrimaryCannotReportItsUnreadableBlocks(t *testing.T) { // I-16
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		s.unmount()
+		s.reportUnreadable(s.servers[1], 1)
+		s.replace()
+		s.keepsDisk("a block awaits it")
+		s.change(func() {
+			for _, f := range s.servers {
+				f.stop()
+			}
+		})
+		<-time.After(3 * time.Minute) // their sessions end, and with them their reports
+		s.keepsDisk("no primary is running")
+		s.change(s.restart)
+		s.fakeServerAt("s2", s.servers[1].addr, 2, 2)
+		s.healthy()
+	})
+}
+
+func TestAdviceForADiskWithoutSpaceMovesDataOffItOnEveryRecommendedLayout(t *testing.T) {
+	for _, l := range diskLayouts {
+		filling := wire.RiskPoolFilling // the disk limits the whole pool
+		if l.spare {
+			filling = wire.RiskDiskFilling
+		}
+		for kind, free := range map[string]uint64{wire.RiskDiskFull: 0, filling: 5 << 30} {
+			t.Run(fmt.Sprint(l.name, "/", kind), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { followSpaceAdvice(newDiskSite(t, l), kind, free) })
+			})
+		}
+		for _, free := range []uint64{0, 5000} {
+			t.Run(fmt.Sprint(l.name, "/", wire.RiskDiskInodes, "/", free), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { followInodesAdvice(newDiskSite(t, l), free) })
+			})
+		}
+	}
+}
+
+func followSpaceAdvice(s *diskSite, kind string, free uint64) {
+	s.setPool(wire.SetPool{Pause: true}) // otherwise the disk may be empty before the status is read
+	before := s.status().Disks[0].Groups
+	s.report(func(d *wire.DiskInfo) { d.Free = free })
+	s.Follow(s.Problem(kind, "").Next, "disk add", "NODE=s1", "DIRECTORY=/new")
+	s.setPool(wire.SetPool{Resume: true})
+	eventually(s.t, "replicas have moved from the disk to the new one", func() bool {
+		disks := s.status().Disks
+		return disks[0].Groups < before && disks[len(disks)-1].Groups > 0
+	})
+	s.report(func(d *wire.DiskInfo) { d.Free = 50 << 30 })
+	s.healthy()
+}
+
+func followInodesAdvice(s *diskSite, free uint64) {
+	f := s.servers[0]
+	m := &wire.ReportSpace{Session: f.reg.Session, Disks: []wire.DiskSpace{{UUID: wire.UUID{1}, Inodes: 1e6, FreeInodes: free}}}
+	if err := f.leader.Call(s.ctx(), m, nil); err != nil {
+		s.t.Fatal(err)
+	}
+	s.Follow(s.Problem(wire.RiskDiskInodes, "disk 1 ").Next, "disk replace", "DIRECTORY=/new")
+	eventually(s.t, "the disk is removed", func() bool { return s.status().Disks[0].ID != 1 })
+	s.healthy()
+}
