@@ -20,17 +20,18 @@ const withActions = "administrator"
 // The administrator's actions. They appear in a schedule like faults. The schedule waits for each
 // action, and then for the action's duration.
 const (
-	addDisk      = "add-disk"      // to a machine, which becomes a chunkserver if it is none
-	plugDisk     = "plug-disk"     // adds a disk to a running chunkserver
-	swapDisk     = "swap-disk"     // replaces the last disk of a running chunkserver
-	removeDisk   = "remove-disk"   // drains and removes a machine's last disk
-	moveDisk     = "move-disk"     // takes a machine's last disk to another machine
-	addNode      = "add-node"      // a new machine with one disk
-	removeNode   = "remove-node"   // drains and removes a chunkserver
-	addMaster    = "add-master"    // gives a machine the master role
-	removeMaster = "remove-master" // takes that role away
-	setRack      = "rack"          // moves a machine to a rack
-	setPool      = "pool"          // changes a setting: replicas, write-min, domain or repair
+	addDisk      = "add-disk"         // to a machine, which becomes a chunkserver if it is none
+	plugDisk     = "plug-disk"        // adds a disk to a running chunkserver
+	swapDisk     = "swap-disk"        // replaces the last disk of a running chunkserver
+	swapFailed   = "swap-failed-disk" // breaks that disk first, and puts the new one at its path
+	removeDisk   = "remove-disk"      // drains and removes a machine's last disk
+	moveDisk     = "move-disk"        // takes a machine's last disk to another machine
+	addNode      = "add-node"         // a new machine with one disk
+	removeNode   = "remove-node"      // drains and removes a chunkserver
+	addMaster    = "add-master"       // gives a machine the master role
+	removeMaster = "remove-master"    // takes that role away
+	setRack      = "rack"             // moves a machine to a rack
+	setPool      = "pool"             // changes a setting: replicas, write-min, domain or repair
 )
 
 const (
@@ -44,7 +45,7 @@ const (
 var actions = map[string]func(*run, Fault, *Machine) error{
 	addDisk: (*run).addDisk, removeDisk: (*run).removeDisk, moveDisk: (*run).moveDisk, plugDisk: (*run).plugDisk, swapDisk: (*run).swapDisk,
 	addNode: (*run).addNode, removeNode: (*run).removeNode, addMaster: (*run).addMaster, removeMaster: (*run).removeMaster,
-	setRack: (*run).setRack, setPool: (*run).setPool, disaster: (*run).disaster,
+	setRack: (*run).setRack, setPool: (*run).setPool, disaster: (*run).disaster, swapFailed: (*run).swapFailed,
 }
 
 // drawActions draws what the administrator does, with attempts at a disaster in between.
@@ -60,10 +61,10 @@ func drawActions(d dice) (out Schedule) {
 	}
 	for range 3 + d.IntN(5) {
 		at := d.at()
-		switch kind := d.oneOf(addDisk, plugDisk, swapDisk, removeDisk, moveDisk, moveDisk, addNode, removeNode, addMaster, removeMaster, setRack, setPool, setPool, setPool); kind {
+		switch kind := d.oneOf(addDisk, plugDisk, swapDisk, swapFailed, removeDisk, moveDisk, moveDisk, addNode, removeNode, addMaster, removeMaster, setRack, setPool, setPool, setPool); kind {
 		case addNode:
 			add(at, kind, "", "")
-		case plugDisk, swapDisk:
+		case plugDisk, swapDisk, swapFailed:
 			add(at, kind, d.chunkserver(), "")
 		case moveDisk:
 			add(at, kind, d.chunkserver(), d.chunkserver())

@@ -99,12 +99,12 @@ func (r *run) worstDomain(f Fault, all []domain) (worst domain, err error) {
 	return all[slices.Index(sole, slices.Max(sole))], err
 }
 
-func (r *run) disaster(f Fault, _ *Machine) error {
+// awaitPromise returns a status that promises that one failure domain can be lost, or nil if that takes too long.
+func (r *run) awaitPromise() (st *wire.Status, _ error) {
 	exDisasterAwaitsQuiet.count()
 	if err := r.awaitQuiet(); err != nil {
-		return err
+		return nil, err
 	}
-	var st *wire.Status
 	if err := eventually(promiseTimeout, func() (err error) {
 		if st, err = r.status(); err != nil {
 			return err
@@ -113,7 +113,15 @@ func (r *run) disaster(f Fault, _ *Machine) error {
 	}); err != nil {
 		exDisasterSkipped.count()
 		r.c.trace.add("no disaster: %v", err)
-		return nil
+		st = nil
+	}
+	return st, nil
+}
+
+func (r *run) disaster(f Fault, _ *Machine) error {
+	st, err := r.awaitPromise()
+	if st == nil {
+		return err
 	}
 	lost, err := r.worstDomain(f, r.c.domains(weakestDomain(st)))
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -209,8 +210,11 @@ func mount(disks []*Disk) machineFS {
 	return out
 }
 
-// add mounts a disk, also while a process uses m.
-func (m machineFS) add(d *Disk) { *m.mounts = append(*m.mounts, &mounted{d.path, d.FS(), d.mem, d}) }
+// add mounts a disk in the place of any other at its path, also while a process uses m.
+func (m machineFS) add(d *Disk) {
+	others := slices.DeleteFunc(slices.Clone(*m.mounts), func(o *mounted) bool { return o.path == d.path })
+	*m.mounts = append(others, &mounted{d.path, d.FS(), d.mem, d})
+}
 
 func (m machineFS) of(name string) *mounted {
 	for _, d := range *m.mounts {

@@ -14,17 +14,29 @@ import (
 // This file adds and replaces the disks of running machines, as `ashlar disk add` and `ashlar disk replace` do.
 // Such a disk is not in the configuration, so every later start depends on the node's own record of it.
 
+// closeTime is how long a node may take to close a disk after the masters have learned of its failure.
+const closeTime = 10 * time.Second
+
+// unplug takes a disk out of a machine. run.mu must be held.
+func (m *Machine) unplug(old *Disk) {
+	m.disks = slices.DeleteFunc(slices.Clone(m.disks), func(d *Disk) bool { return d == old })
+}
+
 // canHotplug reports whether a machine can get a disk at run time. That disk has no setting for its catalog.
 func (m *Machine) canHotplug() bool { return m.roles.chunkserver && m.catalogDir() == "" }
 
-// hotplug mounts an empty disk on a machine, puts it into service, and returns its number. The first
-// attempt meets the faults that are in progress.
-func (r *run) hotplug(m *Machine) (id ashlar.DiskID, err error) {
+// hotplug mounts an empty disk on a machine, puts it into service, and returns its number. The disk takes
+// the place of old, unless that is nil. The first attempt meets the faults that are in progress.
+func (r *run) hotplug(m *Machine, old *Disk) (id ashlar.DiskID, err error) {
 	r.mu.Lock()
-	path := r.c.newPath()
+	path, unlisted := r.c.newPath(), true
+	if old != nil {
+		path, unlisted = old.path, old.unlisted
+		m.unplug(old)
+	}
 	err = m.insertDisk(path)
 	d := m.disks[len(m.disks)-1]
-	if d.unlisted = true; m.proc != nil {
+	if d.unlisted = unlisted; m.proc != nil {
 		m.proc.fs.add(d)
 	}
 	r.mu.Unlock()
@@ -47,6 +59,9 @@ func (r *run) hotplug(m *Machine) (id ashlar.DiskID, err error) {
 			return err
 		}
 		disks, err := r.disksOf(m, path)
+		if old != nil {
+			disks = slices.DeleteFunc(disks, func(s wire.DiskStatus) bool { return s.State == "failed" || s.State == "offline" })
+		}
 		if err != nil || len(disks) != 1 {
 			return errors.Join(err, fmt.Errorf("the masters have %d records of %v", len(disks), d))
 		}
@@ -59,7 +74,7 @@ func (r *run) hotplug(m *Machine) (id ashlar.DiskID, err error) {
 
 func (r *run) plugDisk(_ Fault, m *Machine) (err error) {
 	if m.canHotplug() {
-		_, err = r.hotplug(m)
+		_, err = r.hotplug(m, nil)
 	}
 	return err
 }
@@ -69,7 +84,7 @@ func (r *run) swapDisk(_ Fault, m *Machine) error {
 		return nil
 	}
 	old := m.disks[len(m.disks)-1]
-	next, err := r.hotplug(m)
+	next, err := r.hotplug(m, nil)
 	if err != nil {
 		return err
 	}
@@ -93,7 +108,41 @@ func (r *run) swapDisk(_ Fault, m *Machine) error {
 	if err == nil && len(disks) == 0 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		m.disks = slices.DeleteFunc(slices.Clone(m.disks), func(d *Disk) bool { return d == old })
+		m.unplug(old)
 	}
 	return err
+}
+
+// swapFailed destroys data, so like a disaster it waits until the status promises that a disk can be lost.
+func (r *run) swapFailed(_ Fault, m *Machine) error {
+	if !m.canHotplug() {
+		return nil
+	}
+	st, err := r.awaitPromise()
+	if st == nil {
+		return err
+	}
+	old := m.disks[len(m.disks)-1]
+	disks, err := r.disksOf(m, old.path)
+	if err != nil || len(disks) != 1 {
+		return errors.Join(err, fmt.Errorf("the status said ok, but the masters have %d records of %v", len(disks), old))
+	}
+	if err := r.breakDisk(st, disks[0].ID, time.Second); err != nil {
+		return err
+	}
+	time.Sleep(closeTime)
+	next, err := r.hotplug(m, old)
+	if err != nil {
+		return err
+	}
+	id := ashlar.DiskID(disks[0].ID)
+	if !r.request(&wire.ReplaceDisk{Old: id, New: next}) || exActionAbandoned.applies(!r.drained(disks)) {
+		return r.forget(disks, true)
+	}
+	return r.awaitStatus(repairTimeout, time.Second, func(st *wire.Status) error {
+		if slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool { return d.ID == disks[0].ID }) {
+			return errors.New("the masters have not removed the failed disk")
+		}
+		return nil
+	})
 }

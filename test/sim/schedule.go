@@ -148,7 +148,7 @@ var words = map[string]int{
 	move: 1, bounce: 1, darkAfter: 0, failover: 0, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0, survive: 1,
 	shareRack: 2,
 	rot:       3, zero: 3, misdirect: 3, stale: 3, vanish: 3, journals: 3, lose: 3, rollback: 3,
-	addDisk: 1, plugDisk: 1, swapDisk: 1, removeDisk: 1, moveDisk: 2, addNode: 0, removeNode: 1, addMaster: 1, removeMaster: 1, setRack: 2, setPool: 2, disaster: 0,
+	addDisk: 1, plugDisk: 1, swapDisk: 1, swapFailed: 1, removeDisk: 1, moveDisk: 2, addNode: 0, removeNode: 1, addMaster: 1, removeMaster: 1, setRack: 2, setPool: 2, disaster: 0,
 }
 
 // ReadSchedule reads what Write wrote; empty lines and those that begin with
