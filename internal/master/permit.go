@@ -52,6 +52,7 @@ func (l *lead) permit(r *rpc.Request) error {
 		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
 		o.OldImageWriter = r.Peer.Build.Capability < wire.CapabilityImageWriters
 		o.OldSnapshotReader = r.Peer.Build.Capability < wire.CapabilityBucketSnapshots
+		o.OldCloser = r.Peer.Features&wire.FeatureSnapshots == 0 // the oldest feature that implies wire.CommitClosed
 	}
 	if err := l.ownSession(sessionKey(h), r.Msg); err != nil || h.Administers() {
 		return err

@@ -112,6 +112,8 @@ type Operation struct {
 	OldImageWriter bool
 	// OldSnapshotReader is not sent. The leader notes here that the client knows only the files of a snapshot that have names.
 	OldSnapshotReader bool
+	// OldCloser is not sent. The leader notes here that the client may commit a closed file without CommitClosed.
+	OldCloser bool
 }
 
 // Kind implements Message.

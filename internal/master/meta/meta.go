@@ -159,7 +159,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
 		TrashRetention: env.TrashRetention,
 	}
-	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals, OldSnapshotReader: o.OldSnapshotReader}
+	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals, OldSnapshotReader: o.OldSnapshotReader, OldCloser: o.OldCloser}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
 		return changeBucket(tx, &ns, &call)
 	}

@@ -131,6 +131,10 @@ func (o *op) commit(m *wire.Commit) (wire.Message, error) {
 	return o.entry(i), nil
 }
 
+// closedSizeMax is the largest file that a mount of 0.1.0 sends after its close, without wire.CommitClosed.
+// That mount applies one user's remaining space to all its users, so it cannot refuse the write in time.
+const closedSizeMax = 1 << 20
+
 // committable returns the file of a commit if that can be made, with its size
 // afterwards.
 func (o *op) committable(m *wire.Commit) (*Inode, error) {
@@ -151,7 +155,8 @@ func (o *op) committable(m *wire.Commit) (*Inode, error) {
 	}
 	o.noteOutgrown(i, m.Size)
 	o.done = m.Set.Valid&wire.CommitClosed != 0
-	defer func() { o.done = false }()
+	o.maybeClosed = o.oldCloser && m.Size <= closedSizeMax
+	defer func() { o.done, o.maybeClosed = false, false }()
 	return i, o.setSize(i, max(i.Attr.Size, m.Size))
 }
 

@@ -132,8 +132,8 @@ type Call struct {
 	By      *wire.Holder // the key that asks, nil for who administers
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
-	// SplitsJournals and OldSnapshotReader are as in wire.Operation.
-	SplitsJournals, OldSnapshotReader bool
+	// SplitsJournals, OldSnapshotReader and OldCloser are as in wire.Operation.
+	SplitsJournals, OldSnapshotReader, OldCloser bool
 }
 
 // op is an evaluation under way.
@@ -170,12 +170,14 @@ type op struct {
 	trashWork     trashWork
 
 	oldSnapshotReader bool // as in Call
+	oldCloser         bool // as in Call
+	maybeClosed       bool // an old closer may have reported success already, so no user or group quota refuses the commit
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true, oldSnapshotReader: call.OldSnapshotReader}
+	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true, oldSnapshotReader: call.OldSnapshotReader, oldCloser: call.OldCloser}
 	o.trashWork.now, o.trashWork.splitsJournals = env.Now, call.SplitsJournals
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
