@@ -36,9 +36,17 @@ func (v *Volume) SetOwnerQuota(o Owner, l Limits) error {
 	return v.setOwnerQuota(m)
 }
 
+// ReplaceOwnerQuota is like [Volume.SetOwnerQuota], but a nil limit returns to the default in the same step.
+func (v *Volume) ReplaceOwnerQuota(o Owner, l Limits) error {
+	m := &wire.SetOwnerQuota{Owner: wire.QuotaOwner(o)}
+	m.Set, m.Bytes, m.Inodes = l.fields()
+	m.Set |= wire.QuotaRemove
+	return v.setOwnerQuota(m)
+}
+
 // RemoveOwnerQuota removes the limits that are set for a user or group, so that the default applies again.
 func (v *Volume) RemoveOwnerQuota(o Owner) error {
-	return v.setOwnerQuota(&wire.SetOwnerQuota{Owner: wire.QuotaOwner(o), Set: wire.QuotaRemove})
+	return v.ReplaceOwnerQuota(o, Limits{})
 }
 
 func (v *Volume) setOwnerQuota(m *wire.SetOwnerQuota) error {

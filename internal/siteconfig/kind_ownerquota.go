@@ -49,13 +49,11 @@ func ownerQuotaKind(name string, group bool) *kind[ownerQuota] {
 				return err
 			}
 			owner := client.Owner{Group: group, Default: want.Default, ID: want.ID}
-			// Only a removal returns a limit to the default.
+			limits := client.Limits{Bytes: want.Bytes, Inodes: want.Inodes}
 			if have != nil && (have.Bytes != nil && want.Bytes == nil || have.Inodes != nil && want.Inodes == nil) {
-				if err := v.RemoveOwnerQuota(owner); err != nil {
-					return err
-				}
+				return v.ReplaceOwnerQuota(owner, limits)
 			}
-			return v.SetOwnerQuota(owner, client.Limits{Bytes: want.Bytes, Inodes: want.Inodes})
+			return v.SetOwnerQuota(owner, limits)
 		},
 	}
 }

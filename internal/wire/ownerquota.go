@@ -56,11 +56,12 @@ func codeQuotaOwner(c *Codec, o *QuotaOwner) {
 }
 
 // SetOwnerQuota sets an owner's own limits in a volume. A limit of 0 means unlimited, and overrides
-// the default. QuotaRemove returns the owner to the default. Answer: Empty.
+// the default. QuotaRemove returns the owner to the default, except for the limits that the same
+// request sets. Answer: Empty.
 type SetOwnerQuota struct {
 	Root   ashlar.Inode // of the volume
 	Owner  QuotaOwner
-	Set    uint8 // as in SetQuota
+	Set    uint8 // QuotaBytes, QuotaInodes and QuotaRemove
 	Bytes  uint64
 	Inodes uint64
 }

@@ -190,6 +190,20 @@ func TestAnOwnLimitOverridesTheDefaultAndRootHasNone(t *testing.T) {
 	w.expect(ashlar.NotOwner, &wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaBytes})
 }
 
+func TestOneLimitReturnsToTheDefaultWithoutANewCount(t *testing.T) {
+	w := newOwnerWorld(t, wire.BucketSettings{})
+	w.as(anna.ID)
+	w.create(done, "/f")
+	w.set(anna, wire.QuotaBytes|wire.QuotaInodes, 1)
+	w.as(0)
+	w.must(&wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaBytes, Bytes: 7})
+	r := w.must(&wire.GetOwnerQuotas{Inode: w.at("/f")}).(*wire.OwnerQuotas)
+	if want := (wire.OwnerQuota{Owner: anna, Inodes: 1, BytesLimit: 7, Own: wire.QuotaBytes}); r.Uncounted != 0 || len(r.List) != 1 || r.List[0] != want {
+		t.Errorf("got %+v, want only %+v", r, want)
+	}
+	w.expect(ashlar.Invalid, &wire.SetOwnerQuota{Root: w.root, Owner: anna, Set: wire.QuotaRemove | wire.QuotaRemove<<1})
+}
+
 func TestAnOwnerOverQuotaCanOnlyFreeSpace(t *testing.T) {
 	w := newOwnerWorld(t, wire.BucketSettings{})
 	w.as(anna.ID)

@@ -12,7 +12,8 @@ import (
 // setOwnerQuota evaluates wire.SetOwnerQuota.
 func (o ownerOp) setOwnerQuota(m *wire.SetOwnerQuota) (wire.Message, error) {
 	o.name = "set quota"
-	root, err := o.quota().openForLimits(m.Root, m.Set)
+	limits := m.Set &^ wire.QuotaRemove
+	root, err := o.quota().openForLimits(m.Root, cmp.Or(limits, m.Set))
 	switch {
 	case err != nil:
 		return nil, err
@@ -36,15 +37,15 @@ func (o ownerOp) setOwnerQuota(m *wire.SetOwnerQuota) (wire.Message, error) {
 	}
 	a := &o.accountOf(m.Owner).OwnerUsage
 	o.ownerAccounts.countLimits(a, -1)
-	a.Own |= m.Set
+	if m.Set&wire.QuotaRemove != 0 {
+		*a = OwnerUsage{Inodes: a.Inodes, Bytes: a.Bytes}
+	}
+	a.Own |= limits
 	if m.Set&wire.QuotaBytes != 0 {
 		a.BytesLimit = m.Bytes
 	}
 	if m.Set&wire.QuotaInodes != 0 {
 		a.InodesLimit = m.Inodes
-	}
-	if m.Set == wire.QuotaRemove {
-		*a = OwnerUsage{Inodes: a.Inodes, Bytes: a.Bytes}
 	}
 	o.ownerAccounts.countLimits(a, 1)
 	o.say(o.name).sayInode(m.Root).say(m.Owner.String()).say("bytes").sayNumber(a.BytesLimit).say("inodes").sayNumber(a.InodesLimit)
