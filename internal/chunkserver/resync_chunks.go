@@ -46,7 +46,7 @@ func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
 	if err := c.compareAll(need); err != nil {
 		return err
 	}
-	return c.removeExtra()
+	return c.removeAllExtra()
 }
 
 // unsettled returns the ranges of those writes in flight that may differ between the replicas.

@@ -84,10 +84,8 @@ func (s *Server) handleFindOverlaps(_ context.Context, r *rpc.Request) (wire.Mes
 				if err != nil {
 					return nil, err
 				}
-				for _, i := range lower {
-					if k := (wire.ChunkKey{Layer: next.Layer, Index: i}); t.d.store.Has(t.key(k)) {
-						rep.Chunks = append(rep.Chunks, k)
-					}
+				for _, i := range lower { // even without an upper chunk here, because a client may create one
+					rep.Chunks = append(rep.Chunks, wire.ChunkKey{Layer: next.Layer, Index: i})
 				}
 			}
 			if rep.Done++; s.clk.Now().Sub(began) > stepTime {

@@ -12,8 +12,23 @@ import (
 // removeMax is the number of chunks that one RemoveChunks names.
 const removeMax = 64
 
-// removeExtra removes the chunks in c.extra from the member.
+// removeExtra removes the chunks in c.extra from the member. If a client has created one of them again, on
+// the member over the old chunk, it is copied instead. All earlier chunks must have been copied.
 func (c *resync) removeExtra() error {
+	err := c.removeUnused()
+	for err == nil && len(c.extra) > 0 {
+		from := c.from
+		c.copied = 0
+		if err = c.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil); err == nil {
+			c.extra = c.extra[1:]
+		}
+		c.from, c.copied = from, 0
+	}
+	return err
+}
+
+// removeUnused removes the chunks in c.extra from the member, and leaves those in the list that exist here.
+func (c *resync) removeUnused() error {
 	if len(c.extra) == 0 {
 		return nil
 	}
@@ -21,20 +36,36 @@ func (c *resync) removeExtra() error {
 		return err
 	}
 	sortKeys(c.extra)
+	var recreated []wire.ChunkKey
+	defer func() { c.extra = append(recreated, c.extra...) }()
 	for c.extra = slices.Compact(c.extra); len(c.extra) > 0; {
 		n, err := c.remove(c.extra[:min(len(c.extra), removeMax)])
-		if err == nil && n == 0 { // a client has created it again, on the member over the old chunk
-			from := c.from
-			c.copied = 0
-			n, err = 1, c.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil)
-			c.from, c.copied = from, 0
-		}
 		if err != nil {
 			return err
+		}
+		if n == 0 {
+			n, recreated = 1, append(recreated, c.extra[0])
 		}
 		c.extra = c.extra[n:]
 	}
 	return nil
+}
+
+// removeAllExtra is removeExtra after a full comparison. It then removes the chunks above that do not exist
+// here, because a truncation may have built them on the member from an extra chunk.
+func (c *resync) removeAllExtra() error {
+	removed := slices.Clone(c.extra)
+	if err := c.removeExtra(); err != nil {
+		return err
+	}
+	for _, k := range removed {
+		for _, l := range c.t.d.store.Over(c.t.group, k.Layer)[1:] {
+			if upper := (wire.ChunkKey{Layer: l, Index: k.Index}); !c.has(upper) {
+				c.extra = append(c.extra, upper)
+			}
+		}
+	}
+	return c.removeExtra()
 }
 
 // remove has the member remove some of the first chunks, and returns how many. It stops at a
@@ -84,5 +115,5 @@ func (c *resync) makeSpace(need *needs) error {
 		return err
 	}
 	c.extra = append(c.extra, extra...)
-	return c.removeExtra()
+	return c.removeUnused() // a copy would advance the member's resume point past chunks that it still lacks
 }

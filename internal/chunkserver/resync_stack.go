@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/tidwall/btree"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
@@ -106,6 +108,12 @@ func (c *resync) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
 	}
 	// If a file was cut before the member knew the layer below it, the member could not hide that
 	// layer. So records that have changed meanwhile are sent again.
+	if len(stacks) == 0 {
+		return ranges, nil
+	}
+	if err := c.awaitChanges(); err != nil {
+		return nil, err
+	}
 	stacks = slices.DeleteFunc(stacks, func(told wire.Stacked) bool {
 		now, ok := c.t.d.store.Stacked(c.t.group, told.Layer)
 		return !ok || now == told
@@ -237,25 +245,51 @@ func (c *resync) completed() error {
 	if t.d.store.LayerDigest(t.group, allLayers).Layers == 0 {
 		return nil
 	}
-	resend := func(keys []wire.ChunkKey) error {
-		for _, k := range keys {
-			if e, _ := t.d.store.Stacked(t.group, k.Layer); e.Parent == 0 {
-				continue
-			}
-			if err := c.resend(t.key(k)); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
 	keys, known, err := c.changedInEpoch()
 	if err != nil {
 		return err
 	}
 	if known {
-		return resend(keys)
+		return c.resendUpwards(keys)
 	}
-	return t.eachPage(wire.ChunkKey{}, lastChunk, resend)
+	return t.eachPage(wire.ChunkKey{}, lastChunk, c.resendUpwards)
+}
+
+// resendUpwards resends some chunks and those above them, lowest layer first. Until a chunk is resent, the
+// member may complete further blocks from it.
+func (c *resync) resendUpwards(keys []wire.ChunkKey) error {
+	store, g := c.t.d.store, c.t.group
+	var layers btree.Map[ashlar.LayerID, []uint32]
+	add := func(l ashlar.LayerID, indexes ...uint32) {
+		have, _ := layers.Get(l)
+		layers.Set(l, append(have, indexes...))
+	}
+	for _, k := range keys {
+		if e, _ := store.Stacked(g, k.Layer); e.Parent != 0 {
+			add(k.Layer, k.Index)
+		}
+	}
+	for layers.Len() > 0 {
+		l, indexes, _ := layers.PopMin()
+		slices.Sort(indexes)
+		indexes = slices.Compact(indexes)
+		for _, i := range indexes {
+			if err := c.resend(chunkstore.Key{Group: g, Layer: l, Index: i}); err != nil {
+				return err
+			}
+		}
+		above := store.NearestOver(g, l, 2)[1:]
+		if len(above) == 0 {
+			continue
+		}
+		if err := c.awaitChanges(); err != nil {
+			return err
+		}
+		for _, upper := range above {
+			add(upper, indexes...)
+		}
+	}
+	return nil
 }
 
 // resend sends what changed of a chunk in this epoch.
