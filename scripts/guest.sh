@@ -18,7 +18,8 @@ cd "$(dirname "$0")/.."
 packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount procps kmod udev iproute2
 	open-iscsi multipath-tools kpartx sg3-utils ocfs2-tools lvm2 e2fsprogs xfsprogs fio
 	corosync dlm-controld gfs2-utils attr systemd
-	nfs-common rpcbind netbase nfs-kernel-server acl nfs4-acl-tools ctdb git make tcc libc6-dev postgresql krb5-kdc krb5-admin-server)
+	nfs-common rpcbind netbase nfs-kernel-server acl nfs4-acl-tools ctdb git make tcc libc6-dev postgresql krb5-kdc krb5-admin-server
+	cryptsetup-bin clevis-systemd tang mdadm btrfs-progs grep sed)
 
 # Dependencies that only maintainers' scripts need, which never run here, or programs that no test runs.
 unneeded='^(dash|perl|libperl|lib[a-z-]+-perl|python3|libpython3|initramfs-tools|klibc-utils|libklibc|debconf|dpkg|linux-base|linux-image-amd64|media-types|ucf|sensible-utils|adduser|passwd|apparmor|xsltproc|libxslt|libllvm|libz3|locales|samba|sudo|postgresql-(client-)?common)'
@@ -30,7 +31,8 @@ modules=("${first[@]}" virtio_net virtio_console virtio_rng configfs
 	iscsi_tcp sd_mod sg xfs crc32c_intel
 	dm_multipath dm_service_time dm_round_robin scsi_dh_alua
 	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop macvlan
-	rpcsec_gss_krb5 cts cbc ecb)
+	rpcsec_gss_krb5 cts cbc ecb
+	dm_crypt xts aesni_intel algif_skcipher raid1 btrfs)
 
 release=bookworm newer=${1:-}
 if [ "$newer" ]; then

@@ -186,7 +186,7 @@ var fullStages = []stage{
 		areas: map[string]string{"nfs": ""},
 	},
 	{
-		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 6 * time.Minute,
+		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 12 * time.Minute,
 		packages: "./test/integration/tutorials", flags: integration, setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
 		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "s3": "S3", "smb": "SMB"},
 	},

@@ -35,6 +35,9 @@ type Options struct {
 	Units string
 	// Newer has it be of the next release of Debian, and nothing but a client of NFS. Only long tests have such.
 	Newer bool
+	// Drives are files that become writable drives, from /dev/vdc on. They need Units. The serial
+	// number of the first one is drive-vdc.
+	Drives []string
 }
 
 // Guest is a machine that runs.
@@ -147,6 +150,10 @@ func (g *Guest) arguments(img, port, tap string, n int, o Options) []string {
 	if o.Units != "" {
 		units = " guest.units=yes systemd.journald.forward_to_console=yes"
 		own = []string{"-drive", "file=" + o.Units + ",if=none,id=own,format=raw,readonly=on", "-device", "virtio-blk-pci,drive=own"}
+	}
+	for i, file := range o.Drives {
+		id := fmt.Sprintf("drive-vd%c", 'c'+i)
+		own = append(own, "-drive", "file="+file+",if=none,format=raw,cache=unsafe,id="+id, "-device", "virtio-blk-pci,drive="+id+",serial="+id)
 	}
 	return append([]string{
 		"-name", g.Name, "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",

@@ -3,7 +3,7 @@
 // Each test follows cluster.md and one other page on three empty nodes and a client. The nodes are
 // network and mount namespaces. The NFS and iSCSI client is a virtual machine, so that Linux's own
 // clients are used. The SMB, S3 and PostgreSQL client is another namespace. Each machine has one shell
-// that lasts for the whole tutorial.
+// that lasts for the whole tutorial. The tutorial on encryption runs in one virtual machine with systemd instead.
 //
 // # Page format
 //

@@ -32,6 +32,8 @@ type shell struct {
 	in  io.Writer
 	out timedReader
 	buf *bufio.Reader
+
+	timeout time.Duration // of one step
 }
 
 // newHost starts a machine that consists of namespaces. It ends with the test.
@@ -73,7 +75,7 @@ func newGuest(t *testing.T) *shell {
 
 func newShell(t *testing.T, in io.Writer, out timedReader) *shell {
 	t.Helper()
-	s := &shell{in: in, out: out, buf: bufio.NewReader(out)}
+	s := &shell{in: in, out: out, buf: bufio.NewReader(out), timeout: harness.HangTimeout}
 	s.must(t, "apt() { :; }; set -o pipefail")
 	return s
 }
@@ -85,7 +87,7 @@ func (s *shell) run(commands string) (output string, status int, err error) {
 	if _, err := fmt.Fprintf(s.in, script, commands, endMark); err != nil {
 		return "", 0, err
 	}
-	if err := s.out.SetReadDeadline(time.Now().Add(harness.HangTimeout)); err != nil {
+	if err := s.out.SetReadDeadline(time.Now().Add(s.timeout)); err != nil {
 		return "", 0, err
 	}
 	var all strings.Builder
