@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
@@ -102,6 +103,9 @@ func listAlerts(ctx context.Context, g *global, from *admin.Conn) error {
 	}
 	alerts := table.New("alert", "kind", "state", "told", "what")
 	for _, a := range o.Alerts {
+		if g.hidesFileNames() {
+			a.What = console.ProblemWithoutFileNames(a.Kind, a.What)
+		}
 		alerts.Add(a.Key, a.Kind, table.State(table.Neutral, a.State), strings.Join(a.Told, ","), a.What)
 	}
 	silences := table.New("silenced", "for about")

@@ -66,7 +66,10 @@ func newBackupLsCmd(g *global) *cobra.Command {
 func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir string, recursive bool) error {
 	list := g.newLongList("mode", "uid", "gid", "size", "modified", "path")
 	err := rd.WalkWithObjects(ctx, dir, func(f repository.File) error {
-		err := list.add(newBackupFile(f, rd.Header().Backup), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
+		var err error
+		if !g.browses(browsedFile(f.Path, f.Mode, f.Size, f.UID, f.GID, f.Modified)) {
+			err = list.add(newBackupFile(f, rd.Header().Backup), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
+		}
 		if err == nil && !recursive {
 			return fs.SkipDir
 		}

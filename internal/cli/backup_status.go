@@ -62,6 +62,9 @@ func (g *global) showBackupJobs(ctx context.Context, a *admin.Conn, onlyUncovere
 	if err != nil {
 		return err
 	}
+	for i := range all {
+		g.hideFileNames(&all[i].State)
+	}
 	uncovered, err := job.Uncovered(ctx, a, all)
 	switch {
 	case onlyUncovered && err != nil:
@@ -96,6 +99,24 @@ func (g *global) showBackupJobs(ctx context.Context, a *admin.Conn, onlyUncovere
 		g.sayf("not backed up: %s", strings.Join(names, " "))
 	}
 	return nil
+}
+
+// causeForAdmins replaces a message that may name a file.
+const causeForAdmins = "an admin can see the cause"
+
+// hideFileNames removes the messages that may name files, if the user may not see those.
+func (g *global) hideFileNames(s *job.State) {
+	if !g.hidesFileNames() {
+		return
+	}
+	for _, text := range []*string{&s.Backup.Error, &s.Verify.Error} {
+		if *text != "" {
+			*text = causeForAdmins
+		}
+	}
+	if len(s.Warnings) > 0 {
+		s.Warnings = []string{"the last backup has omitted data or found damage; " + causeForAdmins}
+	}
 }
 
 func (g *global) printUncovered(all []job.Source) error {
@@ -171,7 +192,7 @@ func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) 
 	if err != nil {
 		return err
 	}
-	if g.json {
+	if g.hideFileNames(&s.State); g.json {
 		return printJSON(g.Out, struct {
 			job.Status
 			Backups []job.Entry `json:"backups"`
@@ -188,9 +209,13 @@ func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) 
 	g.sayf("")
 	g.printTable(backupSettingsTable(&s))
 	if len(backups) > 0 {
-		t := table.New("backup", "time", "type", "files", "data", "stored", "notes")
+		t := table.New("backup", "time", "type", "files", "data", "stored", "notes").WithHidden("unprotected", "protected")
 		for _, b := range slices.Backward(backups) {
-			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived))
+			unprotected, protected := b.ID, ""
+			if strings.Contains(b.KeptAs, job.KeptProtected) {
+				unprotected, protected = "", b.ID
+			}
+			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived), unprotected, protected)
 		}
 		g.sayf("")
 		g.printTable(t)
@@ -206,13 +231,14 @@ func backupNotes(keptAs string, archived bool) string {
 	return keptAs
 }
 
+// backupSettingsTable has only text, because the console right-aligns a column that has a number.
 func backupSettingsTable(s *job.Status) *table.Table {
 	t := table.New("setting", "value")
 	t.Add("next backup", localTime(s.Next))
 	t.Add("last verified", localTime(s.Verified))
 	t.Add("nodes", cmp.Or(strings.Join(s.Nodes, ", "), "any"))
 	if s.Site {
-		t.Add("volumes and images", s.Members.Count)
+		t.Add("volumes and images", fmt.Sprint(s.Members.Count))
 	}
 	if s.IsS3() {
 		t.Add("endpoint", s.Endpoint)
@@ -222,7 +248,7 @@ func backupSettingsTable(s *job.Status) *table.Table {
 		t.Add("region", s.Region)
 	}
 	if s.Bandwidth > 0 {
-		t.Add("bandwidth", table.Rate(s.Bandwidth))
+		t.Add("bandwidth", table.Rate(s.Bandwidth).Text)
 	}
 	for i, seconds := range []int64{s.FullEvery, s.VerifyEvery, s.Grace} {
 		if seconds > 0 {
@@ -230,7 +256,7 @@ func backupSettingsTable(s *job.Status) *table.Table {
 		}
 	}
 	if s.VerifyParts > 0 {
-		t.Add("verify parts", s.VerifyParts)
+		t.Add("verify parts", fmt.Sprint(s.VerifyParts))
 	}
 	for _, pattern := range s.Exclude {
 		t.Add("exclude", pattern)

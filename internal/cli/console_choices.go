@@ -56,7 +56,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"backup BACKUP": orOther(backupChoices), "backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices,
 	"backup VOLUME:|IMAGE": either(fixedChoices(job.SiteSource), either(pathChoices, imageChoices)), "backup source": orOther(imageChoices),
 
-	"bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
+	"bucket proxy ADDRESS": nil, "bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
 
 	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": orOther(consoleUserChoices),
 	"console user role": fixedChoices(consoleRoles...),

@@ -89,7 +89,7 @@ func TestConsoleListsACauseBeforeItsConsequence(t *testing.T) {
 func TestTheButtonsOfTheTrashNameTheirRow(t *testing.T) {
 	page := makeUp(3, 3, "a").open(t)("/trash")
 	buttons := regexp.MustCompile(`href="/run/trash/[^"]*(arg1|--image|--volume)=[^"]*"`).FindAllString(page, -1)
-	if len(buttons) != 5 || slices.ContainsFunc(buttons, func(b string) bool { return !strings.Contains(b, "--id=a") }) {
+	if len(buttons) != 4 || !strings.Contains(page, `href="/task/restore?path=a&amp;trash=a&amp;`) || slices.ContainsFunc(buttons, func(b string) bool { return !strings.Contains(b, "--id=a") }) {
 		t.Errorf("the buttons are %q", buttons)
 	}
 	if !strings.Contains(page, "ashlar trash list --images<") {

@@ -74,6 +74,7 @@ var offers = map[string]offer{
 
 	"backup add":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
 	"backup delete":    {grant: destroys, flags: "dependents force"},
+	"backup ls":        {grant: confides, args: "JOB", flags: "source backup path key-file recursive"},
 	"backup protect":   {grant: changes},
 	"backup remove":    {grant: destroys},
 	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume"},
@@ -139,6 +140,10 @@ var offers = map[string]offer{
 	"export principal remove": {grant: changes},
 	"export remove":           {grant: changes, flags: "to"},
 
+	"fs chmod":    {grant: changes, flags: "recursive", silent: true},
+	"fs chown":    {grant: changes, flags: "recursive", silent: true},
+	"fs ls":       {grant: confides, flags: "snapshot"},
+	"fs mkdir":    {grant: changes, flags: "parents owner mode", silent: true},
 	"fs rm":       {grant: destroys, flags: "recursive force", silent: true},
 	"fs snapshot": {grant: changes, flags: "replace", silent: true},
 

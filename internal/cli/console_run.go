@@ -7,6 +7,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -31,7 +32,7 @@ func describeOffers() map[string]*console.Command {
 		long, _, _ := strings.Cut(c.Long, "\n\n"+exits())
 		d := &console.Command{
 			Name: name, Short: c.Short, Long: long, Example: strings.ReplaceAll(strings.TrimSpace(c.Example), "\n  ", "\n"),
-			Role: o.role, Effect: o.effect, Undoable: o.undoable, Secret: o.secret,
+			Role: o.role, Effect: o.effect, Undoable: o.undoable, Secret: o.secret, Edits: editors[name].current != nil,
 		}
 		usage, _, _ := strings.Cut(strings.TrimPrefix(c.Use, c.Name()), " --")
 		for word := range strings.FieldsSeq(cmp.Or(o.args, usage)) {
@@ -40,6 +41,7 @@ func describeOffers() map[string]*console.Command {
 		for flag := range strings.FieldsSeq(o.flags) {
 			f := flagField(c, c.Flag(flag))
 			f.Required = f.Required || flag == o.needed
+			f.Selects = slices.Contains(strings.Fields(editors[name].selects), flag)
 			d.Flags = append(d.Flags, f)
 		}
 		all[name] = d
@@ -110,7 +112,11 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 	if err != nil {
 		return nil, nil, err
 	}
-	for name, values := range call.Flags {
+	flags, err := editedFlags(call)
+	if err != nil {
+		return nil, nil, err
+	}
+	for name, values := range flags {
 		if !slices.Contains(strings.Fields(o.flags), name) {
 			return nil, nil, usagef("the flag --%s is not available in the console", name)
 		}
@@ -122,6 +128,9 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 		}
 	}
 	for name, v := range o.fixed {
+		if name == "limit" && call.Each != nil { // the file browser shows its own pages
+			v = strconv.Itoa(console.TrashListMax)
+		}
 		err = errors.Join(err, c.Flags().Set(name, v))
 	}
 	if i := slices.IndexFunc(call.Args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
@@ -150,7 +159,7 @@ func (cc consoleCommands) Text(call console.Call) (string, error) {
 func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *console.Output) error {
 	g, c, err := cc.prepare(call, out)
 	if err == nil {
-		err = cmp.Or(c.ValidateArgs(call.Args), c.ValidateRequiredFlags(), c.ValidateFlagGroups())
+		err = cmp.Or(c.ValidateArgs(call.Args), c.ValidateRequiredFlags(), c.ValidateFlagGroups(), checkEdited(call, c))
 	}
 	if err != nil {
 		return err
@@ -163,11 +172,14 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 	if err == nil {
 		return nil
 	}
-	said := printableError(err)
-	if next(err) != "" {
-		said += "\nNext: " + next(err)
+	return errors.New(withoutSecrets(errorWithAdvice(err), call.Files))
+}
+
+func errorWithAdvice(err error) string {
+	if next(err) == "" {
+		return printableError(err)
 	}
-	return errors.New(withoutSecrets(said, call.Files))
+	return printableError(err) + "\nNext: " + next(err)
 }
 
 // fileSecret finds the secrets of a keepalived.conf, also in malformed lines. It ignores very short

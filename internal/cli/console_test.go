@@ -39,17 +39,18 @@ var notOffered = map[string][]string{
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
-		"backup keygen", "backup list", "backup ls", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
+		"backup keygen", "backup list", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
 		"--secret-key-file", "--password-file", "--secret-file", "--token-file",
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},
 	"is another's language for the same":      {"ctdb", "tgtadm", "tgt-admin", "target dump", "monitoring"},
-	"is about what users have in files":       {"fs ls", "fs cat", "fs stat", "fs info", "image diff", "snapshot diff", "fs snapshot --leftovers", "fs snapshot --recursive", "metadata changes"},
+	"is about what users have in files":       {"fs cat", "fs stat", "fs info", "image diff", "snapshot diff", "fs snapshot --leftovers", "fs snapshot --recursive", "metadata changes"},
 	"is what the pages are":                   {"status", "top", "--wait", "--timeout", "--follow"},
 	"would outlast the user who asked for it": {"console login"},
 	"would give a private key to the cluster": {"backup add --key-file", "backup set --key-file"},
 	"comes from the backup job": {
 		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
+		"backup ls --endpoint", "backup ls --region", "backup ls --virtual-hosted", "backup ls --access-key", "backup ls --ca-file",
 	},
 	"would show stored secrets":         {"config export --secrets"},
 	"is for a cluster without a leader": {"node force-quorum"},
@@ -253,6 +254,9 @@ func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output
 	if noun, _, _ := strings.Cut(call.Name, " "); call.Status != nil && slices.Contains([]string{"node", "disk", "pool", "volume", "repair"}, noun) {
 		return m.consoleCommands.Run(ctx, call, out)
 	}
+	if call.Each != nil {
+		call.Each(console.File{Path: "/" + strings.ReplaceAll(m.word, "/", ""), Dir: true, Mode: m.word, Owner: m.word})
+	}
 	columns := strings.Fields("name state image target gateway path snapshot account lun directory to address session id receiver silenced user limit")
 	row := slices.Repeat([]any{m.word}, len(columns))
 	copy(row, []any{table.Ref(table.Schedule, m.word), table.StateOf(m.word), table.Ref(table.Image, m.word), table.Ref(table.Target, m.word), table.Ref(table.Gateway, m.word)})
@@ -266,19 +270,19 @@ func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output
 
 // Offers returns the choices that need only the status. The others fail at once, instead of waiting for a master.
 func (m *madeUp) Offers(ctx context.Context, call console.Call) map[string]console.Offer {
-	ctx, cancel := context.WithCancel(ctx)
-	cancel()
-	return m.consoleCommands.Offers(ctx, call)
+	return m.consoleCommands.Offers(canceled(ctx), call)
 }
 
 // open signs in to a new console, and returns what fetches its pages.
-func (m *madeUp) open(t testing.TB) func(path string) string {
+func (m *madeUp) open(t testing.TB) func(path string) string { return m.openAs(t, access.Admin) }
+
+func (m *madeUp) openAs(t testing.TB, role access.Role) func(path string) string {
 	gate := access.NewGate(&documenttest.Memory{}, func(wire.KeyID) bool { return false })
 	c := console.New(t.Context(), console.Config{
 		Conn: (*admin.Conn)(adminconn.New(m, adminconn.Options{})), Record: func(string, wire.Event) {},
 		Commands: m, Gate: gate, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
-	link, _ := gate.Link(m.word, access.Admin, 0)
+	link, _ := gate.Link(m.word, role, 0)
 	in, r := httptest.NewRecorder(), httptest.NewRequest("POST", "https://n1/sign-in", strings.NewReader("link="+link))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	c.ServeHTTP(in, r)
@@ -305,7 +309,7 @@ func TestConsoleKeepsTextTextOnEveryPage(t *testing.T) {
 			t.Errorf("%s has lost text", next[0])
 		}
 		for _, l := range links.FindAllStringSubmatch(page, -1) {
-			if kind := fmt.Sprint(l[2], strings.Contains(l[1], "arg1")); !seen[kind] {
+			if kind := fmt.Sprint(l[2], strings.Contains(l[1], "arg1"), strings.Contains(l[1], "path="), strings.Contains(l[1], "in=trash")); !seen[kind] {
 				seen[kind], next = true, append(next, html.UnescapeString(l[1]))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -44,6 +45,10 @@ type environment interface {
 
 	// printTable adds a table to the command's output.
 	printTable(*table.Table)
+	// browses passes a listed file to the console's file browser. If it returns false, the command prints the file.
+	browses(console.File) bool
+	// hidesFileNames reports whether the user's role in the console may not see the names of files.
+	hidesFileNames() bool
 	// completeFlag sets the shell completion of a flag.
 	completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc)
 }

@@ -65,7 +65,9 @@ func (e *consoleEnv) connect() (*admin.Conn, error) {
 func (*consoleEnv) mountName() string { return anyCluster }
 
 func (e *consoleEnv) clientConfig() (conf client.Config, volume string, err error) {
-	return e.identity(), "", nil
+	conf = e.identity()
+	conf.Cred = &ashlar.Cred{} // root, even if the node runs as another user: the roles restrict the commands
+	return conf, "", nil
 }
 
 // endSession does not make a page wait for the commit that ends the session.
@@ -131,6 +133,15 @@ func (e *consoleEnv) writeProgram(_ string, p address.Program) error {
 }
 
 func (e *consoleEnv) printTable(t *table.Table) { e.out.Table(t) }
+
+func (e *consoleEnv) browses(f console.File) bool {
+	if e.call.Each != nil {
+		e.call.Each(f)
+	}
+	return e.call.Each != nil
+}
+
+func (e *consoleEnv) hidesFileNames() bool { return !e.call.SeesFiles }
 
 // completeFlag does nothing. Cobra keeps a completion function forever, and with it the command
 // tree. A node builds a tree for each command that it runs, so it would leak them.

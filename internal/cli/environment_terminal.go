@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
@@ -151,6 +152,10 @@ func (e terminalEnv) writeProgram(dir string, p address.Program) error {
 }
 
 func (e terminalEnv) printTable(t *table.Table) { writeTable(e.g.Out, t) }
+
+func (terminalEnv) browses(console.File) bool { return false }
+
+func (terminalEnv) hidesFileNames() bool { return false }
 
 func (terminalEnv) completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc) {
 	_ = c.RegisterFlagCompletionFunc(flag, f) // fails only for a flag that does not exist

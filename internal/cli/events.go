@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 )
 
 type eventsOptions struct {
@@ -87,6 +88,9 @@ func runEvents(ctx context.Context, g *global, o eventsOptions) error {
 	return g.admin(func(a *admin.Conn) error {
 		all := []admin.Event{}
 		for e, err := range a.Events(ctx, q) {
+			if g.hidesFileNames() {
+				e = console.EventWithoutFileNames(e)
+			}
 			switch {
 			case q.Follow && ctx.Err() != nil:
 				return nil

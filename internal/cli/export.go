@@ -201,7 +201,7 @@ func exportable(ctx context.Context, f *files, r remote) error {
 		switch fi, err := v.Lstat(dir); {
 		case errors.Is(err, fs.ErrNotExist):
 			return hintf(failf(ashlar.NotExist, "cannot serve %s: the directory %s:/%s does not exist", r.text, r.volume, dir),
-				"create the directory first, with `mkdir` on a mount of volume %s", r.volume)
+				"create the directory first: `ashlar fs mkdir -p %s`", shellQuoted(r.text))
 		case err != nil:
 			return err
 		case fi.Mode().Type() == fs.ModeSymlink:
@@ -213,10 +213,10 @@ func exportable(ctx context.Context, f *files, r remote) error {
 	return nil
 }
 
-// mountLine returns the command with which a client mounts an export. It prefers a floating address.
-// fixed reports that the command names a gateway's own address instead.
-func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.ExportRule) (line string, fixed bool) {
-	host, fixed := "GATEWAY", true
+// gatewayHost returns the address at which clients reach a gateway. It prefers a floating address.
+// fixed reports that it is a gateway's own address instead.
+func gatewayHost(ctx context.Context, c *admin.Conn) (host string, fixed bool) {
+	host, fixed = "GATEWAY", true
 	all, err := admin.Gateways(ctx, c) // without an answer the reader knows one
 	all = slices.DeleteFunc(all, func(o admin.Gateway) bool { return o.Away || o.Drained })
 	if err == nil && len(all) > 0 {
@@ -233,6 +233,12 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 			host, fixed = floating.List[i].Net.Addr().String(), false
 		}
 	}
+	return host, fixed
+}
+
+// mountLine returns the command with which a client mounts an export. fixed is that of gatewayHost.
+func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.ExportRule) (line string, fixed bool) {
+	host, fixed := gatewayHost(ctx, c)
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
 	}
@@ -244,7 +250,7 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 	if first, _, _ := strings.Cut(r.Xprtsec, ":"); !r.TakesXprtsec(admin.XprtsecNone) {
 		options += ",xprtsec=" + first
 	}
-	return "mount -t nfs -o " + options + " " + host + ":" + e.Mount + " /mnt", fixed
+	return "mount -t nfs -o " + options + " " + shellQuoted(host+":"+e.Mount) + " /mnt", fixed
 }
 
 func newExportListCmd(g *global) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
@@ -24,7 +25,7 @@ a volume as VOLUME:/path. If the client file sets a default volume, you can also
 write :/path.`,
 		`  ashlar fs ls main:/
   ashlar fs cp ./report.pdf main:/docs/`,
-		newFSLsCmd(g), newFSCpCmd(g), newFSCatCmd(g), newFSStatCmd(g), newFSRmCmd(g), newFSInfoCmd(g), newFSSnapshotCmd(g))
+		newFSLsCmd(g), newFSCpCmd(g), newFSCatCmd(g), newFSStatCmd(g), newFSRmCmd(g), newFSMkdirCmd(g), newFSChownCmd(g), newFSChmodCmd(g), newFSInfoCmd(g), newFSSnapshotCmd(g))
 }
 
 // remote is a path in a volume.
@@ -186,7 +187,8 @@ func (e fileEntry) label() string {
 }
 
 func newFSLsCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var snapshot string
+	c := &cobra.Command{
 		Use: "ls VOLUME:/PATH", Short: "list a directory",
 		Long: `Lists the entries of a directory in a volume, with their mode, owner, size and
 modification time. If PATH is a file, only that file is listed.
@@ -196,9 +198,20 @@ modification time. If PATH is a file, only that file is listed.
   ashlar fs ls main:/src -json`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.at(c.Context(), a[0], func(v *client.Volume, r remote) error { return runLs(g, v, r.name) })
+			return g.at(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				if snapshot == "" {
+					return runLs(g, v, r.name)
+				}
+				s, err := findSnapshot(v, snapshot)
+				if err != nil {
+					return err
+				}
+				return runLs(g, v.InSnapshot(s), r.name)
+			})
 		},
 	}
+	c.Flags().StringVar(&snapshot, "snapshot", "", "list PATH in this snapshot")
+	return c
 }
 
 func runLs(g *global, v *client.Volume, name string) error {
@@ -217,7 +230,9 @@ func runLs(g *global, v *client.Volume, name string) error {
 			if err != nil {
 				return err
 			}
-			list = append(list, newEntry(v, path.Join(name, d.Name()), fi))
+			if a := attrOf(fi); !g.browses(browsedFile(path.Join("/", name, d.Name()), fi.Mode(), a.Size, a.UID, a.GID, fi.ModTime())) {
+				list = append(list, newEntry(v, path.Join(name, d.Name()), fi))
+			}
 		}
 	} else {
 		list = append(list, newEntry(v, name, fi))
@@ -231,6 +246,15 @@ func runLs(g *global, v *client.Volume, name string) error {
 	}
 	g.printTable(t)
 	return nil
+}
+
+// browsedFile describes a file for the console's file browser.
+func browsedFile(name string, mode fs.FileMode, bytes uint64, uid, gid uint32, modified time.Time) console.File {
+	f := console.File{Path: name, Dir: mode.IsDir(), Link: mode.Type() == fs.ModeSymlink, Mode: modeText(mode), Owner: fmt.Sprintf("%d:%d", uid, gid), Time: modified}
+	if !f.Dir {
+		f.Size = bytes
+	}
+	return f
 }
 
 func newFSStatCmd(g *global) *cobra.Command {

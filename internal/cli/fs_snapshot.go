@@ -135,7 +135,7 @@ func checkSnapshotDirectory(v *client.Volume, src, dst remote, endsInSlash bool)
 	switch fi, err := v.Stat(dir); {
 	case errors.Is(err, fs.ErrNotExist):
 		return hintf(failf(ashlar.NotExist, "cannot create the snapshot %s: the directory %s:/%s does not exist", dst.text, v.Name(), dir),
-			"create the directory first, with `mkdir` on a mount of volume %s", v.Name())
+			"create the directory first: `ashlar fs mkdir -p %s`", shellQuoted(v.Name()+":/"+dir))
 	case err == nil && !fi.IsDir():
 		return failf(ashlar.NotDir, "cannot create the snapshot %s: %s:/%s is not a directory", dst.text, v.Name(), dir)
 	default:

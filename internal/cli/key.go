@@ -88,9 +88,9 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 	if entries = append(entries, s3Keys...); g.json {
 		return printJSON(g.Out, entries)
 	}
-	t := table.New("name", "id", "created", "by", "may")
+	t := table.New("name", "id", "created", "by", "may").WithHidden("s3-key")
 	for _, k := range entries {
-		t.Add(k.Name, k.ID, k.Created.Format(time.DateTime), k.By, k.rights)
+		t.Add(k.Name, k.ID, k.Created.Format(time.DateTime), k.By, k.rights, map[bool]string{true: k.Name}[k.S3 != nil])
 	}
 	g.printTable(t)
 	return nil

@@ -257,6 +257,9 @@ func runLockList(ctx context.Context, g *global, only []string) error {
 	}
 	entries := []lockEntry{}
 	for i := range all {
+		if g.hidesFileNames() && all[i].Name == "" {
+			all[i].Path = "(a file)"
+		}
 		if e := entryOfLock(&all[i]); len(only) == 0 || slices.Contains(only, string(e.Lock)) {
 			entries = append(entries, e)
 		}

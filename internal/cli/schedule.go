@@ -210,6 +210,9 @@ func printSchedules(g *global, all []schedule.Info) error {
 	}
 	g.printTable(t)
 	for _, i := range all {
+		if g.hidesFileNames() {
+			i.Error = causeForAdmins
+		}
 		if what := i.Trouble(); what != "" {
 			g.sayf("%s", what)
 		}

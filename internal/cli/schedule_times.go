@@ -67,9 +67,14 @@ func timesText(s *admin.Schedule) string {
 	if s.Every <= 3600 && s.Offset == 0 {
 		return spanText(s.Every)
 	}
+	return fmt.Sprintf("%s at %s %s", spanText(s.Every), atText(s), s.TimeZone)
+}
+
+// atText writes the offset of a schedule as parseAt reads it.
+func atText(s *admin.Schedule) string {
 	at := time.Unix(s.Offset, 0).UTC().Format("15:04")
 	if s.Every%weekSeconds == 0 {
 		at = weekday(s.Offset / daySeconds)[:3] + " " + at
 	}
-	return fmt.Sprintf("%s at %s %s", spanText(s.Every), at, s.TimeZone)
+	return at
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -76,13 +77,13 @@ including holes.
 				if g.json {
 					return printJSON(g.Out, trashRows(st))
 				}
-				t := table.New("trash of", "keep", "entries", "size")
+				t := table.New("trash of", "keep", "entries", "size").WithHidden("volume-name", "pool-name")
 				for _, r := range trashRows(st) {
-					var name any = r.name()
+					name, pool := table.Of(r.name()), r.Pool
 					if r.Volume != "" {
-						name = table.Ref(table.Volume, r.Volume)
+						name, pool = table.Ref(table.Volume, r.Volume), ""
 					}
-					t.Add(name, trashRetentionText(r.Retention), r.Entries, table.Size(r.Bytes))
+					t.Add(name, trashRetentionText(r.Retention), r.Entries, table.Size(r.Bytes), r.Volume, pool)
 				}
 				g.printTable(t)
 				return nil
@@ -161,7 +162,13 @@ func listDeletedFiles(ctx context.Context, g *global, conn *admin.Conn, s *trash
 			return err
 		}
 		for _, e := range list {
-			all = append(all, entry{f.Volume, e})
+			shown := console.File{Path: e.Path, Dir: e.Type == "directory", Owner: fmt.Sprint(e.Owner), Size: e.Size, Time: e.Deleted, ID: e.ID}
+			if e.Damaged {
+				shown.Mode = "damaged"
+			}
+			if !g.browses(shown) {
+				all = append(all, entry{f.Volume, e})
+			}
 		}
 	}
 	if g.json {

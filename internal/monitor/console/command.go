@@ -22,6 +22,11 @@ type Commands interface {
 	Offers(context.Context, Call) map[string]Offer
 	// Run runs a call, whoever may. What it fails with is for people.
 	Run(context.Context, Call, *Output) error
+	// Current returns the present values of the fields of a command that has Edits, by the name of the
+	// field. A list has one value on each line. It returns nil if the call names no existing object.
+	Current(context.Context, Call) map[string]string
+	// Tasks returns a new list of the guided tasks.
+	Tasks() []*Task
 }
 
 // Effect is what a command does to a cluster.
@@ -42,6 +47,7 @@ type Command struct {
 	Role        access.Role // the least that may run it
 	Effect      Effect
 	Undoable    bool // the effect is Destroys, but the command first saves the data that it replaces
+	Edits       bool // its form opens with the current values of the object that it changes
 	Args, Flags []Field
 	Secret      string // what it reads from its input, such as "password"; "" if nothing
 	ShownBy     string // the command that shows what it changes; "" if none does
@@ -56,6 +62,7 @@ type Field struct {
 	List     bool // it may be repeated
 	Switch   bool
 	File     bool // it names one, which the browser sends
+	Selects  bool // it is a flag that names the object to edit
 	Choices  []string
 }
 
@@ -67,6 +74,12 @@ type Call struct {
 	Secret string
 	Files  map[string][]byte // by the names that Args and Flags have
 	By     string            // who wants it, for the event log; "" for what a page shows
+	// SeesFiles is set if the user may see the names of files.
+	SeesFiles bool
+	// Was has the result of [Commands.Current] if the call comes from a form that showed it.
+	Was map[string]string
+	// Each, if set, receives the files of a listing instead of the output.
+	Each func(File)
 	// Status, if not nil, is taken for the leader's, and Gateways for what they answer.
 	Status   *wire.Status
 	Gateways []admin.GatewayInfo
@@ -111,6 +124,27 @@ func (o *Output) Table(t *table.Table) {
 		t, o.cut = &table.Table{Columns: t.Columns, Rows: t.Rows[:outputRowsMax]}, true
 	}
 	o.blocks = append(o.blocks, block{table: t})
+}
+
+// text returns the output without its tables.
+func (o *Output) text() string {
+	var all []byte
+	for _, b := range o.blocks {
+		all = append(all, b.text...)
+	}
+	return string(all)
+}
+
+// choices returns two columns of the tables that have both.
+func (o *Output) choices(value, note string) (all []Choice) {
+	for _, b := range o.blocks {
+		if t := b.table; t != nil && t.Index(value) >= 0 && t.Index(note) >= 0 {
+			for _, r := range t.Rows {
+				all = append(all, Choice{r[t.Index(value)].Text, r[t.Index(note)].Text})
+			}
+		}
+	}
+	return all
 }
 
 // outputOf returns an Output of one table.

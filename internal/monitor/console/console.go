@@ -40,13 +40,16 @@ type Console struct {
 	jobs    jobs
 	last    atomic.Pointer[sight]
 
+	backupKeys backupKeys
+	listings   chan struct{} // has an element for each directory that is being read
+
 	eventsMu sync.Mutex
 	events   eventTail
 }
 
 // New returns a console. What it has begun is canceled with ctx.
 func New(ctx context.Context, conf Config) *Console {
-	c := &Console{conf: conf, ctx: ctx, refusals: socket.NewLog(conf.Logger)}
+	c := &Console{conf: conf, ctx: ctx, refusals: socket.NewLog(conf.Logger), listings: make(chan struct{}, listingsMax)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /static/{file}", serveStatic)
 	mux.HandleFunc("GET /sign-in", c.showSignIn)
@@ -62,6 +65,9 @@ func New(ctx context.Context, conf Config) *Console {
 	}
 	mux.Handle("GET /run/{command...}", c.signedIn((*visit).showForm))
 	mux.Handle("POST /run/{command...}", c.signedIn((*visit).submit))
+	mux.Handle("GET /task/{name}", c.signedIn((*visit).showTask))
+	mux.Handle("POST /task/{name}", c.signedIn((*visit).submitTask))
+	mux.Handle("POST "+keyPath, c.signedIn((*visit).setBackupKey))
 	mux.Handle("GET /result/{id}", c.signedIn((*visit).showResult))
 	mux.Handle("GET /", c.signedIn(func(v *visit) { v.refuse(http.StatusNotFound, "There is no such page.") }))
 	c.handler = http.NewCrossOriginProtection().Handler(mux)

@@ -56,7 +56,7 @@ func rowsOf(t *table.Table, name string) (out [][]fact) {
 		}
 		var facts []fact
 		for i, c := range r {
-			if c.Text != "" {
+			if c.Text != "" && !t.Columns[i].Hidden {
 				facts = append(facts, fact{t.Columns[i].Name, ashlar.Printable(c.Text)})
 			}
 		}

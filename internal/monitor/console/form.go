@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,10 @@ func flagKey(name string) string { return "--" + name }
 // actions returns links to the forms of those that the visitor may take.
 func (v *visit) actions(list []action, value func(string) string) (out []link) {
 	for _, a := range list {
+		if strings.HasPrefix(a.command, "/") {
+			out = append(out, v.pageLink(a, value)...)
+			continue
+		}
 		call := parseCall(a.command, value)
 		c := v.conf.Commands.List()[call.Name]
 		if v.denial(c) != "" || v.pointless(call) {
@@ -52,6 +57,36 @@ func (v *visit) actions(list []action, value func(string) string) (out []link) {
 		})
 	}
 	return out
+}
+
+var placeholder = regexp.MustCompile(`\{[^}]*\}`)
+
+// pageLink returns the link of an action that leads to a task or to the file browser, if the visitor may follow it.
+func (v *visit) pageLink(a action, value func(string) string) []link {
+	l := link{Text: a.label, Label: a.label}
+	l.URL = placeholder.ReplaceAllStringFunc(a.command, func(name string) string {
+		text := value(strings.Trim(name, "{}"))
+		l.Label += " " + text
+		return url.QueryEscape(text)
+	})
+	rights := browseRights
+	if strings.HasPrefix(l.URL, "/task/") {
+		separator := map[bool]string{false: "?", true: "&"}[strings.Contains(l.URL, "?")]
+		rights, l.URL = taskRights, l.URL+separator+"back="+url.QueryEscape(v.r.URL.RequestURI())
+	}
+	if v.denial(rights) != "" || strings.Contains(a.command, "in=backup") && v.backsUpImage(value("")) {
+		return nil
+	}
+	return []link{l}
+}
+
+func (v *visit) backsUpImage(job string) bool {
+	for _, j := range v.report.BackupJobs {
+		if j.Name == job {
+			return j.Image != ""
+		}
+	}
+	return false
 }
 
 // pointless tells whether the status shows that a call would change nothing or is premature,
@@ -131,6 +166,7 @@ type form struct {
 	Path, Back  string
 	Inputs      []input
 	Text, Error string
+	Was         string // see wasKey
 	Now         *current
 	call        Call
 	sure        bool
@@ -167,6 +203,8 @@ type input struct {
 	Options           []option // the known values
 	Open              bool     // other values than Options are valid too
 	Others            string   // the lines of Value that are no Options
+	Edited            bool     // it has opened with the current value
+	Fixed             bool     // it names the object whose values the form shows
 }
 
 // fill takes what was typed, and returns its values: of a list, one a line.
@@ -197,7 +235,10 @@ func (v *visit) command() *Command {
 // form fills in that of a command. Nothing but its fields gets into the call.
 func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *form {
 	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
-	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret"), Files: files}
+	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles()}
+	if f.call.Was = formerValues(c, values); f.call.Was != nil {
+		f.Was = values.Get(wasKey)
+	}
 	for i, field := range slices.Concat(c.Args, c.Flags) {
 		in := input{Field: field, Key: flagKey(field.Name), Label: strings.ReplaceAll(strings.ToLower(field.Name), "|", " or ")}
 		if i < len(c.Args) {
@@ -206,6 +247,9 @@ func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *fo
 		typed := values.Get(in.Key)
 		if in.List { // each ticked box sends a value
 			typed = strings.Join(values[in.Key], "\n")
+		}
+		if f.Was != "" {
+			typed = in.edit(f.call.Was, i < len(c.Args), typed)
 		}
 		switch given := in.fill(typed); {
 		case len(given) == 0 && in.Required:
@@ -236,7 +280,7 @@ func (v *visit) present(status int, f *form) {
 
 func (v *visit) showForm() {
 	if c := v.command(); c != nil {
-		v.present(http.StatusOK, v.form(c, v.query, nil))
+		v.present(http.StatusOK, v.form(c, v.withCurrentValues(c, v.query), nil))
 	}
 }
 

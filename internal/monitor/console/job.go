@@ -24,6 +24,9 @@ type job struct {
 	name, token string // of the login: nobody else sees it
 	title, text string
 	back        string
+	rights      *Command      // what it has required
+	sawFiles    bool          // its output may name files
+	task        *taskRun      // nil for a single command
 	done        chan struct{} // then out and err may be read
 	out         Output
 	err         error
@@ -77,35 +80,53 @@ func (js *jobs) find(id, token string) *job {
 	return nil
 }
 
-// start runs the command of a form, and fails if that does so soon.
-func (v *visit) start(f *form) (string, error) {
-	c, id := v.Console, rand.Text()
-	j := &job{id: id, name: v.who.Name, token: v.token(v.r), title: f.Name, text: f.Text, back: f.Back, done: make(chan struct{})}
+// launch runs a job for the visitor, and waits for it at most jobWait.
+func (v *visit) launch(j *job, run func(context.Context) error) error {
+	c := v.Console
+	j.id, j.name, j.token, j.done = rand.Text(), v.who.Name, v.token(v.r), make(chan struct{})
+	j.sawFiles = v.seesFiles()
 	if err := c.jobs.add(j); err != nil {
-		return "", err
+		return err
 	}
 	go func() {
 		defer close(j.done)
 		ctx, cancel := context.WithCancel(c.ctx)
 		defer cancel()
-		if f.Effect == Reads {
+		if j.rights.Effect == Reads {
 			defer time.AfterFunc(readTimeout, cancel).Stop()
 		}
-		j.err = contain(func() error { return c.conf.Commands.Run(ctx, f.call, &j.out) })
-		if f.Effect != Reads {
-			c.conf.Logger.Info("ran a command from the console", "by", f.call.By, "command", j.text, "failed", j.err != nil)
-			c.answers.outdate()
+		if j.err = contain(func() error { return run(ctx) }); j.task != nil {
+			j.task.dropSecrets()
 		}
-		time.AfterFunc(resultKept, func() { c.jobs.remove(id) })
+		time.AfterFunc(resultKept, func() { c.jobs.remove(j.id) })
 	}()
 	select {
 	case <-j.done:
-		if j.err != nil && len(j.out.blocks) == 0 {
-			return "", j.err
-		}
 	case <-time.After(jobWait):
 	}
-	return id, nil
+	return nil
+}
+
+// runCommand runs a command of a job. text is its command line.
+func (c *Console) runCommand(ctx context.Context, call Call, text string, out *Output) error {
+	err := contain(func() error { return c.conf.Commands.Run(ctx, call, out) })
+	if c.conf.Commands.List()[call.Name].Effect != Reads {
+		c.conf.Logger.Info("ran a command from the console", "by", call.By, "command", text, "failed", err != nil)
+		c.answers.outdate()
+	}
+	return err
+}
+
+// start runs the command of a form, and fails if that does so soon.
+func (v *visit) start(f *form) (string, error) {
+	j, c := &job{title: f.Name, text: f.Text, back: f.Back, rights: f.Command}, v.Console
+	if err := v.launch(j, func(ctx context.Context) error { return c.runCommand(ctx, f.call, j.text, &j.out) }); err != nil {
+		return "", err
+	}
+	if j.over() && j.err != nil && len(j.out.blocks) == 0 {
+		return "", j.err
+	}
+	return j.id, nil
 }
 
 // result is a job as it is shown.
@@ -119,6 +140,14 @@ func (v *visit) showResult() {
 	j := v.jobs.find(v.r.PathValue("id"), v.token(v.r))
 	if j == nil {
 		v.refuse(http.StatusNotFound, "This result has expired, or the command ran on another node. The Events page lists all changes.")
+		return
+	}
+	if !v.who.Role.Includes(j.rights.Role) || j.sawFiles && !v.seesFiles() {
+		v.refuse(http.StatusForbidden, "Your role has changed, and no longer allows you to see this result.")
+		return
+	}
+	if j.task != nil {
+		v.showTaskResult(j)
 		return
 	}
 	r, over := &result{section{ID: "result", Title: "Running", Command: j.text}, "busy", j.back}, j.over()

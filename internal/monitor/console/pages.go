@@ -5,6 +5,7 @@ const noQuota = "No directory has a quota."
 // pages is all of them, in the order of the menu.
 var pages = []*page{
 	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
+	{Path: "/tasks", Title: "Tasks", template: "tasks", body: (*visit).tasks, rights: taskRights},
 	{Path: "/charts", Title: "Charts", charts: allCharts},
 	{Path: "/events", Title: "Events", actions: []action{{"Search older events", "events: --since=7d"}}, panels: []panel{
 		{title: "Latest events", make: (*visit).listEvents, empty: "No events have been recorded yet."},
@@ -30,29 +31,29 @@ var pages = []*page{
 		actions: []action{{"Drain", "gateway drain: {}"}, {"Undrain", "gateway undrain: {}"}},
 		panels:  []panel{{title: "Services and sessions", command: "gateway info: {}", every: seldom}},
 	},
-	{Path: "/disks", Title: "Disks", actions: []action{{"Add a disk", "disk add"}, {"Scrub all", "disk scrub"}}, panels: []panel{
+	{Path: "/disks", Title: "Disks", actions: []action{{"Add a disk", "disk add"}, {"Replace a disk", "/task/replace"}, {"Scrub all", "disk scrub"}}, panels: []panel{
 		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
-		{title: "Automatic scrub", command: "scrub status", actions: []action{{"Change", "scrub set"}, {"Pause", "scrub pause"}, {"Resume", "scrub resume"}}},
+		{title: "Automatic scrub", command: "scrub status", actions: []action{{"Edit", "scrub set"}, {"Pause", "scrub pause"}, {"Resume", "scrub resume"}}},
 		{title: "Load", make: (*visit).listDiskLoads},
-		{title: "Encryption at rest", command: "encryption status", every: seldom, actions: []action{{"Require", "encryption require"}, {"Recovery key", "encryption recovery-key"}}},
+		{title: "Encryption at rest", command: "encryption status", every: seldom, actions: []action{{"Edit", "encryption require"}, {"Edit the recovery keys", "encryption recovery-key"}}},
 	}},
 	{
 		Path: "/disk", Title: "Disk", under: "/disks",
 		actions: []action{
-			{"Scrub", "disk scrub: {}"}, {"Drain", "disk drain: {}"}, {"Undrain", "disk undrain: {}"}, {"Label", "disk set: {}"},
-			{"Accept", "disk accept: {}"}, {"Replace", "disk replace: {}"}, {"Remove", "disk remove: {}"},
+			{"Scrub", "disk scrub: {}"}, {"Drain", "disk drain: {}"}, {"Undrain", "disk undrain: {}"}, {"Edit", "disk set: {}"},
+			{"Accept", "disk accept: {}"}, {"Replace", "/task/replace?disk={}"}, {"Remove", "disk remove: {}"},
 		},
 		panels: []panel{
 			{title: "Current state", command: "why: disk {}", every: often, actions: []action{{"What if it fails?", "why: --if-lost={}"}}},
 			{title: "Contents", command: "disk info: {}"},
 		},
 	},
-	{Path: "/metadata", Title: "Metadata backups", actions: []action{{"Back up now", "metadata backup"}, {"Change", "metadata set"}}, panels: []panel{
+	{Path: "/metadata", Title: "Metadata backups", actions: []action{{"Back up now", "metadata backup"}, {"Edit", "metadata set"}}, panels: []panel{
 		{title: "State and settings", command: "metadata status"},
 		{title: "Copies", command: "metadata list", every: seldom, empty: "No backup yet. The first one is taken a few minutes after the cluster was created."},
 	}},
 	{Path: "/pools", Title: "Pools and groups", actions: []action{{"New pool", "pool create"}}, panels: []panel{
-		{title: "Pools", command: "pool list", each: []action{{"Change", "pool set: {pool}"}}},
+		{title: "Pools", command: "pool list", each: []action{{"Edit", "pool set: {pool}"}}},
 		{title: "Repair", command: "repair status", each: []action{{"Pause", "repair pause: {pool}"}, {"Resume", "repair resume: {pool}"}}},
 		{title: "Placement groups", make: (*visit).listGroups},
 		{
@@ -64,7 +65,7 @@ var pages = []*page{
 			actions: []action{{"Salvage", "lost salvage"}, {"Acknowledge", "lost acknowledge"}},
 		},
 	}},
-	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Change", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
+	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Edit", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
 		{title: "Policy and groups", command: "pool info: {}"},
 	}},
 	{Path: "/group", Title: "Placement group", under: "/pools", panels: []panel{
@@ -72,55 +73,63 @@ var pages = []*page{
 	}},
 
 	{Heading: "Data", Path: "/volumes", Title: "Volumes", actions: []action{{"New volume", "volume create"}}, panels: []panel{
-		{title: "Volumes", command: "volume list", empty: "No volume yet. A volume is a tree of files that clients mount."},
+		{
+			title: "Volumes", command: "volume list", empty: "No volume yet. A volume is a tree of files that clients mount.",
+			each: []action{{"Browse", "/files?path={volume}:/"}, {"Edit", "volume set: {volume}"}},
+		},
 		{
 			title: "Snapshot schedules", command: "snapshot schedule list", every: seldom, empty: "No snapshot schedule yet. A schedule takes snapshots automatically.",
-			actions: []action{{"New schedule", "snapshot schedule add"}},
+			actions: []action{{"New schedule", "snapshot schedule add"}}, each: []action{{"Edit", "snapshot schedule add: {name} --replace=true"}},
 		},
 	}},
 	{
 		Path: "/volume", Title: "Volume", under: "/volumes",
 		actions: []action{
-			{"Clone a tree", "fs snapshot: {}:/"}, {"Export", "export add: {}:/"}, {"Share", "share add: {} {}:/"}, {"Change", "volume set: {}"}, {"Delete", "volume delete: {}"},
+			{"Browse", "/files?path={}:/"}, {"Share a folder", "/task/share?volume={}"}, {"Clone a tree", "fs snapshot: {}:/"}, {"Edit", "volume set: {}"}, {"Delete", "volume delete: {}"},
 		},
 		panels: []panel{
 			{title: "Size and layout", command: "volume info: {}"},
 			{
 				title: "Snapshots", command: "snapshot list: {}", every: seldom, empty: "No snapshot yet. Snapshots are instant, and you can take them while the volume is in use.",
 				actions: []action{{"New snapshot", "snapshot create: {}"}},
-				each:    []action{{"Restore files", "snapshot restore: {snapshot}"}, {"Roll back", "snapshot rollback: {snapshot}"}, {"Delete", "snapshot delete: {snapshot}"}},
+				each:    []action{{"Browse", "/files?path={}:/&in=snapshot&version={snapshot}"}, {"Roll back", "snapshot rollback: {snapshot}"}, {"Delete", "snapshot delete: {snapshot}"}},
 			},
-			{title: "Quotas", command: "quota list: {}", every: seldom, empty: noQuota, actions: []action{{"Set a quota", "quota set: {}:/"}}},
+			{title: "Quotas", command: "quota list: {}", every: seldom, empty: noQuota, actions: []action{{"Set a quota", "quota set: {}:/"}}, each: []action{{"Edit", "quota set: {path}"}}},
 		},
 	},
-	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
+	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Edit", "snapshot schedule add: {} --replace=true"}, {"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
 		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
 	}},
-	{Path: "/backups", Title: "Backups", actions: []action{{"New backup job", "backup add"}}, panels: []panel{{
+	{Path: "/files", Title: "Files", template: "files", body: (*visit).browse, rights: browseRights},
+	{Path: "/backups", Title: "Backups", actions: []action{{"Set up a backup", "/task/backup"}, {"Add a job with all options", "backup add"}}, panels: []panel{{
 		title: "Backup jobs", command: "backup status", every: often, empty: "No backup job yet. A job copies a volume, an image or the whole site to a store outside the cluster.",
+		each: []action{{"Edit", "backup set: {job}"}},
 	}}},
 	{
 		Path: "/backup", Title: "Backup job", under: "/backups",
 		actions: []action{
-			{"Back up now", "backup run: {}"}, {"Verify", "backup run: {} --verify=true"}, {"Restore", "backup restore: {}"}, {"Change", "backup set: {}"}, {"Remove", "backup remove: {}"},
+			{"Back up now", "backup run: {}"}, {"Verify", "backup run: {} --verify=true"}, {"Restore", "backup restore: {}"}, {"Edit", "backup set: {}"}, {"Remove", "backup remove: {}"},
 		},
 		panels: []panel{{title: "State and backups", command: "backup status: {}", every: often, each: []action{
-			{"Restore", "backup restore: {} --backup={backup}"}, {"Protect", "backup protect: {} {backup}"}, {"Unprotect", "backup unprotect: {} {backup}"}, {"Delete", "backup delete: {} {backup}"},
+			{"Browse", "/files?in=backup&version={}/{backup}"}, {"Restore", "backup restore: {} --backup={backup}"},
+			{"Protect", "backup protect: {} {unprotected}"}, {"Unprotect", "backup unprotect: {} {protected}"}, {"Delete", "backup delete: {} {unprotected}"},
 		}}},
 	},
 	{Path: "/usage", Title: "Used space", template: "usage", body: (*visit).usage},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
-		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
+		each: []action{{"Edit", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
 	}, {
 		title: "Users and groups", command: "quota report", every: seldom, empty: "No volume has a user or group quota.",
-		each: []action{{"Change", "quota set: {volume}:/ --user={user} --group={group}"}, {"Remove", "quota remove: {volume}:/ --user={user} --group={group}"}},
+		each: []action{{"Edit", "quota set: {volume}:/ --user={user} --group={group}"}, {"Remove", "quota remove: {volume}:/ --user={user} --group={group}"}},
 	}}},
 	{Path: "/trash", Title: "Trash", actions: []action{{"Search", "trash list"}, {"Restore", "trash restore"}, {"Empty", "trash empty"}}, panels: []panel{
-		{title: "Retention and size", command: "trash status", empty: "No volume yet.", actions: []action{{"Change", "trash set"}}},
+		{title: "Retention and size", command: "trash status", empty: "No volume yet.", each: []action{
+			{"Browse", "/files?path={volume-name}:/&in=trash"}, {"Edit", "trash set: {volume-name}"}, {"Edit", "trash set: --images={pool-name}"},
+		}},
 		{
 			title: "Recently deleted files", command: "trash list", every: seldom, empty: "The trash has no files.",
-			each: []action{{"Restore", "trash restore: {path} --id={id}"}},
+			each: []action{{"Restore", "/task/restore?path={path}&trash={id}"}},
 		},
 		{
 			title: "Deleted images", command: "trash list: --images=true", every: seldom, empty: "The trash has no images.",
@@ -131,7 +140,7 @@ var pages = []*page{
 			each: []action{{"Restore", "trash restore: --volume={volume} --id={id}"}, {"Delete", "trash empty: --volume={volume} --id={id}"}},
 		},
 	}},
-	{Path: "/images", Title: "Images", actions: []action{{"New image", "image create"}}, panels: []panel{
+	{Path: "/images", Title: "Images", actions: []action{{"Create a disk for a host", "/task/disk"}, {"New image", "image create"}}, panels: []panel{
 		{title: "Images", command: "image list", every: seldom, empty: "No image yet. An image is a virtual disk, served by iSCSI or NBD."},
 	}},
 	{
@@ -150,61 +159,61 @@ var pages = []*page{
 		},
 	},
 
-	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}, {"Apply a targets.conf", "target apply"}}, panels: []panel{
-		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators."},
+	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"Create a disk for a host", "/task/disk"}, {"New target", "target create"}, {"Apply a targets.conf", "target apply"}}, panels: []panel{
+		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators.", each: []action{{"Edit", "target set: {target}"}}},
 		{
 			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Bind an account to a target to make initiators authenticate.",
 			actions: []action{{"New account", "target account add"}},
-			each:    []action{{"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
+			each:    []action{{"Edit", "target account set: {account}"}, {"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
 		},
 	}},
 	{
 		Path: "/target", Title: "Target", under: "/targets",
-		actions: []action{{"Allow", "target acl allow: {}"}, {"Deny", "target acl deny: {}"}, {"Change", "target set: {}"}, {"Delete", "target delete: {}"}},
+		actions: []action{{"Allow", "target acl allow: {}"}, {"Deny", "target acl deny: {}"}, {"Edit", "target set: {}"}, {"Delete", "target delete: {}"}},
 		panels: []panel{{
 			title: "Logical units and sessions", command: "target info: {}", every: seldom,
 			actions: []action{{"Add a logical unit", "target lun add: {}"}, {"Settings for initiators", "target client-config: {}"}},
-			each:    []action{{"Change", "target lun set: {} {lun}"}, {"Remove", "target lun remove: {} {lun}"}},
+			each:    []action{{"Edit", "target lun set: {} {lun}"}, {"Remove", "target lun remove: {} {lun}"}},
 		}},
 	},
-	{Path: "/shares", Title: "Exports and shares", panels: []panel{
+	{Path: "/shares", Title: "Exports and shares", actions: []action{{"Share a folder", "/task/share"}}, panels: []panel{
 		{
 			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported. An export lets other machines mount a directory by NFS.",
 			actions: []action{{"New export", "export add"}, {"Import", "export import"}},
-			each:    []action{{"Change", "export set: {directory} --to={to}"}, {"Remove", "export remove: {directory} --to={to}"}},
+			each:    []action{{"Edit", "export set: {directory} --to={to}"}, {"Remove", "export remove: {directory} --to={to}"}},
 		},
 		{
 			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared. A share serves a directory to Windows and Macs.",
-			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Change", "share set: {name}"}, {"Remove", "share remove: {name}"}},
+			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Edit", "share set: {name}"}, {"Remove", "share remove: {name}"}},
 		},
-		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
+		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable or edit", "smb enable"}, {"Disable", "smb disable"}}},
 		{
 			title: "SMB users", command: "smb user list", every: seldom, empty: "No SMB user yet. Domain users do not need to be added here.",
-			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
+			actions: []action{{"New user", "smb user add"}}, each: []action{{"Edit", "smb user add: {name}"}, {"Remove", "smb user remove: {name}"}},
 		},
 		{
 			title: "SMB privileges", command: "smb privilege list", every: seldom, empty: "No user or group has Windows privileges. Tools such as robocopy need them to copy owners and audit lists.",
 			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Revoke", "smb privilege revoke: {name}"}},
 		},
 	}},
-	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
-		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},
-		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Limit the retention", "bucket retention set"}}},
-		{title: "Proxies", command: "bucket proxy status", every: seldom, actions: []action{{"Set the trusted proxies", "bucket proxy set"}}},
+	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"Create a bucket with a key", "/task/bucket"}, {"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
+		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients.", each: []action{{"Edit", "bucket set: {bucket}"}}},
+		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Edit", "bucket retention set"}}},
+		{title: "Proxies", command: "bucket proxy status", every: seldom, actions: []action{{"Edit", "bucket proxy set"}}},
 	}},
 	{
 		Path: "/bucket", Title: "Bucket", under: "/buckets",
-		actions: []action{{"New S3 key", "key create: --s3=true --data-only=true --bucket={}"}, {"Change", "bucket set: {}"}, {"Remove", "bucket remove: {}"}},
+		actions: []action{{"New S3 key", "key create: --s3=true --data-only=true --bucket={}"}, {"Edit", "bucket set: {}"}, {"Remove", "bucket remove: {}"}},
 		panels:  []panel{{title: "Settings, keys and endpoints", command: "bucket info: {}", every: seldom}},
 	},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{
 		{
 			title: "Floating addresses", command: "address list", every: often, empty: "No floating address yet. A floating address (virtual IP) moves to another gateway when its gateway fails.",
-			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},
+			each: []action{{"Move", "address move: {address}"}, {"Edit", "address set: {address}"}, {"Remove", "address remove: {address}"}},
 		},
 		{
 			title: "DNS names", command: "dns list", every: seldom, empty: "No DNS name yet. Gateways can answer DNS queries for a name with their floating addresses.",
-			actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}},
+			actions: []action{{"New name", "dns add"}}, each: []action{{"Edit", "dns add: {name}"}, {"Remove", "dns remove: {name}"}},
 		},
 	}},
 	{Path: "/clients", Title: "Clients", panels: []panel{
@@ -219,18 +228,18 @@ var pages = []*page{
 
 	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Add mail", "alert add mail"}}, panels: []panel{{
 		title: "Receivers, alerts and silences", command: "alert list", every: often,
-		actions: []action{{"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Silence", "alert silence"}, {"Timing", "alert set"}},
+		actions: []action{{"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Silence", "alert silence"}, {"Edit", "alert set"}},
 		each:    []action{{"Test", "alert test: {receiver}"}, {"Remove", "alert remove: {receiver}"}, {"End", "alert unsilence: {silenced}"}},
 	}}},
 	{Path: "/access", Title: "Access", actions: []action{{"New user", "console user add"}}, panels: []panel{
 		{
 			title: "Console users", command: "console user list", every: often, empty: "No console user yet. You can sign in only with a link from `ashlar console login`.",
 			actions: []action{{"Make the console read-only", "console read-only: on"}},
-			each:    []action{{"Role", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
+			each:    []action{{"Edit", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
 		},
 		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
-		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}, {"Change an S3 key", "key set"}}, each: []action{{"Revoke", "key revoke: {id}"}}},
-		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Encryption", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
+		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Edit", "key set: {s3-key}"}, {"Revoke", "key revoke: {id}"}}},
+		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Edit", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
 	}},
 	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},
 }

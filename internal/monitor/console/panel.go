@@ -17,6 +17,7 @@ type page struct {
 	Path, Title string
 	Heading     string // of the menu, before this entry
 	under       string
+	rights      *Command         // nil if every role may open it
 	template    string           // "" for panels alone
 	body        func(*visit) any // for the template
 	actions     []action
@@ -45,7 +46,7 @@ const (
 	seldom                 = 5 * time.Second // it opens a session, or little changes
 )
 
-// action leads to the form of a command.
+// action leads to the form of a command. If command begins with a slash, it is the address of a task or of files.
 type action struct{ label, command string }
 
 // section is a panel as it is shown.
@@ -84,7 +85,11 @@ type content struct {
 func (v *visit) subject(string) string { return v.query.Get("name") }
 
 func (v *visit) showPage(p *page) {
-	f := frame{Title: p.Title, Under: p, Live: true}
+	f := frame{Title: p.Title, Under: p, Live: p.rights == nil} // tasks do not change, and a directory may take long to list
+	if p.rights != nil && v.denial(p.rights) != "" {
+		v.refuse(http.StatusForbidden, v.denial(p.rights))
+		return
+	}
 	if p.under != "" {
 		if v.subject("") == "" {
 			http.Redirect(v.w, v.r, p.under, http.StatusSeeOther)
@@ -184,7 +189,7 @@ func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error)
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
-	call.Status, call.Gateways = v.known.Status, v.known.Gateways
+	call.Status, call.Gateways, call.SeesFiles = v.known.Status, v.known.Gateways, v.seesFiles()
 	run := func(ctx context.Context) (*Output, error) {
 		out := &Output{}
 		return out, v.conf.Commands.Run(ctx, call, out)
@@ -193,7 +198,7 @@ func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error)
 		out, err := run(v.r.Context())
 		return out, v.knownAt, err
 	}
-	return recall(v, fmt.Sprintf("%s %q %q", call.Name, call.Args, call.Flags), v.needsLeader(every), run)
+	return recall(v, fmt.Sprintf("%s %q %q %t", call.Name, call.Args, call.Flags, call.SeesFiles), v.needsLeader(every), run)
 }
 
 func (v *visit) fill(s *section, p *panel, out *Output) {

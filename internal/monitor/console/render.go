@@ -126,7 +126,7 @@ func (v *visit) show(status int, name string, f frame) {
 		f.Reload, f.Reloads = true, v.with("reload", "")
 	}
 	for _, p := range pages {
-		if p.under == "" {
+		if p.under == "" && (p.rights == nil || v.denial(p.rights) == "") {
 			f.Menu = append(f.Menu, p)
 		}
 	}

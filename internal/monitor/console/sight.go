@@ -49,6 +49,9 @@ func (v *visit) look() {
 			Severity: "unavailable", Kind: wire.RiskOther, What: fmt.Sprintf("%s cannot query the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
 		}}}}}
 	}
+	if !v.seesFiles() {
+		v.sight = v.withoutFileNames()
+	}
 }
 
 func (c *Console) see(ctx context.Context) (*sight, error) {
@@ -115,8 +118,19 @@ type eventTail struct {
 	events []admin.Event
 }
 
-// latestEvents returns them, the newest first.
+// latestEvents returns them as the visitor may see them, the newest first.
 func (v *visit) latestEvents() ([]admin.Event, time.Time, error) {
+	events, at, err := v.sharedEvents()
+	if !v.seesFiles() {
+		events = slices.Clone(events)
+		for i, e := range events {
+			events[i] = EventWithoutFileNames(e)
+		}
+	}
+	return events, at, err
+}
+
+func (v *visit) sharedEvents() ([]admin.Event, time.Time, error) {
 	return recall(v, "events", v.needsLeader(time.Second), func(ctx context.Context) ([]admin.Event, error) {
 		v.eventsMu.Lock()
 		defer v.eventsMu.Unlock()

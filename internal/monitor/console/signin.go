@@ -164,6 +164,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 }
 
 func (v *visit) signOut() {
+	v.backupKeys.set(v.token(v.r), nil)
 	v.conf.Gate.SignOut(v.r.Context(), v.token(v.r))
 	http.SetCookie(v.w, v.cookie(v.r, "", -time.Second))
 	http.Redirect(v.w, v.r, "/sign-in", http.StatusSeeOther)

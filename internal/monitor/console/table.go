@@ -54,6 +54,7 @@ type row struct {
 
 type cell struct {
 	Text, URL    string
+	Icon         string
 	Label        string // where a phone has no columns; "" if it speaks for itself
 	Number, Long bool
 	Tone         tone
@@ -108,11 +109,11 @@ func (v *visit) grid(p *panel, id string, t *table.Table) *grid {
 		shown, g.More = rowsFirst, v.with("all", "1")
 	}
 	for _, cells := range rows[:min(shown, len(rows))] {
-		r := row{Cells: make([]cell, len(cells))}
+		r := row{Cells: make([]cell, len(order))}
 		for place, i := range order {
 			r.Cells[place] = g.Columns[place].cell(cells[i])
 		}
-		r.Actions = v.actions(each, func(name string) string {
+		r.Actions = v.actions(applying(each, t, cells), func(name string) string {
 			if i := t.Index(name); i >= 0 && name != "" {
 				return cells[i].Text
 			}
@@ -121,6 +122,16 @@ func (v *visit) grid(p *panel, id string, t *table.Table) *grid {
 		g.Rows, g.Actions = append(g.Rows, r), g.Actions || len(r.Actions) > 0
 	}
 	return g
+}
+
+// applying returns the actions for one row. An action does not apply if it needs a hidden cell that is empty.
+func applying(actions []action, t *table.Table, cells []table.Cell) []action {
+	for i, c := range t.Columns {
+		if c.Hidden && cells[i].Text == "" {
+			actions = slices.DeleteFunc(slices.Clone(actions), func(a action) bool { return strings.Contains(a.command, "{"+c.Name+"}") })
+		}
+	}
+	return actions
 }
 
 // filter returns a new slice of the rows that contain every word of the page's filter.
@@ -170,5 +181,5 @@ func columnOrder(t *table.Table) []int {
 	if i := stateColumn(t); i > 1 {
 		order = slices.Insert(slices.Delete(order, i, i+1), 1, i)
 	}
-	return order
+	return slices.DeleteFunc(order, func(i int) bool { return t.Columns[i].Hidden })
 }

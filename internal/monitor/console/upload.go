@@ -27,7 +27,8 @@ func (c *Command) TakesFiles() bool {
 }
 
 func uploads(r *http.Request) bool {
-	return strings.HasPrefix(r.URL.Path, "/run/") && strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/form-data")
+	takesFiles := strings.HasPrefix(r.URL.Path, "/run/") || strings.HasPrefix(r.URL.Path, "/task/") || r.URL.Path == keyPath
+	return takesFiles && strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/form-data")
 }
 
 // posted reads a form. The value of a field for a file is that file's name, and files has them by

@@ -19,6 +19,7 @@ type Table struct {
 type Column struct {
 	Name        string
 	ConsoleOnly bool // the terminal omits the column
+	Hidden      bool // the column is never shown, and has values for the console's buttons
 }
 
 // New returns a table without rows.
@@ -26,6 +27,14 @@ func New(columns ...string) *Table {
 	t := &Table{Columns: make([]Column, len(columns))}
 	for i, name := range columns {
 		t.Columns[i].Name = name
+	}
+	return t
+}
+
+// WithHidden appends hidden columns to a table without rows, and returns the table.
+func (t *Table) WithHidden(columns ...string) *Table {
+	for _, name := range columns {
+		t.Columns = append(t.Columns, Column{Name: name, ConsoleOnly: true, Hidden: true})
 	}
 	return t
 }

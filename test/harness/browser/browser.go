@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	cdpbrowser "github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
@@ -134,6 +135,19 @@ func (b *Browser) Choose(selector, name string, content []byte) {
 	file := filepath.Join(b.t.TempDir(), name)
 	b.check(os.WriteFile(file, content, 0o600))
 	run(b, chromedp.SetUploadFiles(selector, []string{file}))
+}
+
+// Download presses Enter on a link that saves a file, and returns the file's content. The link must choose the file's name.
+func (b *Browser) Download(selector, file string) (content []byte) {
+	b.t.Helper()
+	_, err := chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: filepath.Dir(file)})
+	b.check(err)
+	b.Press(selector, "\r")
+	b.check(harness.Await(b.ctx, "the download of "+file, func() bool {
+		content, _ = os.ReadFile(file) // it appears when it is complete
+		return len(content) > 0
+	}))
+	return content
 }
 
 // Follow presses Enter on a link or button, and waits for the next page.

@@ -113,13 +113,14 @@ var tour = [][2]string{
 	{"pools", "default"}, {"pool?name=default", "copies"}, {"group?name=1", "epoch"},
 	{"volumes", "nightly"}, {"volume?name=main", markup}, {"schedule?name=nightly", "default/try"}, {"quotas", markup},
 	{"usage", "images in pool default"}, {"usage?path=main:/", markup},
+	{"tasks", "Share a folder"}, {"task/share", "Password"}, {"files?path=main:/", markup},
 	{"images", "default/try"}, {"image?name=default/try", "try@first"}, {"targets", target}, {"target?name=" + target, "default/try"},
 	{"shares", markup}, {"addresses", "No floating address"}, {"clients", markup}, {"locks", markup},
 	{"alerts", "no alert receivers are configured"}, {"access", "127.0.0.1"}, {"commands", "undrain"}, {"run/export/add", "ashlar export add"}, {"sign-in", "Password"},
 }
 
 // samples have between them the parts that pages are made of. Inspecting one takes a second.
-var samples = []string{"", "node", "quotas", "target", "run/export/add", "sign-in"}
+var samples = []string{"", "node", "task/share", "files", "quotas", "target", "run/export/add", "sign-in"}
 
 func TestEveryPageInABrowser(t *testing.T) {
 	c := furnished(t)
@@ -170,7 +171,7 @@ func TestEveryPageInABrowser(t *testing.T) {
 	b.NoScripts()
 	b.Open(c.url("n1") + "/quotas")
 	b.Sees("noscript a", "Reload every")
-	b.Follow(`td [aria-label^="Change"]`)
+	b.Follow(`td [aria-label^="Edit"]`)
 	b.Press("[name='--bytes']", "plenty")
 	b.Follow("#run")
 	b.Sees("[role=alert]", "plenty")

@@ -26,7 +26,7 @@ var (
 // `make screenshots` runs it to regenerate the pictures.
 func TestTheConsoleShowsTheTasksOfTheManual(t *testing.T) {
 	store := harness.TempDir(t) // first, so that it is removed after the backup job has stopped
-	c := start(t)
+	c := start(t, "--gateways", "2")
 	conf, err := client.LoadConfig(c.ClientFile())
 	c.Check(err)
 	conf.Name = "desk"
@@ -40,24 +40,20 @@ func TestTheConsoleShowsTheTasksOfTheManual(t *testing.T) {
 	defer stopLoad()
 	chartsFilled := time.After(*chartHistory)
 
-	b := c.browse("n1")
-	b.Open(c.url("n1") + "/volume?name=main")
-	b.Sees("main", "before-upgrade")
-	c.screenshot(b, "console-snapshots.png", 720)
+	u := c.user(t, "n1")
+	b := u.Browser
+	u.begin("disk")
+	u.fill("#q-name", "web1-data", "#q-host", "10.0.0.50")
+	u.submit()
+	c.screenshot(b, "console-task.png", 800)
 
-	b.Follow(`nav [href="/trash"]`)
+	b.Open(c.url("n1") + "/files?path=main:/projects&in=snapshot&version=main@before-cleanup")
 	b.Sees("main", "budget.ods")
-	c.screenshot(b, "console-trash.png", 720)
-
-	b.Open(c.url("n1") + "/backup?name=nightly")
-	b.Follow(`td [href^="/run/backup/restore"]`)
-	b.Press("#arg2", "main:/restored")
-	b.Sees("#text", "main:/restored")
-	c.screenshot(b, "console-backup.png", 900)
+	c.screenshot(b, "console-files.png", 560)
 
 	b.Follow(`nav [href="/quotas"]`)
-	b.Follow(`td [aria-label^="Change"]`)
-	b.Press("[name='--bytes']", "200GiB")
+	b.Follow(`td [aria-label^="Edit"]`)
+	u.fill("[name='--bytes']", "200GiB")
 	b.Sees("#text", "--bytes 200GiB")
 	c.screenshot(b, "console-form.png", 720)
 

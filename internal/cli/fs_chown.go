@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/idmap"
+)
+
+const recursiveHelp = "also change everything below a directory"
+
+func newFSChownCmd(g *global) *cobra.Command {
+	t := &treeChange{g: g, what: "owner", contentsFirst: true}
+	c := &cobra.Command{
+		Use: "chown USER[:GROUP] VOLUME:/PATH...", Short: "change the owner and group of files",
+		Long: `Changes the owner, or with :GROUP only the group. Give numbers, or names that
+this machine knows. A symbolic link is changed itself.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar fs chown alice:staff main:/team
+  ashlar fs chown -R :2001 main:/projects`,
+		Args: args(2, -1), ValidArgsFunction: g.completeVolumeRoots(1),
+		RunE: func(c *cobra.Command, a []string) error {
+			owner, err := parseOwner(c.Context(), a[0])
+			if err != nil {
+				return err
+			}
+			t.change = func(dir *client.Volume, name string, fi fs.FileInfo) error {
+				if now := attrOf(fi); (owner.uid < 0 || owner.uid == int(now.UID)) && (owner.gid < 0 || owner.gid == int(now.GID)) {
+					return nil
+				}
+				return dir.Lchown(name, owner.uid, owner.gid)
+			}
+			return t.run(c.Context(), a[1:])
+		},
+	}
+	c.Flags().BoolVarP(&t.recursive, "recursive", "R", false, recursiveHelp)
+	return c
+}
+
+func newFSChmodCmd(g *global) *cobra.Command {
+	t := &treeChange{g: g, what: "permissions", skipsLinks: true}
+	c := &cobra.Command{
+		Use: "chmod MODE VOLUME:/PATH...", Short: "change the permissions of files",
+		Long: `Changes permissions. MODE is octal or symbolic, as in chmod(1), but no umask
+applies. An octal mode also replaces a directory's setgid bit. Symbolic links
+are not followed.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar fs chmod 2770 main:/team
+  ashlar fs chmod -R g+rwX,o= main:/projects`,
+		Args: args(2, -1), ValidArgsFunction: g.completeVolumeRoots(1),
+		RunE: func(c *cobra.Command, a []string) error {
+			mode, err := parseModeChange(a[0])
+			if err != nil {
+				return err
+			}
+			t.change = func(dir *client.Volume, name string, fi fs.FileInfo) error {
+				if to := mode.apply(fi.Mode()); to != fi.Mode() {
+					return dir.Chmod(name, to)
+				}
+				return nil
+			}
+			return t.run(c.Context(), a[1:])
+		},
+	}
+	c.Flags().BoolVarP(&t.recursive, "recursive", "R", false, recursiveHelp)
+	return c
+}
+
+// fileOwner is a user and a group. -1 leaves one unchanged.
+type fileOwner struct{ uid, gid int }
+
+// parseOwner reads USER, USER:GROUP or :GROUP. "USER:" selects the user's primary group, as in chown(1).
+func parseOwner(ctx context.Context, text string) (o fileOwner, err error) {
+	user, group, hasColon := strings.Cut(strings.TrimSpace(text), ":")
+	if o = (fileOwner{-1, -1}); user+group == "" {
+		return o, usagef("the owner is empty: write USER, USER:GROUP or :GROUP")
+	}
+	if hasColon && group == "" {
+		account, err := findAccount(ctx, "user", user)
+		if err != nil {
+			return o, err
+		}
+		return fileOwner{int(account.UID), int(account.GID)}, nil
+	}
+	if o.uid, err = accountID(ctx, "user", user); err == nil {
+		o.gid, err = accountID(ctx, "group", group)
+	}
+	return o, err
+}
+
+// accountID returns the ID of a "user" or a "group", or -1 for an empty name.
+func accountID(ctx context.Context, kind, name string) (int, error) {
+	if name == "" {
+		return -1, nil
+	}
+	if n, err := strconv.ParseUint(name, 10, 32); err == nil && n < min(math.MaxUint32, math.MaxInt) {
+		return int(n), nil
+	}
+	account, err := findAccount(ctx, kind, name)
+	switch {
+	case err != nil:
+		return -1, err
+	case kind == "group":
+		return int(account.GID), nil
+	}
+	return int(account.UID), nil
+}
+
+// findAccount looks up a "user" or a "group" by its name on this machine.
+func findAccount(ctx context.Context, kind, name string) (*ashlar.Cred, error) {
+	find := idmap.New().User
+	if kind == "group" {
+		find = idmap.New().Group
+	}
+	account, err := find(ctx, name)
+	if err == nil && account == nil {
+		err = usagef("this machine has no %s named %q: give a numeric user and group ID, such as 1000:1000", kind, name)
+	}
+	return account, err
+}
+
+func attrOf(fi fs.FileInfo) *ashlar.Attr { return fi.Sys().(*ashlar.Attr) }
+
+func hintOfRoot(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return hintf(err, "the command acts as the user who runs it: run it as root")
+	}
+	return err
+}
+
+// withoutPath removes the operation and the path from an error.
+func withoutPath(err error) error {
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e.Err
+	}
+	return err
+}
+
+// openDirectory returns a view whose root is the directory that fi describes. If a user replaces the
+// directory or one of its entries with a symbolic link, a change cannot leave the tree through that link.
+func openDirectory(parent *client.Volume, name string, fi fs.FileInfo) (*client.Volume, error) {
+	dir, err := parent.SubVolume(name)
+	if err != nil {
+		return nil, err
+	}
+	now, err := dir.Lstat(".")
+	if err == nil && attrOf(now).Inode != attrOf(fi).Inode {
+		err = failf(ashlar.Conflict, "the directory was replaced while the command was running")
+	}
+	return dir, err
+}
+
+const (
+	changesAtOnce = 32
+	failuresShown = 10
+)
+
+// treeChange changes an attribute of files, and with recursive of whole trees.
+type treeChange struct {
+	g             *global
+	what          string
+	change        func(dir *client.Volume, name string, fi fs.FileInfo) error
+	recursive     bool
+	skipsLinks    bool
+	contentsFirst bool // so that a directory's new owner cannot interfere
+
+	bar    *bar
+	mu     sync.Mutex
+	failed int
+	errs   []error // the first failuresShown
+}
+
+// run continues after a file has failed, and reports the failures at the end.
+func (t *treeChange) run(ctx context.Context, paths []string) error {
+	if t.bar = (&bar{}); t.recursive {
+		t.bar = newBar(t.g, "files and directories", 0, false)
+	}
+	err := t.g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
+		parent, err := v.SubVolume(path.Dir(r.name))
+		var fi fs.FileInfo
+		if err == nil {
+			fi, err = parent.Lstat(path.Base(r.name))
+		}
+		switch text := v.Name() + ":" + path.Join("/", r.name); {
+		case err != nil:
+			t.note(text, err)
+		case t.skipsLinks && fi.Mode().Type() == fs.ModeSymlink:
+			t.note(text, errors.New("it is a symbolic link; give the path that it points to"))
+		default:
+			t.note(text, t.visit(ctx, parent, path.Base(r.name), fi, text))
+		}
+		return ctx.Err()
+	})
+	if t.failed > len(t.errs) {
+		t.errs = append(t.errs, fmt.Errorf("%d more files could not be changed", t.failed-len(t.errs)))
+	}
+	err = errors.Join(append(t.errs, err)...)
+	t.bar.done(err)
+	return hintOfRoot(err)
+}
+
+func (t *treeChange) note(text string, err error) {
+	if err == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.failed++; t.failed <= failuresShown {
+		t.errs = append(t.errs, fmt.Errorf("cannot change the %s of %s: %w", t.what, ashlar.Printable(text), withoutPath(err)))
+	}
+}
+
+// visit changes one entry of a directory, and its contents. text is the entry's path for messages.
+func (t *treeChange) visit(ctx context.Context, parent *client.Volume, name string, fi fs.FileInfo, text string) error {
+	t.bar.add(1)
+	switch {
+	case t.skipsLinks && fi.Mode().Type() == fs.ModeSymlink:
+		return nil
+	case !fi.IsDir():
+		return t.change(parent, name, fi)
+	}
+	dir, err := openDirectory(parent, name, fi)
+	if err != nil {
+		return err
+	}
+	if !t.contentsFirst {
+		t.note(text, t.change(dir, ".", fi))
+	}
+	if t.recursive {
+		err = t.visitContents(ctx, dir, text)
+	}
+	if t.contentsFirst && ctx.Err() == nil {
+		t.note(text, t.change(dir, ".", fi))
+	}
+	return err
+}
+
+func (t *treeChange) visitContents(ctx context.Context, dir *client.Volume, text string) error {
+	entries, err := dir.ReadDir(".")
+	if err != nil {
+		return err
+	}
+	var changes errgroup.Group
+	changes.SetLimit(changesAtOnce)
+	for _, e := range entries {
+		visit := func() error {
+			child := strings.TrimSuffix(text, "/") + "/" + e.Name()
+			fi, err := e.Info()
+			if err == nil {
+				err = t.visit(ctx, dir, e.Name(), fi, child)
+			}
+			if !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil { // a file may be deleted meanwhile
+				t.note(child, err)
+			}
+			return nil
+		}
+		switch {
+		case ctx.Err() != nil, e.Name() == client.SnapshotsDir && text == dir.Name()+":/":
+		case e.IsDir():
+			_ = visit() // it notes its own failures
+		default:
+			changes.Go(visit)
+		}
+	}
+	return changes.Wait()
+}

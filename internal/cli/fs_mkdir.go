@@ -1,0 +1,130 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+type mkdirOptions struct {
+	parents     bool
+	mode, owner string
+}
+
+func newFSMkdirCmd(g *global) *cobra.Command {
+	var o mkdirOptions
+	c := &cobra.Command{
+		Use: "mkdir VOLUME:/PATH...", Short: "create directories",
+		Long: `Creates directories. The mode and the owner apply only to a new PATH, and not to
+its parents.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar fs mkdir -p main:/projects/2027
+  ashlar fs mkdir main:/team --owner alice:staff --mode 2770`,
+		Args: args(1, -1), ValidArgsFunction: g.completeVolumeRoots(0),
+		RunE: func(c *cobra.Command, a []string) error { return o.run(c.Context(), g, a) },
+	}
+	f := c.Flags()
+	f.BoolVarP(&o.parents, "parents", "p", false, "create missing parents, and accept an existing directory")
+	f.StringVarP(&o.mode, "mode", "m", "", "permissions, as for chmod (default 755)")
+	f.StringVar(&o.owner, "owner", "", "`USER[:GROUP]`, as for chown (default: you)")
+	return c
+}
+
+func (o *mkdirOptions) run(ctx context.Context, g *global, paths []string) error {
+	mode, err := parseModeChange(cmp.Or(o.mode, "755"))
+	if err != nil {
+		return err
+	}
+	owner := fileOwner{-1, -1}
+	if o.owner != "" {
+		if owner, err = parseOwner(ctx, o.owner); err != nil {
+			return err
+		}
+	}
+	return g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
+		if fi, err := v.Stat(r.name); err == nil && fi.IsDir() && o.parents {
+			return nil
+		} else if err == nil {
+			return failf(ashlar.Exist, "cannot create the directory %s: it already exists", r.text)
+		}
+		if o.parents {
+			if err := v.MkdirAll(path.Dir(r.name), 0o755); err != nil {
+				return err
+			}
+		}
+		err := o.create(v, r.name, mode.apply(fs.ModeDir|0o777), owner)
+		if errors.Is(err, ashlar.NotExist) {
+			return hintf(err, "add --parents to create the missing parent directories")
+		}
+		return hintOfRoot(err)
+	})
+}
+
+// create makes one directory. It removes the directory again if it cannot set the owner or the mode.
+func (o *mkdirOptions) create(v *client.Volume, name string, mode fs.FileMode, owner fileOwner) error {
+	if err := v.Mkdir(name, mode.Perm()); err != nil || o.mode+o.owner == "" {
+		return err
+	}
+	fi, err := v.Lstat(name)
+	if err != nil {
+		return err
+	}
+	dir, err := openDirectory(v, name, fi)
+	if err != nil {
+		return err
+	}
+	if o.owner != "" {
+		err = dir.Chown(".", owner.uid, owner.gid)
+	}
+	if err == nil && o.mode != "" {
+		err = dir.Chmod(".", mode|fi.Mode()&fs.ModeSetgid) // as in mkdir(1), an inherited setgid bit stays
+	}
+	if err != nil {
+		return errors.Join(&fs.PathError{Op: "set the owner and mode of", Path: name, Err: withoutPath(err)}, v.Remove(name))
+	}
+	return nil
+}
+
+// eachPath runs fn on several paths in one session, and stops at the first error.
+func (g *global) eachPath(ctx context.Context, paths []string, fn func(*client.Volume, remote) error) error {
+	all := make([]remote, len(paths))
+	for i, arg := range paths {
+		var err error
+		if all[i], err = needRemote(arg); err != nil {
+			return err
+		}
+	}
+	return g.files(ctx, func(f *files) error {
+		for _, r := range all {
+			v, err := f.volume(ctx, r)
+			if err == nil {
+				err = fn(v, r)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// completeVolumeRoots completes VOLUME:/ in the arguments from a position on.
+func (g *global) completeVolumeRoots(from int) cobra.CompletionFunc {
+	return func(c *cobra.Command, a []string, word string) (roots []string, _ cobra.ShellCompDirective) {
+		if len(a) >= from {
+			names, _ := g.completeVolumeNames(c, a, word)
+			for _, name := range names {
+				roots = append(roots, name+":/")
+			}
+		}
+		return roots, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	}
+}

@@ -1,0 +1,76 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// wasKey is the hidden field with the values that an edit form had when it was opened. The command gets
+// only the fields that differ from them, so it keeps what somebody else has changed meanwhile.
+const wasKey = "was"
+
+// withCurrentValues adds the current settings of the object that a link names to the link's parameters.
+// It adds nothing if the object does not exist, or if the cluster does not respond.
+func (v *visit) withCurrentValues(c *Command, given url.Values) url.Values {
+	values := maps.Clone(given)
+	values.Del(wasKey)
+	if v.look(); !c.Edits || !v.led() {
+		return values
+	}
+	f := v.form(c, values, nil)
+	call := Call{Name: c.Name, Args: f.call.Args, Flags: f.call.Flags, Status: v.known.Status, Gateways: v.known.Gateways}
+	ctx, cancel := context.WithTimeout(v.r.Context(), confirmTimeout)
+	defer cancel()
+	now, was := v.conf.Commands.Current(ctx, call), url.Values{}
+	for _, in := range f.Inputs {
+		value, known := now[in.Name]
+		if !known {
+			continue
+		}
+		if was.Set(in.Name, value); values.Has(in.Key) {
+			continue
+		}
+		lines := []string{value}
+		if in.List {
+			lines = strings.Split(value, "\n")
+		}
+		for _, line := range lines {
+			values.Add(in.Key, quoted(line))
+		}
+	}
+	if len(was) > 0 {
+		values.Set(wasKey, was.Encode())
+	}
+	return values
+}
+
+// formerValues decodes the field wasKey. It returns nil unless the form edits an object.
+func formerValues(c *Command, values url.Values) map[string]string {
+	decoded, _ := url.ParseQuery(values.Get(wasKey)) // a value that cannot be read counts as changed
+	if !c.Edits || len(decoded) == 0 {
+		return nil
+	}
+	was := map[string]string{}
+	for name := range decoded {
+		was[name] = decoded.Get(name)
+	}
+	return was
+}
+
+// edit adapts an input to a form that shows current values, and returns what was typed.
+func (in *input) edit(was map[string]string, isArg bool, typed string) string {
+	if _, in.Edited = was[in.Name]; !in.Edited {
+		in.Fixed = (isArg || in.Selects) && typed != "" && !strings.Contains(typed, "\n")
+		return typed
+	}
+	in.Required, in.Default = in.Required && isArg, ""
+	if slices.Equal(in.Choices, []string{"true", "false"}) {
+		if in.Switch, in.Choices = true, nil; typed == "" {
+			return "false"
+		}
+	}
+	return typed
+}

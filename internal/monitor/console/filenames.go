@@ -1,0 +1,70 @@
+package console
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Only an admin sees the names of users' files. All roles see the paths that are part of the
+// configuration, such as those of shares and quotas.
+
+// browseRights is what the file browser requires.
+var browseRights = &Command{Role: access.Admin, Effect: Reads}
+
+func (v *visit) seesFiles() bool { return v.who.Role.Includes(browseRights.Role) }
+
+// ProblemWithoutFileNames returns the description of a problem for a role that may not see file names.
+func ProblemWithoutFileNames(kind, what string) string {
+	switch kind {
+	case wire.RiskBlocksLost:
+		return "some files have blocks with no intact replica"
+	case wire.RiskBlocksAmbiguous:
+		return "some files have blocks that may be partly written, outdated or damaged"
+	case wire.RiskBackupJobFailed, wire.RiskSchedule, wire.RiskS3Lifecycle: // an error follows the colon
+		what, _, _ = strings.Cut(what, ": ")
+	}
+	return what
+}
+
+// clusterEventKinds are the kinds of events whose cause never names a file.
+var clusterEventKinds = []string{wire.EventAddress, wire.EventDisk, wire.EventMaster, wire.EventNode, wire.EventPool, wire.EventScrub, wire.EventTrash}
+
+// EventWithoutFileNames returns an event for a role that may not see file names.
+func EventWithoutFileNames(e admin.Event) admin.Event {
+	e.Command = ""
+	if !slices.Contains(clusterEventKinds, e.Kind) {
+		e.Cause = ""
+	}
+	if slices.Contains([]string{wire.EventBackup, wire.EventSnapshot, wire.EventTrash}, e.Kind) {
+		e.Subject, _, _ = strings.Cut(e.Subject, ":/")
+		if strings.HasPrefix(e.What, "restore started") {
+			e.What = "restore started"
+		}
+	}
+	return e
+}
+
+// withoutFileNames returns a copy whose problems name no files.
+func (s *sight) withoutFileNames() *sight {
+	hide := func(r *health.Report) *health.Report {
+		if r == nil {
+			return nil
+		}
+		report, status := *r, *r.Status
+		report.Status, status.Problems = &status, slices.Clone(status.Problems)
+		for i, p := range status.Problems {
+			status.Problems[i].What = ProblemWithoutFileNames(p.Kind, p.What)
+		}
+		return &report
+	}
+	out := &sight{report: hide(s.report), knownAt: s.knownAt}
+	if out.known = out.report; !s.led() {
+		out.known = hide(s.known)
+	}
+	return out
+}
