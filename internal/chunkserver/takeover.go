@@ -90,23 +90,28 @@ func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inf
 	}
 	if r.Patient = patient; len(peers) > 0 {
 		// Another replica may have merged the lower layer, and then has its data only in this chunk.
-		if err := unlessDamage(r.Do(ctx, func() error { return t.d.store.Fill(k, off, n, e) })); err != nil {
+		fill := func() error { return t.d.store.Fill(k, off, n, e) }
+		err := r.Do(ctx, fill)
+		if ashlar.KindOf(err) == ashlar.Corrupt { // the damaged blocks are now recorded as unresolved, and can move
+			err = r.Do(ctx, fill)
+		}
+		if unlessDamage(err) != nil {
 			return err
 		}
 	}
-	own, err := r.Read(ctx, k, chunkstore.Region{Off: off, Len: n})
+	own, err := r.ReadContent(ctx, k, chunkstore.Region{Off: off, Len: n})
 	if err != nil || len(own.List) == 0 {
 		return unlessDamage(err) // no in-sync replica can read the chunk
 	}
 	if own.ChunkSize != 0 {
-		if err := unlessDamage(t.d.store.Store(k, own, false, e)); err != nil {
+		if err := unlessDamage(t.d.store.Store(k, own.Blocks, false, e)); err != nil {
 			return err
 		}
 	}
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, d := range peers {
-		wg.Go(func() { errs[i] = r.PushBlocks(ctx, k, d, own) })
+		wg.Go(func() { errs[i] = r.PushContent(ctx, k, d, own) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)

@@ -144,7 +144,7 @@ func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.
 	c, err := r.Compare(ctx, k, disk)
 	if err == nil && c.header { // any copy rewrites it
 		r.Damaged++
-		if err = r.Push(ctx, k, disk, chunkstore.Region{Len: block}); err == nil {
+		if err = r.push(ctx, k, disk, chunkstore.Region{Len: block}); err == nil {
 			r.Repaired++
 			r.Log.Warn("repaired a damaged chunk header", "chunk", k.String(), "replica", disk)
 			c, err = r.Compare(ctx, k, disk)
@@ -156,7 +156,7 @@ func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.
 	for at := range pieces(c.ranges(damaged, unfinished, diverged)) {
 		r.Log.Warn("blocks differ between replicas; overwriting them with the primary's data", "chunk", k.String(), "off", at.Off, "bytes", at.Len, "replica", disk)
 		r.Damaged += uint64(at.Len / block)
-		if err := r.Push(ctx, k, disk, at); err != nil {
+		if err := r.push(ctx, k, disk, at); err != nil {
 			return err
 		}
 		r.Repaired += uint64(at.Len / block)
@@ -195,24 +195,6 @@ func (r *Repairer) Read(ctx context.Context, k chunkstore.Key, at chunkstore.Reg
 		}
 	}
 	return nil, ashlar.E("repair", ashlar.NotReady, k.String(), errors.New("the disk keeps returning damaged blocks"))
-}
-
-// Push overwrites at most ashlar.IOMax bytes of a chunk on an in-sync replica.
-func (r *Repairer) Push(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region) error {
-	own, err := r.Read(ctx, k, at)
-	if err != nil {
-		return err
-	}
-	return r.PushBlocks(ctx, k, disk, own)
-}
-
-// PushBlocks is Push of the result of Read. If the chunk does not exist here, it is emptied there.
-func (r *Repairer) PushBlocks(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, own *wire.Blocks) error {
-	call := func(m wire.Message) error { return r.Cluster.Call(ctx, disk, m, nil) }
-	if own.ChunkSize == 0 {
-		return call(&wire.Copy{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index, ChunkSize: ashlar.ChunkSizeMin, Replace: true})
-	}
-	return Send(&wire.StoreBlocks{Attempt: wire.Attempt{Disk: disk, Group: k.Group, Epoch: r.Epoch}, Chunk: name(k), Blocks: *own}, call)
 }
 
 func (r *Repairer) peer(disk ashlar.DiskID) Peer {

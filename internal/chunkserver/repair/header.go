@@ -37,6 +37,7 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		return cmp.Or(ctx.Err(), r.Store.Unresolved().Add(k, r.absent()), r.unresolved(k))
 	}
 	if err := r.Store.RestoreHeader(k, file.ChunkSize, file.Origin, r.Epoch); err != nil {
+		r.Unproven++ // no block can be repaired without the header
 		return err
 	}
 	r.Repaired++

@@ -47,9 +47,14 @@ func FindMoved(store *chunkstore.Disk, q *wire.FindMovedBlocks) (found []wire.Ch
 
 // halfMerged returns the lower chunk if an unfinished upward merge may have moved it into k.
 func (r *Repairer) halfMerged(k chunkstore.Key) (lower chunkstore.Key, ok bool) {
+	lower, ok = r.below(k)
+	return lower, ok && !r.Store.Has(lower)
+}
+
+// below returns the chunk that shows where k is absent, if there is such a layer.
+func (r *Repairer) below(k chunkstore.Key) (lower chunkstore.Key, ok bool) {
 	s, _ := r.Store.Stacked(k.Group, k.Layer)
-	lower = inLayer(k, s.Parent)
-	return lower, s.Parent != 0 && k.Index < s.Hidden && !r.Store.Has(lower)
+	return inLayer(k, s.Parent), s.Parent != 0 && k.Index < s.Hidden
 }
 
 // readMerged is read for a replica that may have missed a step of such a merge. Its absent blocks then

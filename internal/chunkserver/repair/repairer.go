@@ -79,6 +79,7 @@ type Counts struct {
 	// Accepted are blocks that were taken as an interrupted write has left them, or salvaged.
 	Accepted uint64
 	// Unproven are unresolved blocks of which a replaced replica may have the current content.
+	// They include the blocks and headers that were found, but could not be stored.
 	Unproven uint64
 }
 

@@ -217,9 +217,10 @@ func (s *search) store(ctx context.Context) error {
 	for _, at := range where(s.own.Off, len(s.choices), s.mayUndoWrite) {
 		r.Store.Inflight().Undo(k, at)
 	}
+	unstored := false
 	if left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
 		if err := r.Store.Repair(k, s.own.List, s.result(), r.Epoch); errors.Is(err, ashlar.Corrupt) {
-			left = len(s.choices) // the records cannot be read
+			left, unstored = len(s.choices), true // the records cannot be read
 		} else if err != nil {
 			return err
 		}
@@ -229,7 +230,11 @@ func (s *search) store(ctx context.Context) error {
 	r.Accepted += uint64(s.count(Torn) + s.count(Ambiguous))
 	for i, e := range s.evidence {
 		for j, c := range e.Copies {
-			if s.choices[i].Verdict == Unresolved && !e.Own.Is(wire.BlockKnown) && s.sources[j].replaced && c.Place == SameLayer && c.State == chunkstore.Data {
+			needed := unstored
+			if s.choices[i].Verdict == Unresolved {
+				needed = !e.Own.Is(wire.BlockKnown) && c.Place == SameLayer && c.State == chunkstore.Data
+			}
+			if needed && s.sources[j].replaced {
 				r.Unproven++
 			}
 		}

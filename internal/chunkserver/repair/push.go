@@ -1,0 +1,100 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file overwrites blocks on an in-sync replica. That replica may have made a step of an upward merge
+// that the primary has not made. It then has the lower blocks only in its upper chunk, and a hole
+// there would destroy them (I-11).
+
+// Content is a range of a chunk, with the blocks of the layer below in place of its holes.
+type Content struct {
+	*wire.Blocks
+	// unresolved marks the holes that remain because the lower block is unresolved. It may be nil.
+	unresolved []bool
+}
+
+// ReadContent is Read for PushContent. It repairs the lower blocks too.
+func (r *Repairer) ReadContent(ctx context.Context, k chunkstore.Key, at chunkstore.Region) (Content, error) {
+	own, err := r.Read(ctx, k, at)
+	below, layered := r.below(k)
+	if err != nil || !layered || !slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.inSync() }) ||
+		!slices.ContainsFunc(own.List, func(b wire.Block) bool { return b.State == chunkstore.Absent }) {
+		return Content{Blocks: own}, err
+	}
+	salvage := r.Salvage
+	r.Salvage = false // the administrator has accepted a loss only in k
+	lower, err := r.Read(ctx, below, at)
+	if r.Salvage = salvage; ashlar.KindOf(err) == ashlar.Corrupt { // no replica has its header
+		lower, err = r.Store.Inspect(below, at.Off, at.Len)
+	}
+	if err != nil {
+		return Content{}, err
+	}
+	own.List = own.List[:min(len(own.List), len(lower.List))] // only a chunk that exists limits the range
+	c := Content{own, make([]bool, len(own.List))}
+	for i := range own.List {
+		if lower.List[i].State == chunkstore.Lost {
+			c.unresolved[i], lower.List[i] = own.List[i].State == chunkstore.Absent, wire.Block{}
+		}
+	}
+	if len(own.List) > 0 {
+		underlay(own, lower, nil)
+	}
+	return c, nil
+}
+
+// push overwrites at most ashlar.IOMax bytes of a chunk on an in-sync replica.
+func (r *Repairer) push(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region) error {
+	c, err := r.ReadContent(ctx, k, at)
+	if err != nil {
+		return err
+	}
+	return r.PushContent(ctx, k, disk, c)
+}
+
+// PushContent overwrites a range on an in-sync replica. If neither the chunk nor its lower chunk exists
+// here, the chunk is emptied there. It may run for several replicas at once.
+func (r *Repairer) PushContent(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, c Content) error {
+	call := func(m wire.Message) error { return r.Cluster.Call(ctx, disk, m, nil) }
+	kept, err := r.blocksToKeep(ctx, k, disk, c)
+	switch {
+	case err != nil || c.ChunkSize == 0 && slices.Contains(kept, true):
+		return err
+	case c.ChunkSize == 0:
+		return call(&wire.Copy{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index, ChunkSize: ashlar.ChunkSizeMin, Replace: true})
+	}
+	for _, run := range where(c.Off, len(c.List), func(i int) bool { return kept == nil || !kept[i] }) {
+		m := &wire.StoreBlocks{Attempt: wire.Attempt{Disk: disk, Group: k.Group, Epoch: r.Epoch}, Chunk: name(k), Blocks: *part(c.Blocks, run)}
+		if err := Send(m, call); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// blocksToKeep marks the blocks of which a replica may have the last copy (I-16). An interrupted write
+// is still undone where the replica has its own lower block (I-4).
+func (r *Repairer) blocksToKeep(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, c Content) ([]bool, error) {
+	if !r.Settling || !slices.Contains(c.unresolved, true) {
+		return c.unresolved, nil
+	}
+	below, _ := r.below(k)
+	var theirs wire.ChunkSumsReply
+	if err := r.Cluster.Call(ctx, disk, &wire.ChunkSums{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: below.Layer, Chunk: k.Index}, &theirs); err != nil || theirs.Header {
+		return nil, err
+	}
+	kept := slices.Clone(c.unresolved)
+	for i := range kept {
+		if b := int(c.Off/block) + i; b < len(theirs.States) && theirs.States[b] != chunkstore.Absent {
+			kept[i] = false
+		}
+	}
+	return kept, nil
+}

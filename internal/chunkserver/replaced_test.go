@@ -1,0 +1,58 @@
+package chunkserver
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+)
+
+// I-16
+func TestAReplacedReplicaIsKeptWhileThePrimaryCannotStoreItsBlocks(t *testing.T) {
+	const size, off = 4 << 20, 2 << 20 // the records of this offset are in the second page
+	for name, readable := range map[string]int64{"records": 4096, "header": 0} {
+		runInBubble(t, name, func(t *testing.T) {
+			var bad atomic.Bool
+			c := newTestbedWith(t, 2, func(n *node) {
+				n.patience = time.Millisecond
+				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+					if bad.Load() && n.name == "n1" && strings.HasSuffix(op.Path, "5.00000000") && op.Kind&errfs.Read != 0 && op.Off+int64(op.Len) > readable {
+						return syscall.EIO
+					}
+					return nil
+				})
+			})
+			c.makeGroup(1, 0, 1)
+			want := pattern(4096, 1)
+			err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+				w := c.makeWrite(g, 5, 0, off, want, c.nextSeq())
+				w.ChunkSize = size
+				return c.client.Call(ctx, addr, w, nil)
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.mustSync(5)
+			c.awaitCommits()
+			c.leave(1)
+			c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+			c.nodes[0].close(t)
+			bad.Store(true)
+			c.wantUnreadable(5, off/4096)
+			c.nodes[1].start()
+			<-time.After(offerEvery)
+			replaced := c.nodes[1].cs.disks[0].store
+			if replaced.Chunks() == 0 {
+				t.Fatal("the only readable copy was deleted")
+			}
+			bad.Store(false)
+			c.eventually("deleted", func() bool { return replaced.Chunks() == 0 })
+			c.mustRead(1, 5, 0, off, want)
+		})
+	}
+}
