@@ -53,6 +53,9 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 // deleteLayers makes a step of a deletion on this disk.
 func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 	err := t.d.store.DeleteLayers(t.group, layers, removalTime)
+	if err == nil {
+		t.target.forgetLayers(layers)
+	}
 	for _, l := range layers {
 		t.merger.taken.Delete(l)
 		if err != nil {

@@ -64,6 +64,8 @@ type resync struct {
 	damage     damageWait
 	// extra are the chunks that the member is to remove when all copying is done.
 	extra []wire.ChunkKey
+	// removedBelow are those that it was told to remove from a layer under another.
+	removedBelow []wire.ChunkKey
 	// memberFull says that the last attempt has failed for lack of space on the member.
 	memberFull bool
 }

@@ -62,7 +62,7 @@ func (c *resync) sendChanges(need *needs) (reason string, err error) {
 			return "", err
 		}
 	}
-	if err := c.removeExtra(); err != nil {
+	if err := c.removeAllExtra(); err != nil {
 		return "", err
 	}
 	if same, err = c.sameNames(); err != nil || !same {

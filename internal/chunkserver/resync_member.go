@@ -159,7 +159,10 @@ func (s *Server) handleListLayersIn(_ context.Context, r *rpc.Request) (wire.Mes
 func (s *Server) handleRemoveLayerRecords(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.RemoveLayerRecords)
 	return s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) {
-		return nil, t.target.inPass(m.Epoch, m.Pass, func() error { return t.d.store.RemoveLayerRecords(t.group, m.Layers) })
+		return nil, t.target.inPass(m.Epoch, m.Pass, func() error {
+			t.target.forgetLayers(m.Layers)
+			return t.d.store.RemoveLayerRecords(t.group, m.Layers)
+		})
 	})
 }
 

@@ -69,7 +69,15 @@ func (c *resync) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, si
 	if err != nil || chunkstore.Size(changed) == chunkstore.Size(used) {
 		return err
 	}
-	return c.t.guarded(c.epoch, func() error { return c.t.d.store.Touch(k, c.epoch, nil) })
+	// Any in-sync replica may have to finish the resync, so each gets the label, by a copy. This replica is the last.
+	return c.holding([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
+		return c.t.guarded(c.epoch, func() error {
+			if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
+				return err
+			}
+			return c.t.d.store.Touch(k, c.epoch, nil)
+		})
+	})
 }
 
 // handleFindOverlaps looks at the first chunks of each lower layer only. A step of a merge begins

@@ -51,20 +51,25 @@ func (c *resync) removeUnused() error {
 	return nil
 }
 
-// removeAllExtra is removeExtra after a full comparison. It then removes the chunks above that do not exist
-// here, because a truncation may have built them on the member from an extra chunk.
+// removeAllExtra is removeExtra at the end of a comparison. A truncation on the member may have built a chunk
+// from one that was not removed yet. So the chunks above are removed too, or copied if they have changed here.
 func (c *resync) removeAllExtra() error {
-	removed := slices.Clone(c.extra)
-	if err := c.removeExtra(); err != nil {
+	if err := c.removeExtra(); err != nil || len(c.removedBelow) == 0 {
 		return err
 	}
-	for _, k := range removed {
-		for _, l := range c.t.d.store.Over(c.t.group, k.Layer)[1:] {
-			if upper := (wire.ChunkKey{Layer: l, Index: k.Index}); !c.has(upper) {
+	if err := c.awaitChanges(); err != nil {
+		return err
+	}
+	store := c.t.d.store
+	for _, k := range c.removedBelow {
+		for _, l := range store.Over(c.t.group, k.Layer)[1:] {
+			upper := wire.ChunkKey{Layer: l, Index: k.Index}
+			if epoch, known := store.ChangedEpoch(c.t.key(upper)); !c.has(upper) || !known || epoch >= c.epoch {
 				c.extra = append(c.extra, upper)
 			}
 		}
 	}
+	c.removedBelow = nil
 	return c.removeExtra()
 }
 
@@ -76,6 +81,11 @@ func (c *resync) remove(keys []wire.ChunkKey) (n int, err error) {
 			return nil
 		} else if n > 0 {
 			keys = keys[:n]
+		}
+		for _, k := range keys {
+			if c.t.d.store.HasOver(c.t.group, k.Layer) {
+				c.removedBelow = append(c.removedBelow, k)
+			}
 		}
 		var rep wire.StepReply
 		if err := c.call(&wire.RemoveChunks{Attempt: c.attempt(), Chunks: keys}, &rep); err != nil {

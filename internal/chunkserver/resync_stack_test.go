@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -197,5 +198,73 @@ func TestMakingSpaceDoesNotAdvanceTheResumePoint(t *testing.T) {
 		if p.comeBack(); step.Load() != 4 {
 			t.Errorf("only %d steps were run", step.Load())
 		}
+	})
+}
+
+func TestAResyncReplacesAChunkThatATruncationHasBuiltAndAWriteHasChanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newFillingPair(t)
+		p.put(5, 1)
+		p.put(7, 0)
+		p.freeze(5, 10, 11)
+		p.join(before[*wire.CopyBatch](func() {
+			p.truncate(10)
+			p.check(p.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+				w := p.makeWrite(g, 10, 0, 128<<10, pattern(4096, 1), p.nextSeq())
+				w.Gen = 2
+				return p.client.Call(ctx, addr, w, nil)
+			}))
+		}))
+		p.wantSameContents()
+	})
+}
+
+func TestAResyncLeavesNoRecordOfALayerThatIsDeletedMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newFillingPair(t)
+		p.put(7, 0)
+		p.truncate(5)
+		p.join(before[*wire.CopyBatch](func() { p.remove(5) }))
+		p.wantSameContents()
+	})
+}
+
+// The returning replica has missed a fold. The primary fails after it has sent the layer records.
+func TestTheNextPrimarySendsAMissedFoldToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(countedPair)
+		p.testbed = newTestbedWith(t, 3, func(n *node) {
+			if n.name == "n2" {
+				n.intercept = p.countRequest
+			}
+		})
+		p.makeGroup(1, 0, 1, 2)
+		want := pattern(256<<10, 1)
+		p.mustWrite(1, 5, 0, 0, want)
+		p.freeze(5, 10)
+		p.mustWrite(1, 10, 0, 0, want[:4096])
+		p.awaitCommits()
+		for _, i := range []int{0, 2} {
+			if err := p.store(i).Fold(chunkstore.Key{Group: 1, Layer: 10}, p.groupNow(1).Epoch+1, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		p.change(1, func(*ashlar.Group) {})
+		p.leave()
+		p.merge(5, 10)
+		var reached atomic.Bool
+		p.setIntercept(func(m wire.Message) error {
+			if isMessage[*wire.GetChunkTotals](m) {
+				reached.Store(true)
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		p.state(1, 1, ashlar.Syncing)
+		p.eventually("the layer records were sent", reached.Load)
+		p.testbed.leave(0)
+		p.setIntercept(nil)
+		p.eventually("in sync", func() bool { return p.inSync(1) == 2 })
+		p.wantStored(10, want, 1)
 	})
 }

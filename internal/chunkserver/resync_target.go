@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
@@ -96,6 +97,15 @@ func (x *resyncTarget) lacks(gens []wire.ObjectGen) (layers, known []ashlar.Laye
 		}
 	}
 	return layers, known, x.resumePoint.CatchupMark
+}
+
+// forgetLayers keeps the end of the resync from recording the generations of deleted layers.
+func (x *resyncTarget) forgetLayers(layers []ashlar.LayerID) {
+	x.t.mu.Lock()
+	defer x.t.mu.Unlock()
+	x.lacking = slices.DeleteFunc(slices.Clone(x.lacking), func(o wire.ObjectGen) bool {
+		return o.Gen != wire.GenerationMerged && slices.Contains(layers, o.Layer)
+	})
 }
 
 // addSuspects asks for the data that a power loss may have damaged. A marked extent is named like a

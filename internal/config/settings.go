@@ -71,7 +71,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "disk.path", Type: "path",
-		Doc: "The directory in which a chunkserver stores data on one disk. Write one `[[disk]]` section for each disk. A chunkserver needs at least one.",
+		Doc: "The directory in which a chunkserver stores data on one disk. A chunkserver needs at least one `[[disk]]` section. `ashlar disk add` adds further disks without one.",
 	},
 	{
 		Key: "disk.labels", Type: "list of strings", Default: "none",

@@ -218,7 +218,7 @@ func (v *catalog) outdateDiffering(c *chunk, regs []region) error {
 // syncDigests makes the digests of a group durable, including those of its unsynced writes.
 func (d *Disk) syncDigests(g ashlar.PGID) error {
 	for _, k := range d.unsynced.in(g) {
-		c := d.handles.acquireNow(k)
+		c := d.handles.peek(k)
 		if c == nil { // closing a chunk stores its digests
 			continue
 		}

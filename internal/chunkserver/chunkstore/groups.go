@@ -246,17 +246,27 @@ func (s *groups) rewrite() error {
 
 // put applies entries and returns when they are durable.
 func (s *groups) put(entries ...groupEntry) error {
+	return s.update(func() []groupEntry { return entries })
+}
+
+// update is put for entries that depend on the present ones. Nothing changes while build runs. Without
+// entries it waits for the earlier ones, which may still be on their way to the disk.
+func (s *groups) update(build func() []groupEntry) error {
+	s.order.Lock()
+	entries := build()
 	ticket, err := s.add(entries)
-	if err != nil {
+	s.order.Unlock()
+	switch {
+	case err != nil:
 		return err
+	case len(entries) == 0:
+		return s.j.waitAll()
 	}
 	return s.j.wait(ticket)
 }
 
-// add applies entries and returns the ticket to wait for, 0 if they are durable.
+// add applies entries and returns the ticket to wait for, 0 if they are durable. s.order must be held.
 func (s *groups) add(entries []groupEntry) (ticket uint64, err error) {
-	s.order.Lock()
-	defer s.order.Unlock()
 	for _, e := range entries {
 		b, err := e.encode()
 		if old, ok := s.recs[e.rec.Config.ID]; ok && e.kind == groupSet && old.Config.Epoch > e.rec.Config.Epoch {

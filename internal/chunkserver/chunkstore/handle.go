@@ -97,6 +97,17 @@ func (h *handles) acquireNow(k Key) *chunk {
 	return h.use(k)
 }
 
+// peek is acquireNow that does not count as a use, so the chunk is evicted no later.
+func (h *handles) peek(k Key) *chunk {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.m[k]
+	if c != nil {
+		c.refs++
+	}
+	return c
+}
+
 // use returns a handle of the table, nil if there is none. h.mu must be held.
 func (h *handles) use(k Key) *chunk {
 	c := h.m[k]

@@ -269,11 +269,14 @@ func (m *Merger) Relink() error {
 	}
 	var children []wire.Stacked
 	for _, l := range d.NearestOver(m.Group, m.Upper, 2)[1:] {
-		if e, ok := d.Stacked(m.Group, l); ok {
-			children = append(children, wire.Stacked{Layer: l, Parent: m.Lower, Hidden: e.Hidden})
-		}
+		children = append(children, wire.Stacked{Layer: l})
 	}
-	return d.SetStacks(m.Group, children)
+	return d.changeStacks(m.Group, children, func(e wire.Stacked, old *wire.Stacked) *wire.Stacked {
+		if old == nil {
+			return nil
+		}
+		return &wire.Stacked{Layer: e.Layer, Parent: m.Lower, Hidden: old.Hidden}
+	})
 }
 
 // Prune frees the lower blocks that the upper chunks in [from, to) cover. These chunks must be durable

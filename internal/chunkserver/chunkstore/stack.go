@@ -101,38 +101,43 @@ func (d *Disk) Stacks(g ashlar.PGID) []wire.Stacked {
 // SetStacks records durably what lies under layers, in place of what was
 // recorded of them. What is hidden of a layer stays so.
 func (d *Disk) SetStacks(g ashlar.PGID, list []wire.Stacked) error {
-	if err := d.Failed(); err != nil {
-		return err
-	}
-	var entries []groupEntry
-	for _, e := range list {
-		old, ok := d.Stacked(g, e.Layer)
-		if ok && old.Parent == e.Parent {
+	return d.changeStacks(g, list, func(e wire.Stacked, old *wire.Stacked) *wire.Stacked {
+		if old != nil && old.Parent == e.Parent {
 			e.Hidden = min(e.Hidden, old.Hidden)
 		}
-		if !ok || old != e {
-			entries = append(entries, groupEntry{kind: groupStack, group: g, layer: e.Layer, stack: e})
-		}
-	}
-	if len(entries) == 0 {
-		return d.groups.j.waitAll() // it may still be on its way to the disk
-	}
-	return d.groups.put(entries...)
+		return &e
+	})
 }
 
 // SetHidden durably replaces Hidden in the records that have the given parents. The layers must be
 // frozen, because a concurrent truncation would be undone.
 func (d *Disk) SetHidden(g ashlar.PGID, list []wire.Stacked) error {
-	var entries []groupEntry
-	for _, e := range list {
-		if old, ok := d.Stacked(g, e.Layer); ok && old.Parent == e.Parent && old != e {
-			entries = append(entries, groupEntry{kind: groupStack, group: g, layer: e.Layer, stack: e})
+	return d.changeStacks(g, list, func(e wire.Stacked, old *wire.Stacked) *wire.Stacked {
+		if old == nil || old.Parent != e.Parent {
+			return old
 		}
+		return &e
+	})
+}
+
+// changeStacks durably and atomically stores what change returns for each entry of a list and the present
+// record of its layer. Both records may be nil.
+func (d *Disk) changeStacks(g ashlar.PGID, list []wire.Stacked, change func(e wire.Stacked, old *wire.Stacked) *wire.Stacked) error {
+	if err := d.Failed(); err != nil {
+		return err
 	}
-	if len(entries) == 0 {
-		return d.SetStacks(g, nil) // an earlier call may not be durable yet
-	}
-	return d.groups.put(entries...)
+	return d.groups.update(func() (entries []groupEntry) {
+		for _, e := range list {
+			var old *wire.Stacked
+			if present, ok := d.Stacked(g, e.Layer); ok {
+				old = &present
+			}
+			if next := change(e, old); next != nil && (old == nil || *old != *next) {
+				entries = append(entries, groupEntry{kind: groupStack, group: g, layer: e.Layer, stack: *next})
+			}
+		}
+		return entries
+	})
 }
 
 // Freeze syncs a layer that is not written any more, puts layers over it, and then
@@ -156,12 +161,15 @@ func (d *Disk) Freeze(g ashlar.PGID, l ashlar.LayerID, gen ashlar.Generation, he
 
 // hide durably hides the layer below from a chunk on.
 func (d *Disk) hide(g ashlar.PGID, l ashlar.LayerID, from uint32) error {
-	e, ok := d.Stacked(g, l)
-	if !ok || e.Parent == 0 || e.Hidden <= from {
+	if e, _ := d.Stacked(g, l); e.Parent == 0 {
 		return nil
 	}
-	e.Hidden = from
-	return d.SetStacks(g, []wire.Stacked{e})
+	return d.changeStacks(g, []wire.Stacked{{Layer: l}}, func(_ wire.Stacked, old *wire.Stacked) *wire.Stacked {
+		if old == nil || old.Parent == 0 {
+			return old
+		}
+		return &wire.Stacked{Layer: l, Parent: old.Parent, Hidden: min(old.Hidden, from)}
+	})
 }
 
 // below returns what the header of the nearest chunk under one says, false if

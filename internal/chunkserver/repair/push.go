@@ -98,3 +98,27 @@ func (r *Repairer) blocksToKeep(ctx context.Context, k chunkstore.Key, disk ashl
 	}
 	return kept, nil
 }
+
+// Rewrite copies ranges of a chunk to the other in-sync replicas, which labels them with the present epoch.
+// The caller keeps writes out.
+func (r *Repairer) Rewrite(ctx context.Context, k chunkstore.Key, ranges []chunkstore.Region) error {
+	peers := slices.DeleteFunc(slices.Clone(r.Peers), func(p Peer) bool { return !p.inSync() })
+	if len(peers) == 0 {
+		return nil
+	}
+	for at := range pieces(ranges) {
+		c, err := r.ReadContent(ctx, k, at)
+		if err != nil || c.ChunkSize == 0 {
+			return err
+		}
+		for _, p := range peers {
+			if err := r.PushContent(ctx, k, p.Disk, c); err != nil {
+				return err
+			}
+		}
+		if err := r.Store.Store(k, c.Blocks, false, r.Epoch); err != nil { // the others may have got lower blocks too
+			return err
+		}
+	}
+	return nil
+}
