@@ -23,7 +23,7 @@ import (
 // First is the first released commit.
 const First = "e0b5218"
 
-// Previous is the last commit of the previous release.
+// Previous is the last commit of 0.11.0, the last release without `ashlar upgrade finish`.
 const Previous = "a557b39b"
 
 // Binary returns the ashlar of a commit. It is built once for all runs, and kept in

@@ -27,6 +27,9 @@ var asked = []string{
 	"fs stat main:/tree/text", "fs ls main:/tree/group",
 }
 
+// askedWithLimits are more of asked, for a cluster that has the volume "limited".
+var askedWithLimits = []string{"quota report limited", "fs stat limited:/accounts/file", "bucket proxy status"}
+
 // going are the commands whose JSON tells what is going on: its fields are part of a list, and
 // the kinds of their values.
 var going = []string{
@@ -151,6 +154,9 @@ func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
 	if c.HasBuckets() {
 		asked = slices.Concat(asked, askedWithBuckets)
 	}
+	if c.hasLimits(ctx) {
+		asked = slices.Concat(asked, askedWithLimits)
+	}
 	for _, a := range asked {
 		v, err := c.ask(ctx, a)
 		if err != nil {
@@ -166,6 +172,12 @@ func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
 		lines = append(lines, slices.Compact(slices.Sorted(slices.Values(kinds(nil, "ashlar "+a+" ", v))))...)
 	}
 	return lines, nil
+}
+
+// hasLimits reports whether the cluster was stored with user quotas and directory pools.
+func (c *Cluster) hasLimits(ctx context.Context) bool {
+	_, err := c.Run(ctx, "fs", "stat", "limited:/")
+	return err == nil
 }
 
 // ask is what a command answers in JSON.

@@ -93,6 +93,11 @@ func opens(t *testing.T, archive string) {
 			t.Errorf("ashlar %s lacks %q: %v\n%s", setting.command, setting.want, err, out)
 		}
 	}
+	if strings.Contains(commands, "pool assign") {
+		if out, err := c.Run(t.Context(), "pool", "info", "assigned"); err != nil || !strings.Contains(out, "limited:/accounts") {
+			t.Errorf("the pool lacks its directory: %v\n%s", err, out)
+		}
+	}
 	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
 	if _, err := c.Run(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
 		t.Errorf("the lock of a holder that died with the cluster: %v", err)

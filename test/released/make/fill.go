@@ -71,6 +71,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 	if err := c.backupJob(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.limits(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.backups(ctx); err != nil {
 		return nil, err
 	}

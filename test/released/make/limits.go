@@ -1,0 +1,31 @@
+package main
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/test/released"
+)
+
+// limits stores user quotas, a directory with its own pool and the access settings of S3, if the release has them.
+func (c *making) limits(ctx context.Context) error {
+	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "pool assign") {
+		return err
+	}
+	local := filepath.Join(c.dir, "limited")
+	if err := os.WriteFile(local, text("limited", 12345), 0o644); err != nil {
+		return err
+	}
+	return c.commands(ctx,
+		"volume create limited",
+		"quota set limited:/ --user default --bytes 50GiB",
+		"quota set limited:/ --group 2001 --inodes 4321",
+		"pool create assigned --replicas 2",
+		"fs mkdir limited:/accounts",
+		"pool assign limited:/accounts assigned",
+		"fs cp "+local+" limited:/accounts/file",
+		"bucket create guarded limited:/guarded --acls --block-public-access BlockPublicPolicy",
+		"bucket proxy set 192.0.2.0/28")
+}
