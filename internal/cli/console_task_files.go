@@ -74,18 +74,37 @@ func accessQuestions(fi fs.FileInfo) []console.Question {
 	return append(list, console.Question{Key: "mode", Label: "Mode", Example: "2770 or g+s", Advanced: true, Help: "A mode for chmod. It is used instead of the three choices."})
 }
 
-// chosenAccess returns the owner and the mode that the answers ask for. Unless all is set, it omits the
-// levels of access that a file has already.
-func (t *task) chosenAccess(ctx context.Context, fi fs.FileInfo, all bool) (owner fileOwner, mode modeChange, err error) {
-	if owner.uid, err = accountID(ctx, "user", t.Answers["user"]); err != nil {
+// wasPrefix begins the key of a hidden question that has the value with which another question was opened.
+const wasPrefix = "was-"
+
+// withFormerValues adds a hidden question for the default of each question.
+func withFormerValues(list []console.Question) []console.Question {
+	for _, q := range list {
+		list = append(list, console.Question{Key: wasPrefix + q.Key, Control: console.Hidden, Default: q.Default})
+	}
+	return list
+}
+
+// changedAnswer returns an answer, or "" if the user has not changed it. The task then keeps a value that somebody
+// else has set meanwhile. A recursive change uses every answer.
+func (t *task) changedAnswer(key string) string {
+	if t.Answers[key] == t.Answers[wasPrefix+key] && t.Answers["recursive"] == "" {
+		return ""
+	}
+	return t.Answers[key]
+}
+
+// chosenAccess returns the owner and the mode that the changed answers ask for.
+func (t *task) chosenAccess(ctx context.Context) (owner fileOwner, mode modeChange, err error) {
+	if owner.uid, err = accountID(ctx, "user", t.changedAnswer("user")); err != nil {
 		return owner, "", wrongf("user", "Node %s does not know this user. Enter a numeric ID, such as 1000.", t.Node)
 	}
-	if owner.gid, err = accountID(ctx, "group", t.Answers["group"]); err != nil {
+	if owner.gid, err = accountID(ctx, "group", t.changedAnswer("group")); err != nil {
 		return owner, "", wrongf("group", "Node %s does not know this group. Enter a numeric ID, such as 1000.", t.Node)
 	}
 	var clauses []string
 	for _, class := range "ugo" {
-		if level := t.Answers[string(class)]; accessClauses[level] != "" && (all || level != accessLevel(fi.Mode(), class)) {
+		if level := t.changedAnswer(string(class)); accessClauses[level] != "" {
 			clauses = append(clauses, fmt.Sprintf(accessClauses[level], string(class)))
 		}
 	}
@@ -121,7 +140,7 @@ func (t *task) planFolder(ctx context.Context) error {
 	} else if old != nil {
 		return wrongf("name", "A file or folder with this name already exists.")
 	}
-	owner, change, err := t.chosenAccess(ctx, fi, true)
+	owner, change, err := t.chosenAccess(ctx)
 	if err != nil {
 		return err
 	}
@@ -139,7 +158,7 @@ func (t *task) askPermissions(ctx context.Context) (*console.Questions, error) {
 		return nil, err
 	}
 	qs := &console.Questions{
-		Intro: ashlar.Printable(r.text) + " has the permissions " + modeText(fi.Mode()) + ".", Button: "Save", List: append(accessQuestions(fi), pathQuestion),
+		Intro: ashlar.Printable(r.text) + " has the permissions " + modeText(fi.Mode()) + ".", Button: "Save", List: append(withFormerValues(accessQuestions(fi)), pathQuestion),
 	}
 	if fi.IsDir() {
 		qs.List = append(qs.List, console.Question{
@@ -150,17 +169,23 @@ func (t *task) askPermissions(ctx context.Context) (*console.Questions, error) {
 }
 
 func (t *task) planPermissions(ctx context.Context) error {
-	r, fi, err := t.chosenFile(ctx)
+	r, err := t.chosenPath()
 	if err != nil {
 		return err
 	}
-	recursive := t.Answers["recursive"]
-	owner, mode, err := t.chosenAccess(ctx, fi, recursive != "")
+	owner, mode, err := t.chosenAccess(ctx)
 	if err != nil {
 		return err
 	}
-	if a := attrOf(fi); recursive != "" || owner != (fileOwner{int(a.UID), int(a.GID)}) {
-		t.run("Set the owner", "fs chown", []string{fmt.Sprintf("%d:%d", owner.uid, owner.gid), r.text}, "recursive", recursive)
+	ids, recursive := "", t.Answers["recursive"]
+	if owner.uid >= 0 {
+		ids = fmt.Sprint(owner.uid)
+	}
+	if owner.gid >= 0 {
+		ids += fmt.Sprint(":", owner.gid)
+	}
+	if ids != "" {
+		t.run("Set the owner", "fs chown", []string{ids, r.text}, "recursive", recursive)
 	}
 	if mode != "" {
 		t.run("Set the permissions", "fs chmod", []string{string(mode), r.text}, "recursive", recursive)
@@ -199,8 +224,12 @@ func (t *task) askRestore(ctx context.Context) (*console.Questions, error) {
 		qs.List = append(qs.List, to)
 		return qs, nil
 	}
+	qs.Intro = strings.TrimSuffix(qs.Intro, ".") + ", unless you continue an interrupted restore."
 	to.Help += " With another name, a single file is restored into a new folder of that name."
-	qs.List = append(qs.List, to, console.Question{Key: "resume", Label: "Continue an interrupted restore to this path", Control: console.Checkbox, OnError: true})
+	qs.List = append(qs.List, to, console.Question{
+		Key: "resume", Label: "Continue an interrupted restore to this path", Control: console.Checkbox, OnError: true,
+		Help: "Files below this path can be replaced by their versions in the backup, even if users have saved them since the interruption. You cannot undo this.",
+	})
 	return qs, nil
 }
 
@@ -274,7 +303,7 @@ func (t *task) restoreDestination(ctx context.Context, original remote) (remote,
 	case fi == nil || t.Answers["resume"] != "":
 		return to, nil
 	case fromBackup && fi.IsDir():
-		return to, wrongf("resume", "%s already exists. Enter another path, or tick this box if an earlier restore has created it.", to.text)
+		return to, wrongf("resume", "%s already exists. Enter another path, or tick this box if an earlier restore has created it and nobody has saved files in it since.", to.text)
 	}
 	return to, wrongf("to", "%s already exists. Enter another path.", to.text)
 }

@@ -251,13 +251,13 @@ func (m *madeUp) Do(ctx context.Context, req, reply wire.Message) error {
 
 // Run runs the commands that need only the status, and prints the word for others.
 func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output) error {
-	if noun, _, _ := strings.Cut(call.Name, " "); call.Status != nil && slices.Contains([]string{"node", "disk", "pool", "volume", "repair"}, noun) {
+	if noun, _, _ := strings.Cut(call.Name, " "); call.Status != nil && call.Name != "pool directories" && slices.Contains([]string{"node", "disk", "pool", "volume", "repair"}, noun) {
 		return m.consoleCommands.Run(ctx, call, out)
 	}
 	if call.Each != nil {
 		call.Each(console.File{Path: "/" + strings.ReplaceAll(m.word, "/", ""), Dir: true, Mode: m.word, Owner: m.word})
 	}
-	columns := strings.Fields("name state image target gateway path snapshot account lun directory to address session id receiver silenced user limit")
+	columns := strings.Fields("name state image target gateway path snapshot account lun directory to address session id receiver silenced user pool limit")
 	row := slices.Repeat([]any{m.word}, len(columns))
 	copy(row, []any{table.Ref(table.Schedule, m.word), table.StateOf(m.word), table.Ref(table.Image, m.word), table.Ref(table.Target, m.word), table.Ref(table.Gateway, m.word)})
 	row[len(row)-1] = table.Limit(1, 2, m.word)
@@ -325,6 +325,7 @@ func TestConsoleOffersWhatCanBeDoneAboutIt(t *testing.T) {
 	get := m.open(t)
 	for _, x := range []struct{ path, has, lacks string }{
 		{"/", `href="/run/disk/remove?arg1=2&amp;back=%2F"><code>ashlar disk remove 2</code></a>; or: <code>ashlar pool set`, "<code>ashlar on"},
+		{"/pools", `href="/run/pool/assign?arg1=a&amp;arg2=a&amp;`, "/run/pool/assign?arg1=&amp;"},
 		{"/pools", ">Pause<", ">Resume<"},
 		{"/node?name=n1a", ">Drain<", ">Undrain<"},
 		{"/gateway?name=a", ">Drain<", ">Undrain<"},

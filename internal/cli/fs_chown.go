@@ -26,7 +26,7 @@ func newFSChownCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "chown USER[:GROUP] VOLUME:/PATH...", Short: "change the owner and group of files",
 		Long: `Changes the owner, or with :GROUP only the group. Give numbers, or names that
-this machine knows. A symbolic link is changed itself.
+this machine knows. A symbolic link is changed itself, and is refused as a parent.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs chown alice:staff main:/team
@@ -164,6 +164,31 @@ func openDirectory(parent *client.Volume, name string, fi fs.FileInfo) (*client.
 	return dir, err
 }
 
+// openParent returns a view whose root is the parent directory of a path. It refuses symbolic links,
+// because a user could redirect the command with one. With create, it creates missing directories.
+func openParent(v *client.Volume, name string, create bool) (*client.Volume, error) {
+	parts := strings.Split(name, "/")
+	for i, part := range parts[:len(parts)-1] {
+		fi, err := v.Lstat(part)
+		if create && errors.Is(err, fs.ErrNotExist) {
+			if err = v.Mkdir(part, 0o755); err == nil || errors.Is(err, fs.ErrExist) {
+				fi, err = v.Lstat(part)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if fi.Mode().Type() == fs.ModeSymlink {
+			link := v.Name() + ":/" + path.Join(parts[:i+1]...)
+			return nil, failf(ashlar.NotDir, "%s is a symbolic link; give a path without links", ashlar.Printable(link))
+		}
+		if v, err = openDirectory(v, part, fi); err != nil {
+			return nil, err
+		}
+	}
+	return v, nil
+}
+
 const (
 	changesAtOnce = 32
 	failuresShown = 10
@@ -190,7 +215,7 @@ func (t *treeChange) run(ctx context.Context, paths []string) error {
 		t.bar = newBar(t.g, "files and directories", 0, false)
 	}
 	err := t.g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
-		parent, err := v.SubVolume(path.Dir(r.name))
+		parent, err := openParent(v, r.name, false)
 		var fi fs.FileInfo
 		if err == nil {
 			fi, err = parent.Lstat(path.Base(r.name))

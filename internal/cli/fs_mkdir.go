@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path"
 
@@ -23,7 +24,7 @@ func newFSMkdirCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "mkdir VOLUME:/PATH...", Short: "create directories",
 		Long: `Creates directories. The mode and the owner apply only to a new PATH, and not to
-its parents.
+its parents. Symbolic links are refused.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs mkdir -p main:/projects/2027
@@ -50,17 +51,10 @@ func (o *mkdirOptions) run(ctx context.Context, g *global, paths []string) error
 		}
 	}
 	return g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
-		if fi, err := v.Stat(r.name); err == nil && fi.IsDir() && o.parents {
-			return nil
-		} else if err == nil {
-			return failf(ashlar.Exist, "cannot create the directory %s: it already exists", r.text)
-		}
-		if o.parents {
-			if err := v.MkdirAll(path.Dir(r.name), 0o755); err != nil {
-				return err
-			}
-		}
 		err := o.create(v, r.name, mode.apply(fs.ModeDir|0o777), owner)
+		if err != nil {
+			err = fmt.Errorf("cannot create the directory %s: %w", ashlar.Printable(r.text), withoutPath(err))
+		}
 		if errors.Is(err, ashlar.NotExist) {
 			return hintf(err, "add --parents to create the missing parent directories")
 		}
@@ -69,7 +63,21 @@ func (o *mkdirOptions) run(ctx context.Context, g *global, paths []string) error
 }
 
 // create makes one directory. It removes the directory again if it cannot set the owner or the mode.
-func (o *mkdirOptions) create(v *client.Volume, name string, mode fs.FileMode, owner fileOwner) error {
+func (o *mkdirOptions) create(v *client.Volume, fullName string, mode fs.FileMode, owner fileOwner) error {
+	v, err := openParent(v, fullName, o.parents)
+	if err != nil {
+		return err
+	}
+	name := path.Base(fullName)
+	switch fi, err := v.Lstat(name); {
+	case err != nil: // Mkdir reports any other error than a missing file
+	case fi.IsDir() && o.parents:
+		return nil
+	case fi.Mode().Type() == fs.ModeSymlink:
+		return failf(ashlar.Exist, "it already exists as a symbolic link")
+	default:
+		return failf(ashlar.Exist, "it already exists")
+	}
 	if err := v.Mkdir(name, mode.Perm()); err != nil || o.mode+o.owner == "" {
 		return err
 	}
@@ -88,7 +96,7 @@ func (o *mkdirOptions) create(v *client.Volume, name string, mode fs.FileMode, o
 		err = dir.Chmod(".", mode|fi.Mode()&fs.ModeSetgid) // as in mkdir(1), an inherited setgid bit stays
 	}
 	if err != nil {
-		return errors.Join(&fs.PathError{Op: "set the owner and mode of", Path: name, Err: withoutPath(err)}, v.Remove(name))
+		return errors.Join(fmt.Errorf("setting its owner and mode failed: %w", withoutPath(err)), withoutPath(v.Remove(name)))
 	}
 	return nil
 }

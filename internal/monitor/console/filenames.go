@@ -40,7 +40,10 @@ func EventWithoutFileNames(e admin.Event) admin.Event {
 	if !slices.Contains(clusterEventKinds, e.Kind) {
 		e.Cause = ""
 	}
-	if slices.Contains([]string{wire.EventBackup, wire.EventSnapshot, wire.EventTrash}, e.Kind) {
+	if e.Kind == wire.EventVolume && len(e.Subject) >= wire.HintMax { // only the end of a path, without its volume
+		e.Subject = "(a directory)"
+	}
+	if slices.Contains([]string{wire.EventBackup, wire.EventSnapshot, wire.EventTrash, wire.EventVolume}, e.Kind) {
 		e.Subject, _, _ = strings.Cut(e.Subject, ":/")
 		if strings.HasPrefix(e.What, "restore started") {
 			e.What = "restore started"

@@ -54,6 +54,10 @@ var pages = []*page{
 	}},
 	{Path: "/pools", Title: "Pools and groups", actions: []action{{"New pool", "pool create"}}, panels: []panel{
 		{title: "Pools", command: "pool list", each: []action{{"Edit", "pool set: {pool}"}}},
+		{
+			title: "Pools of directories", command: "pool directories", every: seldom, empty: "No volume yet.",
+			actions: []action{{"Assign a pool", "pool assign"}}, each: []action{{"Edit", "pool assign: {path} {pool}"}},
+		},
 		{title: "Repair", command: "repair status", each: []action{{"Pause", "repair pause: {pool}"}, {"Resume", "repair resume: {pool}"}}},
 		{title: "Placement groups", make: (*visit).listGroups},
 		{

@@ -184,6 +184,7 @@ func TestABackupIsSetUpBrowsedAndRestored(t *testing.T) {
 	u.Sees("#files tbody", "5 B")
 	u.inspect("backup/files")
 	u.press("Restore 2027")
+	u.Sees("#task", "unless you continue an interrupted restore")
 	u.submit()
 	c.hasContents("main:/projects/2027/plan.txt", "first")
 	u.press("Go back")
@@ -258,6 +259,7 @@ func TestOnlyAnAdminSeesTheNamesOfFiles(t *testing.T) {
 	c.Check(f.Lock(c.Ctx, true))
 	key := filepath.Join(dir, "key")
 	for _, command := range []string{
+		"pool assign main:/salaries default",
 		"snapshot create main@one", "snapshot restore main@one /salaries --to /salaries.old", "fs rm -r main:/salaries.old", "trash restore main:/salaries.old",
 		"fs rm -r main:/salaries.old", "backup keygen " + key, "backup add nightly main: " + dir + "/store --node n1 --key-file " + key, "backup run nightly",
 		"backup restore nightly main:/salaries.new --path /salaries --key-file " + key,

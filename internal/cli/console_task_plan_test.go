@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"testing/fstest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
+)
+
+func TestThePermissionsFormSavesOnlyTheFieldsThatTheUserChanged(t *testing.T) {
+	opened, err := fstest.MapFS{"f": {Mode: 0o644, Sys: &ashlar.Attr{UID: 1, GID: 2}}}.Stat("f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, edited := range map[string]map[string]string{
+		"":                         nil,
+		"[5 main:/f]":              {"user": "5"},
+		"[:6 main:/f]":             {"group": "6"},
+		"[o-rwx main:/f]":          {"o": "none"},
+		"[1:2 main:/f][7 main:/f]": {"recursive": "true", "mode": "7"},
+	} {
+		task := &task{Request: &console.Request{Answers: map[string]string{"path": "main:/f"}}}
+		for _, q := range withFormerValues(accessQuestions(opened)) {
+			task.Answers[q.Key] = q.Default
+		}
+		maps.Copy(task.Answers, edited)
+		if err := task.planPermissions(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, step := range task.plan.Steps {
+			got += fmt.Sprint(step.Call.Args)
+		}
+		if got != want {
+			t.Errorf("%q: the commands get %s, want %s", edited, got, want)
+		}
+	}
+}
+
+func TestTheBucketTaskSaysWhenItsKeyIsNotLimitedToObjects(t *testing.T) {
+	for _, finished := range []bool{false, true} {
+		st := &ashlar.Status{Upgrade: &ashlar.UpgradeStatus{Finished: finished}}
+		task := &task{Request: &console.Request{Status: st}, g: newConsoleGlobal(madeUpNode{madeUp: makeUp(1, 1, "a")}, console.Call{Status: st}, &console.Output{})}
+		task.planBucketKey("photos", "app")
+		result, err := task.plan.Finish(canceled(t.Context()), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		limited := task.plan.Steps[0].Call.Flags["data-only"] != nil
+		warned := slices.ContainsFunc(result, func(i console.Instruction) bool { return i.Text == "ashlar key set app --data-only" })
+		if limited != finished || warned == finished {
+			t.Errorf("upgrade finished: %v, key limited: %v, warning shown: %v", finished, limited, warned)
+		}
+	}
+}
