@@ -94,8 +94,10 @@ func opens(t *testing.T, archive string) {
 		}
 	}
 	if strings.Contains(commands, "pool assign") {
-		if out, err := c.Run(t.Context(), "pool", "info", "assigned"); err != nil || !strings.Contains(out, "limited:/accounts") {
-			t.Errorf("the pool lacks its directory: %v\n%s", err, out)
+		for command, want := range map[string]string{"pool info assigned": "limited:/accounts", "bucket info guarded": "BlockPublicPolicy"} {
+			if out, err := c.Run(t.Context(), strings.Fields(command)...); err != nil || !strings.Contains(out, want) {
+				t.Errorf("ashlar %s lacks %q: %v\n%s", command, want, err, out)
+			}
 		}
 	}
 	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
