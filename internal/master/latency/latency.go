@@ -28,8 +28,8 @@ const (
 	// serves no reads once it is no primary, so it would always seem to recover at once.
 	ReadRecoveryTime = 10 * time.Minute
 
-	// A disk is very slow if its synced writes have taken verySlowFloor, and verySlowFactor times as long
-	// as on its peers, in every comparison for VerySlowTime.
+	// VerySlowTime is how long the synced writes of a very slow disk have taken verySlowFloor, and
+	// verySlowFactor times as long as on its peers, in every comparison.
 	VerySlowTime   = 2 * time.Minute
 	verySlowFactor = 10
 	verySlowFloor  = 100 * time.Millisecond
