@@ -17,6 +17,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // ReadyTimeout is how long a cluster may take to be ready unless said
@@ -372,12 +373,7 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 			return false
 		}
 		lacks = nil
-		ok := 0
-		for _, d := range st.Disks {
-			if d.State == "ok" || d.State == "full" {
-				ok++
-			}
-		}
+		ok := countReadyNodes(st)
 		var what []string
 		if st.Leader == "" {
 			what = append(what, "no leader")
@@ -392,7 +388,7 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 			what = append(what, fmt.Sprintf("%d of %d masters up", up, n))
 		}
 		if ok < len(s.Nodes) {
-			what = append(what, fmt.Sprintf("%d of %d disks ready", ok, len(s.Nodes)))
+			what = append(what, fmt.Sprintf("%d of %d nodes ready", ok, len(s.Nodes)))
 		}
 		if len(st.Groups) == 0 {
 			what = append(what, "no placement groups yet")
@@ -408,4 +404,21 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 		return fmt.Errorf("%w (%w)", lacks, err)
 	}
 	return err
+}
+
+// countReadyNodes counts the nodes that have a usable disk, and the running nodes whose disks were all removed.
+func countReadyNodes(st *wire.Status) (n int) {
+	ready := map[string]bool{}
+	for _, node := range st.Nodes {
+		ready[node.Name] = node.Alive && !slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool { return d.Node == node.Name })
+	}
+	for _, d := range st.Disks {
+		ready[d.Node] = ready[d.Node] || d.State == "ok" || d.State == "full"
+	}
+	for _, ok := range ready {
+		if ok {
+			n++
+		}
+	}
+	return n
 }
