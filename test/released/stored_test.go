@@ -94,7 +94,11 @@ func opens(t *testing.T, archive string) {
 		}
 	}
 	if strings.Contains(commands, "pool assign") {
-		for command, want := range map[string]string{"pool info assigned": "limited:/accounts", "bucket info guarded": "BlockPublicPolicy"} {
+		for command, want := range map[string]string{
+			"fs info limited:/accounts":      "pool for new files: assigned",
+			"fs info limited:/accounts/file": "pool: assigned",
+			"bucket info guarded":            "BlockPublicPolicy",
+		} {
 			if out, err := c.Run(t.Context(), strings.Fields(command)...); err != nil || !strings.Contains(out, want) {
 				t.Errorf("ashlar %s lacks %q: %v\n%s", command, want, err, out)
 			}
