@@ -300,3 +300,21 @@ func TestARemovedDiskRegistersOnlyAfterItIsAddedAgain(t *testing.T) {
 		s.healthy()
 	})
 }
+
+func TestADiskCanBeAddedRightAfterItsNodeRestarted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		add := func() error {
+			return s.servers[1].leader.Call(s.ctx(), &wire.AddDisk{Node: "s1", Path: "/new"}, new(wire.FoundDisk))
+		}
+		s.servers[0].stop()
+		if err := add(); !errors.Is(err, ashlar.Busy) || !strings.Contains(err.Error(), "the node does not respond") {
+			t.Fatalf("while the node is down: %v", err)
+		}
+		s.change(s.restart)
+		if err := add(); err != nil {
+			t.Errorf("after the restart: %v", err)
+		}
+		eventually(t, "the node has the new disk", func() bool { return len(s.status().Disks) == 3 })
+	})
+}
