@@ -212,10 +212,8 @@ func followDiskAdvice(s *diskSite, spare bool, kind, command string, cause func(
 		}
 		s.Follow(s.Problem(kind, "ashlar disk remove 1").Next, "disk remove")
 	}
+	eventually(s.t, "the disk has left the cluster", func() bool { return s.status().Disks[0].ID != 1 })
 	s.healthy()
-	if s.status().Disks[0].ID == 1 {
-		s.t.Error("the disk is still part of the cluster")
-	}
 }
 
 func TestAdviceForTheLastReplicaNamesNoDrain(t *testing.T) {
