@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// PublicAccessBlock limits public access to a bucket. Its settings are those of Amazon S3.
+// PublicAccessBlock limits public access to a bucket. It has the same settings as in Amazon S3.
 // Bucket.PublicRead counts as a public policy.
 type PublicAccessBlock struct {
 	BlockPublicACLs       bool `json:"block_public_acls"`       // refuse requests that set a public ACL

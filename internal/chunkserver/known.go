@@ -120,7 +120,7 @@ func (k *known) current(configured []DiskConfig) []DiskConfig {
 	return disks
 }
 
-// CurrentDisks returns the disks that a node opens: those of its configuration, with the changes of
+// CurrentDisks returns the disks that a node opens: its configured disks, with the changes of
 // `ashlar disk add`, `replace` and `remove`. It writes nothing.
 func CurrentDisks(c *config.Serve) ([]config.Disk, error) {
 	if !c.Chunkserver {

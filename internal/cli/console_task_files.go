@@ -55,7 +55,7 @@ func accessLevel(m fs.FileMode, class rune) string {
 	return map[fs.FileMode]string{0: "none", 5: "read", 7: "write"}[bits]
 }
 
-// accessQuestions asks for an owner and permissions. The defaults are those of a file.
+// accessQuestions asks for an owner and permissions. The defaults come from a file.
 func accessQuestions(fi fs.FileInfo) []console.Question {
 	list := []console.Question{
 		{Key: "user", Label: "Owner", Default: fmt.Sprint(attrOf(fi).UID), Required: true, Help: "A user ID, or a name that this node knows. 0 is root."},

@@ -99,7 +99,7 @@ func (t *task) askReplace(context.Context) (*console.Questions, error) {
 	}, nil
 }
 
-// freeDiskPath proposes a mount point next to that of a disk.
+// freeDiskPath proposes a mount point next to a disk's directory.
 func (t *task) freeDiskPath(d *ashlar.DiskStatus) string {
 	for n := 2; ; n++ {
 		dir := fmt.Sprint(strings.TrimRight(d.Path, "0123456789"), n)

@@ -216,7 +216,7 @@ func newQuotaGetCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "get PATH", Short: "show the quotas that apply to a file or directory",
 		Long: `Shows every quota that applies to PATH, with its usage and limits. The quota of
-the nearest directory comes first, and those of PATH's user and group last.
+the nearest directory comes first, and the user and group quotas last.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),

@@ -193,7 +193,7 @@ func (v *catalog) clearReadableDigests(c *chunk) {
 	}
 }
 
-// regionsOf returns the records of one page among those of a chunk.
+// regionsOf returns the part of a chunk's records that is on one page.
 func regionsOf(regs []region, page int) []region {
 	first, n, _ := pageRegions(page)
 	return regs[min(first, len(regs)):min(first+n, len(regs))]

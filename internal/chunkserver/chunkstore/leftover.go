@@ -40,7 +40,7 @@ func (c *chunk) leftovers(regs []region, b0, b1 int) ([]Region, error) {
 	}), err
 }
 
-// hasLeftover reports whether the bytes under a block without data are those of x. c.wmu must be held.
+// hasLeftover reports whether a block without data still contains the bytes of x. c.wmu must be held.
 func (c *chunk) hasLeftover(b int, x *wire.Block) bool {
 	if !c.unclean {
 		return false

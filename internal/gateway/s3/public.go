@@ -21,7 +21,7 @@ var keysOnly = setOf(actionPutACL, actionPutVersionACL, actionPutBucketACL, acti
 // delegable are the actions for which the owner's policy lends the owner's user to everyone.
 var delegable = setOf(actionPut, actionDelete, actionDeleteVersion, actionAbort)
 
-// publicView is view for a caller who has no right of its own. decision is that of the policy.
+// publicView is view for a caller who has no right of its own. decision is the policy's result.
 func (r *request) publicView(c *bucketConfig, p *permission, decision policy.Decision) (*bucket.Bucket, error) {
 	if !c.grantsToEveryone(decision, p.action) {
 		if granted, err := r.aclGrants(c, p); err != nil {

@@ -98,7 +98,7 @@ func (v *visit) browse() any {
 	ctx, cancel := context.WithTimeout(v.r.Context(), listTimeout)
 	defer cancel()
 	if err := v.showDirectory(ctx, b, l); err != nil {
-		b.Error, b.AsksKey = capital(err.Error()), b.HasKey // the key may be that of another job
+		b.Error, b.AsksKey = capital(err.Error()), b.HasKey // the key may belong to another job
 	}
 	return b
 }

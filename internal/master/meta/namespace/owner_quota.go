@@ -150,7 +150,7 @@ func (o ownerOp) limitStatFS(r *wire.StatFSReply, i *Inode) {
 	}
 }
 
-// checkChown fails if the new user or group of a wire.SetAttr has no room for the inode. As on
+// checkChown fails if the new user or group of a wire.SetAttr would exceed a quota. As on
 // ext4 and XFS, root may give a file to an owner who is over quota.
 func (o ownerOp) checkChown(m *wire.SetAttr, i *Inode) error {
 	if o.cred.UID == 0 {

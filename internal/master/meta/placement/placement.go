@@ -114,7 +114,7 @@ type Usage struct {
 	// Reserve and Inodes are 0 for a chunkserver before 0.7.0. Inodes is also 0 if the file
 	// system has no limit. Both numbers of inodes exclude their reserve.
 	Reserve, Inodes, FreeInodes uint64
-	// Chunks includes those of the replicas that the disk keeps after they were replaced.
+	// Chunks includes the chunks of replicas that the disk keeps after they were replaced.
 	Chunks uint64
 }
 
