@@ -16,14 +16,15 @@ import (
 
 func settingsFile(data string) string { return filepath.Join(data, "encryption.json") }
 
-// StoredSettings returns the copy in a data directory. A damaged copy requires encryption.
+// StoredSettings returns the copy in a data directory. A damaged or unreadable copy requires encryption.
 func StoredSettings(data string) (s wire.EncryptionSettings, _ error) {
 	b, err := os.ReadFile(settingsFile(data))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return s, nil
 	case err != nil:
-		return s, err
+		_, statErr := os.Lstat(settingsFile(data))
+		return wire.EncryptionSettings{Required: statErr == nil}, err
 	}
 	if err := json.Unmarshal(b, &s); err != nil {
 		return wire.EncryptionSettings{Required: true}, fmt.Errorf("%s is damaged: %w", settingsFile(data), err)
