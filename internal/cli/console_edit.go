@@ -53,6 +53,8 @@ func editedFlags(call console.Call) (map[string][]string, error) {
 		case sameLines(strings.Join(call.Flags[name], "\n"), was):
 			delete(flags, name)
 		case len(call.Flags[name]) > 0:
+		case slices.Contains(e.together, name) && slices.ContainsFunc(e.together, func(n string) bool { return len(call.Flags[n]) > 0 }):
+			return nil, usagef("fill in or empty all of these fields: %s", strings.Join(e.together, ", "))
 		case instead != "":
 			flags[instead] = slices.Compact(append(slices.Clone(flags[instead]), value))
 		case slices.Contains(strings.Fields(emptyAllowed[call.Name]), name):

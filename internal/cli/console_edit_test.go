@@ -90,6 +90,7 @@ func TestAnEditFormSendsOnlyTheChangedFields(t *testing.T) {
 		{"share set", shareWas, settingValues{"path": ""}, `the field path cannot be empty: enter a value, such as the current "main:/"`},
 		{"key set", keyWas, settingValues{"uid": "5"}, "ashlar key set s --gid 2 --uid 5"},
 		{"key set", keyWas, settingValues{"uid": "", "gid": ""}, "ashlar key set s --clear uid"},
+		{"key set", keyWas, settingValues{"gid": ""}, "fill in or empty all of these fields: uid, gid"},
 		{"backup set", settingValues{"verify-every": "1d", "verify-parts": "60"}, settingValues{"verify-every": "2d"}, "ashlar backup set s --verify-every 2d --verify-parts 60"},
 	} {
 		call, fields := console.Call{Name: x.command, Args: []string{"s"}, Was: x.was, Flags: map[string][]string{}}, maps.Clone(x.was)
