@@ -42,6 +42,11 @@ var s3Kind = &kind[s3Settings]{
 				return err
 			}
 		}
+		if slices.ContainsFunc(have.TrustedProxies, func(p netip.Prefix) bool { return !slices.Contains(want.TrustedProxies, p) }) {
+			if err := r.risky("clients behind a removed proxy would get that proxy's address in access rules"); err != nil {
+				return err
+			}
+		}
 		if err := admin.CheckTrustedProxies(want.TrustedProxies); err != nil {
 			return err
 		}
@@ -113,6 +118,9 @@ func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 		if err := r.needUpgrade("acls or public_access_block"); err != nil {
 			return err
 		}
+	}
+	if err := checkBucketAccess(r, want, have); err != nil {
+		return err
 	}
 	options := want.options()
 	limit, err := r.live.conn.MaxRetentionDays(ctx)
@@ -203,6 +211,18 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 		r.bucketDirs[b.Source()] = b.Name
 	}
 	return err
+}
+
+// checkBucketAccess asks for confirmation of the changes that may let more clients use a bucket.
+func checkBucketAccess(r *review, want, have *bucket) error {
+	switch {
+	case have == nil:
+	case have.PublicAccessBlock != nil && (want.PublicAccessBlock == nil || *want.PublicAccessBlock != *have.PublicAccessBlock):
+		return r.risky("changing the public access block may make objects public")
+	case want.PolicyByOwner && (!have.PolicyByOwner || want.Policy != have.Policy || want.Owner != have.Owner):
+		return r.risky("policy_by_owner would let anonymous clients act as the owner under a policy that the owner has not set")
+	}
+	return nil
 }
 
 func putBucket(ctx context.Context, c *cluster, want, have *bucket) error {
