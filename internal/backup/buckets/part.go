@@ -43,7 +43,7 @@ func (r *restorer) restorePart(ctx context.Context, top directory) (Result, erro
 	result.Name = target.Name
 	if err = r.importPart(ctx, b, target, &result); err != nil {
 		err = cmderr.Hintf(fmt.Errorf("cannot restore the versions of %s: %w", result.Source, err),
-			"remove that directory and %s:%s, and repeat the restore", r.volume, path.Join(b.path, b.stateName))
+			"move that directory and %s:%s aside, and repeat the restore; clients may have stored newer objects there", r.volume, path.Join(b.path, b.stateName))
 	}
 	return result, err
 }
