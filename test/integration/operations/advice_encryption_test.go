@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/admin"
@@ -36,8 +37,8 @@ func TestAdviceForEncryptionLeadsToAHealthyCluster(t *testing.T) {
 	f.Check(os.Remove(note))
 	a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
 
-	if _, err := f.Try("encryption", "require"); err == nil {
-		t.Fatal("encryption is required although the storage lacks it")
+	if _, err := f.Try("encryption", "require"); err == nil || !strings.Contains(err.Error(), "cannot require") {
+		t.Fatalf("requiring encryption on plain storage: %v", err)
 	}
 	conn, err := admin.Connect(f.ClientFile())
 	f.Check(err)
