@@ -7,7 +7,9 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -36,9 +38,9 @@ func (c *interleaved) Do(ctx context.Context, cred ashlar.Cred, body, reply wire
 }
 
 func (c *interleaved) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
-	runtime.Gosched()
+	yield()
 	err := c.Client.DoIn(ctx, in, cred, body, reply)
-	runtime.Gosched()
+	yield()
 	if c.replying != nil {
 		c.replying(body)
 	}
@@ -50,6 +52,13 @@ func (c *interleaved) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar
 		}
 	}
 	return err
+}
+
+// yield lets other goroutines run, sometimes for long enough to complete several requests.
+func yield() {
+	for range 1 << rand.IntN(7) {
+		runtime.Gosched()
+	}
 }
 
 // The leader changes the ctime of an inode that it renames. A change that the client buffers meanwhile
@@ -131,6 +140,80 @@ func TestAnOvertakenReplyDoesNotFillTheCache(t *testing.T) {
 			t.Errorf("chmod after %s: %v", change, err)
 		}
 	}
+}
+
+// beforeReply runs f once, after the leader has evaluated a request of type M.
+func beforeReply[M wire.Message](c *interleaved, f func()) {
+	var done atomic.Bool
+	c.replying = func(request wire.Message) {
+		if _, matches := request.(M); matches && !done.Swap(true) {
+			f()
+		}
+	}
+}
+
+// The leader decides every request with these credentials, because it must check the permissions.
+var unchecked = ashlar.Cred{}
+
+func mkdirByLeader(t *testing.T, fs *file.FS, name string) ashlar.Inode {
+	t.Helper()
+	a, err := fs.Make(ctx, unchecked, &wire.Make{Parent: filetest.Root, Name: name, Type: ashlar.TypeDir})
+	ok(t, err)
+	return a.Inode
+}
+
+func TestAChangeDuringARenameIsNotLostIfTheOldNameIsReused(t *testing.T) {
+	fs, client := newInterleaved(t, filetest.New())
+	var dir ashlar.Inode
+	beforeReply[*wire.Rename](client, func() {
+		mkdirByLeader(t, fs, "old")
+		_, err := fs.SetAttr(ctx, root, &wire.SetAttr{Inode: dir, Valid: wire.SetMode, Mode: 0o700})
+		ok(t, err)
+	})
+	dir = mkdirByLeader(t, fs, "old")
+	mkdirByLeader(t, fs, "new")
+	_, _, err := fs.Tree.Rename(ctx, unchecked, &wire.Rename{OldParent: filetest.Root, OldName: "old", NewParent: filetest.Root, NewName: "new"})
+	ok(t, errors.Join(err, fs.Close(ctx)))
+}
+
+func TestARemovalThatAnExchangeOvertakesUpdatesTheCachedName(t *testing.T) {
+	fs, client := newInterleaved(t, filetest.New())
+	beforeReply[*wire.Remove](client, func() {
+		_, _, err := fs.Tree.Rename(ctx, unchecked, &wire.Rename{OldParent: filetest.Root, OldName: "a", NewParent: filetest.Root, NewName: "b", Flags: wire.RenameExchange})
+		ok(t, err)
+	})
+	for _, name := range []string{"a", "b", "removed"} {
+		mkdirByLeader(t, fs, name)
+	}
+	_, err := fs.Remove(ctx, unchecked, filetest.Root, "removed", true)
+	ok(t, err)
+	if ino, _ := fs.CachedName(filetest.Root, "removed"); ino != 0 {
+		t.Errorf("the removed name still leads to inode %d", ino)
+	}
+	ok(t, fs.Close(ctx))
+}
+
+func TestARemovalDuringADowngradeUpdatesTheCachedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, _ := newInterleaved(t, filetest.New())
+		mkdirByLeader(t, fs, "removed")
+		_, err := fs.SetAttr(ctx, root, &wire.SetAttr{Inode: filetest.Root, Valid: wire.SetMode, Mode: 0o777})
+		ok(t, errors.Join(err, fs.SyncNames(ctx)))
+		use := fs.UseNow(filetest.Root, ashlar.LeaseExclusive) // delays the end of the downgrade
+		var downgrade sync.WaitGroup
+		downgrade.Go(func() { fs.Recall(filetest.Root, ashlar.LeaseShared) })
+		synctest.Wait()
+
+		_, err = fs.Remove(ctx, root, filetest.Root, "removed", true)
+		ok(t, err)
+		fs.EndUse(use)
+		downgrade.Wait()
+		fs.Returned([]ashlar.Inode{filetest.Root})
+		if ino, _ := fs.CachedName(filetest.Root, "removed"); ino != 0 {
+			t.Errorf("the removed name still leads to inode %d", ino)
+		}
+		ok(t, fs.Close(ctx))
+	})
 }
 
 // Several programs on one or two clients write files, and change names and attributes, at the same time.

@@ -14,7 +14,7 @@ import (
 type dir struct {
 	names map[string]name
 	live  int    // of those that lead to something
-	floor uint64 // what was so before this version is not taken in
+	floor uint64 // replies from before this version add no names
 	full  bool   // a name that is missing is not there
 	large bool   // it can not be known whole
 	// raised is how many leases of what is in it are made exclusive together next.
@@ -108,12 +108,12 @@ func (l *leases) moved(ino ashlar.Inode) {
 // name notes what a name leads to as of a version of its directory; what was
 // learnt of a later one stays. mu must be held.
 func (l *leases) name(dir ashlar.Inode, s string, ino ashlar.Inode, version uint64) {
-	x := l.firm(dir)
-	if x == nil || version < x.floor || version == 0 {
+	x := l.m[dir] // also during a recall, because a downgrade keeps the names
+	if x == nil || x.mode == ashlar.LeaseNone || version == 0 {
 		return
 	}
 	old, ok := x.names[s]
-	if ok && old.version > version {
+	if ok && old.version > version || !ok && version < x.floor {
 		return
 	}
 	if !ok {
@@ -139,7 +139,7 @@ func (l *leases) name(dir ashlar.Inode, s string, ino ashlar.Inode, version uint
 // unname forgets a name that was changed at a version. mu must be held.
 func (l *leases) unname(dir ashlar.Inode, s string, version uint64) {
 	if x := l.m[dir]; x != nil {
-		if old, ok := x.names[s]; ok {
+		if old, ok := x.names[s]; ok && old.version < version {
 			l.names--
 			delete(x.names, s)
 			if old.ino != 0 {
@@ -166,6 +166,7 @@ func (l *leases) dropNames() {
 func (l *leases) clearNames(x *Lease) {
 	l.names -= len(x.names)
 	x.names, x.live, x.full = nil, 0, false
+	l.forgetUnlinks(x.ino)
 	l.unlist(x)
 	x.floor = max(x.floor, x.attr.Version)
 }

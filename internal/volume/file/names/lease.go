@@ -46,6 +46,7 @@ type leases struct {
 	waiting map[ashlar.Inode][]*Demand
 	// changing is names that operations under way take away, by how many.
 	changing map[place]int
+	unlinks  []*unlink
 	journal  journal
 	records  records
 	follow   following

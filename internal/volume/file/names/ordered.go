@@ -222,12 +222,14 @@ func (l *leases) leaves(body wire.Message) (end func()) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	unlinks := l.beginUnlinks(body, names)
 	for _, ino := range inos {
 		l.journal.changing[ino]++
 	}
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		l.endUnlinks(unlinks)
 		for _, ino := range inos {
 			if l.journal.changing[ino]--; l.journal.changing[ino] == 0 {
 				delete(l.journal.changing, ino)

@@ -2,7 +2,6 @@ package names
 
 import (
 	"math"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -180,22 +179,6 @@ func (r *records) oneProject() bool {
 		}
 	}
 	return true
-}
-
-// racesWithLeader reports whether the leader may be renaming or unlinking one of the written inodes for
-// this client. Both operations change the inode's ctime, so the leader would refuse this change or a later one.
-func (r *records) racesWithLeader() bool {
-	for p := range r.leases.changing {
-		d := r.leases.firm(p.dir)
-		if d == nil {
-			return true
-		}
-		n, known := d.names[p.name]
-		if !known && !d.full || slices.ContainsFunc(r.inodes, func(i newInode) bool { return i.Attr.Inode == n.ino }) {
-			return true
-		}
-	}
-	return false
 }
 
 // take makes what was written what is known.
