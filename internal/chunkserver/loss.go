@@ -50,12 +50,15 @@ func (s *Server) handleDescribeReplica(_ context.Context, r *rpc.Request) (wire.
 	}
 	defer l.leave()
 	l.mu.RLock()
-	d := l.disks[m.Disk]
+	d, replaced := l.disks[m.Disk], l.deleting[replicaKey{m.Disk, m.Group}] != nil
 	l.mu.RUnlock()
 	if d == nil {
 		return nil, ashlar.E("describe replica", ashlar.NotReady, fmt.Sprintf("disk %d", m.Disk), errors.New("the disk is not in service on this node"))
 	}
 	rec, _ := d.store.Group(m.Group)
+	if replaced && rec.Adopted == 0 { // it is kept only for repairs, and would join the group as a new replica
+		return &wire.ReplicaInfo{}, nil
+	}
 	keys, err := d.store.Keys(m.Group, wire.ChunkKey{}, 1)
 	return &wire.ReplicaInfo{LastInSync: rec.LastInSync, HasChunks: len(keys) > 0}, err
 }

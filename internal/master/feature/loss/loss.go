@@ -189,7 +189,7 @@ func (f *manager) restoreStacks(ctx context.Context, page *dataloss.StackPage) e
 	})...)
 }
 
-// acceptLoss makes the last step, as soon as the dropped replicas are deleted.
+// acceptLoss makes the last step, as soon as the disks have recorded that their dropped replicas are replaced.
 func (f *manager) acceptLoss(ctx context.Context, by *rpc.Peer, loss *ashlar.Loss) (wire.Message, error) {
 	v, err := f.l.Placement()
 	if err != nil {
@@ -197,7 +197,7 @@ func (f *manager) acceptLoss(ctx context.Context, by *rpc.Peer, loss *ashlar.Los
 	}
 	for _, g := range loss.Groups {
 		for _, d := range g.Dropped {
-			if !v.Serves(d) { // it deletes the replica when it registers
+			if !v.Serves(d) { // it records that when it registers
 				continue
 			}
 			if info, err := f.describeReplica(ctx, v, d, g.ID); err != nil {

@@ -77,7 +77,7 @@ func (v *View) CheckLoss(l *ashlar.Loss) error {
 
 // DropOldestReplicas leaves only one surviving replica in each group that continues, and notes the
 // others in l. They may have writes that the chosen replica lacks, which a catch-up would never undo.
-// Their disks must have deleted them before AcceptLoss lets the group take on new members.
+// Their disks must have recorded them as replaced before AcceptLoss lets the group take on new members.
 func (v *View) DropOldestReplicas(tx Tx, now int64, l *ashlar.Loss) {
 	for i := range l.Groups {
 		planned := &l.Groups[i]
