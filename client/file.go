@@ -26,6 +26,8 @@ type File struct {
 	name  string
 	inode ashlar.Inode
 	h     *file.Handle // nil for a directory
+	// syncWrites says that the file was opened with O_SYNC or O_DSYNC.
+	syncWrites bool
 
 	mu      sync.Mutex
 	off     int64
@@ -71,6 +73,7 @@ func (v *Volume) OpenFile(name string, flag int, perm fs.FileMode) (*File, error
 	if err != nil {
 		return nil, pathError("open", name, err)
 	}
+	f.syncWrites = flag&os.O_SYNC != 0 // on Linux, O_SYNC includes the bit of O_DSYNC
 	return f, nil
 }
 
@@ -218,7 +221,7 @@ func (f *File) Write(p []byte) (int, error) {
 	}
 	n, full := f.h.Room(f.v.ctx, 0, uint64(len(p)))
 	off, err := f.h.Append(f.v.ctx, p[:n], 0)
-	if err != nil {
+	if err = f.finishWrite(err); err != nil {
 		return 0, pathError("write", f.name, err)
 	}
 	f.off = int64(off + n)
@@ -228,10 +231,18 @@ func (f *File) Write(p []byte) (int, error) {
 // writeAt writes as much as quotas allow, and says so if that is not all.
 func (f *File) writeAt(p []byte, off uint64) (int, error) {
 	n, full := f.h.Room(f.v.ctx, off, uint64(len(p)))
-	if err := f.h.WriteAt(f.v.ctx, p[:n], off); err != nil {
+	if err := f.finishWrite(f.h.WriteAt(f.v.ctx, p[:n], off)); err != nil {
 		return 0, pathError("write", f.name, err)
 	}
 	return int(n), pathError("write", f.name, short(full, int(n), p))
+}
+
+// finishWrite syncs a successful write if the file's flags require it.
+func (f *File) finishWrite(err error) error {
+	if err != nil || !f.syncWrites {
+		return err
+	}
+	return f.h.Sync(f.v.ctx, false)
 }
 
 // short is why only n bytes of p were written.
