@@ -29,6 +29,7 @@ const (
 // See docs/internals/protocol/layers.md.
 type merger struct {
 	t        *replica
+	step     sync.Mutex // see repair.Repairer.MergeStep
 	stepSize takeSize
 	taken    sync.Map // the chunk indexes of the last step of an upward merge, by its upper layer
 }

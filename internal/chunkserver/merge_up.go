@@ -259,6 +259,8 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 
 // apply makes one step here. Regions get the next epoch, as those of a cut.
 func (u upwardMerge) apply(m *wire.Merge) error {
+	u.step.Lock()
+	defer u.step.Unlock()
 	t := u.t
 	t.scrubs.NoteMerge(m.Layer, m.Into)
 	t.noteOrder(m.Epoch)

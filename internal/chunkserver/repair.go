@@ -30,7 +30,7 @@ func (t *replica) execute(e ashlar.Epoch, op func() error) error {
 func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	r := &repair.Repairer{
 		Store: t.d.store, Log: t.l.s.log.With("disk", t.d.path), Cluster: repairCluster{t, e}, Epoch: e,
-		Ordered: true, Before: t.before, OrderMissed: t.orderMissed.Load(),
+		MergeStep: &t.merger.step, Ordered: true, Before: t.before, OrderMissed: t.orderMissed.Load(),
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -53,11 +53,23 @@ func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) err
 // relabel labels a chunk as changed in this epoch, unless all of it has changed after since.
 func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	k := c.t.key(ck)
+	// A damaged record hides its label, and the member's lower chunk may be the only source of its blocks (I-16).
+	err := c.t.withChunk(c.ctx, k, c.epoch, func() error {
+		r := c.repairer()
+		if err := r.Header(c.ctx, k); err != nil {
+			return err
+		}
+		return r.LostBlocks(c.ctx, k)
+	})
+	if unlessDamage(err) != nil {
+		return err
+	}
 	used, err := c.t.d.store.ChangedRegions(k, 0)
 	if err == nil {
 		err = c.touchUnlessNewer(k, used, since)
 	}
-	if errors.Is(err, ashlar.Corrupt) { // the resync must not wait for a chunk that cannot be read
+	if errors.Is(err, ashlar.Corrupt) { // the member gets the chunk as damaged, or it would have holes
+		c.extra = append(c.extra, ck)
 		return nil
 	}
 	return err

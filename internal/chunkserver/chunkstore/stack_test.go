@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -57,7 +58,7 @@ func vet(t *testing.T, d *chunkstore.Disk, at string) {
 			t.Errorf("%s: %v", at, err)
 		}
 		for _, r := range bad {
-			if err := (&repair.Repairer{Store: d, Log: slog.New(slog.DiscardHandler), Cluster: alone{}, Epoch: 3, Primary: true}).Blocks(context.Background(), k, []chunkstore.Region{r}); err != nil {
+			if err := (&repair.Repairer{Store: d, Log: slog.New(slog.DiscardHandler), Cluster: alone{}, MergeStep: new(sync.Mutex), Epoch: 3, Primary: true}).Blocks(context.Background(), k, []chunkstore.Region{r}); err != nil {
 				t.Errorf("%s: %v", at, err)
 			}
 		}

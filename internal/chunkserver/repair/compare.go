@@ -142,6 +142,9 @@ func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
 // overwrite durably gives a replica the valid blocks that it lacks.
 func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) error {
 	c, err := r.Compare(ctx, k, disk)
+	if err == nil && c.header && r.mayHaveMovedUp(k) { // the replica needs its chunk until it makes that step too (I-11)
+		return nil
+	}
 	if err == nil && c.header { // any copy rewrites it
 		r.Damaged++
 		if err = r.push(ctx, k, disk, chunkstore.Region{Len: block}); err == nil {

@@ -57,6 +57,59 @@ func (r *Repairer) below(k chunkstore.Key) (lower chunkstore.Key, ok bool) {
 	return inLayer(k, s.Parent), s.Parent != 0 && k.Index < s.Hidden
 }
 
+// above returns the chunk in the only child of a frozen layer. An upward merge moves k there.
+func (r *Repairer) above(k chunkstore.Key) (upper chunkstore.Key, ok bool) {
+	over := r.Store.NearestOver(k.Group, k.Layer, 2)
+	if len(over) != 2 {
+		return upper, false
+	}
+	upper = inLayer(k, over[1])
+	_, shows := r.below(upper)
+	return upper, shows
+}
+
+// mayHaveMovedUp reports whether unfinished upward merges can explain that a chunk is missing here.
+func (r *Repairer) mayHaveMovedUp(k chunkstore.Key) bool {
+	upper, ok := r.above(k)
+	return ok && !r.Store.Has(k) && (r.Store.Has(upper) || r.mayHaveMovedUp(upper))
+}
+
+// released reports whether a downward merge explains that another replica lacks a chunk. A replica
+// releases a chunk only after all in-sync replicas have copied it to the lower layer.
+func (r *Repairer) released(k chunkstore.Key, theirs *wire.Blocks) bool {
+	lower, ok := r.below(k)
+	return ok && theirs.Gen == wire.GenerationMerged && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower)
+}
+
+// readAbove adds the blocks that another replica has already merged upwards. Its upper chunk has them
+// where the upper chunk here has holes, because the primary has every completed write.
+func (s *search) readAbove(ctx context.Context) {
+	r, at := s.r, s.region()
+	upper, ok := r.above(s.key)
+	if !ok {
+		return
+	}
+	for _, p := range r.Peers {
+		lower := r.read(ctx, p, s.key, at, 0)
+		if lower == nil || lower.ChunkSize != 0 || len(lower.List) == 0 || chunkstore.LostIn(lower) != nil {
+			continue
+		}
+		theirs := r.read(ctx, p, upper, at, 0)
+		holes, err := r.Store.Holes(upper) // after the read, which may show a write that has just completed
+		if theirs == nil || theirs.ChunkSize == 0 || err != nil {
+			continue
+		}
+		for i := range min(len(theirs.List), len(s.own.List)) {
+			b, off := &theirs.List[i], at.Off+uint32(i)*block
+			b.Flags |= lower.List[0].Flags // they say whether the replica may have lost its lower chunk
+			if !unknown(s.own.List[i]) || len(chunkstore.Clip(holes, off, off+block)) == 0 || b.Is(wire.BlockInFlight) {
+				*b = wire.Block{State: chunkstore.Lost}
+			}
+		}
+		s.add(p, SameLayer, theirs)
+	}
+}
+
 // readMerged is read for a replica that may have missed a step of such a merge. Its absent blocks then
 // stand for its lower blocks, and would read as zeros here. own are the damaged blocks, if they are known.
 func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch, own []wire.Block) *wire.Blocks {
@@ -66,7 +119,10 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 		return upper
 	}
 	lower := r.read(ctx, p, below, at, since)
-	if lower == nil {
+	if lower != nil && lower.ChunkSize == 0 { // the replica may have made the step between the two reads
+		upper = r.read(ctx, p, k, at, since)
+	}
+	if lower == nil || upper == nil || len(upper.List) == 0 {
 		return nil
 	}
 	underlay(upper, lower, own)

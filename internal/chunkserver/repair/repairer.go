@@ -8,6 +8,7 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -50,8 +51,10 @@ type Repairer struct {
 	Store   *chunkstore.Disk
 	Log     *slog.Logger
 	Cluster Cluster
-	Epoch   ashlar.Epoch
-	Peers   []Peer
+	// MergeStep is held during each step of an upward merge on this replica.
+	MergeStep *sync.Mutex
+	Epoch     ashlar.Epoch
+	Peers     []Peer
 	// Primary, Ordered and Salvage are as in Evidence.
 	Primary, Ordered, Salvage bool
 	// Settling says that the operation ends the writes of an earlier epoch.

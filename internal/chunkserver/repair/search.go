@@ -19,6 +19,9 @@ type search struct {
 	evidence []Evidence
 	choices  []Choice
 	sources  []source // one for each copy of a block
+	// below and merged are the results of halfMerged at the start.
+	below  chunkstore.Key
+	merged bool
 }
 
 type source struct {
@@ -28,6 +31,7 @@ type source struct {
 
 func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 	s := &search{r: r, key: k, own: own, choices: make([]Choice, len(own.List))}
+	s.below, s.merged = r.halfMerged(k)
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
 	content := r.contentEpoch(k)
 	for _, b := range own.List {
@@ -91,6 +95,9 @@ func (s *search) run(ctx context.Context) error {
 	if s.lacks(wire.BlockKnown) {
 		s.searchLayers(ctx)
 	}
+	if r.Primary && slices.ContainsFunc(s.own.List, unknown) {
+		s.readAbove(ctx)
+	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -109,13 +116,14 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		return
 	}
 	frozen := s.r.Store.HasOver(s.key.Group, s.key.Layer)
+	released := frozen && s.r.released(s.key, theirs)
 	s.sources = append(s.sources, source{theirs.End, p.Replaced})
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := Copy{Block: wire.Block{State: chunkstore.Lost}, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync, Place: place}
 		c.OtherFile = place != SameLayer && theirs.Owner != s.own.Owner
-		// A missing chunk stands for holes only if its first write may not have arrived (I-11).
-		if i < len(theirs.List) && (theirs.ChunkSize != 0 || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
+		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
+		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
 		}
 		e.Copies = append(e.Copies, c)
@@ -219,7 +227,7 @@ func (s *search) store(ctx context.Context) error {
 	}
 	unstored := false
 	if left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
-		if err := r.Store.Repair(k, s.own.List, s.result(), r.Epoch); errors.Is(err, ashlar.Corrupt) {
+		if err := s.write(); errors.Is(err, ashlar.Corrupt) {
 			left, unstored = len(s.choices), true // the records cannot be read
 		} else if err != nil {
 			return err
@@ -240,6 +248,18 @@ func (s *search) store(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// write stores the result, unless a merge has removed the lower chunk since the start. The chosen holes
+// stand for that chunk's blocks, and would read as zeros (I-15).
+func (s *search) write() error {
+	r := s.r
+	r.MergeStep.Lock()
+	defer r.MergeStep.Unlock()
+	if below, merged := r.halfMerged(s.key); below != s.below || merged != s.merged {
+		return chunkstore.ErrChanged
+	}
+	return r.Store.Repair(s.key, s.own.List, s.result(), r.Epoch)
 }
 
 // mayUndoWrite reports whether a block's choice may lack a write that is in flight here.

@@ -1,0 +1,188 @@
+package chunkserver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// interruptedMerge is a merge of layers 5 and 10 whose last step has reached only node 1.
+type interruptedMerge struct {
+	step          string
+	primary, node int // node has the damage
+	layer         ashlar.LayerID
+	damage, next  string
+}
+
+// I-15, I-16, I-17
+func TestOneDamagedFileDuringAnInterruptedMergeLosesNothing(t *testing.T) {
+	// The layers in which each node has a chunk file after the step.
+	files := map[string][2][]ashlar.LayerID{
+		"rename": {{5}, {10}}, "fill": {{5, 10}, {5, 10}}, "take": {{5, 10}, {10}},
+		"copy": {{5, 10}, {5, 10}}, "release": {{5, 10}, {5}}, "prune": {{5, 10}, {5, 10}},
+	}
+	sample := []string{"rename header scrub-lower", "rename file read", "rename file resync", "take record resync", "release file resync"}
+	for step, layers := range files {
+		for _, damage := range []string{"blocks", "header", "record", "zeros", "file"} {
+			for _, next := range []string{"read", "scrub-lower", "scrub-upper", "merge", "resync"} {
+				if testing.Short() && !slices.Contains(sample, step+" "+damage+" "+next) {
+					continue
+				}
+				for i := range 4 {
+					for _, l := range layers[i%2] {
+						m := interruptedMerge{step: step, primary: i / 2, node: i % 2, layer: l, damage: damage, next: next}
+						runInBubble(t, fmt.Sprintf("%+v", m), m.run)
+					}
+				}
+			}
+		}
+	}
+}
+
+func (m interruptedMerge) run(t *testing.T) {
+	c, want := unmergedStack(t, 0, 1)
+	c.leader.describesLayers.Store(true)
+	if m.step != "rename" {
+		copy(want[4096:], pattern(4096, 2))
+		c.mustWrite(1, 10, 0, 4096, want[4096:8192])
+		c.mustSync(10)
+		c.awaitCommits()
+	}
+	top, finish := m.begin(c)
+	readOn := func(nodes ...int) {
+		t.Helper()
+		for _, n := range nodes {
+			c.lead(n)
+			c.mustRead(1, top, 0, 0, want)
+		}
+	}
+	readOn(m.primary)
+	m.inflict(t, c.nodes[m.node])
+
+	switch m.next {
+	case "read":
+		readOn(m.primary, 1-m.primary)
+	case "scrub-lower", "scrub-upper":
+		k := chunkstore.Key{Group: 1, Layer: 5}
+		if m.next == "scrub-upper" {
+			k.Layer = 10
+		}
+		primary := c.nodes[m.primary].cs.incarnation.Load().all()[0]
+		if _, err := primary.scrubChunk(k, primary.epoch()); err != nil {
+			t.Fatal(err)
+		}
+		c.lead(1 - m.primary)
+	case "resync":
+		c.leave(1 - m.primary)
+		c.mustWrite(1, 99, 0, 0, want)
+		c.rejoin(1-m.primary, 2)
+	}
+	finish()
+	readOn(0, 1)
+}
+
+// begin makes the first steps. It returns the layer that clients use, and a function that completes the merge.
+func (m interruptedMerge) begin(c *testbed) (top ashlar.LayerID, finish func()) {
+	switch g := c.groupNow(1); m.step {
+	case "rename", "take":
+		c.takeOn(1)
+		return 10, func() { c.merge(5, 10) }
+	case "fill":
+		c.toMember(0, 1, &wire.Merge{Disk: g.Members[1].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeFill, Len: mergeUnit, Term: 1})
+		return 10, func() { c.merge(5, 10) }
+	case "prune":
+		c.mergeStepOn(1, wire.StepPrune)
+		return 10, func() { c.mergeOrPrune(5, 10, true) }
+	}
+	c.freeze(10, 20, 21)
+	for _, step := range []wire.MergeStep{wire.StepTrim, wire.StepUnhide} {
+		c.mergeStepOn(0, step)
+		c.mergeStepOn(1, step)
+	}
+	if c.mergeStepOn(1, wire.StepCopy); m.step == "release" {
+		c.mergeStepOn(0, wire.StepCopy)
+		c.mustSync(20)
+		c.mergeStepOn(1, wire.StepRelease)
+	}
+	return 20, func() { c.mergeDown(5, 10) }
+}
+
+func (m interruptedMerge) inflict(t *testing.T, n *node) {
+	n.close(t)
+	files := chunkFiles(t, n.fs, "disk/chunks")
+	path := files[slices.IndexFunc(files, func(p string) bool { return strings.HasSuffix(p, fmt.Sprintf("%x.00000000", uint64(m.layer))) })]
+	f, err := n.fs.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	switch m.damage {
+	case "blocks":
+		_, err = f.WriteAt(pattern(8192, 9), testDataOff)
+	case "header":
+		_, err = f.WriteAt([]byte{0xee}, 81)
+	case "record":
+		_, err = f.WriteAt(pattern(128, 9), 1152)
+	case "zeros":
+		_, err = f.WriteAt(make([]byte, 512), 1152)
+	case "file":
+		err = n.fs.Remove(path)
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Node 1 repairs its upper chunk from node 0, and one of them merges the chunk meanwhile. I-15
+func TestARepairThatAMergeOvertakesLeavesNoHoles(t *testing.T) {
+	type request struct {
+		node  string
+		layer ashlar.LayerID
+	}
+	for merging, at := range []request{{"n1", 5}, {"n3", 10}} {
+		runInBubble(t, fmt.Sprint("node ", merging), func(t *testing.T) {
+			var armed atomic.Bool
+			c := newTestbedWith(t, 3, func(n *node) {
+				n.intercept = func(m wire.Message) error {
+					q, ok := m.(*wire.ReadBlocks)
+					if !ok || q.Len == 4096 { // the repair of the header
+						return nil
+					}
+					if n.name == at.node && q.Chunk.Layer == at.layer && armed.Swap(false) {
+						if err := n.c.nodes[merging].cs.disks[0].store.Take(1, 5, 10, 0, 1, 2, nil); err != nil {
+							t.Error(err)
+						}
+					}
+					if n.name == "n3" { // it only delays the repair
+						return ashlar.NotReady
+					}
+					return nil
+				}
+			})
+			c.makeGroup(1, 0, 1, 2)
+			want := pattern(64<<10, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.freeze(5, 10)
+			c.mustWrite(1, 10, 0, 0, want[:4096])
+			c.mustSync(10)
+			if c.awaitCommits(); merging == 0 {
+				c.takeOn(1)
+			}
+			interruptedMerge{layer: 10, damage: "file"}.inflict(t, c.nodes[1])
+
+			armed.Store(true)
+			member := c.nodes[1].cs.incarnation.Load().all()[0]
+			if err := member.repairer(member.epoch()).Chunk(t.Context(), chunkstore.Key{Group: 1, Layer: 10}); err != nil || armed.Load() {
+				t.Fatalf("repair: %v; the merge step was made: %v", err, !armed.Load())
+			}
+			c.lead(1)
+			c.mustRead(1, 10, 0, 0, want)
+		})
+	}
+}
