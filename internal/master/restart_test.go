@@ -125,3 +125,21 @@ func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLeaderReachesAChunkserverAsSoonAsItHasRegisteredAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		l, addr := s.leader().master.lead.Load(), s.servers[0].addr
+		call := func() error { return l.Call(s.ctx(), addr, &wire.Cut{}, &wire.Empty{}) }
+		s.servers[0].stop()
+		for range 20 {
+			if call() == nil {
+				t.Fatal("a stopped node responds")
+			}
+		}
+		s.change(s.restart)
+		if err := call(); err != nil {
+			t.Fatal(err)
+		}
+	})
+}

@@ -101,6 +101,7 @@ func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 
 func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Register)
+	l.m.cfg.RPC.ResetBackoff(q.Addr) // otherwise a node that has just restarted would still seem to be down
 	registered, err := l.awaitPeers(ctx, q)
 	defer registered()
 	if err != nil {

@@ -201,6 +201,15 @@ func (c *Client) Reattach(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// ResetBackoff discards the cached connection errors of an address whose server is known to be running.
+func (c *Client) ResetBackoff(addr string) {
+	if t, err := c.target(addr); err == nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		clear(t.trouble[:])
+	}
+}
+
 // Close closes every connection; calls waiting fail, and so do later ones.
 func (c *Client) Close() {
 	c.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
@@ -13,10 +12,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// reconnectTime exceeds the time for which the RPC client repeats a failed connection's error.
-// Without it, a node that has just restarted would seem to be down.
-const reconnectTime = 2 * time.Second
 
 func refuse(q *wire.AddDisk, kind ashlar.Kind, format string, args ...any) error {
 	return ashlar.E("add disk", kind, q.Node+":"+q.Path, fmt.Errorf(format, args...))
@@ -60,13 +55,7 @@ func (f *manager) addDisk(ctx context.Context, r *rpc.Request) (wire.Message, er
 // open sends wire.OpenDisk. It changes the kinds of errors that the caller would attribute to the leader.
 func (f *manager) open(ctx context.Context, n *placement.Node, q *wire.AddDisk, adopt wire.UUID) (*wire.FoundDisk, error) {
 	found := new(wire.FoundDisk)
-	request := &wire.OpenDisk{Path: q.Path, SystemDisk: q.SystemDisk, Adopt: adopt}
-	reconnect, cancel := context.WithTimeout(ctx, reconnectTime)
-	defer cancel()
-	err := f.l.Call(ctx, n.Addr, request, found)
-	for errors.Is(err, ashlar.Unreachable) && errors.Is(err, rpc.ErrNotSent) && reconnect.Err() == nil {
-		err = f.l.Call(ctx, n.Addr, request, found) // the RPC client pauses between attempts
-	}
+	err := f.l.Call(ctx, n.Addr, &wire.OpenDisk{Path: q.Path, SystemDisk: q.SystemDisk, Adopt: adopt}, found)
 	switch {
 	case ctx.Err() != nil:
 	case errors.Is(err, ashlar.Unsupported):
