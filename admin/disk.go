@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -109,6 +110,26 @@ func (c *Conn) AcceptNewerDisk(ctx context.Context, id ashlar.DiskID) error {
 // RemoveDisk permanently removes a drained disk. It fails with [ashlar.Busy] while the disk holds
 // replicas. With force, it also removes a dead disk that holds replicas, unless the disk has the
 // last replica of any data. [Conn.AcceptLoss] removes such a disk.
+//
+// Without force, RemoveDisk waits while the disk deletes its former replicas. It fails with
+// [ashlar.Busy] if the disk may have the last intact copy of a block.
 func (c *Conn) RemoveDisk(ctx context.Context, id ashlar.DiskID, force bool) error {
-	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Remove: true, Force: force}, nil)
+	for chunks := uint64(math.MaxUint64); ; {
+		refusal := c.wire().Do(ctx, &wire.SetDisk{Disk: id, Remove: true, Force: force}, nil) // the leader waits before it refuses
+		if force || !errors.Is(refusal, ashlar.Busy) {
+			return refusal
+		}
+		st, err := c.Summary(ctx)
+		if err != nil {
+			return refusal
+		}
+		switch d, err := FindDisk(st, id); {
+		case d.Groups > 0:
+			return cmderr.Hintf(refusal, "move the data off the disk first: `ashlar disk drain %d --wait`; if no other disk can take the data, see `ashlar disk replace --help`", id)
+		case err != nil || !inService(&d) || d.Chunks >= chunks:
+			return refusal
+		default:
+			chunks = d.Chunks
+		}
+	}
 }

@@ -147,7 +147,7 @@ func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
 			continue
 		}
 		if err := c.RemoveDisk(ctx, ashlar.DiskID(d.ID), false); err != nil {
-			return drainFirst(err)
+			return err
 		}
 	}
 	return drainFirst(c.wire().Do(ctx, &wire.SetNode{Name: n.Name, Remove: true}, nil))

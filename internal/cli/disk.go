@@ -331,8 +331,8 @@ func newDiskRemoveCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove DISK", Short: "remove a drained or failed disk from the cluster",
 		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
-fails while the disk is in service or holds replicas. Its node then closes the
-disk, and does not open it again.
+fails while the disk is in service, holds replicas, or may have the last intact
+copy of a block. Its node then closes the disk, and does not open it again.
 
 Even with --force, you cannot remove a disk that still serves as a primary, or
 has the last up-to-date replica of any data. If such a disk is permanently lost,
@@ -346,11 +346,8 @@ use "ashlar lost accept".
 			err := changeDisk(g, a[0], "removed disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.RemoveDisk(c.Context(), id, o.force)
 			})
-			switch {
-			case ashlar.KindOf(err) == ashlar.Busy && o.force:
+			if ashlar.KindOf(err) == ashlar.Busy && o.force {
 				err = hintf(err, "run `ashlar why disk %s` to see which data the disk holds", a[0])
-			case ashlar.KindOf(err) == ashlar.Busy:
-				err = hintf(err, "move the data off the disk first: `ashlar disk drain %s --wait`; if no other disk can take the data, see `ashlar disk replace --help`", a[0])
 			}
 			return err
 		},

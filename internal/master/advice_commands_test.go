@@ -84,7 +84,7 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	flags := flag.NewFlagSet("ashlar", flag.ContinueOnError)
 	replicas, writeMin, domain := flags.Uint("replicas", 0, ""), flags.Uint("write-min", 0, ""), flags.String("domain", "", "")
 	role, wait := flags.String("role", "", ""), flags.Bool("wait", false, "")
-	all := flags.Bool("all", false, "")
+	all, force := flags.Bool("all", false, ""), flags.Bool("force", false, "")
 	if i := slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
 		if err := flags.Parse(args[i:]); err != nil {
 			return err
@@ -125,7 +125,7 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	case command == "repair resume":
 		return conn.ResumeRepair(ctx, object)
 	case command == "disk remove":
-		return conn.RemoveDisk(ctx, ashlar.DiskID(disk), false)
+		return conn.RemoveDisk(ctx, ashlar.DiskID(disk), *force)
 	case len(args) == 4 && strings.HasPrefix(command, "node add "):
 		return conn.AddMaster(ctx, args[2], object, false)
 	case command == "node drain":

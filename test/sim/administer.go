@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -239,7 +240,11 @@ func (r *run) retire(m *Machine, paths ...string) error {
 // forget removes disks from the cluster.
 func (r *run) forget(disks []wire.DiskStatus, force bool) (err error) {
 	for _, d := range disks {
-		err = errors.Join(err, r.insist(&wire.SetDisk{Disk: ashlar.DiskID(d.ID), Remove: true, Force: force}, ashlar.NotExist))
+		m := &wire.SetDisk{Disk: ashlar.DiskID(d.ID), Remove: true, Force: force}
+		if refusal := r.administer(m); refusal != nil {
+			m.Force = force || strings.Contains(refusal.Error(), "--force") // The disk is gone, so follow the advice.
+			err = errors.Join(err, r.insist(m, ashlar.NotExist))
+		}
 	}
 	return err
 }

@@ -24,7 +24,9 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 	case r.isReplaced(id):
 		return r.replacedAdvice(id)
 	case !holds && r.ReplacedBy[id] != 0:
-		return fmt.Sprintf("disk %d has replaced it, but it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d", r.ReplacedBy[id], id)
+		return fmt.Sprintf("disk %d has replaced it, but it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d --force", r.ReplacedBy[id], id)
+	case !holds && r.AnyUnreadable:
+		return replace + fmt.Sprintf("; it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d --force", id)
 	case holds:
 		return replace + fmt.Sprintf("; to do without it, first move its data to other disks: ashlar disk drain %d --wait", id)
 	}

@@ -1,4 +1,4 @@
-// Package balance administers pools, disks and nodes. It runs the planner that repairs, drains and rebalances
+// Package balance administers pools and nodes. It runs the planner that repairs, drains and rebalances
 // placement groups.
 package balance
 

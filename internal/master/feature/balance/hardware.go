@@ -19,13 +19,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// operations returns the rows for pools, disks and nodes.
+// operations returns the rows for pools and nodes.
 func (f *balancer) operations() []leader.Operation {
 	planner := &f.term.Wakeups.Placement
 	return []leader.Operation{
 		{Request: &wire.SetPool{}, Apply: leader.Apply(setPool), Audit: audit.Event(setPoolEvent), Wakes: planner},
 		{Request: &wire.DeletePool{}, Apply: leader.Apply(deletePool), Audit: audit.Event(deletePoolEvent), Wakes: planner},
-		{Request: &wire.SetDisk{}, Apply: leader.Apply(setDisk), Audit: audit.Event(setDiskEvent), Wakes: planner},
 		{Request: &wire.SetNode{}, Apply: leader.Apply(setNode), Audit: audit.Event(setNodeEvent), Wakes: planner},
 		{Request: &wire.ReportDevices{}, Serve: f.reportDevices, NodesOnly: true},
 	}
@@ -56,21 +55,6 @@ func deletePool(tx meta.Tx, now int64, m *wire.DeletePool) (string, error) {
 func deletePoolEvent(_ meta.Tx, m *wire.DeletePool) wire.Event {
 	var d audit.Details
 	return d.Event(wire.EventPool, m.Name, "deleted")
-}
-
-func setDisk(tx meta.Tx, now int64, m *wire.SetDisk) (string, error) {
-	return "set disk", placement.SetDisk(tx, now, m)
-}
-
-func setDiskEvent(_ meta.Tx, m *wire.SetDisk) wire.Event {
-	var d audit.Details
-	d.Addf(m.Drain, "drain")
-	d.Addf(m.Undrain, "undrain")
-	d.Addf(m.Force && !m.Accept, "by force")
-	d.Addf(m.Relabel, "labels %v", m.Labels)
-	d.Addf(m.Accept && !m.Force, "accepted after a restore from an older state")
-	d.Addf(m.Accept && m.Force, "accepted after a metadata restore, without its newer replicas")
-	return d.Event(wire.EventDisk, fmt.Sprint(uint32(m.Disk)), audit.Verb(m.Remove, "removed"))
 }
 
 func setNode(tx meta.Tx, _ int64, m *wire.SetNode) (string, error) {

@@ -1,9 +1,10 @@
-// Package disks adds and replaces the disks of running nodes, and tells nodes which disks were removed.
+// Package disks adds, changes, replaces and removes the disks of running nodes, and tells nodes which disks were removed.
 package disks
 
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -21,21 +22,34 @@ type manager struct {
 	term          *leader.Term
 	anyUnreadable func() bool
 
-	unneeded map[ashlar.DiskID]observation // only the task uses it
+	drained atomic.Pointer[observations] // the task replaces it; never nil
 }
 
 // New returns the feature for one term. anyUnreadable tells whether a primary reports an unreadable block.
 func New(l leader.Leader, anyUnreadable func() bool) leader.Feature {
 	f := &manager{l: l, term: l.Term(), anyUnreadable: anyUnreadable}
+	f.drained.Store(&observations{})
 	return leader.Feature{
 		Operations: []leader.Operation{
 			{Request: &wire.AddDisk{}, Serve: f.addDisk},
+			{Request: &wire.SetDisk{}, InSession: f.awaitRemovable, Apply: leader.Apply(f.setDisk), Audit: audit.Event(setDiskEvent), Wakes: &f.term.Wakeups.Placement},
 			{Request: &wire.ReplaceDisk{}, Apply: leader.Apply(replaceDisk), Audit: audit.Event(replaceEvent), Wakes: &f.term.Wakeups.Placement},
 			{Request: &wire.FindRetiredDisks{}, Serve: f.findRetired, NodesOnly: true},
 		},
 		Tasks:  []leader.Task{{Name: "remove replaced disks", Every: time.Second, Step: leader.Pass(f.removeReplaced)}},
 		Status: f.collect,
 	}
+}
+
+func setDiskEvent(_ meta.Tx, m *wire.SetDisk) wire.Event {
+	var d audit.Details
+	d.Addf(m.Drain, "drain")
+	d.Addf(m.Undrain, "undrain")
+	d.Addf(m.Force && !m.Accept, "by force")
+	d.Addf(m.Relabel, "labels %v", m.Labels)
+	d.Addf(m.Accept && !m.Force, "accepted after a restore from an older state")
+	d.Addf(m.Accept && m.Force, "accepted after a metadata restore, without its newer replicas")
+	return d.Event(wire.EventDisk, fmt.Sprint(uint32(m.Disk)), audit.Verb(m.Remove, "removed"))
 }
 
 func replaceDisk(tx meta.Tx, _ int64, m *wire.ReplaceDisk) (string, error) {

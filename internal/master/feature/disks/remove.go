@@ -3,47 +3,136 @@ package disks
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // reportTime is how long a primary needs to report its unreadable blocks. Only reports that list a
 // problem are sent, so their absence counts only if the primary has renewed its session after this time.
 const reportTime = 5 * time.Second
 
-// observation is the beginning of a period in which no data has needed a replaced disk.
+const (
+	// removalWait is how long a request waits for a disk to become removable. It is below the timeout of commands.
+	removalWait = 2 * reportTime
+	removalPoll = 100 * time.Millisecond
+)
+
+// The reasons why a drained disk may have the last intact copy of a block (I-16).
+const (
+	keepsReplicas = "the disk still keeps former replicas as a source of repairs; resolve the problems in `ashlar status`, and try again"
+	mayHaveCopies = "the disk may have intact copies of unreadable blocks; bring it back, or restore the files that `ashlar lost blocks` lists"
+	lacksReports  = "a placement group has not reported whether it needs the disk for repairs; start the nodes that are down, and try again"
+)
+
+// observation says whether any data may need a drained disk.
 type observation struct {
-	since   int64            // operation time
-	session ashlar.SessionID // the newest of any primary; a restart discards a primary's report
+	obstacle string           // empty if the disk may be removed
+	since    int64            // operation time since which no data has needed the disk, or 0
+	session  ashlar.SessionID // the newest of any primary; a restart discards a primary's report
 }
 
-// removeReplaced removes the replaced disks that cannot have the last intact copy of a block (I-16).
-func (f *manager) removeReplaced(ctx context.Context) error {
-	before := f.unneeded
-	f.unneeded = map[ashlar.DiskID]observation{}
-	all, err := leader.Query(f.l, placement.Replacements)
-	if err != nil || len(all) == 0 {
-		return err
+type observations map[ashlar.DiskID]observation
+
+// isDrained reports whether a disk is in no group, and cannot join one.
+func isDrained(v *placement.View, id ashlar.DiskID) bool {
+	return v.Disks[id] != nil && (!v.Serves(id) || v.Draining(id)) && !v.Holds(id)
+}
+
+// observe examines the drained disks. A disk in service deletes each former replica when the group's
+// primary allows it. Any other disk may have a copy of any unreadable block.
+func (f *manager) observe(v *placement.View) observations {
+	before, now := *f.drained.Load(), observations{}
+	ids := slices.DeleteFunc(v.DiskIDs(), func(id ashlar.DiskID) bool { return !isDrained(v, id) })
+	if len(ids) == 0 {
+		return now
 	}
+	facts := f.l.Facts(v)
+	session, renewed := primaries(v, facts)
+	for _, id := range ids {
+		o := before[id]
+		switch u, reported := facts.Usage(id); {
+		case v.Serves(id) && (!reported || u.Chunks > 0):
+			o = observation{obstacle: keepsReplicas}
+		case !v.Serves(id) && f.anyUnreadable():
+			o = observation{obstacle: mayHaveCopies}
+		case renewed == 0:
+			o = observation{obstacle: lacksReports}
+		case o.since == 0 || o.session != session:
+			o = observation{lacksReports, facts.Now, session}
+		case renewed-o.since >= int64(reportTime):
+			o.obstacle = ""
+		}
+		now[id] = o
+	}
+	return now
+}
+
+// obstacle returns why a drained disk must stay, or "". Package placement refuses to remove other disks.
+func (f *manager) obstacle(v *placement.View, id ashlar.DiskID) string {
+	if !isDrained(v, id) {
+		return ""
+	}
+	if o, ok := (*f.drained.Load())[id]; ok {
+		return o.obstacle
+	}
+	return lacksReports
+}
+
+// awaitRemovable serves wire.SetDisk. A removal often follows a drain at once, so it waits for the reports.
+func (f *manager) awaitRemovable(ctx context.Context, by *rpc.Peer, o *wire.Operation) (wire.Message, error) {
+	m := o.Body.(*wire.SetDisk)
+	for end := f.term.Clock.Now().Add(removalWait); m.Remove && !m.Force && f.term.Clock.Now().Before(end); {
+		v, err := f.l.Placement()
+		if err != nil {
+			return nil, err
+		}
+		if f.obstacle(v, m.Disk) == "" {
+			break
+		}
+		if err := f.l.Wait(ctx, nil, removalPoll); err != nil {
+			return nil, err
+		}
+	}
+	return f.l.Evaluate(ctx, by, o, nil)
+}
+
+func (f *manager) setDisk(tx meta.Tx, now int64, m *wire.SetDisk) (string, error) {
+	if m.Remove && !m.Force {
+		v, err := placement.Load(tx)
+		if err != nil {
+			return "", err
+		}
+		if why := f.obstacle(v, m.Disk); why != "" {
+			return "", ashlar.E("remove", ashlar.Busy, fmt.Sprintf("disk %d", m.Disk), fmt.Errorf("%s; to give up its data: ashlar disk remove %d --force", why, m.Disk))
+		}
+	}
+	return "set disk", placement.SetDisk(tx, now, m)
+}
+
+// removeReplaced updates the observations, and removes the replaced disks that no data needs.
+func (f *manager) removeReplaced(ctx context.Context) error {
 	v, err := f.l.Placement()
 	if err != nil {
 		return err
 	}
-	facts := f.l.Facts(v)
-	session, renewed := primaries(v, facts)
+	f.drained.Store(new(f.observe(v)))
+	all, err := leader.Query(f.l, placement.Replacements)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	if v, err = f.l.Placement(); err != nil { // it must be as new as the records
+		return err
+	}
 	for _, r := range all {
-		if renewed == 0 || f.isNeeded(v, facts, r.Old) {
-			continue
-		}
-		o, ok := before[r.Old]
-		if !ok || o.session != session {
-			o = observation{facts.Now, session}
-		}
-		if f.unneeded[r.Old] = o; renewed-o.since < int64(reportTime) {
+		// For a disk that is not draining, FinishReplacement only deletes the record.
+		if v.Draining(r.Old) && (v.Holds(r.Old) || f.obstacle(v, r.Old) != "") {
 			continue
 		}
 		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
@@ -58,21 +147,6 @@ func (f *manager) removeReplaced(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// isNeeded reports whether a replaced disk must stay. A disk in service deletes each former replica when
-// the group's primary allows it. Any other disk may have a copy of any unreadable block.
-func (f *manager) isNeeded(v *placement.View, facts *placement.Facts, id ashlar.DiskID) bool {
-	switch {
-	case !v.Draining(id): // FinishReplacement only deletes the record
-		return false
-	case v.Holds(id):
-		return true
-	case v.Serves(id):
-		u, ok := facts.Usage(id)
-		return !ok || u.Chunks > 0
-	}
-	return f.anyUnreadable()
 }
 
 // primaries returns the newest session of any primary, and the operation time of the oldest renewal.
