@@ -24,3 +24,19 @@ func TestEverythingANodeKeepsOpenFitsItsLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestAddedDisksFitTheLimit(t *testing.T) {
+	for _, limit := range []int{1024, 4096, 20_000, 65_536} {
+		disks := []config.Disk{{Path: "/first"}}
+		d := share(limit, &config.Serve{Chunkserver: true, Disks: disks})
+		for len(disks) < 200 && d.checkNewDisk(disks, "/new") == nil {
+			disks = append(disks, config.Disk{})
+		}
+		if sum := d.connections + d.halfOpen + d.tables + len(disks)*d.chunks; sum > limit || len(disks) <= spareDisks {
+			t.Errorf("%d disks need %d of %d descriptors", len(disks), sum, limit)
+		}
+		if err := d.checkNewDisk(disks, "/first"); err != nil {
+			t.Errorf("a replacement at the same path: %v", err)
+		}
+	}
+}

@@ -23,6 +23,9 @@ func (n *Node) checkNewDisk(dir string, systemDisk bool) error {
 	if err == nil {
 		err = checkMounts(drive.MountOf, target, n.conf.Data, systemDisk)
 	}
+	if err == nil {
+		err = n.files.checkNewDisk(n.currentConfig().Disks, dir)
+	}
 	if err != nil {
 		return ashlar.E("add disk", ashlar.Invalid, dir, err)
 	}
