@@ -24,7 +24,7 @@ import (
 const dataChanges = `SetAttr Make Link Remove Rename SetXattr RemoveXattr Reserve Commit Commits Grow Accessed Journal JournalCommit
 	Replay ReserveInodes Clone CloneInto CloneTogether SetImageWriter SetLock SetName DelegateLocks ReturnLocks ReclaimLocks
 	TakeTenant AdoptTenant LapseTenant
-	StageFiles PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
+	StageFiles StageFilesIn PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
 
 func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

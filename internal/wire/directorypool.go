@@ -10,6 +10,8 @@ const (
 	kindListDirectoryPools Kind = 1363
 	kindDirectoryPools     Kind = 1364
 	kindReleasePool        Kind = 1365
+	kindStageFilesIn       Kind = 1366
+	kindStagedFilesIn      Kind = 1367
 )
 
 var (
@@ -19,6 +21,8 @@ var (
 	_ = register[ListDirectoryPools]()
 	_ = register[DirectoryPools]()
 	_ = register[ReleasePool]()
+	_ = registerChange[StageFilesIn]()
+	_ = register[StagedFilesIn]()
 )
 
 // DirectoryPoolsMax is the most directories that one ListDirectoryPools examines.
@@ -109,3 +113,35 @@ func (*ReleasePool) Kind() Kind { return kindReleasePool }
 
 // Fields implements Message.
 func (m *ReleasePool) Fields(c *Codec) { Text(c, &m.Name, nameMax) }
+
+// StageFilesIn is StageFiles in the pool of one of the bucket's directories. Answer: StagedFilesIn.
+type StageFilesIn struct {
+	StageFiles
+	// Directory is an object key up to and including its last slash. The directory need not exist.
+	Directory string
+}
+
+// Kind implements Message.
+func (*StageFilesIn) Kind() Kind { return kindStageFilesIn }
+
+// Fields implements Message.
+func (m *StageFilesIn) Fields(c *Codec) {
+	m.StageFiles.Fields(c)
+	Text(c, &m.Directory, KeyMax)
+}
+
+// StagedFilesIn is the reply to StageFilesIn.
+type StagedFilesIn struct {
+	StagedFiles
+	// SeveralPools says that other directories may have another pool.
+	SeveralPools bool
+}
+
+// Kind implements Message.
+func (*StagedFilesIn) Kind() Kind { return kindStagedFilesIn }
+
+// Fields implements Message.
+func (m *StagedFilesIn) Fields(c *Codec) {
+	m.StagedFiles.Fields(c)
+	Bool(c, &m.SeveralPools)
+}

@@ -146,6 +146,8 @@ func Unnamed(body, reply Message) (inodes []ashlar.Inode) {
 		if m, ok := body.(*Make); ok && m.Unnamed {
 			inodes = append(inodes, r.Attr.Inode)
 		}
+	case *StagedFilesIn:
+		return Unnamed(body, &r.StagedFiles)
 	case *StagedFiles:
 		for _, f := range r.Files {
 			inodes = append(inodes, f.Inode)

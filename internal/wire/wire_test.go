@@ -91,6 +91,8 @@ func normal(m Message) {
 	case *ObjectPage:
 		o := &m.Objects[0]
 		o.Inode, o.Content, o.Data, o.PartTable = 0, 0, Object{}, nil
+	case *StagedFilesIn:
+		normal(&m.StagedFiles)
 	case *StagedFiles:
 		m.Files[0].Data.Layout.Segments = nil
 	case *Upload:

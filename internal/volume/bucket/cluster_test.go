@@ -69,6 +69,7 @@ func TestOnACluster(t *testing.T) {
 		{"a bucket at the root of a volume leaves out the scheduled snapshots", (*world).scheduledSnapshots},
 		{"an old version cannot be changed through a file", (*world).oldVersions},
 		{"a hard link does not stall an upload that is cut", (*world).linkedAndCut},
+		{"an object gets the pool of its directory", (*world).pools},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(&world{f, t, store, session.Bucket(ref, ashlar.Cred{}), volume}) })
 	}
@@ -415,4 +416,41 @@ func (w *world) linkedAndCut() {
 	v.complete("key", id, 1)
 	v.expectVersion("key", first, "first")
 	v.expectVersion("key", wire.LatestVersion, "second")
+}
+
+func (w *world) pools() {
+	w.Ashlar("pool", "create", "safe", "--replicas", "3")
+	w.Ashlar("status", "--wait")
+	w.must(w.volume.Mkdir("b/safe", 0o755))
+	w.must(w.volume.AssignPool("b/safe", "safe"))
+	session, err := w.store.Session(w.Ctx)
+	w.must(err)
+	w.b = session.Bucket(wire.BucketRef{Name: "b", ID: 1}, ashlar.Cred{GID: 1}) // it has no spare files yet
+	for _, size := range []int{1, 2, 3, 4, 0, 2 * mib} {
+		for dir, pool := range map[string]string{"": "default", "other/": "default", "safe/": "safe", "safe/new/": "safe"} {
+			w.put(dir+"k", content(1, size))
+			w.expectPool(dir+"k", pool)
+		}
+	}
+	for key, part := range map[string]uint32{"safe/in place": 1, "safe/copied": 2} {
+		id := w.begin(key)
+		w.part(key, id, 1, content(1, 10))
+		w.part(key, id, 2, content(2, 20))
+		w.complete(key, id, part)
+		w.expectPool(key, "safe")
+	}
+	source, err := w.b.Head(w.Ctx, wire.GetObject{Key: "safe/k"})
+	w.must(err)
+	if _, err := w.b.Clone(w.Ctx, "copy", source); !errors.Is(err, ashlar.CrossVolume) {
+		w.t.Errorf("a clone into another pool returns %v", err)
+	}
+	w.publish(w.b.Clone(w.Ctx, "safe/copy", source))
+	w.expectPool("safe/copy", "safe")
+}
+
+func (w *world) expectPool(key, want string) {
+	w.t.Helper()
+	if got, err := w.volume.PoolOf("b/" + key); err != nil || got.Pool != want {
+		w.t.Errorf("%s is in pool %q, want %s: %v", key, got.Pool, want, err)
+	}
 }

@@ -32,11 +32,13 @@ type Session struct {
 	releasing map[ashlar.Inode]bool
 	released  chan struct{} // closed when the masters have been told of releasing
 	spares    map[spareKey]*spares
+	// severalPools has the names of the buckets whose directories need separate spare files.
+	severalPools map[string]bool
 }
 
 func newSession(store *Store, id ashlar.SessionID, lost <-chan struct{}) *Session {
 	ctx, cancel := context.WithCancel(store.ctx)
-	s := &Session{store: store, id: id, lost: lost, ctx: ctx, open: map[ashlar.Inode]int{}, spares: map[spareKey]*spares{}}
+	s := &Session{store: store, id: id, lost: lost, ctx: ctx, open: map[ashlar.Inode]int{}, spares: map[spareKey]*spares{}, severalPools: map[string]bool{}}
 	go func() {
 		defer cancel()
 		ticker := store.conf.Clock.NewTicker(sweepInterval)

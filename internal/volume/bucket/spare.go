@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"path"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -10,6 +11,7 @@ import (
 type spareKey struct {
 	ref      wire.BucketRef
 	uid, gid uint32
+	dir      string // empty unless the bucket's volume has several pools
 }
 
 // spares are staged files that wait for small objects. With them a small PUT costs one commit
@@ -27,9 +29,9 @@ type refill struct {
 }
 
 // spare returns a staged file for a small object.
-func (b *Bucket) spare(ctx context.Context) (*file, error) {
+func (b *Bucket) spare(ctx context.Context, objectKey string) (*file, error) {
 	for {
-		f, fill := b.takeSpare()
+		f, fill := b.takeSpare(objectKey)
 		if f != nil {
 			return f, nil
 		}
@@ -45,10 +47,13 @@ func (b *Bucket) spare(ctx context.Context) (*file, error) {
 }
 
 // takeSpare returns a spare file, or the refill to wait for.
-func (b *Bucket) takeSpare() (f *file, fill *refill) {
-	s, key := b.s, spareKey{b.ref, b.cred.UID, b.cred.GID}
+func (b *Bucket) takeSpare(objectKey string) (f *file, fill *refill) {
+	s, key := b.s, spareKey{b.ref, b.cred.UID, b.cred.GID, ""}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.severalPools[b.ref.Name] {
+		key.dir, _ = path.Split(objectKey)
+	}
 	p := s.spares[key]
 	if p == nil {
 		p = &spares{batch: 1}
@@ -60,14 +65,14 @@ func (b *Bucket) takeSpare() (f *file, fill *refill) {
 	}
 	if p.fill == nil && (f == nil || len(p.files) < p.batch/4) {
 		p.fill = &refill{done: make(chan struct{})}
-		go b.refill(p, p.batch)
+		go b.refill(p, key.dir, p.batch)
 		p.batch = min(2*p.batch, wire.StageMax)
 	}
 	return f, p.fill
 }
 
-func (b *Bucket) refill(p *spares, n int) {
-	files, err := b.stageFiles(&wire.StageFiles{Count: uint32(n)})
+func (b *Bucket) refill(p *spares, dir string, n int) {
+	files, err := b.stageFiles(dir, &wire.StageFiles{Count: uint32(n)})
 	b.s.mu.Lock()
 	defer b.s.mu.Unlock()
 	p.files, p.fill.err = append(p.files, files...), err

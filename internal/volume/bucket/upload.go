@@ -79,7 +79,7 @@ func (b *Bucket) BeginPart(ctx context.Context, key string, id ashlar.Inode, num
 func (p *Part) Write(ctx context.Context, body io.Reader) (err error) {
 	u, s := p.Upload, p.b.s
 	if u.Claim != wire.ClaimGranted {
-		p.own, err = p.b.Write(ctx, partHint, body, int64(p.size))
+		p.own, err = p.b.writeNamed(ctx, p.ref.Key, partHint, body, int64(p.size))
 		return err
 	}
 	if err := s.pin(ctx, u.ID); errors.Is(err, ashlar.Stale) {
@@ -174,7 +174,7 @@ func (b *Bucket) Assemble(ctx context.Context, key string, u *wire.Upload, parts
 	if inPlace {
 		m.Source = u.ID
 	}
-	if s.file, err = b.stage(ctx, m); err != nil {
+	if s.file, err = b.stage(ctx, key, m); err != nil {
 		return nil, err
 	}
 	s.file.name(key)

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -60,12 +62,16 @@ func (s *Staged) Discard() {
 	}
 }
 
-// stageFiles creates staged files. It waits for the reply as long as the session lasts, because
-// the masters keep the files until the session releases them.
-func (b *Bucket) stageFiles(m *wire.StageFiles) ([]*file, error) {
+// stageFiles creates staged files in the pool of a directory. It waits for the reply as long as the
+// session lasts, because the masters keep the files until the session releases them.
+func (b *Bucket) stageFiles(dir string, m *wire.StageFiles) ([]*file, error) {
 	m.BucketRef = b.ref
-	var r wire.StagedFiles
-	if err := b.s.do(b.s.ctx, b.cred, m, &r); err != nil {
+	var r wire.StagedFilesIn
+	err := b.s.do(b.s.ctx, b.cred, &wire.StageFilesIn{StageFiles: *m, Directory: dir}, &r)
+	if masterconn.OldLeader(err) {
+		err = b.s.do(b.s.ctx, b.cred, m, &r.StagedFiles)
+	}
+	if err != nil {
 		if b.s.ctx.Err() != nil {
 			err = ashlar.E("stage files", ashlar.NoSession, "", err)
 		}
@@ -74,6 +80,11 @@ func (b *Bucket) stageFiles(m *wire.StageFiles) ([]*file, error) {
 	files := make([]*file, len(r.Files))
 	b.s.mu.Lock()
 	defer b.s.mu.Unlock()
+	if r.SeveralPools {
+		b.s.severalPools[b.ref.Name] = true
+	} else {
+		delete(b.s.severalPools, b.ref.Name)
+	}
 	for n, f := range r.Files {
 		b.s.open[f.Inode]++
 		files[n] = b.s.newFile(f.Inode, writeRef(f.Data, r.Hint, r.UID, r.GID))
@@ -85,16 +96,17 @@ func writeRef(data wire.Object, hint string, uid, gid uint32) object.Ref {
 	return object.Ref{Object: data, Hint: hint, UID: uid, GID: gid, Mode: 0o644, Unsynced: new(object.Unsynced)}
 }
 
-// stage creates one staged file.
-func (b *Bucket) stage(ctx context.Context, m wire.StageFiles) (*file, error) {
+// stage creates one staged file for a key.
+func (b *Bucket) stage(ctx context.Context, key string, m wire.StageFiles) (*file, error) {
 	type result struct {
 		files []*file
 		err   error
 	}
 	m.Count = 1
+	dir, _ := path.Split(key)
 	done := make(chan result)
 	go func() {
-		files, err := b.stageFiles(&m)
+		files, err := b.stageFiles(dir, &m)
 		select {
 		case done <- result{files, err}:
 		case <-ctx.Done():
@@ -118,20 +130,25 @@ func (b *Bucket) stage(ctx context.Context, m wire.StageFiles) (*file, error) {
 // reads it up to io.EOF, so a reader that verifies a digest can fail there. An error of the body is
 // returned unchanged.
 func (b *Bucket) Write(ctx context.Context, key string, body io.Reader, size int64) (*Staged, error) {
+	return b.writeNamed(ctx, key, key, body, size)
+}
+
+// writeNamed is Write with the name that a rebuild from disks gives to the file.
+func (b *Bucket) writeNamed(ctx context.Context, key, name string, body io.Reader, size int64) (*Staged, error) {
 	s := &Staged{b: b, key: key}
 	var err error
 	switch {
 	case size == 0:
 		return s, expectEnd(body)
 	case size > 0 && size <= smallMax:
-		s.file, err = b.spare(ctx)
+		s.file, err = b.spare(ctx, key)
 	default:
-		s.file, err = b.stage(ctx, wire.StageFiles{Size: uint64(max(size, 0)), Wide: size == UnknownSize})
+		s.file, err = b.stage(ctx, key, wire.StageFiles{Size: uint64(max(size, 0)), Wide: size == UnknownSize})
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.file.name(key)
+	s.file.name(name)
 	if s.size, err = s.file.write(ctx, body, 0, size); err != nil {
 		s.file.abandon()
 		return nil, err
@@ -264,7 +281,7 @@ func (b *Bucket) Clone(ctx context.Context, key string, src *wire.BucketObject) 
 		return s, nil
 	}
 	var err error
-	s.file, err = b.stage(ctx, wire.StageFiles{Source: src.Inode, Content: src.Content})
+	s.file, err = b.stage(ctx, key, wire.StageFiles{Source: src.Inode, Content: src.Content})
 	if errors.Is(err, ashlar.Conflict) || errors.Is(err, ashlar.Stale) {
 		err = ErrChanged
 	}

@@ -111,6 +111,8 @@ func (o bucketsOp) dispatchBucket(body wire.Message) (reply wire.Message, handle
 		reply, err = inBucket(o.op, "delete bucket", &m.BucketRef, m, (*bucketOp).deleteBucket)
 	case *wire.StageFiles:
 		reply, err = inBucket(o.op, "stage files", &m.BucketRef, m, (*bucketOp).stageFiles)
+	case *wire.StageFilesIn:
+		reply, err = inBucket(o.op, "stage files", &m.BucketRef, m, (*bucketOp).stageFilesIn)
 	case *wire.PutObject:
 		reply, err = inBucket(o.op, "put object", &m.BucketRef, m, (*bucketOp).putObject)
 	case *wire.GetObject:

@@ -167,7 +167,7 @@ func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
 	case m.Inode != 0:
 		i, err = b.takeStaged(m.Inode)
 	case m.Size == 0:
-		i, err = b.newFile(dir)
+		i, err = b.newFile(dir, dir)
 	default:
 		err = b.reject(ashlar.Invalid, "the request gives a nonzero object size, but names no file with the uploaded data; this is a bug in the client")
 	}

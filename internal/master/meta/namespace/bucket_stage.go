@@ -10,13 +10,13 @@ import (
 // client that guesses its number can get a write grant or an exclusive lease for it.
 
 // newFile returns an empty file without a name that counts towards the same quotas as a new file in dir. The caller
-// writes it. The file is in the pool of the bucket's directory, because most files are staged before their key is known.
-func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
+// writes it. The file is in the pool of the directory poolDir.
+func (b *bucketOp) newFile(dir, poolDir *Inode) (*Inode, error) {
 	vol, err := b.volumeOf(dir)
 	if err != nil {
 		return nil, err
 	}
-	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: b.Root, Type: ashlar.TypeDir, Project: dir.Attr.Project}} // to inherit no ACL
+	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: poolDir.Attr.Inode, Type: ashlar.TypeDir, Project: dir.Attr.Project}} // to inherit no ACL
 	if err := b.countNew(dir); err != nil {
 		return nil, err
 	}
@@ -30,19 +30,41 @@ func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 }
 
 // newDataFile is newFile for a file that gets data before it has a name.
-func (b *bucketOp) newDataFile(dir *Inode) (*Inode, error) {
+func (b *bucketOp) newDataFile(dir, poolDir *Inode) (*Inode, error) {
 	vol, err := b.volumeOf(dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := b.pools().checkUnnamed(b.root, vol); err != nil {
+	if err := b.pools().checkUnnamed(poolDir, vol); err != nil {
 		return nil, err
 	}
-	return b.newFile(dir)
+	return b.newFile(dir, poolDir)
 }
 
 // stageFiles evaluates wire.StageFiles.
 func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
+	return b.stageFor(b.root, m)
+}
+
+// stageFilesIn evaluates wire.StageFilesIn.
+func (b *bucketOp) stageFilesIn(m *wire.StageFilesIn) (*wire.StagedFilesIn, error) {
+	dir, pools := b.root, b.pools().recordOf(b.Volume)
+	if pools.several() && m.Directory != "" {
+		s, err := b.resolve(m.Directory)
+		if err != nil {
+			return nil, err
+		}
+		dir = s.dir()
+	}
+	files, err := b.stageFor(dir, &m.StageFiles)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.StagedFilesIn{StagedFiles: *files, SeveralPools: pools.several()}, nil
+}
+
+// stageFor creates staged files in the pool of a directory.
+func (b *bucketOp) stageFor(poolDir *Inode, m *wire.StageFiles) (*wire.StagedFiles, error) {
 	switch {
 	case m.Count == 0 || m.Count > wire.StageMax || m.Source != 0 && m.Count != 1:
 		return nil, b.reject(ashlar.Invalid, "the number of temporary upload files requested is out of range; this is a bug in the client")
@@ -61,7 +83,7 @@ func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
 	}
 	out := &wire.StagedFiles{Hint: FullPath(b.tx, b.Root), UID: b.cred.UID, GID: b.cred.GID}
 	for range m.Count {
-		i, err := b.newDataFile(b.root)
+		i, err := b.newDataFile(b.root, poolDir)
 		if ashlar.KindOf(err) == ashlar.Quota && len(out.Files) > 0 {
 			break
 		}

@@ -113,7 +113,7 @@ func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
 	if err := cmp.Or(b.checkOwnKey(s), b.checkNewLock(m.Lock)); err != nil {
 		return nil, err
 	}
-	i, err := b.newDataFile(s.dir())
+	i, err := b.newDataFile(s.dir(), s.dir())
 	if err != nil {
 		return nil, err
 	}

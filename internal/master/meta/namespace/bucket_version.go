@@ -302,7 +302,7 @@ func (b *bucketOp) cloneVersion(v *version) (*Inode, error) {
 
 // folderFile returns an empty file without a name that has the metadata of a folder object.
 func (b *bucketOp) folderFile(v *version) (*Inode, error) {
-	i, err := b.newFile(v.inode)
+	i, err := b.newFile(v.inode, b.root)
 	if err != nil {
 		return nil, err
 	}
