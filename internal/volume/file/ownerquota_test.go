@@ -3,6 +3,7 @@ package file_test
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -99,4 +100,22 @@ func TestAChangeOfOwnerIncludesTheBufferedData(t *testing.T) {
 	if a, err := fs.GetAttr(ctx, root, h.Inode()); err != nil || a.Size != 111 || a.GID != 9 {
 		t.Errorf("got %+v, %v", a, err)
 	}
+}
+
+func TestAChownDoesNotGiveTheOldOwnerTheRoomOfTheNewOne(t *testing.T) {
+	c, other := withOwnerQuota(t, wire.QuotaOwner{ID: 1}, wire.QuotaBytes, 100)
+	fs, cl := newFS(c)
+	given, kept := createAs(t, fs, userCred(1, 1), "given"), createAs(t, fs, userCred(1, 1), "kept")
+	chown := sync.OnceValue(func() error {
+		_, err := other.SetAttr(ctx, root, &wire.SetAttr{Inode: given.Inode(), Valid: wire.SetUID, UID: 2})
+		return errors.Join(err, other.SyncNames(ctx))
+	})
+	cl.SetFault(func(op string) error {
+		if op == "GetRoom" {
+			return chown()
+		}
+		return nil
+	})
+	wantRoom(t, given, 0, 500, 500)
+	wantRoom(t, kept, 0, 500, 100)
 }

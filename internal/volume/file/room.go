@@ -264,6 +264,7 @@ func (i *inode) lastRoom(ctx context.Context, off, n uint64) (uint64, error) {
 	if err := i.refresh(ctx); err != nil {
 		return 0, err
 	}
+	s, _ = i.growth(off, n) // the owner may have changed
 	left, err := i.askRoom(ctx, s)
 	if err != nil {
 		return 0, err
@@ -330,6 +331,14 @@ func (i *inode) askRoom(ctx context.Context, s scope) (uint64, error) {
 			*left -= min(*left, ahead[level])
 		}
 	}
+	left := min(r.Tree, r.User, r.Group)
+	if r.ByOwner { // The reply does not name the owner, whom any client may have changed.
+		var e wire.Entry
+		if err := i.fs.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAttr{Inode: i.id}, &e); err != nil || scopeOf(&e.Attr) != s {
+			i.fs.rooms.keep(s)
+			return left, err
+		}
+	}
 	i.fs.rooms.set(s, r, taken)
-	return min(r.Tree, r.User, r.Group), nil
+	return left, nil
 }
