@@ -361,3 +361,15 @@ func TestARefusedChangeOfImagesOrSchedulesDoesNotMentionLocks(t *testing.T) {
 		}
 	}
 }
+
+func TestASquashedKeyCannotListTheUsageOfAllOwners(t *testing.T) {
+	w := newWorld(t)
+	for _, squash := range []bool{false, true} {
+		for _, all := range []bool{false, true} {
+			err := Check(w, w.key(wire.Rights{Squash: squash}), &wire.Operation{Body: &wire.GetOwnerQuotas{Inode: w.ours.file, All: all}})
+			if (err != nil) != (squash && all) {
+				t.Errorf("squash %v, all owners %v: %v", squash, all, err)
+			}
+		}
+	}
+}

@@ -59,7 +59,7 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.GetQuotas) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.GetPool) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.ListDirectoryPools) { c.seesVolume(m.Volume) }),
-	allow(inSession, func(c *check, m *wire.GetOwnerQuotas) { c.sees(m.Inode) }),
+	allow(inSession, (*check).readsOwnerQuotas),
 	allow(inSession, func(c *check, m *wire.GetRoom) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Access) { c.uses(m.Inode, m.Mask&mayWrite != 0) }),
 	allow(inSession, (*check).opens),
@@ -135,6 +135,13 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.SetName) { c.locks(m.Name, m.Mode) }),
 	allow(inSession, func(c *check, m *wire.WaitName) { c.locks(m.Want.Name, m.Want.Mode) }),
 	allow(inSession, func(c *check, m *wire.WatchName) { c.locks(m.Name, wire.NoLock) }),
+}
+
+// readsOwnerQuotas reserves the list of all owners for keys that can act as root, as repquota(8) does.
+func (c *check) readsOwnerQuotas(m *wire.GetOwnerQuotas) {
+	if c.sees(m.Inode); m.All && c.key.Squash {
+		c.refuse(ashlar.Permission, "squashes root, so it cannot list the usage of all owners; `ashlar quota get` shows the quotas of a file")
+	}
 }
 
 // journal checks each change as the operation that it is.
