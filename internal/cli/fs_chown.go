@@ -92,7 +92,7 @@ func parseOwner(ctx context.Context, text string) (o fileOwner, err error) {
 	if hasColon && group == "" {
 		account, err := findAccount(ctx, "user", user)
 		if err != nil {
-			return o, err
+			return o, hintf(err, "with a numeric user, also give the group, as in 1000:1000")
 		}
 		return fileOwner{int(account.UID), int(account.GID)}, nil
 	}
@@ -128,7 +128,7 @@ func findAccount(ctx context.Context, kind, name string) (*ashlar.Cred, error) {
 	}
 	account, err := find(ctx, name)
 	if err == nil && account == nil {
-		err = usagef("this machine has no %s named %q: give a numeric user and group ID, such as 1000:1000", kind, name)
+		err = usagef("this machine has no %s named %q: give the numeric ID", kind, name)
 	}
 	return account, err
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"os/user"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,31 +42,12 @@ func (o *ownerOptions) owner(c *cobra.Command) (*client.Owner, error) {
 		owner.Default = true
 		return owner, nil
 	}
-	if strings.Trim(value, "0123456789") != "" {
-		id, ok := lookupID(value, owner.Group)
-		if !ok {
-			return nil, usagef("this machine has no %s %q; give the numeric ID", flag, value)
-		}
-		value = id
-	}
-	id, err := parseUnixID(flag, value)
+	id, err := accountID(c.Context(), flag, value)
 	if err != nil {
 		return nil, err
 	}
-	owner.ID = *id
+	owner.ID = uint32(id)
 	return owner, nil
-}
-
-// lookupID returns the ID of a user or group of this machine.
-func lookupID(name string, group bool) (id string, ok bool) {
-	if group {
-		if g, err := user.LookupGroup(name); err == nil {
-			return g.Gid, true
-		}
-	} else if u, err := user.Lookup(name); err == nil {
-		return u.Uid, true
-	}
-	return "", false
 }
 
 // needVolumeRoot refuses a user or group quota for a path below the root of a volume.
