@@ -93,6 +93,7 @@ func TestOnACluster(t *testing.T) {
 		{"unsupported requests change nothing", (*world).unsupported},
 		{"SSE-S3 works only while encryption at rest is required", (*world).encryption},
 		{"a key has only its rights", (*world).keyRights},
+		{"a user's quota limits the uploads of a key", (*world).userQuota},
 		{"a policy allows and denies", (*world).policies},
 		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},
 		{"no indirect path gives a user more than the live file", (*world).indirectPaths},

@@ -63,3 +63,9 @@ func movesBetweenQuotas(s *site) {
 		smbclient //$N2/locks -c 'get limited/folder/sub/2k moved'; cmp 2k moved`)
 	s.says(" 2 KiB", "ashlar quota get main:/locks/limited")
 }
+
+func userQuota(s *site) {
+	s.sh("head -c 2048 /dev/zero >2k; ashlar quota set main:/ --user 2001 --bytes 1Ki")
+	s.has(s.sh(`smbclient //$N1/locks -c 'put 2k over-quota' || true; ashlar quota remove main:/ --user 2001`), "DISK_FULL")
+	s.sh("smbclient //$N1/locks -c 'put 2k within-quota'")
+}

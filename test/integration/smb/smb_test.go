@@ -23,6 +23,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("Time Machine", timeMachine)
 	s.run("comments", comments)
 	s.run("folders move between quotas", movesBetweenQuotas)
+	s.run("a user's quota", userQuota)
 	s.run("privileges", privileges)
 	s.run("a deleted folder is restored", deletedFolder)
 	s.run("the trash", restoredFromTheTrash)
