@@ -19,6 +19,10 @@ func (f *fakeServer) reportSlowLink(slow string) {
 
 // reportLinks makes a fake chunkserver report its round trips. They are long if slow says so.
 func (f *fakeServer) reportLinks(slow func(peer string) bool) {
+	f.reportRoundTrips(40*time.Millisecond, slow)
+}
+
+func (f *fakeServer) reportRoundTrips(long time.Duration, slow func(peer string) bool) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	f.t.Cleanup(func() { cancel(); done.Wait() })
@@ -29,7 +33,7 @@ func (f *fakeServer) reportLinks(slow func(peer string) bool) {
 			for _, p := range peers.Targets {
 				trip := wire.RoundTrip{Node: p.Node, Time: time.Millisecond}
 				if slow(p.Node) {
-					trip.Time = 40 * time.Millisecond
+					trip.Time = long
 				}
 				m.Links = append(m.Links, trip)
 			}
@@ -142,6 +146,33 @@ func TestAVerySlowDiskReturnsWhenItsSpaceIsNeeded(t *testing.T) {
 				s.Problem(wire.RiskDiskDrained, "very slow")
 				cause(s)
 				eventually(t, "the slow disk is in service", func() bool { st := s.status(); return st.Redundant && st.Disks[0].State == "ok" })
+			})
+		})
+	}
+}
+
+func TestOnlyAVerySlowLinkMovesReplicasAndOnlyToASpareNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		replicas  uint8
+		roundTrip time.Duration
+		drained   bool
+	}{
+		"very slow":     {2, 150 * time.Millisecond, true},
+		"slow":          {2, 40 * time.Millisecond, false},
+		"no spare node": {3, 150 * time.Millisecond, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: c.replicas}, nodes: 3, disks: 2})
+				for _, f := range s.servers {
+					f.reportRoundTrips(c.roundTrip, func(peer string) bool { return f.name == "s1" || peer == "s1" })
+				}
+				<-time.After(2*latency.VerySlowTime + time.Minute)
+				for _, d := range s.status().Disks {
+					if (d.State == "drained") != (c.drained && d.Node == "s1") {
+						t.Errorf("disk %d on %s is %s", d.ID, d.Node, d.State)
+					}
+				}
 			})
 		})
 	}

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -98,31 +96,3 @@ func (d *Detector) typical(disk *Disk, peers []Disk) (time.Duration, bool) {
 	}
 	return median(all), true
 }
-
-// trackVerySlow notes since when disks have exceeded the thresholds for being very slow.
-func (d *Detector) trackVerySlow(now clock.Time, disks []Disk, slow []Finding) {
-	before := d.verySlowSince
-	d.verySlowSince = map[ashlar.DiskID]clock.Time{}
-	for _, f := range slow {
-		sync := disks[slices.IndexFunc(disks, func(o Disk) bool { return o.Disk == f.Disk })].Sync
-		if sync < verySlowFloor || sync/verySlowFactor < f.Typical {
-			continue
-		}
-		since, ok := before[f.Disk]
-		if !ok {
-			since = now
-		}
-		d.verySlowSince[f.Disk] = since
-	}
-}
-
-// VerySlow returns the very slow disks, in order.
-func (d *Detector) VerySlow(now clock.Time) []Finding {
-	return slices.DeleteFunc(d.Findings(), func(f Finding) bool {
-		since, ok := d.verySlowSince[f.Disk]
-		return !ok || now.Sub(since) < VerySlowTime
-	})
-}
-
-// RestartVerySlow discards the time for which disks have been very slow.
-func (d *Detector) RestartVerySlow() { clear(d.verySlowSince) }

@@ -28,8 +28,8 @@ const (
 	// serves no reads once it is no primary, so it would always seem to recover at once.
 	ReadRecoveryTime = 10 * time.Minute
 
-	// VerySlowTime is how long the synced writes of a very slow disk have taken verySlowFloor, and
-	// verySlowFactor times as long as on its peers, in every comparison.
+	// VerySlowTime is how long the synced writes of a very slow disk, or the round trips of a very slow
+	// node, have taken verySlowFloor, and verySlowFactor times as long as on its peers, in every comparison.
 	VerySlowTime   = 2 * time.Minute
 	verySlowFactor = 10
 	verySlowFloor  = 100 * time.Millisecond
@@ -76,7 +76,7 @@ type state struct {
 // Detector turns measurements into findings, with hysteresis. The zero value is ready.
 type Detector struct {
 	states        map[Subject]*state
-	verySlowSince map[ashlar.DiskID]clock.Time
+	verySlowSince map[Subject]clock.Time
 }
 
 // Restore marks a subject as slow that an earlier leader has found.
@@ -86,9 +86,9 @@ func (d *Detector) Restore(now clock.Time, s Subject) {
 
 // Update takes the current figures of all disks and links.
 func (d *Detector) Update(now clock.Time, disks []Disk, links Links) {
-	slow := d.slowDisks(disks)
+	slow := slices.Concat(d.slowDisks(disks), d.slowLinks(links))
 	d.trackVerySlow(now, disks, slow)
-	for _, f := range slices.Concat(slow, d.slowLinks(links)) {
+	for _, f := range slow {
 		s := d.see(now, f)
 		s.confirmed = s.confirmed || now.Sub(s.first) >= ConfirmTime
 	}
@@ -147,3 +147,34 @@ func median(all []time.Duration) time.Duration {
 	slices.Sort(all)
 	return all[len(all)/2]
 }
+
+// trackVerySlow notes since when disks and nodes have exceeded the thresholds for being very slow.
+func (d *Detector) trackVerySlow(now clock.Time, disks []Disk, slow []Finding) {
+	before := d.verySlowSince
+	d.verySlowSince = map[Subject]clock.Time{}
+	for _, f := range slow {
+		delay := f.Latency // of each write
+		if f.Disk != 0 {
+			delay = disks[slices.IndexFunc(disks, func(o Disk) bool { return o.Disk == f.Disk })].Sync
+		}
+		if f.Peer != "" || delay < verySlowFloor || delay/verySlowFactor < f.Typical {
+			continue
+		}
+		since, ok := before[f.Subject]
+		if !ok {
+			since = now
+		}
+		d.verySlowSince[f.Subject] = since
+	}
+}
+
+// VerySlow returns the very slow nodes and disks, in order.
+func (d *Detector) VerySlow(now clock.Time) []Finding {
+	return slices.DeleteFunc(d.Findings(), func(f Finding) bool {
+		since, ok := d.verySlowSince[f.Subject]
+		return !ok || now.Sub(since) < VerySlowTime
+	})
+}
+
+// RestartVerySlow discards the time for which disks and nodes have been very slow.
+func (d *Detector) RestartVerySlow() { clear(d.verySlowSince) }

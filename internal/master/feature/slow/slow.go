@@ -159,18 +159,32 @@ func (f *Monitor) drainVerySlow(ctx context.Context, v *placement.View, now cloc
 	}
 	for _, slow := range f.detector.VerySlow(now) {
 		facts := f.l.Facts(v)
-		ok, err := leader.Query(f.l, func(tx meta.Tx) (bool, error) { return v.MayDrainSlow(tx, facts, slow.Disk) })
+		disk, err := leader.Query(f.l, func(tx meta.Tx) (ashlar.DiskID, error) { return diskToDrain(tx, v, facts, slow.Subject) })
 		if err != nil {
 			return err
 		}
-		if ok {
+		if disk != 0 {
 			defer f.term.Wakeups.Placement.Notify()
 			return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
-				return "drain a very slow disk", placement.DrainSlow(tx, facts, slow.Disk, slow.Figures())
+				return "drain a very slow disk", placement.DrainSlow(tx, facts, disk, slow.Figures())
 			})
 		}
 	}
 	return nil
+}
+
+// diskToDrain returns a very slow disk, or a disk of a very slow node, if it may be drained. Otherwise it returns 0.
+func diskToDrain(tx meta.Tx, v *placement.View, facts *placement.Facts, slow latency.Subject) (ashlar.DiskID, error) {
+	node := v.NodeByName(slow.Node)
+	for _, id := range v.DiskIDs() {
+		if id != slow.Disk && v.Disks[id].Node != node {
+			continue
+		}
+		if ok, err := v.MayDrainSlow(tx, facts, id); ok || err != nil {
+			return id, err
+		}
+	}
+	return 0, nil
 }
 
 // figures returns the recent figures of disks and links, and forgets older reports.
