@@ -210,6 +210,7 @@ func (n *Node) initRPC() {
 	})
 	n.server.Handle((&wire.GetBuild{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return new(wire.ThisBuild()), nil })
 	n.server.Handle((&wire.GetEncryption{}).Kind(), n.getEncryption)
+	n.server.Handle((&wire.GetJoinRules{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return n.encryption.JoinRules(), nil })
 	n.initAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {

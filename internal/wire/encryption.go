@@ -4,11 +4,15 @@ package wire
 const (
 	kindGetEncryption    Kind = 1410
 	kindEncryptionReport Kind = 1411
+	kindGetJoinRules     Kind = 1412
+	kindJoinRules        Kind = 1413
 )
 
 var (
 	_ = register[GetEncryption]()
 	_ = register[EncryptionReport]()
+	_ = register[GetJoinRules]()
+	_ = register[JoinRules]()
 )
 
 // EncryptionDocument is the document that holds [EncryptionSettings] as JSON. It needs CapabilityEncryption.
@@ -45,3 +49,23 @@ func (m *EncryptionReport) Fields(c *Codec) {
 	Blob(c, &m.Locations, reportMax)
 	Blob(c, &m.Settings, DocumentMax)
 }
+
+// GetJoinRules asks any node for the requirements of new nodes. A join token may send it. Answer: JoinRules.
+type GetJoinRules struct{}
+
+// Kind implements Message.
+func (*GetJoinRules) Kind() Kind { return kindGetJoinRules }
+
+// Fields implements Message.
+func (*GetJoinRules) Fields(*Codec) {}
+
+// JoinRules has the requirements that a machine must check before it stores the cluster's secret.
+type JoinRules struct {
+	EncryptionRequired bool
+}
+
+// Kind implements Message.
+func (*JoinRules) Kind() Kind { return kindJoinRules }
+
+// Fields implements Message.
+func (m *JoinRules) Fields(c *Codec) { Bool(c, &m.EncryptionRequired) }

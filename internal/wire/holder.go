@@ -30,7 +30,7 @@ const (
 	HolderSecret         HolderKind = iota // the cluster's secret
 	HolderNode                             // a node's certificate
 	HolderKey                              // a client's
-	HolderToken                            // a token, which is good for Join alone
+	HolderToken                            // a token, which is good only for Join and GetJoinRules
 	HolderSuccessor                        // a server of a cluster that has replaced the client's cluster
 	HolderPredecessorKey                   // a client key of a replaced cluster, which can only send Recertify
 )

@@ -6,7 +6,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -56,7 +55,6 @@ func (g *Guard) AwaitRequirement(ctx context.Context, report func(error), ask fu
 	if !settings.Required && !isNew {
 		return nil
 	}
-	own := &config.Serve{Data: c.Data, SecretFile: c.SecretFile}
 	return await(ctx, report, func() error {
 		if s, err := ask(ctx); err == nil {
 			settings = s
@@ -65,11 +63,9 @@ func (g *Guard) AwaitRequirement(ctx context.Context, report func(error), ask fu
 		if !settings.Required {
 			return nil
 		}
-		for _, l := range g.machine.Locations(own) {
-			if l.State != ashlar.LocationEncrypted {
-				return fmt.Errorf("the cluster requires encryption at rest, but %v; encrypt it, or run `ashlar encryption require off`;"+
-					" if no other master can start, delete %s and restart the node", l, settingsFile(c.Data))
-			}
+		if err := g.machine.CheckKeyStorage(c.Data, c.SecretFile); err != nil {
+			return fmt.Errorf("%w; encrypt it, or run `ashlar encryption require off`;"+
+				" if no other master can start, delete %s and restart the node", err, settingsFile(c.Data))
 		}
 		return nil
 	})

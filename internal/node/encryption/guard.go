@@ -86,6 +86,11 @@ func (g *Guard) Report(ctx context.Context) (_ wire.Message, err error) {
 	}
 }
 
+// JoinRules answers wire.GetJoinRules.
+func (g *Guard) JoinRules() *wire.JoinRules {
+	return &wire.JoinRules{EncryptionRequired: g.settings.Load().Required}
+}
+
 // Follow keeps the node's copy of the settings up to date until ctx ends.
 func (g *Guard) Follow(ctx context.Context, docs ashlar.DocumentStore) {
 	for ctx.Err() == nil {

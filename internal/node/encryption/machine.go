@@ -75,7 +75,7 @@ func (m Machine) detail(e drive.Encryption) string {
 }
 
 // UnlockAdvice is the next step for a locked location.
-const UnlockAdvice = "unlock and mount the device, and check its key server; if the device is no longer used, delete its entry or note"
+const UnlockAdvice = "unlock and mount the device, and check its key server; if the device is no longer used, delete its line in /etc/fstab or its mount unit, and any file in which it is noted"
 
 // CheckUnlocked fails if one of the paths belongs on an encrypted file system that is not mounted.
 func (m Machine) CheckUnlocked(paths ...string) error {
@@ -90,6 +90,16 @@ func (m Machine) CheckUnlocked(paths ...string) error {
 
 func (m Machine) lockedError(e drive.Encryption) error {
 	return fmt.Errorf("%s is locked: %s; %s", e.Path, m.detail(e), UnlockAdvice)
+}
+
+// CheckKeyStorage fails unless a data directory, a secret file and the swap space are encrypted.
+func (m Machine) CheckKeyStorage(data, secretFile string) error {
+	for _, l := range m.Locations(&config.Serve{Data: data, SecretFile: secretFile}) {
+		if l.State != ashlar.LocationEncrypted {
+			return fmt.Errorf("the cluster requires encryption at rest, but %v", l)
+		}
+	}
+	return nil
 }
 
 // Locations examines all places where a node stores data.

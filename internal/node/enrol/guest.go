@@ -2,6 +2,7 @@ package enrol
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -58,11 +59,24 @@ func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err
 	return r.Secret, Save(file, c, &r.Certified.Trust)
 }
 
+// Rules returns the cluster's requirements. It does not use up the token.
+func (g *Guest) Rules(ctx context.Context) (r wire.JoinRules, err error) {
+	err = g.call(ctx, "", &wire.GetJoinRules{}, &r)
+	if errors.Is(err, ashlar.Unsupported) { // an older release
+		err = nil
+	}
+	return r, err
+}
+
 func (g *Guest) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err error) {
+	err = g.call(ctx, m.Name, m, &r)
+	return r, err
+}
+
+func (g *Guest) call(ctx context.Context, name string, request, reply wire.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: m.Name, Ring: trust.TokenRing(g.token)}, rpc.ClientOptions{})
+	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: name, Ring: trust.TokenRing(g.token)}, rpc.ClientOptions{})
 	defer c.Close()
-	err = c.Call(ctx, g.token.Addr, m, &r)
-	return r, err
+	return c.Call(ctx, g.token.Addr, request, reply)
 }

@@ -79,6 +79,9 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 	if err := o.checkName(ctx, s); err != nil {
 		return nil, err
 	}
+	if err := o.checkEncryption(ctx, s, r.SecretFile); err != nil {
+		return nil, err
+	}
 	if o.Guest != nil { // after all checks, because it uses up the token
 		if secret, err = o.useToken(ctx, s); err != nil {
 			return nil, err

@@ -26,15 +26,19 @@ func (o *Config) checkName(ctx context.Context, s *config.Serve) (err error) {
 }
 
 func checkNameWithFile(ctx context.Context, clientFile string, s *config.Serve) error {
-	conf, err := admin.LoadConfig(clientFile)
-	if err != nil {
-		return err
-	}
-	conf.File = "" // the connection must not update the user's file
-	c, err := admin.ConnectConfig(conf)
+	c, err := connect(clientFile)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	return enrol.CheckName(ctx, c, s.Masters, s.Name)
+}
+
+func connect(clientFile string) (*admin.Conn, error) {
+	conf, err := admin.LoadConfig(clientFile)
+	if err != nil {
+		return nil, err
+	}
+	conf.File = "" // the connection must not update the user's file
+	return admin.ConnectConfig(conf)
 }

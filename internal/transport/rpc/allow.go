@@ -28,7 +28,8 @@ func (s *Server) vet(r *Request) error {
 		return nil
 	}
 	if h.Kind == wire.HolderToken {
-		if _, ok := r.Msg.(*wire.Join); ok {
+		switch r.Msg.(type) {
+		case *wire.Join, *wire.GetJoinRules:
 			return nil
 		}
 		return ashlar.E("request", ashlar.Auth, "", errors.New("a join token can be used only to join the cluster"))
