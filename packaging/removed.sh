@@ -5,7 +5,15 @@ set -e
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 if [ "$1" = purge ] && [ -d /etc/ashlar ]; then
 	cd /etc/ashlar
-	[ ! -e ashlar.toml ] || sed -n 's/^ *\(data\|path\) *= *"\(.*\)"/ashlar: the data in \2 was not removed/p' ashlar.toml
+	if [ -e ashlar.toml ]; then
+		setting() { sed -n "s/^ *$1 *= *[\"']\([^\"']*\)[\"'].*/\1/p" ashlar.toml; }
+		disks=$(setting data)/chunkserver/disks # has the disks from `ashlar disk add`
+		{
+			setting data
+			setting path
+			[ ! -r "$disks" ] || sed -n 's/^added:[^ ]* "\(.*\)"$/\1/p' "$disks"
+		} | sed 's/.*/ashlar: the data in & was not removed/'
+	fi
 	rm -f ashlar.toml client.toml secret
 	cd /
 	rmdir --ignore-fail-on-non-empty /etc/ashlar

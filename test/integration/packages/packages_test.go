@@ -150,7 +150,11 @@ func testDeb(t *testing.T, dir string) {
 	if asked := n3.asked(); !strings.Contains(asked, "stop ashlar.service") {
 		t.Errorf("removal leaves a node behind: %s", asked)
 	}
-	n3.sh("apt-get purge -y ashlar")
+	n3.sh(`echo 'added:0 "/srv/added"' >>/var/lib/ashlar/chunkserver/disks`)
+	if out := n3.sh("apt-get purge -y ashlar"); !strings.Contains(out, "in /srv/ashlar was not removed") || !strings.Contains(out, "in /srv/added was not removed") {
+		t.Errorf("the purge does not name all disks: %s", out)
+	}
+	n3.sh("sed -i /^added:/d /var/lib/ashlar/chunkserver/disks")
 	n3.leaves("/srv/ashlar", "/var/lib/ashlar")
 	n3.install(latest)
 	n3.sh("ashlar install --name n3 --disk /srv/ashlar --join " + n1.sh("ashlar node token"))
