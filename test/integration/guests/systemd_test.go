@@ -25,7 +25,10 @@ const fstab = "/etc/ashlar/client.toml:main /mnt/main ashlar _netdev,nofail,x-sy
 // makes it a node as docs/operations/install.md says, and shuts it down.
 func TestSystemdHasANodeAndAMount(t *testing.T) {
 	c := firstNode(t)
-	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: c.installed()})
+	drive := filepath.Join(t.TempDir(), "drive")
+	c.Check(os.WriteFile(drive, nil, 0o600))
+	c.Check(os.Truncate(drive, 8<<30))
+	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: c.installed(), Drives: []string{drive}})
 	t.Log(g.Run("systemctl is-system-running --wait; systemd-analyze; systemctl --failed --no-legend"))
 
 	// fstab: mounted when somebody looks, and a volume that is not there is passed over.
@@ -41,6 +44,7 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 	if nodes := c.Ashlar("node", "list"); !regexp.MustCompile(`(?m)^n2 .*\bup\b`).MatchString(nodes) {
 		t.Errorf("n2 is started, and has not joined:\n%s", nodes)
 	}
+	addDiskInSandbox(c, g)
 	g.Run("systemctl kill -s KILL ashlar")
 	g.Until(slow, "test $(systemctl show -P NRestarts ashlar) = 1 -a $(systemctl is-active ashlar) = active")
 	// The watchdog sends SIGABRT. SIGSEGV takes the path of a fatal error in the Go runtime.
@@ -55,6 +59,9 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 	g.Run("cp /etc/ashlar/ashlar.toml /root && echo wrong >>/etc/ashlar/ashlar.toml && ! systemctl start ashlar && systemctl is-failed ashlar")
 	g.Run("cp /root/ashlar.toml /etc/ashlar/ && systemctl reset-failed ashlar && systemctl start ashlar")
 
+	// The added disk has survived the restarts.
+	g.Until(slow, "ashlar disk list | grep -E '/srv/added +ok'")
+
 	// It shuts down with all that was written, though the network stops, too.
 	sum := g.Run("head -c 30000000 /dev/urandom >/tmp/last && sha256sum </tmp/last")
 	g.Start("cp /tmp/last /mnt/main/ && systemctl --no-block poweroff")
@@ -68,6 +75,22 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 	if out, err := sha.Output(); err != nil || string(bytes.TrimSpace(out)) != sum {
 		t.Errorf("what was written last is %s, and was %s: %v", out, sum, err)
 	}
+}
+
+// addDiskInSandbox adds a drive that is mounted after the unit has got its own mount namespace.
+func addDiskInSandbox(c *cluster, g *Guest) {
+	refused := func(dir, reason string) {
+		c.T.Helper()
+		if _, err := c.Try("disk", "add", "n2", dir); err == nil || !strings.Contains(err.Error(), reason) {
+			c.T.Fatalf("adding %s: %v", dir, err)
+		}
+	}
+	g.Start("mkdir /srv/added /usr/added && mkfs.ext4 -q /dev/vdc && mount /dev/vdc /usr/added").Wait(slow)
+	refused("/srv/added", "sees no disk mounted")
+	refused("/usr/added", "read-only for the node")
+	g.Run("umount /usr/added && mount /dev/vdc /srv/added")
+	c.Ashlar("disk", "add", "n2", "/srv/added")
+	g.Run("test -f /srv/added/disk && test $(systemctl show -P NRestarts ashlar) = 0")
 }
 
 // firstNode starts a cluster of one node, with the volume main, for a guest to join.
