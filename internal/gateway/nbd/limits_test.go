@@ -2,9 +2,12 @@ package nbd
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -248,6 +251,23 @@ func TestConfigurationsThatCannotWork(t *testing.T) {
 	for i, c := range []Config{{}, {Exports: []Export{e, e}}, {Exports: []Export{e}, TLSRequired: true}, {Exports: []Export{{Name: "a\x00"}}}} {
 		if _, err := New(c); err == nil {
 			t.Errorf("configuration %d was accepted", i)
+		}
+	}
+}
+
+func TestListenRemovesOnlySockets(t *testing.T) {
+	t.Chdir(t.TempDir())
+	err := errors.Join(os.WriteFile("file", []byte("data"), 0o600), os.Symlink("file", "link"), os.Mkdir("dir", 0o700), syscall.Mkfifo("fifo", 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"link", "file", "dir", "fifo"} {
+		if l, err := Listen(t.Context(), name); err == nil {
+			l.Close()
+			t.Errorf("the server listens on the %s", name)
+		}
+		if _, err := os.Lstat(name); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -145,6 +145,12 @@ func Listen(ctx context.Context, path string) (net.Listener, error) {
 		_ = c.Close()
 		return nil, ashlar.E("listen", ashlar.Busy, path, errors.New("another server is listening on this socket"))
 	} else if errors.Is(err, syscall.ECONNREFUSED) {
+		// Every other type of file refuses connections too.
+		if st, err := os.Lstat(path); err != nil {
+			return nil, err
+		} else if st.Mode().Type() != os.ModeSocket {
+			return nil, ashlar.E("listen", ashlar.Exist, path, errors.New("the file is not a socket; choose another path"))
+		}
 		if err := os.Remove(path); err != nil {
 			return nil, err
 		}
