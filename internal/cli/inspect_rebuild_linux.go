@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -82,6 +83,10 @@ type rebuildResult struct {
 	Files []*inspect.File `json:"files"`
 	// Left are volumes whose files were not asked for.
 	Left []string `json:"volumes_left,omitempty"`
+	// Omitted are the files that only out-of-sync disks have.
+	Omitted []*inspect.File `json:"files_omitted,omitempty"`
+	// Detached counts the chunks that cannot be assigned to their files.
+	Detached int `json:"chunks_detached,omitempty"`
 }
 
 func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string) error {
@@ -117,13 +122,16 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 		return err
 	}
 	found := scan.Files(o.stale)
+	omitted := scan.Omitted(found)
 	var others []string
 	switch {
 	case root != nil:
 		err = withWriteBar(g, found, func(progress func(uint64)) error { return rebuild.ToDir(ctx, scan, found, root, progress) })
 	case o.volume != "":
 		from := cmp.Or(o.from, o.volume)
-		found, others = rebuild.OfVolume(found, from)
+		_, others = rebuild.OfVolume(slices.Concat(found, omitted), from)
+		found, _ = rebuild.OfVolume(found, from)
+		omitted, _ = rebuild.OfVolume(omitted, from)
 		err = g.files(ctx, func(f *files) error {
 			v, err := f.volume(ctx, remote{volume: o.volume, text: o.volume})
 			if err != nil {
@@ -135,17 +143,18 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	if err != nil {
 		return err
 	}
+	r := rebuildResult{scan, found, others, omitted, scan.Detached()}
 	if g.json {
-		if err := printJSON(g.Out, rebuildResult{scan, found, others}); err != nil {
+		if err := printJSON(g.Out, r); err != nil {
 			return err
 		}
 	} else {
-		printRebuild(g, scan, found)
+		printRebuild(g, r)
 		for _, v := range others {
 			g.sayf("the files of volume %s were not recovered; to recover them, run: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
 		}
 	}
-	return rebuildVerdict(found, root != nil || o.volume != "", scan)
+	return rebuildVerdict(r, root != nil || o.volume != "")
 }
 
 // withWriteBar shows a progress bar while write writes files.
@@ -160,18 +169,21 @@ func withWriteBar(g *global, files []*inspect.File, write func(progress func(uin
 	return err
 }
 
-func printRebuild(g *global, scan *inspect.Scan, files []*inspect.File) {
+func printRebuild(g *global, r rebuildResult) {
 	t := table.New("file", "inode", "owner", "mode", "size", "chunks", "state")
-	for _, f := range files {
-		t.Add(
-			f.Place, f.Inode, fmt.Sprintf("%d:%d", f.UID, f.GID), fmt.Sprintf("%04o", f.Mode), table.Size(f.Size),
-			len(f.Parts), fileState(f),
-		)
+	add := func(f *inspect.File, state string) {
+		t.Add(f.Place, f.Inode, fmt.Sprintf("%d:%d", f.UID, f.GID), fmt.Sprintf("%04o", f.Mode), table.Size(f.Size), len(f.Parts), state)
+	}
+	for _, f := range r.Files {
+		add(f, fileState(f))
+	}
+	for _, f := range r.Omitted {
+		add(f, "omitted: only on out-of-sync disks")
 	}
 	if len(t.Rows) > 0 {
 		g.printTable(t)
 	}
-	for _, d := range scan.Disks {
+	for _, d := range r.Disks {
 		line := fmt.Sprintf("disk %s: %d chunks", d.Dir, d.Chunks)
 		if d.Broken > 0 {
 			line += fmt.Sprintf(", %d unreadable", d.Broken)
@@ -180,8 +192,11 @@ func printRebuild(g *global, scan *inspect.Scan, files []*inspect.File) {
 			line += "; its placement group records are unreadable, so other disks take precedence"
 		}
 		g.sayf("%s", line)
+		for _, e := range d.ListErrors {
+			g.sayf("disk %s: cannot list a directory of chunks: %s", d.Dir, e)
+		}
 	}
-	g.sayf("%s", inspect.Summary(files))
+	g.sayf("%s", inspect.Summary(r.Files))
 }
 
 // fileState says in a few words how a file was found.
@@ -229,20 +244,31 @@ func fileState(f *inspect.File) string {
 	return state
 }
 
-func rebuildVerdict(files []*inspect.File, extracted bool, scan *inspect.Scan) error {
-	incomplete := 0
-	for _, f := range files {
+func rebuildVerdict(r rebuildResult, extracted bool) error {
+	incomplete, broken, unlisted := 0, 0, 0
+	for _, f := range r.Files {
 		if extracted && !f.Complete() || f.OnlyStale > 0 {
 			incomplete++
 		}
 	}
-	broken := 0
-	for _, d := range scan.Disks {
+	for _, d := range r.Disks {
 		broken += d.Broken
+		unlisted += len(d.ListErrors)
 	}
-	if incomplete == 0 && broken == 0 {
+	var causes []string
+	add := func(n int, cause string) {
+		if n > 0 {
+			causes = append(causes, fmt.Sprintf("%d %s", n, cause))
+		}
+	}
+	add(incomplete, "files are incomplete")
+	add(len(r.Omitted), "files are only on out-of-sync disks")
+	add(broken, "chunks could not be read")
+	add(r.Detached, "chunks of snapshotted or cloned files could not be assigned to their files")
+	add(unlisted, "directories of chunks could not be listed")
+	if len(causes) == 0 {
 		return nil
 	}
-	err := failf(ashlar.Corrupt, "not all data was recovered: %d files are incomplete, and %d chunks could not be read", incomplete, broken)
+	err := failf(ashlar.Corrupt, "not all data was recovered: %s", strings.Join(causes, ", "))
 	return exitError{exitDamaged, hintf(err, "give every disk that remains; add --stale to also use chunks found only on out-of-sync disks")}
 }

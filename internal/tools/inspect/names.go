@@ -45,6 +45,7 @@ type File struct {
 	inode     ashlar.Inode
 	layer     ashlar.LayerID
 	chunkSize uint32
+	skipped   []*Part // the chunks that OnlyStale counts
 	// unwritten says that it is a clone, or was cloned, and nothing was written to
 	// it since: all it has belongs to a layer below.
 	unwritten bool
@@ -96,7 +97,7 @@ func (s *Scan) Files(stale bool) []*File {
 			p.Disks = append(p.Disks, c.disk.Dir)
 		}
 		if p.Stale && !stale {
-			f.OnlyStale++
+			f.skipped = append(f.skipped, p)
 			continue
 		}
 		f.Parts = append(f.Parts, p)
@@ -124,6 +125,16 @@ func (s *Scan) Files(stale bool) []*File {
 	giveNames(out)
 	slices.SortFunc(out, func(a, b *File) int { return cmp.Compare(a.Place, b.Place) })
 	return out
+}
+
+// Omitted returns the files that are missing from found, a result of Files, because all their chunks are
+// only on out-of-sync disks.
+func (s *Scan) Omitted(found []*File) []*File {
+	has := map[ashlar.LayerID]bool{}
+	for _, f := range found {
+		has[f.layer] = true
+	}
+	return slices.DeleteFunc(s.Files(true), func(f *File) bool { return has[f.layer] })
 }
 
 // describe fills in what the chunks say of the file. Of those that know a name
@@ -163,8 +174,13 @@ func (f *File) describe() {
 	if !strings.HasPrefix(f.Path, "/") { // cut off at the front
 		f.Volume, f.Path = "", o.Hint
 	}
-	f.Absent = int(f.Parts[len(f.Parts)-1].Index) + 1 - len(f.Parts) - f.OnlyStale
-	f.Absent = max(f.Absent, 0)
+	last, found := f.Parts[len(f.Parts)-1].Index, map[uint32]bool{}
+	for _, p := range slices.Concat(f.Parts, f.skipped) {
+		if p.Index < last {
+			found[p.Index] = true
+		}
+	}
+	f.Absent, f.OnlyStale = int(last)-len(found), len(f.skipped)
 }
 
 // offsetOf returns where a byte of a chunk is in its file; see ashlar.Layout.

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -297,5 +298,64 @@ func TestMergedChunksHaveTheNameOfTheirFile(t *testing.T) {
 	out, files := rebuild(t, false, dir)
 	if got := read(t, out+"/main/clone"); string(got) != "content" || len(files) != 1 || files["main/clone"].Inode != "8" {
 		t.Errorf("%q, files %v", got, files)
+	}
+}
+
+func TestDirectoriesThatCannotBeListedAreReported(t *testing.T) {
+	dir := t.TempDir() + "/a"
+	d := openDisk(t, dir)
+	for g := ashlar.PGID(1); g <= 2; g++ {
+		inSync(t, d, g, 5)
+		put(t, d, chunkstore.Key{Group: g, Layer: 9, Index: uint32(g)}, 0, []byte("data"), 5, origin(7, "main:/f"))
+	}
+	must(t, d.Close())
+	must(t, os.WriteFile(dir+"/chunks/stray", nil, 0o644))
+	for _, bad := range []string{"/chunks/00000001", "/chunks/00000001/00"} {
+		s, err := ScanDisks(t.Context(), errfs.Wrap(vfs.ReadOnly, errfs.ErrnoFrom(errfs.List, dir+bad, 1, syscall.EIO)), []string{dir}, nil)
+		must(t, err)
+		if d := s.Disks[0]; len(d.ListErrors) != 1 || d.Chunks != 1 {
+			t.Errorf("%s: %d chunks, errors %q", bad, d.Chunks, d.ListErrors)
+		}
+	}
+}
+
+func TestDataThatOnlyOutOfSyncDisksHaveIsReported(t *testing.T) {
+	cur, old := t.TempDir()+"/cur", t.TempDir()+"/old"
+	dc, do := openDisk(t, cur), openDisk(t, old)
+	inSync(t, dc, 1, 8)
+	inSync(t, do, 1, 4)
+	put(t, dc, chunkstore.Key{Group: 1, Layer: 9, Index: 1}, 0, []byte("current"), 4, origin(7, "main:/f"))
+	put(t, do, chunkstore.Key{Group: 1, Layer: 9, Index: 2}, 0, []byte("stale"), 4, origin(7, "main:/f"))
+	must(t, dc.Freeze(1, 9, 2, []ashlar.LayerID{10, 11}))
+	put(t, do, chunkstore.Key{Group: 1, Layer: 20}, 0, []byte("stale"), 4, origin(8, "main:/omitted"))
+	must(t, errors.Join(dc.Close(), do.Close()))
+
+	_, files := rebuild(t, false, old, cur)
+	if f := files["main/f"]; f.OnlyStale != 1 || f.Absent != 1 || f.Complete() {
+		t.Errorf("the file above the frozen layer: %+v", f)
+	}
+	s, err := ScanDisks(t.Context(), vfs.ReadOnly, []string{old, cur}, nil)
+	must(t, err)
+	if got := s.Omitted(s.Files(false)); len(got) != 1 || got[0].Place != "main/omitted" {
+		t.Errorf("omitted: %+v", got)
+	}
+	if got := s.Omitted(s.Files(true)); len(got) != 0 || s.Detached() != 0 {
+		t.Errorf("with stale chunks, omitted: %+v, detached: %d", got, s.Detached())
+	}
+}
+
+func TestChunksOfAGroupThatMissedAFreezeAreReported(t *testing.T) {
+	dir := t.TempDir() + "/a"
+	d := openDisk(t, dir)
+	for g := ashlar.PGID(1); g <= 2; g++ {
+		inSync(t, d, g, 5)
+		put(t, d, chunkstore.Key{Group: g, Layer: 9, Index: uint32(g - 1)}, 0, []byte("data"), 5, origin(7, "main:/f"))
+	}
+	must(t, d.Freeze(1, 9, 2, []ashlar.LayerID{10, 11}))
+	must(t, d.Close())
+	s, err := ScanDisks(t.Context(), vfs.ReadOnly, []string{dir}, nil)
+	must(t, err)
+	if used := len(s.Files(false)[0].Parts); used != 1 || s.Detached() != 1 {
+		t.Errorf("of 2 chunks, %d are used and %d are reported", used, s.Detached())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -20,6 +21,8 @@ type Disk struct {
 	UUID   string `json:"uuid"`
 	Chunks int    `json:"chunks"`
 	Broken int    `json:"chunks_unreadable"` // headers that can not be read
+	// ListErrors has an error for each directory of chunks that cannot be listed.
+	ListErrors []string `json:"list_errors,omitempty"`
 	// NoGroups says that the group records can not be read: nothing on the disk
 	// is preferred to what another one has.
 	NoGroups bool `json:"no_group_records,omitempty"`
@@ -142,16 +145,8 @@ func (s *Scan) eachChunk(ctx context.Context, d *Disk, f func(name string, k chu
 		return err
 	}
 	for _, g := range groups {
-		slots, err := s.fs.List(path.Join(top, g))
-		if err != nil {
-			continue // not a directory
-		}
-		for _, slot := range slots {
-			names, err := s.fs.List(path.Join(top, g, slot))
-			if err != nil {
-				continue
-			}
-			for _, n := range names {
+		for _, slot := range s.list(d, path.Join(top, g)) {
+			for _, n := range s.list(d, path.Join(top, g, slot)) {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
@@ -162,6 +157,15 @@ func (s *Scan) eachChunk(ctx context.Context, d *Disk, f func(name string, k chu
 		}
 	}
 	return nil
+}
+
+// list returns the readable names in a directory of chunks, and records a failure. It ignores a stray file.
+func (s *Scan) list(d *Disk, dir string) []string {
+	names, err := s.fs.List(dir)
+	if err != nil && !errors.Is(err, syscall.ENOTDIR) {
+		d.ListErrors = append(d.ListErrors, err.Error())
+	}
+	return names
 }
 
 // add takes a chunk in.

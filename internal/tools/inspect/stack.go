@@ -63,8 +63,28 @@ func (s *Scan) stackUp(byLayer map[ashlar.LayerID]*File) {
 	}
 }
 
+// Detached counts the chunks of frozen layers that no file gets, because the records of the chunk's own
+// placement group have no layer above. Those records are unreadable, or have missed the freeze.
+func (s *Scan) Detached() (chunks int) {
+	frozen, linked := map[ashlar.LayerID]bool{}, map[layerIn]bool{}
+	for k, e := range s.stacks {
+		frozen[e.Parent], linked[layerIn{k.group, e.Parent}] = true, true
+	}
+	for id, copies := range s.copies {
+		if frozen[id.layer] && !linked[layerIn{copies[0].key.Group, id.layer}] {
+			chunks++
+		}
+	}
+	return chunks
+}
+
 // over adds the chunks of one group that a layer below shows, up to one.
 func (f *File) over(below *File, g ashlar.PGID, hidden uint32) {
+	for _, u := range below.skipped {
+		if u.Group == uint32(g) && u.Index < hidden {
+			f.skipped = append(f.skipped, u)
+		}
+	}
 	for _, u := range below.Parts {
 		if u.Group != uint32(g) || u.Index >= hidden {
 			continue
