@@ -2,6 +2,7 @@ package scsi
 
 import (
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -184,16 +185,28 @@ func (t *Task) registerOrder(o *order, list []byte) *fault {
 	if flags&flagAllPorts == 0 {
 		return nil
 	}
-	named := o.nexuses
+	named, ports := o.nexuses, t.ports()
 	o.nexuses = nil
 	for _, id := range named {
-		for _, g := range *t.nexus.target.groups.Load() {
-			for _, port := range g.Ports {
-				o.nexuses = append(o.nexuses, NexusID{id.Initiator, port})
-			}
+		for _, port := range ports {
+			o.nexuses = append(o.nexuses, NexusID{id.Initiator, port})
 		}
 	}
 	return nil
+}
+
+// ports returns all target ports in order.
+func (t *Task) ports() []uint16 {
+	ports := []uint16{t.nexus.id.Port} // the owner may not know a new port yet
+	if all := t.unit.cfg().Ports; all != nil {
+		ports = append(ports, all()...)
+	} else {
+		for _, g := range *t.nexus.target.groups.Load() {
+			ports = append(ports, g.Ports...)
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
 }
 
 // specified reads the TransportIDs of SPEC_I_PT.
@@ -227,7 +240,7 @@ func (t *Task) moveOrder(o *order, list []byte) *fault {
 		return invalidList(24)
 	}
 	to := NexusID{port, binary.BigEndian.Uint16(list[18:])}
-	if t.nexus.target.group(to.Port).Ports == nil {
+	if !slices.Contains(t.ports(), to.Port) {
 		return invalidList(18)
 	}
 	o.nexuses = []NexusID{to}

@@ -50,6 +50,9 @@ type Config struct {
 	Pages []ModePage
 	// Keeper keeps the State; nil keeps it in memory.
 	Keeper Keeper
+	// Ports lists the target ports on all gateways, including the ports that are in no port group.
+	// A unit that serves other gateways needs it. If it is nil, the target's port groups have all ports.
+	Ports func() []uint16
 	// Activate has the device come to the gateway of a port group, for SET TARGET
 	// PORT GROUPS; nil: initiators can not ask for it. It fails with ashlar.NotExist
 	// if there is no such group, and with ashlar.Busy if it may be later.

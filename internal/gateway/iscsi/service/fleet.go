@@ -460,6 +460,41 @@ func (f *fleet) groups() []scsi.PortGroup {
 	return out
 }
 
+// targetPorts returns the ports of all gateways and floating addresses.
+func (f *fleet) targetPorts() []uint16 {
+	ports := f.floatingPorts()
+	for _, g := range f.groups() {
+		ports = append(ports, g.Ports...)
+	}
+	return ports
+}
+
+// floatingPorts returns the ports of the floating addresses.
+func (f *fleet) floatingPorts() []uint16 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(f.tags)), func(tag uint16) bool { return tag == 0 })
+}
+
+// portOf returns a gateway's own port, or 0 if the gateway is unknown.
+func (f *fleet) portOf(name string) uint16 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.all[name].Port
+}
+
+// running returns the other gateways that have not stopped cleanly. They may be drained or unreachable.
+func (f *fleet) running() (out []admin.Gateway) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for name, g := range f.all {
+		if name != f.conf.Name && g.Addr != "" && (!g.Away || f.answers(name)) {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
 // ports returns those whose gateways answer.
 func (f *fleet) ports() map[uint16]bool {
 	f.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -109,11 +110,16 @@ func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
 		return nil, ashlar.E("gateway", ashlar.NotReady, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
 	err := s.guests.greet(m.From, m.Life, func() {
+		var owned []*scsi.Unit
 		for _, u := range s.guide.Load().units {
-			if u.image.own.Load() != nil { // also if nobody waits for the answer any more
-				if err := u.scsi.Lost(s.ctx, func(id scsi.NexusID) bool { return id.Port == m.Port }); err != nil {
-					s.conf.Logger.Warn("cannot release the SCSI reservations from a peer gateway's previous session", "gateway", m.From, "err", err)
-				}
+			if u.image.own.Load() != nil {
+				owned = append(owned, u.scsi)
+			}
+		}
+		ended := s.endedFloating(s.ctx, s.fleet.running(), owned...)
+		for _, u := range owned { // also if nobody waits for the answer any more
+			if err := u.Lost(s.ctx, func(id scsi.NexusID) bool { return id.Port == m.Port || slices.Contains(ended, id) }); err != nil {
+				s.conf.Logger.Warn("cannot release the SCSI reservations from a peer gateway's previous session", "gateway", m.From, "err", err)
 			}
 		}
 	})
@@ -147,7 +153,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		q.Command.Since, q.Command.Waiter = m.Since, asker{s.fleet, m}
 	}
 	if q.Action == scsi.Execute && !m.Admitted {
-		u.image.used.count(m.Port, 1+int(m.Beside))
+		u.image.used.count(s.fleet.portOf(m.From), 1+int(m.Beside))
 		if d := g.admit(m, q.Command); d > 0 {
 			return &wire.Forwarded{Outcome: wire.ForwardWait, DelayMs: uint32((d + time.Millisecond - 1) / time.Millisecond)}, nil
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -203,7 +204,12 @@ func (i *image) arrive(ctx context.Context, u *scsi.Unit, there map[uint16]bool)
 	if err := u.SetRemote(ctx, nil); err != nil {
 		return err
 	}
+	peers := slices.DeleteFunc(i.s.fleet.running(), func(g admin.Gateway) bool { return !there[g.Port] })
+	floating, ended := i.s.fleet.floatingPorts(), i.s.endedFloating(ctx, peers, u)
 	return u.Lost(ctx, func(id scsi.NexusID) bool {
+		if slices.Contains(floating, id.Port) {
+			return slices.Contains(ended, id)
+		}
 		return !there[id.Port] || id.Port == i.s.fleet.port && !i.s.hasNexus(id)
 	})
 }
