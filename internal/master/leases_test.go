@@ -403,3 +403,32 @@ func TestWhatLeadsToADirectoryWaitsForWhoChangesIt(t *testing.T) {
 		}
 	})
 }
+
+// A client has an exclusive lease on every inode that it has created in its journal.
+func TestLookupAndReaddirWaitForBufferedAttributesOfSymlinksAndSpecialFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, h, other, top, _ := leased(t)
+		var numbers wire.ReserveInodesReply
+		c.do(h.Conn, &wire.ReserveInodes{Inode: top, N: 100}, &numbers)
+		ino, dir := numbers.First, top
+		for _, m := range []wire.Make{{Type: ashlar.TypeSymlink, Target: "f"}, {Type: ashlar.TypeFIFO}} {
+			for _, list := range []bool{false, true} {
+				dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+				h.raise(dir)
+				m.Parent, m.Name, m.Mode, m.Exclusive = dir, "x", 0o644, true
+				c.do(h.Conn, &wire.Journal{List: []wire.Journaled{{At: time.Now().UnixNano(), Inode: ino, Body: &m}}}, new(wire.JournalReply))
+				c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}}}, nil)
+				var ask, reply wire.Message = &wire.Lookup{Parent: dir, Name: "x"}, new(wire.Entry)
+				if list {
+					ask, reply = &wire.Readdir{Inode: dir, Plus: true}, new(wire.ReaddirReply)
+				}
+				done := c.begin(other, ask, reply)
+				eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
+				pending(t, "the answer", done)
+				h.give(ino, ashlar.LeaseShared, false)
+				ended(t, "the answer", done)
+				ino += 2
+			}
+		}
+	})
+}

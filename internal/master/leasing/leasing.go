@@ -346,13 +346,12 @@ func closedBy(body wire.Message) map[ashlar.Inode]bool {
 	return closed
 }
 
-// Shown returns the files and directories whose attributes an answer tells: those
-// are what a lease may have changed without the leader knowing.
+// Shown returns the inodes whose attributes are in a reply. A client with an exclusive lease
+// may have buffered changes to them, whatever their type.
 func Shown(reply wire.Message) (inos []ashlar.Inode) {
-	leased := func(t ashlar.FileType) bool { return t == ashlar.TypeFile || t == ashlar.TypeDir }
 	switch r := reply.(type) {
 	case *wire.Entry:
-		if leased(r.Attr.Type) {
+		if r.Attr.Inode != 0 {
 			inos = append(inos, r.Attr.Inode)
 		}
 	case *wire.ReaddirReply:
@@ -360,9 +359,7 @@ func Shown(reply wire.Message) (inos []ashlar.Inode) {
 			return nil
 		}
 		for i := range r.Entries {
-			if leased(r.Entries[i].Type) {
-				inos = append(inos, r.Entries[i].Inode)
-			}
+			inos = append(inos, r.Entries[i].Inode)
 		}
 	}
 	return inos
