@@ -163,9 +163,9 @@ func (t *transfer) run(ctx context.Context) error {
 	case !h.Full() && find(otherForm(h.From)) >= 0:
 		return errOtherForm(name, h.From)
 	case named(h.To) && h.Source == t.identity:
-		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the stream came from this volume, and cannot be sent back into it; receive a full stream into a new volume"))
+		return ashlar.E("receive", ashlar.Exist, fullName(name, h.To.Name), errors.New("the stream came from this volume, and cannot be sent back into it; receive a full stream into a new volume"))
 	case named(h.To):
-		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the volume has another snapshot with this name; delete it first"))
+		return ashlar.E("receive", ashlar.Exist, fullName(name, h.To.Name), errors.New("the volume has another snapshot with this name; delete it first"))
 	case !h.Full() && find(h.From) < 0 && named(h.From):
 		return ashlar.E("receive", ashlar.NotExist, name, fmt.Errorf("the volume has a snapshot %q, but did not receive it from the stream's source; "+
 			"changes cannot be sent back from a copy to its original, or between unrelated volumes; receive a full stream into a new volume", h.From.Name))

@@ -63,7 +63,7 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 // reportRestore records the start of a restore in the event log.
 func reportRestore(ctx context.Context, c *client.Client, src Source, target string) error {
 	h := src.Header()
-	return state.ReportRestore(ctx, plumbing.Wire(c.Admin()).Do, wire.ReportRestore{Stream: true, Source: h.Name + "@" + h.To.Name, Target: target})
+	return state.ReportRestore(ctx, plumbing.Wire(c.Admin()).Do, wire.ReportRestore{Stream: true, Source: fullName(h.Name, h.To.Name), Target: target})
 }
 
 // restoreTarget prepares the directory of a volume that receives a restore. volume and files have

@@ -166,3 +166,8 @@ type Source interface {
 	// or its data again after it has passed them to emit.
 	Send(ctx context.Context, start Position, emit func(*Record) error) error
 }
+
+// fullName returns SOURCE@SNAPSHOT. The name of a snapshot that is named after its time already starts with "@".
+func fullName(source, snapshot string) string {
+	return source + "@" + strings.TrimPrefix(snapshot, "@")
+}

@@ -43,9 +43,11 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 		return nil, err
 	}
 	find := func(name string) (client.VolumeSnapshot, Snapshot, error) {
-		i := slices.IndexFunc(snapshots, func(s client.VolumeSnapshot) bool { return s.Name == name || s.Directory == name })
+		i := slices.IndexFunc(snapshots, func(s client.VolumeSnapshot) bool {
+			return s.Name == name || s.Directory == name || s.Directory == "@"+name
+		})
 		if i < 0 {
-			return client.VolumeSnapshot{}, Snapshot{}, ashlar.E("send", ashlar.NotExist, volume+"@"+name, errors.New("the volume has no such snapshot"))
+			return client.VolumeSnapshot{}, Snapshot{}, ashlar.E("send", ashlar.NotExist, fullName(volume, name), errors.New("the volume has no such snapshot"))
 		}
 		s := snapshots[i]
 		return s, Snapshot{ID: snapshotID(s, 0), Name: s.Name, Created: s.Created}, nil
@@ -58,7 +60,7 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 		return nil, err
 	}
 	if s.from.ID >= s.to.ID {
-		return nil, ashlar.E("send", ashlar.Invalid, volume+"@"+to, fmt.Errorf("snapshot %s must be older than this one", from))
+		return nil, ashlar.E("send", ashlar.Invalid, fullName(volume, to), fmt.Errorf("snapshot %s must be older than this one", from))
 	}
 	if err := s.checkBase(ctx); err != nil {
 		return nil, err
@@ -126,7 +128,7 @@ func (s *VolumeSource) checkSnapshots(ctx context.Context) error {
 	}
 	for _, want := range []client.VolumeSnapshot{s.from, s.to} {
 		if want.ID != 0 && !slices.ContainsFunc(list.List, func(x wire.VolumeSnapshot) bool { return x.ID == want.ID }) {
-			return ashlar.E("send", ashlar.NotExist, s.header.Name+"@"+want.Name, errors.New("the snapshot was deleted during the transfer"))
+			return ashlar.E("send", ashlar.NotExist, fullName(s.header.Name, want.Name), errors.New("the snapshot was deleted during the transfer"))
 		}
 	}
 	return s.checkBase(ctx)

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -120,7 +121,7 @@ func (c *census) loadVolumes(tx meta.Tx) (inodes uint64, err error) {
 			}
 			v.snapshotIDs, v.snapshots[s.ID] = append(v.snapshotIDs, s.ID), &snapshot{size: s.Bytes}
 			if s.Phase == namespace.SnapshotReady && s.Session == 0 {
-				v.snapshots[s.ID].name = v.name + "@" + s.Name
+				v.snapshots[s.ID].name = v.name + "@" + strings.TrimPrefix(s.Name, "@")
 			}
 		}
 		inodes += v.counted.Files + v.countedTrash.Files

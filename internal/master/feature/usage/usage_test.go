@@ -325,3 +325,11 @@ func TestDirectoriesBelowTheLongestPathNeedNoNodes(t *testing.T) {
 		}
 	})
 }
+
+func TestASnapshotNamedAfterItsTimeHasOneAtSign(t *testing.T) {
+	inWorld(t, noTrash, func(w *world, root ashlar.Inode) {
+		w.create(root, "a", 0, 100)
+		w.snapshot("@GMT-2001.01.01-00.00.00")
+		w.want(bySnapshot, "", "snapshot v@GMT-2001.01.01-00.00.00 0 100 0 frees 0")
+	})
+}
