@@ -65,7 +65,7 @@ type sample struct {
 
 // generate puts load on one LUN.
 func (l *load) generate(ctx context.Context, iload, url string, length time.Duration) (s sample, err error) {
-	args := slices.Concat(l.flags, []string{"-t", strconv.Itoa(int(length.Seconds())), url})
+	args := slices.Concat(l.flags, []string{"-t", fmt.Sprint(length.Seconds()), url})
 	b, err := exec.CommandContext(ctx, iload, args...).Output()
 	if err != nil {
 		return s, fmt.Errorf("%w: %s", err, stderr(err))

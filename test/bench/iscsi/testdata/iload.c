@@ -28,10 +28,10 @@ struct slot {
 	unsigned char *buf;
 };
 
-static int depth = 1, size = 4096, writes, sequential, sessions = 1, seconds = 5, fua;
+static int depth = 1, size = 4096, writes, sequential, sessions = 1, fua;
 static int block = 512;
 static uint64_t span; // in blocks
-static double end;
+static double seconds = 5, end;
 static uint64_t done, errors;
 static float *latency;
 static size_t latencies, room;
@@ -205,7 +205,7 @@ int main(int argc, char **argv)
 		case 'w': writes = 1; break;
 		case 's': sequential = 1; break;
 		case 'S': sessions = atoi(optarg); break;
-		case 't': seconds = atoi(optarg); break;
+		case 't': seconds = atof(optarg); break;
 		case 'f': fua = 1; break;
 		default: return 2;
 		}
