@@ -376,6 +376,18 @@ func (v *Volume) Chmod(name string, m fs.FileMode) error {
 	return v.set("chmod", name, true, &wire.SetAttr{Valid: wire.SetMode, Mode: unixMode(m)})
 }
 
+// Lchmod is like [Volume.Chmod], but fails with [ashlar.Unsupported] if name is a symbolic link.
+func (v *Volume) Lchmod(name string, m fs.FileMode) error {
+	a, err := v.find(v.ctx, name, false)
+	if err == nil && a.Type == ashlar.TypeSymlink {
+		err = ashlar.E("", ashlar.Unsupported, "", errors.New("a symbolic link has no permissions"))
+	}
+	if err == nil {
+		_, err = v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: a.Inode, Valid: wire.SetMode, Mode: unixMode(m)})
+	}
+	return pathError("chmod", name, err)
+}
+
 // Chown changes the owner and group of a file. A value of -1 leaves that ID unchanged.
 func (v *Volume) Chown(name string, uid, gid int) error { return v.chown(name, uid, gid, true) }
 

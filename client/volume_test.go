@@ -232,3 +232,18 @@ func TestANameThatIsReplacedCanBeOpened(t *testing.T) {
 	ok(t, err)
 	ok(t, h.Close())
 }
+
+func TestLchmodDoesNotFollowALink(t *testing.T) {
+	v := newVolume(filetest.New())
+	ok(t, v.WriteFile("private", nil, 0o644))
+	ok(t, v.Lchmod("private", 0o600))
+	ok(t, v.Symlink("private", "link"))
+	if err := v.Lchmod("link", 0o666); !errors.Is(err, ashlar.Unsupported) {
+		t.Errorf("got %v", err)
+	}
+	fi, err := v.Stat("private")
+	ok(t, err)
+	if fi.Mode() != 0o600 {
+		t.Errorf("the target has the mode %v", fi.Mode())
+	}
+}

@@ -69,7 +69,7 @@ are not followed.
 			}
 			t.change = func(dir *client.Volume, name string, fi fs.FileInfo) error {
 				if to := mode.apply(fi.Mode()); to != fi.Mode() {
-					return dir.Chmod(name, to)
+					return dir.Lchmod(name, to) // a user may have replaced the file with a link
 				}
 				return nil
 			}
