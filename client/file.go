@@ -34,7 +34,7 @@ type File struct {
 	closed  bool
 	locker  uint64        // its number as an owner of locks, 0 before the first
 	entries []fs.DirEntry // of a directory, not yet returned
-	listed  bool
+	cursor  dirCursor
 }
 
 var (
@@ -283,7 +283,7 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 	if off < 0 || f.h == nil && off != 0 {
 		return 0, pathError("seek", f.name, refuse(ashlar.Invalid))
 	}
-	f.off, f.listed, f.entries = off, false, nil
+	f.off, f.cursor, f.entries = off, dirCursor{}, nil
 	return off, nil
 }
 
@@ -336,12 +336,16 @@ func (f *File) ReadDir(n int) ([]fs.DirEntry, error) {
 	if f.h != nil {
 		return nil, pathError("readdir", f.name, refuse(ashlar.NotDir))
 	}
-	if !f.listed {
-		entries, err := f.v.listVisible(f.inode)
+	for !f.cursor.done && (n <= 0 || len(f.entries) < n) {
+		cursor := f.cursor // a failed call must not skip entries
+		entries, err := f.v.listNext(f.inode, &cursor)
+		if err == nil {
+			entries, err = f.v.visible(f.inode, entries)
+		}
 		if err != nil {
 			return nil, pathError("readdir", f.name, err)
 		}
-		f.entries, f.listed = entries, true
+		f.entries, f.cursor = append(f.entries, entries...), cursor
 	}
 	if n <= 0 {
 		n = len(f.entries)

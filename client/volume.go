@@ -121,37 +121,55 @@ func (v *Volume) ReadLink(name string) (string, error) {
 // readdirBatch is how many entries are asked for at once.
 const readdirBatch = 1024
 
+// dirCursor is a position in a directory.
+type dirCursor struct {
+	listing file.Listing
+	cookie  uint64
+	done    bool
+}
+
+// listNext returns the next batch of a directory's entries, in the leader's order.
+func (v *Volume) listNext(dir ashlar.Inode, c *dirCursor) (out []fs.DirEntry, _ error) {
+	r, err := v.fs.ReadOn(v.ctx, v.cred, &c.listing, &wire.Readdir{Inode: dir, Cookie: c.cookie, Limit: readdirBatch, Plus: true})
+	if err != nil {
+		return nil, err
+	}
+	for k := range r.Entries {
+		out, c.cookie = append(out, &dirEntry{r.Entries[k]}), r.Entries[k].Cookie
+	}
+	c.done = r.EOF
+	return out, nil
+}
+
 // list returns all entries of a directory, in the leader's order.
-func (v *Volume) list(dir ashlar.Inode) ([]fs.DirEntry, error) {
-	var out []fs.DirEntry
-	var l file.Listing
-	for m := (&wire.Readdir{Inode: dir, Limit: readdirBatch, Plus: true}); ; {
-		r, err := v.fs.ReadOn(v.ctx, v.cred, &l, m)
+func (v *Volume) list(dir ashlar.Inode) (out []fs.DirEntry, _ error) {
+	for c := new(dirCursor); !c.done; {
+		batch, err := v.listNext(dir, c)
 		if err != nil {
 			return out, err
 		}
-		for k := range r.Entries {
-			out = append(out, &dirEntry{r.Entries[k]})
-			m.Cookie = r.Entries[k].Cookie
-		}
-		if r.EOF {
-			return out, nil
-		}
+		out = append(out, batch...)
 	}
+	return out, nil
 }
 
 // listVisible is list without a hidden SnapshotsDir.
 func (v *Volume) listVisible(dir ashlar.Inode) ([]fs.DirEntry, error) {
-	all, err := v.list(dir)
-	for n, d := range all {
+	all, listErr := v.list(dir)
+	all, err := v.visible(dir, all)
+	return all, cmp.Or(err, listErr)
+}
+
+// visible removes a hidden SnapshotsDir from entries of a directory.
+func (v *Volume) visible(dir ashlar.Inode, entries []fs.DirEntry) ([]fs.DirEntry, error) {
+	for n, d := range entries {
 		if unlisted, err := v.fs.Unlisted(v.ctx, dir, &d.(*dirEntry).d); err != nil {
 			return nil, err
 		} else if unlisted {
-			all = slices.Delete(all, n, n+1)
-			break
+			return slices.Delete(entries, n, n+1), nil
 		}
 	}
-	return all, err
+	return entries, nil
 }
 
 // ReadDir lists a directory, sorted by name. It omits [SnapshotsDir] if the volume hides it.

@@ -247,3 +247,28 @@ func TestLchmodDoesNotFollowALink(t *testing.T) {
 		t.Errorf("the target has the mode %v", fi.Mode())
 	}
 }
+
+func TestAnOpenDirectoryIsReadInBatches(t *testing.T) {
+	const count = 2*readdirBatch + 1
+	v := newVolume(filetest.New())
+	for i := range count {
+		ok(t, v.Mkdir(fmt.Sprint(i), 0o755))
+	}
+	f, err := v.OpenFile(".", os.O_RDONLY, 0)
+	ok(t, err)
+	defer f.Close()
+	first, err := f.ReadDir(1)
+	ok(t, err)
+	if len(f.entries) >= readdirBatch {
+		t.Errorf("reading one entry has loaded %d more", len(f.entries))
+	}
+	rest, err := f.ReadDir(-1)
+	ok(t, err)
+	names := map[string]bool{}
+	for _, e := range append(first, rest...) {
+		names[e.Name()] = true
+	}
+	if len(names) != count || len(rest) != count-1 {
+		t.Errorf("got %d names in %d entries, want %d", len(names), 1+len(rest), count)
+	}
+}

@@ -2,10 +2,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -221,19 +225,21 @@ func runLs(g *global, v *client.Volume, name string) error {
 	}
 	list := []fileEntry{}
 	if fi.IsDir() {
-		ds, err := v.ReadDir(name)
+		err := eachEntry(v, name, func(fi fs.FileInfo) error {
+			child, a := path.Join(name, fi.Name()), attrOf(fi)
+			f := browsedFile("/"+child, fi.Mode(), a.Size, a.UID, a.GID, fi.ModTime())
+			if f.Dir {
+				f.Measure = func(ctx context.Context) (uint64, error) { return treeSize(ctx, v, child) }
+			}
+			if !g.browses(f) {
+				list = append(list, newEntry(v, child, fi))
+			}
+			return nil
+		})
 		if err != nil {
 			return err
 		}
-		for _, d := range ds {
-			fi, err := d.Info()
-			if err != nil {
-				return err
-			}
-			if a := attrOf(fi); !g.browses(browsedFile(path.Join("/", name, d.Name()), fi.Mode(), a.Size, a.UID, a.GID, fi.ModTime())) {
-				list = append(list, newEntry(v, path.Join(name, d.Name()), fi))
-			}
-		}
+		slices.SortFunc(list, func(a, b fileEntry) int { return strings.Compare(string(a.Name), string(b.Name)) })
 	} else {
 		list = append(list, newEntry(v, name, fi))
 	}
@@ -246,6 +252,47 @@ func runLs(g *global, v *client.Volume, name string) error {
 	}
 	g.printTable(t)
 	return nil
+}
+
+// eachEntry calls fn for the entries of a directory, without holding all of them in memory.
+func eachEntry(v *client.Volume, name string, fn func(fs.FileInfo) error) error {
+	dir, err := v.OpenFile(name, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	for {
+		next, err := dir.ReadDir(1)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		fi, err := next[0].Info()
+		if err == nil {
+			err = fn(fi)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// treeSize adds up the sizes of the files below a directory. With an error, it returns the sum so far.
+func treeSize(ctx context.Context, v *client.Volume, name string) (sum uint64, _ error) {
+	dir, err := v.WithContext(ctx).SubVolume(name)
+	if err != nil {
+		return 0, err
+	}
+	err = eachEntry(dir, ".", func(fi fs.FileInfo) (err error) {
+		n := attrOf(fi).Size
+		if fi.IsDir() {
+			n, err = treeSize(ctx, dir, fi.Name())
+		}
+		sum += n
+		return err
+	})
+	return sum, err
 }
 
 // browsedFile describes a file for the console's file browser.

@@ -24,6 +24,9 @@ const (
 	listingsMax = 4
 	// listTimeout is shorter than replyTimeout. A backup's whole index is read for each page.
 	listTimeout = 100 * time.Second
+	// A page measures a snapshot's folders for measureBriefly, or on request for measureLong.
+	measureBriefly = 2 * time.Second
+	measureLong    = time.Minute
 )
 
 // The places in which the browser shows a directory, as values of the parameter "in".
@@ -75,6 +78,7 @@ type fileBrowser struct {
 	Versions            []option
 	Filter, Count       string
 	Sizes               string // the age of the folders' sizes
+	Measure             string // the address that measures the folders for longer
 	AsksKey, HasKey     bool
 	Here                string
 }
@@ -149,8 +153,10 @@ func (b *fileBrowser) navigate(l location) {
 func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) error {
 	if l.in == inSnapshot || l.in == inBackup {
 		versions, err := v.versions(ctx, l)
-		if err != nil {
+		if err != nil && len(versions) == 0 {
 			return err
+		} else if err != nil {
+			b.Error = capital(err.Error())
 		}
 		if len(versions) == 0 {
 			b.Parts, b.Actions = v.noVersions(l)
@@ -162,7 +168,7 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 		}
 		b.Version = l.version
 	}
-	call, list := v.listCall(l), newListing(l.dir, l.in == inTrash || l.in == inBackup)
+	call, list := v.listCall(l), newListing(l.dir, v.query.Get("q"), l.in == inTrash || l.in == inBackup)
 	if l.in == inBackup {
 		key := v.backupKeys.get(v.token(v.r))
 		if b.HasKey = key != nil; !b.HasKey {
@@ -171,18 +177,8 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 		}
 		call.Files = map[string][]byte{HeldKey: key}
 	}
-	select {
-	case v.listings <- struct{}{}:
-		defer func() { <-v.listings }()
-	case <-ctx.Done():
-		return errBusy
-	}
-	call.Each = list.add
-	if _, err := v.runNow(ctx, call); err != nil {
+	if err := v.readListing(ctx, b, call, list); err != nil {
 		return err
-	}
-	if l.in == inTrash && list.files >= TrashListMax {
-		b.Note = fmt.Sprintf("This page covers only the newest %d deletions. Open a folder to see its older ones.", TrashListMax)
 	}
 	if l.in == inVolume && len(list.dirs) > 0 {
 		b.Sizes = v.addFolderSizes(ctx, l, list)
@@ -191,6 +187,46 @@ func (v *visit) showDirectory(ctx context.Context, b *fileBrowser, l location) e
 		b.Actions = v.folderActions(l, len(list.rows) > 0)
 	}
 	v.showRows(b, l, list)
+	return nil
+}
+
+// readListing runs the command of a listing, and notes on the page if the result is incomplete.
+func (v *visit) readListing(ctx context.Context, b *fileBrowser, call Call, list *listing) error {
+	select {
+	case v.listings <- struct{}{}:
+		defer func() { <-v.listings }()
+	case <-ctx.Done():
+		return errBusy
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	budget, stopped := measureBriefly, false
+	if v.query.Has("measure") {
+		budget = measureLong
+	}
+	call.Each = func(f File) {
+		list.add(f)
+		if stopped = list.full && !list.recursive; stopped { // later files add to the sizes of a recursive listing
+			stop()
+		} else if b.In == inSnapshot {
+			list.measure(ctx, path.Base(f.Path), &budget)
+		}
+	}
+	if _, err := v.runNow(ctx, call); err != nil && !stopped {
+		return err
+	}
+	if budget <= 0 {
+		b.Sizes = "Some folders were not measured in time. Filter by name to measure fewer folders."
+		if !v.query.Has("measure") {
+			b.Measure = v.with("measure", "1")
+		}
+	}
+	if list.full {
+		b.Note = fmt.Sprintf("This page covers only %d of the folder's entries. Filter by name to find others. ", outputRowsMax)
+	}
+	if b.In == inTrash && list.files >= TrashListMax {
+		b.Note += fmt.Sprintf("This page covers only the newest %d deletions. Open a folder to see its older ones.", TrashListMax)
+	}
 	return nil
 }
 
@@ -221,15 +257,17 @@ func (v *visit) runNow(ctx context.Context, call Call) (*Output, error) {
 	return out, v.conf.Commands.Run(ctx, call, out)
 }
 
-// versions returns the snapshots or the backups of a volume, newest first.
+// versions returns the snapshots or the backups of a volume, newest first. If it cannot read a job, it
+// returns an error and the backups of the other jobs.
 func (v *visit) versions(ctx context.Context, l location) (all []Choice, err error) {
 	if l.in == inSnapshot {
 		out, err := v.runNow(ctx, Call{Name: "snapshot list", Args: []string{l.volume}})
 		if err != nil {
 			return nil, err
 		}
-		for _, c := range slices.Backward(out.choices("snapshot", "created")) {
-			all = append(all, Choice{c.Value, c.Note + ", " + strings.TrimPrefix(c.Value, l.volume+"@")})
+		sizes := out.choices("snapshot", "size")
+		for i, c := range slices.Backward(out.choices("snapshot", "created")) {
+			all = append(all, Choice{c.Value, c.Note + ", " + strings.TrimPrefix(c.Value, l.volume+"@") + ", " + sizes[i].Note})
 		}
 		return all, nil
 	}
@@ -237,16 +275,17 @@ func (v *visit) versions(ctx context.Context, l location) (all []Choice, err err
 		if j.Volume != l.volume && !j.Site {
 			continue
 		}
-		out, err := v.runNow(ctx, Call{Name: "backup status", Args: []string{j.Name}})
-		if err != nil {
-			return nil, err
+		out, failure := v.runNow(ctx, Call{Name: "backup status", Args: []string{j.Name}})
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("cannot list the backups of job %s: %w", j.Name, failure))
+			continue
 		}
 		for _, c := range out.choices("backup", "time") {
 			all = append(all, Choice{j.Name + "/" + c.Value, c.Note + ", " + j.Name})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Choice) int { return strings.Compare(b.Note, a.Note) })
-	return all, nil
+	return all, err
 }
 
 func (v *visit) noVersions(l location) ([]part, []link) {
@@ -279,7 +318,7 @@ func (v *visit) listCall(l location) Call {
 // showRows adds one page of a listing.
 func (v *visit) showRows(b *fileBrowser, l location, list *listing) {
 	b.Filter = v.query.Get("q")
-	rows := list.matching(b.Filter, v.query.Get("sort"))
+	rows := list.sorted(v.query.Get("sort"))
 	if len(rows) == 0 {
 		empty := map[bool]string{false: "This folder is empty.", true: "The trash has nothing from this folder."}[l.in == inTrash]
 		if b.Filter != "" {
@@ -337,6 +376,9 @@ func (l location) cells(r *fileRow, columns []column) []cell {
 	}
 	if r.sized {
 		cells[1].Text = config.FormatSize(r.Size)
+	}
+	if r.partial {
+		cells[1].Text = "at least " + cells[1].Text
 	}
 	if r.implied && l.in == inTrash {
 		cells[4].Text = "contains deleted files"

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,9 @@ type File struct {
 	Size        uint64    // 0 for a directory
 	Time        time.Time // of the last change, or of the deletion
 	ID          uint64    // of an entry in the trash
+	// Measure, if set, adds up the files below a directory. With an error, it returns the sum so far.
+	// It works only while the command runs.
+	Measure func(context.Context) (uint64, error)
 }
 
 // fileRow is an entry of the directory that the browser shows.
@@ -25,6 +29,7 @@ type fileRow struct {
 	name    string
 	implied bool // the command has listed only files below this directory
 	sized   bool // Size is known
+	partial bool // Size is a lower bound
 }
 
 // listing collects the entries of one directory. A file further down adds its size to the entry that contains it.
@@ -34,10 +39,12 @@ type listing struct {
 	rows      []*fileRow
 	dirs      map[string]*fileRow // the latest row of each subdirectory
 	files     int
+	words     []string // of the filter, in lower case
+	full      bool     // entries beyond outputRowsMax were dropped
 }
 
-func newListing(dir string, recursive bool) *listing {
-	return &listing{prefix: strings.TrimSuffix(dir, "/") + "/", recursive: recursive, dirs: map[string]*fileRow{}}
+func newListing(dir, filter string, recursive bool) *listing {
+	return &listing{prefix: strings.TrimSuffix(dir, "/") + "/", recursive: recursive, dirs: map[string]*fileRow{}, words: strings.Fields(strings.ToLower(filter))}
 }
 
 // add takes a file. A directory must come before its contents. That holds for the trash too, which
@@ -50,27 +57,46 @@ func (l *listing) add(f File) {
 	}
 	name, below, _ := strings.Cut(rest, "/")
 	if below == "" || name == "" || name == "." || name == ".." { // the key of an S3 object need not be a valid path
-		row := &fileRow{File: f, name: rest, sized: l.recursive || !f.Dir}
-		if l.rows = append(l.rows, row); f.Dir {
-			l.dirs[rest] = row
-		}
+		l.keep(&fileRow{File: f, name: rest, sized: l.recursive || !f.Dir})
 		return
 	}
 	dir := l.dirs[name]
 	if dir == nil {
 		dir = &fileRow{File: File{Path: l.prefix + name, Dir: true, Time: f.Time}, name: name, implied: true, sized: true}
-		l.rows, l.dirs[name] = append(l.rows, dir), dir
+		l.keep(dir)
 	}
 	dir.Size += f.Size
 }
 
-// matching returns the rows whose names contain every word of a filter, in an order such as "size"
-// or "-size". By default, directories come first.
-func (l *listing) matching(filter, order string) []*fileRow {
-	words := strings.Fields(strings.ToLower(filter))
-	rows := slices.DeleteFunc(l.rows, func(r *fileRow) bool {
-		return slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(strings.ToLower(r.name), w) })
-	})
+// keep adds a row if its name contains every word of the filter, and the listing is not full.
+func (l *listing) keep(r *fileRow) {
+	if slices.ContainsFunc(l.words, func(w string) bool { return !strings.Contains(strings.ToLower(r.name), w) }) {
+		return
+	}
+	if l.full = len(l.rows) >= outputRowsMax; l.full {
+		delete(l.dirs, r.name) // an earlier directory of this name must not get the contents
+	} else if l.rows = append(l.rows, r); r.Dir {
+		l.dirs[r.name] = r
+	}
+}
+
+// measure gives a directory that was just added its size. It spends at most the remaining budget.
+func (l *listing) measure(ctx context.Context, name string, budget *time.Duration) {
+	r := l.dirs[name]
+	if r == nil || r.Measure == nil || *budget <= 0 {
+		return
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, *budget)
+	defer cancel()
+	size, err := r.Measure(ctx)
+	r.Size, r.sized, r.partial = size, true, err != nil
+	*budget -= time.Since(began)
+}
+
+// sorted returns the rows in an order such as "size" or "-size". By default, directories come first.
+func (l *listing) sorted(order string) []*fileRow {
+	rows := l.rows
 	column, descending := strings.CutPrefix(order, "-")
 	slices.SortFunc(rows, func(a, b *fileRow) (first int) {
 		switch {

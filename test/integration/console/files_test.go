@@ -86,6 +86,8 @@ func TestTheFileBrowserCreatesEditsAndRestores(t *testing.T) {
 
 	u.press("projects")
 	u.press("Snapshots")
+	u.Sees("#files tbody tr:first-child", "3 KiB")
+	u.Sees("[name=version]", "KiB")
 	u.inspect("files/snapshot")
 	u.press("Current files")
 	u.press("Edit main:/projects")
