@@ -208,7 +208,7 @@ var offers = map[string]offer{
 	"quota get":    {grant: confides},
 	"quota list":   {grant: shows},
 	"quota remove": {grant: changes, flags: "user group"},
-	"quota report": {grant: shows},
+	"quota report": {grant: confides},
 	"quota set":    {grant: changes, flags: "user group bytes inodes"},
 
 	"repair pause":  {grant: operates},

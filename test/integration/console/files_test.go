@@ -286,7 +286,7 @@ func TestOnlyAnAdminSeesTheNamesOfFiles(t *testing.T) {
 		}
 		for _, path := range []string{
 			"/files?path=main:/", "/files?path=main:/&in=trash", "/task/permissions?path=main:/salaries", "/task/restore?path=main:/salaries&trash=1",
-			"/run/fs/ls?arg1=main:/", "/run/backup/ls", "/run/quota/set?arg1=main:/salaries",
+			"/run/fs/ls?arg1=main:/", "/run/backup/ls", "/run/quota/report", "/run/quota/set?arg1=main:/salaries",
 		} {
 			if _, status := read(v.http.Get(v.base + path)); status != http.StatusForbidden {
 				t.Errorf("%s gives the %s status %d", path, role, status)
