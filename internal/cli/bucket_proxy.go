@@ -12,7 +12,7 @@ import (
 
 func newBucketProxyCmd(g *global) *cobra.Command {
 	return newNoun("proxy", "trust HTTP proxies in front of the S3 gateways",
-		"S3 gateways take a client's address and protocol from a trusted proxy's headers.",
+		"S3 gateways take a client's address and protocol from a trusted proxy's headers.\nThe console takes the address too.",
 		"  ashlar bucket proxy set 10.0.0.5\n  ashlar bucket proxy status", newBucketProxySetCmd(g), newBucketProxyStatusCmd(g))
 }
 

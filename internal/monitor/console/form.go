@@ -235,7 +235,7 @@ func (v *visit) command() *Command {
 // form fills in that of a command. Nothing but its fields gets into the call.
 func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *form {
 	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
-	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles()}
+	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: v.actor(v.who, v.r), Secret: values.Get("secret"), Files: files, SeesFiles: v.seesFiles()}
 	if f.call.Was = formerValues(c, values); f.call.Was != nil {
 		f.Was = values.Get(wasKey)
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/sys/forwarded"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -19,6 +21,12 @@ const LinkPath = "/sign-in?link="
 func remote(r *http.Request) netip.Addr {
 	a, _ := netip.ParseAddrPort(r.RemoteAddr) // it is of TCP
 	return a.Addr().Unmap()
+}
+
+// clientAddr returns the address of a request's client, which may be behind trusted proxies.
+func (c *Console) clientAddr(r *http.Request) netip.Addr {
+	client, _ := forwarded.Client(remote(r), r.Header, c.conf.Gate.Proxies()) // a malformed header counts against the proxy
+	return cmp.Or(client, remote(r))
 }
 
 // private tells whether nobody else hears a request. If not, it sends the client to TLS.
@@ -47,7 +55,7 @@ func (c *Console) Guard(h http.Handler) http.Handler {
 		if _, ok := c.conf.Gate.Who(c.token(r)); !ok && !ownMachine(r) {
 			err := errors.New("metrics require the name and password of a console user: create one with `ashlar console user add prometheus`")
 			if name, password, ok := r.BasicAuth(); ok {
-				_, err = c.conf.Gate.Verify(r.Context(), name, password, remote(r))
+				_, err = c.conf.Gate.Verify(r.Context(), name, password, c.clientAddr(r))
 			}
 			if err != nil {
 				w.Header().Set("WWW-Authenticate", `Basic realm="Ashlar", charset="UTF-8"`)
@@ -62,7 +70,7 @@ func (c *Console) Guard(h http.Handler) http.Handler {
 
 // refused notes that somebody was not let in, and returns the status: usual, unless they are to wait.
 func (c *Console) refused(r *http.Request, err error, usual int) int {
-	c.refusals.Warn("rejected a login to the console", "addr", remote(r), "err", err)
+	c.refusals.Warn("rejected a login to the console", "addr", c.clientAddr(r), "err", err)
 	if errors.Is(err, access.ErrGuesses) {
 		return http.StatusTooManyRequests
 	}
@@ -119,8 +127,8 @@ func (c *Console) signedIn(serve func(*visit)) http.Handler {
 }
 
 // actor is a person as the event log has them.
-func actor(who access.Login, r *http.Request) string {
-	return fmt.Sprintf("console %s from %s", who.Name, remote(r))
+func (c *Console) actor(who access.Login, r *http.Request) string {
+	return fmt.Sprintf("console %s from %s", who.Name, c.clientAddr(r))
 }
 
 // within returns a path of the console, and "/" for what would lead a browser elsewhere.
@@ -149,16 +157,16 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 		err   error
 	)
 	if link := r.PostFormValue("link"); link != "" {
-		who, token, err = c.conf.Gate.Redeem(r.Context(), link, remote(r))
+		who, token, err = c.conf.Gate.Redeem(r.Context(), link, c.clientAddr(r))
 	} else {
-		who, token, err = c.conf.Gate.SignIn(r.Context(), d.Name, r.PostFormValue("password"), remote(r))
+		who, token, err = c.conf.Gate.SignIn(r.Context(), d.Name, r.PostFormValue("password"), c.clientAddr(r))
 	}
 	if err != nil {
 		d.Error = capital(err.Error()) + "."
 		c.render(w, r, c.refused(r, err, http.StatusForbidden), "door", d)
 		return
 	}
-	c.conf.Record(actor(who, r), wire.Event{Kind: wire.EventConsole, Subject: who.Name, What: "signed in as " + string(who.Role)})
+	c.conf.Record(c.actor(who, r), wire.Event{Kind: wire.EventConsole, Subject: who.Name, What: "signed in as " + string(who.Role)})
 	http.SetCookie(w, c.cookie(r, token, access.LoginValid))
 	http.Redirect(w, r, d.Back, http.StatusSeeOther)
 }

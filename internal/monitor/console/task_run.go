@@ -43,7 +43,7 @@ func (v *visit) startTask(ctx context.Context, f *taskForm) (*job, error) {
 
 // prepareStep completes a call, checks that the visitor may run it, and returns its command line.
 func (v *visit) prepareStep(call *Call) (string, error) {
-	call.By, call.SeesFiles = actor(v.who, v.r), v.seesFiles()
+	call.By, call.SeesFiles = v.actor(v.who, v.r), v.seesFiles()
 	if names := call.Flags[keyFlag]; len(names) == 1 && names[0] == HeldKey {
 		key := v.backupKeys.get(v.token(v.r))
 		if key == nil {

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -41,6 +42,7 @@ type Gate struct {
 	docs      ashlar.DocumentStore
 	revoked   func(wire.KeyID) bool
 	passwords *passwords
+	proxies   atomic.Pointer[wire.TrustedProxies]
 
 	mu    sync.Mutex
 	state *State
@@ -59,10 +61,37 @@ func NewGate(docs ashlar.DocumentStore, revoked func(wire.KeyID) bool) *Gate {
 
 // Run follows the documents until ctx ends.
 func (g *Gate) Run(ctx context.Context) {
-	for ctx.Err() == nil {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { g.follow(ctx, wire.ProxiesDocument, g.readProxies) })
+	g.follow(ctx, prefix, func(ctx context.Context) (uint64, error) {
 		err := g.Refresh(ctx)
+		return g.State().revision, err
+	})
+}
+
+// Proxies returns the trusted HTTP proxies, as they were last read.
+func (g *Gate) Proxies() []netip.Prefix {
+	if p := g.proxies.Load(); p != nil {
+		return p.Networks
+	}
+	return nil
+}
+
+func (g *Gate) readProxies(ctx context.Context) (uint64, error) {
+	docs, revision, err := g.docs.Documents(ctx, wire.ProxiesDocument)
+	if err == nil {
+		g.proxies.Store(new(decode[wire.TrustedProxies](docs, "")[wire.ProxiesDocument]))
+	}
+	return revision, err
+}
+
+// follow calls read now, and after each change of the documents with a prefix.
+func (g *Gate) follow(ctx context.Context, prefix string, read func(context.Context) (revision uint64, _ error)) {
+	for ctx.Err() == nil {
+		revision, err := read(ctx)
 		if err == nil {
-			_, err = g.docs.WatchDocuments(ctx, prefix, g.State().revision)
+			_, err = g.docs.WatchDocuments(ctx, prefix, revision)
 		}
 		if err != nil {
 			select {
