@@ -109,9 +109,13 @@ func (t *task) s3Instructions(ctx context.Context, bucket, printed string) []con
 		return strings.Trim(value, "'")
 	}
 	var endpoints []string
+	var authority []byte
 	host, fixed := "", true
 	_ = t.g.admin(func(a *admin.Conn) (err error) { // the text then has a placeholder
 		host, fixed = gatewayHost(ctx, a)
+		if trust, err := a.Trust(ctx); err == nil {
+			authority = trust.Certificate
+		}
 		endpoints, err = a.S3Endpoints(ctx)
 		return err
 	})
@@ -124,7 +128,7 @@ func (t *task) s3Instructions(ctx context.Context, bucket, printed string) []con
 			byScheme[u.Scheme] = u.String()
 		}
 	}
-	endpoint, id, secret := cmp.Or(byScheme["http"], byScheme["https"], "http://GATEWAY:9000"), variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")
+	endpoint, id, secret := cmp.Or(byScheme["https"], byScheme["http"], "https://GATEWAY:9443"), variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")
 	out := []console.Instruction{{
 		Title: "Settings for the application", Note: "Copy the secret key now. You cannot see it again.",
 		Text: fmt.Sprintf("Endpoint:    %s\nRegion:      us-east-1\nBucket:      %s\nAccess key:  %s\nSecret key:  %s\nAddressing:  path style", endpoint, bucket, id, secret),
@@ -133,14 +137,25 @@ func (t *task) s3Instructions(ctx context.Context, bucket, printed string) []con
 		Text: fmt.Sprintf("export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\nexport AWS_DEFAULT_REGION=us-east-1\naws --endpoint-url %s s3 ls s3://%s",
 			shellQuoted(id), shellQuoted(secret), shellQuoted(endpoint), bucket),
 	}}
-	if https := byScheme["https"]; https != "" {
-		out = append(out, console.Instruction{
-			Title: "Encrypted connections", Note: "Use the endpoint " + https + ". Unless the gateways have your own certificate, the client must trust the cluster's CA.",
-			Link: "Show the CA certificate", LinkURL: "/run/trust/authority?back=/buckets",
-		})
+	if strings.HasPrefix(endpoint, "https:") {
+		out = slices.Insert(out, 1, authorityInstruction(authority))
+	}
+	if plain := byScheme["http"]; plain != "" && plain != endpoint {
+		out = append(out, console.Instruction{Title: "Without encryption", Note: "On a trusted network, a client can also use " + plain + "."})
 	}
 	if len(endpoints) == 0 {
 		return append(out, console.Instruction{Title: "No gateway serves S3 yet", Note: "The overview shows the reason. The bucket's page lists the endpoints later."})
 	}
 	return append(out, failoverAdvice(fixed)...)
+}
+
+// authorityInstruction makes an S3 client trust the cluster's CA. Without the certificate, it links to it.
+func authorityInstruction(certificate []byte) console.Instruction {
+	i := console.Instruction{Title: "Trust the cluster's CA", Note: "Do this on the client, unless the gateways have your own certificate."}
+	if len(certificate) == 0 {
+		i.Link, i.LinkURL = "Show the CA certificate", "/run/trust/authority?back=/buckets"
+	} else {
+		i.Text = fmt.Sprintf("cat > ashlar-ca.pem <<EOF\n%sEOF\nexport AWS_CA_BUNDLE=\"$PWD/ashlar-ca.pem\"", certificate)
+	}
+	return i
 }

@@ -133,11 +133,14 @@ func (t *task) planSharedFolder(ctx context.Context, dir remote, users *ashlar.C
 func (t *task) planExport(ctx context.Context, dir remote) error {
 	users, mode := &ashlar.Cred{}, "1777"
 	if text := t.Answers["owner"]; text != "" {
+		if !strings.Contains(text, ":") {
+			text += ":" // the user's primary group
+		}
 		owner, err := parseOwner(ctx, text)
 		if err != nil {
 			return wrongIf("owner", err)
 		}
-		users, mode = &ashlar.Cred{UID: uint32(max(owner.uid, 0)), GID: uint32(max(owner.gid, 0))}, "2770"
+		users, mode = &ashlar.Cred{UID: uint32(max(owner.uid, 0)), GID: uint32(owner.gid)}, "2770"
 	}
 	warnings, err := t.planSharedFolder(ctx, dir, users, mode)
 	if err != nil {

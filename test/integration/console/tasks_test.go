@@ -168,6 +168,13 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	on(m.Client, "nfs-cp /etc/passwd 'nfs://"+floating+"/main/builds/file'")
+	u.begin("share")
+	u.Follow(`.choice [href*="variant=nfs"]`)
+	u.fill("#q-folder", "private", "#q-clients", client, "#q-owner", "3000")
+	u.refused("#q-owner", "user and group ID")
+	u.fill("#q-owner", "alice")
+	u.submit()
+	u.Sees("#steps", "--owner 2001:2001")
 
 	on(m.Nodes[0], "ashlar image create web1 --size 1GiB") // as after an attempt that has failed halfway
 	u.begin("disk")
@@ -195,7 +202,9 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.inspect("task/bucket-done")
 	u.Press(".copy", "\r")
 	u.Await(`getSelection().toString().includes("Secret key")`)
-	const aws = `aws() { curl -fsS --noproxy '*' --aws-sigv4 aws:amz:$AWS_DEFAULT_REGION:s3 -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -T /etc/passwd "$2/${5#s3://}/file"; }` + "\n"
+	u.Sees("#result pre", "https://"+floating)
+	aws := "cd /run\n" + u.text("Trust the cluster's CA") + "\n" +
+		`aws() { curl -fsS --cacert "$AWS_CA_BUNDLE" --noproxy '*' --aws-sigv4 aws:amz:$AWS_DEFAULT_REGION:s3 -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -T /etc/passwd "$2/${5#s3://}/file"; }` + "\n"
 	on(m.Client, aws+u.text("AWS command line"))
 	on(m.Nodes[0], "ashlar fs stat main:/photos/file")
 	u.begin("bucket")
