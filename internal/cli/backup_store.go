@@ -29,6 +29,15 @@ const jobStoreHelp = storeHelp + `
 If you omit STORE, the cluster supplies the job's store and its credentials.
 For a directory, run the command on a node of the job.`
 
+// consoleStores is the only directory of a node in which a console user may create backup stores.
+// A node never creates this directory, so the owner of the machine decides whether it exists.
+const consoleStores = "/mnt/ashlar-backup"
+
+func isConsoleStore(location string) bool {
+	name, ok := strings.CutPrefix(location, consoleStores+"/")
+	return ok && job.ValidName(name)
+}
+
 // storeOptions are the flags that say how to reach a backup store.
 type storeOptions struct {
 	config             store.Config
@@ -53,8 +62,8 @@ func (o *storeOptions) read(g *global, location string) (c store.Config, secret 
 		return c, "", err
 	}
 	switch _, inTerminal := g.environment.(terminalEnv); {
-	case !inTerminal && !c.IsS3():
-		return c, "", usagef("the console accepts only a store of the form s3://BUCKET/PREFIX: for a directory, run the command in a terminal")
+	case !inTerminal && !c.IsS3() && !isConsoleStore(location):
+		return c, "", usagef("the console accepts only the stores s3://BUCKET/PREFIX and %s/NAME: for another directory, run the command in a terminal", consoleStores)
 	case inTerminal && c.IsS3():
 		c.AccessKey = cmp.Or(c.AccessKey, os.Getenv("AWS_ACCESS_KEY_ID"))
 		c.Region = cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))

@@ -50,7 +50,8 @@ const (
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
 // None may read or write a file of the node, or run a program that its owner has not put there for
 // that: a FILE, and --ca-file, come from the browser through the environment.
-// Only "disk add" and "disk replace" name a directory of a node, which must be empty or an Ashlar disk.
+// There are two exceptions. "disk add" and "disk replace" name a directory that is empty or an Ashlar disk.
+// "backup add" names a directory in consoleStores.
 // What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
 	"address add":    {grant: changes, flags: "interface home pool failback routed"},

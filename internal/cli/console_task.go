@@ -42,7 +42,7 @@ func (cc consoleCommands) Tasks() (all []*console.Task) {
 		(*task).askDisk, (*task).planDisk)
 	add(console.Task{Name: "bucket", Title: "Create a bucket with a key", Icon: "buckets", Summary: "Give an application its own S3 storage."},
 		(*task).askBucket, (*task).planBucket)
-	add(console.Task{Name: "backup", Title: "Set up a backup", Icon: "backups", Summary: "Copy data to an S3 server outside the cluster every night."},
+	add(console.Task{Name: "backup", Title: "Set up a backup", Icon: "backups", Summary: "Copy data to another S3 server, a disk or a NAS every night."},
 		(*task).askBackup, (*task).planBackup)
 	add(console.Task{Name: "replace", Title: "Replace a disk", Icon: "disks", Summary: "Swap a failed or old drive of a node for a new one."},
 		(*task).askReplace, (*task).planReplace)

@@ -57,3 +57,12 @@ func TestTheBucketTaskSaysWhenItsKeyIsNotLimitedToObjects(t *testing.T) {
 		}
 	}
 }
+
+func TestTheConsoleAcceptsBackupStoresInOnlyOneDirectory(t *testing.T) {
+	g := newConsoleGlobal(nil, console.Call{}, &console.Output{})
+	for _, rest := range []string{"/store", "", "/", "/.", "/..", "/.. ", "/../other", "/link/store", "-other/store"} {
+		if _, _, err := new(storeOptions).read(g, consoleStores+rest); (err == nil) != (rest == "/store") {
+			t.Errorf("%q: got %v", rest, err)
+		}
+	}
+}

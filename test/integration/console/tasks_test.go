@@ -109,7 +109,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	harness.Require(t, "ctdbd", "smbclient", "nfs-cp", "iscsi-readcapacity16", "curl")
 	m := address.StartMachines(t, map[string]string{
 		"/etc/passwd":    "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\nalice:x:2001:2001::/:/bin/false\n",
-		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "",
+		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "", "/mnt": "",
 	})
 	on := func(machine address.Machine, script string) string {
 		t.Helper()
@@ -215,6 +215,23 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.Press("#q-existing", " ")
 	u.submit()
 	on(m.Client, aws+u.text("AWS command line"))
+
+	u.begin("backup")
+	u.Follow(`.choice [href*="variant=directory"]`)
+	u.Press("#q-source", "Volume main")
+	u.fill("#q-public-key", strings.TrimSpace(on(m.Nodes[0], `ashlar backup keygen /run/ashlar-backup.key | grep -o 'age1.*'`)))
+	u.Press("#q-saved", " ")
+	u.inspect("task/directory-form")
+	u.Follow("#run")
+	u.Sees(".error", "no such file or directory")              // the node does not create the mount point
+	if u.Eval(`document.querySelector("#result")`) != "null" { // the machine is slow
+		u.press("Try again")
+	}
+	on(m.Nodes[0], "mkdir /mnt/ashlar-backup")
+	u.submit()
+	u.inspect("task/directory-done")
+	on(m.Nodes[0], "ashlar backup run main; cd /run; "+u.text("If you lose the cluster")+"; cmp restored/photos/file /etc/passwd")
+
 	if events := on(m.Nodes[0], "ashlar events"); !strings.Contains(events, "ashlar fs mkdir main:/builds") || strings.Contains(events, "twelve-letters") {
 		t.Errorf("the events are\n%s", events)
 	}
