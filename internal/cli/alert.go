@@ -35,7 +35,7 @@ that are still running report that.`,
 		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert test
   ashlar alert silence n2 2h`,
-		newAlertAddCmd(g), newAlertImportCmd(g), newAlertListCmd(g), newAlertRemoveCmd(g), newAlertTestCmd(g),
+		newAlertAddCmd(g), newAlertEditCmd(g), newAlertImportCmd(g), newAlertListCmd(g), newAlertRemoveCmd(g), newAlertTestCmd(g),
 		newAlertSilenceCmd(g), newAlertUnsilenceCmd(g), newAlertSetCmd(g))
 }
 
@@ -230,7 +230,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 		}
 		if r.Problem != "" {
 			g.sayf("%s: from %s: %s", r.Receiver, r.Node, r.Problem)
-			err = hintf(errors.New("some test messages were not delivered to their alert receivers"), "fix the receiver, or run `ashlar alert remove %s` and add it again", r.Receiver)
+			err = hintf(errors.New("some test messages were not delivered to their alert receivers"), "fix the receiver, or change its settings with `ashlar alert edit %s`", r.Receiver)
 		}
 	}
 	if g.json {

@@ -107,6 +107,21 @@ func (o *receiverOptions) tlsFlag(g *global, c *cobra.Command, usage string) {
 	g.completeFlag(c, "tls", cobra.FixedCompletions(alert.MailTLS, cobra.ShellCompDirectiveNoFileComp))
 }
 
+// completeServer gives a mail server its default port and TLS mode.
+func (o *receiverOptions) completeServer() {
+	if _, _, err := net.SplitHostPort(o.Server); err != nil {
+		port := "25"
+		if o.TLS == alert.ImplicitTLS {
+			port = "465"
+		}
+		o.Server = net.JoinHostPort(strings.Trim(o.Server, "[]"), port)
+	}
+	if strings.HasSuffix(o.Server, ":465") {
+		o.TLS = cmp.Or(o.TLS, alert.ImplicitTLS)
+	}
+	o.TLS = cmp.Or(o.TLS, alert.StartTLS)
+}
+
 func newAlertMailCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	c := o.command(g, alert.Mail, &cobra.Command{
@@ -122,17 +137,8 @@ or standard input. It is stored encrypted and is never shown again.`,
 		if o.Server == "" {
 			return usagef("--smtp is missing: specify the mail server, such as smtp.example.com:587")
 		}
-		if _, _, err := net.SplitHostPort(o.Server); err != nil {
-			port := "25"
-			if o.TLS == alert.ImplicitTLS {
-				port = "465"
-			}
-			o.Server = net.JoinHostPort(strings.Trim(o.Server, "[]"), port)
-		}
-		if strings.HasSuffix(o.Server, ":465") {
-			o.TLS = cmp.Or(o.TLS, alert.ImplicitTLS)
-		}
-		if o.To, o.TLS = a, cmp.Or(o.TLS, alert.StartTLS); o.User != "" {
+		o.completeServer()
+		if o.To = a; o.User != "" {
 			o.cred.Password, err = g.readCredential(o.secretFile, "ASHLAR_SMTP_PASSWORD", "password of "+o.User)
 		} else if o.secretFile != "" {
 			return usagef("--password-file requires --user")

@@ -50,8 +50,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"dns at": addressChoices, "dns pool": addressPoolChoices, "dns add policy": fixedChoices("connections", "round-robin"),
 	"dns remove NAME": completed((*global).completeZones),
 
-	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert add webhook format": fixedChoices(alert.Formats...),
-	"alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
+	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert format": fixedChoices(alert.Formats...),
+	"alert edit NAME": alertChoices(receiverNames), "alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
 
 	"backup BACKUP": orOther(backupChoices), "backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices,
 	"backup VOLUME:|IMAGE": either(fixedChoices(job.SiteSource), either(pathChoices, imageChoices)), "backup source": orOther(imageChoices),

@@ -65,6 +65,7 @@ var offers = map[string]offer{
 	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user ca-file", secret: "password"},
 	"alert add program":   {grant: changes, flags: "name critical moves"},
 	"alert add webhook":   {grant: changes, flags: "name format critical moves ca-file", secret: bearerToken},
+	"alert edit":          {grant: changes, flags: "to smtp tls from helo user url format program every critical moves ca-file", secret: "new password or bearer token, if it changes"},
 	"alert import":        {grant: changes, flags: "tls name critical moves ca-file"},
 	"alert list":          {grant: shows},
 	"alert remove":        {grant: changes},

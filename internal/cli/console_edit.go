@@ -20,6 +20,7 @@ type editor struct {
 	selects string // flags that name the object too
 	// replaces is set if the command needs all fields, and not only those that have changed.
 	replaces bool
+	hasKinds bool              // only the flags that current returns apply to the object
 	together []string          // flags that the command needs if one of them has changed
 	emptied  map[string]string // by flag, the FLAG=VALUE that an emptied field stands for
 	// adjust, if set, completes the flags that the command gets.
@@ -83,7 +84,7 @@ func sameLines(a, b string) bool {
 
 // checkEdited refuses a form with current values in which the user has changed nothing.
 func checkEdited(call console.Call, c *cobra.Command) error {
-	if e := editors[call.Name]; call.Was != nil && !e.replaces && !givesFlag(c, strings.Fields(e.selects)...) {
+	if e := editors[call.Name]; call.Was != nil && !e.replaces && call.Secret == "" && !givesFlag(c, strings.Fields(e.selects)...) {
 		return errors.New("nothing was saved, because no field was changed")
 	}
 	return nil

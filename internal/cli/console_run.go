@@ -42,6 +42,7 @@ func describeOffers() map[string]*console.Command {
 			f := flagField(c, c.Flag(flag))
 			f.Required = f.Required || flag == o.needed
 			f.Selects = slices.Contains(strings.Fields(editors[name].selects), flag)
+			f.Conditional = editors[name].hasKinds
 			d.Flags = append(d.Flags, f)
 		}
 		all[name] = d
@@ -89,7 +90,7 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 	f := console.Field{Name: flag.Name, Required: strings.Contains(c.Use, " --"+flag.Name+" "), File: strings.HasSuffix(flag.Name, "-file")}
 	_, f.Help = pflag.UnquoteUsage(flag)
 	_, f.List = flag.Value.(pflag.SliceValue)
-	switch set := c.Name() == "set"; { // which leaves as it is what it is not told
+	switch set := c.Name() == "set" || c.Name() == "edit"; { // which leaves as it is what it is not told
 	case flag.Value.Type() == "bool" && (set || flag.DefValue == "true"):
 		f.Choices = []string{"true", "false"}
 	case flag.Value.Type() == "bool":

@@ -22,6 +22,7 @@ import (
 // editors has the commands whose forms open with the current values.
 var editors = map[string]editor{
 	"address set": {current: viaAdmin(addressValues), names: 1},
+	"alert edit":  {current: viaAdmin(receiverValues), names: 1, hasKinds: true},
 	"alert set":   {current: viaAdmin(alertValues)},
 	"backup set": {
 		current: viaAdmin(backupValues), names: 1, together: []string{"verify-every", "verify-parts"}, adjust: addAccessKey,
@@ -37,6 +38,7 @@ var editors = map[string]editor{
 	"dns add":                 {current: viaAdmin(zoneValues), names: 1},
 	"encryption recovery-key": {current: viaAdmin(encryptionAtRestValues), replaces: true},
 	"encryption require":      {current: viaAdmin(encryptionAtRestValues), replaces: true},
+	"export principal add":    {current: viaAdmin(principalValues), names: 1, replaces: true},
 	"export set":              {current: viaAdmin(exportValues), names: 1, selects: "to", emptied: map[string]string{"xprtsec": "xprtsec=none:tls:mtls"}},
 	"image resize":            {current: imageValues, names: 1, replaces: true},
 	"key set": {
@@ -147,6 +149,15 @@ func alertValues(ctx context.Context, a *admin.Conn, _ console.Call) settingValu
 	})
 }
 
+func receiverValues(ctx context.Context, a *admin.Conn, call console.Call) settingValues {
+	if conf, err := alert.ReadConfig(ctx, a); err == nil {
+		if r, err := conf.Receiver(call.Args[0]); err == nil {
+			return receiverFields(r)
+		}
+	}
+	return nil
+}
+
 func backupValues(ctx context.Context, a *admin.Conn, call console.Call) settingValues {
 	j, err := job.Read(ctx, a, call.Args[0])
 	if err != nil {
@@ -243,6 +254,16 @@ func exportValues(ctx context.Context, a *admin.Conn, call console.Call) setting
 				"manage-gids": r.ManageGIDs, "ino32": r.Ino32, "sec": cmp.Or(r.Sec, admin.SecSys),
 				"xprtsec": strings.ReplaceAll(cmp.Or(r.Xprtsec, "none:tls:mtls"), ":", "\n"),
 			})
+		}
+	}
+	return nil
+}
+
+func principalValues(ctx context.Context, a *admin.Conn, call console.Call) settingValues {
+	all, _ := admin.ReadPrincipals(ctx, a)
+	for _, p := range all {
+		if p.Name == call.Args[0] {
+			return settingValues{"UID:GID[,GID...]": fmt.Sprintf("%d:%s", p.UID, strings.Join(texts(append([]uint32{p.GID}, p.Groups...)), ","))}
 		}
 	}
 	return nil

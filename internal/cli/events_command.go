@@ -16,7 +16,7 @@ const withheld = "***"
 
 var (
 	// secretFlag matches the names of flags whose values are withheld.
-	secretFlag = regexp.MustCompile(`(^|-)(join|token|secret|password|header)$`)
+	secretFlag = regexp.MustCompile(`(^|-)(join|token|secret|password|header|url)$`)
 	// anyURL matches a URL, with its scheme: the rest is often all that a webhook asks for.
 	anyURL    = regexp.MustCompile(`(?s)(\w+://).*`)
 	shellWord = regexp.MustCompile(`^[\pL\pN_@%+=:,./*-]+$`)

@@ -23,6 +23,7 @@ var emptyAllowed = map[string]string{
 	"address add":           "home interface pool",
 	"address set":           "pool",
 	"alert add mail":        "from helo",
+	"alert edit":            "from helo user",
 	"alert set":             "name",
 	"ctdb":                  "debug node separator",
 	"dev up":                "console mount volume",

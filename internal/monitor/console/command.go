@@ -64,6 +64,8 @@ type Field struct {
 	File     bool // it names one, which the browser sends
 	Selects  bool // it is a flag that names the object to edit
 	Choices  []string
+	// Conditional is set if an edit form has the field only for objects that have such a setting.
+	Conditional bool
 }
 
 // Call is one use of a command.

@@ -250,6 +250,9 @@ func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *fo
 		}
 		if f.Was != "" {
 			typed = in.edit(f.call.Was, i < len(c.Args), typed)
+			if in.Conditional && !in.Edited {
+				continue
+			}
 		}
 		switch given := in.fill(typed); {
 		case len(given) == 0 && in.Required:

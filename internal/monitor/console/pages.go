@@ -56,7 +56,7 @@ var pages = []*page{
 		{title: "Pools", command: "pool list", each: []action{{"Edit", "pool set: {pool}"}}},
 		{
 			title: "Pools of directories", command: "pool directories", every: seldom, empty: "No volume yet.",
-			actions: []action{{"Assign a pool", "pool assign"}}, each: []action{{"Edit", "pool assign: {path} {pool}"}},
+			actions: []action{{"Assign a pool", "pool assign"}, {"Unassign", "pool unassign"}}, each: []action{{"Edit", "pool assign: {path} {pool}"}},
 		},
 		{title: "Repair", command: "repair status", each: []action{{"Pause", "repair pause: {pool}"}, {"Resume", "repair resume: {pool}"}}},
 		{title: "Placement groups", make: (*visit).listGroups},
@@ -170,6 +170,7 @@ var pages = []*page{
 			actions: []action{{"New account", "target account add"}},
 			each:    []action{{"Edit", "target account set: {account}"}, {"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
 		},
+		{title: "Portals", command: "target portal list", every: seldom, actions: []action{{"Add a portal", "target portal add"}, {"Remove a portal", "target portal remove"}}},
 	}},
 	{
 		Path: "/target", Title: "Target", under: "/targets",
@@ -197,7 +198,12 @@ var pages = []*page{
 		},
 		{
 			title: "SMB privileges", command: "smb privilege list", every: seldom, empty: "No user or group has Windows privileges. Tools such as robocopy need them to copy owners and audit lists.",
-			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Revoke", "smb privilege revoke: {name}"}},
+			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Grant", "smb privilege grant: {name}"}, {"Revoke", "smb privilege revoke: {name}"}},
+		},
+		{
+			title: "Kerberos principals", command: "export principal list", every: seldom, empty: "No principal is mapped to a user ID. Only NFS with Kerberos uses such mappings.",
+			actions: []action{{"New mapping", "export principal add"}, {"Set the keytab", "export keytab set"}},
+			each:    []action{{"Edit", "export principal add: {principal}"}, {"Remove", "export principal remove: {principal}"}},
 		},
 	}},
 	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"Create a bucket with a key", "/task/bucket"}, {"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
@@ -232,8 +238,11 @@ var pages = []*page{
 
 	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Add mail", "alert add mail"}}, panels: []panel{{
 		title: "Receivers, alerts and silences", command: "alert list", every: often,
-		actions: []action{{"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Silence", "alert silence"}, {"Edit", "alert set"}},
-		each:    []action{{"Test", "alert test: {receiver}"}, {"Remove", "alert remove: {receiver}"}, {"End", "alert unsilence: {silenced}"}},
+		actions: []action{{"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Add a program", "alert add program"}, {"Silence", "alert silence"}, {"Edit the settings", "alert set"}},
+		each: []action{
+			{"Test", "alert test: {receiver}"}, {"Edit", "alert edit: {receiver}"}, {"Remove", "alert remove: {receiver}"},
+			{"Edit", "alert silence: {silenced}"}, {"End", "alert unsilence: {silenced}"},
+		},
 	}}},
 	{Path: "/access", Title: "Access", actions: []action{{"New user", "console user add"}}, panels: []panel{
 		{

@@ -137,6 +137,36 @@ func TestAWebhookOfTheConsoleHasItsToken(t *testing.T) {
 	}
 }
 
+func TestAnEditedWebhookKeepsItsTokenOnlyForTheSameServer(t *testing.T) {
+	var got atomic.Value
+	record := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		got.Store(r.URL.Path + " " + r.Header.Get("Authorization"))
+	})
+	hook, other := httptest.NewServer(record), httptest.NewServer(record)
+	t.Cleanup(hook.Close)
+	t.Cleanup(other.Close)
+	c := start(t, "--nodes", "1")
+	v := c.visitor("n1")
+	v.link()
+	v.run("alert add webhook", "arg1", hook.URL+"/k3y-a", "secret", "one")
+	v.send("/run/alert/edit", http.StatusUnprocessableEntity, "give it again", "arg1", "webhook", "--url", other.URL)
+	v.send("/run/alert/edit", http.StatusUnprocessableEntity, "does not apply", "arg1", "webhook", "--user", "alice")
+	for _, x := range [][]string{
+		{"/k3y-a Bearer one", "--format", "slack"},
+		{"/k3y-b Bearer one", "--url", hook.URL + "/k3y-b"},
+		{"/k3y-b Bearer two", "secret", "two", "was", "url="},
+		{"/k3y-c Bearer three", "--url", other.URL + "/k3y-c", "secret", "three"},
+	} {
+		v.run("alert edit", append(x[1:], "arg1", "webhook")...)
+		if v.run("alert test"); got.Load() != x[0] {
+			t.Errorf("%q: the webhook got %q", x, got.Load())
+		}
+	}
+	if strings.Contains(v.expect("/run/alert/edit?arg1=webhook", "slack")+c.Ashlar("events", "-json")+c.Logs(), "k3y-") {
+		t.Error("the form or a log shows the URL")
+	}
+}
+
 func (c *cluster) fileOf(node, name string) string {
 	b, _ := os.ReadFile(filepath.Join(c.Dir, node, name))
 	return string(b)

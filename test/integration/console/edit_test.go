@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/alert/alerttest"
 )
 
 func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
@@ -14,6 +16,7 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		"share add team main:/ --users alice,bob --comment Plans --encrypt --to 10.0.0.0/8", "export add main:/ --to 10.0.0.0/8 --read-only",
 		"quota set main:/ --bytes 1537MiB", "quota set main:/ --user 7 --inodes 50", "bucket create photos main:/photos --versioning", "key create app --s3 --bucket photos --uid 5 --gid 6",
 		"snapshot schedule add nightly main:/ --every 1d --at 22:30 --keep 7d", "disk set 1 --labels ssd", "target lun set 1 1 --iops 500",
+		"alert add program sms --critical", "export principal add alice@EXAMPLE.COM 2001:100,27",
 	} {
 		c.Ashlar(strings.Fields(command)...)
 	}
@@ -39,13 +42,15 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		{"disk?name=1", "disk/set", "--labels", "", "fast", "disk set 1 --labels ssd --labels fast"},
 		{"metadata", "metadata/set", "--keep", "6", "9", "metadata set --keep 9"},
 		{"alerts", "alert/set", "--name", "", "berlin", "alert set --name berlin"},
+		{"alerts", "alert/edit", "--program", "sms", "pager", "alert edit program --program pager"},
+		{"shares", "export/principal/add", "arg2", "2001:100,27", "2001:100", "export principal add alice@EXAMPLE.COM 2001:100"},
 		{"targets", "target/set", "--sessions", "", "4", "target set " + target + " --sessions 4"},
 		{"target?name=" + target, "target/lun/set", "--iops", "500", "600", "target lun set " + target + " 1 --iops 600"},
-		{"image?name=default/try", "image/resize", "arg2", "", "20GiB", "image resize default/try 20GiB"},
+		{"image?name=default/try", "image/resize", "arg2", "1GiB", "20GiB", "image resize default/try 20GiB"},
 	} {
 		u.Open(u.base + "/" + x.page)
 		u.Follow(`main [href^="/run/` + x.command + `?"]:is(td *, :not([aria-label^="New"], [aria-label^="Set a"]))`)
-		if got := u.Eval("document.querySelector(`" + field(x.field) + "`).value"); got != x.was && x.was != "" {
+		if got := u.Eval("document.querySelector(`" + field(x.field) + "`).value"); got != x.was {
 			t.Errorf("%s %s has %q, want %q", x.command, x.field, got, x.was)
 		}
 		if x.typed == "" {
@@ -60,6 +65,19 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 			c.Ashlar("share", "set", "team", "--read-only") // by somebody else, while the form is open
 		}
 		u.submit()
+	}
+
+	c.mailTo(new(alerttest.Server))
+	u.Open(u.base + "/alerts")
+	u.inspect("alerts/list")
+	u.press("Edit mail")
+	u.Await(`document.querySelector("[name='--to']").value === "ops@example.com" && !document.querySelector("[name='--url']")`)
+	u.Press("[name='--critical']", " ")
+	u.Await(`document.querySelector("#text").textContent === "ashlar alert edit mail --critical"`)
+	u.inspect("alerts/edit")
+	u.submit()
+	if got := c.Ashlar("alert", "list"); strings.Count(got, "  critical") != 2 || !strings.Contains(got, "alert.d/pager") {
+		t.Errorf("the receivers are\n%s", got)
 	}
 	if got := c.Ashlar("share", "list", "-json"); !strings.Contains(got, `"read_only": true`) || !strings.Contains(got, "Budgets") || !strings.Contains(got, "hosts allow") {
 		t.Errorf("the share is %s", got)
