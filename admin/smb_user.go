@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -26,10 +27,24 @@ const (
 
 var smbUserName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`)
 
-// SMBUser gives an SMB password to an account that exists on the gateways' machines.
+// SMBUser gives an SMB password to a Unix account on the gateways' machines.
 type SMBUser struct {
 	Name   string `json:"name"`   // name of the account
 	Sealed []byte `json:"sealed"` // hash of the password, encrypted like Account.Sealed
+	// CreateAccount makes the gateways provide the Unix account, with the IDs [SMBAccountUID] and
+	// [SMBAccountGID]. Since 0.13.0.
+	CreateAccount bool `json:"create_account,omitempty"`
+}
+
+// SMBAccountGID is the primary group of all accounts that the gateways provide. It and their user IDs are
+// above the default ranges of useradd, SSSD and systemd's containers.
+const SMBAccountGID = 2_001_000_000
+
+// SMBAccountUID returns the ID of an account that the gateways provide. It depends only on the name, so a
+// user who is added again owns the same files. The calculation is part of the stored format.
+func SMBAccountUID(name string) uint32 {
+	sum := sha256.Sum256([]byte(strings.ToLower(name)))
+	return SMBAccountGID + 1 + binary.BigEndian.Uint32(sum[:])%(1<<27)
 }
 
 // Hash decrypts the NTOWFv1 hash of the password ([MS-NLMP] 3.3.1) with the secret from
@@ -68,6 +83,15 @@ func HashSMBPassword(name, password string) ([]byte, error) {
 
 // PutSMBUserHash is [PutSMBUser] with the hash of the password.
 func PutSMBUserHash(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name string, hash []byte) error {
+	return putSMBUser(ctx, docs, secret, name, hash, nil)
+}
+
+// PutSMBUserAccount is [PutSMBUserHash], and also sets [SMBUser.CreateAccount].
+func PutSMBUserAccount(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name string, hash []byte, create bool) error {
+	return putSMBUser(ctx, docs, secret, name, hash, &create)
+}
+
+func putSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name string, hash []byte, create *bool) error {
 	if !smbUserName.MatchString(name) {
 		return ashlar.E("user", ashlar.Invalid, name, errors.New("a user name must start with a letter, followed by up to 31 letters, digits, dots, hyphens and underscores"))
 	}
@@ -81,11 +105,21 @@ func PutSMBUserHash(ctx context.Context, docs ashlar.DocumentStore, secret []byt
 	if len(all) >= SMBUsersMax && !slices.ContainsFunc(all, func(u SMBUser) bool { return strings.EqualFold(u.Name, name) }) {
 		return ashlar.E("user", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d local SMB users; for more users, join an Active Directory domain", SMBUsersMax))
 	}
+	for _, u := range all {
+		if create != nil && *create && u.CreateAccount && !strings.EqualFold(u.Name, name) && SMBAccountUID(u.Name) == SMBAccountUID(name) {
+			return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the account would have the same ID as %s; choose another name", u.Name))
+		}
+	}
 	v, err := state.NewVault(secret, smbVaultLabel)
 	if err != nil {
 		return err
 	}
-	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash)} })
+	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) {
+		u.Name, u.Sealed = name, v.Seal(name, hash)
+		if create != nil {
+			u.CreateAccount = *create
+		}
+	})
 }
 
 // RemoveSMBUser deletes the password and the privileges of a user, which prevents new logins. It

@@ -19,7 +19,7 @@ contents:
 overrides:
   deb:
     depends: [ashlar, samba, samba-vfs-modules, ctdb]
-    recommends: [winbind, libnss-winbind]
+    recommends: [winbind, libnss-winbind, libnss-systemd]
   rpm:
     depends: [ashlar, samba, ctdb]
     recommends: [samba-winbind, samba-winbind-clients]

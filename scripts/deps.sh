@@ -132,6 +132,7 @@ command -v make >/dev/null || need+=(make)
 [ -x /usr/sbin/ctdbd ] || need+=(ctdb) masked+=(ctdb)
 [ -x /usr/sbin/smbd ] || need+=(samba python3-samba) masked+=(smbd nmbd samba-ad-dc)
 compgen -G '/usr/lib*/*/samba/vfs/fruit.so' >/dev/null || need+=(samba-vfs-modules)
+compgen -G '/usr/lib*/*/libnss_systemd.so.2' >/dev/null || need+=(libnss-systemd)
 command -v smbclient >/dev/null || need+=(smbclient)
 command -v debootstrap >/dev/null || need+=(debootstrap debian-archive-keyring) # for scripts/samba.sh
 command -v smbtorture >/dev/null || need+=(samba-testsuite)

@@ -234,7 +234,7 @@ var offers = map[string]offer{
 	"smb privilege list":   {grant: shows},
 	"smb privilege revoke": {grant: changes, args: "NAME [PRIVILEGE]..."},
 	"smb status":           {grant: shows},
-	"smb user add":         {grant: changes, secret: "password"},
+	"smb user add":         {grant: changes, flags: "create-account", secret: "password"},
 	"smb user list":        {grant: shows},
 	"smb user remove":      {grant: changes},
 

@@ -56,7 +56,7 @@ func (t *task) askShare(ctx context.Context) (*console.Questions, error) {
 		qs.List = append(qs.List,
 			console.Question{
 				Key: "user", Label: "User", Example: "alice", Required: true, Choices: offerOf(smbUserNames(users)).Choices,
-				Help: "A user or an @group that has a Unix account on every gateway.",
+				Help: "A new or existing user, or an existing @group.",
 			},
 			console.Question{Key: "password", Label: "Password", Control: console.Password, Help: "Only for a user who has no SMB password yet."}, name, clients)
 	}
@@ -219,12 +219,18 @@ func (t *task) planSMBShare(ctx context.Context, dir remote) error {
 	}
 	user, account := t.Answers["user"], &ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}
 	if !want.Guest {
-		if account, err = t.unixAccount(ctx, user); err != nil {
+		if account, err = t.unixAccount(ctx, all, user); err != nil {
 			return err
 		}
 	}
-	warnings, err := t.planSharedFolder(ctx, dir, account, "2770")
-	if err = cmp.Or(err, t.planSMBUser(all, user)); err != nil {
+	mode, provided := "2770", account.UID == admin.SMBAccountUID(user)
+	if provided {
+		mode = "2700" // all such accounts have the same group
+	}
+	// The user comes first, so that a refused name leaves no folder with a wrong owner.
+	userErr := t.planSMBUser(all, user, provided)
+	warnings, err := t.planSharedFolder(ctx, dir, account, mode)
+	if err = cmp.Or(err, userErr); err != nil {
 		return err
 	}
 	if old >= 0 {
@@ -263,8 +269,14 @@ func (t *task) wantedShare(dir remote) (*admin.Share, error) {
 	return s, wrongIf("name", s.Confine(admin.ShareRule{To: t.list("clients")}))
 }
 
-// unixAccount returns the account of a user or an @group. Samba cannot serve a user without one.
-func (t *task) unixAccount(ctx context.Context, user string) (*ashlar.Cred, error) {
+// unixAccount returns the account of a user or an @group. For a new user without one, it returns the
+// account that the gateways will create.
+func (t *task) unixAccount(ctx context.Context, all *admin.SMB, user string) (*ashlar.Cred, error) {
+	provided := &ashlar.Cred{UID: admin.SMBAccountUID(user), GID: admin.SMBAccountGID}
+	old := slices.IndexFunc(all.Users, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, user) })
+	if old >= 0 && all.Users[old].CreateAccount {
+		return provided, nil
+	}
 	kind, create := "user", "useradd --uid 2001 --shell /usr/sbin/nologin "
 	name, isGroup := strings.CutPrefix(user, "@")
 	if isGroup {
@@ -272,13 +284,16 @@ func (t *task) unixAccount(ctx context.Context, user string) (*ashlar.Cred, erro
 	}
 	account, err := findAccount(ctx, kind, name)
 	if exitOf(err) == exitUsage {
+		if !isGroup && old < 0 && all.Server.Realm == "" {
+			return provided, nil
+		}
 		return nil, wrongf("user", "Node %s has no Unix %s %s. Create it on this node and on every gateway, with the same unused ID, and then try again:\n%s%s",
 			t.Node, kind, name, create, shellQuoted(name))
 	}
 	return account, err
 }
 
-func (t *task) planSMBUser(all *admin.SMB, user string) error {
+func (t *task) planSMBUser(all *admin.SMB, user string, createAccount bool) error {
 	switch {
 	case user == "" || user[0] == '@' || all.Server.Realm != "" && t.Answers["password"] == "":
 	case slices.ContainsFunc(all.Users, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, user) }):
@@ -286,7 +301,7 @@ func (t *task) planSMBUser(all *admin.SMB, user string) error {
 	case t.Answers["password"] == "":
 		return wrongf("password", "%s has no SMB password yet. Enter one.", user)
 	default:
-		step := t.run("Set the SMB password of "+user, "smb user add", []string{user})
+		step := t.run("Set the SMB password of "+user, "smb user add", []string{user}, "create-account", map[bool]string{true: "true"}[createAccount])
 		step.Call.Secret, step.Quiet = t.Answers["password"], !all.Server.Enabled
 	}
 	return nil
@@ -309,6 +324,12 @@ func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string)
 		}
 		return nil, fmt.Errorf("the share is stored, but no gateway serves SMB; each gateway needs the package ashlar-smb\n%s", strings.Join(problems, "\n"))
 	}
+	var warnings []console.Instruction
+	for _, o := range st.Gateways {
+		if o.Problem != "" {
+			warnings = append(warnings, console.Instruction{Title: "Gateway " + o.Name + " has a problem", Note: o.Problem})
+		}
+	}
 	login, option := "Sign in as "+user+".", "username="+user
 	if s.Guest {
 		login, option = "Connect as a guest.", "guest"
@@ -319,9 +340,9 @@ func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string)
 	if strings.Contains(host, ":") { // IPv6
 		windows, unix = strings.ReplaceAll(host, ":", "-")+".ipv6-literal.net", "["+host+"]"
 	}
-	return append([]console.Instruction{
+	return slices.Concat(warnings, []console.Instruction{
 		{Title: "Windows", Note: "Enter this in the address bar of File Explorer. " + login, Text: `\\` + windows + `\` + s.Name},
 		{Title: "macOS", Note: "In the Finder, choose Go, and then Connect to Server. " + login, Text: "smb://" + unix + "/" + url.PathEscape(s.Name)},
 		{Title: "Linux", Note: "Run this as root. It needs the package cifs-utils.", Text: "mount -t cifs " + shellQuoted("//"+host+"/"+s.Name) + " /mnt -o " + shellQuoted(option)},
-	}, failoverAdvice(fixed)...), nil
+	}, failoverAdvice(fixed)), nil
 }

@@ -38,13 +38,14 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 		Use: "add NAME", Short: "add an SMB user, or change a user's password",
 		Long: `Sets the SMB password of the user NAME, and adds the user if necessary. A Unix
 account with this name must exist on every gateway, with the same user ID and
-groups.
+groups, unless you give --create-account.
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb user add alice\n  ashlar smb user add alice --password-file /root/alice.password",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 	}
 	read := passwordFlag(g, c)
+	create := c.Flags().Bool("create-account", false, "let the gateways create the Unix account")
 	c.RunE = func(c *cobra.Command, a []string) error {
 		password, err := read(a[0])
 		if err != nil {
@@ -55,7 +56,13 @@ groups.
 			if err != nil {
 				return err
 			}
-			if err := admin.PutSMBUser(c.Context(), s, secret, a[0], password); err != nil {
+			hash, err := admin.HashSMBPassword(a[0], password)
+			if err == nil && *create {
+				err = admin.PutSMBUserAccount(c.Context(), s, secret, a[0], hash, true)
+			} else if err == nil {
+				err = admin.PutSMBUserHash(c.Context(), s, secret, a[0], hash)
+			}
+			if err != nil {
 				return err
 			}
 			g.sayf("set the SMB password of %s", a[0])
@@ -107,7 +114,7 @@ func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "remove an SMB user",
 		Long: `Deletes a user's SMB password and privileges, and closes the user's connections.
-The Unix account and the user's files remain.
+The user's files remain. So does the Unix account, unless the gateways created it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",

@@ -77,15 +77,16 @@ type smbUser struct {
 	Name string `json:"name"`
 	// UID is the user's ID on the gateways' machines, which determines the user's SID. It is nil if no
 	// gateway has reported it.
-	UID      *uint32 `json:"uid"`
-	Hash     []byte  `json:"password_hash"`
-	Password string  `json:"password"`
+	UID           *uint32 `json:"uid"`
+	CreateAccount bool    `json:"create_account"`
+	Hash          []byte  `json:"password_hash"`
+	Password      string  `json:"password"`
 }
 
 var smbUserKind = &kind[smbUser]{
 	kindInfo: kindInfo{
 		name: "smb_user", stage: Services,
-		required: []string{"name"}, kept: []string{"uid"}, secrets: []string{"password_hash", "password"}, rehearsed: true,
+		required: []string{"name"}, kept: []string{"uid", "create_account"}, secrets: []string{"password_hash", "password"}, rehearsed: true,
 	},
 	nameOf: func(u *smbUser) string { return u.Name },
 	fold:   strings.ToLower,
@@ -110,7 +111,7 @@ var smbUserKind = &kind[smbUser]{
 		return nil
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *smbUser) error {
-		return admin.PutSMBUserHash(ctx, c.docs, c.secret, want.Name, want.Hash)
+		return admin.PutSMBUserAccount(ctx, c.docs, c.secret, want.Name, want.Hash, want.CreateAccount)
 	},
 }
 
@@ -123,7 +124,7 @@ func readSMBUsers(ctx context.Context, c *cluster) ([]smbUser, error) {
 	return convert(all.Users, func(u *admin.SMBUser) smbUser {
 		hash, err := u.Hash(c.secret)
 		c.warnOfSecret(err)
-		user := smbUser{Name: u.Name, Hash: hash}
+		user := smbUser{Name: u.Name, Hash: hash, CreateAccount: u.CreateAccount}
 		for _, g := range gateways {
 			if uid, known := g.Accounts[u.Name]; known && user.UID == nil {
 				user.UID = &uid

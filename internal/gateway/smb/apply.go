@@ -42,10 +42,7 @@ func (h *head) apply(ctx context.Context) error {
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
 func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser) error {
-	found, lacks := accounts(ctx, users)
-	if lacks == nil {
-		h.accounts = found
-	}
+	lacks := h.provideAccounts(ctx, users)
 	var b strings.Builder
 	for _, u := range users {
 		hash, err := u.Hash(h.node.Secret)

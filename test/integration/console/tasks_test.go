@@ -130,8 +130,8 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 
 	u.begin("share")
 	u.inspect("task/smb-form")
-	u.fill("#q-folder", "team/Q1 plans", "#q-user", "carol")
-	u.refused("#q-user", "useradd")
+	u.fill("#q-folder", "team/Q1 plans", "#q-user", "@sales")
+	u.refused("#q-user", "groupadd")
 	u.inspect("task/smb-error")
 	u.fill("#q-user", "alice")
 	u.refused("#q-password", "no SMB password yet")
@@ -145,6 +145,16 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	if got := on(m.Nodes[0], "ashlar fs stat 'main:/team/Q1 plans/file'"); !strings.Contains(got, "owner 2001:2001") {
 		t.Errorf("the uploaded file is %s", got)
 	}
+	u.begin("share") // carol has no Unix account
+	u.fill("#q-folder", "notes", "#q-user", "carol", "#q-password", "twelve-letters")
+	u.submit()
+	u.inspect("task/smb-new-user")
+	on(m.Client, "smbclient '"+u.text("Windows")+"' -U carol%twelve-letters -c 'put /etc/passwd file'")
+	on(m.Nodes[0], "echo another-password | ashlar smb user add carol; ashlar config export | grep 'create_account *= true'")
+	for _, node := range m.Nodes {
+		on(m.Client, "smbclient //"+node.Addr.String()+"/notes -U carol%another-password -c 'get file /dev/null'")
+	}
+	on(m.Nodes[0], "ashlar smb user remove carol; ! getent passwd carol")
 	u.begin("share") // a repetition changes nothing, and another share cannot take the name
 	u.fill("#q-folder", "team/Q1 plans", "#q-user", "alice")
 	u.submit()

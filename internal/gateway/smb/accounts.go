@@ -1,0 +1,93 @@
+//go:build linux
+
+package smb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+const (
+	// userDB has the JSON user records of nss-systemd(8). The node cannot write to /etc.
+	userDB = "/run/userdb"
+	// recordStart begins each record of a gateway. A gateway never changes other records.
+	recordStart  = `{"service":"ashlar",`
+	accountGroup = "ashlar-smb"
+)
+
+// provideAccounts creates and removes the accounts of users with CreateAccount, and updates h.accounts.
+func (h *head) provideAccounts(ctx context.Context, users []admin.SMBUser) error {
+	found, err := accounts(ctx, users)
+	if err != nil {
+		return err
+	}
+	changed, problem := syncRecords(userDB, accountRecords(users, found))
+	if changed {
+		if found, err = accounts(ctx, users); err != nil {
+			return err
+		}
+	}
+	for _, u := range users {
+		switch uid, known := found[u.Name]; {
+		case !u.CreateAccount:
+		case !known:
+			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s: install libnss-systemd, and list systemd for passwd and group in /etc/nsswitch.conf", u.Name))
+		case uid != admin.SMBAccountUID(u.Name):
+			delete(found, u.Name) // the password was not meant for this account
+			problem = errors.Join(problem, fmt.Errorf("cannot create the account %s, because the machine already has one: to use it, remove the SMB user and run `ashlar smb user add %[1]s`", u.Name))
+		}
+	}
+	h.accounts = found
+	return problem
+}
+
+// accountRecords returns the wanted files of userDB by name. No record hides an existing account.
+func accountRecords(users []admin.SMBUser, existing map[string]uint32) map[string]string {
+	records := map[string]string{}
+	for _, u := range users {
+		uid := admin.SMBAccountUID(u.Name)
+		if other, known := existing[u.Name]; !u.CreateAccount || known && other != uid || strings.Contains(u.Name, "/") {
+			continue
+		}
+		user := fmt.Sprintf(`%s"userName":%q,"uid":%d,"gid":%d,"locked":true,"homeDirectory":"/nonexistent","shell":"/usr/sbin/nologin"}`, recordStart, u.Name, uid, admin.SMBAccountGID)
+		group := fmt.Sprintf(`%s"groupName":%q,"gid":%d}`, recordStart, accountGroup, admin.SMBAccountGID)
+		records[u.Name+".user"], records[fmt.Sprint(uid, ".user")] = user, user
+		records[accountGroup+".group"], records[fmt.Sprint(admin.SMBAccountGID, ".group")] = group, group
+	}
+	return records
+}
+
+// syncRecords makes the gateway's records in a directory equal to wanted, which it consumes.
+func syncRecords(dir string, wanted map[string]string) (changed bool, _ error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		if len(wanted) == 0 {
+			return false, nil
+		}
+		err = openDirs(dir)
+	}
+	if err != nil {
+		return false, err
+	}
+	for _, e := range entries {
+		name := e.Name()
+		text, _ := os.ReadFile(filepath.Join(dir, name)) // an unreadable record counts as another program's
+		if !strings.HasPrefix(string(text), recordStart) || string(text) == wanted[name] {
+			delete(wanted, name)
+		} else if wanted[name] == "" {
+			changed, err = true, errors.Join(err, os.Remove(filepath.Join(dir, name)))
+		}
+	}
+	for name, text := range wanted {
+		changed, err = true, errors.Join(err, config.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
+	}
+	return changed, err
+}
