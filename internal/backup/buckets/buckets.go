@@ -41,6 +41,11 @@ type Options struct {
 	// Lost has the paths of files that may be restored later. The buckets around them keep their state directories,
 	// so that another call can import those files.
 	Lost []string
+	// OnlyRestored selects only the copies that an earlier call has turned into a bucket that still exists.
+	// A removed bucket then stays removed, and a later bucket with its name gets no versions or locks.
+	OnlyRestored bool
+	// Recreated has the IDs of further buckets that count as restored, by name.
+	Recreated map[string]uint64
 	// Progress, if set, is called for each object and version, from several goroutines.
 	Progress func()
 }
@@ -100,6 +105,9 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		return nil, err
 	}
 	copies, omitted := found.copies, r.omissions(found, top)
+	if o.OnlyRestored {
+		copies, omitted = slices.DeleteFunc(copies, r.wasRemoved), nil
+	}
 	if err := r.loadKnown(ctx, copies); err != nil {
 		return nil, err
 	}
@@ -118,10 +126,16 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		results = append(results, result)
 	}
 	slices.Reverse(results)
-	if results = append(results, omitted...); len(copies) > 0 && copies[0].inode == top.inode || o.Name != "" {
+	if results = append(results, omitted...); len(copies) > 0 && copies[0].inode == top.inode || o.Name != "" || o.OnlyRestored {
 		return results, nil
 	}
 	return results, r.restoreWithin(ctx, top)
+}
+
+// wasRemoved reports whether the directory of a copy has no bucket, or another bucket than the restored one.
+func (r *restorer) wasRemoved(b *bucketCopy) bool {
+	live := r.bucketAt(b.path)
+	return live == nil || live.ID != b.state.ID && live.ID != r.opts.Recreated[b.state.Name]
 }
 
 // commandFor returns the command that continues the restore of a bucket.
@@ -192,7 +206,7 @@ func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.B
 	switch {
 	case target != nil && begun == nil && r.opts.All:
 		return fmt.Sprintf("the directory belongs to bucket %s, and no restore into that bucket has begun with %s, which may be outdated or forged; "+
-			"remove that directory, or restore the backup into another one", target.Name, b.stateName)
+			"to get its versions, restore the backup into a new directory", target.Name, b.stateName)
 	case target != nil:
 		return ""
 	case r.opts.Name == "" && !b.known:
@@ -300,8 +314,8 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 func (r *restorer) finishImport(ctx context.Context, b *bucketCopy, result *Result) error {
 	left, err := r.removeState(ctx, b)
 	if left > 0 {
-		result.Problem = fmt.Sprintf("%d files in %s:%s are damaged, or conflict with the bucket's versions or settings; copy out those that you need, and remove the directory",
-			left, r.volume, path.Join(b.path, b.stateName))
+		result.Problem = fmt.Sprintf("%d files in %s:%s are damaged, or conflict with the bucket's versions or settings; copy out the files that you need, and then remove only %s",
+			left, r.volume, path.Join(b.path, b.stateName), b.stateName)
 	}
 	return err
 }

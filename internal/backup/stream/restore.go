@@ -25,6 +25,9 @@ type RestoreOptions struct {
 	// Pools has the pools to assign to restored directories before their files are created, by the path
 	// from the target directory. It applies only to a volume.
 	Pools map[string]string
+	// RecordLost, unless nil, gets the lost files once all others are durable. Until it has succeeded, the
+	// restore can be resumed. It applies only to a volume.
+	RecordLost func([]LostEntry) error
 }
 
 // Restored is the result of a restore. A restore continues past the files that it cannot restore. It then
@@ -93,6 +96,9 @@ func restoreTree(ctx context.Context, src Source, dir node, target string, o Res
 		return result, errors.Join(err, j.close(ctx))
 	}
 	attributes, err := build(ctx, src, root, j, o)
+	if n, inVolume := root.(*volumeNode); err == nil && inVolume && o.RecordLost != nil {
+		err = locateLost(ctx, n, j.lost, o.RecordLost)
+	}
 	switch err = cmp.Or(err, j.close(ctx)); {
 	case err != nil && j.resumable():
 		err = cmderr.Hintf(err, "%s is incomplete; to continue, run the command again with --resume", target)

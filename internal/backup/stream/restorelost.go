@@ -1,10 +1,12 @@
 package stream
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -20,27 +22,21 @@ type LostEntry struct {
 	Salvaged []byte       `json:"salvaged,omitempty"` // a name in Dir
 }
 
-// LocateLost returns the entries of lost files. Call it before clients can change the volume.
-func LocateLost(ctx context.Context, c *client.Client, volume string, lost []LostFile) ([]LostEntry, error) {
-	v, err := c.Volume(ctx, volume)
-	if err != nil {
-		return nil, err
-	}
-	v = v.WithContext(ctx).WithCred(superuser)
-	entries, dirs := make([]LostEntry, len(lost)), map[string]ashlar.Inode{}
+// locateLost passes the entries of lost files to record, sorted by path.
+func locateLost(ctx context.Context, root *volumeNode, lost []LostFile, record func([]LostEntry) error) (err error) {
+	entries, dirs := make([]LostEntry, len(lost)), map[string]ashlar.Inode{"/": root.inode}
 	for i, f := range lost {
 		dir := path.Dir(string(f.Path))
 		if dirs[dir] == 0 {
-			info, err := v.Lstat(client.Clean(dir))
-			if err != nil {
-				return nil, err
+			if dirs[dir], err = root.resolve(ctx, dir[1:]); err != nil {
+				return describe(dir[1:], err)
 			}
-			dirs[dir] = info.Sys().(*ashlar.Attr).Inode
 		}
 		_, salvaged := path.Split(string(f.Salvaged))
 		entries[i] = LostEntry{[]byte(f.Path), dirs[dir], []byte(salvaged)}
 	}
-	return entries, nil
+	slices.SortFunc(entries, func(a, b LostEntry) int { return bytes.Compare(a.Path, b.Path) })
+	return record(entries)
 }
 
 // RestoreLost adds lost files to a volume that may be in use. src must have only these files and their

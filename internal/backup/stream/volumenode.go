@@ -84,16 +84,24 @@ func (n *volumeNode) names(ctx context.Context) (names []string, err error) {
 	return names, nil
 }
 
-func (n *volumeNode) link(ctx context.Context, old string, dir node, name string) error {
+// resolve returns the inode at a path below this directory.
+func (n *volumeNode) resolve(ctx context.Context, path string) (ashlar.Inode, error) {
 	ino := n.inode
-	for component := range strings.SplitSeq(old, "/") {
+	for component := range strings.SplitSeq(path, "/") {
 		a, err := n.fs.Lookup(ctx, superuser, ino, component)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		ino = a.Inode
 	}
-	_, err := n.fs.Link(ctx, superuser, ino, dir.(*volumeNode).inode, name)
+	return ino, nil
+}
+
+func (n *volumeNode) link(ctx context.Context, old string, dir node, name string) error {
+	ino, err := n.resolve(ctx, old)
+	if err == nil {
+		_, err = n.fs.Link(ctx, superuser, ino, dir.(*volumeNode).inode, name)
+	}
 	return err
 }
 

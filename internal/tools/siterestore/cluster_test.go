@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/randombucket"
@@ -154,38 +155,13 @@ func TestAnInterruptedRestoreDoesNotRepeatTheServicesThatItHasApplied(t *testing
 
 func TestARepeatedRestoreAddsOnlyTheLostFiles(t *testing.T) {
 	s := newSite(t)
-	a, data := s.c.Admin(), make([]byte, 3<<20)
+	old, data := s.createBucket(), make([]byte, 3<<20)
 	rand.Read(data)
-	s.Check(a.CreateVolume(s.Ctx, "old", admin.VolumeOptions{}))
-	old := s.volume("old")
-	info, err := a.CreateBucket(s.Ctx, "photos", admin.BucketOptions{Volume: "old", Path: "/b", Versioning: true})
-	s.Check(err)
-	for _, etag := range []string{"monday", "tuesday"} {
-		ref := wire.BucketRef{Name: info.Name, ID: info.ID}
-		s.Check(plumbing.Wire(a).Do(s.Ctx, &wire.PutObject{BucketRef: ref, Key: "key", Info: wire.ObjectInfo{ETag: etag}}, new(wire.BucketObject)))
-		s.Check(old.WriteFile("b/key", []byte(etag), 0o644))
-	}
 	s.Check(errors.Join(old.Mkdir("dir", 0o755), old.WriteFile("dir/large", data, 0o640), old.Link("dir/large", "link"),
 		old.WriteFile("taken", data[:10], 0o644), old.WriteFile("empty", nil, 0o644), old.Sync()))
 	want, err := randombucket.Describe(s.Ctx, s.c, "photos")
 	s.Check(err)
-	_, err = old.CreateSnapshot(client.SnapshotOptions{Name: "s"})
-	s.Check(err)
-	src, err := stream.OpenVolume(s.Ctx, s.c, "old", "", "s")
-	s.Check(err)
-	o := s.write
-	o.SegmentData = 1
-	var intact []bool // for each segment, because each has one Data record
-	b, err := s.options.Repository.Member("key").Write(s.Ctx, stream.Observe(src, func(r *stream.Record) {
-		if r.Kind == stream.Data {
-			intact = append(intact, bytes.HasPrefix(r.Data, []byte("{\n  ")) || r.Offset == 1<<20)
-		}
-	}), o)
-	s.Check(errors.Join(err, src.Close(s.Ctx), a.RemoveBucket(s.Ctx, &info.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: true}), a.DeleteVolume(s.Ctx, "old", true)))
-	s.backUpSite("format = 1", repository.Member{Name: "new:", Key: "key", Backup: b.ID})
-
-	// All data is damaged, except the settings of the bucket and a part of the large file.
-	s.damageSegments(intact)
+	s.backUpDamaged("format = 1", true)
 	expectLost := func(paths ...string) {
 		t.Helper()
 		result, err := s.restore(s.Ctx, func(siteconfig.Change) {})
@@ -223,5 +199,112 @@ func TestARepeatedRestoreAddsOnlyTheLostFiles(t *testing.T) {
 	}
 	if got, err := randombucket.Describe(s.Ctx, s.c, "photos"); err != nil || !got.Equal(want) {
 		t.Errorf("the bucket is %+v, not %+v: %v", got, want, err)
+	}
+}
+
+// backUpDamaged backs up the volume "old" as the member "new:", and deletes it with its bucket. It damages all
+// data, except the second MiB of a file, and perhaps the settings of the bucket.
+func (s *site) backUpDamaged(config string, keepSettings bool) {
+	a := s.c.Admin()
+	_, err := s.volume("old").CreateSnapshot(client.SnapshotOptions{Name: "s"})
+	s.Check(err)
+	src, err := stream.OpenVolume(s.Ctx, s.c, "old", "", "s")
+	s.Check(err)
+	o := s.write
+	o.SegmentData = 1
+	var intact []bool // for each segment, because each has one Data record
+	b, err := s.options.Repository.Member("key").Write(s.Ctx, stream.Observe(src, func(r *stream.Record) {
+		if r.Kind == stream.Data {
+			intact = append(intact, keepSettings && bytes.HasPrefix(r.Data, []byte("{\n  ")) || r.Offset == 1<<20)
+		}
+	}), o)
+	s.Check(errors.Join(err, src.Close(s.Ctx)))
+	s.removeBucket()
+	s.Check(a.DeleteVolume(s.Ctx, "old", true))
+	s.backUpSite(config, repository.Member{Name: "new:", Key: "key", Backup: b.ID})
+	s.damageSegments(intact)
+}
+
+// createBucket creates the volume "old" with the bucket "photos", which has an object with an old version.
+func (s *site) createBucket() *client.Volume {
+	a := s.c.Admin()
+	s.Check(a.CreateVolume(s.Ctx, "old", admin.VolumeOptions{}))
+	old := s.volume("old")
+	info, err := a.CreateBucket(s.Ctx, "photos", admin.BucketOptions{Volume: "old", Path: "/b", Versioning: true})
+	s.Check(err)
+	for _, etag := range []string{"monday", "tuesday"} {
+		ref := wire.BucketRef{Name: info.Name, ID: info.ID}
+		s.Check(plumbing.Wire(a).Do(s.Ctx, &wire.PutObject{BucketRef: ref, Key: "key", Info: wire.ObjectInfo{ETag: etag}}, new(wire.BucketObject)))
+		s.Check(old.WriteFile("b/key", []byte(etag), 0o644))
+	}
+	s.Check(old.Sync())
+	return old
+}
+
+func (s *site) removeBucket() {
+	info, err := s.c.Admin().Bucket(s.Ctx, "photos")
+	s.Check(err)
+	s.Check(s.c.Admin().RemoveBucket(s.Ctx, &info.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: true}))
+}
+
+func TestARetryImportsVersionsOnlyIntoTheRestoredBucket(t *testing.T) {
+	for name, c := range map[string]struct {
+		keepSettings, replace bool
+		versions              int
+	}{
+		"a bucket from the configuration": {false, false, 1},
+		"a later bucket with the name":    {true, true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			s.createBucket()
+			s.backUpDamaged("bucket = [{ name = 'photos', volume = 'new', path = '/b', versioning = 'enabled' }]", c.keepSettings)
+			if _, err := s.restore(s.Ctx, func(siteconfig.Change) {}); err == nil {
+				t.Fatal("no file is lost")
+			}
+			if s.store.damaged = nil; c.replace {
+				s.removeBucket()
+				_, err := s.c.Admin().CreateBucket(s.Ctx, "photos", admin.BucketOptions{Volume: "new", Path: "/b", Versioning: true})
+				s.Check(err)
+			}
+			_, err := s.restore(s.Ctx, func(siteconfig.Change) {})
+			s.Check(err)
+			if info, err := s.c.Admin().Bucket(s.Ctx, "photos"); err != nil || int(info.Versions) != c.versions {
+				t.Errorf("the bucket is %+v: %v; want %d old versions", info, err, c.versions)
+			}
+		})
+	}
+}
+
+func TestARestoreThatCannotRecordItsLostFilesDoesNotForgetThem(t *testing.T) {
+	s := newSite(t)
+	s.createBucket()
+	s.backUpDamaged("format = 1", true)
+	const obstacle = lostDocuments + "key/000000"
+	s.Check(s.c.PutDocuments(s.Ctx, ashlar.Document{Name: obstacle, Value: []byte("{}")}))
+	expect := func(want string) {
+		t.Helper()
+		if result, err := s.restore(s.Ctx, func(siteconfig.Change) {}); result.Members[0].State != want {
+			t.Fatalf("got %+v, %v; want the state %s", result.Members, err, want)
+		}
+	}
+	expect(Failed)
+	s.Check(state.Remove(s.Ctx, s.c, "", "", obstacle))
+	expect(Incomplete)
+	s.store.damaged = nil
+	expect(Restored)
+	if got, err := s.volume("new").ReadFile("b/key"); string(got) != "tuesday" {
+		t.Errorf("the lost file has %q: %v", got, err)
+	}
+}
+
+func TestAListOfAnyLengthReplacesTheEarlierListOfLostFiles(t *testing.T) {
+	s := newSite(t)
+	m := &memberRestore{Plan: &Plan{c: s.c}, member: repository.Member{Key: "key"}}
+	for _, n := range []int{100_001, 1, 0} {
+		s.Check(m.recordLost(s.Ctx, slices.Repeat([]stream.LostEntry{{Path: []byte("/f")}}, n)))
+		if list, err := m.readLost(s.Ctx); err != nil || len(list.entries()) != n || (m.saved.Loss == "") != (n == 0) {
+			t.Errorf("got %d of %d files and the summary %q: %v", len(list.entries()), n, m.saved.Loss, err)
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/buckets"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/state"
@@ -22,8 +23,6 @@ import (
 const (
 	// lostDocuments, followed by KEY/NUMBER, names a part of the list of a member.
 	lostDocuments = "backup-restore/lost/"
-	// lostMax limits the list of one member.
-	lostMax = 100_000
 	// lostShown is how many lost files the summary of a volume names.
 	lostShown = 5
 )
@@ -45,7 +44,28 @@ func (l lostList) paths() (paths []string) {
 	return paths
 }
 
+func (m *memberRestore) lostPart(number int) string {
+	return fmt.Sprintf("%s%s/%06d", lostDocuments, m.member.Key, number)
+}
+
+// readLost reads the parts one by one, because a long listing starts again whenever any document changes.
 func (m *memberRestore) readLost(ctx context.Context) (lostList, error) {
+	if m.saved.LostParts == 0 {
+		return m.listLost(ctx)
+	}
+	list := lostList{}
+	for i := range m.saved.LostParts {
+		var part []stream.LostEntry
+		if err := readRecord(ctx, m.c, m.lostPart(i), &part); err != nil {
+			return nil, err
+		} else if len(part) > 0 {
+			list[m.lostPart(i)] = part
+		}
+	}
+	return list, nil
+}
+
+func (m *memberRestore) listLost(ctx context.Context) (lostList, error) {
 	docs, _, err := m.c.Documents(ctx, lostDocuments+m.member.Key+"/")
 	list := lostList{}
 	for i := 0; i < len(docs) && err == nil; i++ {
@@ -70,25 +90,34 @@ func (m *memberRestore) writeLost(ctx context.Context, list lostList) (err error
 	return nil
 }
 
-// recordLost stores the list of a volume's lost files, and adds their summary to the member's loss.
-func (m *memberRestore) recordLost(ctx context.Context, volume string, lost []stream.LostFile) error {
-	if len(lost) > lostMax || slices.ContainsFunc(lost, func(f stream.LostFile) bool { return len(f.Path) > wire.DocumentMax/4 }) {
-		m.addLoss(fmt.Sprintf("lost files: %d, which this command cannot retry; restore them with `ashlar backup restore --source`, and then add --accept-loss", len(lost)))
-		return nil
-	}
-	entries, err := stream.LocateLost(ctx, m.c, volume, lost)
+// recordLost stores the list of a volume's lost files and their summary. It replaces the list of an interrupted command.
+func (m *memberRestore) recordLost(ctx context.Context, lost []stream.LostEntry) error {
+	list, err := m.listLost(ctx)
 	if err != nil {
 		return err
 	}
-	list, name, size := lostList{}, "", wire.DocumentMax
-	for _, e := range entries {
+	for name := range list {
+		list[name] = nil
+	}
+	m.saved.Loss, m.saved.LostParts = "", 0
+	if slices.ContainsFunc(lost, func(e stream.LostEntry) bool { return len(e.Path) > wire.DocumentMax/4 }) {
+		m.addLoss(fmt.Sprintf("lost files: %d, which this command cannot retry, because a path is too long; "+
+			"restore them with `ashlar backup restore --source`, and then add --accept-loss", len(lost)))
+		lost = nil
+	}
+	name, size := "", wire.DocumentMax
+	for _, e := range lost {
 		if size > wire.DocumentMax/4 { // the rest is for the last entry, and for the encoding
-			name, size = fmt.Sprintf("%s%s/%06d", lostDocuments, m.member.Key, len(list)), 0
+			name, size = m.lostPart(m.saved.LostParts), 0
+			m.saved.LostParts++
 		}
 		list[name], size = append(list[name], e), size+len(e.Path)+len(e.Salvaged)+32
 	}
 	m.addLostFiles(list.paths())
-	return m.writeLost(ctx, list)
+	if err := m.writeLost(ctx, list); err != nil {
+		return err
+	}
+	return m.save(ctx, stepSent)
 }
 
 func (m *memberRestore) addLostFiles(paths []string) {
@@ -116,14 +145,14 @@ func (m *memberRestore) retryLost(ctx context.Context, list lostList) (err error
 	for name, part := range list {
 		list[name] = slices.DeleteFunc(part, func(e stream.LostEntry) bool { return complete[string(e.Path)] })
 	}
-	h, err := m.withLiveBuckets(ctx, rd.Header())
-	if err != nil {
+	o := buckets.Options{Stream: rd.Header(), OnlyRestored: m.record.hasBegunServices()}
+	if o.Recreated, err = m.recreatedBuckets(ctx); err != nil {
 		return err
 	}
 	before := m.saved.Loss
 	m.result.Lost, m.saved.Loss = lost, ""
 	m.addLostFiles(list.paths())
-	if err := m.restoreBuckets(ctx, h, volume, list); err != nil {
+	if err := m.restoreBuckets(ctx, o, volume, list); err != nil {
 		m.saved.Loss = before
 		return err
 	}
@@ -133,14 +162,27 @@ func (m *memberRestore) retryLost(ctx context.Context, list lostList) (err error
 	return m.writeLost(ctx, list)
 }
 
-// withLiveBuckets omits the buckets that the cluster lacks, so that a removed bucket stays removed.
-func (m *memberRestore) withLiveBuckets(ctx context.Context, h stream.Header) (stream.Header, error) {
-	live, err := m.c.Admin().Buckets(ctx)
-	h.Buckets = maps.Clone(h.Buckets)
-	maps.DeleteFunc(h.Buckets, func(name, _ string) bool {
-		return !slices.ContainsFunc(live, func(b admin.BucketInfo) bool { return b.Name == name })
-	})
-	return h, err
+// recordBucket notes that the configuration has created a bucket, so that a retry can still import its versions.
+func (r *restore) recordBucket(ctx context.Context, name string) {
+	b, err := admin.ReadBucket(ctx, r.c, name)
+	if err == nil {
+		err = writeRecord(ctx, r.c, bucketDocuments+name, b.ID)
+	}
+	if err != nil {
+		r.Warn(fmt.Sprintf("cannot record the new bucket %s, so a repetition will not import its lost versions and locks: %v", name, err))
+	}
+}
+
+// recreatedBuckets returns the IDs that recordBucket has noted, by name.
+func (m *memberRestore) recreatedBuckets(ctx context.Context) (map[string]uint64, error) {
+	docs, _, err := m.c.Documents(ctx, bucketDocuments)
+	ids := map[string]uint64{}
+	for i := 0; i < len(docs) && err == nil; i++ {
+		var id uint64
+		err = state.Decode(docs[i], &id)
+		ids[strings.TrimPrefix(docs[i].Name, bucketDocuments)] = id
+	}
+	return ids, err
 }
 
 // repeat handles a member that an earlier command has restored. The member stays usable if the retry fails.

@@ -67,7 +67,8 @@ func errorText(err error) string {
 }
 
 func (m *memberRestore) save(ctx context.Context, s step) error {
-	next := memberRecord{Step: s, Loss: m.saved.Loss}
+	next := m.saved
+	next.Step = s
 	err := writeRecord(ctx, m.c, memberDocuments+m.member.Key, next)
 	if err == nil {
 		m.saved = next
@@ -160,14 +161,13 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 	if err != nil {
 		return err
 	}
-	if m.saved.Loss == "" { // an interrupted command may have stored only the list
+	if m.saved.Loss == "" { // an interrupted command of release 0.13.0 may have stored only the list
 		m.addLostFiles(lost.paths())
 	}
-	return m.restoreBuckets(ctx, src.Header(), volume, lost)
+	return m.restoreBuckets(ctx, buckets.Options{Stream: src.Header()}, volume, lost)
 }
 
-func (m *memberRestore) restoreBuckets(ctx context.Context, h stream.Header, volume string, lost lostList) (err error) {
-	o := buckets.Options{Stream: h}
+func (m *memberRestore) restoreBuckets(ctx context.Context, o buckets.Options, volume string, lost lostList) (err error) {
 	if !m.options.AcceptLoss {
 		o.Lost = lost.paths()
 	}
@@ -190,17 +190,14 @@ func (m *memberRestore) writeFiles(ctx context.Context, src stream.Source, volum
 		return err
 	}
 	wasSent := m.saved.Step == stepSent
-	src = afterSend{src, func() error { return m.save(ctx, stepSent) }}
-	m.result.Restored, err = stream.RestoreVolume(ctx, m.c, src, volume, "/", stream.RestoreOptions{Resume: true, Pools: m.config.DirectoryPools(volume)})
-	switch lost := m.result.Lost; {
-	case len(lost) > 0:
-		if err := m.recordLost(ctx, volume, lost); err != nil {
-			return err
-		}
+	m.result.Restored, err = stream.RestoreVolume(ctx, m.c, src, volume, "/", stream.RestoreOptions{
+		Resume: true, Pools: m.config.DirectoryPools(volume), RecordLost: func(lost []stream.LostEntry) error { return m.recordLost(ctx, lost) },
+	})
+	switch {
 	case wasSent && errors.Is(err, ashlar.NotEmpty): // only a complete restore removes its journal
 		m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(
 			"the restore of volume %s was interrupted at its very end; check the attributes of its root, and look for files named *.damaged-*", volume))
-	case err != nil:
+	case err != nil && len(m.result.Lost) == 0:
 		return err
 	}
 	return m.save(ctx, stepWritten)
@@ -208,17 +205,4 @@ func (m *memberRestore) writeFiles(ctx context.Context, src stream.Source, volum
 
 func (m *memberRestore) addLoss(text string) {
 	m.saved.Loss = fmt.Sprintf("%.4096s", strings.TrimPrefix(m.saved.Loss+"; "+text, "; "))
-}
-
-// afterSend is a source that calls a function after its last record.
-type afterSend struct {
-	stream.Source
-	f func() error
-}
-
-func (s afterSend) Send(ctx context.Context, start stream.Position, emit func(*stream.Record) error) error {
-	if err := s.Source.Send(ctx, start, emit); err != nil {
-		return err
-	}
-	return s.f()
 }

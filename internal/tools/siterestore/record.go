@@ -12,6 +12,9 @@ import (
 const (
 	siteDocument    = "backup-restore/site"
 	memberDocuments = "backup-restore/member/" // followed by the member's key
+	// bucketDocuments, followed by a name, has the ID of a bucket that the configuration has created, because
+	// the restored data lacked its settings.
+	bucketDocuments = "backup-restore/bucket/"
 )
 
 // siteRecord fixes the backup before the first change, because the restored job adds newer backups to the store.
@@ -29,13 +32,17 @@ type siteRecord struct {
 
 func (r *siteRecord) has(stage siteconfig.Stage) bool { return slices.Contains(r.Applied, stage) }
 
+func (r *siteRecord) hasBegunServices() bool {
+	return r.Reached != "" || len(r.Pending) > 0 || r.has(siteconfig.Services)
+}
+
 // step is how far the restore of a member has come. It is empty at the start.
 type step string
 
 const (
 	// stepDamaged leaves the member's name unused. An administrator may put another copy there.
 	stepDamaged step = "damaged"
-	// stepSent follows the last record of a volume, and precedes the removal of the restore's journal.
+	// stepSent follows the list of a volume's lost files, and precedes the removal of the restore's journal.
 	stepSent step = "sent"
 	// stepWritten leaves only the buckets of a volume, or the snapshot of an image.
 	stepWritten step = "written"
@@ -46,6 +53,8 @@ type memberRecord struct {
 	Step step `json:"step,omitempty"`
 	// Loss summarizes the files and objects that are missing in a written volume.
 	Loss string `json:"loss,omitempty"`
+	// LostParts is the number of parts that the list of lost files had at first. Earlier commands may omit it.
+	LostParts int `json:"lost_parts,omitempty"`
 }
 
 // readRecord leaves v unchanged if the document does not exist.

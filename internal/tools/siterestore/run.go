@@ -165,6 +165,9 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 	if stage == siteconfig.Services {
 		services = newServiceProgress(&r.record, r.whole, r.config.Items())
 		o.Skip, o.Planned, o.Progress = services.skips, services.noteFailures, func(c siteconfig.Change) {
+			if c.Kind == "bucket" && c.Action == siteconfig.Create && c.Applied {
+				r.recordBucket(ctx, c.Name)
+			}
 			services.noteChange(c)
 			_ = writeRecord(ctx, r.c, siteDocument, r.record) // the next write includes this change
 			r.Change(c)
