@@ -95,6 +95,9 @@ func (v volumeSource) open(ctx context.Context, from, to string) (openStream, er
 		return nil, err
 	}
 	src.Exclude(exclusions)
+	if err := src.IncludePools(ctx); err != nil {
+		return nil, errors.Join(err, src.Close(ctx))
+	}
 	return src, nil
 }
 

@@ -69,7 +69,7 @@ type builder struct {
 	root    *directory
 	journal *journal
 	every   time.Duration
-	pools   map[string]string // see RestoreOptions
+	pools   *poolAssigner // nil unless the target is a volume
 
 	dir    *directory  // receives entries; nil after the end of the root
 	file   *fileWriter // receives records; nil between files
@@ -86,8 +86,8 @@ type builder struct {
 
 // linkedFile is the first name of a file that may get more names.
 type linkedFile struct {
-	path string
-	done chan struct{}
+	dir, name string // the files of a directory share the memory of its path
+	written   sync.WaitGroup
 }
 
 var errOrder = ashlar.E("restore", ashlar.Corrupt, "", errors.New("the records of the stream are not in a valid order"))
@@ -100,7 +100,7 @@ func build(ctx context.Context, src Source, root node, j *journal, o RestoreOpti
 	b := &builder{
 		root: &directory{node: root, created: make(chan struct{}), inode: src.Header().Root}, journal: j,
 		every: cmp.Or(o.CheckpointEvery, checkpointEvery), linked: map[ashlar.Inode]*linkedFile{}, next: j.start, saved: time.Now(),
-		slots: make(chan struct{}, writesAtOnce), stop: stop, pools: o.Pools,
+		slots: make(chan struct{}, writesAtOnce), stop: stop, pools: o.assigner,
 	}
 	close(b.root.created)
 	b.dir = b.root
@@ -223,8 +223,8 @@ func (b *builder) add(ctx context.Context, r *Record) error {
 		b.start(ctx, r.Name, func() (err error) {
 			defer close(sub.created)
 			sub.node, err = b.journal.create(ctx, dir, r)
-			if n, inVolume := sub.node.(*volumeNode); err == nil && inVolume && b.pools[sub.path] != "" {
-				err = n.assignPool(ctx, b.pools[sub.path])
+			if n, inVolume := sub.node.(*volumeNode); err == nil && inVolume {
+				err = b.pools.assign(ctx, n, sub.path, r.Inode)
 			}
 			return err
 		})
@@ -247,12 +247,13 @@ func (b *builder) addToFile(ctx context.Context, r *Record) error {
 		}
 		return b.fail(f.path(), f.add(ctx, r))
 	case Attributes:
-		done := make(chan struct{})
+		first := &linkedFile{dir: f.dir.path, name: f.create.Name}
+		first.written.Add(1)
 		if b.file = nil; r.Nlink > 1 {
-			b.linked[r.Inode] = &linkedFile{f.path(), done}
+			b.linked[r.Inode] = first
 		}
 		b.start(ctx, f.create.Name, func() error {
-			defer close(done)
+			defer first.written.Done()
 			return f.finish(ctx, r)
 		})
 		return nil
@@ -267,10 +268,11 @@ func (b *builder) link(ctx context.Context, dir *directory, r *Record, first *li
 	if r.At.Before(b.journal.start) {
 		return b.journal.checkRestored(ctx, dir, r.Name)
 	}
-	<-first.done
-	err := b.journal.replace(ctx, dir, r.Name, func() error { return b.root.node.link(ctx, first.path, dir.node, r.Name) })
+	first.written.Wait()
+	old := path.Join(first.dir, first.name)
+	err := b.journal.replace(ctx, dir, r.Name, func() error { return b.root.node.link(ctx, old, dir.node, r.Name) })
 	if isMissing(err) {
-		err = refusal{fmt.Errorf("it is a hard link to %s, which is lost", ashlar.Printable("/"+first.path))}
+		err = refusal{fmt.Errorf("it is a hard link to %s, which is lost", ashlar.Printable("/"+old))}
 	}
 	return b.journal.tolerate(dir, r.Name, err)
 }

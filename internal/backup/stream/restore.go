@@ -23,11 +23,13 @@ type RestoreOptions struct {
 	// CheckpointEvery is the time between two points from which a restore can resume. 0 selects the default.
 	CheckpointEvery time.Duration
 	// Pools has the pools to assign to restored directories before their files are created, by the path
-	// from the target directory. It applies only to a volume.
+	// from the target directory. Unless it is nil, it replaces [Header.Pools]. It applies only to a volume.
 	Pools map[string]string
 	// RecordLost, unless nil, gets the lost files once all others are durable. Until it has succeeded, the
 	// restore can be resumed. It applies only to a volume.
 	RecordLost func([]LostEntry) error
+
+	assigner *poolAssigner // set by RestoreVolume
 }
 
 // Restored is the result of a restore. A restore continues past the files that it cannot restore. It then

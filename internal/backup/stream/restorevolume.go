@@ -36,7 +36,8 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 	dir, err := placeFile(src.Header(), target,
 		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
 		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
-	t := &restoreTarget{volume: v, files: files, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
+	o.assigner = newPoolAssigner(src.Header(), o)
+	t := &restoreTarget{volume: v, files: files, pools: o.assigner, ancestors: src.Header().Ancestors, mode: parentMode(src.Header(), dir == "")}
 	restore := restoreTree
 	switch {
 	case err != nil:
@@ -45,7 +46,10 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 		err = t.makeParents(ctx, dir)
 	default:
 		dir = client.Clean(target)
-		err = t.makeDirectory(ctx, dir)
+		err = t.makeDirectory(ctx, dir, src.Header().Root)
+	}
+	if err == nil {
+		err = t.pools.checkTarget(v, dir, src.Header())
 	}
 	if err != nil {
 		return result, err
@@ -57,7 +61,9 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 	if err := reportRestore(ctx, c, src, volume+":"+path.Join("/", target)); err != nil {
 		return result, err
 	}
-	return restore(ctx, src, root, volume+":"+path.Join("/", dir), o)
+	result, err = restore(ctx, src, root, volume+":"+path.Join("/", dir), o)
+	result.Warnings = append(result.Warnings, t.pools.warnings()...)
+	return result, err
 }
 
 // reportRestore records the start of a restore in the event log.
@@ -71,6 +77,7 @@ func reportRestore(ctx context.Context, c *client.Client, src Source, target str
 type restoreTarget struct {
 	volume    *client.Volume
 	files     *file.FS
+	pools     *poolAssigner
 	ancestors map[string]*Record // see [Header.Ancestors]
 	mode      fs.FileMode        // of a new parent that is not among the ancestors
 }
@@ -119,12 +126,22 @@ func (t *restoreTarget) makeParents(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	return n.setAttributes(ctx, attributes)
+	return errors.Join(n.setAttributes(ctx, attributes), t.pools.assign(ctx, n, dir, attributes.Inode))
 }
 
-func (t *restoreTarget) makeDirectory(ctx context.Context, dir string) error {
+// makeDirectory creates the directory for the root of a stream. An existing directory keeps its pool.
+func (t *restoreTarget) makeDirectory(ctx context.Context, dir string, root ashlar.Inode) error {
 	if err := t.makeParents(ctx, path.Dir(dir)); err != nil {
 		return err
 	}
-	return t.volume.MkdirAll(dir, 0o700)
+	_, err := t.volume.Stat(dir)
+	isNew := errors.Is(err, fs.ErrNotExist)
+	if err := t.volume.MkdirAll(dir, 0o700); err != nil || !isNew {
+		return err
+	}
+	n, err := t.directory(dir)
+	if err != nil {
+		return err
+	}
+	return t.pools.assign(ctx, n, dir, root)
 }

@@ -44,6 +44,9 @@ type Header struct {
 
 	// Buckets has the [BucketDigest] of each S3 bucket in the snapshot To, by name.
 	Buckets map[string]string `json:"buckets,omitempty"`
+	// Pools has the pools that are assigned to directories below the volume's root. Only a backup has it.
+	// It has no paths, because a backup does not encrypt its header.
+	Pools map[ashlar.Inode]string `json:"pools,omitempty"`
 
 	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
 	// positions in the source's own stream, and in other backups of the same snapshot.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -60,10 +59,6 @@ func (n *volumeNode) open(ctx context.Context, r *Record) (node, error) {
 		c.handle, err = n.fs.Open(ctx, superuser, a.Inode, file.Read|file.Write)
 	}
 	return c, err
-}
-
-func (n *volumeNode) assignPool(ctx context.Context, pool string) error {
-	return state.ExplainAssignPool(n.fs.Do(ctx, superuser, &wire.AssignPool{Inode: n.inode, Pool: pool}, &wire.Empty{}))
 }
 
 func (n *volumeNode) lookup(ctx context.Context, name string) error {
