@@ -70,7 +70,7 @@ func codeBlocks(c *wire.Codec, blocks *[]block) {
 
 var (
 	compressor = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(sealsAtOnce), zstd.WithWindowSize(2*blockTarget), zstd.WithZeroFrames(true))
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(sealsAtOnce), zstd.WithWindowSize(2*blockTarget), zstd.WithLowerEncoderMem(true), zstd.WithZeroFrames(true))
 	})
 	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
 		return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(plainMax))
@@ -91,9 +91,9 @@ func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, e
 	}
 	var b []byte
 	if err == nil {
-		buffer := blockBuffers.Get(len(stored) + bytes.MinRead)
+		buffer := blockBuffer(len(stored) + bytes.MinRead)
 		defer blockBuffers.Put(buffer)
-		compressed := bytes.NewBuffer(buffer[:0])
+		compressed := bytes.NewBuffer(buffer)
 		if _, err = compressed.ReadFrom(r); err == nil {
 			b, err = z.DecodeAll(compressed.Bytes(), nil)
 		}

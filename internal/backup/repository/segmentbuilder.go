@@ -15,7 +15,13 @@ import (
 )
 
 // blockBuffers holds the buffers of the blocks that are being built, sealed or decrypted.
-var blockBuffers = bufpool.New(blockTarget+stream.DataMax, 0)
+var blockBuffers = bufpool.New(blockTarget+stream.DataMax, blockSlack)
+
+// blockSlack keeps a block that slightly exceeds blockTarget out of the next size class, which is twice as large.
+const blockSlack = 64 << 10
+
+// blockBuffer returns an empty buffer of blockBuffers with at least the given capacity.
+func blockBuffer(size int) []byte { return blockBuffers.Get(max(size-blockSlack, 0))[:0] }
 
 // segmentBuilder collects records in memory. It seals (compresses and encrypts) its blocks in the background.
 type segmentBuilder struct {
@@ -50,7 +56,7 @@ func (b *segmentBuilder) add(r *stream.Record) error {
 		b.summary.Cloned += r.Size
 	}
 	if b.data == nil && len(r.Data) > 0 {
-		b.data = blockBuffers.Get(blockTarget + stream.DataMax)[:0]
+		b.data = blockBuffer(blockTarget + stream.DataMax)
 	}
 	b.data = append(b.data, r.Data...)
 	if len(b.data) >= blockTarget {
@@ -95,9 +101,9 @@ func seal(plain []byte, recipients []age.Recipient) ([]byte, error) {
 		return nil, err
 	}
 	const overhead = 4 << 10 // of age with a few recipients
-	compressed := z.EncodeAll(plain, blockBuffers.Get(z.MaxEncodedSize(len(plain)))[:0])
+	compressed := z.EncodeAll(plain, blockBuffer(z.MaxEncodedSize(len(plain))))
 	defer blockBuffers.Put(compressed)
-	out := bytes.NewBuffer(blockBuffers.Get(len(compressed) + overhead)[:0])
+	out := bytes.NewBuffer(blockBuffer(len(compressed) + overhead))
 	w, err := age.Encrypt(out, recipients...)
 	if err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ type options struct {
 	bin, before, dir     string
 	reps, increments     int
 	files, kib, largeMiB int
+	nodes                int
 	delay                time.Duration
 	restic, bars         bool
 }
@@ -42,6 +43,7 @@ func main() {
 	flag.IntVar(&o.files, "files", 100_000, "small files")
 	flag.IntVar(&o.kib, "kib", 4, "KiB of each small file")
 	flag.IntVar(&o.largeMiB, "mib", 1024, "MiB in large files")
+	flag.IntVar(&o.nodes, "nodes", 1, "nodes; with 2, the job runs on a node without a master and its metadata cache")
 	flag.DurationVar(&o.delay, "delay", 50*time.Millisecond, "delay of each request to the store")
 	flag.BoolVar(&o.restic, "restic", true, "also measure restic")
 	figures.BeforeFlag(&o.before)

@@ -51,7 +51,7 @@ func startSubjects(ctx context.Context, o *options, s *store) (all []*subject, s
 		if bin == figures.NoPrevious {
 			continue
 		}
-		c, err := harness.Start(ctx, bin, filepath.Join(o.dir, name), "--nodes", "1", "--replicas", "1")
+		c, err := harness.Start(ctx, bin, filepath.Join(o.dir, name), "--nodes", fmt.Sprint(o.nodes), "--replicas", "1")
 		if err != nil {
 			return nil, stop, err
 		}
@@ -61,7 +61,7 @@ func startSubjects(ctx context.Context, o *options, s *store) (all []*subject, s
 			return nil, stop, err
 		}
 		stops = append(stops, m.Unmount)
-		t, err := newAshlar(ctx, name, c, m.Dir, s)
+		t, err := newAshlar(ctx, name, fmt.Sprint("n", o.nodes), c, m.Dir, s)
 		if err == nil {
 			err = fill(ctx, o, m.Dir)
 		}
@@ -77,12 +77,12 @@ func startSubjects(ctx context.Context, o *options, s *store) (all []*subject, s
 }
 
 // newAshlar adds the job while the volume is empty, so that its first backup is not measured.
-func newAshlar(ctx context.Context, name string, c *harness.Cluster, mount string, s *store) (t *subject, err error) {
+func newAshlar(ctx context.Context, name, node string, c *harness.Cluster, mount string, s *store) (t *subject, err error) {
 	c.Env = append(c.Env, credentials...)
 	key, location := filepath.Join(c.Dir, "backup.key"), "s3://backups/"+name
 	for _, args := range [][]string{
 		{"keygen", key},
-		{"add", "job", "main:", location, "--endpoint", s.endpoint, "--key-file", key, "--node", "n1", "--every", "365d", "--keep", "365d"},
+		{"add", "job", "main:", location, "--endpoint", s.endpoint, "--key-file", key, "--node", node, "--every", "365d", "--keep", "365d"},
 		{"run", "job"},
 	} {
 		if _, err := c.Run(ctx, append([]string{"backup"}, args...)...); err != nil {
@@ -98,7 +98,7 @@ func newAshlar(ctx context.Context, name string, c *harness.Cluster, mount strin
 			return c.Command(ctx, "backup", "restore", location, "job", dir, "--local", "--endpoint", s.endpoint, "--key-file", key)
 		},
 	}
-	t.node, err = c.PID("n1")
+	t.node, err = c.PID(node)
 	return t, err
 }
 
