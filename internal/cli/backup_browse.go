@@ -54,7 +54,7 @@ func newBackupLsCmd(g *global) *cobra.Command {
 			if rd.Header().Name == job.SiteSource {
 				return errors.Join(errNeedsSource(), rd.Close())
 			}
-			return errors.Join(g.listBackup(c.Context(), rd, o.path, recursive), rd.Close())
+			return errors.Join(g.listBackup(c.Context(), rd, cmp.Or(o.shownID, rd.Header().Backup), o.path, recursive), rd.Close())
 		},
 	}
 	o.addFlags(c)
@@ -63,12 +63,12 @@ func newBackupLsCmd(g *global) *cobra.Command {
 	return c
 }
 
-func (g *global) listBackup(ctx context.Context, rd *repository.Reader, dir string, recursive bool) error {
+func (g *global) listBackup(ctx context.Context, rd *repository.Reader, id, dir string, recursive bool) error {
 	list := g.newLongList("mode", "uid", "gid", "size", "modified", "path")
 	err := rd.WalkWithObjects(ctx, dir, func(f repository.File) error {
 		var err error
 		if !g.browses(browsedFile(f.Path, f.Mode, f.Size, f.UID, f.GID, f.Modified)) {
-			err = list.add(newBackupFile(f, rd.Header().Backup), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
+			err = list.add(newBackupFile(f, id), modeText(f.Mode), f.UID, f.GID, f.Size, localTime(f.Modified), backupFileLabel(f))
 		}
 		if err == nil && !recursive {
 			return fs.SkipDir

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,6 +32,8 @@ TARGET does not exist and has the name of that file, it becomes the file.`
 type backupReadOptions struct {
 	store                     storeOptions
 	id, path, keyFile, source string
+	// shownID is set with --source. It is the ID of the site backup, unless --backup has the ID of a member's backup.
+	shownID string
 }
 
 func (o *backupReadOptions) addFlags(c *cobra.Command) {
@@ -67,9 +71,17 @@ func (o *backupReadOptions) openJob(ctx context.Context, g *global, a []string) 
 // openWithKeys is like openJob, but opens the backups that --source selects.
 func (o *backupReadOptions) openWithKeys(ctx context.Context, g *global, a []string) (*repository.Repository, repository.Identities, error) {
 	r, keys, err := o.openJob(ctx, g, a)
-	if err == nil && o.source != "" {
-		r, o.id, err = r.OpenMember(ctx, o.memberName(), o.id)
+	if err != nil || o.source == "" {
+		return r, keys, err
 	}
+	if o.shownID = o.id; o.id == "" {
+		newest, err := r.Site(ctx, "")
+		if err != nil {
+			return nil, nil, err
+		}
+		o.shownID = newest.ID
+	}
+	r, o.id, err = r.OpenMember(ctx, o.memberName(), o.shownID)
 	return r, keys, err
 }
 
@@ -99,6 +111,7 @@ each lost file, and then fails.
   ashlar backup restore /mnt/backup nightly out --local --path /etc/hosts --key-file nightly.key`,
 		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
+			g.limitRestoreMemory()
 			r, keys, err := o.openWithKeys(c.Context(), g, a[:len(a)-1])
 			if err != nil {
 				return err
@@ -119,6 +132,16 @@ each lost file, and then fails.
 	c.Flags().BoolVar(&versions, "versions", false, "with --path in a bucket, add old versions and unmapped objects")
 	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore, and replace its unfinished files")
 	return c
+}
+
+// restoreMemory is the soft limit that keeps the garbage of a restore from taking the process beyond 512 MiB.
+const restoreMemory = 432 << 20
+
+// limitRestoreMemory does nothing in the console, whose process is a node.
+func (g *global) limitRestoreMemory() {
+	if _, inTerminal := g.environment.(terminalEnv); inTerminal && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(restoreMemory)
+	}
 }
 
 // restoreResult is the JSON output of a restore.

@@ -27,6 +27,7 @@ cluster. Repeat the command to continue. STORE is as for restore.` + backupJobEx
   ashlar backup restore-site /mnt/backup site --key-file backup.key`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) (err error) {
+			g.limitRestoreMemory()
 			if o.Repository, o.Identities, err = read.openWithKeys(c.Context(), g, a); err != nil {
 				return err
 			}
@@ -73,6 +74,9 @@ func (g *global) restoreSite(ctx context.Context, c *client.Client, o siterestor
 		g.warnOfConfig("not restored: " + text)
 	}
 	g.sayf("restored the site from backup %s", plan.Backup)
+	for _, step := range plan.ClientSteps {
+		g.sayf("next: %s", step)
+	}
 	return nil
 }
 

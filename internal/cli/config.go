@@ -173,7 +173,7 @@ unchanged. Use - for standard input.
 	}
 	f := c.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "validate and list the changes, but make none")
-	f.BoolVar(&o.Force, "force", false, "allow shorter retention, new lifecycle rules and another SMB SID")
+	f.BoolVar(&o.Force, "force", false, "allow changes that may delete data or weaken security")
 	f.BoolVar(&o.KeepGoing, "keep-going", false, "apply the valid items although others fail")
 	f.StringVar(&o.KeyDir, "key-dir", "", "create missing client keys, and write their files to this directory")
 	f.StringSliceVar(&stages, "stage", nil, "apply only these stages: storage, images, services, jobs")

@@ -68,5 +68,8 @@ func (f *File) ClientNotes() (notes []string) {
 		notes = append(notes, "NFS clients that use TLS need the output of `ashlar trust authority` in their x509.truststore, "+
 			"unless the gateways have your own nfs_certificate; check the clients "+strings.Join(clients, ", "))
 	}
-	return notes
+	if len(f.items[bucketKind.name])+len(f.items[s3KeyKind.name]) > 0 {
+		notes = append(notes, "S3 clients that use HTTPS need the output of `ashlar trust authority` as their CA file, unless the gateways have your own certificate")
+	}
+	return append(notes, "browsers, Prometheus and other programs that trust the old cluster's CA need the output of `ashlar trust authority`")
 }

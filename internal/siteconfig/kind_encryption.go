@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
 )
@@ -48,11 +49,23 @@ func checkEncryption(ctx context.Context, r *review, want, have *encryptionSetti
 	case have.Required:
 		return r.risky("the nodes accept unencrypted storage again")
 	}
-	nodes, err := r.live.conn.Nodes(ctx)
+	return checkStorageIsEncrypted(ctx, r.live.conn)
+}
+
+// CheckEncryption fails if the file requires encryption at rest, and the cluster has unencrypted storage.
+func (f *File) CheckEncryption(ctx context.Context, a *admin.Conn) error {
+	if !slices.ContainsFunc(f.items[encryptionKind.name], func(raw rawItem) bool { return raw["required"] == true }) {
+		return nil
+	}
+	return checkStorageIsEncrypted(ctx, a)
+}
+
+func checkStorageIsEncrypted(ctx context.Context, a *admin.Conn) error {
+	nodes, err := a.Nodes(ctx)
 	if err != nil {
 		return err
 	}
-	e, err := r.live.conn.Encryption(ctx, nodes)
+	e, err := a.Encryption(ctx, nodes)
 	if err != nil {
 		return err
 	}

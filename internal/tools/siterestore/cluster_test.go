@@ -308,3 +308,18 @@ func TestAListOfAnyLengthReplacesTheEarlierListOfLostFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestASiteThatRequiredEncryptionIsNotRestoredToPlainDisks(t *testing.T) {
+	s := newSite(t)
+	nodes, err := s.c.Admin().Nodes(s.Ctx)
+	s.Check(err)
+	storage, err := s.c.Admin().Encryption(s.Ctx, nodes)
+	s.Check(err)
+	s.backUpSite("encryption.required = true")
+	for _, s.options.AcceptLoss = range []bool{false, true} {
+		// The machine that runs the test may be encrypted.
+		if _, err := NewPlan(s.Ctx, s.c, s.options); (err == nil) != (s.options.AcceptLoss || storage.Check() == nil) {
+			t.Errorf("with AcceptLoss %t: %v", s.options.AcceptLoss, err)
+		}
+	}
+}

@@ -49,6 +49,8 @@ type Plan struct {
 	Members []repository.Member `json:"members"`
 	// Notes describe how the restored site will differ from the original.
 	Notes []string `json:"notes,omitempty"`
+	// ClientSteps are the notes that ask for a change on clients.
+	ClientSteps []string `json:"-"`
 	// Resumes is set if an earlier command has begun the restore.
 	Resumes bool `json:"resumes,omitempty"`
 
@@ -100,7 +102,8 @@ func NewPlan(ctx context.Context, c *client.Client, o Options) (*Plan, error) {
 		p.checkMember(ctx, m)
 	}
 	p.Notes = append(p.Notes, p.config.RestrictToBackup(contents)...)
-	p.Notes = append(p.Notes, p.config.ClientNotes()...)
+	p.ClientSteps = p.config.ClientNotes()
+	p.Notes = append(p.Notes, p.ClientSteps...)
 	return p, p.fit(ctx)
 }
 
@@ -239,6 +242,10 @@ func (p *Plan) fit(ctx context.Context) error {
 	}
 	if p.record.has(siteconfig.Storage) {
 		return nil
+	}
+	if err := p.config.CheckEncryption(ctx, p.c.Admin()); err != nil && !p.options.AcceptLoss {
+		return refusal(ashlar.Conflict, "the old cluster required encryption at rest: "+err.Error(),
+			"put the nodes on LUKS, or add --accept-loss to restore the data unencrypted")
 	}
 	reduced := p.config.FitPools(st)
 	if len(reduced) > 0 && !p.options.FitPools {

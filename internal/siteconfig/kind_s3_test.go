@@ -1,0 +1,31 @@
+package siteconfig
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+func TestPolicyByOwnerNeedsForceUnlessTheOwnerHasSetThePolicy(t *testing.T) {
+	with := func(owner, policy string, byOwner bool) *bucket {
+		return &bucket{admin.BucketInfo{Bucket: admin.Bucket{Owner: owner, Policy: policy, PolicyByOwner: byOwner}}}
+	}
+	for name, c := range map[string]struct {
+		have, want *bucket
+		risky      bool
+	}{
+		"a new bucket":   {nil, with("app", "a", true), false},
+		"no change":      {with("app", "a", true), with("app", "a", true), false},
+		"turned off":     {with("app", "a", true), with("app", "b", false), false},
+		"turned on":      {with("app", "a", false), with("app", "a", true), true},
+		"another policy": {with("app", "a", true), with("app", "b", true), true},
+		"another owner":  {with("app", "a", true), with("other", "a", true), true},
+	} {
+		for _, force := range []bool{false, true} {
+			r := &review{planner: &planner{options: Options{Force: force}}}
+			if err := checkBucketAccess(r, c.want, c.have); (err != nil) != (c.risky && !force) || (len(r.change.Notes) > 0) != (c.risky && force) {
+				t.Errorf("%s, force %t: got %v and the notes %q", name, force, err, r.change.Notes)
+			}
+		}
+	}
+}
