@@ -29,9 +29,9 @@ large file changes to other groups at intervals, so that it can use all disks.
 
 func newVolumeCmd(g *global) *cobra.Command {
 	return newNoun("volume", "manage volumes, the file systems of the cluster",
-		`Manages volumes. A volume is a file system in the cluster. It stores its data in
-one pool, and has a layout policy that controls how new files are divided into
-chunks and striped across disks.
+		`Manages volumes. A volume is a file system in the cluster. It has a default
+pool, and a layout policy that controls how new files are divided into chunks
+and striped across disks.
 
 Mount a volume with "ashlar mount CLUSTER:VOLUME DIR", or serve its directories
 with "ashlar export" (NFS) or "ashlar share" (SMB).`,
