@@ -193,6 +193,23 @@ func TestARemovalThatAnExchangeOvertakesUpdatesTheCachedName(t *testing.T) {
 	ok(t, fs.Close(ctx))
 }
 
+func TestALookupThatAnUnansweredRemovalOvertakesIsNotCached(t *testing.T) {
+	fs, client := newInterleaved(t, filetest.New())
+	beforeReply[*wire.Lookup](client, func() {
+		client.SetFault(func(string) error { return ashlar.OutcomeUnknown })
+		defer client.SetFault(func(string) error { return nil })
+		if _, err := fs.Remove(ctx, unchecked, filetest.Root, "d", true); !errors.Is(err, ashlar.OutcomeUnknown) {
+			t.Errorf("remove: %v", err)
+		}
+	})
+	mkdirByLeader(t, fs, "d")
+	_, err := fs.Lookup(ctx, unchecked, filetest.Root, "d")
+	if _, cached := fs.CachedName(filetest.Root, "d"); cached {
+		t.Error("a name that may have been removed is cached")
+	}
+	ok(t, errors.Join(err, fs.Close(ctx)))
+}
+
 func TestARemovalDuringADowngradeUpdatesTheCachedName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, _ := newInterleaved(t, filetest.New())

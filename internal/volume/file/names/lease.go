@@ -279,6 +279,7 @@ func (t *Tree) doubtName(dir ashlar.Inode, s string) {
 	if x := l.m[dir]; x != nil {
 		ino = x.names[s].ino
 		l.clearNames(x)
+		x.floor = max(x.floor, x.attr.Version+1) // a reply from before the change may still arrive
 	}
 	if ino == 0 {
 		for _, x := range l.m {
