@@ -30,7 +30,7 @@ type LostGroup struct {
 	Older DiskID `json:"older_replica,omitempty"`
 	// Partial is set if that replica was still being created, and so lacks old data too.
 	Partial bool `json:"partial,omitempty"`
-	// Dropped lists the disks whose even older replicas were deleted.
+	// Dropped lists the disks whose even older replicas were removed from the group.
 	Dropped []DiskID `json:"dropped,omitempty"`
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -185,4 +186,52 @@ func TestARepairThatAMergeOvertakesLeavesNoHoles(t *testing.T) {
 			c.mustRead(1, 10, 0, 0, want)
 		})
 	}
+}
+
+// I-15, I-16
+func TestAReplicaThatMissedTheEndOfAMergeIsNoSourceOfHoles(t *testing.T) {
+	for _, damage := range []string{"record", "file"} {
+		runInBubble(t, damage, func(t *testing.T) {
+			c, want := unmergedStack(t, 0, 1)
+			c.mustWrite(1, 10, 0, 0, want[:4096])
+			c.awaitCommits()
+			c.takeOn(1)
+			c.lead(1)
+			c.mustRead(1, 10, 0, 0, want)
+			c.leave(0)
+			c.merge(5, 10)
+			interruptedMerge{layer: 10, damage: damage}.inflict(t, c.nodes[1])
+			c.rejoin(0, 2)
+			c.wantStored(10, want, 0, 1)
+		})
+	}
+}
+
+// I-11, I-15
+func TestAPartlyRepairedLowerChunkGetsNoHoles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := unmergedStack(t, 0, 1)
+		c.leader.describesLayers.Store(true)
+		c.takeOn(1)
+		c.nodes[1].spoil(3)
+		c.nodes[0].unlink(t)
+		primary := c.nodes[0].cs.incarnation.Load().all()[0]
+		if _, err := primary.scrubChunk(chunkstore.Key{Group: 1, Layer: 5}, primary.epoch()); err != nil {
+			t.Fatal(err)
+		}
+		c.wantUnreadable(10, 3)
+	})
+}
+
+// An accepted loss can continue with a replica that has missed a truncation. I-5
+func TestAResyncUndoesATruncationThatOnlyTheMemberHas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := unmergedStack(t, 0, 1)
+		if err := c.nodes[1].cs.disks[0].store.SetStacks(1, []wire.Stacked{{Layer: 10, Parent: 5, Hidden: 0}}); err != nil {
+			t.Fatal(err)
+		}
+		c.leave(1)
+		c.rejoin(1, 2)
+		c.wantStored(10, want, 1)
+	})
 }

@@ -105,6 +105,17 @@ func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.
 	})
 }
 
+func (s *Server) handleReadStack(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ReadStack)
+	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {
+		page := new(wire.LayerPage)
+		if e, ok := store.Stacked(m.Group, m.Chunk.Layer); ok {
+			page.Stacks = []wire.Stacked{e}
+		}
+		return page, store.Failed()
+	})
+}
+
 // handleChunkSums tells the stored checksums of a chunk, for scrubbing, after
 // verifying its data against them: a block that is damaged is told as lost.
 func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -68,7 +68,7 @@ func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	if err == nil {
 		err = c.touchUnlessNewer(k, used, since)
 	}
-	if errors.Is(err, ashlar.Corrupt) { // the member gets the chunk as damaged, or it would have holes
+	if errors.Is(err, ashlar.Corrupt) && c.waited(k, true) { // the member gets the chunk as damaged, or it would have holes
 		c.extra = append(c.extra, ck)
 		return nil
 	}

@@ -136,20 +136,33 @@ func (c *resync) sendStacks(stacks []wire.Stacked) error {
 	return nil
 }
 
-// sendHidden repeats the wire.StepUnhide that the member may have missed. The member must have removed
-// the trimmed chunks by now.
+// sendHidden repeats the wire.StepUnhide that the member may have missed. It also undoes a truncation that an
+// accepted loss has discarded. The member must have removed the trimmed chunks by now.
 func (c *resync) sendHidden(ranges []wire.LayerRange) error {
+	t := c.t
 	var stacks []wire.Stacked
-	for rec := range c.t.layerRecords(ranges...) {
-		// A record that is read after the freeze includes all truncations.
-		if store := c.t.d.store; rec.Stack.Parent != 0 && (rec.Gen == wire.GenerationMerged || store.HasOver(c.t.group, rec.Layer)) {
-			e, _ := store.Stacked(c.t.group, rec.Layer)
-			stacks = append(stacks, e)
+	for rec := range t.layerRecords(ranges...) {
+		if rec.Stack.Parent != 0 {
+			stacks = append(stacks, rec.Stack)
 		}
+	}
+	send := func(page []wire.Stacked) error {
+		truncations := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+		if err := t.lock(c.ctx, c.epoch, truncations); err != nil {
+			return err
+		}
+		defer t.unlock(truncations)
+		m := &wire.SetHidden{Attempt: c.attempt()}
+		for _, e := range page {
+			if now, ok := t.d.store.Stacked(t.group, e.Layer); ok {
+				m.Stacks = append(m.Stacks, now)
+			}
+		}
+		return c.call(m, nil)
 	}
 	for page := range slices.Chunk(stacks, wire.GensMax) {
 		// No layer is merged down while a node of an older release can answer.
-		if err := c.call(&wire.SetHidden{Attempt: c.attempt(), Stacks: page}, nil); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		if err := send(page); err != nil && !errors.Is(err, ashlar.Unsupported) {
 			return err
 		}
 	}

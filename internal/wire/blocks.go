@@ -11,6 +11,7 @@ const (
 	kindOfferReplica    Kind = 1104
 	kindFindLayerFile   Kind = 1105
 	kindLayerFile       Kind = 1106
+	kindReadStack       Kind = 1110
 )
 
 var (
@@ -21,6 +22,7 @@ var (
 	_ = register[OfferReplica]()
 	_ = register[FindLayerFile]()
 	_ = register[LayerFile]()
+	_ = register[ReadStack]()
 )
 
 // AwaitedMax is the most disks that the unresolved blocks of a chunk wait for.
@@ -181,6 +183,13 @@ func (m *FindMovedBlocks) Fields(c *Codec) {
 	U32s(c, &m.Sums, SumsMax)
 	U64s(c, &m.Layers, GensMax)
 }
+
+// ReadStack asks a replica for the stack record of a chunk's layer, since 0.13.0. Answer: LayerPage, with
+// at most one record in Stacks.
+type ReadStack struct{ ReadBlocks }
+
+// Kind implements Message.
+func (*ReadStack) Kind() Kind { return kindReadStack }
 
 // OfferReplica offers a replaced replica to the group's primary as a source of repairs. Answer: Empty
 // if the replica may be deleted.

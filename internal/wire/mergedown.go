@@ -123,7 +123,7 @@ func (m *MergeDown) Fields(c *Codec) {
 	U64(c, &m.Gen)
 }
 
-// SetHidden gives a syncing replica the primary's Stacked.Hidden of frozen layers. Unlike Catchup, it
+// SetHidden gives a syncing replica the primary's Stacked.Hidden. Unlike Catchup, it
 // can raise that index. Answer: Empty.
 type SetHidden struct {
 	Attempt

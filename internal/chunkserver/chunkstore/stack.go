@@ -109,8 +109,8 @@ func (d *Disk) SetStacks(g ashlar.PGID, list []wire.Stacked) error {
 	})
 }
 
-// SetHidden durably replaces Hidden in the records that have the given parents. The layers must be
-// frozen, because a concurrent truncation would be undone.
+// SetHidden durably replaces Hidden in the records that have the given parents. The caller keeps
+// truncations out, because they would be undone.
 func (d *Disk) SetHidden(g ashlar.PGID, list []wire.Stacked) error {
 	return d.changeStacks(g, list, func(e wire.Stacked, old *wire.Stacked) *wire.Stacked {
 		if old == nil || old.Parent != e.Parent {

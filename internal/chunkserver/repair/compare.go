@@ -42,7 +42,7 @@ func (c *Comparison) ranges(kinds ...difference) []chunkstore.Region {
 }
 
 // Compare has a replica verify a chunk, and compares its records with those here. It ignores the
-// blocks that are unresolved here.
+// blocks that are unresolved here, unless the replica lacks the chunk.
 func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
 	states, sums, err := r.Store.Sums(k)
 	if err != nil {
@@ -62,10 +62,13 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 		return state, sum
 	}
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
+	recreated := len(rep.States) == 0 && slices.ContainsFunc(states, func(s byte) bool { return s == chunkstore.Data || s == chunkstore.Zero })
 	c := &Comparison{Origin: rep.Origin, blocks: make([]difference, max(len(states), len(rep.States)))}
 	for i := range c.blocks {
 		own, ownSum := at(states, sums, i)
 		switch state, sum := at(rep.States, rep.Sums, i); {
+		case own == chunkstore.Lost && recreated:
+			c.blocks[i] = unfinished // a copy of only the other blocks would make this one a hole there (I-11)
 		case own == chunkstore.Lost, own == state && ownSum == sum:
 		case own == chunkstore.Absent && stack.Parent != 0 && r.shows(k, i, state, sum):
 			c.blocks[i] = merged

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -114,8 +115,15 @@ func (s *search) readAbove(ctx context.Context) {
 // stand for its lower blocks, and would read as zeros here. own are the damaged blocks, if they are known.
 func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch, own []wire.Block) *wire.Blocks {
 	upper := r.read(ctx, p, k, at, since)
-	below, merging := r.halfMerged(k)
-	if upper == nil || !merging || !slices.ContainsFunc(upper.List, func(b wire.Block) bool { return b.State == chunkstore.Absent }) {
+	if upper == nil || !slices.ContainsFunc(upper.List, func(b wire.Block) bool { return b.State == chunkstore.Absent }) {
+		return upper
+	}
+	below, merging, err := r.unmergedOn(ctx, p, k)
+	if err != nil {
+		r.giveUp(p, err)
+		return nil
+	}
+	if !merging {
 		return upper
 	}
 	lower := r.read(ctx, p, below, at, since)
@@ -127,6 +135,23 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	}
 	underlay(upper, lower, own)
 	return upper
+}
+
+// unmergedOn returns a replica's lower chunk if a merge may have moved it into k here. A replica that is
+// not in sync may also have missed the end of that merge.
+func (r *Repairer) unmergedOn(ctx context.Context, p Peer, k chunkstore.Key) (lower chunkstore.Key, ok bool, err error) {
+	if own, stacked := r.Store.Stacked(k.Group, k.Layer); stacked && !p.inSync() {
+		var page wire.LayerPage
+		q := &wire.ReadStack{ReadBlocks: *r.request(p, k, chunkstore.Region{})}
+		if err := r.ask(ctx, p, q, &page); err != nil && !errors.Is(err, ashlar.Unsupported) {
+			return lower, false, err
+		}
+		if s := page.Stacks; len(s) > 0 && s[0].Parent != 0 && s[0].Parent != own.Parent {
+			return inLayer(k, s[0].Parent), k.Index < s[0].Hidden, nil
+		}
+	}
+	lower, ok = r.halfMerged(k)
+	return lower, ok, nil
 }
 
 // underlay replaces the absent blocks of upper by those of lower.
