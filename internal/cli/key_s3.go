@@ -25,7 +25,7 @@ key and the secret as shell commands, which you can also write to a file with
 An S3 key may use the buckets that you list with --bucket. "--bucket
 BUCKET/PREFIX" allows only the objects whose names begin with PREFIX. "--bucket
 '*'" allows all present and future buckets. If you remove a bucket and reuse its
-name, create new keys for the new bucket.
+name, list it again with "ashlar key set".
 
 Give applications keys with --data-only. Otherwise a key for a whole bucket may
 also change its policy, lifecycle rules and versioning, and turn on object lock.

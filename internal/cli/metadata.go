@@ -370,8 +370,9 @@ func newMetadataFetchCmd(g *global) *cobra.Command {
 default is the newest backup. If a copy is damaged, the command uses the next.
 
 The file contains all file names and the cluster's configuration. Stored
-passwords are encrypted or hashed, and the cluster secret is not included. Only
-you can read the file, and an existing file is never overwritten.
+passwords are encrypted or hashed, and the cluster secret is not included. If
+the cluster has a recovery key, the file is encrypted to it. Only you can read
+the file, and an existing file is never overwritten.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar metadata fetch --out /backup

@@ -32,9 +32,9 @@ func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
 		Long: `Lists every node with its address, roles, state, rack, number of disks and
-release. A stopped node that is only a gateway is omitted. If a chunkserver is
-not responding, the SILENT column shows how long ago the masters last heard from
-it.
+release. A cleanly stopped node that is only a gateway is omitted. If a
+chunkserver is not responding, the SILENT column shows how long ago the masters
+last heard from it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list

@@ -22,8 +22,8 @@ changes are lost if neither it nor the log archive on the data disks has them.
 If the other masters can be started, start them instead: that loses nothing.
 
 Without --accept-data-loss, the command only shows what may be lost, and fails.
-It refuses to run if the cluster has a leader, if a majority of the masters
-responds, or if another master that responds has newer metadata.
+It refuses to run if the cluster has a leader, if the masters that respond can
+elect one, or if another master that responds has newer metadata.
 
 First start every chunkserver that still has its disks, and make sure that the
 lost masters are not running behind a broken network. If one returns later, it

@@ -255,8 +255,8 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes, images or
-files, or is assigned to a directory. Its deleted volumes and images are removed
-from the trash permanently.
+files, or is assigned to a directory. Its deleted images, and deleted volumes
+that use no other pool, are removed from the trash permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch

@@ -23,8 +23,9 @@ func newQuotaCmd(g *global) *cobra.Command {
 links) of a directory tree, or of a user or group in a volume.
 
 An operation that would exceed a quota fails with "Disk quota exceeded", even
-for root. A buffered write may report this only at fsync or close. Inside a
-directory, df shows its quota and the remaining space.
+for root. A buffered write may report this only at fsync or close. A chown or
+clone by root ignores user and group quotas. Inside a directory, df shows its
+quota and the remaining space.
 
 A quota counts file sizes as ls shows them. It does not count the additional
 space for replicas.`,
@@ -75,7 +76,8 @@ volume. Use VOLUME:/ to limit the whole volume. A limit that you do not give
 stays unchanged.
 
 With --user or --group, the quota limits that owner's files in the whole volume.
-The value default applies to all users or groups without their own limit.
+The value default applies to all users or groups without their own limit, except
+ID 0.
 
 Existing files are counted in the background. If they already exceed the limit,
 they are kept, but nothing can be added.

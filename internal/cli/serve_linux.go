@@ -30,8 +30,7 @@ leadership and syncs its disks.
 The configuration file is in TOML format, and "ashlar install" creates it. The
 node reads the file only at startup. Environment variables (ASHLAR_NAME,
 ASHLAR_LISTEN and so on) override the file, and flags override both. If a
-setting is invalid or unknown, the node reports its line number and does not
-start.
+setting is invalid or unknown, the node names it and does not start.
 
 ` + settingsHelp() + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar serve --config /etc/ashlar/ashlar.toml

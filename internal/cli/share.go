@@ -91,8 +91,8 @@ func newShareAddCmd(g *global) *cobra.Command {
 VOLUME:/PATH or a path on a mounted volume. File owners and permissions apply in
 addition to the restrictions of the share.
 
-If a share named NAME exists, it is replaced, and the command lists the settings
-that have changed. To keep the other settings, use "ashlar share set".
+If a share named NAME exists, it is replaced, and the command lists the changed
+settings. To keep the other settings, use "ashlar share set".
 
 The share named homes serves home directories. Each user opens it under the
 user's own name, and gets the subdirectory of PATH with that name. Only that

@@ -22,9 +22,9 @@ func newShareImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Short: "import SMB shares from an smb.conf file",
 		Long: `Reads the smb.conf(5) of another Samba server, and shares the same directories
-with the same users. Existing shares with the same names are replaced. Either
-all shares are imported or none. The cluster also adopts the server's NetBIOS
-name and workgroup, unless it has joined a domain.
+with the same users. Existing shares with the same names are replaced. An
+invalid share other than [homes] stops the whole import. The cluster also adopts
+the server's NetBIOS name and workgroup, unless it has joined a domain.
 
 Copy the data into a volume first. If a directory in the file is not on a
 mounted volume, use --map to give its new location. If a share uses the VFS
@@ -40,11 +40,13 @@ supported parameters.
 The [homes] section is imported if its directories are in a volume. Without a
 path, it refers to /home, so give --map /home=VOLUME:/PATH.
 
-The import skips printer shares, and unsupported parameters that do not affect
-access. It lists everything that it skips.
+The import skips printer, disabled, DFS proxy and pathless shares, and
+unsupported parameters that do not affect access. It lists everything that it
+skips.
 
-A share with "posix locking = no" gets the mode durable-handles. smb.conf
-contains no passwords, so add the users with "ashlar smb user add".
+A Time Machine share gets the mode durable-handles. So does a share with
+"posix locking = no", unless it has "durable handles = no". smb.conf contains no
+passwords, so add the users with "ashlar smb user add".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share import /etc/samba/smb.conf --map /gluster/share=main:/share

@@ -173,10 +173,10 @@ func newVolumeSnapshotListCmd(g *global) *cobra.Command {
 	var space bool
 	c := &cobra.Command{
 		Use: "list [VOLUME]", Short: "list the snapshots of volumes",
-		Long: `Lists the snapshots of one volume or of all volumes, oldest first. FILES and
+		Long: `Lists the snapshots of one volume or of each volume, oldest first. FILES and
 SIZE are the usage of the volume when the snapshot was taken. TAKEN BY names the
-schedule or backup that manages the snapshot. A snapshot that an administrator
-has taken stays until you delete it.
+schedule, backup or receive that took the snapshot. A snapshot that an
+administrator has taken stays until you delete it.
 
 With --space, the command also estimates how much space deleting each snapshot
 alone would free, not counting replicas. The estimate is an upper bound: it

@@ -105,7 +105,7 @@ copied. Modes, times, extended attributes and hard links within one quota are
 kept. Owners are kept if you run the command as root.
 
 If PATH is a file and --to ends with a slash, the file is restored into that
-directory. The directory is created if it does not exist.
+directory, which is created if necessary.
 
 The destination must not exist, unless you add --overwrite. Each file in the
 destination that differs is then replaced by its version in the snapshot. The

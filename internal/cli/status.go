@@ -51,8 +51,10 @@ The health state is one of:
   unavailable  some data cannot be read or written
   unknown      no leader responded within --timeout (default 8s)
 
-If the state is unknown, the command shows which masters respond and which leader each
-of them follows. For details about a node, disk or placement group, run "ashlar why".
+A healthy cluster with one master, or with a pool that you set to one replica,
+is "ok, but no redundancy". If the state is unknown, the command shows which
+masters respond and which leader each of them follows. For details about a node,
+disk or placement group, run "ashlar why".
 
 With --wait, the command first waits for full redundancy: every placement group
 has all its replicas, and only warnings remain. The remaining time that it shows

@@ -323,8 +323,7 @@ func newTargetSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set TARGET", Short: "change the settings of a target",
 		Long: `Changes the settings of an iSCSI target. Settings that you do not give stay
-unchanged. The change applies immediately on all gateways. TARGET is the
-target's iSCSI name or its number.
+unchanged. The change applies immediately on all gateways.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target set iqn.2026-01.com.example:disk1 --offline

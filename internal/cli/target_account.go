@@ -163,8 +163,8 @@ authenticate itself to initiators (mutual CHAP). Only new logins are affected.
 func newTargetAccountDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "delete a CHAP account",
-		Long: `Deletes a CHAP account. You must unbind the account from all targets first. This
-prevents you from accidentally leaving a target without authentication.
+		Long: `Deletes a CHAP account. You must unbind the account from all targets and from
+discovery first, so that none loses its authentication by accident.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target account delete host1

@@ -21,9 +21,8 @@ rule of each kind. This differs from tgt, which accepts an initiator that
 matches any rule.`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
-		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. A rule is an
-IP address, a network, ALL, or the iSCSI name of an initiator. If the ACL has
-both address rules and name rules, an initiator must match one of each kind.`,
+		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules.
+"ashlar target acl --help" explains the rules and how they combine.`,
 			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) }),
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each

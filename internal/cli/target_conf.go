@@ -139,8 +139,7 @@ the portal can follow a floating address from one gateway to another.`,
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
 		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway that has the IP address
-listens on it. This includes a gateway that gets the address later, as with a
-floating address.`, (*admin.Targets).AddPortal),
+listens on it.`, (*admin.Targets).AddPortal),
 		change("remove", "removed", "remove an iSCSI portal", `Removes a portal that you added with "ashlar target portal add". Initiators that
 are connected through it are asked to log out, and are disconnected after 10
 seconds.`, (*admin.Targets).RemovePortal))

@@ -108,8 +108,7 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
 		Use: "add TARGET SOURCE", Short: "add a LUN to a target",
 		Long: `Adds a logical unit (LUN) to an iSCSI target. SOURCE is an image (POOL/IMAGE), a
 snapshot (POOL/IMAGE@NAME), or a file (VOLUME:/path). Without --lun, the LUN
-gets the lowest free number, starting at 1. Initiators that are logged in are
-notified of the new LUN.
+gets the lowest free number, starting at 1.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk2
@@ -176,7 +175,7 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set TARGET LUN", Short: "change the settings of a LUN",
 		Long: `Changes the settings of a logical unit (LUN), such as its I/O limits. Settings
-that you do not give stay unchanged. Initiators do not have to log in again.
+that you do not give stay unchanged.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun set iqn.2026-01.com.example:disk1 1 --read-only
@@ -207,8 +206,8 @@ func newTargetLUNRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove TARGET LUN", Short: "remove a LUN from a target",
 		Long: `Removes a logical unit (LUN) from an iSCSI target. The image or file behind it
-is kept. Commands in progress are aborted and the initiators are notified, so
-unmount the disk on the initiators first.
+is kept. Commands in progress are aborted, so unmount the disk on the initiators
+first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun remove iqn.2026-01.com.example:disk1 2

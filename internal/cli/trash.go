@@ -20,8 +20,9 @@ func newTrashCmd(g *global) *cobra.Command {
 that a rename or an S3 upload has replaced, and deleted images and volumes.
 
 A new volume keeps them for one day. The trash counts towards no quota. When a
-pool runs short of space, the oldest entries are deleted early. These commands,
-except status, need the cluster secret or an administrator key.`,
+pool runs short of space, or the trash reaches its entry limit, the oldest
+entries are deleted early. These commands, except status, need the cluster
+secret or an administrator key.`,
 		`  ashlar trash list main:/projects
   ashlar trash restore main:/projects --since 1h
   ashlar trash set main --keep 7d`,

@@ -75,9 +75,7 @@ func printVolumes(g *global, vs []ashlar.VolumeStatus) {
 func newVolumeInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info VOLUME", Short: "show a volume",
-		Long: `Shows the pool, number of inodes and amount of data of one volume. The columns
-CHUNK, WIDTH and UNIT show the chunk size, stripe width and stripe unit for new
-files. "ashlar volume create --help" explains these settings.
+		Long: `Shows one volume, with the columns of "ashlar volume list".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume info main
@@ -248,7 +246,7 @@ into further placement groups.
 	}
 	o.addPolicyFlags(c)
 	o.addSnapdirFlag(g, c)
-	c.Flags().StringVar(&o.pool, "pool", "", "pool for new files")
+	c.Flags().StringVar(&o.pool, "pool", "", "pool for new files, except in directories with their own pool")
 	g.completeFlag(c, "pool", g.completePools)
 	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
 	c.Flags().BoolVar(&o.inherit, "inherit", false, "with --rename: "+inheritHelp)
