@@ -20,8 +20,8 @@ import (
 func newAddressCmd(g *global) *cobra.Command {
 	return newNoun("address", "manage floating addresses (virtual IPs) that fail over between gateways",
 		`Manages floating addresses (virtual IPs). One gateway at a time holds each
-address, and serves all its protocols there. If that gateway fails, another
-gateway takes the address over.`,
+address, and serves all its protocols there. If that gateway fails, another one
+takes over.`,
 		`  ashlar address add 192.0.2.100/24 --interface eth0
   ashlar address list`,
 		newAddressListCmd(g), newAddressAddCmd(g), newAddressSetCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
@@ -81,7 +81,7 @@ moves to balance the load, when another gateway holds at least two fewer
 addresses of the same address pool and network.
 
 With --home, the address has a preferred gateway instead, and returns to that
-gateway whenever it is available. With "--failback never", the address neither
+gateway whenever it is healthy. With "--failback never", the address neither
 returns nor moves for balance.
 
 Use --routed if a cloud provider or a router decides where the address's packets
@@ -162,8 +162,7 @@ func newAddressMoveCmd(g *global) *cobra.Command {
 		Long: `Moves a floating address to GATEWAY, and waits up to 15 seconds until that
 gateway holds it. Connections to the address are reset, so that clients
 reconnect immediately. GATEWAY becomes the preferred gateway: the address
-returns to it whenever it is available, unless the address has "--failback
-never".
+returns to it whenever it is healthy, unless the address has "--failback never".
 
 With --auto, the address stays where it is until the gateways move it.
 

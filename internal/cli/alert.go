@@ -25,13 +25,13 @@ func newAlertCmd(g *global) *cobra.Command {
 		`Configures alerts, which notify you of the problems that "ashlar status"
 reports. Alerts go to receivers: mail addresses, webhooks and programs.
 
-Each receiver gets a message when an incident begins, and another when it is
-resolved. Problems with a common cause count as one incident. For example, a
-failed node and the replicas that are missing because of it are reported in the
-same message.
+Each receiver gets a message when an incident outlasts its delay, and another
+when it is resolved. Problems with a common cause count as one incident. For
+example, a failed node and the replicas that are missing because of it are
+reported in the same message.
 
-The leader decides which alerts to send. If the cluster has no leader, the nodes
-that are still running report that.`,
+The leader decides which alerts to send. If the cluster has no leader, a running
+node reports that.`,
 		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert test
   ashlar alert silence n2 2h`,
@@ -166,9 +166,8 @@ func newAlertTestCmd(g *global) *cobra.Command {
 	every := false
 	c := &cobra.Command{
 		Use: "test [NAME]", Short: "send a test message to one or all receivers",
-		Long: `Sends a test message to the receiver NAME, or to all receivers. The message
-takes the same path as a real alert: up to eight nodes try in turn until one of
-them delivers it.
+		Long: `Sends a test message to the receiver NAME, or to all receivers. Up to eight
+nodes try in turn, until the receiver accepts, rejects or defers it.
 
 Use --every-node to check that alerts still arrive whichever nodes fail.` + alertExits,
 		Example: "  ashlar alert test\n  ashlar alert test mail --every-node",

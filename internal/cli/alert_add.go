@@ -198,8 +198,8 @@ func newAlertHeartbeatCmd(g *global) *cobra.Command {
 interval while it has a leader that can send alerts, even if it has other
 problems.
 
-Configure an external service to notify you when the requests stop. This is the
-only way to be alerted when the whole site fails.`,
+Configure an external service to notify you when the requests stop. No other
+receiver detects a whole site's failure.`,
 		Example: "  ashlar alert add heartbeat https://checks.example.com/ping/KEY\n  ashlar alert add heartbeat - --every 5m < check.url",
 	})
 	c.Flags().Var(spanFlag{to: &o.Every}, "every", "interval between requests")
@@ -210,9 +210,9 @@ func newAlertProgramCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	return o.command(g, alert.Program, &cobra.Command{
 		Use: "program NAME", Short: "run a program in /etc/ashlar/alert.d for each alert",
-		Long: `Adds a receiver that runs a program for each alert. The program is the file NAME
-in the directory alert.d, which is next to the node's configuration file
-(normally /etc/ashlar/alert.d). Install the program on every node.
+		Long: `Adds a receiver that runs a program for each message. The program is the file
+NAME in the directory alert.d, next to the node's configuration file (normally
+/etc/ashlar/alert.d). Install the program on every node.
 
 The program gets two arguments: the alert's status (critical, warning, resolved,
 moved or test) and its subject line. It receives the full message as JSON on

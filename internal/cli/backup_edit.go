@@ -21,7 +21,7 @@ func newBackupProtectCmd(g *global) *cobra.Command {
 
 func newBackupUnprotectCmd(g *global) *cobra.Command {
 	return g.newBackupEditCmd(&job.Edit{Action: job.Unprotect}, "let a protected backup expire",
-		"Ends the protection of a backup. If it has expired, the job soon deletes it.")
+		"Ends a backup's protection, so that the job's retention applies again.")
 }
 
 func newBackupDeleteCmd(g *global) *cobra.Command {

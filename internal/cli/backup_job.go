@@ -87,7 +87,7 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.IntVar(&s.KeepWeekly, "keep-weekly", 0, "the same for weeks")
 	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
 	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
-	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when needed or to free space`)
+	seconds(&s.FullEvery, true, "full-every", `longest time between full backups; "never" means the longest retention, and at least 30d`)
 	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"; without --verify-parts, each reads all data`)
 	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify only the next of this many parts each time")
 	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
@@ -231,9 +231,9 @@ settings. A shorter --keep also applies to the existing backups.
 next backup a full one. Keep the old private key for as long as its backups
 exist. --exclude replaces all patterns, and also causes a full backup.
 
-A new --endpoint also needs --access-key. The secret key is then read as for
-"ashlar backup add". To change the source or the store, remove the job and add
-it again.` + backupJobExits,
+A new --endpoint needs the secret key again, so add --access-key or
+--secret-key-file. To change the source or the store, remove the job and add it
+again.` + backupJobExits,
 		Example: `  ashlar backup set nightly --keep 90d --verify-every 1w
   ashlar backup set db --access-key NEWKEY --secret-key-file s3.secret`,
 		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,

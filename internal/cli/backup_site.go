@@ -42,7 +42,7 @@ cluster. Repeat the command to continue. STORE is as for restore.` + backupJobEx
 	f.StringSliceVar(&o.Nodes, "node", nil, "replaces the missing nodes of backup jobs")
 	f.StringVar(&o.KeyDir, "key-dir", "ashlar-keys", "directory for new client files")
 	f.BoolVar(&o.NoJobs, "no-jobs", false, "omit schedules and backup jobs")
-	f.BoolVar(&o.AcceptLoss, "accept-loss", false, "finish although something is lost")
+	f.BoolVar(&o.AcceptLoss, "accept-loss", false, "finish despite losses or unencrypted storage")
 	return c
 }
 

@@ -47,7 +47,7 @@ type storeOptions struct {
 func (o *storeOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.config.Endpoint, "endpoint", "", "URL of the S3 server, such as https://s3.example.com")
-	f.StringVar(&o.config.Region, "region", "", "region of the S3 bucket (default: AWS_REGION, or us-east-1)")
+	f.StringVar(&o.config.Region, "region", "", "region of the S3 bucket (default: AWS_REGION, AWS_DEFAULT_REGION or us-east-1)")
 	f.BoolVar(&o.config.VirtualHosted, "virtual-hosted", false, "address the bucket as BUCKET.HOST instead of HOST/BUCKET (path style)")
 	f.StringVar(&o.config.AccessKey, "access-key", "", "S3 access key ID (default: AWS_ACCESS_KEY_ID)")
 	f.StringVar(&o.secretFile, "secret-key-file", "", "read the S3 secret key from this file")

@@ -21,7 +21,7 @@ func newBucketRetentionSetCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "set MAXIMUM", Short: "set the maximum retention of new object locks",
 		Long: `Sets the longest retention period for new and extended object locks, in days (90d)
-or years (7y). Existing locks do not change.
+or years (7y). Existing locks do not change. No bucket's default may be longer.
 
 All nodes must support this setting. Afterwards, you cannot downgrade them to a
 release that lacks it.

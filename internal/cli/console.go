@@ -25,8 +25,9 @@ func newConsoleCmd(g *global) *cobra.Command {
 shows the whole cluster. You sign in with a one-time link, or with a user name
 and password.
 
-There are three roles. A viewer has read-only access. An operator can also run actions that
-cannot lose data, such as drain, scrub, move and snapshot. An admin can do everything.`,
+There are three roles. A viewer has read-only access. An operator can also run
+some actions that cannot lose data, such as drain, scrub, move and snapshot. An
+admin can do everything.`,
 		`  ashlar console login
   ashlar console user add alice --role admin`,
 		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
@@ -148,7 +149,7 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
 func newConsoleLogoutCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "logout NAME", Short: "sign a user out of the console",
-		Long: "Signs a user out of the web console in all browsers. Give NAME as \"ashlar console status\"\nshows it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: "Ends the console logins that \"ashlar console status\" lists under NAME.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console logout alice
   ashlar console logout root@node:n1`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
@@ -164,8 +165,8 @@ func newConsoleReadOnlyCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "read-only on|off", Short: "block or allow changes through the console",
 		Long: `Turns read-only mode on or off for the web console on all nodes. In read-only mode, users
-can view the cluster but cannot change anything, whatever their role. You can therefore
-turn the mode off only from the command line.
+can view the cluster but cannot change anything, whatever their role. Only the
+command line turns it off. A node's read_only setting still applies.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console read-only on

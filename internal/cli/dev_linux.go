@@ -249,8 +249,7 @@ func newDevAddCmd(g *global, dir *string) *cobra.Command {
 	c := &cobra.Command{
 		Use: "add --dir DIR", Short: "add a node to a local cluster",
 		Long: `Creates a new chunkserver node in a local cluster and starts it. A cluster can
-have at most five masters, and the existing masters must be running to accept a
-new one.
+have at most five masters, and a majority must be running to accept a new one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dev add --dir ./try

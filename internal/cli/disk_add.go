@@ -54,8 +54,8 @@ func newDiskReplaceCmd(g *global) *cobra.Command {
 	var o drainOptions
 	c := &cobra.Command{
 		Use: "replace DISK [DIRECTORY]", Short: "replace a disk of a running node",
-		Long: `Adds an empty directory on the same node, with the labels of DISK. The old disk
-is drained in the background, and removed when it is empty.
+		Long: `Adds an empty directory on the same node, by default with the labels of DISK.
+The old disk is drained in the background, and removed when no data needs it.
 
 DIRECTORY defaults to the old disk's path. A disk that still works needs another
 directory.

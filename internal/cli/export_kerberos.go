@@ -186,8 +186,8 @@ group IDs.
 		},
 		&cobra.Command{
 			Use: "remove PRINCIPAL", Short: "remove the mapping of a principal",
-			Long: `Removes the explicit mapping of a Kerberos principal. The gateways then look the
-principal up in their own user accounts again.
+			Long: `Removes the explicit mapping of a Kerberos principal. Unless its name has a
+slash, the gateways then search their own accounts.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",

@@ -115,10 +115,10 @@ the initiators that are logged in to it.
 func newGatewayDrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "drain GATEWAY", Short: "move all clients off a gateway before maintenance",
-		Long: `Moves the images and floating addresses of a gateway to other gateways, closes
-its iSCSI portals, and asks its initiators to log out. The command returns when
-the gateway has no images, floating addresses or iSCSI sessions. You cannot
-drain the last gateway in service.
+		Long: `Moves the images and floating addresses of a gateway to other gateways, stops
+accepting iSCSI sessions, and asks its initiators to log out. The command
+returns when the gateway has no images, floating addresses or iSCSI sessions.
+You cannot drain the last gateway in service.
 
 Initiators with multipath switch to another gateway without I/O errors. An
 initiator with a single path is redirected only if its target has --spread set
@@ -153,9 +153,9 @@ func awaitGatewayDrained(ctx context.Context, g *global, a *admin.Conn, name str
 func newGatewayUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain GATEWAY", Short: "return a drained gateway to service",
-		Long: `Returns a drained gateway to service and reopens its iSCSI portals. Images move
-back to it automatically, and so do floating addresses without "--failback
-never".
+		Long: `Returns a drained gateway to service and reopens its iSCSI portals. Images, and
+floating addresses without "--failback never", move to it by preference or for
+balance.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",

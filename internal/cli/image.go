@@ -18,8 +18,8 @@ import (
 func newImageCmd(g *global) *cobra.Command {
 	return newNoun("image", "manage block device images",
 		`Manages images, which are thinly provisioned block devices. Trimming
-(discarding) blocks frees their space. Serve an image with "ashlar target"
-(iSCSI) or "ashlar nbd".
+(discarding) blocks frees their unshared space. Serve an image with
+"ashlar target" (iSCSI) or "ashlar nbd".
 
 Write an image name as POOL/NAME, or as NAME for the pool "default". You can
 also serve, export or benchmark a file in a volume, written as VOLUME:/path.
@@ -75,9 +75,8 @@ func (g *global) completeImages(c *cobra.Command, a []string, _ string) ([]strin
 func newImageListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [POOL]", Short: "list the images",
-		Long: `Lists the images of all pools, or of one pool. For each pool with images, it
-also compares the free space with their total size, which shows whether the pool
-is overcommitted.
+		Long: `Lists the images of all pools, or of one pool. To show overcommitment, it
+compares each pool's free space with the total size of its images and snapshots.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar image list

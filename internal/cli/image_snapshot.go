@@ -149,7 +149,7 @@ func newSnapshotRollbackCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "rollback IMAGE@NAME", Short: "restore an image from one of its snapshots",
 		Long: `Restores the size and contents that an image had when the snapshot was taken.
-The image must not be in use.
+The image must not be open for writing.
 
 Data that was written after the snapshot is lost, unless a later snapshot
 contains it. All snapshots are kept.
@@ -200,8 +200,8 @@ can delete the snapshot afterwards.
 func newImageFlattenCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "flatten IMAGE", Short: "make a clone independent of its parent",
-		Long: `Copies all data that a clone shares with its parent, so that the clone no longer
-depends on the parent. The clone must not be in use while the command runs.
+		Long: `Rewrites all data of a clone, so that it shares none with its parent. The clone
+must not be open for writing.
 
 You do not have to flatten a clone before you delete its parent.
 

@@ -287,12 +287,12 @@ Use "--format raw" to import the bytes unchanged. Always do so for a raw disk
 that a virtual machine has written, because its contents could look like another
 format.
 
-Decompression and conversion need temporary space for the disk's data in the
-directory that contains FILE. If FILE is a pipe, a device or in a read-only
+Decompression, conversion and pipes need temporary space for the disk's data in
+the directory that contains FILE. If FILE is a pipe, a device or in a read-only
 directory, the command uses $TMPDIR instead, or /var/tmp if TMPDIR is not set.
 
-To resume an interrupted import, run the same command again. An import from a
-pipe or a read-only directory must start over. The progress is recorded in
+To resume an interrupted import, repeat the command. For a pipe or a read-only
+directory, delete IMAGE.incoming and start over. The progress is recorded in
 FILE` + transferState + `.
 
 With "--format diff", FILE is an incremental export from "ashlar image export

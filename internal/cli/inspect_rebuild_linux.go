@@ -39,9 +39,9 @@ With --into-volume, the files are written to a volume of a new, running cluster.
 Select that cluster with --cluster. The new cluster must not use the disks that
 you recover from. Files whose names are unknown go to lost+found.
 
-You can interrupt --into-volume and run it again, also with more disks. Complete
-files are kept, incomplete files are rewritten, and files that you created in
-the volume are not touched.
+You can interrupt --into-volume and run it again, also with more disks. It keeps
+complete files and your own non-empty files, and rewrites unfinished or damaged
+files. If it finds missing chunks of a finished file, move that file away.
 
 With --out, the files of all volumes are written to a local directory instead,
 as DIR/VOLUME/PATH.
@@ -55,7 +55,7 @@ A disk that missed a metadata restore or a forced quorum can have newer data
 than the disks that stayed in sync. To save that data, give each such disk with
 --prefer, and the cluster's other disks as arguments.
 
-A file gets the name, owner, mode and times that it had when its chunks were
+A file gets the name, owner, mode and mtime that it had when its chunks were
 last written or scrubbed. A file that was renamed later has its old name, and
 recently deleted files can reappear. Information that only the masters stored is
 not recovered. This includes empty files, directories without files, links and

@@ -40,9 +40,9 @@ client.toml, with the secret file in the same directory. This method works even
 when no node is running. It stops working after you run "ashlar trust
 retire-secret".
 
-The command refuses the name of a node that is running. It also checks the
-node's directories, ports and host names, as "ashlar doctor" does. It prints a
-warning for each fault, such as a disk directory on the root file system.
+--join refuses the name of a running node. The command checks the node's
+directories, ports and host names, as "ashlar doctor" does. It prints a warning
+for each fault, such as a disk directory on the root file system.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar install --name n1 --masters n1=10.0.0.1:9500 --disk /srv/ashlar
