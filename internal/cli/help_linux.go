@@ -34,7 +34,7 @@ var mountOptions = []helpEntry{
 	{"namesync", "Make each change to directory entries or attributes durable before the call returns, like `dirsync`. " +
 		"Together with `closesync`, there is one exception, which speeds up copying: if a program creates a file and sets its attributes, such as the mode, those become durable only when it closes the file."},
 	{"nodev, nosuid, noexec, nosymfollow", "`nodev` blocks device files. `nosuid` ignores setuid bits and file capabilities. `noexec` prevents running programs. `nosymfollow` prevents following symbolic links. " +
-		"`nodev` and `nosuid` always apply if a user other than root mounts the volume."},
+		"Unless root mounts the volume, `nodev` and `nosuid` always apply, and `nosymfollow` and `nodiratime` are ignored."},
 	{"ino32", "Show only inode numbers that fit into 32 bits, for 32-bit programs that were built without large file support. Two files can then show the same number."},
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
 		"You can edit it while the volume is mounted. The names of the entries in the directory FILE.d, if it exists, are denied too. SMB gateways use this option."},

@@ -368,13 +368,13 @@ var environmentVariables = []struct {
 		{config.EnvCluster, "The cluster to use if you omit ‹--cluster›. The value is a client file, or master addresses as ‹host:port,host:port›. The default is ‹" + config.DefaultClientFile + "›."},
 		{config.EnvSecretFile, "The file that contains the cluster secret. It overrides the secret in a client file, but not a key. If you give master addresses instead of a client file, the default is ‹/etc/ashlar/secret›."},
 	}},
-	{"Passwords and secrets", "A command that needs a secret reads it from a file if you name one with a flag. Otherwise it uses the variable below. If the variable is not set, it reads the terminal or standard input.", []helpEntry{
-		{secretEnv, "The CHAP secret for ‹ashlar target account add› and ‹ashlar target account set›."},
+	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []helpEntry{
+		{secretEnv, "The CHAP secret for ‹ashlar target account› and ‹tgtadm›."},
 		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb join› and ‹ashlar smb leave›."},
 		{s3SecretEnv, "The secret access key for ‹ashlar key create --s3 --access-key›."},
 		{consolePasswordEnv, "The password for ‹ashlar console user add›."},
 		{"ASHLAR_SMTP_PASSWORD", "The SMTP password for ‹ashlar alert add mail›."},
-		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add›, if you give ‹-› in place of the URL."},
+		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add› and ‹edit›, if you give ‹-› instead."},
 	}},
 	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
 		{"AWS_ACCESS_KEY_ID", "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
@@ -390,7 +390,7 @@ var environmentVariables = []struct {
 		{"SUDO_USER", "The user name that ‹ashlar console login› uses instead of the current user's name."},
 		{"SOURCE_DATE_EPOCH", "The date that ‹ashlar man› writes into the man pages. The default is today."},
 		{"GOGC", "The garbage collection target of the Go runtime. If it is not set, a node adjusts the target to the size of its heap."},
-		{"GOMEMLIMIT", "The soft memory limit of the Go runtime. If it is not set, a mount sets its own limit."},
+		{"GOMEMLIMIT", "The soft memory limit of the Go runtime. If it is not set, mounts and backup restore commands set their own."},
 		{"GOTRACEBACK", "If it is ‹crash›, a node may write a core dump when it crashes. Clients on the same machine then cannot read its chunk files directly, and read through the network connection instead."},
 		{"NOTIFY_SOCKET, WATCHDOG_USEC", "systemd sets these variables. A node uses them to report that it is ready, and to send watchdog notifications."},
 	}},

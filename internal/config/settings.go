@@ -211,7 +211,7 @@ var ClientSettings = []Setting{
 	},
 	{
 		Key: "masters", Type: "list of strings",
-		Doc: "The addresses of the masters, each as `host:port` or `name=host:port`. When the masters change, clients update the entries that have a name, and keep the others.",
+		Doc: "The addresses of the masters, each as `host:port` or `name=host:port`. When the masters change, clients add new ones and update named entries, but keep the others.",
 	},
 	{
 		Key: "key", Type: "string", Default: "none",
