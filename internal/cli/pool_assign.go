@@ -17,8 +17,7 @@ import (
 func newPoolAssignCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "assign PATH POOL", Short: "choose the pool for new files below a directory",
-		Long: `Stores new files below PATH in POOL. Existing files stay in their pools. S3
-uploads use the pool of their bucket's directory.
+		Long: `Stores new files below PATH in POOL. Existing files stay in their pools.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool assign main:/accounts safe
