@@ -128,13 +128,16 @@ func (s *Scan) Files(stale bool) []*File {
 }
 
 // Omitted returns the files that are missing from found, a result of Files, because all their chunks are
-// only on out-of-sync disks.
+// only on out-of-sync disks. An older version of a found file is not missing.
 func (s *Scan) Omitted(found []*File) []*File {
-	has := map[ashlar.LayerID]bool{}
+	has, newest := map[ashlar.LayerID]bool{}, map[ashlar.Inode]ashlar.LayerID{}
 	for _, f := range found {
 		has[f.layer] = true
+		if f.inode != 0 && !f.unwritten { // an unwritten clone has the inode of its source
+			newest[f.inode] = max(newest[f.inode], f.layer)
+		}
 	}
-	return slices.DeleteFunc(s.Files(true), func(f *File) bool { return has[f.layer] })
+	return slices.DeleteFunc(s.Files(true), func(f *File) bool { return has[f.layer] || !f.unwritten && f.layer < newest[f.inode] })
 }
 
 // describe fills in what the chunks say of the file. Of those that know a name

@@ -328,6 +328,8 @@ func TestDataThatOnlyOutOfSyncDisksHaveIsReported(t *testing.T) {
 	put(t, do, chunkstore.Key{Group: 1, Layer: 9, Index: 2}, 0, []byte("stale"), 4, origin(7, "main:/f"))
 	must(t, dc.Freeze(1, 9, 2, []ashlar.LayerID{10, 11}))
 	put(t, do, chunkstore.Key{Group: 1, Layer: 20}, 0, []byte("stale"), 4, origin(8, "main:/omitted"))
+	put(t, do, chunkstore.Key{Group: 1, Layer: 30}, 0, []byte("old"), 4, origin(29, "main:/rewritten"))
+	put(t, dc, chunkstore.Key{Group: 1, Layer: 31}, 0, []byte("new"), 8, origin(29, "main:/rewritten"))
 	must(t, errors.Join(dc.Close(), do.Close()))
 
 	_, files := rebuild(t, false, old, cur)
