@@ -40,8 +40,9 @@ Select that cluster with --cluster. The new cluster must not use the disks that
 you recover from. Files whose names are unknown go to lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. It keeps
-complete files and your own non-empty files, and rewrites unfinished or damaged
-files. If it finds missing chunks of a finished file, move that file away.
+complete files and your own non-empty files, and fills in unfinished or damaged
+files. If it finds differing data, or missing chunks of a finished file, move
+that file away.
 
 With --out, the files of all volumes are written to a local directory instead,
 as DIR/VOLUME/PATH.

@@ -25,11 +25,13 @@ func TestARunWithMoreChunksReportsTheFileAndDoesNotOverwriteIt(t *testing.T) {
 	f.Check(err)
 
 	// Each byte of found stands for a chunk, and a dash for a chunk that is on none of the disks.
+	// A zero is a chunk that only an out-of-sync disk has.
 	run := func(name, found string) error {
 		absent := strings.Count(found, "-")
 		file := &inspect.File{
 			Place: "main/" + name, Inode: "7", Layer: "9", Mode: 0o644, Size: uint64(len(found)), Mtime: 1e18,
 			Parts: make([]*inspect.Part, len(found)-absent), Absent: absent, Result: new(inspect.Result),
+			OnlyStale: strings.Count(found, "\x00"),
 		}
 		w, err := (&volumeTarget{v, "main"}).Create(file)
 		if err != nil {
@@ -64,4 +66,15 @@ func TestARunWithMoreChunksReportsTheFileAndDoesNotOverwriteIt(t *testing.T) {
 		t.Errorf("a run over a modified file: %v", err)
 	}
 	want("used", "mine")
+
+	f.Check(errors.Join(run("damaged", "a\x00cd"), run("damaged", "abcd")))
+	want("damaged", "abcd")
+	f.Check(errors.Join(run("edited", "a\x00cd"), v.WriteFile("edited", []byte("a"), 0o644)))
+	f.Check(errors.Join(v.WriteFile("interrupted", []byte("mine"), 0o644), v.SetXattr("interrupted", markAttr, []byte("7.9"), 0), v.Sync()))
+	for name, contents := range map[string]string{"edited": "a", "interrupted": "mine"} {
+		if err := run(name, "abcd"); err == nil || errors.Is(err, inspect.ErrThere) {
+			t.Errorf("a run over the %s file: %v", name, err)
+		}
+		want(name, contents)
+	}
 }
