@@ -4,7 +4,7 @@ GO     ?= go
 BIN    := bin
 ASHLAR := $(BIN)/ashlar
 RUN    ?= run
-NODES  ?= 3
+NODES  ?=
 
 VERSION ?= $(shell scripts/version.sh)
 LDFLAGS := -s -w -X main.version=$(VERSION)
@@ -22,8 +22,8 @@ build: ## build bin/ashlar
 	$(BUILD) build -ldflags '$(LDFLAGS)' -o $(ASHLAR) ./cmd/ashlar
 
 run: build ## start three nodes in ./run, mounted at ./run/mnt, with iSCSI and S3
-	@echo "Starting $(NODES) nodes in ./$(RUN). Ctrl-C stops them and keeps the data. For things to try, see docs/start/quick-start.md."
-	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --s3 --console 127.0.0.1:9425
+	@echo "Starting the cluster in ./$(RUN). Ctrl-C stops them and keeps the data. For things to try, see docs/start/quick-start.md."
+	exec $(ASHLAR) dev up --dir $(RUN) $(if $(NODES),--nodes $(NODES)) --mount $(RUN)/mnt --mount-optional --target --s3 --console 127.0.0.1:9425
 
 test: ## run the package tests and a mounted cluster (all tests of CI: STAGE=ci)
 	$(RUNNER) $(STAGE) -- $(ARGS)

@@ -386,3 +386,11 @@ func TestGatewaysAreWhereTheyAreAskedFor(t *testing.T) {
 		t.Errorf("four gateways on three nodes: %v", err)
 	}
 }
+
+func TestADrainedNodeIsReady(t *testing.T) {
+	for state, want := range map[string]int{"draining": 1, "drained": 1, "offline": 0} {
+		if got := countReadyNodes(&wire.Status{Disks: []wire.DiskStatus{{Node: "n2", State: state}}}); got != want {
+			t.Errorf("%s: %d nodes are ready, want %d", state, got, want)
+		}
+	}
+}

@@ -406,14 +406,14 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 	return err
 }
 
-// countReadyNodes counts the nodes that have a usable disk, and the running nodes whose disks were all removed.
+// countReadyNodes counts the nodes that have a working disk, and the running nodes whose disks were all removed.
 func countReadyNodes(st *wire.Status) (n int) {
 	ready := map[string]bool{}
 	for _, node := range st.Nodes {
 		ready[node.Name] = node.Alive && !slices.ContainsFunc(st.Disks, func(d wire.DiskStatus) bool { return d.Node == node.Name })
 	}
 	for _, d := range st.Disks {
-		ready[d.Node] = ready[d.Node] || d.State == "ok" || d.State == "full"
+		ready[d.Node] = ready[d.Node] || slices.Contains([]string{"ok", "full", "draining", "drained"}, d.State)
 	}
 	for _, ok := range ready {
 		if ok {
