@@ -37,8 +37,9 @@ roots() {
 roots >"$work/roots"
 install -D -m 644 "$work/roots" "$work/root/etc/ssl/certs/ca-certificates.crt"
 install -D -m 755 "$binary" "$work/root/usr/bin/ashlar"
+install -d -m 1777 "$work/root/tmp" # a backup restore keeps its index there
 tar --create --file "$work/layer" --directory "$work/root" --format=ustar --sort=name --mtime="@$SOURCE_DATE_EPOCH" \
-	--owner=0 --group=0 --numeric-owner etc usr
+	--owner=0 --group=0 --numeric-owner etc tmp usr
 diff=$(sum "$work/layer")
 gzip -n "$work/layer"
 layer=$(blob application/vnd.oci.image.layer.v1.tar+gzip "$work/layer.gz")

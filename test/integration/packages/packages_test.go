@@ -203,6 +203,9 @@ func testImage(t *testing.T, dir string) {
 	if err := errors.Join(err, json.Unmarshal(b, &config)); err != nil {
 		t.Fatal(err)
 	}
+	if st, err := os.Stat(filepath.Join(bundle, "rootfs/tmp")); err != nil || st.Mode().Perm() != 0o777 {
+		t.Errorf("the image has no writable /tmp: %v", err)
+	}
 	if roots, err := os.ReadFile(filepath.Join(bundle, "rootfs/etc/ssl/certs/ca-certificates.crt")); !x509.NewCertPool().AppendCertsFromPEM(roots) {
 		t.Errorf("the image has no root certificates: %v", err)
 	}
