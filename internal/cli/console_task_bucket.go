@@ -130,7 +130,7 @@ func (t *task) s3Instructions(ctx context.Context, bucket, printed string) []con
 	}
 	endpoint, id, secret := cmp.Or(byScheme["https"], byScheme["http"], "https://GATEWAY:9443"), variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")
 	out := []console.Instruction{{
-		Title: "Settings for the application", Note: "Copy the secret key now. You cannot see it again.",
+		Title: "Settings for the application", Note: "Copy the secret key now. Only this page shows it, and the page expires.",
 		Text: fmt.Sprintf("Endpoint:    %s\nRegion:      us-east-1\nBucket:      %s\nAccess key:  %s\nSecret key:  %s\nAddressing:  path style", endpoint, bucket, id, secret),
 	}, {
 		Title: "AWS command line",

@@ -157,6 +157,6 @@ func initiatorInstructions(t *targetInfo, portals []string) ([]console.Instructi
 			host, cmp.Or(port, "3260"), t.Name),
 	}, {
 		Title: "Other hosts", Note: "If the host is in another network than these portals, use the gateways' addresses in that network.",
-		Text: "Target:  " + t.Name + "\nPortals: " + strings.Join(portals, ", "),
+		Text: fmt.Sprintf("Target:  %s\nLUN:     %d\nPortals: %s", t.Name, t.Units[0].Number, strings.Join(portals, ", ")),
 	}}, nil
 }

@@ -242,6 +242,7 @@ func (t *task) planSMBShare(ctx context.Context, dir remote) error {
 	if !all.Server.Enabled {
 		t.run("Start the SMB service", "smb enable", nil).Quiet = true
 	}
+	t.plan.Finishing = "Waiting for the gateways to serve the share. This can take a minute."
 	t.plan.Finish = func(ctx context.Context, _ string) ([]console.Instruction, error) {
 		instructions, err := t.smbInstructions(ctx, want, user)
 		return append(warnings, instructions...), err

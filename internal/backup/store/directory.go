@@ -47,7 +47,9 @@ func (d *directory) createMarker(ctx context.Context) error {
 	if err := checkMounted(d.path); err != nil {
 		return err
 	}
-	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Mkdir(d.path, 0o700); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot create the store: first mount the backup disk or share at %s, or create that directory (%w)", path.Dir(d.path), errors.Unwrap(err))
+	} else if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	if err := ignoreUnsupported(vfs.OS.SyncDir(path.Dir(d.path))); err != nil {

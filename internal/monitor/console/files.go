@@ -96,6 +96,7 @@ func (v *visit) browse() any {
 	}
 	if l.volume = cmp.Or(l.volume, v.volumeOfBackup(l.version)); l.volume == "" {
 		b.Crumbs[0].Current, b.Parts = true, []part{v.volumeRows(l)}
+		b.In = l.in
 		return b
 	}
 	b.navigate(l)

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -29,9 +30,17 @@ var files embed.FS
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"capital": capital, "escaped": ashlar.Escaped, "size": config.FormatSize, "tone": toneOf, "runbook": health.RunbookURL, "about": about,
+		"flags":   unbrokenFlags,
 		"phrases": func(s string) []phrase { return phrases(s, inProse) },
 	}).ParseFS(files, "templates/*.html"))
 })
+
+var flagName = regexp.MustCompile(`(\s)(--?[A-Za-z][\w-]{0,27})`)
+
+// unbrokenFlags marks up a command so that a browser does not wrap it inside a flag.
+func unbrokenFlags(command string) template.HTML {
+	return template.HTML(flagName.ReplaceAllString(template.HTMLEscapeString(command), `$1<span class="unbroken">$2</span>`))
+}
 
 func serveStatic(w http.ResponseWriter, r *http.Request) {
 	b, err := files.ReadFile("static/" + r.PathValue("file"))

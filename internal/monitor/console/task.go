@@ -86,6 +86,8 @@ type Plan struct {
 	Page, PageName string
 	// Finish, if set, returns the user's next steps. It gets the text that the last step has printed.
 	Finish func(ctx context.Context, printed string) ([]Instruction, error)
+	// Finishing is the headline while a slow Finish runs.
+	Finishing string
 }
 
 // Step is one command of a plan. A step without a command says that something exists already.

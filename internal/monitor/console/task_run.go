@@ -139,6 +139,8 @@ func (v *visit) showTaskResult(j *job) {
 		if t.Page != "" {
 			r.Links = []link{{Text: t.PageName, URL: t.Page}}
 		}
+	case int(t.finished.Load()) == len(t.Steps):
+		r.Headline = cmp.Or(t.Finishing, r.Headline)
 	}
 	r.Steps, r.Links = v.stepResults(j), append(r.Links, link{Text: "Go back", URL: j.back})
 	v.show(http.StatusOK, "task-result", frame{Title: j.title, Under: pageAt(j.back), Detail: true, Live: !over, Reload: !over, Body: r})

@@ -233,7 +233,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.Press("#q-saved", " ")
 	u.inspect("task/directory-form")
 	u.Follow("#run")
-	u.Sees(".error", "no such file or directory")              // the node does not create the mount point
+	u.Sees(".error", "first mount the backup disk")            // the node does not create the mount point
 	if u.Eval(`document.querySelector("#result")`) != "null" { // the machine is slow
 		u.press("Try again")
 	}
