@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,13 +61,14 @@ type poolAssigner struct {
 
 	mu       sync.Mutex
 	problems map[string]string // the first one of each pool
+	assigned map[string]bool   // the pools that directories have got
 }
 
 func newPoolAssigner(h Header, o RestoreOptions) *poolAssigner {
 	if o.Pools != nil {
-		return &poolAssigner{byPath: o.Pools}
+		return &poolAssigner{byPath: o.Pools, assigned: map[string]bool{}}
 	}
-	return &poolAssigner{byInode: h.Pools, problems: map[string]string{}}
+	return &poolAssigner{byInode: h.Pools, problems: map[string]string{}, assigned: map[string]bool{}}
 }
 
 // assign handles the directory that has a path in the target, and an inode in the stream. A pool of the
@@ -80,6 +82,12 @@ func (p *poolAssigner) assign(ctx context.Context, n *volumeNode, dir string, so
 		return nil
 	}
 	err := state.ExplainAssignPool(n.fs.Do(ctx, superuser, &wire.AssignPool{Inode: n.inode, Pool: pool}, &wire.Empty{}))
+	if err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.assigned[pool] = true
+		return nil
+	}
 	refusals := []ashlar.Kind{ashlar.NotExist, ashlar.Permission, ashlar.NotOwner, ashlar.Unsupported, ashlar.Version}
 	if required || !slices.Contains(refusals, ashlar.KindOf(err)) {
 		return err
@@ -102,6 +110,27 @@ func (p *poolAssigner) checkTarget(v *client.Volume, dir string, h Header) error
 		p.notef(original, "the target uses pool %s, but the original directory used pool %s, so the files may have fewer replicas", present.Pool, original)
 	}
 	return err
+}
+
+// replicaWarnings warns if a finished restore into dir has used a pool with fewer replicas than another pool.
+// A backup lacks the pools of files, so any file may have been in that other pool.
+func (p *poolAssigner) replicaWarnings(ctx context.Context, c *client.Client, v *client.Volume, dir string) []string {
+	target, poolErr := v.PoolOf(dir)
+	st, err := c.Admin().Summary(ctx)
+	if err = cmp.Or(poolErr, err); err != nil {
+		return []string{"cannot check the replicas of the restored files: " + ashlar.Escaped(err.Error())}
+	}
+	byReplicas := func(a, b ashlar.PoolStatus) int { return cmp.Compare(a.Replicas, b.Replicas) }
+	used := slices.DeleteFunc(slices.Clone(st.Pools), func(x ashlar.PoolStatus) bool { return x.Name != target.Pool && !p.assigned[x.Name] })
+	if len(used) == 0 {
+		return nil
+	}
+	least, most := slices.MinFunc(used, byReplicas), slices.MaxFunc(st.Pools, byReplicas)
+	if least.Replicas == most.Replicas {
+		return nil
+	}
+	return []string{fmt.Sprintf("restored files get their directory's pool, such as %s (replicas: %d); a file that had kept pool %s (replicas: %d) "+
+		"after a move or a change of pools may now have fewer replicas; check such files with `ashlar fs info`", least.Name, least.Replicas, most.Name, most.Replicas)}
 }
 
 func (p *poolAssigner) notef(pool, format string, a ...any) {

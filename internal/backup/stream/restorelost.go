@@ -71,7 +71,11 @@ type lostRestore struct {
 	lost     []LostFile
 }
 
-var errNameInUse = errors.New("another file has its name; to restore it, move that file away")
+var (
+	errNameInUse = errors.New("another file has its name; move that file away, or restore the lost file elsewhere")
+	errOverQuota = errors.New("it exceeds a quota of its volume, directory or group, towards which its damaged copy counts too; " +
+		"raise that quota until the file is restored; see `ashlar quota list`")
+)
 
 func (r *lostRestore) add(ctx context.Context, rec *Record) error {
 	if f := r.file; f != nil {
@@ -120,7 +124,9 @@ func (r *lostRestore) conclude(e LostEntry, err error) error {
 	case err == nil:
 		r.complete[string(e.Path)] = true
 		return nil
-	case refused, errors.Is(err, ashlar.Quota):
+	case refused:
+	case errors.Is(err, ashlar.Quota):
+		err = errOverQuota
 	case isExisting(err):
 		err = errNameInUse
 	case isAbsent(err):

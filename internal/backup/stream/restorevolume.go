@@ -63,6 +63,9 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, ta
 	}
 	result, err = restore(ctx, src, root, volume+":"+path.Join("/", dir), o)
 	result.Warnings = append(result.Warnings, t.pools.warnings()...)
+	if err == nil || len(result.Lost) > 0 {
+		result.Warnings = append(result.Warnings, t.pools.replicaWarnings(ctx, c, v, dir)...)
+	}
 	return result, err
 }
 

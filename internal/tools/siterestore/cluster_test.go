@@ -50,13 +50,13 @@ func (s *faultyStore) Read(ctx context.Context, name string, offset, length int6
 	return s.Memory.Read(ctx, name, offset, length)
 }
 
-func newSite(t *testing.T) *site {
+func newSite(t *testing.T, flags ...string) *site {
 	f := harness.NewFixture(t)
 	if f.Binary == "" {
 		f.Binary = filepath.Join(f.Dir, "ashlar")
 		f.Check(harness.Build(f.Ctx, "cmd/ashlar", f.Binary))
 	}
-	f.Up("--nodes", "1", "--replicas", "1")
+	f.Up(append([]string{"--nodes", "1", "--replicas", "1"}, flags...)...)
 	s := &site{Fixture: f, store: new(faultyStore)}
 	s.reconnect()
 	t.Cleanup(func() { s.c.Close(f.Ctx) })
