@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -36,6 +37,12 @@ func decode(raw rawItem, v reflect.Value) (first error) {
 
 func decodeValue(raw any, f field, v reflect.Value) error {
 	switch to := v.Addr().Interface().(type) {
+	case *[]netip.Prefix:
+		return decodeNetworks(raw, to)
+	case *netip.Prefix: // a floating address, whose prefix length has no default
+		return decodeAddress(raw, to, `an IP address with a prefix length, such as "10.0.0.5/24"`)
+	case *netip.Addr:
+		return decodeAddress(raw, to, `an IP address, such as "10.0.0.5"`)
 	case encoding.TextUnmarshaler:
 		text, err := decodeText(raw)
 		if err != nil {
@@ -69,6 +76,30 @@ func decodeValue(raw any, f field, v reflect.Value) error {
 		return nil
 	}
 	return decodeNumber(raw, f, v)
+}
+
+func decodeAddress(raw any, to encoding.TextUnmarshaler, expected string) error {
+	if text, err := decodeText(raw); err != nil || to.UnmarshalText([]byte(text)) != nil {
+		return errors.New("expected " + expected)
+	}
+	return nil
+}
+
+// decodeNetworks also accepts an address, as the network that has only that address.
+func decodeNetworks(raw any, to *[]netip.Prefix) error {
+	var texts []string
+	if err := decodeList(raw, field{}, reflect.ValueOf(&texts).Elem()); err != nil {
+		return err
+	}
+	*to = make([]netip.Prefix, len(texts))
+	for i, text := range texts {
+		if a, err := netip.ParseAddr(text); err == nil {
+			(*to)[i] = netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen())
+		} else if (*to)[i], err = netip.ParsePrefix(text); err != nil {
+			return fmt.Errorf(`entry %d: expected an IP address or a network, such as "10.0.0.5" or "10.0.0.0/24"`, i+1)
+		}
+	}
+	return nil
 }
 
 func decodeTable(raw any, v reflect.Value) error {

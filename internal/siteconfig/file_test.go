@@ -2,6 +2,7 @@ package siteconfig
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -85,6 +86,8 @@ func TestParseNamesEveryMistakeButNoSecret(t *testing.T) {
 chap_account = [{name = "a", secret = 123456789}]
 pool = [{name = "p", replicas = 300}, {replicas = 1}, {name = "q", repair_after = 10}]
 share = [{name = "A b", volume = "v", path = "/"}, {name = "ab", volume = "v", path = "/"}, {name = "c", readonly = true}]
+address = [{address = "10.0.0.5", interface = "eth0"}]
+s3.trusted_proxies = ["proxy"]
 [[smb]]
 [[volumes]]
 `))
@@ -95,6 +98,8 @@ share = [{name = "A b", volume = "v", path = "/"}, {name = "ab", volume = "v", p
 		`pool "q": repair_after: "10" is not a valid duration`,
 		`share "ab": the file has this item twice`,
 		`share "c": unknown setting "readonly"; did you mean "read_only"?`,
+		`address: expected an IP address with a prefix length`,
+		`trusted_proxies: entry 1: expected an IP address or a network`,
 		`smb must be written as [smb]`,
 		`unknown section "volumes"; did you mean "volume"?`,
 	} {
@@ -108,5 +113,12 @@ func TestADifferenceHidesSecrets(t *testing.T) {
 	got := accountKind.compare(&account{"a", "new"}, &account{"a", "old"})
 	if want := []Difference{{"secret", hiddenSecret, hiddenSecret}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestAListOfNetworksAcceptsAddresses(t *testing.T) {
+	s, err := s3Kind.decode(rawItem{"trusted_proxies": []any{"127.0.0.2", "::1", "::ffff:10.0.0.1", "10.0.0.0/8"}}, nil)
+	if err != nil || fmt.Sprint(s.TrustedProxies) != "[127.0.0.2/32 ::1/128 10.0.0.1/32 10.0.0.0/8]" {
+		t.Errorf("got %v, %v", s, err)
 	}
 }
