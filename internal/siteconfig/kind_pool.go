@@ -117,6 +117,11 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	if r.imagePools[want.Name] = err == nil && want.ImageTrash != nil; err != nil || have == nil {
 		return err
 	}
+	if want.Replicas < have.Replicas {
+		if err := r.risky(fmt.Sprintf("lowering replicas from %d to %d deletes replicas of the pool's data", have.Replicas, want.Replicas)); err != nil {
+			return err
+		}
+	}
 	return checkTrash(r, want.ImageTrash, have.ImageTrash, have.trashEntries)
 }
 

@@ -145,7 +145,7 @@ type Options struct {
 	Skip func(*Change) bool
 	// DryRun validates and returns the changes, but makes none.
 	DryRun bool
-	// Force allows the changes that make stored data expire sooner, weaken security, or replace the SID of a used SMB server.
+	// Force allows the changes that delete replicas, make stored data expire sooner, weaken security, or replace the SID of a used SMB server.
 	Force bool
 	// KeepGoing makes all possible changes, although others are invalid or fail.
 	KeepGoing bool
