@@ -78,13 +78,25 @@ func (g *global) assignPool(ctx context.Context, arg, pool string) error {
 		if pool == "" {
 			return nil
 		}
-		buckets, _ := f.c.Admin().Buckets(ctx) // the assignment has succeeded even without this warning
+		// The assignment has succeeded even without these warnings.
+		if st, err := f.c.Admin().Summary(ctx); err == nil && lacksDisks(st, pool) {
+			fmt.Fprintf(g.Err, "warning: pool %s has no disks, so new files below %s cannot be written; add disks that have the pool's labels, or assign another pool\n", pool, ashlar.Printable(arg))
+		}
+		buckets, _ := f.c.Admin().Buckets(ctx)
 		for _, b := range buckets {
 			if b.Volume == v.Name() && strings.HasPrefix(now.Path, strings.TrimSuffix(b.Path, "/")+"/") && now.Path != b.Path {
 				fmt.Fprintf(g.Err, "warning: S3 uploads ignore this assignment, and use the pool of %s, the directory of bucket %s\n", ashlar.Printable(b.Source()), b.Name)
 			}
 		}
 		return nil
+	})
+}
+
+// lacksDisks reports whether a pool has no placement groups, and no disk has its labels.
+func lacksDisks(st *ashlar.Status, pool string) bool {
+	i := slices.IndexFunc(st.Pools, func(p ashlar.PoolStatus) bool { return p.Name == pool && p.Groups == 0 })
+	return i >= 0 && !slices.ContainsFunc(st.Disks, func(d ashlar.DiskStatus) bool {
+		return !slices.ContainsFunc(st.Pools[i].Labels, func(label string) bool { return !slices.Contains(d.Labels, label) })
 	})
 }
 
