@@ -203,7 +203,8 @@ func (s *Server) claim(dir string, found *wire.FoundDisk) (previous []*disk, err
 		}
 	}
 	if failed { // only a new process finds the writes that the kernel has discarded (I-8)
-		return nil, refuseDisk(dir, ashlar.Busy, "the directory still contains a disk that has failed or stalled; mount the new disk, or restart the node to try the old one again")
+		return nil, refuseDisk(dir, ashlar.Busy, "the directory contains a disk that has failed or stalled; to use that disk again with its data, restart the node, "+
+			"and if the disk is still out of service, run `ashlar disk add %s %s`; to replace it, mount the new disk", s.cfg.Name, dir)
 	}
 	if len(s.disks)-len(previous) >= wire.DisksMax {
 		return nil, refuseDisk(dir, ashlar.TooBig, "a node can have at most %d disks", wire.DisksMax)

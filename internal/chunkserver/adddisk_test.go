@@ -192,3 +192,50 @@ func TestAnotherDiskAtTheConfiguredPathOfARemovedDiskIsOpenedAtAStart(t *testing
 		n.awaitDisks("disk")
 	})
 }
+
+func TestAFailedDiskReturnsAtAnotherPathByTheAdvisedSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestbed(t, 1).nodes[0]
+		old := n.cs.listDisks()[0].store
+		old.GiveUp(errors.New("unmounted"))
+		n.awaitClosed("disk")
+		if err := n.fs.Rename("disk", "away"); err != nil {
+			t.Fatal(err)
+		}
+		n.mustAdd("disk")
+		add := wire.OpenDisk{Path: "away", Adopt: old.UUID()}
+		if _, err := n.openDisk(add); err == nil || !strings.Contains(err.Error(), "ashlar disk add "+n.name+" away") {
+			t.Errorf("the refusal lacks the step after the restart: %v", err)
+		}
+		n.stop()
+		n.start()
+		if found, err := n.openDisk(add); err != nil || !found.Open || found.UUID != old.UUID() {
+			t.Fatalf("after the restart: %+v, %v", found, err)
+		}
+		n.awaitDisks("disk", "away")
+	})
+}
+
+func TestAReplacementInheritsTheConfiguredReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const reserve = testReserve / 2
+		c := newTestbed(t, 1)
+		n := c.nodes[0]
+		n.stop()
+		n.disks = []DiskConfig{{Path: "disk", Reserve: reserve}}
+		n.start()
+		n.awaitDisks("disk")
+		old := n.cs.listDisks()[0].store.UUID()
+		n.mustAdd("second")
+		n.awaitDisks("disk", "second")
+		c.removeDisk(old)
+		for _, when := range []string{"before", "after"} {
+			n.awaitDisks("second")
+			if u := n.cs.listDisks()[0].store.Usage(); u.Reserve != reserve {
+				t.Errorf("%s a restart: %+v", when, u)
+			}
+			n.stop()
+			n.start()
+		}
+	})
+}

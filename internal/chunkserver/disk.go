@@ -212,7 +212,7 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		return nil, err
 	}
 	store, err := chunkstore.Open(chunkstore.Config{
-		FS: fsys, Dir: c.Path, Cluster: cfg.Cluster, BootID: cfg.BootID, Reserve: cmp.Or(c.Reserve, cfg.Reserve),
+		FS: fsys, Dir: c.Path, Cluster: cfg.Cluster, BootID: cfg.BootID, Reserve: cfg.reserveOf(c.Path),
 		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
@@ -226,6 +226,21 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		return nil, errors.Join(err, store.Close())
 	}
 	return store, nil
+}
+
+// reserveOf returns the reserve of the disk in dir, or 0 for the default. A disk that is not configured
+// inherits the smallest reserve of the configured disks, including the removed ones, if each of them has one.
+func (c *Config) reserveOf(dir string) uint64 {
+	var smallest uint64
+	for i, d := range c.Disks {
+		if d.Path == dir {
+			return cmp.Or(d.Reserve, c.Reserve)
+		}
+		if i == 0 || d.Reserve < smallest {
+			smallest = d.Reserve
+		}
+	}
+	return cmp.Or(smallest, c.Reserve)
 }
 
 func (d *disk) close() error {

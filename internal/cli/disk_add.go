@@ -37,6 +37,7 @@ first. The node remembers the disk, and data moves to it automatically.
 				if err != nil {
 					return err
 				}
+				g.warnIfFull(&added)
 				if g.json {
 					return printJSON(g.Out, added)
 				}
@@ -89,6 +90,7 @@ func runDiskReplace(ctx context.Context, g *global, conn *admin.Conn, o drainOpt
 		return err
 	}
 	g.sayf("added disk %d (%s on %s); disk %d is removed automatically when its data is on other disks", added.ID, added.Path, added.Node, old)
+	g.warnIfFull(&added)
 	if o.wait {
 		err = o.await(ctx, g, fmt.Sprintf("disk %d", old), func(ctx context.Context, progress admin.DrainProgress) error {
 			if err := conn.WaitDiskDrained(ctx, old, progress); !errors.Is(err, ashlar.NotExist) {
@@ -101,6 +103,15 @@ func runDiskReplace(ctx context.Context, g *global, conn *admin.Conn, o drainOpt
 		return printJSON(g.Out, added)
 	}
 	return err
+}
+
+// warnIfFull warns about a new disk that has no usable space.
+func (g *global) warnIfFull(d *ashlar.DiskStatus) {
+	if d.Total > 0 && d.Free == 0 {
+		fmt.Fprintf(g.Err, "warning: no data can move to disk %d (%s), because it has no free space beyond its reserve; "+
+			"use a larger disk, or set a smaller reserve in a [[disk]] section for %s in the ashlar.toml of %s, and restart the node\n",
+			d.ID, size(d.Total), ashlar.Printable(d.Path), d.Node)
+	}
 }
 
 // completeFirstFromStatus completes the first argument of a command.

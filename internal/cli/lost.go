@@ -113,7 +113,7 @@ func listUnavailable(ctx context.Context, g *global, conn *admin.Conn, limit uin
 		g.sayf("%d files use the %d unavailable placement groups", p.count, len(groups))
 	}
 	if len(disks) > 0 {
-		g.sayf("these groups need their disks: %s; if all of those are permanently lost: ashlar lost accept %s", diskNumbers(disks, ", "), diskNumbers(disks, " "))
+		g.sayf("these groups need their disks: %s; `ashlar status` says how to bring them back; if all of those are permanently lost: ashlar lost accept %s", diskNumbers(disks, ", "), diskNumbers(disks, " "))
 	}
 	return nil
 }

@@ -285,20 +285,32 @@ func (o drainOptions) await(ctx context.Context, g *global, what string, wait fu
 	}
 	b := newBar(g, "draining "+what, 0, false)
 	most, left := 0, 0
+	var disks []ashlar.DiskStatus
 	err := wait(ctx, func(st *ashlar.Status, groups int) {
-		most, left = max(most, groups), groups
+		most, left, disks = max(most, groups), groups, st.Disks
 		b.say(drainingLine(what, st))
 		b.set(uint64(most-left), uint64(most))
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return hintf(failf(ashlar.Timeout, "%s is still draining after %v: %d placement groups have not moved yet", what, o.timeout, left),
-			"run `ashlar status` to see the cause; other nodes may lack free space, or there may be too few failure domains")
+			"%s", slowDrainHint(disks))
 	}
 	if err == nil {
 		g.sayf("%s is drained", what)
 	}
 	return err
+}
+
+// slowDrainHint names the likely cause of a drain that has not finished.
+func slowDrainHint(disks []ashlar.DiskStatus) string {
+	for _, d := range disks {
+		if d.Groups > 0 && slices.Contains([]string{"offline", "stalled", "failed"}, d.State) {
+			return fmt.Sprintf("disk %d is out of service, and any data that only this disk has cannot move; do not erase it, and run `ashlar status` to see the cause; "+
+				"to bring it back at another directory, mount it there, restart its node, and then run: ashlar disk add %s DIRECTORY", d.ID, d.Node)
+		}
+	}
+	return "run `ashlar status` to see the cause; other nodes may lack free space, or there may be too few failure domains"
 }
 
 // drainingLine says what is drained and how long all copying will take.

@@ -220,7 +220,7 @@ func TestAdviceForTheLastReplicaNamesNoDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 1}, nodes: 1, disks: 1})
 		s.fail("smoke")
-		next := s.Problem(wire.RiskDiskFailed, "has the last up-to-date replica of some data.*ashlar lost accept 1").Next
+		next := s.Problem(wire.RiskDiskFailed, "has the last up-to-date replica of some data.*restart the node.*ashlar disk add s1.*ashlar lost accept 1").Next
 		s.Follow(next, "lost accept", "disk add", "DIRECTORY=/new")
 		eventually(t, "the pool has new groups", func() bool { return len(s.status().Groups) > 0 })
 		s.healthy()

@@ -17,8 +17,10 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 	replace := fmt.Sprintf("to replace the disk, mount an empty file system at %s and run: ashlar disk replace %d", d.Path, id)
 	switch holds := r.v.Holds(id); {
 	case holds && r.v.HoldsLast(id):
-		return fmt.Sprintf("the disk has the last up-to-date replica of some data; if it is permanently lost, `ashlar lost list` lists the affected files, "+
-			"and `ashlar lost accept %d` continues without it; then mount a new disk and run: ashlar disk add %s DIRECTORY", id, r.nodeName(d))
+		return fmt.Sprintf("the disk has the last up-to-date replica of some data, so do not erase it; "+
+			"to bring it back at another directory, mount it there, restart the node, and then run `ashlar disk add %[2]s DIRECTORY`; "+
+			"only if it is permanently lost, `ashlar lost list` lists the affected files, "+
+			"and `ashlar lost accept %[1]d` continues without it; then mount a new disk and run: ashlar disk add %[2]s DIRECTORY", id, r.nodeName(d))
 	case holds && !r.v.CanEmpty(r.Reports, id):
 		return "no other disk can take its replicas; " + replace
 	case r.isReplaced(id):

@@ -173,7 +173,7 @@ func (r *report) nextFor(state string, t *tally) string {
 	who := strings.Join(t.awaits, ", ")
 	switch {
 	case state == unavailable:
-		return "these groups are waiting for " + who + "; if their disks are permanently lost, " +
+		return "these groups are waiting for " + who + "; first try to bring one of their disks back; only if all are permanently lost, " +
 			"`ashlar lost list` lists the affected files, and `ashlar lost accept DISK...` continues without the disks"
 	case state == readOnly:
 		return "bring back " + cmp.Or(who, "a replica") + ", or lower write-min: ashlar pool set " + t.pool + " --write-min 1"

@@ -210,7 +210,7 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 		case v.Serves(d.ID) && g.Group.Primary() == i:
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is still the active primary of pg %d; wait until another disk has taken over that placement group", g.ID))
 		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
-			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d; if the disk is permanently lost, "+
+			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d; `ashlar status` says how to bring it back; only if the disk is permanently lost, "+
 				"`ashlar lost list` lists the affected files, and `ashlar lost accept %d` continues without the disk", g.ID, d.ID))
 		}
 	}
