@@ -24,8 +24,8 @@ func newDNSCmd(g *global) *cobra.Command {
 	return newNoun("dns", "balance clients across the gateways with one DNS name",
 		`Manages DNS names that spread clients across the gateways. You delegate a name
 from your own DNS to a floating address. The gateway that holds this address
-then acts as the name server. It answers each query with one floating address,
-and prefers healthy gateways.`,
+then acts as the name server. It answers each A or AAAA query with at most one
+floating address, and prefers healthy gateways.`,
 		`  ashlar dns add nas.example.com
   ashlar dns test nas.example.com`,
 		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))

@@ -54,9 +54,9 @@ func newFSChmodCmd(g *global) *cobra.Command {
 	t := &treeChange{g: g, what: "permissions", skipsLinks: true}
 	c := &cobra.Command{
 		Use: "chmod MODE VOLUME:/PATH...", Short: "change the permissions of files",
-		Long: `Changes permissions. MODE is octal or symbolic, as in chmod(1), but no umask
-applies. An octal mode also replaces a directory's setgid bit. Symbolic links
-are not followed.
+		Long: `Changes permissions. MODE has up to four octal digits, or is symbolic as in
+chmod(1), but no umask applies. An octal mode also replaces a directory's setgid
+bit. Symbolic links are not followed.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs chmod 2770 main:/team

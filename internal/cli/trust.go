@@ -19,8 +19,8 @@ Connections use TLS 1.3. Both sides authenticate with a certificate from the
 cluster's certificate authority (CA), which the masters run. Until you retire
 the cluster secret, they can also authenticate with that secret.
 
-The contents of files and images are encrypted only if you run "ashlar trust
-encrypt on", or for a key created with --encrypt.`,
+The contents of files and images can travel unencrypted, unless you run
+"ashlar trust encrypt on", or use a key created with --encrypt.`,
 		`  ashlar trust status
   ashlar trust encrypt on`,
 		newTrustStatusCmd(g), newTrustEncryptCmd(g), newTrustRetireCmd(g), newTrustAuthorityCmd(g))
