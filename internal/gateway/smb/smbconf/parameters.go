@@ -150,7 +150,7 @@ var restrictions = map[string]restriction{
 	// Gateways accept SMB 2.02 and later. SMB 2.1 authenticates and signs in the same way.
 	"serverminprotocol":              {open: "default|core|coreplus|core+|lanman1|lanman2|nt1|smb2_02|smb2_10|smb2", advice: moveLine},
 	"serversmb3encryptionalgorithms": {open: "aes-128-gcm,aes-128-ccm,aes-256-gcm,aes-256-ccm", advice: moveLine},
-	"serversmb3signingalgorithms":    {open: "aes-128-gmac,aes-128-cmac,hmac-sha256", advice: moveLine},
+	"serversmb3signingalgorithms":    {open: "aes-128-gmac,aes-128-cmac,hmac-sha256|aes-128-cmac,hmac-sha256", advice: moveLine},
 	"ntlmauth":                       {open: "no|false|0|yes|true|1|ntlmv2-only|ntlmv1-permitted|mschapv2-and-ntlmv2-only", advice: moveLine},
 	"kerberosencryptiontypes":        {open: "all", advice: moveLine},
 	"restrictanonymous":              {open: "0", advice: moveLine},
