@@ -61,6 +61,10 @@ func (q *repairQueue) poll() {
 		if newEpoch {
 			maps.Copy(pending, setOf(t.d.store.Incomplete(t.group)))
 		}
+		if newEpoch && phase == replication.Serving { // only the previous primary may have recorded them as unresolved
+			recorded := func(k wire.ChunkKey) bool { return t.d.store.Unresolved().Has(t.key(k)) }
+			maps.Copy(pending, setOf(slices.DeleteFunc(chunkstore.DamagedChunks(t.d.store, t.group), recorded)))
+		}
 		q.run(e, pending, retry)
 	})
 }

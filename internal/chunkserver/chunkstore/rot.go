@@ -167,3 +167,16 @@ func (r *rot) hollowIn(g ashlar.PGID) (out []wire.ChunkKey) {
 	}
 	return out
 }
+
+// DamagedChunks returns the chunks of a group in which damaged blocks were found since the disk was opened,
+// and not repaired.
+func DamagedChunks(d *Disk, g ashlar.PGID) (out []wire.ChunkKey) {
+	d.rot.mu.Lock()
+	defer d.rot.mu.Unlock()
+	for k := range d.rot.at {
+		if k.Group == g {
+			out = append(out, k.inGroup())
+		}
+	}
+	return out
+}
