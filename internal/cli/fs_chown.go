@@ -90,9 +90,9 @@ func parseOwner(ctx context.Context, text string) (o fileOwner, err error) {
 		return o, usagef("the owner is empty: write USER, USER:GROUP or :GROUP")
 	}
 	if hasColon && group == "" {
-		account, err := findAccount(ctx, "user", user)
+		account, err := findAccount(ctx, "user", user, "a numeric user and group ID, such as 1000:1000")
 		if err != nil {
-			return o, hintf(err, "with a numeric user, also give the group, as in 1000:1000")
+			return o, err
 		}
 		return fileOwner{int(account.UID), int(account.GID)}, nil
 	}
@@ -110,7 +110,7 @@ func accountID(ctx context.Context, kind, name string) (int, error) {
 	if n, err := strconv.ParseUint(name, 10, 32); err == nil && n < min(math.MaxUint32, math.MaxInt) {
 		return int(n), nil
 	}
-	account, err := findAccount(ctx, kind, name)
+	account, err := findAccount(ctx, kind, name, "the numeric ID")
 	switch {
 	case err != nil:
 		return -1, err
@@ -121,14 +121,15 @@ func accountID(ctx context.Context, kind, name string) (int, error) {
 }
 
 // findAccount looks up a "user" or a "group" by its name on this machine.
-func findAccount(ctx context.Context, kind, name string) (*ashlar.Cred, error) {
+// The error for an unknown name asks for the alternative.
+func findAccount(ctx context.Context, kind, name, alternative string) (*ashlar.Cred, error) {
 	find := idmap.New().User
 	if kind == "group" {
 		find = idmap.New().Group
 	}
 	account, err := find(ctx, name)
 	if err == nil && account == nil {
-		err = usagef("this machine has no %s named %q: give the numeric ID", kind, name)
+		err = usagef("this machine has no %s named %q: give %s", kind, name, alternative)
 	}
 	return account, err
 }
