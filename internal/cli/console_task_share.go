@@ -283,7 +283,7 @@ func (t *task) unixAccount(ctx context.Context, all *admin.SMB, user string) (*a
 	if isGroup {
 		kind, create = "group", "groupadd --gid 2001 "
 	}
-	account, err := findAccount(ctx, kind, name)
+	account, err := findAccount(ctx, kind, name, "the numeric ID")
 	if exitOf(err) == exitUsage {
 		if !isGroup && old < 0 && all.Server.Realm == "" {
 			return provided, nil
