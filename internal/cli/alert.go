@@ -22,13 +22,12 @@ var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exi
 
 func newAlertCmd(g *global) *cobra.Command {
 	return newNoun("alert", "send alerts by mail, webhook or program",
-		`Configures alerts, which notify you of the problems that "ashlar status"
-reports. Alerts go to receivers: mail addresses, webhooks and programs.
+		`Alerts notify you of the problems that "ashlar status" reports. Alerts go to
+receivers: mail addresses, webhooks and programs.
 
-Each receiver gets a message when an incident outlasts its delay, and another
-when it is resolved. Problems with a common cause count as one incident. For
-example, a failed node and the replicas that are missing because of it are
-reported in the same message.
+An incident is reported when it outlasts its delay, and again when it is
+resolved. Related problems, such as a failed node and its missing replicas,
+count as one incident.
 
 The leader decides which alerts to send. If the cluster has no leader, a running
 node reports that.`,
@@ -333,7 +332,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "delay before a warning is reported")
 	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "delay before a node reports that it cannot reach a leader")
 	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `interval between reminders of an unresolved alert, or "never"`)
-	f.IntVar(&to.Flapping, "flapping", to.Flapping, "if a problem appears or disappears this many times in an hour, send one \"flapping\" alert instead of further messages (0 turns this off)")
+	f.IntVar(&to.Flapping, "flapping", to.Flapping, "if a problem appears or disappears this many times in an hour, send one \"flapping\" alert instead of further messages (3 to 20, or 0 for off)")
 	return c
 }
 

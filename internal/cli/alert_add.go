@@ -23,7 +23,7 @@ out of your shell history, give - as URL. It is then read from ASHLAR_ALERT_URL,
 the terminal or standard input.`
 
 func newAlertAddCmd(g *global) *cobra.Command {
-	return newNoun("add", "add an alert receiver", "Adds a destination for alerts. The new receiver is notified of current problems as well as\nfuture ones.",
+	return newNoun("add", "add an alert receiver", "Adds a destination for alerts. Unless it is a heartbeat, it also gets the\ncurrent problems.",
 		"  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com\n  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack",
 		newAlertMailCmd(g), newAlertWebhookCmd(g), newAlertProgramCmd(g), newAlertHeartbeatCmd(g))
 }
@@ -147,7 +147,7 @@ or standard input. It is stored encrypted and is never shown again.`,
 	})
 	f := c.Flags()
 	f.StringVar(&o.Server, "smtp", "", "the mail server, which must be reachable from the nodes (default port: 25, or 465 with --tls implicit)")
-	f.StringVar(&o.From, "from", "", "sender address (default: ashlar@ and the sending node's host name)")
+	f.StringVar(&o.From, "from", "", "sender address (default: ashlar@ and the --helo name)")
 	f.StringVar(&o.Hello, "helo", "", "host name in the SMTP greeting (default: the sending node's host name)")
 	f.StringVar(&o.User, "user", "", "user name for SMTP authentication")
 	f.StringVar(&o.secretFile, "password-file", "", "read the SMTP password from this file")
@@ -174,10 +174,11 @@ func newAlertWebhookCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	c := o.urlCommand(g, alert.Webhook, &cobra.Command{
 		Use: "webhook URL", Short: "post alerts as JSON to a URL",
-		Long: `Adds a receiver that posts each alert as JSON to a URL. The nodes retry until the server
-returns a 2xx status, and honor Retry-After. If the server rejects a message, they send a
-shorter version. They discard a message that it keeps rejecting once another one waits.
-They do not follow redirects. --format selects the JSON format:
+		Long: `Adds a receiver that posts alerts as JSON. The nodes retry until the server
+returns a 2xx status, and honor Retry-After up to an hour. If the server rejects
+a message, they send a shorter version. They discard a message that it keeps
+rejecting once another one waits. They do not follow redirects. --format selects
+the JSON format:
 
   ashlar         Ashlar's own format, with all details
   slack          for Slack incoming webhooks and compatible services, up to 2,000 bytes
@@ -215,8 +216,8 @@ NAME in the directory alert.d, next to the node's configuration file (normally
 /etc/ashlar/alert.d). Install the program on every node.
 
 The program gets two arguments: the alert's status (critical, warning, resolved,
-moved or test) and its subject line. It receives the full message as JSON on
-standard input.
+moved or test) and its subject line. It receives the message as JSON on standard
+input.
 
 If the program fails or runs for longer than 30 seconds, another node runs its
 own copy. The program and the directory alert.d must belong to the node's user,

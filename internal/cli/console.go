@@ -25,9 +25,9 @@ func newConsoleCmd(g *global) *cobra.Command {
 shows the whole cluster. You sign in with a one-time link, or with a user name
 and password.
 
-There are three roles. A viewer has read-only access. An operator can also run
-some actions that cannot lose data, such as drain, scrub, move and snapshot. An
-admin can do everything.`,
+The viewer role has read-only access. An operator can also run some actions that
+cannot lose data, such as drain, scrub, move and snapshot. An admin can run all
+console actions.`,
 		`  ashlar console login
   ashlar console user add alice --role admin`,
 		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
@@ -119,7 +119,7 @@ type loginInfo struct {
 func newConsoleStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "list the current console logins",
-		Long: "Lists the users who are signed in to the web console, and shows whether it is read-only.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: "Lists the console logins, and shows whether the console is read-only. A login\nthat began without a leader can be missing.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console status
   ashlar console status -json`,
 		Args: args(0, 0),

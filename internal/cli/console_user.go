@@ -32,7 +32,7 @@ signs the user out. A password needs at least %d characters and can have up to %
 The password is read from --password-file, from the environment variable
 %s, or from the terminal or standard input.
 
-`, access.PasswordMin, access.PasswordMax, consolePasswordEnv) + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+`, access.PasswordMin, access.PasswordMax, consolePasswordEnv) + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console user add alice --role admin
   ashlar console user add prometheus --password-file /etc/prometheus/ashlar.password`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
@@ -61,7 +61,7 @@ func newConsoleUserSetCmd(g *global) *cobra.Command {
 	var role string
 	c := &cobra.Command{
 		Use: "set NAME --role ROLE", Short: "change a console user's role",
-		Long: "Changes the role of a console user. The new role takes effect immediately, even if the\nuser is signed in.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: "Changes the role of a console user. It also applies to current logins.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console user set alice --role operator
   ashlar console user set bob --role viewer`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
@@ -109,7 +109,7 @@ func newConsoleUserListCmd(g *global) *cobra.Command {
 func newConsoleUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "remove a console user",
-		Long: "Removes a user of the web console and signs the user out immediately.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: "Removes a user of the web console and signs the user out.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console user remove alice
   ashlar console user remove prometheus`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,

@@ -32,7 +32,7 @@ Each node (n1, n2 and so on) is a separate process, and keeps its data under
 
 Do not store important data in this local cluster, because all replicas are on
 one machine. The cluster can also fill the local file system almost completely:
-it stops writing only when 64 MiB of free space is left.`,
+it reserves only 64 MiB.`,
 		`  ashlar dev up --dir ./try --mount ./try/mnt
   ashlar dev kill --dir ./try n1`,
 		newDevUpCmd(g, &dir),
@@ -48,8 +48,8 @@ other nodes fail over after a timeout. "ashlar dev resume" resumes the node.`,
 			`Resumes a paused node with SIGCONT. The node rejoins the cluster and catches up.`,
 			"is running again", (*devcluster.Cluster).Resume),
 		newDevNodeCmd(g, &dir, "start", "start a node that is stopped or was killed",
-			`Starts NODE again after it was stopped or killed. The node keeps its data, and
-receives the changes that it missed.`,
+			`Starts a stopped or killed NODE. The node keeps its data, and receives the
+changes that it missed.`,
 			"was started", (*devcluster.Cluster).Start),
 		newDevAddCmd(g, &dir), newDevDownCmd(g, &dir), newDevStatusCmd(g, &dir))
 	c.PersistentFlags().StringVar(&dir, "dir", "", "directory of the local cluster")
@@ -107,7 +107,7 @@ All nodes are chunkservers. The first 1, 3 or 5 nodes, depending on the size of
 the cluster, are also masters.
 
 With --gateways, some nodes are also gateways. Each gateway serves iSCSI on its
-own port, which the "ready" line shows as portal=127.0.0.1:PORT. Use --portal to
+own port, which the "ready" line shows as portal=HOST:PORT. Use --portal to
 choose an address that virtual machines or other hosts can reach.
 
 To try iSCSI, add --target, which serves a small test image to this machine. The
@@ -135,10 +135,10 @@ restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
 	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("number of replicas in a new cluster (default %d, or 1 with one node)", config.DefaultReplicas))
 	f.IntVar(&o.Gateways, "gateways", 0, "minimum number of nodes that are gateways for iSCSI, NFS and SMB")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which one gateway serves iSCSI; may be repeated")
-	f.StringVar(&o.Console, "console", "", "host:port of the web console of n1 (default: a free port)")
+	f.StringVar(&o.Console, "console", "", "host:port of the web console of n1 (default: the previous run's, or a free port)")
 	f.BoolVar(&o.target, "target", false, "create a small test image and serve it over iSCSI")
 	f.BoolVar(&o.S3, "s3", false, "serve S3 on every node, and create a bucket and a key")
-	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("name of the volume, which is created if it does not exist (default %q)", devcluster.VolumeDefault))
+	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("name of the volume, which is created if missing (default: the previous run's, or %q)", devcluster.VolumeDefault))
 	f.StringVar(&o.mount, "mount", "", "directory on which to mount the volume")
 	f.BoolVar(&o.mountOptional, "mount-optional", false, "continue without a mount if the volume cannot be mounted")
 	f.DurationVar(&o.Timeout, "timeout", devcluster.ReadyTimeout, "fail if the cluster is not ready after this time")

@@ -25,12 +25,13 @@ func newEventsCmd(g *global) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "show the audit log of changes and cluster events",
-		Long: `Shows the event log (audit log) of up to 90 days, oldest first. The log records
-every configuration change with the key, host and command that made it. It also
-records failures, failovers and repairs with their causes. Reading it needs
-administrator rights or a console login.
+		Long: `Shows the event log (audit log) for up to 90 days of uptime, oldest first. The
+log records every configuration change with the key, host and command that made
+it. It also records failures, failovers and repairs with their causes. Reading
+it needs administrator rights or a console login.
 
-With -json, the output is a JSON array. With -json and --follow, it is one JSON object per line.
+With -json, the output is a JSON array. With --follow too, it is one JSON object
+per line.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar events --since 12h

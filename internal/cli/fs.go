@@ -24,9 +24,9 @@ import (
 
 func newFSCmd(g *global) *cobra.Command {
 	return newNoun("fs", "work with files without a mount",
-		`Lists, copies and removes files in a volume without mounting it. Write a path in
-a volume as VOLUME:/path. If the client file sets a default volume, you can also
-write :/path.`,
+		`Works with files in a volume without mounting it. Write a path in a volume as
+VOLUME:/path. If the client file sets a default volume, you can also write
+:/path.`,
 		`  ashlar fs ls main:/
   ashlar fs cp ./report.pdf main:/docs/`,
 		newFSLsCmd(g), newFSCpCmd(g), newFSCatCmd(g), newFSStatCmd(g), newFSRmCmd(g), newFSMkdirCmd(g), newFSChownCmd(g), newFSChmodCmd(g), newFSInfoCmd(g), newFSSnapshotCmd(g))
@@ -308,7 +308,7 @@ func newFSStatCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "stat VOLUME:/PATH", Short: "show the attributes of a file",
 		Long: `Shows the inode number, link count, mode, owner, size and modification time of a
-file or directory in a volume. Symbolic links are not followed.
+file or directory in a volume. A final symbolic link is not followed.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs stat main:/src/main.go

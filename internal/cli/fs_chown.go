@@ -25,8 +25,9 @@ func newFSChownCmd(g *global) *cobra.Command {
 	t := &treeChange{g: g, what: "owner", contentsFirst: true}
 	c := &cobra.Command{
 		Use: "chown USER[:GROUP] VOLUME:/PATH...", Short: "change the owner and group of files",
-		Long: `Changes the owner, or with :GROUP only the group. Give numbers, or names that
-this machine knows. A symbolic link is changed itself, and is refused as a parent.
+		Long: `Changes the owner and group. :GROUP alone keeps the owner. Give numbers, or
+names that this machine knows. A symbolic link is changed itself, and is refused
+as a parent.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs chown alice:staff main:/team

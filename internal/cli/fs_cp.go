@@ -15,14 +15,15 @@ func newFSCpCmd(g *global) *cobra.Command {
 	var o copytree.Options
 	c := &cobra.Command{
 		Use: "cp FROM... TO", Short: "copy files into, out of or within volumes",
-		Long: `Copies files between this machine and a volume, or between volumes. If TO is an
-existing directory, the files are copied into it. With more than one FROM, it
+		Long: `Copies files between this machine and a volume, or within the cluster. If TO is
+an existing directory, the files are copied into it. With more than one FROM, it
 must be one.
 
-A new file gets the permissions of its source, less the umask for a local file.
-With -a, the whole mode is preserved, and so is the owner if you may set it.
-Hard links, ACLs and extended attributes are never preserved. When the command
-succeeds, the files that it wrote to a volume are on stable storage.
+A new file gets the permissions of its source, less the umask for a local copy.
+A new directory also gets u+rwx. With -a, the whole mode is preserved, and so is
+the owner if you may set it. Hard links, ACLs and extended attributes are never
+preserved. When the command succeeds, the files that it wrote to a volume are on
+stable storage.
 
 If another program moves a file within FROM during the copy, and the file is
 missed as a result, the command fails. To copy a directory that is in use, take

@@ -38,12 +38,12 @@ read-only snapshot of a whole volume, use "ashlar snapshot create". While a node
 may be too old for volume snapshots, each file is captured at its own point in
 time instead, and the command prints a warning.
 
-The snapshot appears under its name when it is complete and on stable storage.
-A snapshot that fails removes its files. If the command is killed or cannot
-reach the cluster, it leaves a directory .ashlar-snapshot-... next to COPY.
-List such directories with --leftovers, and remove them with "ashlar fs rm -r".
-Add --recursive to search a whole tree, for example for the temporary files of
-a killed "ashlar snapshot restore --overwrite".
+The snapshot appears under its name when it is complete and on stable storage. A
+snapshot that fails removes its files. If the command is killed or cannot reach
+the cluster, it can leave a directory .ashlar-snapshot-... next to COPY. List
+such directories with --leftovers, and remove them with "ashlar fs rm -r". Add
+--recursive to search a whole tree, for example for the temporary files of a
+killed "ashlar snapshot restore --overwrite".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs snapshot main:/db/table main:/db/table.monday

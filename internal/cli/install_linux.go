@@ -24,8 +24,8 @@ func newInstallCmd(g *global) *cobra.Command {
 		Use:   "install --name NAME --masters NAME=HOST:PORT,... --disk DIR",
 		Short: "write the configuration files of a new node",
 		Long: `Writes the files of a new node into a directory: ashlar.toml, client.toml and
-the cluster secret. The command does not start the node, and it does not
-overwrite an existing configuration.
+the cluster secret. It neither starts the node nor overwrites an existing
+configuration.
 
 Installing the first node creates the cluster. Start that node, and then create
 a join token on it for each additional node:
@@ -40,11 +40,12 @@ client.toml, with the secret file in the same directory. This method works even
 when no node is running. It stops working after you run "ashlar trust
 retire-secret".
 
---join refuses the name of a running node. The command checks the node's
-directories, ports and host names, as "ashlar doctor" does. It prints a warning
-for each fault, such as a disk directory on the root file system.
+--join refuses the name of a running node, but without a leader it knows only
+the masters. The command checks the node's directories, ports and host names, as
+"ashlar doctor" does. It prints a warning for each fault, such as a disk
+directory on the root file system.
 
-` + exits(exitOK, exitFailed, exitUsage),
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar install --name n1 --masters n1=10.0.0.1:9500 --disk /srv/ashlar
   ashlar install --name g1 --join ashlar1-... --addr 10.0.0.9:9500 --gateway
   ashlar install --name n4 --join ashlar1-... --addr 10.0.0.4:9500 --disk /srv/d1 --disk /srv/d2`,

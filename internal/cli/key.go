@@ -100,9 +100,10 @@ func newKeyRevokeCmd(g *global) *cobra.Command {
 	var force, unlisted bool
 	c := &cobra.Command{
 		Use: "revoke NAME|ID", Short: "revoke a key permanently",
-		Long: `Revokes a key permanently. Within a second, the connections that use the key are
-closed, their sessions end and their locks are released. Writes that are still
-buffered on the client are discarded. You can reuse the name for a new key.
+		Long: `Revokes a key permanently. Normally within a second, the connections that use
+the key are closed, their sessions end and their locks are released. Writes that
+are still buffered on the client are discarded. You can reuse the name for a new
+key.
 
 For an S3 key, the gateways refuse all further requests, including those with
 presigned URLs. The key's buckets and objects remain.
@@ -112,10 +113,10 @@ disk was stolen or disposed of. If the node is still a member of the cluster,
 you must add --force. The other nodes then treat it as failed. You cannot revoke
 a master that is needed for quorum, or the key that the command uses.
 
-After a metadata restore, the keys that were created since the backup are missing
-from "ashlar key list" until they are next used. Give --unlisted instead of a
-name to revoke all client keys that are still missing. This also applies to the
-keys that a later restore loses.
+A metadata restore loses the S3 keys that are newer than its backup. Other newer
+keys are missing from "ashlar key list" until they are next used. Give
+--unlisted instead of a name to revoke all client keys that are still missing.
+This also applies after restoring a later backup.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key revoke laptop

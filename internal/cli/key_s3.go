@@ -18,9 +18,9 @@ import (
 // s3SecretEnv holds the secret for --access-key.
 const s3SecretEnv = "ASHLAR_S3_SECRET_KEY"
 
-const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. It prints the access
-key and the secret as shell commands, which you can also write to a file with
---output. The secret is shown only once.
+const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. It prints the
+access key and the secret as shell commands. To see the secret again, run
+"ashlar config export --secrets".
 
 An S3 key may use the buckets that you list with --bucket. "--bucket
 BUCKET/PREFIX" allows only the objects whose names begin with PREFIX. "--bucket
@@ -35,8 +35,9 @@ File permissions also apply to S3 requests. By default, an S3 key acts as the
 user who owns the bucket's directory. Use --uid and --gid to choose another user.
 
 With --create-in, the key may create buckets through the S3 API, and owns those
-buckets. If you revoke the key and create another with the same name and the
-same --create-in directory, the new key owns the buckets.
+buckets. An owner may also bypass governance retention. If you revoke the key
+and create another with the same name and the same --create-in directory, the
+new key owns the buckets.
 
 To reuse credentials from another S3 server, give --access-key. Its secret is
 read from --secret-file, or else from ` + s3SecretEnv + `, or else from the

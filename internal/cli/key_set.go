@@ -27,7 +27,7 @@ func newKeySetCmd(g *global) *cobra.Command {
 the secret stay the same. --bucket and --from replace the whole list. To turn a
 setting off, write it as --read-only=false.
 
-A key owns only the buckets that it has created in its current --create-in
+A key owns only the buckets created under its name in its current --create-in
 directory. "ashlar key create --help" explains the settings.
 
 You cannot change a key for a client file.

@@ -19,10 +19,10 @@ import (
 
 func newMonitoringCmd(g *global) *cobra.Command {
 	return newNoun("monitoring", "set up Prometheus and Grafana",
-		`Prints configuration files for Prometheus and Grafana. Every node serves metrics
-on its console port, by default 9425: /metrics for the node itself,
-/metrics/cluster for the whole cluster, and /metrics/clients for each client of
-the node.`,
+		`Prints configuration files for Prometheus and Grafana. A node serves metrics on
+its console port, by default 9425: /metrics for the node itself,
+/metrics/cluster for the whole cluster, and /metrics/clients for the node's
+clients.`,
 		`  ashlar monitoring print rules > ashlar-rules.yml
   ashlar monitoring print grafana > ashlar.json`,
 		newMonitoringPrintCmd(g))

@@ -62,7 +62,7 @@ like this:
 		},
 	}
 	f := c.Flags()
-	f.BoolVarP(&o.Foreground, "foreground", "f", false, "stay in the foreground and log to standard error")
+	f.BoolVarP(&o.Foreground, "foreground", "f", false, "stay in the foreground and, without --log, log to standard error")
 	f.StringArrayVarP(&o.List, "options", "o", nil, "mount options, as comma-separated `strings` (see above)")
 	f.BoolVar(&o.Soft, "soft", false, "fail requests after --timeout instead of waiting indefinitely")
 	f.DurationVar(&o.Timeout, "timeout", mount.DefaultTimeout, "time after which a request fails on a soft mount")

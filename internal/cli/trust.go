@@ -15,9 +15,10 @@ func newTrustCmd(g *global) *cobra.Command {
 		`Manages how nodes and clients authenticate each other, and whether data is
 encrypted in transit.
 
-Connections use TLS 1.3. Both sides authenticate with a certificate from the
-cluster's certificate authority (CA), which the masters run. Until you retire
-the cluster secret, they can also authenticate with that secret.
+Cluster connections use TLS 1.3, except with old releases. Both sides
+authenticate with a certificate from the cluster's certificate authority (CA),
+which the masters run. Until you retire the cluster secret, they can also
+authenticate with that secret.
 
 The contents of files and images can travel unencrypted, unless you run
 "ashlar trust encrypt on", or use a key created with --encrypt.`,
@@ -85,14 +86,13 @@ which nodes and clients still authenticate with the cluster secret.
 func newTrustEncryptCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "encrypt on|off", Short: "turn encryption of file and image data in transit on or off",
-		Long: `Turns encryption in transit on or off for the contents of files and images, both
-between nodes and between nodes and clients. The change applies immediately, and
-you can make it while the cluster is in use.
+		Long: `Turns encryption in transit on or off for the contents of files and images,
+between nodes and with Ashlar's own clients. Gateway protocols, such as NFS, are
+not affected. The change applies immediately, even while the cluster is in use.
 
 Even with encryption off, file and image data is protected against tampering,
-and all other traffic is encrypted. The only exception is a node or client from
-an old release without TLS support. Its connections have neither protection.
-Such programs can connect until you run "ashlar trust retire-secret".
+and other cluster traffic is encrypted. Old releases without TLS have neither
+protection. They can connect until you run "ashlar trust retire-secret".
 
 Turning encryption on makes failover after a process crash slower: it takes a
 few seconds, as it does after a machine fails. Ashlar normally treats a closed
@@ -126,8 +126,7 @@ The command fails if a node has no certificate, or if a client is still
 connected with the secret. "ashlar trust status" lists them. Run the command as
 root on a node, or with an administrator key.
 
-Keep the secret file on the nodes. The masters still use it to encrypt the
-credentials that they store.
+Keep the secret file on the nodes. They still need it for stored credentials.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust status
@@ -137,7 +136,7 @@ credentials that they store.
 			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.RetireSecret(c.Context(), force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "retire the secret even though nodes or clients still need it, which locks them out")
+	c.Flags().BoolVar(&force, "force", false, "retire the secret even if that locks out nodes or clients, unless the masters would lose quorum")
 	return c
 }
 

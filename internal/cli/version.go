@@ -25,9 +25,9 @@ func newVersionCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "print the version of this binary",
-		Long: `Prints the Ashlar version of this binary, the commit that it was built from, and
-the Go version. The version of a package has the form RELEASE+BUILD, in which
-BUILD identifies the commit.
+		Long: `Prints the Ashlar version of this binary, its commit if known, and the Go
+version. The version of a package has the form RELEASE+BUILD, in which BUILD
+identifies the commit.
 
 ` + exits(exitOK, exitUsage),
 		Example: `  ashlar version
