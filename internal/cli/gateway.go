@@ -24,8 +24,8 @@ func newGatewayCmd(g *global) *cobra.Command {
 		`Manages gateways, the nodes that serve iSCSI, NFS, SMB and S3.
 
 Every gateway serves every iSCSI target. Each image is owned by one gateway at a
-time, and the other gateways forward SCSI commands to that owner. If the owner
-fails, the other gateways take over its images.`,
+time, and the other gateways forward writes to that owner. If the owner fails,
+the other gateways take over its images.`,
 		`  ashlar gateway list
   ashlar gateway drain n2`,
 		newGatewayListCmd(g), newGatewayInfoCmd(g), newGatewayDrainCmd(g), newGatewayUndrainCmd(g))
@@ -114,15 +114,15 @@ the initiators that are logged in to it.
 
 func newGatewayDrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "drain GATEWAY", Short: "move all clients off a gateway before maintenance",
+		Use: "drain GATEWAY", Short: "move clients off a gateway before maintenance",
 		Long: `Moves the images and floating addresses of a gateway to other gateways, stops
 accepting iSCSI sessions, and asks its initiators to log out. The command
 returns when the gateway has no images, floating addresses or iSCSI sessions.
 You cannot drain the last gateway in service.
 
 Initiators with multipath switch to another gateway without I/O errors. An
-initiator with a single path is redirected only if its target has --spread set
-(see "ashlar target set").
+initiator with a single path needs a floating address, or "ashlar target set
+--spread".
 
 The gateway stays drained, even after a restart, until you run "ashlar gateway
 undrain".
@@ -178,11 +178,11 @@ func newImageOwnCmd(g *global) *cobra.Command {
 		Use: "own IMAGE [GATEWAY]", Short: "choose the gateway that owns an image",
 		Long: `Makes GATEWAY the preferred owner of an image, or of a file (VOLUME:/path) that
 an iSCSI target serves. The path through the owner is the shortest, because
-other gateways forward commands to it. While a target serves the image, GATEWAY
+other gateways forward writes to it. While a target serves the image, GATEWAY
 owns it whenever possible. Initiators see no I/O errors during the move.
 
-With --auto, the gateways distribute images automatically, and move each image
-to the gateway that its initiators use.
+With --auto, the gateways distribute images automatically, and move an image to
+a gateway that receives 90% of its commands.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar image own disk1 n2\n  ashlar image own disk1 --auto",

@@ -219,8 +219,7 @@ func newImageCreateCmd(g *global) *cobra.Command {
 	var block uint32
 	c := &cobra.Command{
 		Use: "create IMAGE --size SIZE", Short: "create an image",
-		Long: `Creates an empty image, named POOL/NAME, or NAME for the pool "default". SIZE
-must be a multiple of the block size.
+		Long: `Creates an empty image. SIZE must be a multiple of the block size.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image create disk1 --size 10GiB
@@ -311,12 +310,13 @@ func newImageDeleteCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "delete IMAGE", Short: "delete an image",
-		Long: `Deletes an image. The command fails while a target serves the image, or a client
-has it open for writing. An image with snapshots needs --force.
+		Long: `Deletes an image. The command fails while a target serves the image or its
+snapshots, or a client has it open for writing. An image with snapshots needs
+--force.
 
 "ashlar trash restore --image" brings the image back until the retention of its
-pool's trash ends. If that trash is off, the deletion is permanent. The space is
-freed in the background.
+pool's trash ends, or the trash is purged for space. If that trash is off, the
+deletion is permanent. The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image delete disk1

@@ -22,14 +22,14 @@ func newImageBenchCmd(g *global) *cobra.Command {
 	var o imageBenchOptions
 	c := &cobra.Command{
 		Use: "bench IMAGE", Short: "measure the read and write performance of an image",
-		Long: `Runs a benchmark on an image, and reports IOPS, throughput and latency. It
-measures the cluster and the client library directly, without iSCSI.
+		Long: `Measures an image's IOPS, throughput and latency through the client library,
+without iSCSI.
 
 Writes destroy the data on the image, so --fill and a --read below 100 need
 --overwrite.
 
 Reading a range that was never written does not access a disk. To get realistic
-read results on a new image, use --fill to write the range first.
+read results on a new image, use --fill.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image bench scratch --fill --overwrite

@@ -50,15 +50,14 @@ func newSnapshotCreateCmd(g *global) *cobra.Command {
 	var name string
 	c := &cobra.Command{
 		Use: "create IMAGE@NAME...", Short: "take a snapshot of one or more images",
-		Long: `Takes a snapshot of IMAGE and names it NAME. This is instant, and works while
-the image is in use. The snapshot is crash-consistent: it contains every
+		Long: `Takes a snapshot of IMAGE and names it NAME. This copies no data, and works
+while the image is in use. The snapshot is crash-consistent: it contains every
 acknowledged write, but no data that is still cached on the client. For a clean
 file system, freeze it with fsfreeze first.
 
 With several images, such as the disks of one virtual machine, all snapshots are
 of the same instant. The command creates all of them or none. It takes up to 64
-images, which may be in different pools. With --name, give the images without
-@NAME.
+images, which may be in different pools.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot create disk1@monday
@@ -90,7 +89,7 @@ images, which may be in different pools. With --name, give the images without
 			})
 		},
 	}
-	c.Flags().StringVar(&name, "name", "", "name of the snapshot of every image")
+	c.Flags().StringVar(&name, "name", "", "name of the snapshot of every image, instead of @NAME")
 	return c
 }
 
@@ -149,7 +148,7 @@ func newSnapshotRollbackCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "rollback IMAGE@NAME", Short: "restore an image from one of its snapshots",
 		Long: `Restores the size and contents that an image had when the snapshot was taken.
-The image must not be open for writing.
+The image must not be open for writing, for example by an iSCSI gateway.
 
 Data that was written after the snapshot is lost, unless a later snapshot
 contains it. All snapshots are kept.
@@ -235,10 +234,10 @@ type imageRange struct {
 func newImageDiffCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "diff IMAGE@OLD IMAGE@NEW", Short: "list the ranges that changed between two snapshots",
-		Long: `Lists the ranges of an image that were written between two of its snapshots.
-Each line has an offset and a length, in bytes. The last has the total. The
-command does not read the image's data. To copy the changed data, use
-"ashlar image export --since".
+		Long: `Lists the ranges of an image that may differ between two of its snapshots. Each
+line has an offset and a length, in bytes. The last has the total. The command
+does not read the image's data. To copy the changed data, use "ashlar image
+export --since".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image diff disk1@monday disk1@tuesday

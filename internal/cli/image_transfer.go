@@ -131,8 +131,8 @@ To get a consistent copy of an image that is in use, export a snapshot. A direct
 export is inconsistent if a client writes to the image before the export is
 complete, even while the export is interrupted.
 
-To resume an interrupted export, run the same command again. Until the export is
-complete, the file is named FILE` + halfName + `.
+To resume an interrupted export, repeat the command. The incomplete file is
+named FILE` + halfName + `.
 
 With --overwrite, FILE can be an unused block device that is large enough.
 
@@ -291,13 +291,13 @@ Decompression, conversion and pipes need temporary space for the disk's data in
 the directory that contains FILE. If FILE is a pipe, a device or in a read-only
 directory, the command uses $TMPDIR instead, or /var/tmp if TMPDIR is not set.
 
-To resume an interrupted import, repeat the command. For a pipe or a read-only
-directory, delete IMAGE.incoming and start over. The progress is recorded in
-FILE` + transferState + `.
+To resume an interrupted import, repeat the command. For a pipe, a device that
+is not raw, or a read-only directory, delete IMAGE.incoming and start over. The
+progress is recorded in FILE` + transferState + `.
 
 With "--format diff", FILE is an incremental export from "ashlar image export
---since". IMAGE must then exist, must have the older snapshot, and must not have
-been written to since that snapshot. You can also resume an incremental import.
+--since". IMAGE must have the older snapshot, be unchanged since then, and not
+be open for writing. You can also resume an incremental import.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image import debian.raw disk1

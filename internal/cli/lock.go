@@ -32,9 +32,9 @@ that two clients can hold the two modes at the same time:
     PW   +   +   -   -   -   -       EX  exclusive
     EX   +   -   -   -   -   -
 
-A lock survives the failure of any master. It is released when the process that
-holds it exits. It is also released if that process cannot reach the masters for
-3.5 seconds (the default of the setting timing.dead).
+A lock survives the failure of a minority of the masters. It is released when
+its holder exits, or cannot reach the masters for 3.5 seconds (the default of
+the setting timing.dead).
 
 With a key without administrator rights, a lock's name must be VOLUME:NAME, for
 a volume that the key can access. A read-only key can use only NL, CR and PR.
@@ -170,10 +170,9 @@ func (g *global) completeLocks(names bool) func(*cobra.Command, []string, string
 func newLockListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [NAME | VOLUME:PATH]...", Short: "list locks with their holders and waiters",
-		Long: `Lists all locks that are held, and all clients that wait for a lock. The list
-includes named locks and file locks. For a file lock, the list shows the kind
-(posix, ofd or flock), the mode and the byte range. Give lock names or paths to
-list only those locks.
+		Long: `Lists named locks and file locks, with their holders and waiters. For a file
+lock, the list shows the kind (posix, ofd or flock), the mode and the byte
+range. Give lock names or paths to list only those locks.
 
 The kernel does not tell a mount whether a byte-range lock is a POSIX lock or an
 open file description (OFD) lock, so both appear as posix. Byte-range locks

@@ -20,7 +20,8 @@ func newLockHoldCmd(g *global) *cobra.Command {
 interrupted.
 
 Each lock has a value block: up to 64 bytes that one holder can store for later
-holders to read, for example a version number.
+holders to read, for example a version number. The value is discarded with the
+last holder, so hold the lock in mode NL to keep it.
 
 A script controls the lock by writing these commands to standard input, one per
 line:

@@ -34,9 +34,9 @@ ashlar then stops COMMAND: it sends SIGTERM, waits for the --grace time, sends
 SIGKILL, and exits with status 7. Keep --grace short. With the default settings,
 another client can acquire the lock as soon as half a second after it is lost.
 
-Signals go to COMMAND and to its child processes. If standard input is a
-terminal, they go only to COMMAND, and only SIGTERM is forwarded. If ashlar
-itself is killed, COMMAND is killed too.
+Signals go to COMMAND's process group. If standard input is a terminal, they go
+only to COMMAND, and only SIGTERM is forwarded. If ashlar itself is killed,
+COMMAND is killed too, but not its children.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc

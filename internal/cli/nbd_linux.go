@@ -43,28 +43,27 @@ func newNBDServeCmd(g *global) *cobra.Command {
 		Use: "serve IMAGE...", Short: "run an NBD server in the foreground",
 		Long: `Serves images, snapshots (POOL/IMAGE@SNAPSHOT) and files (VOLUME:/path) over NBD
 until you interrupt the command. Each is exported under its own name. If you
-serve only one, clients can omit the name. When the server is ready, it prints a
-URI for each export, which QEMU and libnbd accept.
+serve only one, clients can omit the name. Once ready, the server prints each
+export's URI for QEMU and libnbd.
 
 The server opens an image when the first client connects, and closes it when the
 last client disconnects. During that time, no other process can write to the
-image, unless you give --read-only. Clients that reconnect automatically lose no
-data when you restart the server.
+image, unless you give --read-only. Mounts can still write to a served file.
+Clients that reconnect automatically lose no data when you restart the server.
 
-If a connection is interrupted and another process then changes the image, the
-server refuses all connections to that image. Stop its old clients, which would
-resend old writes, and then restart the server.
+If a connection is interrupted and another process then changes the image, a
+writable server refuses all connections to that image. Stop its old clients,
+which would resend old writes, and then restart the server.
 
 An export stays bound to the image that had its name when the server started,
 even if you rename that image. To serve another image, restart the server.
 
 Anyone who can connect can read and write the images. By default, that includes
-every user of this machine. With --socket and no --listen, only your own user
-can connect.
+every user of this machine. With --socket and no --listen, only you and root can
+connect.
 
-To serve over a network, give the server a certificate with --tls-cert. TLS is
-then required, unless you add --tls-optional. To authenticate clients, add
---tls-clients.
+To serve over a network, use --listen. With --tls-cert, TLS is required unless
+you add --tls-optional. To authenticate clients, add --tls-clients.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar nbd serve vms/web --socket /run/web.sock
@@ -78,7 +77,7 @@ then required, unless you add --tls-optional. To authenticate clients, add
 	}
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "", "TCP address to listen on (default 127.0.0.1:"+nbdPort+", unless you give --socket)")
-	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path, which only your user can access")
+	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path")
 	f.BoolVar(&o.readOnly, "read-only", false, "reject writes, and allow another process to write to the images")
 	f.StringVar(&o.cert, "tls-cert", "", "PEM file with the server's certificate")
 	f.StringVar(&o.key, "tls-key", "", "PEM file with the server's private key (default: the --tls-cert file)")

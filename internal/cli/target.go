@@ -23,13 +23,12 @@ func newTargetCmd(g *global) *cobra.Command {
 a target once for the whole cluster, and every gateway serves it (see "ashlar
 gateway").
 
-No initiator can log in until you allow it with "ashlar target acl allow". To
-require CHAP authentication as well, use "ashlar target account". Changes to
-ACLs and LUNs also apply to initiators that are logged in.
+"ashlar target acl" controls which initiators can log in. To require CHAP
+authentication as well, use "ashlar target account". Changes to ACLs and LUNs
+also apply to initiators that are logged in.
 
-In these commands, TARGET is the target's iSCSI name (IQN) or its number. If you
-are used to tgt, you can also use "ashlar tgtadm", or a link to ashlar named
-tgtadm or tgt-admin.`,
+TARGET is the target's iSCSI name (IQN) or its number. You can also use "ashlar
+tgtadm", or a link to ashlar named tgtadm or tgt-admin.`,
 		`  ashlar target create iqn.2026-01.com.example:disk1 --lun default/disk1 --allow 10.0.0.0/8
   ashlar target info iqn.2026-01.com.example:disk1`,
 		newTargetCreateCmd(g), newTargetListCmd(g), newTargetClientConfigCmd(g), newTargetInfoCmd(g), newTargetSetCmd(g), newTargetDeleteCmd(g),
@@ -155,7 +154,7 @@ func (o *targetOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 leaves only the built-in limit of %d per gateway)", admin.TargetSessionsMax))
 	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
-	f.BoolVar(&o.spread, "spread", false, "redirect each login to the gateway with the fewest iSCSI sessions; do not use with multipath initiators")
+	f.BoolVar(&o.spread, "spread", false, "redirect logins to balance iSCSI sessions across the gateways; do not use with multipath initiators")
 	f.StringVar(&o.redirect, "redirect", "", "redirect new logins to another portal, ADDR[:PORT]; none removes the redirection")
 }
 
@@ -190,10 +189,9 @@ func newTargetCreateCmd(g *global) *cobra.Command {
 		Long: `Creates an iSCSI target. NAME is an iSCSI qualified name (IQN), such as
 iqn.2026-01.com.example:disk1. It consists of "iqn.", a year and month in which
 you owned a domain, the reversed domain name, a colon, and a name of your
-choice.
+choice. Names in the eui. and naa. formats also work.
 
-Add logical units with --lun, or later with "ashlar target lun add". No
-initiator can log in until you allow it with --allow or "ashlar target acl
+No initiator can log in until you allow it with --allow or "ashlar target acl
 allow".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -210,7 +208,7 @@ allow".
 	}
 	o.addFlags(c)
 	c.Flags().Uint32Var(&o.id, "id", 0, "target number, which tgtadm calls tid (default: the lowest free number)")
-	c.Flags().StringArrayVar(&o.luns, "lun", nil, "add a LUN backed by an image ([POOL/]IMAGE) or a file (VOLUME:/path), numbered from 1; may be repeated")
+	c.Flags().StringArrayVar(&o.luns, "lun", nil, "add a LUN backed by an image ([POOL/]IMAGE[@SNAPSHOT]) or a file (VOLUME:/path), numbered from 1; may be repeated")
 	c.Flags().StringSliceVar(&o.allow, "allow", nil, "initiators that may log in: IP addresses, networks, initiator names or ALL (see \"ashlar target acl\")")
 	return c
 }

@@ -18,16 +18,16 @@ const secretEnv = "ASHLAR_TARGET_SECRET"
 
 func newTargetAccountCmd(g *global) *cobra.Command {
 	return newNoun("account", "manage CHAP accounts for iSCSI authentication",
-		`Manages CHAP accounts. An account is a name and a secret. When you bind an
-account to a target, initiators must authenticate with it to log in.
+		`Manages CHAP accounts. An account is a name and a secret.
 
 You cannot pass a secret as an argument, because other users of the machine
-could see it. The cluster stores it encrypted and never shows it again.`,
+could see it. The cluster stores it encrypted. "ashlar config export --secrets"
+shows it.`,
 		`  ashlar target account add host1 --secret-file /root/host1.secret
   ashlar target account bind host1 iqn.2026-01.com.example:disk1`,
 		newTargetAccountAddCmd(g, "add", "add a CHAP account",
 			`Adds a CHAP account for iSCSI authentication. The account has no effect until
-you bind it to a target with "ashlar target account bind".`,
+you bind it with "ashlar target account bind".`,
 			false), newTargetAccountAddCmd(g, "set", "change the secret of a CHAP account",
 			`Replaces the secret of an existing CHAP account. Configure the new secret on the
 initiators too, because they need it for their next login.`,
@@ -38,8 +38,8 @@ initiators too, because they need it for their next login.`,
 this account, or with another bound account, to log in.`,
 			(*admin.Targets).Bind),
 		newTargetAccountBindCmd(g, "unbind", "stop using a CHAP account for a target or for discovery",
-			`Unbinds the CHAP account NAME from a target. If you unbind the last account, the
-target no longer requires CHAP authentication.`,
+			`Unbinds the CHAP account NAME from a target. If you unbind the last incoming
+account, the target no longer requires CHAP authentication.`,
 			(*admin.Targets).Unbind),
 		newTargetAccountDeleteCmd(g))
 }
@@ -118,9 +118,9 @@ func newTargetAccountBindCmd(g *global, verb, short, long string, change func(*a
 	outgoing := false
 	c := &cobra.Command{
 		Use: verb + " NAME [TARGET]", Short: short,
-		Long: long + "\n\n" + `If you omit TARGET, the command applies to discovery sessions instead of a
-target. With --outgoing, NAME is the account that the target uses to
-authenticate itself to initiators (mutual CHAP). Only new logins are affected.
+		Long: long + "\n\n" + `If you omit TARGET, the command applies to discovery sessions. With --outgoing,
+NAME is the account that the target uses to authenticate itself to initiators
+(mutual CHAP). Only new logins are affected.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar target account " + verb + " host1 iqn.2026-01.com.example:disk1\n  ashlar target account " + verb + " san 1 --outgoing",

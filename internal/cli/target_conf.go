@@ -51,11 +51,12 @@ func newTargetApplyCmd(g *global) *cobra.Command {
 		Use: "apply FILE", Short: "create or update targets from a targets.conf file",
 		Long: `Reads a file in the format of tgt's targets.conf, and creates or updates the
 targets in it. Use - as FILE to read standard input. Targets that are not in the
-file stay unchanged. Commands in the file are never executed.
+file stay unchanged. A target without initiator-address or initiator-name lines
+allows all initiators. Commands in the file are never executed.
 
-If the file has an error, the command reports the line and changes nothing. An
-unknown option in the file counts as an error. To ignore unknown options, as tgt
-does, use "ashlar tgt-admin" instead.
+If the file has an error, the command changes nothing. An unknown option counts
+as an error. To ignore unknown options, as tgt does, use "ashlar tgt-admin"
+instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target apply /etc/tgt/targets.conf
@@ -108,7 +109,7 @@ func newTargetPortalCmd(g *global) *cobra.Command {
 	}
 	list := &cobra.Command{
 		Use: "list", Short: "list the iSCSI portals of the gateways",
-		Long: `Lists the addresses (portals) on which the running gateways accept iSCSI logins.
+		Long: `Lists the iSCSI portals of the gateways, except cleanly stopped ones.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target portal list
@@ -132,15 +133,16 @@ func newTargetPortalCmd(g *global) *cobra.Command {
 	}
 	return newNoun("portal", "manage additional iSCSI listen addresses",
 		`Manages cluster-wide iSCSI portals. A portal is an address and port on which a
-gateway accepts iSCSI logins. Each gateway listens on the portals in its
-ashlar.toml. With these commands, you add portals for the whole cluster. A
-gateway listens on such a portal whenever its machine has that IP address, so
-the portal can follow a floating address from one gateway to another.`,
+gateway accepts iSCSI logins. Each gateway in service listens on the portals in
+its ashlar.toml. It also listens on a cluster-wide portal whenever its machine
+has that IP address, so the portal can follow a floating address from one
+gateway to another.`,
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
-		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway that has the IP address
-listens on it.`, (*admin.Targets).AddPortal),
+		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway in service that has the IP
+address listens on it.`, (*admin.Targets).AddPortal),
 		change("remove", "removed", "remove an iSCSI portal", `Removes a portal that you added with "ashlar target portal add". Initiators that
 are connected through it are asked to log out, and are disconnected after 10
-seconds.`, (*admin.Targets).RemovePortal))
+seconds. They stay connected if the gateway listens on that port of all
+addresses.`, (*admin.Targets).RemovePortal))
 }

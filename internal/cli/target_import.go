@@ -26,19 +26,19 @@ func newTargetImportCmd(g *global) *cobra.Command {
 that server. It reads targets.conf and its included files, copies the backing
 devices and files into images, and creates the targets with their accounts and
 ACLs. Initiators see the same names, secrets, WWIDs and serial numbers as
-before. FILE and the source disks are not modified.
+before. If the cluster already uses a disk's default WWID, that disk gets a new
+one, with a warning. FILE and the source disks are not modified.
 
 Stop tgtd first, because writes during the copy would be missed. The command
-rejects a disk that is mounted or open for writing, and it checks everything
-before it starts to copy. An unknown option is an error, because it may be a
-misspelled restriction.
+rejects a disk that is mounted or open for writing, and checks the configuration
+before it copies. An unknown option is an error, because it may be a misspelled
+restriction.
 
 Each target is served as soon as its disks are copied. To resume an interrupted
-import, run the same command again. Existing targets are skipped.
+import, repeat the command. Existing targets are skipped.
 
 Each image is named after its target and LUN. A backing-store of the form
-POOL/IMAGE or VOLUME:/path is already in the cluster, and is served without
-copying.
+POOL/IMAGE or VOLUME:/path is served without copying.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  systemctl disable --now tgt && ashlar target import /etc/tgt/targets.conf

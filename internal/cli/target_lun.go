@@ -21,8 +21,8 @@ func newTargetLUNCmd(g *global) *cobra.Command {
 (POOL/IMAGE), a snapshot (POOL/IMAGE@NAME), or a file in a volume
 (VOLUME:/path).
 
-Initiators are notified when a LUN is added, changed or removed. They do not
-have to log in again.`,
+Initiators are notified when a LUN is added, changed or removed. They must log
+in again when the target gains its first or loses its last LUN with --allow.`,
 		`  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk1
   ashlar target lun remove iqn.2026-01.com.example:disk1 1`,
 		newTargetLUNAddCmd(g), newTargetLUNSetCmd(g), newTargetLUNRemoveCmd(g))
@@ -46,7 +46,7 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 	f.Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in bytes: 512 or 4096 (default and minimum: the image's block size)")
 	f.StringVar(&o.Vendor, "vendor", "", "SCSI vendor name, up to 8 characters")
 	f.StringVar(&o.Product, "product", "", "SCSI product name, up to 16 characters")
-	f.StringVar(&o.Serial, "serial", "", "SCSI serial number, up to 36 characters (default: derived from the image's identity)")
+	f.StringVar(&o.Serial, "serial", "", "SCSI serial number, up to 36 characters (default: generated)")
 	f.Uint64Var(&o.Limits.IOPS, "iops", 0, "maximum commands per second for all initiators together; 0 means no limit")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "maximum bytes per second for all initiators together, such as 100MiB; 0 means no limit")
 	f.DurationVar(&o.burst, "burst", 0, "allow bursts above --iops and --bandwidth, by saving up unused I/O for at most this time (default 1s)")
@@ -106,9 +106,8 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
 	number := -1
 	c := &cobra.Command{
 		Use: "add TARGET SOURCE", Short: "add a LUN to a target",
-		Long: `Adds a logical unit (LUN) to an iSCSI target. SOURCE is an image (POOL/IMAGE), a
-snapshot (POOL/IMAGE@NAME), or a file (VOLUME:/path). Without --lun, the LUN
-gets the lowest free number, starting at 1.
+		Long: `Adds a LUN to an iSCSI target. SOURCE is an image (POOL/IMAGE), a snapshot
+(POOL/IMAGE@NAME), or a file (VOLUME:/path).
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk2
@@ -126,7 +125,7 @@ gets the lowest free number, starting at 1.
 		},
 	}
 	o.addFlags(c)
-	c.Flags().IntVar(&number, "lun", -1, "LUN number; -1 selects the lowest free number")
+	c.Flags().IntVar(&number, "lun", -1, "LUN number; -1 selects the lowest free number above 0")
 	return c
 }
 
@@ -174,8 +173,8 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 	var o lunOptions
 	c := &cobra.Command{
 		Use: "set TARGET LUN", Short: "change the settings of a LUN",
-		Long: `Changes the settings of a logical unit (LUN), such as its I/O limits. Settings
-that you do not give stay unchanged.
+		Long: `Changes the settings of a LUN, such as its I/O limits. Settings that you do not
+give stay unchanged.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun set iqn.2026-01.com.example:disk1 1 --read-only
@@ -205,9 +204,8 @@ that you do not give stay unchanged.
 func newTargetLUNRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove TARGET LUN", Short: "remove a LUN from a target",
-		Long: `Removes a logical unit (LUN) from an iSCSI target. The image or file behind it
-is kept. Commands in progress are aborted, so unmount the disk on the initiators
-first.
+		Long: `Removes a LUN from an iSCSI target. The image or file behind it is kept.
+Commands in progress are aborted, so unmount the disk on the initiators first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun remove iqn.2026-01.com.example:disk1 2

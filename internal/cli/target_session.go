@@ -24,8 +24,9 @@ target. An initiator with multipath has one session for each path.`,
 func newTargetSessionListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [TARGET]", Short: "list the iSCSI sessions",
-		Long: `Lists the iSCSI sessions of all targets, or of one target. For each session, it
-shows the initiator, the login time, and the amount of data read and written.
+		Long: `Lists the iSCSI sessions of all targets, or of one target, on the reachable
+gateways. It shows the initiator, the login time, and the amount of data read
+and written.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target session list

@@ -130,9 +130,8 @@ func newTgtCmd(g *global, name, short, help string) *cobra.Command {
 	examples, rest, _ := strings.Cut(rest, "\n\n")
 	return &cobra.Command{
 		Use: name + " [OPTION]...", Short: short,
-		Long: `Manages the cluster's iSCSI targets with the options, output, messages and exit
-statuses of tgt's ` + name + `. For existing scripts, create a link to ashlar
-that is named ` + name + `.
+		Long: `Manages the cluster's iSCSI targets like tgt's ` + name + `. For existing
+scripts, create a link to ashlar that is named ` + name + `.
 
 ` + indented(strings.TrimSpace(help+rest)),
 		Example:            strings.TrimRight(examples, "\n"),

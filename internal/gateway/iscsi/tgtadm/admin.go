@@ -21,7 +21,7 @@ var adminOptions = []option{
 // AdminHelp is what tgt-admin --help prints.
 const AdminHelp = `Usage: tgt-admin [OPTION]...
 
-Ashlar's tgt-admin configures the iSCSI targets of a cluster from a targets.conf file.
+Ashlar's tgt-admin configures iSCSI targets from a targets.conf file.
 
   -e, --execute       create the targets in the file that do not exist yet
       --update WHAT   change targets to match the file, even while they are in use
@@ -32,7 +32,8 @@ Ashlar's tgt-admin configures the iSCSI targets of a cluster from a targets.conf
       --dump          print all targets in targets.conf format, without secrets
   -c, --conf FILE     the configuration file (default ` + confDefault + `)
   -f, --force         also delete targets that are in use
-  -p, --pretend       print the equivalent tgtadm commands and change nothing
+  -p, --pretend       print tgtadm commands and change nothing; --execute and
+                      --update then treat every target as new
   -v, --verbose       report each change of --execute and --update
   -h, --help          show this help
 
@@ -44,7 +45,7 @@ Exit statuses:
   0    success
   1    the configuration has an error; nothing was changed
   22   the request was refused; the message gives the reason
-  107  the cluster could not be reached
+  107  the cluster was unreachable, or the operation timed out
 
 Examples:
   tgt-admin --execute

@@ -3,8 +3,8 @@ package tgtadm
 // Help is what tgtadm --help prints.
 const Help = `Usage: tgtadm [OPTION]
 
-Ashlar's tgtadm accepts the commands of tgt ` + Version + ` and applies them to the whole
-cluster. Targets are stored in the cluster, and every gateway serves them.
+Ashlar's tgtadm accepts most commands of tgt ` + Version + `. Targets are stored in the
+cluster, and every gateway serves them.
 
 --lld iscsi --mode target --op new --tid ID --targetname NAME
     create a target with a name such as iqn.2026-01.com.example:disk1
@@ -50,12 +50,12 @@ Exit statuses:
   0    success
   1    unknown mode or operation
   22   the request was refused; the message gives the reason
-  107  the cluster could not be reached
+  107  the cluster was unreachable, or the operation timed out
 
 Examples:
   tgtadm --lld iscsi --mode target --op new --tid 1 -T iqn.2026-01.com.example:disk1
   tgtadm --lld iscsi --mode logicalunit --op new --tid 1 --lun 1 -b default/disk1
 
-` + "`ashlar target`" + ` offers these operations and more. For the differences from tgt,
+` + "`ashlar target`" + ` offers further operations. For the differences from tgt,
 see docs/operations/iscsi.md.
 `
