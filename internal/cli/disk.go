@@ -218,12 +218,10 @@ func newDiskDrainCmd(g *global) *cobra.Command {
 	var o drainOptions
 	c := &cobra.Command{
 		Use: "drain DISK", Short: "move all data off a disk",
-		Long: `Moves all data from a disk to other disks, so that you can remove the disk. Each
-new replica is complete before the old one is dropped, so redundancy is never
-reduced and clients keep working. The command fails if too few failure domains
-remain for all replicas.
-
-The data moves in the background.
+		Long: `Moves a disk's data to other disks in the background. Each new replica is
+complete before the old one is dropped, so redundancy is never reduced and
+clients keep working. The command fails if too few failure domains remain for
+all replicas.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2
@@ -257,7 +255,7 @@ func runDiskDrain(ctx context.Context, g *global, o drainOptions, arg string) er
 func newDiskUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain DISK", Short: "stop draining a disk",
-		Long: `Cancels "ashlar disk drain", so that the disk accepts data again.
+		Long: `Cancels a drain or replacement of the disk, but not a drain of its node.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk undrain 2
@@ -280,7 +278,7 @@ expect. This loses data, so use it only as a last resort.
 
 A disk that was restored from a backup or snapshot lacks the data that was
 written later. If other disks have that data, the restored disk is
-resynchronized automatically and you do not need this command.
+resynchronized automatically.
 
 If no other disk has the newer data, the masters refuse the restored disk.
 "ashlar status" and the node's log give the reason. If the up-to-date disk
@@ -291,10 +289,10 @@ lacks are then lost permanently, even though they were acknowledged as durable.
 records that list, and "ashlar lost list LOSS" prints it afterwards.
 
 The masters also refuse a disk that was missing during "ashlar metadata restore"
-or "ashlar node force-quorum", if it is newer than the metadata. To admit such a
-disk, you must add --discard-newer. The disk then deletes its replicas of the
-groups that other disks serve, with all writes that only these replicas have.
-To save its files first, see
+or "ashlar node force-quorum", if it is newer than the metadata. With
+--discard-newer, such a disk joins and deletes its replicas of the groups that
+other disks serve, with all writes that only these replicas have. To save its
+files first, see
 docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -330,9 +328,9 @@ func newDiskRemoveCmd(g *global) *cobra.Command {
 	var o diskRemoveOptions
 	c := &cobra.Command{
 		Use: "remove DISK", Short: "remove a drained or failed disk from the cluster",
-		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
-fails while the disk is in service, holds replicas, or may have the last intact
-copy of a block. Its node then closes the disk, and does not open it again.
+		Long: `Removes a disk from the cluster permanently. The command fails if the disk is in
+service and not drained, holds replicas, or may have the last intact copy of a
+block. The node closes a removed disk, and does not reopen it automatically.
 
 Even with --force, you cannot remove a disk that still serves as a primary, or
 has the last up-to-date replica of any data. If such a disk is permanently lost,
@@ -352,6 +350,6 @@ use "ashlar lost accept".
 			return err
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "remove a failed or draining disk, and discard its replicas")
+	c.Flags().BoolVar(&o.force, "force", false, "remove an unavailable or draining disk, and discard its replicas")
 	return c
 }

@@ -21,12 +21,11 @@ func newDiskScrubCmd(g *global) *cobra.Command {
 	var o scrubOptions
 	c := &cobra.Command{
 		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
-		Long: `Starts a scrub, which verifies the checksum of every block. Damaged blocks are
-counted and repaired from another replica.
+		Long: `Verifies checksums, and repairs damaged blocks from another replica. A node that
+is still running a manual scrub continues that one instead.
 
-With DISK, the scrub verifies every block on that disk, and compares it with its
-replicas on other disks. Without DISK, it verifies all disks, and fails if a
-chunkserver is down.
+With DISK, the scrub compares that disk's in-sync replicas with those on other
+disks. Without DISK, it verifies all disks, and fails if a chunkserver is down.
 
 This scrub runs at full speed. Ashlar also scrubs all data automatically and
 slowly: see "ashlar scrub status".

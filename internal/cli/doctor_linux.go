@@ -26,19 +26,19 @@ func newDoctorCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "check this machine, and write a support bundle",
-		Long: `Checks this machine's configuration, kernel, FUSE, clock, name resolution, ports,
-file systems and drives, and its connection to the cluster. Each finding names
-the next step. Run the command as root, on a node or on a client. The node need
-not be running. Before "ashlar install", describe the planned node with --disk
-and --gateway.
+		Long: `Checks this machine's configuration, kernel, FUSE, clock, name resolution,
+ports, file systems and drives, and its connection to the cluster. Each problem
+names the next step. Run the command as root, on a node or on a client. The node
+need not be running. Before "ashlar install", describe the planned node with
+--disk and --gateway.
 
 The command changes nothing. It connects only to the addresses in this machine's
 Ashlar configuration. A check that takes more than 10 seconds fails.
 
 With --bundle, the command also writes a support bundle: an archive with the
 versions, the findings, the configuration, the cluster's status and events, and
-this machine's logs. The bundle has no secrets, keys, tokens or passwords. It
-does have host names, addresses and file names.
+this machine's logs. Recognizable secrets, keys, tokens and passwords are
+removed. Host names, addresses and file names remain.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitCheckFailed),
 		Example: `  ashlar doctor

@@ -87,10 +87,10 @@ func newEncryptionStatusCmd(g *global) *cobra.Command {
 func newEncryptionRequireCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "require [on|off]", Short: "make the nodes refuse unencrypted storage",
-		Long: `Fails unless all nodes are running and all their storage is encrypted.
-Afterwards, a node opens no other disk, and waits at its start while its data
-directory, secret file or swap space is not encrypted. S3 accepts and reports
-AES256. "off" undoes this.
+		Long: `Fails unless all nodes in "ashlar node list" run on encrypted storage.
+Afterwards, a node opens only encrypted disks, and waits at its start while its
+data directory, secret file or swap space is not encrypted. S3 accepts and
+reports AES256. "off" undoes this.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar encryption require\n  ashlar encryption require off",

@@ -32,8 +32,8 @@ catalog, and the records of placement groups, unsynced chunks (dirty marks) and
 writes in flight. On a master, it checks Raft log segments, the metadata store
 and its checkpoints.
 
-You can give a directory, such as a disk or a node's data directory, to check
-everything in it. Only files with damage or a note are listed, unless you add
+You can give a directory, such as a disk or a node's data directory, to check it
+recursively. Its files are listed only if they have a problem or note, or with
 --all or -v.
 
 A crash can leave a partly written block in a chunk that had unsynced writes.
@@ -47,7 +47,7 @@ other replicas before serving it.
 		RunE: func(c *cobra.Command, a []string) error { return runInspect(c.Context(), g, o, a) },
 	}
 	c.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "also list the contents of each file: entries, blocks and records")
-	c.Flags().BoolVar(&o.all, "all", false, "list every file of a directory, including undamaged files")
+	c.Flags().BoolVar(&o.all, "all", false, "also list the undamaged files of a directory")
 	c.AddCommand(newRebuildCmd(g))
 	return c
 }

@@ -30,14 +30,13 @@ func newRebuildCmd(g *global) *cobra.Command {
 	var o rebuildOptions
 	c := &cobra.Command{
 		Use: "rebuild DISK...", Short: "recover files from the disks after all masters are lost",
-		Long: `Recovers files directly from the chunks on the disks. Use it for disaster
-recovery when the metadata of all masters is lost. Stop the chunkservers first.
-The disks are only read. Without --into-volume or --out, the command only lists
-the files that it finds.
+		Long: `Recovers files directly from the chunks on the disks. Use it when the metadata
+of all masters is lost. Stop the chunkservers first. The disks are only read.
+Without --into-volume or --out, the command only lists the files that it finds.
 
-With --into-volume, the files are written to a volume of a new, running cluster.
+With --into-volume, one volume's files are written to a new, running cluster.
 Select that cluster with --cluster. The new cluster must not use the disks that
-you recover from. Files whose names are unknown go to lost+found.
+you recover from. Files with unknown or reused names go to lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. It keeps
 complete files and your own non-empty files, and fills in unfinished or damaged
@@ -49,8 +48,8 @@ as DIR/VOLUME/PATH.
 
 List all surviving disks as arguments. If several disks have an intact replica
 of a block, the command prefers the disks that stayed in sync the longest, and
-uses the newest replica on them. The command lists any files that it cannot
-recover completely.
+uses the newest replica on them. It reports incomplete files, but cannot detect
+missing chunks at a file's end.
 
 A disk that missed a metadata restore or a forced quorum can have newer data
 than the disks that stayed in sync. To save that data, give each such disk with

@@ -215,10 +215,10 @@ func (p *affectedPrinter) finish() error {
 func newLostHistoryCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "history", Short: "list the recorded losses of data",
-		Long: `Lists the losses that "ashlar lost accept" and "ashlar disk accept" have recorded.
-"ashlar lost list LOSS" prints the affected files of one of them. A loss in the
-state "unfinished" has not taken effect, because its command was interrupted or
-a disk returned.
+		Long: `Lists the losses that "ashlar lost accept" and "ashlar disk accept" have
+recorded. "ashlar lost list LOSS" prints the affected files. A loss in the state
+"unfinished" has not taken effect, because its command is running, was
+interrupted or failed.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar lost history

@@ -17,7 +17,7 @@ import (
 
 func newNodeCmd(g *global) *cobra.Command {
 	return newNoun("node", "add, drain and remove nodes",
-		`Manages the nodes of the cluster: its masters, chunkservers and gateways.
+		`Manages the cluster's masters, chunkservers and gateways.
 
 To add a node, create a token with "ashlar node token", and run "ashlar install
 --join" on the new machine. A chunkserver or gateway joins when you start it.
@@ -31,10 +31,10 @@ To make a node an additional master, run "ashlar node add".`,
 func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
-		Long: `Lists every node with its address, roles, state, rack, number of disks and
-release. A cleanly stopped node that is only a gateway is omitted. If a
-chunkserver is not responding, the SILENT column shows how long ago the masters
-last heard from it.
+		Long: `Lists the nodes with their address, roles, state, rack, number of disks and
+release. A node that is only a gateway is omitted if it stopped cleanly, or is
+drained and down. If a chunkserver is not responding, the SILENT column shows
+how long ago the masters last heard from it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
@@ -163,9 +163,9 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 	var roles []string
 	c := &cobra.Command{
 		Use: "remove NODE", Short: "remove a node from the cluster",
-		Long: `Removes (decommissions) a node with all its roles. A
-chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
-and then remove it. Stop a gateway too. A node that is only a master can keep running.
+		Long: `Removes (decommissions) a node with all its roles. A chunkserver must be empty
+and stopped: run "ashlar node drain", stop the node, and then remove it. Stop a
+gateway too. A node that is only a master can keep running.
 
 "--role master" takes the master role from a running node, which continues to
 store data.
@@ -232,16 +232,14 @@ func newNodeDrainCmd(g *global) *cobra.Command {
 	var o drainOptions
 	c := &cobra.Command{
 		Use: "drain NODE", Short: "move all data and clients off a node",
-		Long: `Moves the data from all disks of a node to other nodes, so that you can remove
-the node. Redundancy is never reduced, and the node keeps serving its data until
-it is empty. The command fails if too few failure domains remain for all
-replicas.
+		Long: `Moves a node's data to other nodes in the background. Redundancy is never
+reduced, and the node keeps serving its data until it is empty. The command
+fails if too few failure domains remain for all replicas.
 
 If the node is a gateway, it is also drained as with "ashlar gateway drain". The
 command therefore fails for the last gateway in service.
 
-The data moves in the background. The node stays drained until you run "ashlar
-node undrain".
+The node stays drained until you run "ashlar node undrain".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3
@@ -327,8 +325,8 @@ func drainingLine(what string, st *ashlar.Status) string {
 func newNodeUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain NODE", Short: "stop draining a node",
-		Long: `Cancels "ashlar node drain", so that the node accepts data again. If the node is
-a gateway, it also serves clients again.
+		Long: `Cancels "ashlar node drain", also for the gateway role. Disks that were drained
+individually stay drained.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node undrain n3

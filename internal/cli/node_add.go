@@ -25,13 +25,13 @@ func newNodeAddCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "add NAME [HOST:PORT]", Short: "add a master to the cluster",
 		Long: `Makes a node a master. If NAME is a running chunkserver or gateway, it keeps its
-data and starts the master role within seconds. You do not have to change its
-configuration or restart it. For a node that is not in the cluster yet, also
-give its address, and then install and start it.
+data and starts the master role within seconds. It needs no configuration change
+or restart. For a node that is not in the cluster yet, also give its address,
+and then install and start it.
 
-The new master copies the metadata from the leader, and then becomes a voting
-member. Nodes and clients learn of it automatically. Keep the number of masters
-odd: 1, 3 or 5.
+The new master copies the metadata from the leader, and then votes, unless you
+add --learner. Nodes and clients learn of it automatically. Keep the number of
+masters odd: 1, 3 or 5.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node add n2 --wait

@@ -18,8 +18,8 @@ func newNodeForceQuorumCmd(g *global) *cobra.Command {
 		Use: "force-quorum MASTER", Short: "restart the cluster from one surviving master",
 		Long: `Restarts a cluster that has permanently lost a majority of its masters. MASTER,
 a name or HOST:PORT, becomes the only master. It must be running. Metadata
-changes are lost if neither it nor the log archive on the data disks has them.
-If the other masters can be started, start them instead: that loses nothing.
+changes are lost unless it, the log archive or a metadata backup has them. If
+the other masters can be started, start them instead: that loses nothing.
 
 Without --accept-data-loss, the command only shows what may be lost, and fails.
 It refuses to run if the cluster has a leader, if the masters that respond can

@@ -191,8 +191,8 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 	var o poolOptions
 	c := &cobra.Command{
 		Use: "create POOL", Short: "create a pool",
-		Long: `Creates a pool. Without --labels, it uses all disks. Ashlar creates its
-placement groups as soon as matching disks exist.
+		Long: `Creates a pool. Without --labels, it uses all disks. It can store data once
+matching disks span --write-min failure domains.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool create fast --replicas 3 --labels ssd
@@ -226,8 +226,8 @@ func newPoolSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set POOL", Short: "change the settings of a pool",
 		Long: `Changes the settings of a pool while it is in use. Settings that you do not give
-stay unchanged. Replicas are added, moved or removed in the background. Run
-"ashlar status --wait" to wait until that has finished.
+stay unchanged. Replicas are added, moved or removed in the background. "ashlar
+repair status" shows the copying.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool set default --replicas 3
@@ -255,8 +255,9 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes, images or
-files, or is assigned to a directory. Its deleted images, and deleted volumes
-that use no other pool, are removed from the trash permanently.
+files, even in snapshots or a volume's trash, or is assigned to a directory. Its
+deleted images, and deleted volumes that use no other pool, are removed from the
+trash permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch

@@ -17,7 +17,8 @@ import (
 func newPoolAssignCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "assign PATH POOL", Short: "choose the pool for new files below a directory",
-		Long: `Stores new files below PATH in POOL. Existing files stay in their pools.
+		Long: `Stores new files below PATH in POOL, unless a subdirectory has its own pool.
+Existing data does not move. S3 uploads use the pool of the bucket's directory.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool assign main:/accounts safe
@@ -41,7 +42,7 @@ func newPoolAssignCmd(g *global) *cobra.Command {
 func newPoolUnassignCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "unassign PATH", Short: "remove the pool of a directory",
-		Long: `New files below PATH then use the pool of its parent directory.
+		Long: `PATH then inherits the pool of its parent directory.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool unassign main:/accounts

@@ -15,7 +15,7 @@ import (
 func newRepairCmd(g *global) *cobra.Command {
 	return newNoun("repair", "show, pause and resume the repair and rebalancing of data",
 		`Ashlar automatically copies data between nodes to replace lost replicas, to
-resynchronize nodes that return, to empty drained disks, and to rebalance full
+resynchronize nodes that return, to empty drained disks, and to rebalance the
 disks. Data with the fewest remaining replicas is repaired first.
 
 To limit the bandwidth, use "ashlar pool set --repair-bandwidth".`,
@@ -29,7 +29,7 @@ func newRepairStatusCmd(g *global) *cobra.Command {
 		Use: "status", Short: "show the progress of repair and rebalancing",
 		Long: `Shows the progress of repair and rebalancing in each pool: the number of
 placement groups that are being copied, the amount copied, and the amount left.
-The speed and the remaining time are estimates from the last few seconds.
+The speed and the remaining time are estimates for all pools together.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar repair status

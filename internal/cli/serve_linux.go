@@ -23,14 +23,14 @@ func newServeCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve",
 		Short: "run a node (master, chunkserver, gateway, or a combination)",
-		Long: `Runs a node with the roles that its configuration file lists, and logs to
-standard error. On SIGTERM or SIGINT, the node stops cleanly: it hands over
-leadership and syncs its disks.
+		Long: `Runs a node with its configured roles, and as a master after "ashlar node add".
+It logs to standard error. On SIGTERM or SIGINT, the node stops cleanly: it
+hands over leadership and syncs its disks.
 
-The configuration file is in TOML format, and "ashlar install" creates it. The
-node reads the file only at startup. Environment variables (ASHLAR_NAME,
-ASHLAR_LISTEN and so on) override the file, and flags override both. If a
-setting is invalid or unknown, the node names it and does not start.
+"ashlar install" creates the TOML configuration file. The node reads the file
+only at startup. Environment variables (ASHLAR_NAME, ASHLAR_LISTEN and so on)
+override the file, and flags override both. If a setting is invalid or unknown,
+the node names it and does not start.
 
 ` + settingsHelp() + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar serve --config /etc/ashlar/ashlar.toml

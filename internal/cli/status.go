@@ -37,18 +37,18 @@ func newStatusCmd(g *global) *cobra.Command {
 		Use:   "status",
 		Short: "show the cluster's health, nodes, disks and capacity",
 		Long: `Shows the health of the cluster and lists its problems, each with advice. The
-worst problem comes first, after its causes. With -json, the order is strictly worst first.
-The command then lists the masters, nodes, disks, placement groups, pools, volumes, buckets and
-capacity.
+worst problem comes first, after its causes. With -json, the order is strictly
+worst first. The command then lists the masters, nodes, disks, placement groups,
+pools, volumes, images, buckets, gateways and capacity.
 
 The health state is one of:
 
   ok           all data has all its replicas, in different failure domains
-  degraded     a replica is missing, a disk is full or damaged, or the layout
-               of the cluster does not survive the loss of a node or rack
-  at risk      some data has one replica left, or one more master failure
-               would stop the cluster
-  unavailable  some data cannot be read or written
+  degraded     for example, a replica is missing, a disk is full, blocks are
+               damaged, or too many masters share a rack
+  at risk      some data has one replica left, a master is damaged or diverged,
+               or a master is missing and another failure would stop the cluster
+  unavailable  a placement group cannot be read or written
   unknown      no leader responded within --timeout (default 8s)
 
 A healthy cluster with one master, or with a pool that you set to one replica,
@@ -57,11 +57,11 @@ masters respond and which leader each of them follows. For details about a node,
 disk or placement group, run "ashlar why".
 
 With --wait, the command first waits for full redundancy: every placement group
-has all its replicas, and only warnings remain. The remaining time that it shows
-is estimated from the repair speed so far. In a new cluster, --wait also waits
-up to 15 seconds, or half of --timeout, for the disks to register and the first
-placement groups to be created. It does not wait for you to add replicas to a
-pool that has only one, or to move masters that share a rack.
+has all its replicas, and only warnings remain. The remaining time is estimated
+from the speed so far. In a new cluster, --wait also waits up to 15 seconds, and
+at most half of --timeout, for the first placement groups. It does not wait for
+you to add replicas to a pool that has only one, or to move masters that share a
+rack.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitAtRisk),
 		Example: `  ashlar status

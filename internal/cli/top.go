@@ -30,8 +30,8 @@ func newTopCmd(g *global) *cobra.Command {
 		Long: `Shows a live view of the cluster: first its problems, then the load of nodes,
 clients and disks over the last two seconds. The bar graphs cover the last five
 minutes. The view keeps running through node failures and leader elections. With
--json, or if the input or output is not a terminal, the command prints one
-sample and exits.
+-json, TERM=dumb, or redirected input or output, the command prints one sample
+and exits.
 
 Keys:
 

@@ -85,10 +85,10 @@ func newUpgradeFinishCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "finish", Short: "turn on the formats of the new release, permanently",
 		Long: `Turns on the features and protections that need the new release on every node.
-You cannot undo this: afterwards, the cluster refuses nodes with an older
-release. Mounts and other clients with an older release keep working.
+You cannot undo this: afterwards, the cluster refuses nodes whose release lacks
+them. Mounts and other clients with an older release keep working.
 
-The command fails, and changes nothing, if a node is not upgraded yet.
+The command fails, and changes nothing, if a node still lacks them.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar upgrade finish\n  ashlar upgrade finish -json",

@@ -21,9 +21,9 @@ most workloads. A file is split into chunks of --chunk-size bytes. Each chunk is
 stored in a placement group, a set of disks that hold replicas of the same data.
 
 The first chunk of a file uses one placement group. The rest of the file is
-striped over --stripe-width groups, as in RAID 0: --stripe-unit bytes go to one
-group, the next --stripe-unit bytes to the next group, and so on. A very
-large file changes to other groups at intervals, so that it can use all disks.
+striped over up to --stripe-width groups, as in RAID 0: each group in turn gets
+--stripe-unit bytes. A very large file changes to other groups at intervals, so
+that it can use all disks.
 
 `
 
@@ -297,12 +297,13 @@ func newVolumeDeleteCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
 		Use: "delete VOLUME", Short: "delete a volume",
-		Long: `Deletes a volume. The volume must be empty, unless you add --force, which also
-deletes all its files and snapshots. Remove its S3 buckets first.
+		Long: `Deletes a volume. Without --force, it must be empty. Remove its S3 buckets
+first.
 
-"ashlar trash restore --volume" brings the volume back until the retention of its
-trash ends. The deletion is permanent if its trash is off, or if the volume and
-its trash are both empty. The space is freed in the background.
+"ashlar trash restore --volume" brings the volume back until the retention of
+its trash ends, or its pool needs the space. The deletion is permanent if its
+trash is off, or if the volume and its trash are both empty. The space is freed
+in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume delete tmp

@@ -34,19 +34,19 @@ func newWhyCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "why [VOLUME:/PATH | PATH | POOL/IMAGE | image NAME | pg NUMBER | disk NUMBER | node NAME]",
 		Short: "explain where data is stored and what a failure would affect",
-		Long: `Shows where the data of a file, image, placement group (pg), disk or node is stored. For
-each placement group it lists the replicas, their states and the primary. If data is being
-copied, it shows the amount left and the reason: a failed or returning node, a drain,
-rebalancing, or a changed replica count.
+		Long: `Shows where the data of a file, image, placement group (pg), disk or node is
+stored. For up to ten groups that need attention, it lists the replicas, their
+states and the primary. If data is being copied, it shows the amount left and
+the reason, such as a failed node, a drain or rebalancing.
 
 PATH is a path on a mounted volume. If a local file has the name of an image,
 write "image POOL/IMAGE".
 
 --if-lost simulates the failure of a node or disk and changes nothing. Repeat
-the flag to simulate several failures at once. The command reports how much data
-would become unavailable, be left with one replica or be lost, and whether the
-masters would keep their quorum. If you do not name a file, image or other
-object, --if-lost checks all data in the cluster.
+the flag to simulate several failures at once. The command reports how many
+groups would become unavailable, be left with one replica or be lost, and
+whether the masters would keep their quorum. Without an argument, --if-lost
+checks all data.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar why main:/video.mp4
@@ -60,7 +60,7 @@ object, --if-lost checks all data in the cluster.
 		RunE:              func(c *cobra.Command, a []string) error { return runWhy(c.Context(), g, o, a) },
 	}
 	c.Flags().StringSliceVar(&o.lost, "if-lost", nil, "simulate the failure of this node (by name) or disk (by number)")
-	c.Flags().BoolVar(&o.groups, "groups", false, "list every placement group, not only those that need attention")
+	c.Flags().BoolVar(&o.groups, "groups", false, "list every placement group")
 	return c
 }
 
