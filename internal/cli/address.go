@@ -31,8 +31,8 @@ func newAddressListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the floating addresses and their gateways",
 		Long: `Lists the floating addresses and the gateway that holds each one. The column WHY
-explains the choice of gateway. For an address that no gateway holds, it shows
-what prevents each gateway from taking it.
+explains the choice of gateway. If no gateway can hold an address, it shows the
+reasons.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar address list
@@ -70,9 +70,9 @@ func newAddressAddCmd(g *global) *cobra.Command {
 		Long: `Adds an IPv4 or IPv6 floating address, and waits up to 15 seconds until a
 gateway holds it. LENGTH is the prefix length of the network.
 
-A gateway can hold the floating address if its network interface (--interface)
-is connected and already has a fixed address in the same network. Do not
-configure the floating address on any machine yourself.
+A gateway can hold the address if it is in service and passes its health checks.
+Its --interface must be connected and have a fixed address in the same network.
+Do not configure the floating address on any machine yourself.
 
 An address always moves if its gateway can no longer hold it. It also leaves a
 gateway with a failing service if another is healthy. Gateways that serve SMB
@@ -80,9 +80,9 @@ take precedence, except over a preferred gateway. By default, an address also
 moves to balance the load, when another gateway holds at least two fewer
 addresses of the same address pool and network.
 
-With --home, the address has a preferred gateway instead, and returns to that
-gateway whenever it is healthy. With "--failback never", the address neither
-returns nor moves for balance.
+With --home, the address instead returns to a preferred gateway that is healthy
+and in service. With "--failback never", the address neither returns nor moves
+for balance.
 
 Use --routed if a cloud provider or a router decides where the address's packets
 go. A hook program in address.d on each gateway must then update the route. A
@@ -161,8 +161,8 @@ func newAddressMoveCmd(g *global) *cobra.Command {
 		Use: "move ADDRESS [GATEWAY]", Short: "move a floating address to a gateway",
 		Long: `Moves a floating address to GATEWAY, and waits up to 15 seconds until that
 gateway holds it. Connections to the address are reset, so that clients
-reconnect immediately. GATEWAY becomes the preferred gateway: the address
-returns to it whenever it is healthy, unless the address has "--failback never".
+reconnect immediately. GATEWAY becomes the preferred gateway, as with "ashlar
+address add --home".
 
 With --auto, the address stays where it is until the gateways move it.
 

@@ -23,10 +23,10 @@ func newBucketCmd(g *global) *cobra.Command {
 object is its path below that directory. The same files are visible over S3, on
 mounts, over NFS and over SMB.
 
-Every gateway serves every bucket, by default on port 9000 for HTTP and port
-9443 for HTTPS. Clients need an S3 key (an access key and a secret) from "ashlar
-key create --s3". For HTTPS, they also need the CA certificate that "ashlar
-trust authority" prints.`,
+By default, every gateway serves every bucket on ports 9000 (HTTP) and 9443
+(HTTPS). Except for public access, clients need an S3 key (an access key and a
+secret) from "ashlar key create --s3". "ashlar trust authority" prints the CA of
+the default HTTPS certificate.`,
 		`  ashlar bucket create backups main:/backups
   ashlar key create restic --s3 --bucket backups --data-only`,
 		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketProxyCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
@@ -100,12 +100,11 @@ func bucketAccess(b *admin.BucketInfo) string {
 func newBucketInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info NAME", Short: "show the settings, keys and endpoints of a bucket",
-		Long: `Shows the directory and the settings of a bucket, the S3 keys that may use it,
-and the URLs at which the gateways serve it. It also prints the bucket's policy,
-CORS rules and lifecycle rules.
+		Long: `Shows a bucket's directory, settings, URLs, policy, CORS rules and lifecycle
+rules, and the S3 keys that may use it without a policy.
 
-The line "unmapped objects" counts the objects whose names are not valid file
-paths, such as a//b. These objects are visible only over S3, and not as files.
+The line "unmapped objects" counts the objects that are not stored at their
+key's path, such as a//b. They are visible only over S3.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar bucket info backups\n  ashlar bucket info backups -json",

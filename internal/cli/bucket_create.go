@@ -13,12 +13,12 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 )
 
-const retentionHelp = `--retention protects every new object against changes and deletion for a period.
-A client can set a different retention when it uploads an object. Write the
-value as MODE:PERIOD, such as compliance:30d or governance:1y. The modes are:
+const retentionHelp = `--retention protects new S3 uploads against changes and deletion for a period.
+An upload can set a different retention. Write the value as MODE:PERIOD, such as
+compliance:30d or governance:1y. The modes are:
 
-  governance  An S3 key can delete the object early if it created the bucket
-              or has --bypass-governance.
+  governance  An S3 key can delete the object early if it created the bucket,
+              has --bypass-governance, or a policy allows it.
   compliance  Nobody can delete the object early, not even an administrator.
 `
 
@@ -55,8 +55,8 @@ mounted volume. Files that are already in the directory become objects. A
 missing directory is created, with the owner and group of its parent. If you
 rename the directory later, the bucket serves it under its new path.
 
-NAME must have 3 to 63 lowercase letters, digits, dots or hyphens, and must
-begin and end with a letter or digit.
+NAME must have 3 to 63 lowercase letters, digits, dots or hyphens, must begin
+and end with a letter or digit, and must follow S3's other naming rules.
 
 With --versioning, an overwrite or delete over S3 keeps the old version. Changes
 on a mount, over NFS or over SMB do not keep the old version.
@@ -158,11 +158,10 @@ bucket's policy, CORS and lifecycle rules, and unfinished uploads are deleted.
 If the bucket was created through the S3 API and is empty, its directory is
 removed too.
 
-Some data exists only in S3, and not as files in the directory: old versions,
-delete markers, and objects whose keys are not valid paths, such as a//b. If the
-bucket has such data, the command fails. With --force, it deletes that data,
-and still keeps the files. The deletion is permanent if the volume's trash is
-off. Otherwise the data goes to the trash.
+Some data exists only in S3: old versions, delete markers, and unmapped objects,
+such as a//b. If the bucket has such data, the command fails. With --force, it
+deletes that data, and still keeps the files. The deletion is permanent if the
+volume's trash is off. Otherwise objects and versions go to the trash.
 
 To remove a bucket that has object lock, delete its objects first. Even --force
 cannot delete a locked version. The command fails when it reaches one.
@@ -177,7 +176,7 @@ for the old bucket have no access to the new one.
 			return g.admin(func(a *admin.Conn) error { return runBucketRemove(c.Context(), g, a, names[0], force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "delete old versions, and objects whose keys are not valid paths")
+	c.Flags().BoolVar(&force, "force", false, "delete old versions, delete markers and unmapped objects")
 	return c
 }
 

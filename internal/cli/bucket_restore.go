@@ -20,8 +20,10 @@ func newBucketRestoreCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore PATH", Short: "serve the buckets of a received or restored volume",
 		Long: `Turns the copies of buckets at and below PATH into buckets, with their settings,
-versions and object locks. "ashlar receive" leaves such copies. This changes the
-volume, so it then refuses further incremental streams. Repeat an interrupted run.
+versions and object locks. "ashlar receive" leaves such copies. A copy that no
+administrator received or restored there needs --name, and loses its access
+settings. The command changes the volume, which then refuses further incremental
+streams. Repeat an interrupted run.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar bucket restore copy:\n  ashlar bucket restore copy:/photos --name photos-monday",

@@ -18,7 +18,7 @@ import (
 func newCtdbCmd(g *global) *cobra.Command {
 	none := args(0, 0)
 	c := newNoun("ctdb", "manage gateways and floating addresses with ctdb-compatible commands",
-		`Provides the node and address commands of ctdb(1), with the same output. They
+		`Provides some node and address commands of ctdb(1), in its output format. They
 work on Ashlar's gateways and floating addresses, and do not contact a CTDB
 daemon.
 
@@ -33,11 +33,11 @@ this machine.`,
 		ctdbCmd(g, "status", "show the state of all gateways",
 			`Shows the node number, address and state of every gateway.`,
 			"ashlar ctdb status", none, ctdbStatus),
-		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of selected gateways, and exit with the sum of their state flags",
+		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of selected gateways, and exit with their state flags",
 			`Shows the state of the given gateways, or of the gateway on this machine.
 
-The exit status is 0 if all selected gateways are healthy. Otherwise it is the
-combination of their CTDB state flags.`,
+The exit status is 0 if all selected gateways are healthy and enabled. Otherwise
+it is the bitwise OR of their CTDB state flags.`,
 			"ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
 		ctdbCmd(g, "pnn", "show the node number (PNN) of the gateway on this machine",
 			`Prints the node number of the gateway on this machine.`,
@@ -47,8 +47,7 @@ combination of their CTDB state flags.`,
 the first active gateway.`,
 			"ashlar ctdb leader", none, ctdbLeader),
 		ctdbCmd(g, "ip [all]", "show which gateway holds each floating address",
-			`Lists the floating addresses, and the node number of the gateway that holds each
-address.`,
+			`Lists each floating address with its gateway's node number, or -1.`,
 			"ashlar ctdb ip all", args(0, 1), ctdbIP),
 		ctdbCmd(g, "listnodes", "list the fixed addresses of the gateways",
 			`Lists the fixed address of each gateway.`,
@@ -61,11 +60,11 @@ reports the response time.`,
 			`Moves a floating address to the gateway with the node number PNN, like "ashlar
 address move".`,
 			"ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
-		ctdbCmd(g, "disable [PNN]", "disable a gateway, so that it serves no clients",
-			`Drains a gateway, like "ashlar gateway drain", but waits only for its floating
-addresses.`,
+		ctdbCmd(g, "disable [PNN]", "disable a gateway, so that it gives up its floating addresses",
+			`Drains a gateway, like "ashlar gateway drain". If the gateway responds, the
+command waits only for its floating addresses.`,
 			"ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
-		ctdbCmd(g, "enable [PNN]", "enable a disabled gateway, so that it serves clients again",
+		ctdbCmd(g, "enable [PNN]", "enable a disabled gateway",
 			`Returns a disabled gateway to service, like "ashlar gateway undrain".`,
 			"ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
 	f := c.PersistentFlags()

@@ -24,8 +24,8 @@ func newDNSCmd(g *global) *cobra.Command {
 	return newNoun("dns", "balance clients across the gateways with one DNS name",
 		`Manages DNS names that spread clients across the gateways. You delegate a name
 from your own DNS to a floating address. The gateway that holds this address
-then acts as the name server. It answers each A or AAAA query with at most one
-floating address, and prefers healthy gateways.`,
+then acts as the name server. It answers an A or AAAA query for the name with at
+most one floating address, and prefers healthy gateways.`,
 		`  ashlar dns add nas.example.com
   ashlar dns test nas.example.com`,
 		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
@@ -43,9 +43,9 @@ delegate the name.
 
 If the name already exists, only the settings that you give are changed.
 
-With the policy "connections", a client is sent to the gateway with the fewest
-connections, weighted by the gateway's CPU load. With "round-robin", clients get
-the healthy gateways' addresses in turn.
+With the policy "connections", a client gets the healthy gateway with the fewest
+connections, weighted by CPU load. With "round-robin", clients get the healthy
+gateways' addresses in turn.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dns add nas.example.com

@@ -45,9 +45,9 @@ func newDNSTestCmd(g *global) *cobra.Command {
 	resolver := ""
 	c := &cobra.Command{
 		Use: "test NAME", Short: "test a DNS name and show how clients would be distributed",
-		Long: `Shows which floating addresses the next 100 IPv4 clients and the next 100 IPv6
-clients would get, and why. The columns CONNECTIONS and LOAD describe the
-gateway that holds each address.
+		Long: `Estimates which floating addresses the next 100 IPv4 and 100 IPv6 clients would
+get, and why. The columns CONNECTIONS and LOAD describe the gateway that holds
+each address.
 
 The command then queries each name server address of NAME. With --resolver, it
 also queries your own DNS server, which tests the delegation. The command fails

@@ -54,14 +54,14 @@ func newExportAddCmd(g *global) *cobra.Command {
 VOLUME:/PATH or a path on a mounted volume. CLIENTS is an IP address, a network
 such as 10.0.0.0/24, or ALL.
 
-If the export already has a rule for the same clients, that rule is replaced,
-and the command lists the settings that have changed. Other rules remain. To keep
-the other settings of a rule, use "ashlar export set".
+An existing rule for the same clients is replaced, and the command lists the
+changed settings. Other rules remain. To keep the other settings of a rule, use
+"ashlar export set".
 
-The change applies immediately, even to clients that have
-already mounted the directory. Nested exports are an exception: if you give the
-inner and the outer export different rules, mount the inner directory again on
-its clients. Until then, the outer rule can still apply to them.
+The change applies immediately, even to existing mounts. Nested exports are an
+exception: if you give the inner and the outer export different rules, mount the
+inner directory again on its clients. Until then, the outer rule can still apply
+to them.
 
 The values of --squash correspond to root_squash, all_squash and no_root_squash.
 
@@ -82,7 +82,7 @@ These clients must unmount the export before you turn the option on or off.
 --xprtsec lists the allowed kinds of connection:
 
   none   no TLS
-  tls    TLS with a server certificate
+  tls    TLS, with or without a client certificate
   mtls   mutual TLS with an Ashlar key, whose own restrictions also apply
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -312,9 +312,9 @@ func newExportRemoveCmd(g *global) *cobra.Command {
 	var to []string
 	c := &cobra.Command{
 		Use: "remove PATH", Short: "remove an NFS export, or some of its rules",
-		Long: `Removes an NFS export, or some of its rules. Affected clients that have the
-directory mounted get the error "Stale file handle", unless another export still
-gives them access to it. No files are deleted.
+		Long: `Removes an NFS export, or some of its rules. Unless another rule or export
+admits them, affected clients get "Stale file handle", or "Permission denied" if
+the export remains. No files are deleted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export remove main:/projects

@@ -17,14 +17,13 @@ import (
 func newExportClientsCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "clients", Short: "list the NFS clients",
-		Long: `Lists the NFS clients. For each client, it shows the server address that the
-client has mounted, the gateway that serves it, and its numbers of open, locked
-and delegated files. A delegated file is one that the client may read from its
-cache without asking. A client remains in the list for a few minutes after it
-unmounts.
+		Long: `Lists each NFS client with the server address that it has mounted, its gateway,
+and its numbers of open, locked and delegated files. A delegated file is one
+that the client may read from its cache without asking. A client remains in the
+list for a few minutes after its last request, or longer if it holds locks or
+open files.
 
-The ID column shows the session number of each client. The same number
-identifies the client in "ashlar lock list".
+ID is the client's session number, as in "ashlar lock list".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar export clients

@@ -25,14 +25,14 @@ func newExportImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Short: "import NFS exports from an /etc/exports file",
 		Long: `Reads the exports(5) file of another NFS server, and exports the same
-directories to the same clients. Clients can keep using the same mount paths.
-Either all exports are imported or none. Options that do not apply to Ashlar are
-listed.
+directories to the same clients. Mount paths stay the same, except that fsid=0
+also applies to NFSv3. Either all exports are imported or none. Ignored options
+are listed, and unknown options fail the import.
 
 Copy the data into a volume first. If a directory in the file is not on a
 mounted volume, use --map to give its new location.
 
-Clients must be IP addresses or networks. With --resolve, host names are
+Clients must be IP addresses, networks or "*". With --resolve, host names are
 replaced by their current addresses. Netgroups and wildcard names are not
 supported.
 

@@ -159,7 +159,8 @@ sources in order and uses the first match:
   3. The account alice@REALM on the gateway.
   4. The --uid and --gid of the export.
 
-An explicit mapping needs no account on the gateways.`,
+An explicit mapping needs no account on the gateways. A name with a slash skips
+steps 2 and 3.`,
 		`  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44
   ashlar export principal list`,
 		&cobra.Command{
@@ -176,8 +177,7 @@ is the primary group. The mapping applies immediately on all gateways. The
 		},
 		&cobra.Command{
 			Use: "list", Short: "list the mappings of principals",
-			Long: `Lists the Kerberos principals that have an explicit mapping, with their user and
-group IDs.
+			Long: `Lists the explicit mappings of Kerberos principals.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 			Example: "  ashlar export principal list\n  ashlar export principal list -json",

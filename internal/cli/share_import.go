@@ -31,16 +31,15 @@ mounted volume, use --map to give its new location. If a share uses the VFS
 module glusterfs or ceph, its path refers to a GlusterFS or Ceph volume. Map
 such a volume by its name, as in "--map staff:/=main:/staff".
 
-The import fails if a share could allow more access than it did on the old
-server. This happens if the file has an unknown parameter, or a parameter or
-module that may restrict access and that Ashlar does not support. The error
-explains what to do with each line. "ashlar share add --help" lists the
+The import fails on an unknown parameter, and on an unsupported setting or
+module that may restrict access. It also fails if a share would newly contain
+another. The error explains what to do. "ashlar share add --help" lists the
 supported parameters.
 
-The [homes] section is imported if its directories are in a volume. Without a
-path, it refers to /home, so give --map /home=VOLUME:/PATH.
+The [homes] section is imported only if its directories are in a volume. Without
+a path, it refers to /home, so give --map /home=VOLUME:/PATH.
 
-The import skips printer, disabled, DFS proxy and pathless shares, and
+The import skips IPC$, printer, disabled, DFS proxy and pathless shares, and
 unsupported parameters that do not affect access. It lists everything that it
 skips.
 

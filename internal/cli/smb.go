@@ -11,10 +11,10 @@ import (
 
 func newSMBCmd(g *global) *cobra.Command {
 	return newNoun("smb", "manage the SMB service, its users and its domain membership",
-		`Manages the SMB service. Each gateway runs the Samba and CTDB that are installed
-on its machine, and together the gateways appear as one SMB server. If Samba or
-CTDB stops responding on a gateway, its floating addresses move to other
-gateways.
+		`Manages the SMB service. Each SMB gateway runs its machine's Samba and CTDB, and
+together the gateways appear as one SMB server. If Samba or CTDB stops
+responding on a gateway, its floating addresses move to healthy gateways, if
+any.
 
 To choose the directories to serve, see "ashlar share".`,
 		`  apt install ./ashlar-smb_*.deb   # on each gateway

@@ -48,7 +48,7 @@ Each gateway needs the packages winbind and libnss-winbind, and a DNS resolver
 that can resolve the domain. The command does not register the server's name in
 DNS, so add those records yourself.
 
-` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb join ad.example.com --user Administrator\n  ashlar smb join ad.example.com --password-file /root/domain.password",
 		Args:    args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -84,7 +84,7 @@ gateways.
 		Args:    args(0, 0),
 	}
 	read := administratorFlags(g, c)
-	keep := c.Flags().Bool("keep-account", false, "leave without contacting the domain, and keep the computer account; works on any machine and needs no password")
+	keep := c.Flags().Bool("keep-account", false, "leave without contacting the domain, and keep the computer account; works on any Linux machine and needs no password")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return g.changeDomain(c.Context(), "has left its domain", func(f *files, s *admin.SMBServer) error {
 			member := *s

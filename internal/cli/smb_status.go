@@ -56,7 +56,7 @@ With -json, the output also has the Samba version of each gateway.
 			return err
 		},
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait up to one minute until all running gateways serve SMB, and fail otherwise")
+	c.Flags().BoolVar(&wait, "wait", false, "wait up to one minute until all running SMB gateways serve, and fail otherwise")
 	return c
 }
 

@@ -40,7 +40,7 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 account with this name must exist on every gateway, with the same user ID and
 groups, unless you give --create-account.
 
-` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user add alice\n  ashlar smb user add alice --password-file /root/alice.password",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 	}
