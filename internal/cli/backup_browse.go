@@ -38,7 +38,7 @@ func newBackupLsCmd(g *global) *cobra.Command {
 	var recursive bool
 	c := &cobra.Command{
 		Use: "ls [STORE] JOB", Short: "list the files in a backup",
-		Long: "Lists a directory in the newest backup of a job. STORE is as for restore.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+		Long: "Lists a directory in the newest backup of a job. STORE is as for restore.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup ls nightly --path /docs --key-file backup.key
   ashlar backup ls /mnt/backup nightly -r --key-file backup.key`,
 		Args: args(1, 2),
@@ -92,7 +92,7 @@ func newBackupFindCmd(g *global) *cobra.Command {
 PATTERN is a name or the end of a path. It ignores case, and may contain *, ?
 and [a-z]. STORE is as for restore.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup find nightly 'report*' --key-file backup.key
   ashlar backup find nightly docs/plan.odt --key-file backup.key`,
 		Args: args(2, 3),

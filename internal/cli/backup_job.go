@@ -30,15 +30,15 @@ var backupJobExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound,
 func newBackupKeygenCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "keygen FILE", Short: "create the private key that decrypts backups",
-		Long: `Writes a new private key to FILE, and prints its public key. The cluster gets only
-the public key, so it can write backups but cannot read them.
+		Long: `Writes a new private key to FILE, and prints its public key. The cluster gets
+only the public key, so it cannot read its backups.
 
 Without the private key, no backup can be restored, and the key cannot be
 recovered. Keep copies in two places that survive the loss of the cluster, such
-as a password manager and a printout. FILE must not exist, and must not be on an
-Ashlar volume. Keys from age-keygen work too.
+as a password manager and a printout. FILE must not exist or be on an Ashlar
+volume. Keys from age-keygen work too.
 
-` + exits(exitOK, exitFailed, exitUsage),
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: "  ashlar backup keygen backup.key\n  ashlar backup keygen /media/usb/second.key -json",
 		Args:    args(1, 1),
 		RunE: func(_ *cobra.Command, a []string) error {
@@ -83,7 +83,7 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.at, "at", "", `time of day to align the backups to, such as 22:30 or "sun 22:30" (initially 00:00)`)
 	f.StringVar(&s.TimeZone, "time-zone", "", "time zone of --at, such as Europe/Berlin (initially UTC)")
 	seconds(&s.Keep, false, "keep", "how long to keep each backup at least")
-	f.IntVar(&s.KeepDaily, "keep-daily", 0, "also keep the last backup of this many days")
+	f.IntVar(&s.KeepDaily, "keep-daily", 0, "also keep the last backup of this many days that have one")
 	f.IntVar(&s.KeepWeekly, "keep-weekly", 0, "the same for weeks")
 	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
 	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
@@ -126,17 +126,18 @@ The job needs a key: see "ashlar backup keygen".
 ` + storeHelp + `
 The cluster stores the secret key encrypted.
 
-Any node can run a job with an S3 store, and another node continues if it fails.
-A directory is a path on the node that --node names. Name several nodes only if
+Without --node, any node can run an S3 job, and another continues if it fails. A
+directory is a path on the node that --node names. Name several nodes only if
 they all mount the same shared directory.
 
-A backup is deleted when it is older than --keep, unless it is protected or a
-newer backup depends on it. The job always keeps a full set: with "--every 1d
---keep 30d", it keeps the newest 30 backups, whatever their age. --keep-daily,
---keep-weekly and --keep-monthly retain further backups. With them, --keep
-defaults to the interval.
+A backup is deleted when it is older than --keep, unless it is protected,
+another backup needs it, or its source was replaced outside a site job. The job
+always keeps a full set: with "--every 1d --keep 30d", it keeps the newest 30
+backups, whatever their age. --keep-daily, --keep-weekly and --keep-monthly
+retain further backups. With them, --keep defaults to the interval.
 
-By default, the job verifies the next of 60 parts of its data each day.` + backupJobExits,
+By default, the job verifies the next of 60 parts of its data each day, unless
+you add it before an upgrade is finished.` + backupJobExits,
 		Example: `  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key --at 22:30
   ashlar backup add db fast/db s3://backups/site-a --endpoint https://s3.example.com --access-key KEY --key-file backup.key --every 1h`,
 		Args: args(3, 3),
@@ -227,9 +228,9 @@ func newBackupSetCmd(g *global) *cobra.Command {
 		Long: `Changes the settings that you give. A running backup continues with the new
 settings. A shorter --keep also applies to the existing backups.
 
---key-file and --public-key replace all keys of the job, and new keys make the
-next backup a full one. Keep the old private key for as long as its backups
-exist. --exclude replaces all patterns, and also causes a full backup.
+--key-file and --public-key replace all keys of the job, and --exclude replaces
+all patterns. Changed keys or patterns cause a full backup. Keep the old private
+key while its backups exist.
 
 A new --endpoint needs the secret key again, so add --access-key or
 --secret-key-file. To change the source or the store, remove the job and add it
@@ -330,9 +331,9 @@ func tryStoreKey(ctx context.Context, s *job.Settings, secret string) error {
 func newBackupRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove JOB", Short: "remove a backup job, and keep its backups",
-		Long: `Stops and removes a backup job, and deletes the snapshots that it holds in the
-cluster. Its backups stay in the store, and you can still restore them. To free
-their space, delete the directories or prefixes JOB and _JOB in the store.` + backupJobExits,
+		Long: `Stops and removes a backup job, and deletes its snapshots. You can still restore
+its backups. To free their space, delete the directories or prefixes JOB and
+_JOB in the store.` + backupJobExits,
 		Example: "  ashlar backup remove nightly\n  ashlar --cluster site-b.toml backup remove db",
 		Args:    args(1, 1), ValidArgsFunction: g.completeBackupJobs,
 		RunE: func(c *cobra.Command, a []string) error {

@@ -26,10 +26,10 @@ func newBackupListCmd(g *global) *cobra.Command {
 		Use: "list [STORE] [JOB]", Short: "list the backups in a store",
 		Long: `Lists the complete backups of one job or of all jobs, oldest first. It does not
 need the private key. With STORE, it needs no cluster. A single argument is a
-store if it contains a slash, and otherwise a job. A backup whose manifest is
-damaged causes a warning. STORE is as for restore.
+store unless it is a valid job name. A backup with only damaged manifests causes
+a warning. STORE is as for restore.
 
-` + exits(exitOK, exitFailed, exitUsage),
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup list /mnt/backup
   ashlar backup list /mnt/backup nightly -json`,
 		Args: args(1, 2),

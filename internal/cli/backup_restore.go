@@ -22,8 +22,8 @@ import (
 // restoreTargetHelp describes the argument TARGET.
 const restoreTargetHelp = `For a volume, TARGET is VOLUME:/PATH, a directory that is empty or does not
 exist. For an image, it is the name of a new image. With --local, TARGET is a
-directory or a raw image file on this machine. Only --resume overwrites files.
-Run a local restore as root to keep owners and devices.
+directory or a raw image file on this Linux machine. Only --resume overwrites
+files. Run a local restore as root to keep owners and devices.
 
 If --path names a file, TARGET may also be a directory that is not empty. If
 TARGET does not exist and has the name of that file, it becomes the file.`
@@ -99,11 +99,10 @@ func newBackupRestoreCmd(g *global) *cobra.Command {
 	var local, resume, versions bool
 	c := &cobra.Command{
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
-		Long: `Restores the newest backup of a job, or the one that --backup names. It needs
-only the store and the private key. It keeps an index of the backup in the
-directory for temporary files while it runs. Without STORE, the default is the
-newest backup that this cluster's job has made. It continues past damage, names
-each lost file, and then fails.
+		Long: `Restores the newest backup of a job, or the one that --backup names. It keeps an
+index and up to about 4 GiB of data in the temporary directory. Without STORE,
+the default is the newest backup that this cluster's job has made, if any. The
+restore continues past damaged file data, names each lost file, and then fails.
 
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key

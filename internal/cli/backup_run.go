@@ -31,7 +31,7 @@ work, so it continues if you interrupt this command.` + backupJobExits,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.full, "full", false, "take a full backup, which depends on no earlier one")
-	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare all the job's backups with their checksums")
+	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare the job's unarchived backups with their checksums")
 	f.BoolVar(&o.newStore, "new-store", false, "accept an empty directory as the store, as after you replaced its disk")
 	f.BoolVar(&o.detach, "detach", false, "do not wait for the result")
 	return c

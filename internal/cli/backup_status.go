@@ -27,11 +27,12 @@ backups. It asks only the cluster. "ashlar backup list" reads the store.
 LAST is the time of the snapshot in the newest backup. STATE is one of:
 
   ok       The job is up to date.
-  due      A backup is about to start.
+  due      A backup waits for a node.
   running  A backup is in progress.
   overdue  A backup has been due for longer than the job's --grace.
-  damaged  A backup is damaged, missing or archived, and no full backup has followed.
-  failed   The last backup or verification failed, and will be retried.` + backupJobExits,
+  damaged  A backup is damaged, missing or archived, with no full backup since.
+  failed   The last backup or verification failed and will be retried, or the
+           job's record is corrupt.` + backupJobExits,
 		Example: `  ashlar backup status
   ashlar backup status nightly -json`,
 		Args: args(0, 1), ValidArgsFunction: g.completeBackupJobs,

@@ -30,7 +30,7 @@ the backups that it could not decrypt, and fails.
 STORE is as for restore. Without STORE, a prematurely deleted backup counts as
 damage.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup verify /mnt/backup nightly
   ashlar backup verify /mnt/backup nightly --key-file nightly.key`,
 		Args: args(1, 2),

@@ -30,7 +30,7 @@ func newConfigExportCmd(g *global) *cobra.Command {
 	var output string
 	c := &cobra.Command{
 		Use: "export", Short: "print the configuration",
-		Long: "Prints the cluster's configuration as TOML.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: "Prints the cluster's configuration as TOML.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar config export >site.toml
   ashlar config export --secrets --output site.toml`,
 		Args: args(0, 0),

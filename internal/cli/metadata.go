@@ -26,8 +26,9 @@ func newMetadataCmd(g *global) *cobra.Command {
 disks, and archives every later change there within a second. If all masters
 lose their metadata, you restore it from a backup and the log archive.
 
-A metadata backup contains no file data. To restore one, you also need the
-files client.toml and secret from /etc/ashlar. Keep them outside the cluster.`,
+A metadata backup contains no file data. Keep client.toml and secret from
+/etc/ashlar outside the cluster. Without the secret, a restore loses all keys
+and stored secrets.`,
 		`  ashlar metadata status
   ashlar metadata fetch --out /backup
   ashlar metadata restore`,
@@ -113,10 +114,10 @@ func printMetadataStatus(g *global, s *ashlar.MetadataBackupStatus) error {
 func newMetadataListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the metadata backups and their copies",
-		Long: `Lists every copy of a metadata backup on the data disks that respond, and in
-the extra directory. The newest backup is first. The command also works without
-a leader, as long as one master is running. The state includes the number of
-archived log entries that a restore of the backup would replay.
+		Long: `Lists every copy of a metadata backup on the data disks that respond, newest
+first. A master with metadata also lists its extra directory. The command needs
+one running master, but no leader. The state includes the number of archived log
+entries that a restore of the backup would replay.
 
 The command reads only the header of each file. To check all of a backup, run
 "ashlar metadata verify".
@@ -207,8 +208,7 @@ func newMetadataSetCmd(g *global) *cobra.Command {
 	var directory string
 	c := &cobra.Command{
 		Use: "set", Short: "change the interval, retention or extra directory of metadata backups",
-		Long: `Changes the settings of automatic metadata backups. A setting that you omit
-stays as it is.
+		Long: `Changes the given settings of automatic metadata backups.
 
 The extra directory, for example on an NFS mount, must exist on every master.
 Use a separate directory for each cluster.
@@ -289,7 +289,7 @@ func newMetadataVerifyCmd(g *global) *cobra.Command {
 	var identity string
 	c := &cobra.Command{
 		Use: "verify [BACKUP|FILE]", Short: "check every checksum of a metadata backup",
-		Long: `Reads every copy that the data disks hold of a backup, and checks all its
+		Long: `Reads every copy of a backup on the responding data disks, and checks all
 checksums. The default is the newest backup. The command fails if a copy is
 damaged or unreadable.
 

@@ -27,16 +27,17 @@ func newMetadataRestoreCmd(g *global) *cobra.Command {
 		Use: "restore [BACKUP|FILE]", Short: "restore the metadata after all masters have lost it",
 		Long: `Restores the metadata from a backup, and replays the log archive on it. All
 nodes must be running, unless you add --without-missing. Every master must have
-an empty directory. The command refuses to run if a master has metadata.
+an empty directory, or the command refuses.
 
 The default is the newest intact backup on the data disks. The command names
 each damaged copy that it skips. A FILE is first copied to a data disk.
 
 With a complete archive, you lose at most the last second of metadata changes.
-Otherwise you lose the changes after its end, and no space is freed until you
-run "ashlar metadata release-cleanup". Files keep their newest data, and data
-without a name goes to lost+found in its volume. All client sessions and locks
-end, and unfinished S3 uploads are aborted.
+Otherwise you lose the changes after its end. If the command reports an inexact
+restore, no space is freed until you run "ashlar metadata release-cleanup".
+Files keep their newest data, and data without a name goes to lost+found in its
+volume, or to a volume recovered-N. All client sessions and locks end, and
+unfinished S3 uploads are aborted.
 
 Without --accept-data-loss, the command only verifies the backup and reports
 what it would do. After the restore, "ashlar metadata changes" lists the files
@@ -139,8 +140,9 @@ func newMetadataChangesCmd(g *global) *cobra.Command {
 	var kinds []string
 	c := &cobra.Command{
 		Use: "changes", Short: "list the files that had changed since the restored metadata",
-		Long: `Lists the files and images whose data on the disks was newer than the metadata
-of the last restore. A file with several names is listed once for each name.
+		Long: `Lists the files, images and snapshots whose data may have been newer than the
+metadata of the last restore. A file with several names is listed once for each
+name.
 
   written      the file has its newest data
   truncated    the file was resized or rewritten, and has its newest data
@@ -200,10 +202,10 @@ func runMetadataChanges(ctx context.Context, g *global, a *admin.Conn, kinds []s
 func newMetadataReleaseCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "release-cleanup", Short: "free space again after an inexact metadata restore",
-		Long: `Ends the hold on cleanup. After a restore without a complete log archive, the
-cluster deletes no data from the disks, merges no snapshot layers, and lets
-nothing in the trash expire. The data of a file that the restore has matched
-wrongly therefore stays on the disks.
+		Long: `Ends the hold on cleanup. After an inexact restore, the cluster deletes no data
+from the disks, merges no snapshot layers, and lets nothing in the trash expire.
+The data of a file that the restore has matched wrongly therefore stays on the
+disks.
 
 First check the files that "ashlar metadata changes" lists, and the trash. The
 command does nothing if cleanup is not held.

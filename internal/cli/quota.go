@@ -20,15 +20,15 @@ const quotaUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted 
 func newQuotaCmd(g *global) *cobra.Command {
 	return newNoun("quota", "limit directories, volumes, users and groups",
 		`Manages quotas. A quota limits the bytes and the inodes (files, directories and
-links) of a directory tree, or of a user or group in a volume.
+symbolic links) of a directory tree, or of a user or group in a volume. Run as
+root to change one.
 
 An operation that would exceed a quota fails with "Disk quota exceeded", even
 for root. A buffered write may report this only at fsync or close. A chown or
-clone by root ignores user and group quotas. Inside a directory, df shows its
-quota and the remaining space.
+clone by root ignores user and group quotas. A trash restore or rollback ignores
+all quotas. Inside a directory, df shows its quota and the remaining space.
 
-A quota counts file sizes as ls shows them. It does not count the additional
-space for replicas.`,
+A quota counts file sizes as ls shows them, without replicas.`,
 		`  ashlar quota set main:/users/anna --bytes 100GiB
   ashlar quota get main:/users/anna
   ashlar quota list`,
@@ -72,15 +72,15 @@ func newQuotaSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set PATH", Short: "set the quota of a directory, volume, user or group",
 		Long: `Sets the quota of a directory tree. PATH is VOLUME:/PATH or a path on a mounted
-volume. Use VOLUME:/ to limit the whole volume. A limit that you do not give
-stays unchanged.
+volume. Use VOLUME:/ to limit the whole volume. An omitted limit stays
+unchanged.
 
 With --user or --group, the quota limits that owner's files in the whole volume.
-The value default applies to all users or groups without their own limit, except
-ID 0.
+The value default applies to all users or groups without their own limit. ID 0
+cannot be limited.
 
-Existing files are counted in the background. If they already exceed the limit,
-they are kept, but nothing can be added.
+Existing files are counted in the background. Files beyond the limit are kept.
+Once they are counted, nothing can be added.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota set main:/users/anna --bytes 100GiB
@@ -110,7 +110,7 @@ they are kept, but nothing can be added.
 		},
 	}
 	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB, or none")
-	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and links, or none")
+	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and symbolic links, or none")
 	o.addFlags(g, c)
 	return c
 }

@@ -21,13 +21,13 @@ volume or an image. It then takes a snapshot with the name of the sent one. Read
 the copy through that snapshot: a volume itself changes during a transfer.
 
 A full stream needs an empty volume, or the name of a new image. A stream of
-changes needs a target that has received the older snapshot, and has not changed
-since. If a transfer is interrupted, repeat it. It continues where it stopped.
-If the input has several streams, they are applied in order.
+changes needs a target that is unchanged since the older snapshot. A volume must
+have received that snapshot. Repeat an interrupted transfer to resume it.
+Concatenated streams are applied in order.
 
 A full stream can also be unpacked into a new directory VOLUME:/PATH, or with
---local into a directory or a raw file on this machine. Such a copy cannot
-receive changes later.
+--local into a directory or a raw file on this Linux machine. Unpacking cannot
+resume, and the copy cannot receive changes later.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar receive copy < main.stream

@@ -22,8 +22,7 @@ func newScheduleCmd(g *global) *cobra.Command {
 time, even if a node fails. A schedule deletes its own snapshots when their
 retention time has passed.
 
-If the cluster was down at one or more scheduled times, it takes a single
-snapshot when it is available again.`,
+After missed times, a single snapshot catches up.`,
 		`  ashlar snapshot schedule add hourly main:/ --every 1h --keep 2d
   ashlar snapshot schedule list`,
 		newScheduleAddCmd(g), newScheduleListCmd(g), newScheduleRemoveCmd(g))
@@ -65,15 +64,15 @@ The source is a path in a volume (VOLUME:/PATH), a path on a mounted volume
 (which must begin with / or .), or an image.
 
 For a path, the schedule takes snapshots of the whole volume, and fails while
-the path does not exist. The files appear as VOLUME:/.snapshots/@GMT-TIME/PATH.
-SMB clients see them as Previous Versions. Snapshots of images are named
-IMAGE@NAME-TIME.
+the path does not exist. If the volume has 900 snapshots, or during some
+upgrades, it only clones the path. The files appear as
+VOLUME:/.snapshots/@GMT-TIME/PATH. SMB clients see them as Previous Versions.
+Snapshots of images are named IMAGE@NAME-TIME.
 
---keep sets the retention time. Older snapshots are deleted at the next
-scheduled time. However, the schedule always keeps a full set of snapshots: with
-"--every 1h --keep 2d", it keeps the newest 48, whatever their age. A long
-outage therefore does not cause the existing snapshots to be deleted. To keep
-many recent snapshots and a few old ones, add several schedules.
+Snapshots older than --keep are deleted at the next scheduled time. However, the
+schedule always keeps a full set of snapshots: with "--every 1h --keep 2d", it
+keeps the newest 48, even after a long outage. To keep many recent snapshots and
+a few old ones, add several schedules.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
@@ -154,13 +153,13 @@ func newScheduleListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [NAME]", Short: "list the schedules, or the snapshots of one schedule",
 		Long: `Lists the snapshot schedules. If you give NAME, it shows that schedule and its
-snapshots. The columns LAST and NEXT show the times of the last and next
-snapshot, in the time zone of this machine. The STATE column is one of:
+snapshots. LAST and NEXT are snapshot times in this machine's time zone. STATE
+is one of:
 
   ok      The schedule is up to date.
-  due     A snapshot is being taken.
-  late    The snapshot is taking too long.
-  failed  The last attempt failed, and will be retried.
+  due     A snapshot is waiting or being taken.
+  late    A snapshot is overdue.
+  failed  The last attempt failed and will be retried, or made only a clone.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule list

@@ -19,9 +19,9 @@ import (
 func newSnapshotCmd(g *global) *cobra.Command {
 	return newNoun("snapshot", "take, restore and schedule snapshots of volumes",
 		`Manages snapshots of volumes. A snapshot is a read-only view of a whole volume
-at one instant, written as VOLUME@NAME. Taking one copies nothing, however many
-files the volume has. Users find the snapshots in the directory /.snapshots of
-the volume, and only an administrator can delete one.
+at one instant, written as VOLUME@NAME. Taking one copies nothing. Users find
+the snapshots in the directory /.snapshots of the volume, and only an
+administrator can delete one.
 
 For a writable copy of a file or tree, use "ashlar fs snapshot". For images, use
 "ashlar image snapshot".`,
@@ -131,10 +131,10 @@ func (g *global) completeVolumeSnapshots(c *cobra.Command, _ []string, _ string)
 func newVolumeSnapshotCreateCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "create VOLUME[@NAME]", Short: "take a snapshot of a volume",
-		Long: `Takes a snapshot of a whole volume. The snapshot has every change that any
-client completed before the command, and all its files show the same instant.
-Programs that are writing to the volume pause briefly. The snapshot is on stable
-storage when the command returns.
+		Long: `Takes a snapshot of a whole volume. The snapshot has all earlier changes, except
+those that NFS and SMB clients still cache. All its files show the same instant.
+Writers pause briefly. The snapshot is on stable storage when the command
+returns.
 
 The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
 /.snapshots/NAME is a symbolic link to that directory.

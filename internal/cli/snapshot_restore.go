@@ -21,12 +21,12 @@ func newVolumeSnapshotDiffCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "diff VOLUME@OLD [VOLUME@NEW]", Short: "list the files that changed since a snapshot",
 		Long: `Lists the paths that differ between two snapshots, or between a snapshot and the
-live volume. The time that this takes depends on the number of changes, not on
-the size of the volume. Each line begins with one of these marks:
+live volume. Its duration depends on the number of changes, not the volume's
+size. Each line begins with a mark:
 
   +  The path was added.
   -  The path was removed.
-  M  The data, owner, mode, modification time or extended attributes changed.
+  M  The data, owner, mode, extended attributes or a file's mtime changed.
   R  The path was renamed. The contents of a renamed directory are not listed.
 
 Directories end with a slash. A modified file with several hard links is listed
@@ -101,17 +101,18 @@ func newVolumeSnapshotRestoreCmd(g *global) *cobra.Command {
 		Use: "restore VOLUME@NAME PATH", Short: "restore a file or directory tree from a snapshot",
 		Long: `Restores a file or a directory tree from a snapshot, to its original path or to
 the path given by --to. Paths start at the root of the volume. No data is
-copied. Modes, times, extended attributes and hard links within one quota are
-kept. Owners are kept if you run the command as root.
+copied. Modes, modification times and hard links within one quota are kept. Run
+as root to keep all owners, ACLs and extended attributes.
 
 If PATH is a file and --to ends with a slash, the file is restored into that
 directory, which is created if necessary.
 
 The destination must not exist, unless you add --overwrite. Each file in the
 destination that differs is then replaced by its version in the snapshot. The
-replaced file goes to the trash, if the volume has one. Files that the snapshot
-does not have are kept. If a replaced file has a hard link that is not restored,
-that link keeps the newer contents, and the command prints a warning.
+replaced file goes to the trash, if any, or becomes an old S3 version. Files
+that the snapshot does not have are kept. If a replaced file has a hard link
+that is not restored, that link keeps the newer contents, and the command prints
+a warning.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot restore main@monday /projects/report

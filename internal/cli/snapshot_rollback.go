@@ -28,8 +28,9 @@ file operations wait during the rollback, and open files change under the
 programs. Once the rollback has begun, the cluster completes it even if you
 interrupt the command. Locked S3 objects are never removed.
 
-If the rollback would turn on a bucket's public read, change its policy, or bring
-back other lifecycle rules, it names these changes and needs --bucket-settings.
+If the rollback would turn on a bucket's public read, weaken its public access
+block, change its policy, or bring back ACLs or other lifecycle rules, it names
+these changes and needs --bucket-settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot rollback main@before-upgrade --force

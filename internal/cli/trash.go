@@ -16,13 +16,14 @@ import (
 
 func newTrashCmd(g *global) *cobra.Command {
 	return newNoun("trash", "list and restore deleted files, images and volumes",
-		`Manages the trash. It keeps deleted files and directories of all protocols, files
-that a rename or an S3 upload has replaced, and deleted images and volumes.
+		`Manages the trash. It keeps deleted files and directories of all protocols,
+files that a rename or an unversioned S3 upload has replaced, and deleted images
+and volumes.
 
 A new volume keeps them for one day. The trash counts towards no quota. When a
-pool runs short of space, or the trash reaches its entry limit, the oldest
-entries are deleted early. These commands, except status, need the cluster
-secret or an administrator key.`,
+pool or disk runs short of space, or the trash reaches its entry limit, the
+oldest entries are deleted early. These commands, except status, need the
+cluster secret or an administrator key.`,
 		`  ashlar trash list main:/projects
   ashlar trash restore main:/projects --since 1h
   ashlar trash set main --keep 7d`,
@@ -109,10 +110,10 @@ func newTrashRestoreCmd(g *global) *cobra.Command {
 times, extended attributes, ACLs, hard links and quotas. Deleted directories
 above the path are restored too. Use --since to leave out older deletions.
 
-A restore never overwrites. An entry whose path is in use stays in the trash,
-and the command says so. Use --to to restore it under another path. Of several
-entries for one path, the newest is restored. To get an older file, image or
-volume, add --id with the ID that "ashlar trash list -json" shows.
+A restore never overwrites. An entry whose path is in use is reported and stays
+in the trash, unless it is an S3 version. Use --to to choose another path. Of
+several entries for one path, the newest is restored. To get an older file,
+image or volume, add --id with the ID that "ashlar trash list -json" shows.
 
 If a restore is interrupted, run the command again. If it had --to, give the new
 path as the argument instead.
@@ -245,8 +246,8 @@ func newTrashEmptyCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "empty [VOLUME:/PATH]", Short: "permanently delete entries of the trash",
 		Long: `Permanently deletes the trash entries at or below a path, or all deleted images
-or volumes of one name. They cannot be restored afterwards, so the command
-requires --force. The space is freed in the background.
+or volumes of one name. The command requires --force. The space is freed in the
+background.
 
 If all hard links of a file are in the trash, deleting the newest of these
 entries also deletes the others, even outside the path. The command lists them.
@@ -275,7 +276,7 @@ To keep such a file, restore one of its links first.
 	f := c.Flags()
 	f.StringVar(&s.image, "image", "", "permanently delete the deleted image [POOL/]NAME")
 	f.StringVar(&s.volume, "volume", "", "permanently delete the deleted volume of this name")
-	f.Uint64Var(&s.id, "id", 0, "delete only the entry with this ID, not all of its name")
+	f.Uint64Var(&s.id, "id", 0, "delete only the entry with this ID, including a directory's contents")
 	f.BoolVar(&force, "force", false, "confirm the permanent deletion")
 	return c
 }

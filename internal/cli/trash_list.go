@@ -65,8 +65,8 @@ func newTrashStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the retention and size of each trash",
 		Long: `Shows the retention, the number of entries and the size of the trash of each
-volume, and of the images in each pool. The size is the sum of the file sizes,
-including holes.
+volume, and of the images in each pool that has had an image or a retention. The
+size is the sum of the file sizes, including holes.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trash status
@@ -100,8 +100,7 @@ func newTrashListCmd(g *global) *cobra.Command {
 		Use: "list [VOLUME:/PATH]", Short: "list deleted files, images or volumes",
 		Long: `Lists the files and directories that were deleted at or below a path, newest
 first. BY is the ID of the user who deleted the entry. Without an argument, the
-command lists the trash of every volume. With --images or --volumes, it lists
-the deleted images or volumes instead.
+command lists one volume after another.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar trash list main
@@ -129,8 +128,8 @@ the deleted images or volumes instead.
 	}
 	s.addTimeFlags(c)
 	f := c.Flags()
-	f.BoolVar(&images, "images", false, "list the deleted images")
-	f.BoolVar(&volumes, "volumes", false, "list the deleted volumes")
+	f.BoolVar(&images, "images", false, "list deleted images instead")
+	f.BoolVar(&volumes, "volumes", false, "list deleted volumes instead")
 	f.Uint32Var(&limit, "limit", 0, "list only this many of the newest files of each volume (default: all)")
 	return c
 }
