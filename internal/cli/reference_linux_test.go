@@ -56,7 +56,7 @@ func TestReference(t *testing.T) {
 func commandPages(root *cobra.Command) map[string]string {
 	pages := map[string]string{}
 	var index strings.Builder
-	index.WriteString("# Commands\n\nThese pages describe every `ashlar` command. They are generated from the same text as `ashlar COMMAND --help` and the man pages.\n\n")
+	index.WriteString("# Commands\n\nThese pages describe every `ashlar` command. They match `--help` and the man pages.\n\n")
 	long, statuses := splitLong(root)
 	index.WriteString(helpToMarkdown(long) + "| Command | Purpose |\n|---|---|\n")
 	for _, c := range root.Commands() {
@@ -65,9 +65,9 @@ func commandPages(root *cobra.Command) map[string]string {
 		pages[name] = commandSection(c, "#", flagOwners{}) + "See also: [all commands](../commands.md), [global flags](../commands.md#global-flags).\n"
 	}
 	index.WriteString("| `ashlar completion SHELL` | Print a completion script for bash, zsh, fish or PowerShell. |\n")
-	index.WriteString("\n## Global flags\n\nYou can use these flags with any command.\n\n" + flagTable(root, root.PersistentFlags(), flagOwners{}))
-	index.WriteString("## Exit statuses\n\nStatuses 0 to 4 are common, so a command's page lists its statuses only if it has others. " +
-		"`ashlar COMMAND --help` always lists them.\n\n| Status | Meaning |\n|---|---|\n")
+	index.WriteString("\n## Global flags\n\n`tgtadm` and `tgt-admin` accept only `--cluster`, before their other options.\n\n" + flagTable(root, root.PersistentFlags(), flagOwners{}))
+	index.WriteString("## Exit statuses\n\n`ashlar COMMAND --help` lists a command's statuses. " +
+		"`tgtadm`, `tgt-admin`, `ctdb nodestatus`, `lock run` and `mount -t ashlar` differ from this table.\n\n| Status | Meaning |\n|---|---|\n")
 	for _, m := range statuses {
 		fmt.Fprintf(&index, "| %s | %s |\n", m[1], asSentence(m[2]))
 	}
@@ -383,15 +383,15 @@ var environmentVariables = []struct {
 		{"AWS_SESSION_TOKEN", "The token of temporary credentials for an S3 backup store. Jobs cannot use it."},
 		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
 		{"HTTPS_PROXY", "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
-		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. ‹ashlar backup restore› keeps its index and up to 4 GiB of data there, by default in ‹/tmp›."},
-		{"XDG_CACHE_HOME", "A client that cannot change its client file stores the list of masters in ‹ashlar› below this directory. The default is ‹~/.cache›, or ‹/var/cache› for root."},
+		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. Restoring or searching a backup keeps an index and up to 4 GiB of data there, by default in ‹/tmp›."},
+		{"XDG_CACHE_HOME", "In ‹ashlar› below this directory, nodes record encrypted mounts, and clients with an unwritable client file store the masters. The default is ‹~/.cache›, or ‹/var/cache› for root."},
 		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},
 		{"TERM", "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},
-		{"SUDO_USER", "The user name that ‹ashlar console login› uses instead of the current user's name."},
+		{"SUDO_USER", "Replaces the current user's name in console login links."},
 		{"SOURCE_DATE_EPOCH", "The date that ‹ashlar man› writes into the man pages. The default is today."},
 		{"GOGC", "The garbage collection target of the Go runtime. If it is not set, a node adjusts the target to the size of its heap."},
 		{"GOMEMLIMIT", "The soft memory limit of the Go runtime. If it is not set, mounts and backup restore commands set their own."},
-		{"GOTRACEBACK", "If it is ‹crash›, a node may write a core dump when it crashes. Clients on the same machine then cannot read its chunk files directly, and read through the network connection instead."},
+		{"GOTRACEBACK", "If it is ‹crash›, a node may write a core dump when it crashes. Clients on the same machine then cannot read its chunk files directly, and use the network."},
 		{"NOTIFY_SOCKET, WATCHDOG_USEC", "systemd sets these variables. A node uses them to report that it is ready, and to send watchdog notifications."},
 	}},
 	{"Variables that Ashlar sets", "Do not set these variables yourself.", []helpEntry{

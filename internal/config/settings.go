@@ -48,7 +48,7 @@ var NodeSettings = []Setting{
 	{
 		Key: "data", Type: "path",
 		Doc: "The data directory, such as `/var/lib/ashlar`. It holds the node's identity and certificate. On a master, it also holds the cluster's metadata. " +
-			"File and image data is stored in the `[[disk]]` directories instead.",
+			"File and image data is stored on the disks instead.",
 	},
 	{
 		Key: "rack", Type: "string", Default: "none",
@@ -75,11 +75,11 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "disk.labels", Type: "list of strings", Default: "none",
-		Doc: "Labels by which pools select this disk, such as `[\"ssd\"]`. After you have set the disk's labels with `ashlar disk set`, this key is ignored.",
+		Doc: "Labels by which pools select this disk, such as `[\"ssd\"]`. Labels from `ashlar disk set` or `ashlar disk replace` override this key.",
 	},
 	{
 		Key: "disk.reserve", Type: "size", Default: "1 GiB or 2 % of the disk, whichever is larger",
-		Doc: "The space to keep free on the disk. When less space is free, the disk accepts no new data. `0` selects the default. Ashlar also keeps a reserve of inodes.",
+		Doc: "The space to keep free on the disk. New data cannot use it, but repairs can. `0` selects the default. Ashlar also keeps a reserve of inodes.",
 	},
 	{
 		Key: "disk.catalog", Type: "path", Default: "the disk itself",
@@ -139,7 +139,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "gateway.s3_domains", Type: "list of strings", Default: "none",
-		Doc: "DNS names under which `BUCKET.NAME` addresses a bucket (virtual-hosted style). The zones of `ashlar dns` are always included. The node's certificate covers each `NAME` and `*.NAME`.",
+		Doc: "DNS names under which `BUCKET.NAME` addresses a bucket (virtual-hosted style). The zones of `ashlar dns` are always included. Unless `s3_https` is off, the node's certificate covers each `NAME` and `*.NAME`.",
 	},
 	{
 		Key: "smb.enabled", Type: "boolean", Default: "`true` if the file has an `[smb]` section",
@@ -211,7 +211,7 @@ var ClientSettings = []Setting{
 	},
 	{
 		Key: "masters", Type: "list of strings",
-		Doc: "The addresses of the masters, each as `host:port` or `name=host:port`. When the masters change, clients add new ones and update named entries, but keep the others.",
+		Doc: "The addresses of the masters, each as `host:port` or `name=host:port`. When the masters change, clients add, update and remove named entries, but keep the others.",
 	},
 	{
 		Key: "key", Type: "string", Default: "none",
