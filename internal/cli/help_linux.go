@@ -27,7 +27,7 @@ var mountOptions = []helpEntry{
 	{"foreground", "Stay in the foreground and log to standard error."},
 	{"pprof=ADDRESS", "Serve Go profiling data on a loopback address."},
 	{"relatime, noatime, strictatime, nodiratime", "Choose which reads update the access time. With `relatime` (default), the first read after a change updates it, and so does one read per day. " +
-		"With `noatime`, no read updates it. With `strictatime`, every read does. With `nodiratime`, reads of directories do not."},
+		"With `noatime`, no read updates it. With `strictatime`, every uncached read does. With `nodiratime`, reads of directories do not."},
 	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`. " +
 		"`sync` also makes each write durable."},
 	{"closesync", "Make the data written to a file durable before `close` returns."},
@@ -43,7 +43,7 @@ var mountOptions = []helpEntry{
 	{"keepstreams", "Keep the alternate data streams of a file in the trash when Samba deletes the file. " +
 		"Samba removes them first, so the mount sets them again if the same thread deletes the file within 10 seconds. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
-	{"remount", "Change the options of an existing mount. You can change `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
+	{"remount", "As root, change these options of a mount: `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
 		"A remount also accepts `sync` and `dirsync`, but does not change when directory and attribute changes become durable. To change that, or any other option, unmount the volume and mount it again."},
 }
 

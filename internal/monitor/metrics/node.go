@@ -15,7 +15,7 @@ var (
 	ofNode catalogue
 
 	buildInfo        = ofNode.gauge("ashlar_build_info", "Always 1. The labels give the node's name and version.", "node", "version")
-	requestDuration  = ofNode.histogram("ashlar_request_duration_seconds", "Request latency, from the arrival of the complete request until the reply is ready.", "service", "operation")
+	requestDuration  = ofNode.histogram("ashlar_request_duration_seconds", "Time to process a request. For S3, it includes the transfer.", "service", "operation")
 	requestErrors    = ofNode.counter("ashlar_request_errors_total", "Number of requests that returned an error. This includes routine errors, such as a missing file or a redirect to another node.", "service", "operation")
 	requestBytes     = ofNode.counter("ashlar_request_bytes_total", "Amount of data that requests read and wrote.", "service", "operation")
 	operations       = ofNode.counter("ashlar_master_operations_total", "Number of metadata requests, by message type.", "operation")
@@ -30,7 +30,7 @@ var (
 	cacheBytes       = ofNode.gauge("ashlar_master_cache_limit_bytes", "Size limit of this master's metadata cache.")
 	cacheReads       = ofNode.counter("ashlar_master_cache_reads_total", "Number of reads of metadata blocks, by result: hit, or miss if the block was not in the metadata cache.", "result")
 	diskDuration     = ofNode.histogram("ashlar_disk_operation_duration_seconds", "Latency of system calls on the disk's files. Excludes small reads from memory and direct reads by clients on this node.", "path", "operation")
-	diskBytes        = ofNode.counter("ashlar_disk_operation_bytes_total", "Amount of data read from and written to the disk's files, including checksums.", "path", "operation")
+	diskBytes        = ofNode.counter("ashlar_disk_operation_bytes_total", "Bytes that this node's system calls read and wrote on the disk, including checksums.", "path", "operation")
 	diskErrors       = ofNode.counter("ashlar_disk_errors_total", "Number of system calls on the disk's files that failed with a disk error.", "path", "operation")
 	repairCopied     = ofNode.counter("ashlar_repair_copied_bytes_total", "Amount of data that this node received to recreate, resynchronize or move replicas.")
 	clockSkew        = ofNode.gauge("ashlar_clock_skew_seconds", "How far this chunkserver's clock is ahead of the masters' clock. Negative if it is behind.")
