@@ -119,6 +119,20 @@ func TestEveryFamilyIsServedAndNamedByTheRules(t *testing.T) {
 	}
 }
 
+func TestEveryKindOfOperationHasItsOwnSeries(t *testing.T) {
+	c, _ := everything()
+	var want []string
+	for _, kind := range wire.Kinds() {
+		if kind >= meter.KindsMax {
+			t.Fatalf("%T has the kind %d: raise meter.KindsMax", wire.New(kind), kind)
+		}
+		c.Meter.Operations[kind].Store(uint64(kind))
+		name := strings.TrimPrefix(fmt.Sprintf("%T", wire.New(kind)), "*wire.")
+		want = append(want, fmt.Sprintf("%s{op=%q} %d", operations.name, name, kind))
+	}
+	wantSeries(t, c, NodePath, want...)
+}
+
 func TestSeriesSayWhatTheReportSays(t *testing.T) {
 	c, _ := everything()
 	wantSeries(t, c, ClusterPath, `ashlar_health{state="at_risk"} 1`, `ashlar_health{state="ok"} 0`, `ashlar_report_partial 0`,

@@ -146,8 +146,8 @@ type Disk struct {
 	Total, Free atomic.Uint64 // bytes
 }
 
-// KindsMax is above the kinds of all messages.
-const KindsMax = 1024
+// KindsMax must be above the kinds of all messages. A test in internal/monitor/metrics checks this.
+const KindsMax = 2048
 
 // Node is all that one process counts. The zero value is ready.
 type Node struct {
