@@ -39,7 +39,7 @@ var mountOptions = []helpEntry{
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
 		"You can edit it while the volume is mounted. The names of the entries in the directory FILE.d, if it exists, are denied too. SMB gateways use this option."},
 	{"quotamove", "Let `rename` move a directory tree or a file with hard links from one quota to another, instead of failing with `EXDEV`. " +
-		"A tree with more than 4,096 entries can exceed the destination's quota. SMB gateways use this option."},
+		"A tree with more than 4,096 entries can exceed the destination's quota. `RENAME_EXCHANGE` still fails. SMB gateways use this option."},
 	{"keepstreams", "Keep the alternate data streams of a file in the trash when Samba deletes the file. " +
 		"Samba removes them first, so the mount sets them again if the same thread deletes the file within 10 seconds. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},

@@ -78,3 +78,22 @@ func TestTheSecondOfTwoQuickMovesMustFitBesideTheFirst(t *testing.T) {
 	expect(ashlar.CrossVolume, move("b", 0)) // a mount tries this first
 	expect(ashlar.Quota, move("b", wire.RenameAcrossQuotas))
 }
+
+func TestAnExchangeAcrossQuotasKeepsBothFiles(t *testing.T) {
+	w := newWorld(t)
+	must := func(body wire.Message) {
+		t.Helper()
+		if _, err := w.do(body); err != nil {
+			t.Fatalf("%+v: %v", body, err)
+		}
+	}
+	must(&wire.Make{Parent: w.root, Name: "in", Type: ashlar.TypeDir})
+	must(&wire.SetQuota{Inode: w.at("/in"), Set: wire.QuotaInodes, Inodes: 10})
+	must(&wire.Make{Parent: w.root, Name: "a", Type: ashlar.TypeFile})
+	must(&wire.Make{Parent: w.at("/in"), Name: "b", Type: ashlar.TypeFile})
+	a, b := w.at("/a"), w.at("/in/b")
+	must(&wire.Rename{OldParent: w.root, OldName: "a", NewParent: w.at("/in"), NewName: "b", Flags: wire.RenameExchange | wire.RenameAcrossQuotas})
+	if w.at("/a") != b || w.at("/in/b") != a {
+		t.Errorf("got the inodes %d and %d, want %d and %d", w.at("/a"), w.at("/in/b"), b, a)
+	}
+}

@@ -264,7 +264,9 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	defer f.gone.dig()()
 	m := wire.Rename{OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags}
 	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &m)
-	if refusal := err; f.o.QuotaMove && errors.Is(err, ashlar.CrossVolume) {
+	// An exchange is not retried, because older leaders would then replace the destination.
+	exchange := in.Flags&wire.RenameExchange != 0
+	if refusal := err; f.o.QuotaMove && !exchange && errors.Is(err, ashlar.CrossVolume) {
 		across := m
 		across.Flags |= wire.RenameAcrossQuotas
 		if a, replaced, err = f.fs.Rename(ctx, f.cred(&in.InHeader), &across); errors.Is(err, ashlar.Invalid) {
@@ -273,7 +275,7 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	}
 	f.gone.bury(&replaced)
 	if err == nil {
-		f.moved(&a, place{from, old}, place{to, name}, in.Flags&wire.RenameExchange != 0)
+		f.moved(&a, place{from, old}, place{to, name}, exchange)
 	}
 	return f.unnamed(&in.InHeader, "rename", f.named(ctx, &in.InHeader, err))
 }

@@ -16,7 +16,7 @@ type move struct {
 	white          *Inode // what a whiteout leaves
 }
 
-func (v *move) exchange() bool    { return v.Flags == wire.RenameExchange }
+func (v *move) exchange() bool    { return v.has(wire.RenameExchange) }
 func (v *move) has(f uint32) bool { return v.Flags&f != 0 }
 func (v *move) across() bool      { return v.oldDir != v.newDir }
 
