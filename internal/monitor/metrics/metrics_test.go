@@ -128,7 +128,7 @@ func TestEveryKindOfOperationHasItsOwnSeries(t *testing.T) {
 		}
 		c.Meter.Operations[kind].Store(uint64(kind))
 		name := strings.TrimPrefix(fmt.Sprintf("%T", wire.New(kind)), "*wire.")
-		want = append(want, fmt.Sprintf("%s{op=%q} %d", operations.name, name, kind))
+		want = append(want, fmt.Sprintf("%s{operation=%q} %d", operations.name, name, kind))
 	}
 	wantSeries(t, c, NodePath, want...)
 }
