@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"filippo.io/age"
@@ -291,6 +292,28 @@ func TestBackupsAndRestoresHaveSeveralRequestsInFlight(t *testing.T) {
 	src := f.open("")
 	hooked.before = together(8)
 	check(t, src.Send(t.Context(), stream.Position{}, func(*stream.Record) error { return nil }))
+}
+
+func TestABackupHoldsTwoSegmentsWhileItsStoreIsSlow(t *testing.T) {
+	newFixture(t).write(newVolume(1).change(1)) // the shared compressor must not belong to the bubble
+	synctest.Test(t, func(t *testing.T) {
+		f, v, proceed := newFixture(t), newVolume(1), make(chan struct{})
+		for i := range 8 {
+			v.fill(fmt.Sprint("a/", i), 1000)
+		}
+		f.repo = Open(hookedStore{f.store, func(string) error { <-proceed; return nil }}, "job")
+		var held uint64
+		go func() {
+			defer close(proceed)
+			if synctest.Wait(); held != 2000 {
+				t.Errorf("the backup holds %d bytes", held)
+			}
+		}()
+		o := f.options()
+		o.SegmentData, o.Progress = 1000, func(p Progress) { held = p.Bytes }
+		_, err := f.repo.Write(t.Context(), v.change(0), o)
+		check(t, err)
+	})
 }
 
 func TestAnUnreadableManifestBlocksOnlyTheBackupsThatNeedIt(t *testing.T) {

@@ -25,11 +25,11 @@ const (
 	// its index has reached its target. The targets leave room for one more record.
 	blockTarget = 1 << 20
 	dataTarget  = 24 << 20
-	indexTarget = 6 << 20
-	plainMax    = indexTarget + stream.RecordMax + 1<<20 // the largest block before compression
+	indexTarget = 2 << 20
+	plainMax    = 7<<20 + stream.RecordMax // the largest block before compression; older backups have indexes of 6 MiB
 	blocksMax   = 1 << 10
 	// sealsAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
-	sealsAtOnce = 4
+	sealsAtOnce = 2
 )
 
 // segment is the public description of a segment.

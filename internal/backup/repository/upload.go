@@ -9,8 +9,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
 
-// uploadsAtOnce is the number of finished segments that a backup holds in memory while it builds the next.
-const uploadsAtOnce = 3
+// uploadsAtOnce is the number of segments that a backup holds in memory, including the open segment.
+// They are most of its memory.
+const uploadsAtOnce = 2
 
 // uploader stores the segments of one backup concurrently.
 type uploader struct {
@@ -37,13 +38,18 @@ func (u *uploader) adopt(r receipt) {
 	u.stored.Add(r.Progress.Stored)
 }
 
-// start stores a segment in the background. Unless next is nil, it then stores a receipt with that position.
-func (u *uploader) start(ctx context.Context, b *segmentBuilder, next *stream.Position) error {
+// reserve waits until the backup may build another segment. The end of that segment's upload frees the slot.
+func (u *uploader) reserve(ctx context.Context) error {
 	select {
 	case u.slots <- struct{}{}:
+		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// start stores a segment in the background. Unless next is nil, it then stores a receipt with that position.
+func (u *uploader) start(ctx context.Context, b *segmentBuilder, next *stream.Position) {
 	var previous *upload
 	if n := len(u.uploads); n > 0 {
 		previous = u.uploads[n-1]
@@ -65,7 +71,6 @@ func (u *uploader) start(ctx context.Context, b *segmentBuilder, next *stream.Po
 		_, err = u.repo.writeJSON(ctx, u.id, receiptSuffix, r)
 		return err
 	})
-	return nil
 }
 
 func (u *uploader) store(ctx context.Context, b *segmentBuilder, this *upload) error {

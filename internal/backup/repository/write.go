@@ -111,7 +111,7 @@ func (w *writer) storeSegments(ctx context.Context, c *catalog, src stream.Sourc
 		err = src.Send(ctx, start, func(rec *stream.Record) error { return w.add(ctx, rec) })
 	}
 	if err == nil && len(w.open.records) > 0 {
-		err = w.closeSegment(ctx, nil)
+		w.closeSegment(ctx, nil)
 	}
 	w.open.wait()
 	// The uploads continue after a failure of the source, so that the next run resumes after them.
@@ -195,7 +195,10 @@ func (w *writer) add(ctx context.Context, rec *stream.Record) error {
 		}
 	}
 	if w.open.full(w.opts.SegmentData) {
-		if err := w.closeSegment(ctx, &rec.At); err != nil {
+		w.closeSegment(ctx, &rec.At)
+	}
+	if len(w.open.records) == 0 {
+		if err := w.uploader.reserve(ctx); err != nil {
 			return err
 		}
 	}
@@ -211,14 +214,10 @@ func (w *writer) add(ctx context.Context, rec *stream.Record) error {
 }
 
 // closeSegment starts the upload of the open segment. next is nil after the last record.
-func (w *writer) closeSegment(ctx context.Context, next *stream.Position) error {
-	progress := w.open.progress
-	if err := w.uploader.start(ctx, w.open, next); err != nil {
-		return err
-	}
-	w.manifest.Backup.add(progress)
+func (w *writer) closeSegment(ctx context.Context, next *stream.Position) {
+	w.manifest.Backup.add(w.open.progress)
+	w.uploader.start(ctx, w.open, next)
 	w.open = &segmentBuilder{recipients: w.open.recipients}
-	return nil
 }
 
 // commit writes the manifest. It then checks that no concurrent Prune has deleted what the backup needs.

@@ -5,17 +5,29 @@ import (
 	"context"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
-// readsAtOnce is the number of small files or pieces of data that a source reads concurrently.
-const readsAtOnce = 32
+const (
+	// readsAtOnce is the number of small files or pieces of data that a source reads concurrently.
+	readsAtOnce = 32
+	// readAhead limits the data of these reads until it is emitted.
+	readAhead = 8 * DataMax
+)
+
+// pendingRead is a read whose records are not emitted yet.
+type pendingRead struct {
+	result chan []*Record
+	size   int64 // its share of readAhead
+}
 
 // pipeline reads records concurrently and emits them in order.
 type pipeline struct {
-	group *errgroup.Group
-	start Position
-	queue chan chan []*Record
-	item  uint64
+	group  *errgroup.Group
+	start  Position
+	queue  chan pendingRead
+	memory *semaphore.Weighted
+	item   uint64
 	// salvages is set if unreadable data becomes Unreadable records, and is no error.
 	salvages bool
 }
@@ -23,17 +35,17 @@ type pipeline struct {
 // runPipeline emits the records that produce adds, from the position start on.
 func runPipeline(ctx context.Context, start Position, emit func(*Record) error, produce func(context.Context, *pipeline) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	p := &pipeline{group: group, start: start, queue: make(chan chan []*Record, readsAtOnce)}
+	p := &pipeline{group: group, start: start, queue: make(chan pendingRead, readsAtOnce), memory: semaphore.NewWeighted(readAhead)}
 	group.Go(func() error {
 		defer close(p.queue)
 		return produce(ctx, p)
 	})
 	group.Go(func() error {
-		for result := range p.queue {
+		for pending := range p.queue {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case records := <-result:
+			case records := <-pending.result:
 				for _, r := range records {
 					if r.At.Before(start) {
 						continue
@@ -42,6 +54,7 @@ func runPipeline(ctx context.Context, start Position, emit func(*Record) error, 
 						return err
 					}
 				}
+				p.memory.Release(pending.size)
 			}
 		}
 		return nil
@@ -57,12 +70,20 @@ func (p *pipeline) next() uint64 {
 
 // add starts read, unless the stream resumes after its item.
 func (p *pipeline) add(ctx context.Context, item uint64, read func() ([]*Record, error)) error {
+	return p.addSized(ctx, item, 0, read)
+}
+
+// addSized is add for a read of size bytes of data.
+func (p *pipeline) addSized(ctx context.Context, item uint64, size int64, read func() ([]*Record, error)) error {
 	if item < p.start.Item {
 		return nil
 	}
+	if err := p.memory.Acquire(ctx, size); err != nil {
+		return err
+	}
 	result := make(chan []*Record, 1)
 	select {
-	case p.queue <- result:
+	case p.queue <- pendingRead{result, size}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -120,7 +141,8 @@ func (p *pipeline) addPieces(ctx context.Context, file Record, start, end uint64
 		start = max(start, p.start.Offset)
 	}
 	for offset := start; offset < end && file.At.Item >= p.start.Item; offset += DataMax {
-		err := p.add(ctx, file.At.Item, func() ([]*Record, error) { return read(make([]byte, min(DataMax, end-offset)), offset) })
+		size := int64(min(DataMax, end-offset))
+		err := p.addSized(ctx, file.At.Item, size, func() ([]*Record, error) { return read(make([]byte, size), offset) })
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 )
 
 func TestOnlyDataInPlaceOfOlderDataCountsAsReplaced(t *testing.T) {
@@ -41,4 +43,25 @@ func TestABackupCountsDiscardedDataButNotFilledHolesAsReplaced(t *testing.T) {
 	if want := []int{size, 0, 0, size}; err != nil || !slices.Equal(replaced, want) {
 		t.Errorf("got %v, %v; want %v", replaced, err, want)
 	}
+}
+
+func TestASourceReadsLittleAheadOfASlowReceiver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var waiting atomic.Int64
+		var most int64
+		err := runPipeline(t.Context(), Position{}, func(r *Record) error {
+			synctest.Wait()
+			most = max(most, waiting.Load())
+			waiting.Add(-int64(r.Size))
+			return nil
+		}, func(ctx context.Context, p *pipeline) error {
+			return p.addRange(ctx, Record{}, 0, 40<<20, true, func(b []byte, _ uint64) error {
+				waiting.Add(int64(len(b)))
+				return nil
+			})
+		})
+		if err != nil || most != 8<<20 {
+			t.Errorf("%d bytes were read ahead: %v", most, err)
+		}
+	})
 }
