@@ -134,6 +134,21 @@ func TestDamagedDataCostsOnlyItsFile(t *testing.T) {
 	}
 }
 
+func TestADamagedBlockCostsAtMost256Files(t *testing.T) {
+	f, v := newFixture(t), newVolume(1)
+	for i := range 300 {
+		v.fill(fmt.Sprint("a/", i), 10)
+	}
+	f.writeWith(v.change(0), 0)
+	f.flip(f.objects(segmentSuffix)[0], 1000)
+	dir := t.TempDir()
+	result, err := stream.RestoreDirectory(t.Context(), f.open(""), dir, stream.RestoreOptions{})
+	if err == nil || len(result.Lost) != 256 {
+		t.Fatalf("%d files are lost: %v", len(result.Lost), err)
+	}
+	f.wantFiles(dir, v, result.Lost)
+}
+
 func TestAMissingSegmentCostsOnlyItsFiles(t *testing.T) {
 	f, v := newFixture(t), newVolume(1)
 	for i := range 6 {

@@ -28,6 +28,9 @@ const (
 	indexTarget = 2 << 20
 	plainMax    = 7<<20 + stream.RecordMax // the largest block before compression; older backups have indexes of 6 MiB
 	blocksMax   = 1 << 10
+	// blockFilesMax limits the files with data in one block, because damage to the block costs all of them.
+	// Fewer would multiply the requests of a restore.
+	blockFilesMax = 256
 	// sealsAtOnce is the number of blocks of a segment that are compressed and encrypted concurrently.
 	sealsAtOnce = 2
 )

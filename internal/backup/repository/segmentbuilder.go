@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -27,6 +28,8 @@ func blockBuffer(size int) []byte { return blockBuffers.Get(max(size-blockSlack,
 type segmentBuilder struct {
 	recipients []age.Recipient
 	data       []byte // of the open block
+	files      int    // with data in the open block
+	lastFile   ashlar.Inode
 	records    []byte
 	progress   Progress
 	summary    segment // the fields that depend on the records
@@ -55,11 +58,16 @@ func (b *segmentBuilder) add(r *stream.Record) error {
 	if b.summary.Replaced += r.Replaced; r.Kind == stream.Clone {
 		b.summary.Cloned += r.Size
 	}
-	if b.data == nil && len(r.Data) > 0 {
-		b.data = blockBuffer(blockTarget + stream.DataMax)
+	switch {
+	case len(r.Data) == 0:
+		return nil
+	case b.data == nil:
+		b.data, b.files = blockBuffer(blockTarget+stream.DataMax), 1
+	case r.Inode != b.lastFile:
+		b.files++
 	}
-	b.data = append(b.data, r.Data...)
-	if len(b.data) >= blockTarget {
+	b.data, b.lastFile = append(b.data, r.Data...), r.Inode
+	if len(b.data) >= blockTarget || b.files == blockFilesMax {
 		b.closeBlock()
 	}
 	return nil
