@@ -93,6 +93,7 @@ func TestOnACluster(t *testing.T) {
 		{"a job takes a full backup if its last one lacks the buckets", (*world).jobBase},
 		{"backups and restores keep an ACL, but revive none that a write has ended", (*world).acls},
 		{"a part of a bucket is restored with its versions", (*world).partWithVersions},
+		{"an object with the most extended attributes keeps its lock", (*world).mostXattrs},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}
@@ -247,6 +248,22 @@ func (w *world) backedUp() {
 	if results := w.restoreBackup(last); len(results) != 1 || !strings.Contains(results[0].Problem, "--name") {
 		w.t.Fatalf("the name is in use, and the result is %+v", results)
 	}
+	w.checkCopy()
+}
+
+func (w *world) mostXattrs() {
+	const limit = 1024
+	w.createBucket(true)
+	w.must(w.Files.WriteFile("b/full", []byte("data"), 0o644))
+	for i := range limit {
+		w.must(w.Files.SetXattr("b/full", fmt.Sprint("user.", i), []byte("x"), 0))
+	}
+	w.object(&wire.SetObject{BucketRef: w.ref(), Key: "full", SetTags: true, Tags: []wire.Pair{{Name: "a", Value: "b"}}})
+	if err := w.Files.SetXattr("b/full", "user.more", []byte("x"), 0); !errors.Is(err, ashlar.NoSpace) {
+		w.t.Errorf("an attribute beyond the limit: %v", err)
+	}
+	w.object(&wire.SetObject{BucketRef: w.ref(), Key: "full", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}})
+	w.restoreBackup(w.backUp())
 	w.checkCopy()
 }
 

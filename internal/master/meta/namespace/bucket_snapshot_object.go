@@ -109,7 +109,7 @@ func (o snapshotOp) getSavedObject(m *wire.GetSavedObject) (wire.Message, error)
 		return nil, err
 	}
 	reply := &wire.SavedObject{Entries: o.holdAt(i.Attr.Inode, snapshot).Entries}
-	if s := o.objectAt(i, snapshot); s != nil && i.Xattrs < XattrsMax {
+	if s := o.objectAt(i, snapshot); s != nil {
 		s.setHeadersAndTags(nil, nil) // a copy has them in recordXattr
 		reply.Value = key.Encode(s)
 	}

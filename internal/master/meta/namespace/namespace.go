@@ -58,7 +58,7 @@ import (
 // below it are free for "." and "..".
 const CookieFirst = 3
 
-// XattrsMax is the most extended attributes of one inode.
+// XattrsMax limits the extended attributes of one inode, except for uncountedXattrs.
 const XattrsMax = 1024
 
 // OpenTable tells who has a file open: the leader's memory. While it is not

@@ -155,7 +155,7 @@ func (o snapshotOp) keepInTrash(live *Inode) (bool, error) {
 func (o snapshotOp) copySomeXattrs(from, to *Inode) {
 	lo, hi := key.Range64(key.KindXattr, from.Attr.Inode)
 	size := 0
-	for _, k := range indexed(o.tx, lo, hi, XattrsMax) {
+	for _, k := range indexed(o.tx, lo, hi, XattrsMax+len(uncountedXattrs)) {
 		value, _ := o.tx.Get(k)
 		if size += len(k) + len(value); size > 2*batchBytes {
 			return

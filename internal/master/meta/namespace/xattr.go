@@ -3,10 +3,12 @@ package namespace
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -155,8 +157,10 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 		return nil, o.fail(ashlar.Exist, m.Name)
 	case !ok && m.Flags&wire.XattrReplace != 0:
 		return nil, o.fail(ashlar.NoAttr, m.Name)
-	case !ok && i.Xattrs >= XattrsMax:
-		return nil, o.reject(ashlar.NoSpace, "the file has reached the maximum number of extended attributes")
+	case !ok:
+		if err := o.checkXattrCount(i, m.Name); err != nil {
+			return nil, err
+		}
 	}
 	if ok && bytes.Equal(old.Value, m.Value) {
 		return &wire.Empty{}, nil // nothing changes, ctime neither
@@ -169,6 +173,29 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 		i.Attr.Flags |= ashlar.HasCapability
 	}
 	return o.xattrsChanged(i, m.Name)
+}
+
+// uncountedXattrs can be added to a file that is at XattrsMax. They never count towards that limit, so
+// that a restore can set the attributes of any file in any order.
+var uncountedXattrs = []string{acl.Access, acl.Default, recordXattr, wire.SavedObjectXattr}
+
+// checkXattrCount refuses a new attribute that would exceed XattrsMax.
+func (o *op) checkXattrCount(i *Inode, name string) error {
+	count := i.Xattrs
+	if count < XattrsMax || slices.Contains(uncountedXattrs, name) {
+		return nil
+	}
+	for _, uncounted := range uncountedXattrs {
+		if _, ok, err := o.findXattr(i, uncounted); err != nil {
+			return err
+		} else if ok {
+			count--
+		}
+	}
+	if count < XattrsMax {
+		return nil
+	}
+	return o.reject(ashlar.NoSpace, "the file has reached the maximum number of extended attributes")
 }
 
 // xattrsChanged ends a change of an attribute.
