@@ -29,9 +29,7 @@ const jobStoreHelp = storeHelp + `
 If you omit STORE, the cluster supplies the job's store and its credentials.
 For a directory, run the command on a node of the job.`
 
-// consoleStores is the only directory of a node in which a console user may create backup stores.
-// A node never creates this directory, so the owner of the machine decides whether it exists.
-const consoleStores = "/mnt/ashlar-backup"
+const consoleStores = store.ConsoleDir
 
 func isConsoleStore(location string) bool {
 	name, ok := strings.CutPrefix(location, consoleStores+"/")

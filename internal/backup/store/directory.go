@@ -27,13 +27,37 @@ const (
 	partialAgeMax = 24 * time.Hour
 )
 
+// ConsoleDir is the only directory of a node in which a console user may create backup stores.
+// A node never creates this directory, so the owner of the machine decides whether it exists.
+const ConsoleDir = "/mnt/ashlar-backup"
+
 // directory is a store with one file for each object.
 type directory struct {
 	path  string
 	pacer pacer
+	// confined is set in ConsoleDir. A symbolic link on the disk or NAS there must not lead a node to its other files.
+	confined bool
 }
 
 func (d *directory) String() string { return d.path }
+
+func (d *directory) open() (*os.Root, error) {
+	if !d.confined {
+		return os.OpenRoot(d.path)
+	}
+	parent, err := os.OpenRoot(path.Dir(d.path))
+	if err != nil {
+		return nil, err
+	}
+	defer parent.Close()
+	root, err := parent.OpenRoot(path.Base(d.path))
+	if err != nil {
+		if _, notLink := parent.Readlink(path.Base(d.path)); notLink == nil {
+			return nil, fmt.Errorf("%s is a symbolic link, which must be relative and stay in %s: give its target as the store, in a terminal (%w)", d, parent.Name(), err)
+		}
+	}
+	return root, err
+}
 
 // prepare creates the directory if its parent exists, and then the marker.
 func (d *directory) prepare(ctx context.Context) error {
@@ -55,7 +79,7 @@ func (d *directory) createMarker(ctx context.Context) error {
 	if err := ignoreUnsupported(vfs.OS.SyncDir(path.Dir(d.path))); err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(d.path)
+	root, err := d.open()
 	if err != nil {
 		return err
 	}
@@ -86,7 +110,7 @@ func (d *directory) use(ctx context.Context, f func(*os.Root) error) error {
 }
 
 func (d *directory) withRoot(f func(*os.Root) error) error {
-	root, err := os.OpenRoot(d.path)
+	root, err := d.open()
 	if err == nil {
 		defer root.Close()
 		_, err = root.Stat(markerName)

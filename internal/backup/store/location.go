@@ -126,7 +126,7 @@ func Open(c Config, secret string, options ...Option) (Store, error) {
 		return nil, err
 	}
 	if !c.IsS3() {
-		return &directory{path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real)}, nil
+		return &directory{path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real), confined: filepath.Dir(c.Location) == ConsoleDir}, nil
 	}
 	s, err := newBucket(c, secret, clock.Real, options...)
 	if err != nil {
