@@ -485,6 +485,27 @@ func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
 	}
 }
 
+// I-16
+func TestAWriteWithoutSpaceKeepsTheLeftoversOfOtherBlocks(t *testing.T) {
+	x := newCataloged(t)
+	must(t, x.d.Close())
+	data, at := bytes.Repeat([]byte{7}, block), dataOff(catalogedSize)+2<<20+block
+	x.patch(x.name(), at, data)
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if op.Kind == errfs.Write && op.Path == x.name() {
+			return syscall.ENOSPC
+		}
+		return nil
+	}), "/disk")
+	in := &wire.Copy{ChunkSize: catalogedSize, Off: 2 << 20, States: []byte{Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
+	if err := x.d.Import(x.key, in, 2); !errors.Is(err, ashlar.NoSpace) {
+		t.Fatalf("import: %v", err)
+	}
+	if !bytes.Equal(x.file(x.name())[at:][:block], data) {
+		t.Error("the failed write has removed the bytes of the next block")
+	}
+}
+
 // A truncation covers its range although a merge has taken the lower chunk, which may be restored.
 func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
 	x := newCataloged(t)

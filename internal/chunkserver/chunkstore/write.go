@@ -214,20 +214,22 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 			continue
 		}
 		if _, err := c.f.WriteAt(p, at); err != nil {
-			return d.writeFailed(e, err)
+			return d.writeFailed(e, []Region{{Off: uint32(e.b0 * block), Len: uint32((e.b1 - e.b0) * block)}}, err)
 		}
 		at += int64(len(p))
 	}
 	return d.commit(e)
 }
 
-// writeFailed returns the error of an edit whose data was written in part. It punches the regions
-// that stay without a record, because data under a blank record counts as damage (Disk.survey).
-func (d *Disk) writeFailed(e *edit, cause error) error {
+// writeFailed returns the error of an edit that has written some of the given ranges. It punches their
+// blocks that stay without a record, because data under a blank record counts as damage (Disk.survey).
+// Other blocks keep their leftovers (I-16).
+func (d *Disk) writeFailed(e *edit, written []Region, cause error) error {
 	err := d.ioErr("write", e.c.key, cause)
-	for i := range e.regs {
-		if e.regs[i].version == 0 && d.Failed() == nil {
-			_ = e.c.f.PunchHole(e.c.at((e.r0+i)*perRegion), ashlar.RegionSize) // the first error is reported
+	blank := func(b int) bool { return e.regs[b/perRegion-e.r0].version == 0 }
+	for _, r := range written {
+		if d.Failed() == nil {
+			_ = d.punch(e.c, blocksWhere(int(r.Off/block), int((r.Off+r.Len)/block), blank)) // the first error is reported
 		}
 	}
 	return err
