@@ -425,6 +425,29 @@ func TestASnapshotKeepsAFileThatIsDeletedDuringAFreeze(t *testing.T) {
 	w.rollBack(s, 100)
 }
 
+func TestARollbackGivesOnlyADeletedDirectoryANewGeneration(t *testing.T) {
+	w := newSnapshotWorld(t)
+	dir := w.make(w.volume.Root, "d", ashlar.TypeDir)
+	generation := func() uint32 { return w.must(&wire.GetAttr{Inode: dir}).(*wire.Entry).Attr.Gen }
+	s := w.take(&wire.CreateSnapshot{Volume: w.volume.ID})
+	rollBack := func() uint32 {
+		w.env.Now += 1e9
+		w.rollBack(s, 100)
+		return generation()
+	}
+	used := map[uint32]bool{}
+	for range 2 {
+		used[generation()] = true
+		w.must(&wire.Remove{Parent: w.volume.Root, Name: "d", Dir: true})
+		if gen := rollBack(); used[gen] {
+			t.Fatalf("the directory has returned with its old generation %d", gen)
+		}
+	}
+	if before, after := generation(), rollBack(); after != before {
+		t.Errorf("the generation of an existing directory has changed from %d to %d", before, after)
+	}
+}
+
 func TestNoFileOperationChangesASnapshot(t *testing.T) {
 	w := newSnapshotWorld(t)
 	root := w.volume.Root

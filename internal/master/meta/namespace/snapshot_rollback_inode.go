@@ -50,6 +50,7 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 	}
 	o.stamp(&i)
 	if i.Attr.Type == ashlar.TypeDir {
+		i.Attr.Gen = restoredGeneration(live, o.env.Now)
 		if state := &o.snapshotsOf(i.Volume).state; state.Dir == ino {
 			i.Entries += uint64(state.Entries)
 			i.Attr.Nlink += state.Subdirs
@@ -62,6 +63,16 @@ func (o rollbackOp) restoreInode(past pastInode) error {
 	}
 	o.put(&i)
 	return o.renewLayer(&i, live)
+}
+
+// restoredGeneration returns the generation of a directory after a rollback. A deleted directory needs a
+// new one, because a kernel that still holds it has marked it as permanently removed. Its last generation
+// may no longer be recorded, so the new one is the time in microseconds.
+func restoredGeneration(live *Inode, now int64) uint32 {
+	if live != nil && live.Attr.Nlink > 0 {
+		return live.Attr.Gen
+	}
+	return uint32(now / 1000)
 }
 
 // leavesData reports whether a file in a volume with buckets keeps its layer and its version, so that later
