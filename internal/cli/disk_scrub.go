@@ -22,7 +22,7 @@ func newDiskScrubCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
 		Long: `Verifies checksums, and repairs damaged blocks from another replica. A node that
-is still running a manual scrub continues that one instead.
+is still running a manual scrub adds the requested data to that scrub.
 
 With DISK, the scrub compares that disk's in-sync replicas with those on other
 disks. Without DISK, it verifies all disks, and fails if a chunkserver is down.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,8 +33,9 @@ const (
 type Manual struct {
 	mu       sync.Mutex
 	running  bool
-	finished uint64 // number of scrubs
-	total    uint64 // an estimate of the chunks
+	requests []Request // of the running or last scrub, one per subject
+	finished uint64    // number of scrubs
+	total    uint64    // an estimate of the chunks
 	counts   counts
 }
 
@@ -45,24 +47,43 @@ type Request struct {
 	Groups func() map[ashlar.PGID]uint64
 }
 
-// Start begins a scrub, unless one is running. spawn starts a goroutine, or returns false.
+// Start begins a scrub, or adds the request's groups to the running scrub. spawn starts a goroutine, or
+// returns false.
 func (m *Manual) Start(ctx context.Context, n *Node, r Request, spawn func(func()) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.running {
-		return
+	if !m.running {
+		m.total, m.counts, m.requests = 0, counts{}, nil
+		m.running = spawn(func() { m.serve(ctx, n) })
 	}
-	m.total, m.counts = 0, counts{}
-	n.LogEvent(r.By, r.Subject+" started")
-	m.running = spawn(func() {
-		m.run(ctx, n, m.plan(r.Groups()))
-		n.logDamage(r.Subject, &m.counts)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if m.running = false; ctx.Err() == nil {
-			m.finished++
+	if !slices.ContainsFunc(m.requests, func(q Request) bool { return q.Subject == r.Subject }) {
+		m.requests = append(m.requests, r)
+		n.LogEvent(r.By, r.Subject+" started")
+	}
+}
+
+// serve scrubs the groups of all requests, each group once.
+func (m *Manual) serve(ctx context.Context, n *Node) {
+	var subjects []string
+	planned := map[ashlar.PGID]uint64{}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := 0; i < len(m.requests) && ctx.Err() == nil; i++ {
+		r := m.requests[i]
+		m.mu.Unlock()
+		groups := r.Groups()
+		for id := range planned {
+			delete(groups, id)
 		}
-	})
+		maps.Copy(planned, groups)
+		m.run(ctx, n, m.plan(groups))
+		subjects = append(subjects, r.Subject)
+		m.mu.Lock()
+	}
+	n.logDamage(strings.Join(subjects, " and "), &m.counts)
+	if m.running = false; ctx.Err() == nil {
+		m.finished++
+	}
 }
 
 // Progress describes the running or last scrub.

@@ -187,3 +187,30 @@ func TestAPassFreesOnlyDeletedLayersThatNothingNeeds(t *testing.T) {
 		}
 	}
 }
+
+func TestARunningScrubAlsoVerifiesTheGroupsOfALaterRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := map[ashlar.PGID]*fakeGroup{1: newFakeGroup(1, 1), 2: newFakeGroup(1, 2)}
+		resume := make(chan struct{})
+		for _, g := range groups {
+			g.check = func(wire.ChunkKey) (Result, error) { <-resume; return Result{}, nil }
+		}
+		n := &Node{Renewal: time.Second, Clock: clocktest.Bubble, Log: slog.New(slog.DiscardHandler), Primary: func(id ashlar.PGID) Group { return groups[id] }}
+		n.CallLeader = func(context.Context, wire.Message, wire.Message) error { return nil }
+		n.LogEvent = func(wire.Actor, string) {}
+		var m Manual
+		var running sync.WaitGroup
+		start := func(subject string, chunks map[ashlar.PGID]uint64) {
+			r := Request{Subject: subject, Groups: func() map[ashlar.PGID]uint64 { return chunks }}
+			m.Start(t.Context(), n, r, func(fn func()) bool { running.Go(fn); return true })
+			synctest.Wait()
+		}
+		start("of disk 1", map[ashlar.PGID]uint64{1: 1})
+		start("of all disks", map[ashlar.PGID]uint64{1: 1, 2: 1})
+		close(resume)
+		running.Wait()
+		if got := m.Progress(); got.Running || got.Passes != 1 || got.Chunks != 2 || len(groups[2].checked) != 1 {
+			t.Errorf("each group must be verified once: %+v", got)
+		}
+	})
+}
