@@ -182,6 +182,9 @@ func (c cluster) testUnresponsiveGateway(t *testing.T) {
 	for _, wait := range waits {
 		c.Check(wait(c.Ctx))
 	}
+	if err := c.conn.RequireEncryption(c.Ctx, true); err == nil || !strings.Contains(err.Error(), "gateway mute is down") {
+		t.Errorf("requiring encryption while a gateway is stopped: %v", err)
+	}
 	c.Check(c.conn.ForgetGateway(c.Ctx, "mute"))
 }
 

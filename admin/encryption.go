@@ -89,19 +89,35 @@ func (c *Conn) locationsOf(ctx context.Context, n Node) (all []ashlar.StorageLoc
 	return all
 }
 
+// CheckEncryption fails unless all nodes respond and have only encrypted storage.
+func (c *Conn) CheckEncryption(ctx context.Context) error {
+	gateways, err := Gateways(ctx, c)
+	if err != nil {
+		return err
+	}
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, g := range gateways {
+		if _, err := FindNode(nodes, g.Name); err != nil { // Nodes omits stopped gateways
+			return cmderr.Hintf(fmt.Errorf("cannot require encryption at rest: gateway %s is down, so its storage cannot be checked", g.Name),
+				"start the gateway, or remove it with `ashlar node remove %s`", g.Name)
+		}
+	}
+	e, err := c.Encryption(ctx, nodes)
+	if err != nil {
+		return err
+	}
+	return e.Check()
+}
+
 // RequireEncryption sets whether the nodes refuse locations that are not encrypted. Turning that on
-// fails unless all nodes respond and [Encryption.Check] succeeds. It needs 0.13.0 on all nodes, and
+// fails unless [Conn.CheckEncryption] succeeds. It needs 0.13.0 on all nodes, and
 // ends the option to downgrade them.
 func (c *Conn) RequireEncryption(ctx context.Context, required bool) error {
 	if required {
-		nodes, err := c.Nodes(ctx)
-		if err != nil {
-			return err
-		}
-		e, err := c.Encryption(ctx, nodes)
-		if err == nil {
-			err = e.Check()
-		}
+		err := c.CheckEncryption(ctx)
 		if err == nil {
 			err = c.activate(ctx, "require encryption at rest", wire.CapabilityEncryption)
 		}

@@ -87,7 +87,7 @@ func newEncryptionStatusCmd(g *global) *cobra.Command {
 func newEncryptionRequireCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "require [on|off]", Short: "make the nodes refuse unencrypted storage",
-		Long: `Fails unless all nodes in "ashlar node list" run on encrypted storage.
+		Long: `Fails unless all nodes are running on encrypted storage.
 Afterwards, a node opens only encrypted disks, and waits at its start while its
 data directory, secret file or swap space is not encrypted. S3 accepts and
 reports AES256. "off" undoes this.

@@ -49,7 +49,7 @@ func checkEncryption(ctx context.Context, r *review, want, have *encryptionSetti
 	case have.Required:
 		return r.risky("the nodes accept unencrypted storage again")
 	}
-	return checkStorageIsEncrypted(ctx, r.live.conn)
+	return r.live.conn.CheckEncryption(ctx)
 }
 
 // CheckEncryption fails if the file requires encryption at rest, and the cluster has unencrypted storage.
@@ -57,17 +57,5 @@ func (f *File) CheckEncryption(ctx context.Context, a *admin.Conn) error {
 	if !slices.ContainsFunc(f.items[encryptionKind.name], func(raw rawItem) bool { return raw["required"] == true }) {
 		return nil
 	}
-	return checkStorageIsEncrypted(ctx, a)
-}
-
-func checkStorageIsEncrypted(ctx context.Context, a *admin.Conn) error {
-	nodes, err := a.Nodes(ctx)
-	if err != nil {
-		return err
-	}
-	e, err := a.Encryption(ctx, nodes)
-	if err != nil {
-		return err
-	}
-	return e.Check()
+	return a.CheckEncryption(ctx)
 }
