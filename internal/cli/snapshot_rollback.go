@@ -29,8 +29,8 @@ programs. Once the rollback has begun, the cluster completes it even if you
 interrupt the command. Locked S3 objects are never removed.
 
 If the rollback would turn on a bucket's public read, weaken its public access
-block, change its policy, or bring back ACLs or other lifecycle rules, it names
-these changes and needs --bucket-settings.
+block, change its policy, turn off versioning, or bring back ACLs or other
+lifecycle rules, it names these changes and needs --bucket-settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot rollback main@before-upgrade --force
@@ -72,7 +72,7 @@ these changes and needs --bucket-settings.
 		},
 	}
 	addSnapshotConsent(c, &force, "confirm the rollback")
-	c.Flags().BoolVar(&bucketSettings, "bucket-settings", false, "also confirm the changes to the access and lifecycle rules of buckets")
+	c.Flags().BoolVar(&bucketSettings, "bucket-settings", false, "also confirm the changes to the access, versioning and lifecycle rules of buckets")
 	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
 	return c
 }

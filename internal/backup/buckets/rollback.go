@@ -10,9 +10,10 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// RollbackRisks describes how a rollback could open buckets or expire their objects.
+// RollbackRisks describes how a rollback could open buckets, expire their objects or end their versioning.
 func RollbackRisks(ctx context.Context, c *client.Client, s client.VolumeSnapshot) (risks []string, err error) {
 	volume, err := c.VolumeID(ctx, s.Volume)
 	if err != nil {
@@ -22,11 +23,11 @@ func RollbackRisks(ctx context.Context, c *client.Client, s client.VolumeSnapsho
 	if err != nil || len(saved) == 0 {
 		return nil, err
 	}
-	records, _, err := admin.ReadBuckets(ctx, c)
+	records, err := c.Admin().Buckets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	live := map[uint64]admin.Bucket{} // a bucket that the rollback brings back has the zero value
+	live := map[uint64]admin.BucketInfo{} // a bucket that the rollback brings back has the zero value
 	for _, b := range records {
 		live[b.ID] = b
 	}
@@ -35,7 +36,12 @@ func RollbackRisks(ctx context.Context, c *client.Client, s client.VolumeSnapsho
 		if json.Unmarshal(b.Document, &past) != nil { // no gateway serves a bucket with such a record
 			continue
 		}
-		if changes := riskyChanges(live[b.ID], past); len(changes) > 0 {
+		now := live[b.ID]
+		changes := riskyChanges(now.Bucket, past)
+		if now.Versioning == admin.VersioningEnabled && !now.ObjectLock && b.Settings.Versioning != wire.VersioningEnabled {
+			changes = append(changes, "versioning is turned off")
+		}
+		if len(changes) > 0 {
 			risks = append(risks, fmt.Sprintf("bucket %s: %s", b.Name, strings.Join(changes, ", ")))
 		}
 	}
