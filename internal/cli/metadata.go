@@ -415,8 +415,8 @@ func runMetadataFetch(ctx context.Context, g *global, a *admin.Conn, id, out str
 	if err := cmp.Or(err, errors.Join(statErr, file.Sync(), file.Close())); err != nil {
 		return err
 	}
-	if err := os.Rename(file.Name(), out); err != nil {
-		return err
+	if err := renameNoReplace(file.Name(), out); err != nil {
+		return fmt.Errorf("cannot save the metadata backup as %s: %w", out, err)
 	}
 	b.Copies = slices.DeleteFunc(b.Copies, func(at ashlar.MetadataCopy) bool { return at.Error == "" })
 	b.Copies = append(b.Copies, ashlar.MetadataCopy{Path: out, Bytes: uint64(st.Size())})
