@@ -12,7 +12,8 @@ import (
 
 // AddMaster adds a master at host:port to the consensus group. If the node is running, it starts the
 // master role within seconds. Otherwise it does so at its next start. It votes once it has caught
-// up, unless learner is set. Adding a master again changes nothing.
+// up, unless learner is set. Adding a learner again without learner promotes it. Any other repetition
+// changes nothing.
 func (c *Conn) AddMaster(ctx context.Context, name, addr string, learner bool) error {
 	return c.wire().Do(ctx, &wire.AddMaster{Name: name, Addr: addr, Learner: learner}, nil)
 }

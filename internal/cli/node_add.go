@@ -31,7 +31,7 @@ and then install and start it.
 
 The new master copies the metadata from the leader, and then votes, unless you
 add --learner. Nodes and clients learn of it automatically. Keep the number of
-masters odd: 1, 3 or 5.
+masters odd: 1, 3 or 5. To promote a learner, add it again without --learner.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node add n2 --wait
@@ -71,6 +71,8 @@ func runNodeAdd(ctx context.Context, g *global, a *admin.Conn, o nodeAddOptions,
 		return err
 	}
 	switch {
+	case n != nil && n.Master != nil && n.Master.Learner && !o.learner:
+		g.sayf("master %s votes once it has caught up; `ashlar status` shows its state", name)
 	case n != nil && n.Master != nil:
 		g.sayf("%s is already a master; `ashlar status` shows its state", name)
 	case n != nil && n.Addr == addr:
@@ -78,7 +80,7 @@ func runNodeAdd(ctx context.Context, g *global, a *admin.Conn, o nodeAddOptions,
 	default:
 		g.sayf("added master %s\nnext: if the node is not running at %s yet, install and start it", name, addr)
 	}
-	if !o.learner && (n == nil || n.Master == nil) {
+	if !o.learner && (n == nil || n.Master == nil || n.Master.Learner) {
 		warnOfExtraVoter(g.Err, all)
 	}
 	if !o.wait {

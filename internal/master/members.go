@@ -158,6 +158,9 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 	for _, mem := range members {
 		if mem.Name == q.Name {
 			if m.addrOf(mem) == q.Addr { // asked again
+				if mem.Learner && !q.Learner {
+					return l.allowVote(ctx, by, mem)
+				}
 				return nil
 			}
 			return ashlar.E("add master", ashlar.Exist, q.Name, errors.New("a master with this name already exists at "+m.addrOf(mem)))
@@ -182,6 +185,19 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 			return nil
 		}
 		return m.node.Load().AddLearner(ctx, consensus.Member{ID: id, Name: q.Name, Addr: q.Addr})
+	})
+}
+
+// allowVote lets updateMembers promote a master that was added as a learner.
+func (l *lead) allowVote(ctx context.Context, by *rpc.Peer, mem consensus.Member) error {
+	return l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+		k, rec := key.Master(ashlar.MemberID(mem.ID)), &masterRecord{Name: mem.Name}
+		if _, err := key.Load(tx, k, rec); err != nil || rec.Vote {
+			return "", err
+		}
+		rec.Vote = true
+		key.Store(tx, k, rec)
+		return "promote master " + mem.Name, l.masterEvent(tx, by, mem.Name, "is being promoted")
 	})
 }
 
@@ -312,8 +328,11 @@ func (l *lead) updateMembers(ctx context.Context) error {
 			return err
 		}
 		if !rec.Started && (mem.Match > 0 || mem.ID == st.ID) {
-			rec.Started = true
 			err = l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+				if _, err := key.Load(tx, k, rec); err != nil { // allowVote may have changed it
+					return "", err
+				}
+				rec.Started = true
 				key.Store(tx, k, rec)
 				return "master " + mem.Name + " takes part", nil
 			})

@@ -124,3 +124,17 @@ func TestOnlyProofReplacesAMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestAddingALearnerAsAVoterPromotesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoles(t, 1, nil)
+		c.tune = func(cfg *Config) { cfg.Masters = cfg.Masters[:1] }
+		c.peers = append(c.peers, Peer{"m2", c.net.Addr()})
+		for _, learner := range []bool{true, false, false} {
+			c.ask(&wire.AddMaster{Name: "m2", Addr: c.peer("m2").Addr, Learner: learner})
+			synctest.Wait()
+		}
+		c.up("m2")
+		c.awaitVoters(c.names()...)
+	})
+}
