@@ -24,7 +24,7 @@ type VolumeOptions struct {
 	Pool string
 	// Policy is the layout of new files. The zero value selects ashlar.DefaultPolicy.
 	Policy ashlar.Policy
-	// Mode holds the Unix permission bits of the root directory. Nil selects 0o755.
+	// Mode holds the Unix permission bits of the root directory. Nil or zero selects 0o755.
 	Mode *uint16
 	// UID and GID are the owner and group of the root directory.
 	UID, GID uint32

@@ -212,6 +212,9 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 	if _, err := fmt.Sscanf(o.mode, "%o", &mode); err != nil || mode&^ashlar.ModeMask != 0 {
 		return usagef("invalid --mode %q: must be an octal mode such as 0755", o.mode)
 	}
+	if mode == 0 { // the masters would apply their default
+		return usagef("cannot create a volume with --mode 0; use --mode 0700 to admit only its owner")
+	}
 	return g.admin(func(a *admin.Conn) error {
 		if err := o.checkName(ctx, a, name); err != nil {
 			return err
