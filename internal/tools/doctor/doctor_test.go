@@ -22,6 +22,7 @@ var leaks = []string{
 	"Dec 26 n1 hook[7]: " + strings.Repeat("hush", 16) + "\n",
 	`Post "https://hooks.example.com/services/T0/hush": EOF`, "https://example.com?key=hush", "smtp://bob:hush@example.com",
 	"password=hush", `SMB_PASSWORD="a hush b"`, `err="token=\"a hush\""`, `{"secret": "a hush"}`, "aws_secret_access_key = hush",
+	"password: hush", "  db_password: a hush", "token: hush\nuser: bob", `secret_key: "a hush"`,
 	"Authorization: Bearer hush", "Authorization: Basic hush", "incominguser bob hush", "tgtadm --password hush", "auth_pass hush",
 }
 

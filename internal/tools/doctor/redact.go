@@ -22,6 +22,9 @@ var secretPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(\w://[^\s"/?#]*[/?#])[^\s"]+`),
 	// A value that is labeled as a secret.
 	regexp.MustCompile(`(?i)((?:password|passwd|secret|token|signature|credential|secret_?(?:access_?)?key)\\?"?(?: ?= ?|":\s*))(?:"(?:[^"\\\n]|\\.)*"|\\"[^"\n]*"|'[^'\n]*'|[^\s"]+)`),
+	// A label with a colon. Error messages have this form too, so only a password may be several unquoted words.
+	regexp.MustCompile(`(?im)((?:password|passwd):[ \t]+)\S.*`),
+	regexp.MustCompile(`(?im)((?:secret|token|secret_?(?:access_?)?key):[ \t]+)(?:"[^\n]*"|'[^\n]*'|\S+\r?$)`),
 	regexp.MustCompile(`(?i)((?:\bbearer|auth_pass|--password|authorization: \w+|(?:incoming|outgoing)user \S+) +)[^\s"]+`),
 }
 
