@@ -123,14 +123,15 @@ func (s *State) register(from NexusID, o *order) *fault {
 		return nil
 	}
 	if o.newKey != 0 {
+		added := 0
 		for _, id := range o.nexuses {
-			if id != from && o.named {
-				if _, ok := s.key(id); ok {
-					return faultConflict
-				}
+			if _, ok := s.key(id); !ok {
+				added++
+			} else if id != from && o.named {
+				return faultConflict
 			}
 		}
-		if len(s.Registrations)+len(o.nexuses) > registrationsMax {
+		if len(s.Registrations)+added > registrationsMax {
 			return faultRegistrations
 		}
 	}

@@ -291,3 +291,15 @@ func TestEveryPreemptedNexusIsAbortedAndNotified(t *testing.T) {
 		}
 	}
 }
+
+func TestAKeyCanChangeAtTheRegistrationLimit(t *testing.T) {
+	var s State
+	for port := range uint16(registrationsMax) {
+		s.setKey(NexusID{Port: port}, 1)
+	}
+	for id, want := range map[NexusID]*fault{{Port: 1}: nil, {Port: registrationsMax}: faultRegistrations} {
+		if got := s.register(id, &order{action: prRegisterIgnore, newKey: 2, nexuses: []NexusID{id}}); got != want {
+			t.Errorf("port %d: got %v, want %v", id.Port, got, want)
+		}
+	}
+}
