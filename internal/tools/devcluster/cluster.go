@@ -163,7 +163,7 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 		if err != nil {
 			return err
 		}
-		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Master: master}
+		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Console: addrs[1], Master: master}
 		if err := c.enrol(ctx, s, n); err != nil {
 			return err
 		}

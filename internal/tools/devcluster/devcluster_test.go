@@ -254,7 +254,7 @@ func TestAddJoinsANewNode(t *testing.T) {
 	r.up(Options{})
 	n, err := r.Add(r.ctx, false)
 	r.must(err)
-	if n.Name != "n4" || n.Master || len(r.admin.added) != 0 {
+	if n.Name != "n4" || n.Console == "" || n.Master || len(r.admin.added) != 0 {
 		t.Errorf("added %+v", n)
 	}
 	n, err = r.Add(r.ctx, true)
