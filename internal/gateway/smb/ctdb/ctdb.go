@@ -180,7 +180,12 @@ func (n *Nodes) Ping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	silent := 0
+	type response struct {
+		PNN     int     `json:"pnn"`
+		Seconds float64 `json:"seconds"`
+		Clients int     `json:"clients"`
+	}
+	responses := []response{}
 	for i := range nodes {
 		o, began := &nodes[i], time.Now()
 		actx, cancel := context.WithTimeout(ctx, time.Second)
@@ -188,13 +193,19 @@ func (n *Nodes) Ping(ctx context.Context) error {
 		err := plumbing.Wire(n.conn).Ask(actx, o.Addr, &wire.ListTargetSessions{}, &r)
 		cancel()
 		if err != nil {
-			silent++
 			fmt.Fprintf(n.o.Err, "Unable to get ping response from node %d\n", n.pnn(o))
 			continue
 		}
-		n.printf("response from %d time=%.6f sec  (%d clients)", n.pnn(o), time.Since(began).Seconds(), len(o.Sessions))
+		got := response{n.pnn(o), time.Since(began).Seconds(), len(o.Sessions)}
+		responses = append(responses, got)
+		n.printf("response from %d time=%.6f sec  (%d clients)", got.PNN, got.Seconds, got.Clients)
 	}
-	if silent > 0 {
+	if n.o.JSON {
+		if err := n.printJSON(responses); err != nil {
+			return err
+		}
+	}
+	if silent := len(nodes) - len(responses); silent > 0 {
 		return fmt.Errorf("%d SMB gateways did not respond", silent)
 	}
 	return nil
