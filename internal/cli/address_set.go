@@ -77,5 +77,6 @@ pool.
 		},
 	}
 	o.flags(g, c)
+	hideDefaults(c)
 	return c
 }

@@ -262,7 +262,7 @@ func newDiskUndrainCmd(g *global) *cobra.Command {
   ashlar disk undrain 2 && ashlar disk info 2`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return changeDisk(g, a[0], "disk %d accepts data again", func(conn *admin.Conn, id ashlar.DiskID) error {
+			return changeDisk(g, a[0], "disk %d accepts data again, unless its node is drained", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.UndrainDisk(c.Context(), id)
 			})
 		},

@@ -30,7 +30,7 @@ const (
 var exitText = map[int]string{
 	exitOK:          "success",
 	exitFailed:      "the command failed; the error message gives the cause",
-	exitUsage:       "invalid usage or configuration; nothing was changed",
+	exitUsage:       "invalid usage or configuration",
 	exitNotFound:    "the named object does not exist",
 	exitUnavailable: "the cluster was unreachable, or the operation timed out",
 	exitAtRisk:      "data is at risk or unavailable (\"ashlar status\" only)",

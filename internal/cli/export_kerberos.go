@@ -202,7 +202,7 @@ slash, the gateways then search their own accounts.
 						return hintf(err, "run `ashlar export principal list` to see the mappings")
 					}
 					if err == nil {
-						g.sayf("removed the mapping of %s; the gateways now look it up in their own accounts", a[0])
+						g.sayf("removed the mapping of %s", a[0])
 					}
 					return err
 				})
