@@ -117,7 +117,7 @@ func warnOfRemovedQuotas(g *global, v *client.Volume, volume string, before []cl
 func confirmRollback(s client.VolumeSnapshot, risks []string, force, bucketSettings bool) error {
 	flags, also := "--force", ""
 	if len(risks) > 0 {
-		flags, also = "--force --bucket-settings", ", and can reopen revoked access or expire objects ("+strings.Join(risks, "; ")+")"
+		flags, also = "--force --bucket-settings", ", and can reopen revoked access, expire objects or end versioning ("+strings.Join(risks, "; ")+")"
 	}
 	if force && (bucketSettings || len(risks) == 0) {
 		return nil
