@@ -20,8 +20,7 @@ const quotaUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted 
 func newQuotaCmd(g *global) *cobra.Command {
 	return newNoun("quota", "limit directories, volumes, users and groups",
 		`Manages quotas. A quota limits the bytes and the inodes (files, directories and
-symbolic links) of a directory tree, or of a user or group in a volume. Run as
-root to change one.
+symbolic links) of a directory tree, or of a user or group in a volume.
 
 An operation that would exceed a quota fails with "Disk quota exceeded", even
 for root. A buffered write may report this only at fsync or close. A chown or
@@ -98,6 +97,7 @@ Once they are counted, nothing can be added.
 				return err
 			}
 			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				v = v.WithCred(ashlar.Cred{}) // the masters require an administrator key
 				if owner != nil {
 					return g.setOwnerQuota(v, r, *owner, l)
 				}
@@ -134,6 +134,7 @@ With --user or --group, that owner returns to the default.
 				return err
 			}
 			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				v = v.WithCred(ashlar.Cred{}) // the masters require an administrator key
 				if owner != nil {
 					return g.removeOwnerQuota(v, r, *owner)
 				}
