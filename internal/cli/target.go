@@ -343,8 +343,8 @@ func newTargetDeleteCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TARGET", Short: "delete a target",
 		Long: `Deletes an iSCSI target. The images and files behind its LUNs are kept. The
-command fails while an initiator is logged in, unless you add --force, which
-logs the initiators out.
+command fails while a gateway reports a logged-in initiator, unless you add
+--force, which logs the initiators out.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target delete iqn.2026-01.com.example:disk1
