@@ -68,7 +68,7 @@ var (
 	poolCapacity    = ofCluster.gauge("ashlar_pool_capacity_bytes", "Raw capacity of the disks that have the pool's labels and are in the state ok or full. Pools may share disks.", "pool")
 	poolFree        = ofCluster.gauge("ashlar_pool_free_bytes", "Raw free space on the pool's disks. For the usable space, see ashlar_pool_usable_free_bytes.", "pool")
 	poolUsable      = ofCluster.gauge("ashlar_pool_usable_bytes", "Amount of user data that the pool can store, after replication, the failure domain rule and reserves. Pools may share disks.", "pool")
-	poolUsableFree  = ofCluster.gauge("ashlar_pool_usable_free_bytes", "Amount of user data that can still be written to the pool, as df shows it.", "pool")
+	poolUsableFree  = ofCluster.gauge("ashlar_pool_usable_free_bytes", "Amount of user data that can still be written to the pool. df also counts the trash as free.", "pool")
 	poolFullIn      = ofCluster.gauge("ashlar_pool_full_in_seconds", "Estimated time until the pool is full. Absent if the pool does not grow, or if the history is too short.", "pool")
 	poolReplicas    = ofCluster.gauge("ashlar_pool_replicas", "The pool's replica count.", "pool")
 	groups          = ofCluster.gauge("ashlar_groups", "Number of the pool's placement groups in each state"+oneOf(groupStates), "pool", "state")
