@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"errors"
+	"path"
 	"slices"
 	"testing"
 
@@ -185,5 +186,45 @@ func TestADamagedFrameOfTheLogRevivesNoDigest(t *testing.T) {
 	})
 	if x.proves(old) {
 		t.Error("the digest matches content that a synced write has replaced")
+	}
+}
+
+// I-15
+func TestADamagedFrameOfTheLogRevivesNoContentEpoch(t *testing.T) {
+	x, _ := keepDigest(t, func(x *cataloged, logged int64) {
+		x.write(0, block, 4)
+		must(t, errors.Join(x.d.Abandon(), x.fs.Overwrite(x.d.catalog.log.path(), []byte("rot"), logged+20)))
+		must(t, errors.Join(x.fs.Remove(x.name()), x.fs.SyncDir(path.Dir(x.name()))))
+	})
+	if e := x.d.ContentEpoch(x.key); e != 4 {
+		t.Errorf("the content epoch is %d after a synced write in epoch 4", e)
+	}
+}
+
+// I-15
+func TestADamagedEndOfTheLogRevivesNoDigest(t *testing.T) {
+	x, old := keepDigest(t, func(x *cataloged, logged int64) {
+		x.write(0, block, 4)
+		log := &x.d.catalog.log
+		must(t, x.d.marks.j.waitAll()) // as the next tick does
+		must(t, errors.Join(x.d.Abandon(), x.fs.Overwrite(log.path(), make([]byte, log.file.off-logged), logged)))
+	})
+	if x.proves(old) {
+		t.Error("the digest matches content that a synced write has replaced")
+	}
+}
+
+// I-15, I-16
+func TestASecondPowerLossInOneEpochKeepsADigestUnlessItsPageWasWritten(t *testing.T) {
+	for _, written := range []bool{false, true} {
+		x, old := keepDigest(t, func(x *cataloged, _ int64) { must(t, x.d.Abandon()) })
+		if written {
+			x.write(0, block, 4)
+		}
+		must(t, x.d.Abandon())
+		x.fs = x.fs.CrashClone(nil)
+		if x.open(); x.proves(old) == written {
+			t.Errorf("written: %v, and the digest was kept: %v", written, written)
+		}
 	}
 }

@@ -372,10 +372,14 @@ func (v *catalog) syncedNames(list []*entry) error {
 		v.evict(e)
 	}
 	v.mu.Unlock()
-	if urgent {
-		return v.sync()
+	if !urgent {
+		return v.flush()
 	}
-	return v.flush()
+	if err := v.sync(); err != nil {
+		return err
+	}
+	// Otherwise damage of the log's end would look like a torn append for as long as the chunk stays marked.
+	return v.d.marks.noteCatalog(false)
 }
 
 // release logs that the files of chunks are about to be removed or renamed, or that a file is about to

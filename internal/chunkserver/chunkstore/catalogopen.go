@@ -26,6 +26,8 @@ type catalogOpening struct {
 	unlisted []Key
 	// missing are the listed chunks whose files were not found.
 	missing []Key
+	// adjusted says that the log is from the same opening as the marks, so it allows for their suspects.
+	adjusted bool
 }
 
 // openCatalog reads the catalog, and compares those chunks with their files that a crash may have
@@ -63,6 +65,7 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 	if err := v.restore(log, o.upgrade); err != nil {
 		return nil, err
 	}
+	o.adjusted = v.memory != "" && v.memory == marks.memory
 	return o, v.examine(o, marks)
 }
 
@@ -282,13 +285,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 			keys = append(keys, e.key)
 		}
 	}
-	var later map[Key]ashlar.Epoch
-	if o.log != nil {
-		later = o.log.later
-	}
 	slices.SortFunc(keys, compareKeys)
 	for _, k := range slices.Compact(keys) {
-		if err := v.adjust(k, o.dirty[k], later[k], survived); err != nil {
+		if err := v.adjust(k, o, survived); err != nil {
 			return err
 		}
 	}
@@ -318,9 +317,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 }
 
 // adjust makes an entry safe to use after the disk was opened. survived says that the page cache
-// outlived the last opening. later is as in replayed.
-func (v *catalog) adjust(k Key, marked extents, later ashlar.Epoch, survived bool) error {
-	d := v.d
+// outlived the last opening.
+func (v *catalog) adjust(k Key, o *catalogOpening, survived bool) error {
+	d, marked := v.d, o.dirty[k]
 	unsynced := d.unsynced.has(k)
 	s, suspect := d.marks.suspicion(k)
 	dirty := unsynced || suspect
@@ -338,12 +337,17 @@ func (v *catalog) adjust(k Key, marked extents, later ashlar.Epoch, survived boo
 		v.setBounds(e, nil, nil)
 		e.epoch, e.digests = 0, nil
 	}
+	if o.log != nil && e.epoch != 0 { // a damaged frame must not make an outdated replica current (I-15)
+		e.epoch = max(e.epoch, o.log.later[k])
+	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
 	switch {
 	case survived && e.missing: // the digests describe the last sync, and the later writes are lost
 	case survived && d.table.digestOpening() == d.id.owner-1:
-	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && max(e.epoch, later) < next-1: // see ContentDigest
+	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && e.epoch < next-1: // see ContentDigest
+	case !survived && d.id.epochSyncs && o.adjusted: // the other suspect extents are unchanged since then
+		v.clearDigests(e, marked)
 	default:
 		v.clearDigests(e, marked|s.data)
 	}
