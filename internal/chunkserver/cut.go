@@ -100,6 +100,7 @@ func (t *replica) cut(m *wire.Cut) error {
 	}
 	if m.Truncate {
 		for _, c := range m.Cuts {
+			repairRecords(t, chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, 0, c.Len, m.Epoch)
 			if err := repairEdge(t, m, c); err != nil {
 				return err
 			}

@@ -45,6 +45,21 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	return r
 }
 
+// repairRecords runs before a change of [off, off+n). The change raises the chunk's content epoch and
+// supersedes a digest. The only in-sync replica needs these to repair lost records, so it first repairs
+// their blocks or records them as unresolved (I-16). A failure does not stop the change (I-17).
+func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) {
+	lost := chunkstore.LostRecords(t.d.store, k, off, n)
+	if lost == nil || len(t.peers(e)) > 0 {
+		return
+	}
+	r := t.repairer(e)
+	r.Patient = false
+	if err := unlessDamage(r.Blocks(t.job(t.d.number(), e), k, lost)); err != nil {
+		r.Log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
+	}
+}
+
 // repairChunk repairs a chunk on all in-sync replicas. Requests to the chunk wait meanwhile.
 func (t *replica) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
 	r := t.repairer(e)

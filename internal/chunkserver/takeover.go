@@ -104,7 +104,7 @@ func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inf
 		return unlessDamage(err) // no in-sync replica can read the chunk
 	}
 	if own.ChunkSize != 0 {
-		if err := unlessDamage(t.d.store.Store(k, own.Blocks, false, e)); err != nil {
+		if err := unlessDamage(t.d.store.Rewrite(k, own.Blocks, e)); err != nil {
 			return err
 		}
 	}

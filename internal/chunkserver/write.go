@@ -212,6 +212,7 @@ func (t *replica) enough() error {
 // apply writes to the local disk what the state machine ordered.
 func (t *replica) apply(a *replication.Action) {
 	w := a.Op.Write
+	repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
 	err := t.store(w, a.Epoch, chunkstore.Fresh)
 	if errors.Is(err, ashlar.NoSpace) { // others may have it already
 		t.setFull()

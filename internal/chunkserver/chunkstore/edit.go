@@ -44,6 +44,8 @@ type edit struct {
 	s      *scratch
 	// repair says that the edit restores damaged blocks, and does not change the content.
 	repair bool
+	// sameLost says that the unresolved blocks of the range were so before, and stand for the same content.
+	sameLost bool
 	// marked says that prepare was called. Otherwise the edit only relabels records.
 	marked bool
 	// forced says that the edit continues past damaged blocks. lost lists them.

@@ -32,6 +32,12 @@ func (d *Disk) Store(k Key, in *wire.Blocks, moved bool, epoch ashlar.Epoch) err
 	return (&importer{d: d, key: k, in: in, epoch: epoch, moved: moved}).run()
 }
 
+// Rewrite is Store for blocks that were read from the same range of this chunk. The content digest then
+// still describes the unresolved ones (I-16).
+func (d *Disk) Rewrite(k Key, in *wire.Blocks, epoch ashlar.Epoch) error {
+	return (&importer{d: d, key: k, in: in, epoch: epoch, own: true}).run()
+}
+
 // ErrChanged says that blocks have changed since they were inspected.
 var ErrChanged = errors.New("the blocks have changed during their repair")
 
@@ -69,13 +75,14 @@ func CheckBlocks(k Key, list []wire.Block) error {
 	return nil
 }
 
-// importer is one call of Import, Store or Repair.
+// importer is one call of Import, Store, Rewrite or Repair.
 type importer struct {
 	d              *Disk
 	key            Key
 	in             *wire.Blocks
 	epoch          ashlar.Epoch
 	replace, moved bool
+	own            bool         // it is a Rewrite
 	was            []wire.Block // nil unless it is a repair
 }
 
@@ -153,6 +160,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	}
 	defer e.s.put()
 	e.how, e.end, e.repair = imported, uint64(in.End), p.was != nil
+	e.sameLost = p.own
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
 	writes := func(b int) bool {
 		x := &in.List[b-e.b0]
@@ -276,10 +284,12 @@ func (e *edit) truncateDamaged(d *Disk, b int, keep uint16, cause error) error {
 		x = lower[b/perRegion].damaged(b % perRegion)
 		x.Flags, x.Since = x.Flags&wire.BlockKnown|wire.BlockFromBelow, 0
 	}
-	if r := &e.regs[b/perRegion-e.r0]; int(r.cut/block) > b%perRegion { // this truncation removes that block
+	r, wasLost := &e.regs[b/perRegion-e.r0], e.state(b) == Lost
+	if int(r.cut/block) > b%perRegion { // this truncation removes that block
 		r.cut = 0
 	}
 	x.Keep = min(keep, cmp.Or(x.Keep, keep))
 	e.setUnresolved(b, x)
+	e.sameLost = wasLost && r.damaged(b%perRegion).Keep == x.Keep
 	return d.unresolved.Add(e.c.key, d.unresolved.Awaited(damage.Key))
 }

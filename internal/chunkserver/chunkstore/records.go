@@ -132,6 +132,33 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 	return c.pages[page], nil
 }
 
+// LostRecords returns the regions with damaged records that no repair has seen. It looks at the pages of
+// records that describe [off, off+n). The caller's next step meets any error again.
+func LostRecords(d *Disk, k Key, off, n uint32) (lost []Region) {
+	c, err := d.get(k)
+	if err != nil {
+		return nil
+	}
+	defer d.handles.release(c)
+	lo, _ := metaPageOf(int(off / ashlar.RegionSize))
+	hi, _ := metaPageOf(int((off + max(n, 1) - 1) / ashlar.RegionSize))
+	for page := lo; c.state.Load() == opened && page <= hi && page < c.pageCount(); page++ {
+		p, err := d.page(c, page)
+		if err != nil || !p.damaged {
+			continue
+		}
+		first, _, _ := pageRegions(page)
+		c.mu.RLock()
+		for i := range p.regions {
+			if p.regions[i].epoch == unknownEpoch {
+				lost = addRegion(lost, uint32(first+i)*ashlar.RegionSize, ashlar.RegionSize)
+			}
+		}
+		c.mu.RUnlock()
+	}
+	return lost
+}
+
 // hasRecords tells whether the records of regions [first, last] are cached.
 func (c *chunk) hasRecords(first, last int) bool {
 	lo, _ := metaPageOf(first)

@@ -139,7 +139,7 @@ func (d *Disk) noteWritten(e *edit) error {
 	if e.repair {
 		epoch = 0
 	}
-	if d.catalog.wrote(e.c, lo, pages, epoch, !e.marked, (e.repair || e.how != imported) && !e.hasLost()) {
+	if d.catalog.wrote(e.c, lo, pages, epoch, !e.marked, e.sameLost || (e.repair || e.how != imported) && !e.hasLost()) {
 		return d.catalog.flush()
 	}
 	return nil

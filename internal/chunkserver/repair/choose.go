@@ -42,6 +42,8 @@ const (
 type Evidence struct {
 	Own    wire.Block
 	Copies []Copy
+	// End is where the written data ends inside the block, or 0. A copy may have missed a truncation there.
+	End uint16
 	// Primary says that the damaged replica is the primary. No other may choose between versions.
 	Primary bool
 	// Ordered says that any write to the block in flight elsewhere is also in flight here.
@@ -169,6 +171,9 @@ func (e *Evidence) matching(b *wire.Block) []byte {
 	}
 	var similar, others [][]byte
 	for _, c := range append(slices.Clip(e.Copies), Copy{Block: e.Own}) {
+		if b.Hash != 0 && e.End != 0 && !chunkstore.Matches(b.Fingerprint, c.Data) && b.Keep == 0 {
+			c.Data = truncated(c.Data, e.End)
+		}
 		switch p := truncated(c.Data, b.Keep); {
 		case !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p):
 		case (b.Hash != 0 || c.Place != OtherLayer) && differsInOneSector(c.Data, b.Data):

@@ -63,13 +63,23 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 			return theirs
 		}
 	}
-	for i, b := range own.List {
+	stored := slices.Clone(own.List)
+	for i, b := range stored {
 		switch {
 		case !unknown(b):
 		case len(b.Data) == 0 || isZeros(b.Data):
 			own.List[i] = wire.Block{State: chunkstore.Absent}
 		default:
 			own.List[i], own.End = wire.Block{State: chunkstore.Data, Data: b.Data}, max(own.End, d.Off+uint32(i+1)*block)
+		}
+	}
+	if d.Matches(own.List) {
+		return own
+	}
+	// A truncation over another layer leaves zero blocks behind the data.
+	for i := len(stored) - 1; i >= 0 && (!unknown(stored[i]) || own.List[i].State == chunkstore.Absent); i-- {
+		if unknown(stored[i]) {
+			own.List[i].State = chunkstore.Zero
 		}
 	}
 	if d.Matches(own.List) {

@@ -46,6 +46,9 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 		}
 		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
 	}
+	if i := int(own.End/block) - int(own.Off/block); i >= 0 && i < len(s.evidence) {
+		s.evidence[i].End = uint16(own.End % block)
+	}
 	return s
 }
 
@@ -89,7 +92,7 @@ func (s *search) run(ctx context.Context) error {
 		}
 	}
 	s.proveByDigests(ctx)
-	if r.Primary && s.lacks(wire.BlockFromBelow) {
+	if r.Primary && where(0, len(s.choices), s.needsLower) != nil {
 		s.readBelow(ctx)
 	}
 	if s.lacks(wire.BlockKnown) {
@@ -130,6 +133,15 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	}
 }
 
+// needsLower reports whether an unresolved block showed the lower layer when it was truncated. If its
+// record was already lost then, the hole of a current replica proves that.
+func (s *search) needsLower(i int) bool {
+	e := &s.evidence[i]
+	hole := func(c Copy) bool { return c.State == chunkstore.Absent && e.current(&c) }
+	return s.choices[i].Verdict == Unresolved && e.Layered &&
+		(e.Own.Is(wire.BlockFromBelow) || e.Own.Keep != 0 && unknown(e.Own) && !s.merged && slices.ContainsFunc(e.Copies, hole))
+}
+
 // readBelow adds the lower blocks that a truncation could not copy. It repairs them first.
 func (s *search) readBelow(ctx context.Context) {
 	r, counts := s.r, s.r.Counts
@@ -141,7 +153,7 @@ func (s *search) readBelow(ctx context.Context) {
 			_, _, err := r.Store.Read(inLayer(s.key, stack.Parent), s.own.Off+uint32(i)*block, block, p)
 			return err
 		}
-		if e.Own.Is(wire.BlockFromBelow) && e.Layered && r.Do(ctx, read) == nil {
+		if s.needsLower(i) && r.Do(ctx, read) == nil {
 			e.Copies[len(e.Copies)-1] = Copy{Block: wire.Block{State: chunkstore.Data, Data: p}, Proven: true}
 		}
 	}
