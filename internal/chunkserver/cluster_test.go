@@ -393,6 +393,8 @@ type testbed struct {
 	sid    ashlar.SessionID
 	seq    uint64
 	mu     sync.Mutex
+	// truncations raise the generation that the client sends for a layer.
+	truncations map[ashlar.LayerID]ashlar.Generation
 }
 
 // newTestbed starts n nodes. The caller must be in a bubble.
@@ -587,7 +589,7 @@ func (c *testbed) nextSeq() uint64 {
 }
 
 func (c *testbed) address(g *ashlar.Group, layer ashlar.LayerID, chunk uint32) wire.Address {
-	return wire.Address{Group: g.ID, Epoch: g.Epoch, Session: c.sid, Layer: layer, Gen: 1, Chunk: chunk}
+	return wire.Address{Group: g.ID, Epoch: g.Epoch, Session: c.sid, Layer: layer, Gen: 1 + c.truncations[layer], Chunk: chunk}
 }
 
 // retryable also takes Canceled: a server that is being closed says so, where

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -65,7 +64,7 @@ func (m interruptedMerge) run(t *testing.T) {
 		}
 	}
 	readOn(m.primary)
-	m.inflict(t, c.nodes[m.node])
+	c.nodes[m.node].damageChunk(t, m.layer, m.damage)
 
 	switch m.next {
 	case "read":
@@ -115,27 +114,27 @@ func (m interruptedMerge) begin(c *testbed) (top ashlar.LayerID, finish func()) 
 	return 20, func() { c.mergeDown(5, 10) }
 }
 
-func (m interruptedMerge) inflict(t *testing.T, n *node) {
-	n.close(t)
-	files := chunkFiles(t, n.fs, "disk/chunks")
-	path := files[slices.IndexFunc(files, func(p string) bool { return strings.HasSuffix(p, fmt.Sprintf("%x.00000000", uint64(m.layer))) })]
-	f, err := n.fs.Open(path)
-	if err != nil {
-		t.Fatal(err)
+// damageChunk durably damages the first chunk of a layer.
+func (n *node) damageChunk(t *testing.T, l ashlar.LayerID, damage string) {
+	if n.cs != nil {
+		n.close(t)
 	}
-	switch m.damage {
+	const dir = "disk/chunks/00000001/00"
+	path := fmt.Sprintf("%s/%016x.00000000", dir, uint64(l))
+	var err error
+	switch damage {
 	case "blocks":
-		_, err = f.WriteAt(pattern(8192, 9), testDataOff)
+		err = n.fs.Overwrite(path, pattern(8192, 99), testDataOff)
 	case "header":
-		_, err = f.WriteAt([]byte{0xee}, 81)
+		err = n.fs.Overwrite(path, []byte{0xee}, 81)
 	case "record":
-		_, err = f.WriteAt(pattern(128, 9), 1152)
+		err = n.fs.Overwrite(path, pattern(128, 9), 1152)
 	case "zeros":
-		_, err = f.WriteAt(make([]byte, 512), 1152)
+		err = n.fs.Overwrite(path, make([]byte, 512), 1152)
 	case "file":
-		err = n.fs.Remove(path)
+		err = errors.Join(n.fs.Remove(path), n.fs.SyncDir(dir))
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -175,7 +174,7 @@ func TestARepairThatAMergeOvertakesLeavesNoHoles(t *testing.T) {
 			if c.awaitCommits(); merging == 0 {
 				c.takeOn(1)
 			}
-			interruptedMerge{layer: 10, damage: "file"}.inflict(t, c.nodes[1])
+			c.nodes[1].damageChunk(t, 10, "file")
 
 			armed.Store(true)
 			member := c.nodes[1].cs.incarnation.Load().all()[0]
@@ -200,7 +199,7 @@ func TestAReplicaThatMissedTheEndOfAMergeIsNoSourceOfHoles(t *testing.T) {
 			c.mustRead(1, 10, 0, 0, want)
 			c.leave(0)
 			c.merge(5, 10)
-			interruptedMerge{layer: 10, damage: damage}.inflict(t, c.nodes[1])
+			c.nodes[1].damageChunk(t, 10, damage)
 			c.rejoin(0, 2)
 			c.wantStored(10, want, 0, 1)
 		})
