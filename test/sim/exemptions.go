@@ -65,6 +65,9 @@ var (
 	exDamageNarrowed = knownFault("damage-narrowed",
 		"Damage spares sectors of zeros, and stale sectors and restored disks are only seconds old.",
 		unproven)
+	exWrittenAlone = knownFault("written-alone",
+		"A chunk may stay unreadable if a disk crashes and loses its records, and no other copy was in sync for its last change.",
+		"That is undecidable only if the crash has also taken the content digest, which is not checked.")
 	exRestartAfterDamage = knownFault("restart-after-damage",
 		"A node is restarted after damage of its master's directory, or of a disk's identity and journals.",
 		"A running node does not verify all of these files, so the damage would meet the next fault.")
@@ -189,9 +192,6 @@ var (
 	exNoDigests = permitted("no-digests",
 		"For a file from before the end of an upgrade, a disk that has lost power is no source of lost records until its resynchronization.",
 		"No content digest identifies their copy")
-	exWrittenAlone = permitted("written-alone",
-		"A chunk may stay unreadable if a disk crashes and loses its records, and no other copy was in sync for its last change.",
-		"after a crash if they were not in sync for the chunk's last change")
 	exNoCatalog = permitted("no-catalog",
 		"A chunk may stay unreadable if a disk loses its records and its catalog, and no other replica stays in sync until the repair.",
 		"after a loss of the catalog")
