@@ -94,9 +94,10 @@ func (o *receiverOptions) edit(c *cobra.Command, g *global, name string) (err er
 	})
 }
 
-// applyTo copies the given settings to an existing receiver. It never lets another server have the stored password.
+// applyTo copies the given settings to an existing receiver. It never lets another server have the stored
+// credentials. Other CA certificates would let another server use the same name.
 func (o *receiverOptions) applyTo(r *receiverOptions, given func(flag string) bool) error {
-	fields, oldServer := receiverFields(&r.Receiver), r.Server
+	fields, old := receiverFields(&r.Receiver), r.Receiver
 	for flag, apply := range map[string]func(){
 		"to": func() { r.To = o.To }, "smtp": func() { r.Server = o.Server }, "tls": func() { r.TLS = o.TLS },
 		"from": func() { r.From = o.From }, "helo": func() { r.Hello = o.Hello }, "user": func() { r.User = o.User },
@@ -117,13 +118,19 @@ func (o *receiverOptions) applyTo(r *receiverOptions, given func(flag string) bo
 	} else if u, err := url.Parse(r.cred.URL); err == nil && u.Host != "" { // Put refuses other URLs
 		r.Server = u.Scheme + "://" + u.Host
 	}
+	tlsChanged := r.TLS != old.TLS || r.Authorities != old.Authorities
+	if tlsChanged && r.cred.URL != "" && !given("url") {
+		return usagef("the stored URL is only for the present CA certificates: give it again to change them")
+	}
 	switch logsIn := r.User != "" || r.cred.URL != ""; {
 	case !logsIn && o.cred.Password != "":
 		return usagef("receiver %s takes no password, because it has neither a user nor a URL", r.Name)
 	case !logsIn || o.cred.Password != "":
 		r.cred.Password = o.cred.Password
-	case r.Server != oldServer && r.cred.Password != "":
-		return usagef("the stored password or token is only for %s: give it again for the new server, or add a new receiver", oldServer)
+	case r.Server != old.Server && r.cred.Password != "":
+		return usagef("the stored password or token is only for %s: give it again for the new server, or add a new receiver", old.Server)
+	case tlsChanged && r.cred.Password != "":
+		return usagef("the stored password or token is only for the present TLS mode and CA certificates: give it again to change them")
 	}
 	return nil
 }
