@@ -79,15 +79,9 @@ func (g *global) assignPool(ctx context.Context, arg, pool string) error {
 		if pool == "" {
 			return nil
 		}
-		// The assignment has succeeded even without these warnings.
+		// The assignment has succeeded even without this warning.
 		if st, err := f.c.Admin().Summary(ctx); err == nil && lacksDisks(st, pool) {
 			fmt.Fprintf(g.Err, "warning: pool %s has no disks, so new files below %s cannot be written; add disks that have the pool's labels, or assign another pool\n", pool, ashlar.Printable(arg))
-		}
-		buckets, _ := f.c.Admin().Buckets(ctx)
-		for _, b := range buckets {
-			if b.Volume == v.Name() && strings.HasPrefix(now.Path, strings.TrimSuffix(b.Path, "/")+"/") && now.Path != b.Path {
-				fmt.Fprintf(g.Err, "warning: S3 uploads ignore this assignment, and use the pool of %s, the directory of bucket %s\n", ashlar.Printable(b.Source()), b.Name)
-			}
 		}
 		return nil
 	})
