@@ -43,6 +43,21 @@ func (c *cluster) administrator() *advice.Administrator {
 	}
 }
 
+// aDayLater returns an administrator for whom every outage has lasted a day longer.
+func (c *cluster) aDayLater() *advice.Administrator {
+	conn, day := c.adminConn(), (24 * time.Hour).Seconds()
+	return &advice.Administrator{T: c.t, Status: func() (*ashlar.Status, error) {
+		st := c.status()
+		for i := range st.Masters {
+			st.Masters[i].Silent += day
+		}
+		for i := range st.Nodes {
+			st.Nodes[i].Silent += day
+		}
+		return health.Complete(c.ctx(), conn, st).Status, nil
+	}}
+}
+
 func (c *cluster) adminConn() *admin.Conn {
 	cl := c.clientRPC("admin")
 	route := adminRoute{
@@ -129,8 +144,10 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	case len(args) == 4 && strings.HasPrefix(command, "node add "):
 		return conn.AddMaster(ctx, args[2], object, false)
 	case command == "node drain":
-		_, err := conn.DrainNode(ctx, object)
-		return err
+		if _, err := conn.DrainNode(ctx, object); err != nil || !*wait {
+			return err
+		}
+		return conn.WaitNodeDrained(ctx, object, nil)
 	case command == "node remove" && *role == "master":
 		_, err := conn.RemoveRoles(ctx, object, admin.NodeRoles{Master: true})
 		return err

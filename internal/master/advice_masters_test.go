@@ -10,7 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
-	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -137,15 +136,8 @@ func TestAdviceForALostMasterWithoutDisksLeadsToAHealthyCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRoles(t, 4, nil)
 		c.down("m4")
-		a, conn := c.administrator(), c.adminConn()
-		aDayLater := &advice.Administrator{T: t, Status: func() (*ashlar.Status, error) {
-			st := c.status()
-			for i := range st.Masters {
-				st.Masters[i].Silent += (24 * time.Hour).Seconds()
-			}
-			return health.Complete(c.ctx(), conn, st).Status, nil
-		}}
-		a.Follow(aDayLater.Problem(wire.RiskMasterDown, "master m4 .*\n.*permanently lost: ashlar node remove m4$").Next)
+		a := c.administrator()
+		a.Follow(c.aDayLater().Problem(wire.RiskMasterDown, "master m4 .*\n.*permanently lost: ashlar node remove m4$").Next)
 		a.Healthy()
 	})
 }

@@ -126,6 +126,11 @@ func (r *report) repairOutlook(n *placement.Node) string {
 	if seats == 0 {
 		return "it holds no data"
 	}
+	for id, d := range r.v.Disks {
+		if d.Node == n.ID && !r.v.CanEmpty(r.Reports, id) {
+			return "the other nodes cannot take all its replicas, so add a replacement node before you drain it"
+		}
+	}
 	if left := after - time.Duration(r.Now-n.Since); left > 0 {
 		return fmt.Sprintf("otherwise re-replication of its data starts in %s", left.Round(time.Second))
 	}

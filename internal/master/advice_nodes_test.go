@@ -1,0 +1,53 @@
+package master
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// onLayouts runs a test on each layout with enough nodes. spare says that the cluster can do without one node.
+func onLayouts(t *testing.T, nodesMin int, test func(s *diskSite, spare bool)) {
+	for _, l := range diskLayouts {
+		if l.nodes >= nodesMin {
+			t.Run(l.name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { test(newDiskSite(t, l), l.nodes > int(l.pool.Replicas)) })
+			})
+		}
+	}
+}
+
+func TestAdviceForALostNodeRestoresRedundancyOnEveryRecommendedLayout(t *testing.T) {
+	onLayouts(t, 2, func(s *diskSite, spare bool) {
+		s.servers[1].stop()
+		if next := s.Problem(wire.RiskNodeDown, "node s2 ").Next; strings.Contains(next, "re-replication of its data starts in") != spare {
+			s.t.Errorf("the advice does not suit the layout: %s", next)
+		}
+		next := s.aDayLater().Problem(wire.RiskNodeDown, "permanently lost").Next
+		if strings.Contains(next, "add a replacement node") {
+			s.fakeServer("s9", 1, 99)
+		}
+		_, removal, _ := strings.Cut(next, "permanently lost")
+		s.Follow(removal)
+		s.healthy()
+	})
+}
+
+func TestAdviceForASlowNodeEmptiesItOnEveryRecommendedLayout(t *testing.T) {
+	onLayouts(t, 3, func(s *diskSite, spare bool) { // two nodes have no link to compare with
+		for _, f := range s.servers {
+			f.reportSlowLink("s2")
+		}
+		next := s.Problem(wire.RiskLinkSlow, "node s2 ").Next
+		if strings.Contains(next, "add another node") == spare {
+			s.t.Fatalf("the advice does not suit the layout: %s", next)
+		}
+		if !spare {
+			s.fakeServer("s9", 1, 99).reportSlowLink("s2")
+		}
+		s.Follow(next)
+		s.Healthy(wire.RiskMastersCount, wire.RiskDiskDrained)
+	})
+}
