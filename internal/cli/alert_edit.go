@@ -16,8 +16,8 @@ func newAlertEditCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "edit NAME", Short: "change an alert receiver",
 		Long: `Changes the settings that you give. The receiver gets the current problems again,
-and its undelivered messages are discarded. For another server, give the password
-or token again.` + alertExits,
+and its undelivered messages are discarded. For another server, TLS mode or CA,
+give the credentials again.` + alertExits,
 		Example: "  ashlar alert edit mail --to ops@example.com\n  ashlar alert edit pager --critical=false",
 		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, a []string) error { return o.edit(c, g, a[0]) },

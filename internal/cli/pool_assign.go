@@ -18,7 +18,7 @@ func newPoolAssignCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "assign PATH POOL", Short: "choose the pool for new files below a directory",
 		Long: `Stores new files below PATH in POOL, unless a subdirectory has its own pool.
-Existing data does not move. S3 uploads use the pool of the bucket's directory.
+Existing data does not move.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool assign main:/accounts safe
