@@ -77,7 +77,8 @@ func descriptorsOf(c *config.Serve, log *slog.Logger) descriptors {
 
 const raiseFileLimit = "set LimitNOFILE=1048576 in its systemd unit, or raise `ulimit -Hn`"
 
-// checkNewDisk fails if no descriptors remain for a disk in dir. A new disk takes those of its predecessor there.
+// checkNewDisk fails if no descriptors remain for a disk in dir. A replacement in the same directory reuses
+// the old disk's descriptors.
 func (d descriptors) checkNewDisk(current []config.Disk, dir string) error {
 	if len(current) < d.disks || d.disks == wire.DisksMax || slices.ContainsFunc(current, func(o config.Disk) bool { return o.Path == dir }) {
 		return nil
