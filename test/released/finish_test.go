@@ -28,7 +28,7 @@ func TestUpgradeFromThePreviousReleaseAndFinish(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
-	f, present := &harness.Fixture{Cluster: c.Cluster, T: t, Ctx: t.Context()}, harness.Binary()
+	f, present := c.fixture(t), harness.Binary()
 	refused := func(want string, args ...string) {
 		t.Helper()
 		if _, err := f.Try(args...); err == nil || !strings.Contains(err.Error(), want) {

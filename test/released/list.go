@@ -62,7 +62,10 @@ func Unpack(ctx context.Context, archive, dir string) error {
 	if err != nil {
 		return err
 	}
-	return run(ctx, to, "tar", "--extract", "--sparse", "--numeric-owner", "--same-permissions", "--file", abs)
+	if err := run(ctx, to, "tar", "--extract", "--sparse", "--numeric-owner", "--same-permissions", "--file", abs); err != nil {
+		return err
+	}
+	return relocateAddedDisk(to)
 }
 
 // List opens the cluster in dir/cluster and describes all that it has.

@@ -78,6 +78,16 @@ func opens(t *testing.T, archive string) {
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}
+	if c.HasAddedDisk() {
+		addedDiskStillWorks(t, c)
+	}
+	if c.HasRecoveryKey() {
+		recoveryKeyStillWorks(t, c)
+	}
+	if strings.Contains(commands, "smb user add --create-account") { // these commits also record pools in backups
+		smbAccountIsStillRequested(t, c)
+		backupStillAssignsPools(t, c)
+	}
 	if strings.Contains(commands, "upgrade status") { // this release may have further capabilities
 		if out, err := c.Run(t.Context(), "upgrade", "finish"); err != nil {
 			t.Errorf("ashlar upgrade finish: %v\n%s", err, out)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/checksum"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
@@ -12,9 +11,8 @@ import (
 
 // buckets stores objects of every kind, versions, locks and an unfinished upload, if the release has S3.
 func (c *making) buckets(ctx context.Context) error {
-	has, err := released.Commands(ctx, c.Binary)
-	if err != nil || !slices.Contains(has, "bucket create") {
-		return err
+	if !c.has("bucket create") {
+		return nil
 	}
 	s3, err := c.MakeBuckets(ctx)
 	if err != nil {
@@ -32,7 +30,7 @@ func (c *making) buckets(ctx context.Context) error {
 	put(locked, "history", "the second version")
 	put(locked, "deleted", "a version behind a delete marker")
 	note(locked.Delete(ctx, "deleted"))
-	if slices.Contains(has, "bucket retention set") {
+	if c.has("bucket retention set") {
 		put(locked, "dir/history", "a version with an origin")
 		put(locked, "dir/history", "its successor")
 		err = errors.Join(err, c.commands(ctx, "bucket retention set 30000d", "key create application --s3 --data-only --bucket "+released.PlainBucket))

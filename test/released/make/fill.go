@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,8 +24,12 @@ import (
 // making is a cluster that is being filled.
 type making struct {
 	*released.Cluster
-	dir string
+	dir     string
+	offered []string // see [released.Commands]
 }
+
+// has reports whether the release has a command or a flag.
+func (c *making) has(command string) bool { return slices.Contains(c.offered, command) }
 
 // commands runs ashlar commands, words separated by spaces.
 func (c *making) commands(ctx context.Context, lines ...string) error {
@@ -36,18 +41,29 @@ func (c *making) commands(ctx context.Context, lines ...string) error {
 	return nil
 }
 
+// addedDisk adds a disk to a running node, if the release can.
+func (c *making) addedDisk(ctx context.Context) error {
+	if !c.has("disk add") {
+		return nil
+	}
+	return c.AddDisk(ctx)
+}
+
 // fill makes a cluster in dir and kills it while it is written to. It returns how far
 // the file that was being written was acknowledged.
-func fill(ctx context.Context, binary, dir string) ([]byte, error) {
+func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, error) {
 	up, err := released.Open(ctx, binary, dir, "--base-port", "9500", "--portal", "127.0.0.1:3260", "--portal", "127.0.0.2:3260")
 	if err != nil {
 		return nil, err
 	}
-	c := &making{up, dir}
+	c := &making{up, dir, offered}
 	defer func() { c.Stop() }()
 	tree := filepath.Join(c.MountDir, "tree")
 	// The fourth master is sent a checkpoint: so there are tables in two stores.
 	if err := c.commands(ctx, "dev add --master --dir "+c.Dir, "status --wait"); err != nil {
+		return nil, err
+	}
+	if err := c.addedDisk(ctx); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(os.Mkdir(tree, 0o755), files(tree)); err != nil {
@@ -75,6 +91,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 		return nil, err
 	}
 	if err := c.backups(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.recoveryKey(ctx); err != nil {
 		return nil, err
 	}
 	if err := c.siteBackup(ctx); err != nil { // it exports the configuration, so it comes last

@@ -4,15 +4,12 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
-
-	"github.com/ashlarfs/ashlar/test/released"
 )
 
 // limits stores user quotas, a directory with its own pool and the access settings of S3, if the release has them.
 func (c *making) limits(ctx context.Context) error {
-	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "pool assign") {
-		return err
+	if !c.has("pool assign") {
+		return nil
 	}
 	local := filepath.Join(c.dir, "limited")
 	if err := os.WriteFile(local, text("limited", 12345), 0o644); err != nil {

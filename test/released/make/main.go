@@ -53,7 +53,11 @@ func store(ctx context.Context, commit string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	acked, err := fill(ctx, binary, dir)
+	commands, err := released.Commands(ctx, binary)
+	if err != nil {
+		return err
+	}
+	acked, err := fill(ctx, binary, dir, commands)
 	if err != nil {
 		return err
 	}
@@ -73,10 +77,6 @@ func store(ctx context.Context, commit string) error {
 		return err
 	}
 	list, err := released.List(ctx, binary, again)
-	if err != nil {
-		return err
-	}
-	commands, err := released.Commands(ctx, binary)
 	if err != nil {
 		return err
 	}

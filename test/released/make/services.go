@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -15,9 +14,8 @@ import (
 
 // services makes keys, and by one of them all else that the first release had not.
 func (c *making) services(ctx context.Context) error {
-	has, err := released.Commands(ctx, c.Binary)
-	if err != nil || !slices.Contains(has, "key create") {
-		return err
+	if !c.has("key create") {
+		return nil
 	}
 	pass := filepath.Join(c.dir, "pass")
 	if err := os.Mkdir(filepath.Dir(c.Key("ops")), 0o700); err != nil {
@@ -42,12 +40,15 @@ func (c *making) services(ctx context.Context) error {
 	} {
 		lines = append(lines, "--cluster "+c.Key("ops")+" "+l)
 	}
-	if slices.Contains(has, "smb privilege grant") {
+	if c.has("smb privilege grant") {
 		lines = append(lines,
 			"smb privilege grant alice SeBackupPrivilege",
 			"share add homes main:/tree",
 			"share add macs main:/tree/group --time-machine --time-machine-size 1GiB",
 			"export add small:/ --to 198.51.100.0/24 --manage-gids --ino32")
+	}
+	if c.has("smb user add --create-account") { // SMB stays disabled, so the machine gets no account
+		lines = append(lines, "smb user add carol --create-account --password-file "+pass)
 	}
 	return c.commands(ctx, lines...)
 }

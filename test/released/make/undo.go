@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/ashlarfs/ashlar/test/released"
 )
@@ -12,8 +11,8 @@ import (
 // undo stores volume snapshots and files in the trash, if the release has them. In the snapshot "first", one
 // file shares its layer with the live file, one has been replaced since, and one is in the trash.
 func (c *making) undo(ctx context.Context) error {
-	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "trash restore") {
-		return err
+	if !c.has("trash restore") {
+		return nil
 	}
 	local := filepath.Join(c.dir, "text")
 	put := func(name, text string) error {
