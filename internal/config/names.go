@@ -1,6 +1,17 @@
 package config
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
+
+var nameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// ValidName tells whether s can name a node, pool or volume.
+func ValidName(s string) bool { return nameRE.MatchString(s) }
+
+// NameRule says in words what ValidName wants.
+const NameRule = "a name must have 1 to 63 letters, digits, dots, dashes or underscores, and begin with a letter or digit"
 
 // CompareNames orders names for display. Names that differ only in a trailing number are ordered by
 // that number, so n2 comes before n10.
