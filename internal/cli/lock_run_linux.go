@@ -36,7 +36,8 @@ another client can acquire the lock as soon as half a second after it is lost.
 
 Signals go to COMMAND's process group. If standard input is a terminal, they go
 only to COMMAND, and only SIGTERM is forwarded. If ashlar itself is killed,
-COMMAND is killed too, but not its children.
+COMMAND is killed too, unless it has changed its user or group. Its children
+keep running.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
