@@ -64,6 +64,23 @@ func TestAnOutdatedChunkDoesNotReplaceAFileThatWasLostWithItsCatalog(t *testing.
 	})
 }
 
+// The masters drain a disk for damage that it has not inherited.
+func TestAnUnfinishedDeletionDoesNotCountAgainstADiskWithARebuiltCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.remove(5)
+		n := c.nodes[0]
+		n.stop()
+		n.remove(t, "disk/catalog.log")
+		n.start()
+		c.rejoin(1, 2)
+		if s := n.cs.disks[0].store; s.Damaged() != 1 || s.Inherited() != 1 {
+			t.Errorf("%d damaged blocks, of which %d are inherited; want 1 and 1", s.Damaged(), s.Inherited())
+		}
+	})
+}
+
 func TestARebuiltCatalogTakesNoDeletedFileBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := damagedTestbed(t, 2, 0, 1)

@@ -232,8 +232,8 @@ func (d *Disk) Damaged() uint64 { return d.damaged.Load() }
 // gone with their chunk.
 func (d *Disk) Healed() uint64 { return d.healed.Load() }
 
-// Inherited returns how many of those that Damaged counts came damaged from another
-// disk, of which nobody had a good copy: they tell nothing of this one.
+// Inherited returns how many blocks in Damaged prove no fault of this disk. They came damaged from
+// another disk, or AddMissing has added their chunk.
 func (d *Disk) Inherited() uint64 { return d.inherited.Load() }
 
 // TakeWritten reports whether a chunk was written since the last call.

@@ -330,13 +330,18 @@ func (d *Disk) AddMissing(k Key, epoch ashlar.Epoch) error {
 	defer d.unlock(c)
 	v := d.catalog
 	e, err := v.lock(k)
-	if err == nil && !e.listed() {
+	added := err == nil && !e.listed()
+	if added {
 		rebuiltIn := v.group(k.Group).rebuiltIn
 		v.put(&entry{key: k, row: row{epoch: min(cmp.Or(epoch, rebuiltIn), rebuiltIn), durable: true, partial: true, missing: true}})
-		d.handles.forget(c) // it says that the chunk is absent
 	}
 	if v.unlock(e); err != nil {
 		return err
+	}
+	if added {
+		// An unfinished write or deletion also leaves a chunk on other replicas only, so this disk may be healthy.
+		d.inherited.Add(d.spoilt(c, Region{headerBlock * block, block}))
+		d.handles.forget(c) // it says that the chunk is absent
 	}
 	return v.sync()
 }
