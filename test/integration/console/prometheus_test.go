@@ -91,6 +91,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 		t.Errorf("for the cluster's own hosts:\n%s", got)
 	}
 	c.Ashlar("quota", "set", "main:/", "--bytes", "1GiB", "--inodes", "100")
+	c.Ashlar("quota", "set", "main:/", "--user", "7", "--bytes", "1GiB")
 	c.Check(c.client.Admin().AddAddress(t.Context(), admin.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
 	want(`sum(up) == 9`)
 	c.native("a")
