@@ -53,7 +53,6 @@ func (v *recovery) run() {
 		t.l.health.noteFailure(t.group, err)
 		t.l.s.log.Warn("cannot verify the chunks that may have lost unsynced writes; retrying", "group", t.group, "err", err)
 	}
-	t.d.store.SetVerified(t.group)
 	t.mu.Lock()
 	t.recovered = true
 	t.mu.Unlock()
@@ -76,8 +75,8 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	}
 	r := t.repairer(e)
 	r.Patient = patient
-	for _, m := range t.lastPeers {
-		if err := v.fillHoles(ctx, r, m); err != nil && (patient || t.d.failed() != nil) {
+	for _, p := range r.Peers {
+		if err := v.fillHoles(ctx, r, p.Disk); err != nil && (patient || t.d.failed() != nil) {
 			return err
 		}
 	}
@@ -95,14 +94,14 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 			return err
 		}
 	}
-	return nil
+	return t.guarded(e, func() error { return t.epochs.recovered(e) })
 }
 
 // fillHoles copies the blocks that only another replica has. The catalog may lack the last second, so a
 // hole in a marked extent, or a missing chunk, may be a loss of synced data (I-11).
 func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) error {
 	t, store := v.t, v.t.d.store
-	if !store.Unverified(t.group) || t.before == 0 || t.memberOn(m).Disk == 0 {
+	if !store.Unverified(t.group) || !t.powerLoss.mayHaveBeenInSync(m) {
 		return nil
 	}
 	if current, err := r.WasInSync(ctx, t.group, m, t.before); !current {

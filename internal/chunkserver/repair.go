@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"context"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -39,7 +38,7 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	r.Patient = r.Primary && t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience // the other nodes may be starting too
 	for _, m := range t.sm.Config().Members {
 		if m.Disk != t.d.number() {
-			r.Peers = append(r.Peers, repair.Peer{Member: m, MissedNoSync: t.lostPower && slices.Contains(t.lastPeers, m.Disk)})
+			r.Peers = append(r.Peers, repair.Peer{Member: m})
 		}
 	}
 	return r
@@ -119,6 +118,10 @@ func (c repairCluster) RemovedDisks(ctx context.Context, disks []ashlar.DiskID) 
 
 func (c repairCluster) ReportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error {
 	return c.t.l.reportAmbiguous(ctx, k, origin, blocks)
+}
+
+func (c repairCluster) MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool {
+	return c.t.powerLoss.missedNoSync(disk, lastInSync)
 }
 
 func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }

@@ -23,10 +23,9 @@ type replica struct {
 	d      *disk
 	group  ashlar.PGID
 	listed atomic.Bool // the masters list this member
-	// lastPeers are the other members that were in sync when this one last was.
-	lastPeers []ashlar.DiskID
-	// lostPower says that the group was unverified when the replica was made.
-	lostPower bool
+
+	epochs    epochRecorder
+	powerLoss *powerLoss // as of the time when the replica was made
 	// orderMissed says that an offline member has missed a truncation or merge since the replica was made.
 	orderMissed atomic.Bool
 
@@ -108,14 +107,9 @@ func newReplica(l *incarnation, d *disk, k replicaKey) *replica {
 	}
 	t.target.t = t
 	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
-	rec := lastMembership(d.store, k.group)
 	t.merger.t = t
-	t.before, t.lostPower = rec.LastInSync, d.store.Unverified(k.group)
-	for _, m := range rec.Config.Members {
-		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
-			t.lastPeers = append(t.lastPeers, m.Disk)
-		}
-	}
+	t.epochs.d, t.epochs.group = d, k.group
+	t.before, t.powerLoss = lastMembership(d.store, k.group).LastInSync, newPowerLoss(d.store, k.group)
 	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
 	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
 	o.Horizons, o.Amnesia = d.slots.forgotten()
@@ -288,15 +282,10 @@ func (t *replica) record(e ashlar.Epoch) {
 	if cfg.Epoch != e {
 		return
 	}
-	rec := lastMembership(t.d.store, t.group)
-	rec.Config, rec.Adopted = cfg, e
 	if cfg.Primary() != cfg.Index(t.d.number()) {
 		t.scrubs.NoteDemotion()
 	}
-	if at := cfg.Index(t.d.number()); at >= 0 && cfg.Members[at].State == ashlar.InSync {
-		rec.LastInSync = e
-	}
-	if err := t.d.store.SetGroup(rec); err != nil {
+	if err := t.epochs.record(cfg); err != nil {
 		t.l.s.log.Error("cannot record the new epoch of a placement group on disk", "group", t.group, "epoch", e, "err", err)
 		return // the disk is lost, and with it this replica
 	}

@@ -352,7 +352,8 @@ func (v *catalog) adjust(k Key, o *catalogOpening, survived bool) error {
 		v.clearDigests(e, marked|s.data)
 	}
 	// A sync makes the content epoch durable, so only the unsynced writes in a file can be newer.
-	if e.epoch == 0 || lagging && !e.missing && (unsynced && marked != 0 || s.torn != 0) {
+	// An earlier opening may have accounted for the torn ones.
+	if e.epoch == 0 || lagging && !e.missing && (unsynced && marked != 0 || s.torn != 0 && !(d.id.epochSyncs && o.adjusted)) {
 		e.epoch = next - 1
 	}
 	if e.header == 0 && !e.unread || lagging {

@@ -70,6 +70,18 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	return nil
 }
 
+// lostWithHeader returns the record of a region that is lost together with the header of its chunk.
+// A chunk that changed in the epoch of a power loss may have no digest. Its blocks count as torn, so
+// that the other replicas of that epoch stay current for them after a restart (I-16).
+func (d *Disk) lostWithHeader(k Key, epoch ashlar.Epoch) region {
+	lost := lostRegion(1, noData)
+	lost.epoch, lost.since = epoch, d.ContentEpoch(k)
+	if rec, _ := d.Group(k.Group); d.Unverified(k.Group) && lost.since != 0 && lost.since == rec.LastInSync {
+		lost.torn = 1<<perRegion - 1
+	}
+	return lost
+}
+
 // loseZeros makes the blocks Lost whose records may have been zeroed, durably: the
 // header must not be there before. c.wmu must be held.
 func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) error {
@@ -88,8 +100,7 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	if _, stacked := d.Stacked(c.key.Group, c.key.Layer); stacked {
 		c.adoptRenamedRecords(f, b, size)
 	}
-	lost, known := lostRegion(1, noData), d.catalog.about(c.key)
-	lost.epoch, lost.since = epoch, known.epoch
+	lost, known := d.lostWithHeader(c.key, epoch), d.catalog.about(c.key)
 	// A valid record beside the header shows that the page was not zeroed. Blank records are then no
 	// more doubtful than under an intact header, unless they have data.
 	var first metaPage
@@ -188,8 +199,7 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 	regions := int(h.size / ashlar.RegionSize)
 	b := make([]byte, recordOff(regions))
 	h.encode(b)
-	lost, known, end := lostRegion(1, noData), d.catalog.about(c.key), 0
-	lost.epoch, lost.since = h.changed, known.epoch
+	lost, known, end := d.lostWithHeader(c.key, h.changed), d.catalog.about(c.key), 0
 	for i := range regions {
 		if known.mayHave(i) {
 			page, _ := metaPageOf(i)

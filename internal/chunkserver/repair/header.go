@@ -61,7 +61,7 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 				return file, false
 			}
 		}
-		if c := (Copy{Block: theirs.List[0], InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync}); e.current(&c) {
+		if c := r.copyOn(p, theirs, theirs.List[0]); e.current(&c) {
 			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent
 		}
 	}

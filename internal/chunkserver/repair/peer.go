@@ -61,6 +61,11 @@ func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunks
 	return out
 }
 
+// copyOn returns one of the blocks that a replica has sent.
+func (r *Repairer) copyOn(p Peer, theirs *wire.Blocks, b wire.Block) Copy {
+	return Copy{Block: b, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: r.Cluster.MissedNoSync(p.Disk, theirs.LastInSync)}
+}
+
 // mustRead is read for a caller that cannot continue without the answer.
 func (r *Repairer) mustRead(ctx context.Context, disk ashlar.DiskID, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch) (*wire.Blocks, error) {
 	if theirs := r.read(ctx, r.peer(disk), k, at, since); theirs != nil {

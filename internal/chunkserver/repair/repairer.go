@@ -30,6 +30,8 @@ type Cluster interface {
 	RemovedDisks(ctx context.Context, disks []ashlar.DiskID) ([]ashlar.DiskID, error)
 	// ReportAmbiguous has the masters list the file of blocks that are about to be accepted.
 	ReportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error
+	// MissedNoSync returns that field of a Copy.
+	MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool
 	// Schedule has all of a chunk repaired in the background.
 	Schedule(k chunkstore.Key)
 }
@@ -39,8 +41,6 @@ type Peer struct {
 	ashlar.Member
 	// Replaced says that it is no longer a member.
 	Replaced bool
-	// MissedNoSync is as in Copy.
-	MissedNoSync bool
 }
 
 func (p *Peer) inSync() bool  { return !p.Replaced && p.State == ashlar.InSync }

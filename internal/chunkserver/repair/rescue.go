@@ -101,5 +101,6 @@ func (r *Repairer) covered(k chunkstore.Key, ranges []chunkstore.Region) bool {
 
 // wasWritten reports whether a write to a block is known to have completed.
 func wasWritten(b wire.Block) bool {
-	return b.State != chunkstore.Absent && !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten)
+	fileLost := b.Is(wire.BlockRecorded) && !b.Is(wire.BlockKnown|wire.BlockBadRecord) // no torn write explains that
+	return fileLost || b.State != chunkstore.Absent && !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten)
 }

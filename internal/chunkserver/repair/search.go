@@ -123,8 +123,8 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	s.sources = append(s.sources, source{theirs.End, p.Replaced})
 	for i := range s.evidence {
 		e := &s.evidence[i]
-		c := Copy{Block: wire.Block{State: chunkstore.Lost}, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: p.MissedNoSync, Place: place}
-		c.OtherFile = place != SameLayer && theirs.Owner != s.own.Owner
+		c := s.r.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
+		c.Place, c.OtherFile = place, place != SameLayer && theirs.Owner != s.own.Owner
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
