@@ -48,6 +48,8 @@ func checkMounts(mountOf func(string) (drive.Mount, error), dir, data string, sy
 	switch {
 	case err != nil:
 		return err
+	case m.Type == "fuse.ashlar": // its writes would wait for each other
+		return fmt.Errorf("the directory is on the Ashlar volume that is mounted at %s; use a local drive", m.Dir)
 	case slices.Contains(m.Options, "ro"):
 		return errors.New("the file system is read-only for the node; mount it for writing, and check the kernel log")
 	case systemDisk || m.Dir == dir:
