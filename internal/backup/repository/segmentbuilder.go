@@ -74,6 +74,7 @@ func (b *segmentBuilder) add(r *stream.Record) error {
 }
 
 // full counts data before compression, which bounds the work that an interruption loses.
+// Its two limits also keep a segment far below blocksMax, because each closed block uses up a share of one.
 func (b *segmentBuilder) full(dataMax uint64) bool {
 	return b.progress.Bytes >= dataMax || len(b.records) >= indexTarget
 }
@@ -137,7 +138,7 @@ func (b *segmentBuilder) finish() (segment, []byte, error) {
 	c := wire.Encoder(nil)
 	codeBlocks(c, &b.blocks)
 	index, err := seal(append(c.Bytes(), b.records...), b.recipients)
-	if err = cmp.Or(b.err, err); err != nil {
+	if err = cmp.Or(b.err, c.Err(), err); err != nil {
 		return segment{}, nil, err
 	}
 	out, offset := append(b.out, index...), len(b.out)
