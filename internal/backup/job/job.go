@@ -161,7 +161,7 @@ func (j *Job) seal(ctx context.Context, cluster secretSource, secretKey string) 
 // OpenStore opens the job's store with its stored credentials. A directory is opened on this machine.
 func (j *Job) OpenStore(ctx context.Context, cluster secretSource, options ...store.Option) (store.Store, error) {
 	if !j.IsS3() {
-		return store.Open(j.Config, "")
+		return store.Open(j.Config, "", options...)
 	}
 	secret, err := cluster.Secret(ctx)
 	if err != nil {

@@ -132,6 +132,8 @@ func isClosed(c <-chan struct{}) bool {
 func (r *run) openStore(ctx context.Context) (err error) {
 	if r.OpenStore != nil {
 		r.store, err = r.OpenStore(ctx, r.job)
+	} else if !r.job.IsS3() { // A run must not wait for a directory, because another disk may appear there.
+		r.store, err = r.job.OpenStore(ctx, r.Client.Admin())
 	} else {
 		r.store, err = r.job.OpenStore(ctx, r.Client.Admin(), store.OnRetry(func(text string) { r.retrying.Store(text) }))
 	}

@@ -37,6 +37,8 @@ type directory struct {
 	pacer pacer
 	// confined is set in ConsoleDir. A symbolic link on the disk or NAS there must not lead a node to its other files.
 	confined bool
+	usage    func(path string) (vfs.Usage, error) // statfs
+	retrier
 }
 
 func (d *directory) String() string { return d.path }
@@ -124,6 +126,7 @@ func (d *directory) withRoot(f func(*os.Root) error) error {
 	} else if err != nil {
 		return err
 	}
+	d.responded.Store(true)
 	return f(root)
 }
 
@@ -227,8 +230,11 @@ func removeAbandoned(root *os.Root) {
 }
 
 func (d *directory) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	if err := checkName(name); err != nil {
+		return nil, err
+	}
 	var data []byte
-	err := d.useObject(ctx, "read", name, func(root *os.Root) error {
+	err := d.read(ctx, func(root *os.Root) error {
 		f, err := root.Open(name)
 		if err != nil {
 			return err
@@ -243,7 +249,7 @@ func (d *directory) Read(ctx context.Context, name string, offset, length int64)
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, describe(d, "read", name, err)
 	}
 	return data, nil
 }
@@ -259,7 +265,8 @@ func available(size, offset, length int64) int64 {
 
 func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	var objects []Object
-	err := d.use(ctx, func(root *os.Root) error {
+	err := d.read(ctx, func(root *os.Root) error {
+		objects = nil
 		return fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 			var info fs.FileInfo
 			switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // Config says where a store is and how to reach it. It contains no secret.
@@ -104,18 +105,31 @@ func notInName(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-._", r)
 }
 
-// Option changes how an S3 store is accessed. A directory ignores it.
-type Option func(*bucket)
+// Option changes how a store is accessed.
+type Option func(*settings)
+
+type settings struct {
+	token  string
+	notify func(string)
+}
+
+func applyOptions(options []Option) (s settings) {
+	for _, apply := range options {
+		apply(&s)
+	}
+	return s
+}
 
 // SessionToken gives the token of temporary credentials.
 func SessionToken(token string) Option {
-	return func(b *bucket) { b.token = strings.TrimSpace(token) }
+	return func(s *settings) { s.token = strings.TrimSpace(token) }
 }
 
 // OnRetry makes the store call notify about once a minute while it retries failed requests, and with
 // an empty text when the retries have ended. The calls are not concurrent.
+// A directory retries only with this option, and only Read and List.
 func OnRetry(notify func(text string)) Option {
-	return func(b *bucket) { b.notices.notify = notify }
+	return func(s *settings) { s.notify = notify }
 }
 
 // Open returns the store that c describes, without accessing it. secret is the secret key for S3.
@@ -126,7 +140,10 @@ func Open(c Config, secret string, options ...Option) (Store, error) {
 		return nil, err
 	}
 	if !c.IsS3() {
-		return &directory{path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real), confined: filepath.Dir(c.Location) == ConsoleDir}, nil
+		return &directory{
+			path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real), confined: filepath.Dir(c.Location) == ConsoleDir,
+			usage: vfs.OS.Usage, retrier: retrier{clock: clock.Real, notices: notices{notify: applyOptions(options).notify}},
+		}, nil
 	}
 	s, err := newBucket(c, secret, clock.Real, options...)
 	if err != nil {

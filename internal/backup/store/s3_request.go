@@ -32,6 +32,8 @@ const (
 	stallTimeout = 2 * time.Minute
 	// responseMax is the largest response. It is far above the size of any object of a backup.
 	responseMax = 1 << 30
+	// redirectsMax limits the changes of the region in one request.
+	redirectsMax = 3
 )
 
 var (
@@ -48,13 +50,10 @@ type bucket struct {
 	secret *sigv4.Secret
 	token  string
 	http   *http.Client
-	clock  clock.Clock
 	pacer  pacer
 
-	notices notices
-	route   atomic.Pointer[route]
-	// responded is set when the server has sent any response.
-	responded atomic.Bool
+	retrier
+	route atomic.Pointer[route]
 	// unconditional is set when the server has refused If-None-Match as unsupported.
 	unconditional atomic.Bool
 }
@@ -82,14 +81,15 @@ func newBucket(c Config, secret string, clk clock.Clock, options ...Option) (*bu
 	}
 	// A redirect would send the request to a server that the user has not chosen. See [bucket.redirect].
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	o := applyOptions(options)
+	if o.notify == nil {
+		o.notify = func(string) {}
+	}
 	b := &bucket{
-		config: c, base: *base, name: name, prefix: prefix, secret: sigv4.NewSecret(secret), clock: clk, pacer: newPacer(c.Bandwidth, clk),
-		http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, notices: notices{notify: func(string) {}},
+		config: c, base: *base, name: name, prefix: prefix, secret: sigv4.NewSecret(secret), token: o.token, pacer: newPacer(c.Bandwidth, clk),
+		http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, retrier: retrier{clock: clk, notices: notices{notify: o.notify}},
 	}
 	b.route.Store(&route{base.Host, cmp.Or(c.Region, "us-east-1")})
-	for _, apply := range options {
-		apply(b)
-	}
 	return b, nil
 }
 
@@ -103,6 +103,29 @@ type request struct {
 	digest      *[sha256.Size]byte // of the body; nil if there is none
 	// offset and length are the range of a GET that has a Range header, as in [Store.Read].
 	offset, length int64
+}
+
+// do sends a request. It repeats the request in the bucket's region, and after a temporary failure.
+func (b *bucket) do(ctx context.Context, r request) (body []byte, err error) {
+	digest := sha256.Sum256(nil)
+	if r.digest != nil {
+		digest = *r.digest
+	}
+	redirects := 0
+	err = b.retry(ctx, b, temporary, func() (err error) {
+		for ; ; redirects++ {
+			via := b.route.Load()
+			if body, err = b.attempt(ctx, via, r, digest); err == nil {
+				return nil
+			}
+			next := b.redirect(via, err)
+			if next == nil || redirects == redirectsMax {
+				return err
+			}
+			b.route.Store(next)
+		}
+	})
+	return body, err
 }
 
 func (b *bucket) attempt(ctx context.Context, via *route, r request, digest [sha256.Size]byte) ([]byte, error) {

@@ -2,11 +2,11 @@ package store
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
@@ -22,62 +22,58 @@ const (
 	// noticeAfter is how long a request fails before it is reported, and noticeEvery the interval between reports.
 	noticeAfter = 2 * time.Second
 	noticeEvery = time.Minute
-	// redirectsMax limits the changes of the region in one request.
-	redirectsMax = 3
 )
 
 // checkKey marks the context of a check for which a user waits.
 type checkKey struct{}
 
-// do sends a request. It repeats the request in the bucket's region, and after a temporary failure.
-func (b *bucket) do(ctx context.Context, r request) ([]byte, error) {
-	digest := sha256.Sum256(nil)
-	if r.digest != nil {
-		digest = *r.digest
-	}
+// retrier repeats the requests of one store.
+type retrier struct {
+	clock   clock.Clock
+	notices notices
+	// responded is set when the server has sent any response, or the directory was found.
+	responded atomic.Bool
+}
+
+// retry calls attempt until it succeeds, fails permanently, or has failed for too long.
+func (r *retrier) retry(ctx context.Context, s Store, temporary func(error) bool, attempt func() error) error {
 	pauses := backoff.Backoff{Min: 250 * time.Millisecond, Max: 30 * time.Second}
 	var failing clock.Time // end of the first failed attempt
 	var delayed bool
-	for failures, redirects := 0, 0; ; {
-		via := b.route.Load()
-		body, err := b.attempt(ctx, via, r, digest)
+	for failures := 0; ; {
+		err := attempt()
 		if err == nil {
-			return body, nil
+			return nil
 		} else if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if next := b.redirect(via, err); next != nil && redirects < redirectsMax {
-			b.route.Store(next)
-			redirects++
-			continue
+			return ctx.Err()
 		}
 		if !temporary(err) {
-			return nil, err
+			return err
 		}
 		if failures++; failures == 1 {
-			failing = b.clock.Now()
+			failing = r.clock.Now()
 		}
-		limit, elapsed := b.retryLimit(ctx), b.clock.Now().Sub(failing)
+		limit, elapsed := r.retryLimit(ctx), r.clock.Now().Sub(failing)
 		if elapsed >= limit {
-			return nil, fmt.Errorf("%w (after %d attempts in %v)", err, failures, elapsed.Round(time.Second))
+			return fmt.Errorf("%w (after %d attempts in %v)", err, failures, elapsed.Round(time.Second))
 		}
 		pause := min(pauseAfter(err, pauses.Next()), limit-elapsed)
 		if limit == retryLong && elapsed+pause >= noticeAfter {
 			if !delayed {
 				delayed = true
-				b.notices.begin()
-				defer b.notices.end()
+				r.notices.begin()
+				defer r.notices.end()
 			}
-			b.notices.report(b.clock.Now(), fmt.Sprintf("a request to %s failed, and is retried for up to %d more minutes: %v", b, (limit-elapsed+time.Minute-1)/time.Minute, err))
+			r.notices.report(r.clock.Now(), fmt.Sprintf("a request to %s failed, and is retried for up to %d more minutes: %v", s, (limit-elapsed+time.Minute-1)/time.Minute, err))
 		}
-		if !clock.Sleep(ctx, b.clock, pause) {
-			return nil, ctx.Err()
+		if !clock.Sleep(ctx, r.clock, pause) {
+			return ctx.Err()
 		}
 	}
 }
 
-func (b *bucket) retryLimit(ctx context.Context) time.Duration {
-	if ctx.Value(checkKey{}) != nil || !b.responded.Load() {
+func (r *retrier) retryLimit(ctx context.Context) time.Duration {
+	if ctx.Value(checkKey{}) != nil || !r.responded.Load() {
 		return retryShort
 	}
 	return retryLong
