@@ -127,6 +127,8 @@ func (r *lostRestore) conclude(e LostEntry, err error) error {
 	case refused:
 	case errors.Is(err, ashlar.Quota):
 		err = errOverQuota
+	case errors.Is(err, ashlar.CrossVolume):
+		err = errors.New("it is a hard link to a file under another directory quota; repeat the command to restore it as a separate file")
 	case isExisting(err):
 		err = errNameInUse
 	case isAbsent(err):

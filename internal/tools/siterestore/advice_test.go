@@ -35,13 +35,13 @@ func TestARetryThatExceedsAQuotaAsksToRaiseIt(t *testing.T) {
 	s.Check(errors.Join(old.Mkdir("dir", 0o755), old.WriteFile("dir/f", data, 0o600), old.Chown("dir/f", 1001, 0), old.Sync()))
 	s.backUpDamaged("format = 1", true)
 	s.expectProblem("/dir/f", "bytes are missing")
-	s.Ashlar("quota", "set", "new:/dir", "--bytes", "4MiB")
-	s.Ashlar("quota", "set", "new:/", "--user", "1001", "--bytes", "1MiB") // does not limit the retry
+	s.setQuota("new:/dir", "--bytes", "4MiB")
+	s.setQuota("new:/", "--user", "1001", "--bytes", "1MiB") // does not limit the retry
 	s.store.damaged = nil
 	if hint := s.expectProblem("/dir/f", "raise that quota"); strings.Contains(hint, "repair the store") {
 		t.Errorf("the store is intact, but the hint is %q", hint)
 	}
-	s.Ashlar("quota", "set", "new:/dir", "--bytes", "7MiB")
+	s.setQuota("new:/dir", "--bytes", "7MiB")
 	_, err := s.restore(s.Ctx, func(siteconfig.Change) {})
 	s.Check(err)
 	if got, err := s.volume("new").ReadFile("dir/f"); !bytes.Equal(got, data) {
