@@ -138,11 +138,17 @@ func cleanReceiver(_ context.Context, r *review, want, have *receiver) error {
 	if err := want.Prepare(r.live.secret, want.Credentials); err != nil {
 		return err
 	}
+	// Other CA certificates would let another server use the same name.
+	tlsChanged := have != nil && (want.TLS != have.TLS || want.Authorities != have.Authorities)
 	switch {
 	case r.given("server") && want.Server != server:
 		return errors.New("server differs from the server in url; give the new url, and omit server")
 	case have != nil && want.Server != have.Server && want.Password != "" && !r.given("password"):
 		return errors.New("the stored password is not sent to another server; add the setting password")
+	case tlsChanged && want.URL != "" && !r.given("url"):
+		return errors.New("the stored URL is only for the present CA certificates; add the setting url")
+	case tlsChanged && want.Password != "" && !r.given("password"):
+		return errors.New("the stored password is only for the present TLS mode and CA certificates; add the setting password")
 	}
 	return nil
 }
