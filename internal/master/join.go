@@ -87,13 +87,20 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 	return &identity{ID: memberID(c.Cluster, c.Name, 0), First: first}, nil, nil
 }
 
-// checkDisksUnused returns a problem if a chunk disk shows that the cluster exists already.
+// checkDisksUnused returns a problem if a chunk disk shows that the cluster exists already, or if a
+// known node does not report its disks.
 func (m *Master) checkDisksUnused() *wire.Risk {
 	c := &m.cfg
-	for i, reply := range askEach(m.ctx, append([]string{c.Addr}, c.knownAddrs(false)...), c.diskPositions) {
+	var waiting *wire.Risk
+	addrs := append([]string{c.Addr}, c.knownAddrs(false)...)
+	for i, reply := range askEach(m.ctx, addrs, c.diskPositions) {
 		if reply == nil {
 			if i == 0 && c.Chunkserver {
 				return c.waitingProblem("its chunkserver is still opening the disks", "see the log of this node")
+			}
+			if i > 0 {
+				waiting = c.waitingProblem("its directory is empty, and the node at "+addrs[i]+" does not report whether its disks belong to an existing cluster",
+					"start that node, or check its network; if it is permanently lost, restart this node")
 			}
 			continue
 		}
@@ -104,7 +111,7 @@ func (m *Master) checkDisksUnused() *wire.Risk {
 			}
 		}
 	}
-	return nil
+	return waiting
 }
 
 // placeIn finds this master in an existing cluster. Only the leader knows

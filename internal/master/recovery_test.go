@@ -274,3 +274,25 @@ func TestAnEmptyMasterFoundsNoClusterOverUsedDisks(t *testing.T) {
 		c.wantNoLeader()
 	})
 }
+
+func TestAnEmptyMasterWaitsForANodeThatDoesNotReportItsDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoles(t, 1, nil)
+		disk := c.diskNode("d1", 1)
+		c.down("m1")
+		c.wipe("m1")
+		disk.away.Store(true)
+		c.tune = func(cfg *Config) { cfg.recovery = newRecovery(); cfg.recovery.addContact(disk.addr, false) }
+		c.up("m1")
+		c.awaitProblem("m1", wire.RiskMasterWaiting, "the node at "+disk.addr+" does not report")
+		disk.away.Store(false)
+		c.awaitProblem("m1", wire.RiskMasterWaiting, "belongs to an existing cluster")
+		c.wantNoLeader()
+
+		disk.stop() // The advice for a node that is gone is a restart.
+		c.down("m1")
+		c.tune = nil
+		c.up("m1")
+		c.awaitHealthy("m1")
+	})
+}
