@@ -163,6 +163,8 @@ func (c cluster) testUnresponsiveGateway(t *testing.T) {
 	sdk, err := client.Dial(c.Ctx, c.ClientFile())
 	c.Check(err)
 	defer func() { c.Check(sdk.Close(c.Ctx)) }()
+	const target = "iqn.2026-01.com.example:mute"
+	c.Ashlar("target", "create", target, "--id", "77")
 	lock, err := sdk.Lock(c.Ctx, state.GatewayLocks+"mute", client.EX)
 	c.Check(err)
 	c.Check(admin.ChangeGateway(c.Ctx, c.conn, "mute", func(g *admin.Gateway) { g.Name, g.Away = "mute", true }))
@@ -178,7 +180,13 @@ func (c cluster) testUnresponsiveGateway(t *testing.T) {
 		}
 		cancel()
 	}
+	for _, command := range []string{"target delete 77", "tgtadm --mode target --op delete --tid 77", "tgt-admin --delete " + target} {
+		if _, err := c.Try(strings.Fields(command)...); err == nil || !strings.Contains(err.Error(), "gateway mute does not respond") {
+			t.Errorf("%s, while the gateway may have initiators: %v", command, err)
+		}
+	}
 	c.Check(lock.Unlock(c.Ctx))
+	c.Ashlar("target", "delete", target)
 	for _, wait := range waits {
 		c.Check(wait(c.Ctx))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -62,6 +64,27 @@ func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error)
 		return err
 	}
 	return nil
+}
+
+// AllSessions lists the iSCSI sessions of all gateways. It fails if a gateway does not respond but
+// still has its lock, because that gateway may serve initiators.
+func (c configured) AllSessions(ctx context.Context) (all []ashlar.TargetSession, err error) {
+	gateways, err := c.GatewayInfos(ctx)
+	if err != nil {
+		return nil, err
+	}
+	locks, err := c.Locks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range gateways {
+		if !g.Answers && slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
+			return nil, hintf(failf(ashlar.Busy, "cannot check for logged-in initiators: gateway %s does not respond, but may still serve them", g.Name),
+				"check that this machine can reach %s and try again, or add --force", g.Addr)
+		}
+		all = append(all, g.Sessions...)
+	}
+	return all, nil
 }
 
 // onTargets runs fn with the configuration of the named cluster.
@@ -343,8 +366,8 @@ func newTargetDeleteCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TARGET", Short: "delete a target",
 		Long: `Deletes an iSCSI target. The images and files behind its LUNs are kept. The
-command fails while a gateway reports a logged-in initiator, unless you add
---force, which logs the initiators out.
+command fails while an initiator is logged in or a running gateway does not
+respond, unless you add --force, which logs the initiators out.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target delete iqn.2026-01.com.example:disk1
@@ -367,7 +390,7 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 			return err
 		}
 		if !force {
-			in, err := c.TargetSessions(ctx)
+			in, err := c.AllSessions(ctx)
 			if err != nil {
 				return err
 			}

@@ -216,9 +216,11 @@ func (a *adminCommand) each(ctx context.Context, c Cluster) error {
 	if err != nil {
 		return err
 	}
-	in, err := c.Sessions(ctx)
-	if err != nil {
-		return err
+	var in []ashlar.TargetSession
+	if a.do == 'D' && !a.force {
+		if in, err = c.AllSessions(ctx); err != nil {
+			return err
+		}
 	}
 	used := map[string]bool{}
 	for _, s := range in {
@@ -230,7 +232,7 @@ func (a *adminCommand) each(ctx context.Context, c Cluster) error {
 		switch {
 		case !a.means(t):
 			continue
-		case a.do == 'D' && used[t.Name] && !a.force:
+		case used[t.Name]:
 			fmt.Fprintf(a.std.Out, "# Target with tid %d (%s) is in use, it won't be deleted.\n", t.ID, t.Name)
 		case a.pretend:
 			fmt.Fprintln(a.std.Out, a.line(t))

@@ -31,6 +31,8 @@ type Cluster interface {
 	Cluster() ashlar.ClusterID
 	// Sessions lists who is logged in, on whichever gateway.
 	Sessions(ctx context.Context) ([]ashlar.TargetSession, error)
+	// AllSessions is like Sessions, but fails if an unreachable gateway may have sessions.
+	AllSessions(ctx context.Context) ([]ashlar.TargetSession, error)
 	// EndSession closes a connection of an iSCSI session, or with all of them.
 	EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error
 	// Medium returns size and block size of what is behind a logical unit. It

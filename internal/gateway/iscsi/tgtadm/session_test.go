@@ -42,6 +42,8 @@ func newFake(t *testing.T) *fake {
 
 func (f *fake) Cluster() ashlar.ClusterID { return ashlar.ClusterID{} }
 
+func (f *fake) AllSessions(context.Context) ([]ashlar.TargetSession, error) { return f.sessions, nil }
+
 func (f *fake) Sessions(context.Context) ([]ashlar.TargetSession, error) { return f.sessions, nil }
 
 func (f *fake) EndSession(_ context.Context, s ashlar.TargetSession, connection uint16, all bool) error {

@@ -51,11 +51,11 @@ func (j *job) deleteTarget(ctx context.Context) error {
 		return refuse(noTarget)
 	}
 	if !j.force {
-		in, err := j.sessionsOf(ctx, t)
+		in, err := j.c.AllSessions(ctx)
 		if err != nil {
 			return err
 		}
-		if len(in) > 0 {
+		if slices.ContainsFunc(in, func(s ashlar.TargetSession) bool { return s.Target == t.Name }) {
 			return refuse(targetActive)
 		}
 	}
