@@ -143,6 +143,11 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 		return conn.RemoveDisk(ctx, ashlar.DiskID(disk), *force)
 	case len(args) == 4 && strings.HasPrefix(command, "node add "):
 		return conn.AddMaster(ctx, args[2], object, false)
+	case command == "node force-quorum":
+		_, err := conn.ForceQuorum(ctx, object)
+		return err
+	case command == "gateway undrain":
+		return conn.DrainGateway(ctx, object, false)
 	case command == "node drain":
 		if _, err := conn.DrainNode(ctx, object); err != nil || !*wait {
 			return err

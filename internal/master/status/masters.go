@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -32,7 +33,7 @@ func (r *report) addMastersAdvice(advice string, count int) string {
 		}
 	}
 	if len(candidates) < count {
-		return advice + ": install and start each new node, then run `ashlar node add NAME`"
+		return advice + ": install and start each new node, then run `ashlar node add NAME`, or `ashlar node add NAME HOST:PORT` for a node without disks"
 	}
 	return advice + ": run " + strings.Join(candidates, " and ")
 }
@@ -95,7 +96,10 @@ func (r *report) masters() {
 	case voters == 1:
 		r.risk(topic{kind: wire.RiskMastersCount}, warning, "there is only one master: if it fails, the cluster stops", r.addMastersAdvice("add two more masters", 2))
 	case voters%2 == 0:
-		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1),
-			r.addMastersAdvice("add a master to get an odd number", 1))
+		next := r.addMastersAdvice("add a master to get an odd number", 1)
+		if voters > config.MastersMax {
+			next = fmt.Sprintf("at most %d are supported, so remove one: ashlar node remove NAME --role master", config.MastersMax)
+		}
+		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1), next)
 	}
 }

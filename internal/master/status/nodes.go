@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -126,13 +127,24 @@ func (r *report) repairOutlook(n *placement.Node) string {
 	if seats == 0 {
 		return "it holds no data"
 	}
-	for id, d := range r.v.Disks {
-		if d.Node == n.ID && !r.v.CanEmpty(r.Reports, id) {
-			return "the other nodes cannot take all its replicas, so add a replacement node before you drain it"
-		}
+	if slices.ContainsFunc(r.v.GroupsOn(n.ID), func(g *placement.Group) bool { return r.groupState(g, r.v.Pool(g.Pool), nil) == unavailable }) {
+		return "some of its data has no reachable replica, so a drain cannot finish until a replica returns or you accept the loss (see `ashlar lost list`)"
+	}
+	if !r.canEmptyDisks(n) {
+		return "the other nodes cannot take all its replicas, so add a replacement node before you drain it"
 	}
 	if left := after - time.Duration(r.Now-n.Since); left > 0 {
 		return fmt.Sprintf("otherwise re-replication of its data starts in %s", left.Round(time.Second))
 	}
 	return "its data is being re-replicated, if other nodes can take it"
+}
+
+// canEmptyDisks reports whether the replicas of each disk of a node fit on other disks.
+func (r *report) canEmptyDisks(n *placement.Node) bool {
+	for id, d := range r.v.Disks {
+		if d.Node == n.ID && !r.v.CanEmpty(r.Reports, id) {
+			return false
+		}
+	}
+	return true
 }

@@ -66,7 +66,7 @@ func (r *report) slowNode(f latency.Finding) {
 	}
 	if stores {
 		next = "reads avoid the node where possible, but writes still wait for it; " + next + "; " +
-			drainAdvice(n.Drain, r.v.MayDrainNode(n.ID), "node", n.Name)
+			drainAdvice(n.Drain, r.v.MayDrainNode(n.ID) && r.canEmptyDisks(n), "node", n.Name)
 	}
 	r.risk(ofNode(wire.RiskLinkSlow, f.Node), warning, withFigures(fmt.Sprintf("node %s has a slow network link", f.Node), f), next)
 }

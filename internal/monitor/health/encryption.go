@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -17,7 +18,7 @@ func checkEncryption(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Ri
 	if r.Encryption, err = c.Encryption(ctx, admin.NodesOf(r.Status, r.Gateways)); err != nil {
 		return nil, err
 	}
-	return encryptionRisks(r.Encryption), nil
+	return encryptionRisks(r.Encryption, r.Disks), nil
 }
 
 // lockedAtMasters returns the locked locations of the masters that respond. A master that starts waits
@@ -30,13 +31,13 @@ func lockedAtMasters(ctx context.Context, c *admin.Conn, masters []MasterWord) [
 		}
 		return all
 	})
-	risks := encryptionRisks(&admin.Encryption{Locations: slices.Concat(found...)})
+	risks := encryptionRisks(&admin.Encryption{Locations: slices.Concat(found...)}, nil)
 	label(risks)
 	return risks
 }
 
 // encryptionRisks omits the nodes that have not reported, which have their own problems.
-func encryptionRisks(e *admin.Encryption) (out []wire.Risk) {
+func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.Risk) {
 	for _, l := range e.Locations {
 		risk := wire.Risk{Severity: "warning", Subject: ashlar.Printable(l.Node + ":" + l.Path), Node: l.Node, What: l.String()}
 		switch {
@@ -44,11 +45,21 @@ func encryptionRisks(e *admin.Encryption) (out []wire.Risk) {
 			risk.Kind, risk.Next = wire.RiskEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
 		case l.State != ashlar.LocationEncrypted && l.Kind != ashlar.LocationNode && e.Required:
 			risk.Kind, risk.What = wire.RiskEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
-			risk.Next = "put it on LUKS or stop using it; to allow unencrypted storage: ashlar encryption require off"
+			risk.Next = encryptAdvice(l, disks) + "; to allow unencrypted storage: ashlar encryption require off"
 		default:
 			continue
 		}
 		out = append(out, risk)
 	}
 	return out
+}
+
+// encryptAdvice names a replacement for a disk in service, because a drain needs a spare failure domain.
+func encryptAdvice(l ashlar.StorageLocation, disks []wire.DiskStatus) string {
+	for _, d := range disks {
+		if l.Kind == ashlar.LocationDisk && d.Node == l.Node && d.Path == l.Path && (d.State == "ok" || d.State == "full") {
+			return fmt.Sprintf("mount an encrypted disk on %s and run: ashlar disk replace %d DIRECTORY", d.Node, d.ID)
+		}
+	}
+	return "put it on LUKS or stop using it"
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // AddGatewayAdvice explains how to give an installed node the gateway role.
-const AddGatewayAdvice = `on at least two nodes, add "gateway" to roles in /etc/ashlar/ashlar.toml and restart the node`
+const AddGatewayAdvice = `add "gateway" to roles in /etc/ashlar/ashlar.toml on one node and restart it; for failover, repeat that on a second node`
 
 // gatewayServices has the configuration records that only a gateway can serve. s3Risks covers buckets.
 var gatewayServices = []struct{ prefix, name string }{

@@ -45,6 +45,6 @@ func TestAdviceForEncryptionLeadsToAHealthyCluster(t *testing.T) {
 	defer conn.Close()
 	// This is the state after a restore on other machines.
 	f.Check(state.Change(f.Ctx, conn, wire.EncryptionDocument, func(s *wire.EncryptionSettings) { s.Required = true }))
-	a.Follow(a.Problem(wire.RiskEncryptionMissing, "the data directory").Next)
+	a.Follow(a.Problem(wire.RiskEncryptionMissing, "the data directory.*\nput it on LUKS").Next)
 	a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
 }
