@@ -601,6 +601,8 @@ func TestAnImageIsGivenUpWhenNobodyWaitsForThatAnyMore(t *testing.T) {
 	makeImages(t, c)
 	i, err := c.OpenImage(t.Context(), "a", OpenImage{})
 	ok(t, err)
+	// The first write begins with a request for the writer record. Only later ones begin at a disk.
+	ok(t, i.WriteAt(t.Context(), bytes.Repeat([]byte("v"), dataBlock), 0, true))
 	m.left, m.meanwhile = 1, func() {
 		over, cancel := context.WithCancel(t.Context())
 		cancel()
