@@ -295,11 +295,9 @@ func (d *Device) lookup(ctx context.Context, was *object.Ref) (*object.Ref, erro
 		return now, nil
 	}
 	asked := d.o.Clock.Now()
-	o, size, err := d.o.Lookup(ctx)
+	o, err := d.lookupAndShrink(ctx)
 	if err != nil {
 		return nil, err
-	}
-	for now := d.size.Load(); size < now && !d.size.CompareAndSwap(now, size); now = d.size.Load() {
 	}
 	if o.Layer == was.Layer && o.Gen == was.Gen && !was.Expired(asked) {
 		return was, nil
@@ -308,4 +306,16 @@ func (d *Device) lookup(ctx context.Context, was *object.Ref) (*object.Ref, erro
 	ref.Object, ref.Expires = o, asked.Add(d.o.ObjectLifetime)
 	d.ref.Store(&ref)
 	return &ref, nil
+}
+
+// lookupAndShrink asks for the object, and limits the device to its size. It asks again after a
+// concurrent resize, which may be newer than the reply.
+func (d *Device) lookupAndShrink(ctx context.Context) (wire.Object, error) {
+	for {
+		before := d.size.Load()
+		o, size, err := d.o.Lookup(ctx)
+		if err != nil || d.size.CompareAndSwap(before, min(before, size)) {
+			return o, err
+		}
+	}
 }

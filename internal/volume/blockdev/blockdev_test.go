@@ -536,3 +536,19 @@ func TestZeroInAFullPoolFreesWhatItCan(t *testing.T) {
 		t.Errorf("got %v, want NoSpace; the unshared data is gone: %v", err, zeros(d.data[d.shared:]))
 	}
 }
+
+func TestALateLookupDoesNotUndoAResize(t *testing.T) {
+	d := newDisk(1 << 20)
+	v := d.device(Options{})
+	lookup := v.o.Lookup
+	v.o.Lookup = func(ctx context.Context) (wire.Object, uint64, error) {
+		o, size, err := lookup(ctx)
+		d.data = make([]byte, 2<<20)
+		v.Resized(2 << 20)
+		return o, size, err
+	}
+	d.gen++
+	if err := v.ReadAt(t.Context(), make([]byte, 512), 0); err != nil || v.Size() != 2<<20 {
+		t.Errorf("the device has %d bytes: %v", v.Size(), err)
+	}
+}
