@@ -319,7 +319,7 @@ func (d *layers) where(off, n uint64, wanted func(k uint64) bool, stacks ...[]as
 
 // change is a request that changes [off, off+n) of a layer, to p or, if that is nil, to
 // zeros.
-func (d *layers) change(ref *object.Ref, p []byte, off, n uint64) error {
+func (d *layers) change(ref *object.Ref, p []byte, off, n uint64, flags uint32) error {
 	return d.m.request(func() error {
 		var l namespace.Layer
 		if _, err := key.Load(&d.m.mem, key.Layer(ref.Layer), &l); err != nil || len(l.Children) > 0 {
@@ -334,6 +334,9 @@ func (d *layers) change(ref *object.Ref, p []byte, off, n uint64) error {
 				b = bytes.Clone(p[at : at+dataBlock])
 			}
 			d.layer(ref.Layer).blocks[(off+at)/dataBlock] = b
+			if flags&wire.WriteSync != 0 {
+				d.layer(ref.Layer).stable[(off+at)/dataBlock] = b
+			}
 		}
 		return nil
 	})
@@ -376,13 +379,13 @@ func (d *layers) ReadAt(_ context.Context, ref *object.Ref, p []byte, off uint64
 }
 
 // WriteAt implements blockdev.Data.
-func (d *layers) WriteAt(_ context.Context, ref *object.Ref, p []byte, off uint64, _ uint32) error {
-	return d.change(ref, p, off, uint64(len(p)))
+func (d *layers) WriteAt(_ context.Context, ref *object.Ref, p []byte, off uint64, flags uint32) error {
+	return d.change(ref, p, off, uint64(len(p)), flags)
 }
 
 // Zero implements blockdev.Data.
 func (d *layers) Zero(_ context.Context, ref *object.Ref, off, n uint64) error {
-	return d.change(ref, nil, off, n)
+	return d.change(ref, nil, off, n, 0)
 }
 
 // SyncGroups implements blockdev.Data.

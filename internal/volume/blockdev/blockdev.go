@@ -26,6 +26,7 @@
 //	Device.gate
 //	    Device.mu
 //	    dirty.mu
+//	    flushPattern.mu
 //
 // Nothing survives a crash but what was written.
 package blockdev
@@ -103,6 +104,7 @@ type Device struct {
 	// syncing is full while somebody syncs: who comes meanwhile waits, because what
 	// it wants may be among what the first has taken.
 	syncing chan struct{}
+	pattern flushPattern
 }
 
 var (

@@ -42,6 +42,10 @@ func (d *Device) enter(ctx context.Context) error {
 }
 
 func (d *Device) write(p []byte, off uint64, sync bool) error {
+	if !sync {
+		sync = d.pattern.beginWrite(len(p))
+		defer d.pattern.endWrite()
+	}
 	var flags uint32
 	if sync {
 		flags = wire.WriteSync
@@ -100,6 +104,7 @@ func (d *Device) Zero(ctx context.Context, off, n uint64) error {
 		return err
 	}
 	defer d.gate.RUnlock()
+	d.pattern.discarded()
 	var full error
 	for end := off + n; off < end; {
 		if end-off > zeroWindow {
@@ -207,6 +212,7 @@ func (d *Device) Sync(ctx context.Context) error {
 	case <-d.ctx.Done():
 		return context.Cause(d.ctx)
 	}
+	d.pattern.flushed()
 	groups := d.dirty.take(&d.ref.Load().Layout)
 	err := d.on(ctx, func(ref *object.Ref) error { return d.o.Data.SyncGroups(ctx, ref, groups) })
 	if err != nil {
