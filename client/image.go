@@ -52,8 +52,9 @@ type Image struct {
 	closed  chan struct{} // closed when it is given up; there since closing
 	outcome error         // of that
 
-	mu   sync.Mutex
-	info ImageInfo
+	mu      sync.Mutex
+	info    ImageInfo
+	version uint64 // of the last record that changed has applied
 }
 
 // device is what an image is made of: an object, or a file that others may use,
@@ -310,45 +311,6 @@ func (c *Client) openImages() []*Image {
 		out = append(out, i)
 	}
 	return out
-}
-
-// watchImages has open images know their names and sizes, until the client is
-// closed.
-func (c *Client) watchImages() {
-	ctx := context.Background()
-	var revision uint64
-	for {
-		all, now, err := c.Documents(ctx, imageDocuments)
-		if err == nil {
-			byID := make(map[string]*imageRecord, len(all))
-			for k := range all {
-				if r, err := decodeImage(&all[k]); err == nil { // else a newer client has written it
-					byID[r.UUID] = r
-				}
-			}
-			for _, i := range c.openImages() {
-				if r := byID[i.Info().UUID]; r != nil {
-					i.changed(r)
-				}
-			}
-			revision = now
-			_, err = c.WatchDocuments(ctx, imageDocuments, revision)
-		}
-		if err != nil { // it retries what can be retried: the client is closed
-			c.conf.Logger.Debug("stopped watching for image changes", "err", err)
-			return
-		}
-	}
-}
-
-// changed takes in what the masters say of an image.
-func (i *Image) changed(r *imageRecord) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.info = r.ImageInfo
-	if i.inode == r.Inode {
-		i.d.Resized(r.Size)
-	}
 }
 
 // Info returns the most recent description of the image that the client has received.
