@@ -72,6 +72,18 @@ func (o bucketsOp) loadSaved(i *Inode) (*savedObject, error) {
 	return s, err
 }
 
+// limitSavedLock shortens the lock in a value of wire.SavedObjectXattr to the maximum retention. It is for
+// keys that do not administer the cluster, which could otherwise get any lock through a later import.
+func (o bucketsOp) limitSavedLock(value []byte) []byte {
+	var s savedObject
+	latest := retentionEnd(o.env.Now, o.retentionDaysMax())
+	if key.Decode(value, &s) != nil || s.Lock.Until <= latest { // loadSaved refuses a damaged value
+		return value
+	}
+	s.Lock.Until = latest
+	return key.Encode(&s)
+}
+
 // importSaved applies the saved state of a copy, and removes it. The caller writes the inode.
 func (b *bucketOp) importSaved(i *Inode, s *savedObject) error {
 	if b.locked(b.holdOf(i), false) { // S3 has locked the copy as it is, and it must not change (I-13)
@@ -79,9 +91,8 @@ func (b *bucketOp) importSaved(i *Inode, s *savedObject) error {
 		return nil
 	}
 	if s.Lock != (wire.ObjectLock{}) && b.Settings.ObjectLock && i.Attr.Type == ashlar.TypeFile && s.describes(i) {
-		if err := b.checkPeriod(s.Lock); err != nil {
-			return err
-		}
+		// The lock may be older than the cluster's maximum retention, so only the fixed limit applies. See limitSavedLock.
+		s.Lock.Until = min(s.Lock.Until, retentionEnd(b.lockTime, wire.RetentionDaysMax))
 		if protects(s.Lock) {
 			if err := b.revokeGrants(i); err != nil {
 				return err
@@ -107,6 +118,9 @@ func (b *bucketOp) importBucket(m *wire.ImportBucket) (*wire.Empty, error) {
 	t, s := &m.Traits, b.Settings
 	if !s.ObjectLock && (t.Settings.ObjectLock || !b.versioned()) {
 		s = t.Settings
+	}
+	if limit := b.buckets().retentionDaysMax(); 365*s.DefaultYears+s.DefaultDays > limit { // the default is for new locks
+		s.DefaultYears, s.DefaultDays = 0, limit
 	}
 	if err := b.buckets().checkSettings(&s); err != nil {
 		return nil, err

@@ -42,9 +42,14 @@ func (o bucketsOp) retentionTooLong() error {
 	return o.reject(ashlar.Invalid, fmt.Sprintf("the retention period exceeds the cluster's maximum of %d days; see `ashlar bucket retention`", o.retentionDaysMax()))
 }
 
-// latestUntil returns the end of the longest retention period that can begin now. The margin is for the clock of the client.
+// latestUntil returns the end of the longest retention period that can begin now.
 func (b *bucketOp) latestUntil() int64 {
-	return b.lockTime + int64(b.buckets().retentionDaysMax())*int64(24*time.Hour) + int64(15*time.Minute)
+	return retentionEnd(b.lockTime, b.buckets().retentionDaysMax())
+}
+
+// retentionEnd returns the end of a retention period, with a margin for the clock of the client.
+func retentionEnd(start int64, days uint32) int64 {
+	return start + int64(days)*int64(24*time.Hour) + int64(15*time.Minute)
 }
 
 // checkNewLock is checkLock for a new version.

@@ -162,13 +162,17 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 			return nil, err
 		}
 	}
-	if ok && bytes.Equal(old.Value, m.Value) {
+	value := m.Value
+	if m.Name == wire.SavedObjectXattr && o.by != nil {
+		value = o.buckets().limitSavedLock(value)
+	}
+	if ok && bytes.Equal(old.Value, value) {
 		return &wire.Empty{}, nil // nothing changes, ctime neither
 	}
 	if !ok {
 		i.Xattrs++
 	}
-	o.storeXattr(i, m.Name, m.Value)
+	o.storeXattr(i, m.Name, value)
 	if m.Name == capability {
 		i.Attr.Flags |= ashlar.HasCapability
 	}
