@@ -72,6 +72,9 @@ func (g *global) reportBuckets(results []buckets.Result) {
 		} else {
 			g.sayf("restored bucket %q at %s (objects: %d, old versions: %d)", r.Name, ashlar.Printable(r.Source), r.Objects, r.Versions)
 		}
+		if r.Warning != "" {
+			fmt.Fprintf(g.Err, "warning: bucket %s: %s\n", r.Name, r.Warning)
+		}
 		if r.Ignored != nil {
 			settings, _ := json.Marshal(r.Ignored) // it has no type that could fail
 			fmt.Fprintf(g.Err, "warning: bucket %s is private, because its saved settings may be forged; check them, and apply those that you need with `ashlar bucket set`: %s\n",

@@ -103,6 +103,15 @@ var bucketKind = &kind[bucket]{
 	put:   putBucket,
 }
 
+// Buckets returns the buckets of the file.
+func (f *File) Buckets() (all []admin.BucketInfo) {
+	for _, raw := range f.items[bucketKind.name] {
+		b, _ := bucketKind.decode(raw, nil) // Parse has checked the item
+		all = append(all, b.BucketInfo)
+	}
+	return all
+}
+
 func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 	switch {
 	case !slices.Contains([]admin.Versioning{admin.VersioningOff, admin.VersioningEnabled, admin.VersioningSuspended}, want.Versioning):

@@ -13,6 +13,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -46,6 +47,9 @@ type Options struct {
 	OnlyRestored bool
 	// Recreated has the IDs of further buckets that count as restored, by name.
 	Recreated map[string]uint64
+	// Configured has the buckets of a site's configuration. A copy with lost settings takes its versioning and
+	// object lock from there. The caller applies the other settings.
+	Configured []admin.BucketInfo
 	// Progress, if set, is called for each object and version, from several goroutines.
 	Progress func()
 }
@@ -58,6 +62,8 @@ type Result struct {
 	Versions uint64 `json:"versions"` // old versions and delete markers
 	// Problem says why the copy has not become a bucket, or why a part of it is left.
 	Problem string `json:"problem,omitempty"`
+	// Warning says what an administrator must check in a restored bucket.
+	Warning string `json:"warning,omitempty"`
 	// Ignored has the settings of a copy that may be forged, if they differ from those of a new bucket.
 	Ignored *admin.Bucket `json:"ignored_settings,omitempty"`
 }
@@ -135,7 +141,13 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 // wasRemoved reports whether the directory of a copy has no bucket, or another bucket than the restored one.
 func (r *restorer) wasRemoved(b *bucketCopy) bool {
 	live := r.bucketAt(b.path)
-	return live == nil || live.ID != b.state.ID && live.ID != r.opts.Recreated[b.state.Name]
+	return live == nil || !slices.Contains([]uint64{b.state.ID, b.newID(0, b.state.Name), r.opts.Recreated[b.state.Name]}, live.ID)
+}
+
+// newID returns the ID of a bucket that cannot have its saved ID. That ID is 0 while the settings are lost.
+func (b *bucketCopy) newID(saved uint64, name string) uint64 {
+	sum := sha256.Sum256(fmt.Append(nil, saved, " ", name, " ", b.inode))
+	return 1 + binary.BigEndian.Uint64(sum[:])>>12 // exact as a JSON number
 }
 
 // commandFor returns the command that continues the restore of a bucket.
@@ -209,7 +221,10 @@ func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.B
 			"to get its versions, restore the backup into a new directory", target.Name, b.stateName)
 	case target != nil:
 		return ""
-	case r.opts.Name == "" && !b.known:
+	case r.opts.Name == "" && b.lostSettings && r.configured(b) == nil:
+		return fmt.Sprintf("the settings of bucket %s are missing; to serve its versions and locks in a private bucket with versioning and object lock, "+
+			"run `ashlar bucket restore %s --name NAME`", result.Name, result.Source)
+	case r.opts.Name == "" && !b.lostSettings && !b.known:
 		return fmt.Sprintf("no administrator has received or restored %s in this place, so it may be outdated or forged; "+
 			"to serve its objects without its access settings, run `ashlar bucket restore %s --name NAME`", b.stateName, result.Source)
 	case slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name }):
@@ -255,8 +270,11 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 	}
 	record := admin.Bucket{Name: name, ID: b.state.ID, Volume: r.volume, Path: b.path, Created: saved.Created, Owner: saved.Owner}
 	if name != b.state.Name || !b.known {
-		sum := sha256.Sum256(fmt.Append(nil, b.state.ID, " ", name, " ", b.inode))
-		record.ID = 1 + binary.BigEndian.Uint64(sum[:])>>12 // exact as a JSON number
+		record.ID = b.newID(b.state.ID, name)
+	}
+	var settings wire.BucketSettings
+	if b.lostSettings {
+		settings, record.Created = r.replacementSettings(b), time.Now().UTC()
 	}
 	if err := r.beginImport(ctx, b, &record, b.known); err != nil {
 		return nil, err
@@ -265,7 +283,7 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 	if err != nil {
 		return nil, err
 	}
-	m := &wire.CreateBucket{BucketRef: wire.BucketRef{Name: name, ID: record.ID}, Volume: r.volume, Path: b.path}
+	m := &wire.CreateBucket{BucketRef: wire.BucketRef{Name: name, ID: record.ID}, Volume: r.volume, Path: b.path, Settings: settings}
 	m.Documents = *adminconn.PutMessage([]ashlar.Document{{Name: admin.BucketDocuments + name, Value: value}})
 	if err := r.fs.Do(ctx, superuser, m, &wire.BucketList{}); err != nil {
 		return nil, err
@@ -278,6 +296,11 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin.Bucket, result *Result) error {
 	im := r.newImporter(target)
 	im.indirect = b.indirect
+	if b.lostSettings {
+		if err := im.adaptToBucket(ctx, b, result); err != nil {
+			return err
+		}
+	}
 	if err := r.fs.Do(ctx, superuser, &wire.ImportBucket{BucketRef: im.ref, Traits: b.state.Traits()}, &wire.Empty{}); err != nil {
 		return err
 	}

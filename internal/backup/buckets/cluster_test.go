@@ -94,6 +94,9 @@ func TestOnACluster(t *testing.T) {
 		{"backups and restores keep an ACL, but revive none that a write has ended", (*world).acls},
 		{"a part of a bucket is restored with its versions", (*world).partWithVersions},
 		{"an object with the most extended attributes keeps its lock", (*world).mostXattrs},
+		{"only an administrator's copy keeps locks beyond the maximum retention", (*world).lowerMaximum},
+		{"a copy with lost settings is served by name with its versions and locks", (*world).lostSettings},
+		{"an existing bucket gets the versions of a copy with lost settings", (*world).lostSettingsInABucket},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}

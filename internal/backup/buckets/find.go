@@ -28,12 +28,14 @@ type directory struct {
 // bucketCopy is a directory that has the state directory of a bucket.
 type bucketCopy struct {
 	directory
-	stateName string
-	stateDir  ashlar.Inode
-	indirect  bool // see stream.IndirectCopy
-	known     bool // see stream.KnownCopies
-	data      []byte
-	state     stream.BucketState // decoded from data
+	stateName    string
+	stateDir     ashlar.Inode
+	mark         string // see markOf
+	lostSettings bool   // the copy has no data; see inferState
+	indirect     bool   // see stream.IndirectCopy
+	known        bool   // see stream.KnownCopies
+	data         []byte
+	state        stream.BucketState // decoded from data
 }
 
 func (b *bucketCopy) stateFile() string {
@@ -93,17 +95,26 @@ type search struct {
 	copies   []*bucketCopy   // those that the options select; outer ones come first
 	indirect []*bucketCopy   // their state is not read
 	marks    map[string]bool // of all state directories
+	complete int             // the number of copies that have their settings
+}
+
+// dropSuperseded removes each copy with lost settings if a complete copy has its directory or, with byName, its name.
+func (s *search) dropSuperseded(byName bool) {
+	all := slices.Clone(s.copies)
+	s.copies = slices.DeleteFunc(s.copies, func(b *bucketCopy) bool {
+		return b.lostSettings && slices.ContainsFunc(all, func(x *bucketCopy) bool { return !x.lostSettings && (x.inode == b.inode || byName && x.mark == b.mark) })
+	})
 }
 
 // findCopies searches a tree breadth first, until it has all selected copies.
 func (r *restorer) findCopies(ctx context.Context, top directory) (*search, error) {
 	s := &search{marks: map[string]bool{}}
-	for queue := []directory{top}; len(queue) > 0 && (r.opts.All || len(s.copies) < len(r.opts.Stream.Buckets)); queue = queue[1:] {
+	for queue := []directory{top}; len(queue) > 0 && (r.opts.All || s.complete < len(r.opts.Stream.Buckets)); queue = queue[1:] {
 		dir := queue[0]
 		err := r.eachEntry(ctx, dir.inode, func(e *wire.DirEntry) error {
 			mark, err := r.markOf(ctx, e)
 			if mark != "" {
-				return r.consider(ctx, s, top, &bucketCopy{directory: dir, stateName: e.Name, stateDir: e.Inode, indirect: mark == stream.IndirectCopy}, mark)
+				return r.consider(ctx, s, top, &bucketCopy{directory: dir, stateName: e.Name, stateDir: e.Inode, mark: mark, indirect: mark == stream.IndirectCopy})
 			}
 			if e.Type == ashlar.TypeDir && r.opts.Name == "" && !r.isSnapshotsDir(dir.inode, e) {
 				queue = append(queue, directory{e.Inode, path.Join(dir.path, e.Name)})
@@ -114,25 +125,27 @@ func (r *restorer) findCopies(ctx context.Context, top directory) (*search, erro
 			return nil, err
 		}
 	}
+	s.dropSuperseded(!r.opts.All)
 	if r.opts.Name == "" {
 		return s, nil
 	}
 	// The user has chosen this directory. Its direct copy, if it has one, is the newer one.
 	for _, b := range s.indirect {
-		if len(s.copies) > 0 {
+		if s.complete > 0 || len(s.copies) > 0 && !s.copies[0].indirect {
 			break
 		}
 		if err := r.selectCopy(ctx, s, b, ""); err != nil {
 			return nil, err
 		}
 	}
+	s.dropSuperseded(false)
 	s.indirect = nil
 	return s, nil
 }
 
 // consider adds a state directory to a search.
-func (r *restorer) consider(ctx context.Context, s *search, top directory, b *bucketCopy, mark string) error {
-	s.marks[mark] = true
+func (r *restorer) consider(ctx context.Context, s *search, top directory, b *bucketCopy) error {
+	s.marks[b.mark] = true
 	if b.indirect && r.opts.All {
 		s.indirect = append(s.indirect, b)
 	}
@@ -141,7 +154,7 @@ func (r *restorer) consider(ctx context.Context, s *search, top directory, b *bu
 		return nil
 	case r.opts.All:
 		return r.selectCopy(ctx, s, b, "")
-	case r.opts.Stream.Buckets[mark] == "":
+	case r.opts.Stream.Buckets[b.mark] == "":
 		return nil
 	}
 	return r.selectCopy(ctx, s, b, path.Join("/", r.opts.Stream.Path, strings.TrimPrefix(b.path, top.path), b.stateName))
@@ -151,9 +164,10 @@ func (r *restorer) consider(ctx context.Context, s *search, top directory, b *bu
 // state directory in the stream. The header must then list it.
 func (r *restorer) selectCopy(ctx context.Context, s *search, b *bucketCopy, source string) error {
 	a, err := r.fs.Lookup(ctx, superuser, b.stateDir, stream.BucketStateFile)
-	if errors.Is(err, ashlar.NotExist) || err == nil && a.Type != ashlar.TypeFile { // for example, what an import has left
-		return nil
-	} else if err != nil {
+	if errors.Is(err, ashlar.NotExist) {
+		s.copies = append(s.copies, b)
+		return r.inferState(ctx, b)
+	} else if err != nil || a.Type != ashlar.TypeFile {
 		return err
 	}
 	h, err := r.fs.Open(ctx, superuser, a.Inode, file.Read)
@@ -173,6 +187,7 @@ func (r *restorer) selectCopy(ctx context.Context, s *search, b *bucketCopy, sou
 		return ashlar.E("read", ashlar.Corrupt, b.stateFile(), err)
 	}
 	s.copies = append(s.copies, b)
+	s.complete++
 	return nil
 }
 
@@ -214,7 +229,7 @@ func (r *restorer) removeState(ctx context.Context, b *bucketCopy) (left int, er
 	if err != nil {
 		return 0, err
 	}
-	if _, err := r.fs.Remove(ctx, superuser, b.stateDir, stream.BucketStateFile, false); err != nil {
+	if _, err := r.fs.Remove(ctx, superuser, b.stateDir, stream.BucketStateFile, false); err != nil && !errors.Is(err, ashlar.NotExist) {
 		return 0, err
 	}
 	if _, err := r.fs.Remove(ctx, superuser, b.inode, b.stateName, true); err != nil {

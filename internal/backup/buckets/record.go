@@ -34,7 +34,7 @@ func (r *restorer) loadKnown(ctx context.Context, copies []*bucketCopy) (err err
 	}
 	var digests []string
 	for _, b := range copies {
-		if b.known = !r.opts.All || r.known.Has(b.digest()); b.known {
+		if b.known = !b.lostSettings && (!r.opts.All || r.known.Has(b.digest())); b.known {
 			digests = append(digests, b.digest())
 		}
 	}

@@ -244,6 +244,14 @@ func (s *site) createBucket() *client.Volume {
 func (s *site) removeBucket() {
 	info, err := s.c.Admin().Bucket(s.Ctx, "photos")
 	s.Check(err)
+	contents, err := randombucket.Describe(s.Ctx, s.c, info.Name)
+	s.Check(err)
+	for _, v := range contents.Versions {
+		if v.Locked() {
+			m := &wire.DeleteObject{BucketRef: wire.BucketRef{Name: info.Name, ID: info.ID}, Key: v.Key, Version: v.ID, Bypass: true}
+			s.Check(plumbing.Wire(s.c.Admin()).Do(s.Ctx, m, new(wire.BucketObject)))
+		}
+	}
 	s.Check(s.c.Admin().RemoveBucket(s.Ctx, &info.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: true}))
 }
 

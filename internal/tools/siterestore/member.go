@@ -168,6 +168,7 @@ func (m *memberRestore) restoreVolume(ctx context.Context, src stream.Source, vo
 }
 
 func (m *memberRestore) restoreBuckets(ctx context.Context, o buckets.Options, volume string, lost lostList) (err error) {
+	o.Configured = m.config.Buckets()
 	if !m.options.AcceptLoss {
 		o.Lost = lost.paths()
 	}
