@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -63,7 +64,7 @@ func Values(b []byte) (out []uint64) {
 
 // blockState is what a block is, and what it may be after a loss of power: the
 // values since the one that was synced last, that one included, eight bytes
-// each. Without losses of power kept is "".
+// each, sorted. Without losses of power kept is "".
 type blockState struct {
 	now  uint64
 	kept string
@@ -85,19 +86,49 @@ func (s blockState) after() (out []any) {
 	return out
 }
 
-// The models of one block: a read returns what was written last. A write that
-// was not answered may have been one or not. After a loss of power the block is
-// what was synced last, or anything that was written after.
-var (
-	blockModel      = modelOfBlocks(func(v uint64, _ bool, _ string) blockState { return blockState{now: v} })
-	powerBlockModel = modelOfBlocks(func(v uint64, synced bool, kept string) blockState {
-		b := string(binary.BigEndian.AppendUint64(nil, v))
-		if !synced {
-			b = kept + b
+// blockModel is the model of one block: a read returns the last write. An unanswered write may have
+// taken effect or not.
+var blockModel = modelOfBlocks(func(v uint64, _ bool, _ string) blockState { return blockState{now: v} })
+
+// unobserved stands for all values that no operation reads or compares with.
+const unobserved = torn - 1
+
+// powerBlockModel is blockModel for a history with power losses. These leave the last synced value, or
+// any later one. States that no operation can tell apart are equal, or their number would grow
+// exponentially with the unanswered writes.
+func powerBlockModel(ops []Op) porcupine.Model {
+	observed := observedValues(ops)
+	return modelOfBlocks(func(v uint64, synced bool, kept string) blockState {
+		if !observed[v] {
+			v = unobserved
 		}
-		return blockState{v, b}
+		b := string(binary.BigEndian.AppendUint64(nil, v))
+		if synced {
+			return blockState{v, b}
+		}
+		at := 0
+		for at < len(kept) && kept[at:at+8] < b {
+			at += 8
+		}
+		if len(kept) > 8 && strings.HasPrefix(kept[at:], b) { // the block may already be torn
+			return blockState{v, kept}
+		}
+		return blockState{v, kept[:at] + b + kept[at:]}
 	})
-)
+}
+
+// observedValues returns the values that the operations of one block read or compare with.
+func observedValues(ops []Op) map[uint64]bool {
+	observed := map[uint64]bool{}
+	for i := range ops {
+		if o := &ops[i]; o.Kind == BlockRead {
+			observed[o.Value] = true
+		} else if o.Kind == BlockSwap {
+			observed[o.Old] = true
+		}
+	}
+	return observed
+}
 
 // swap is what a block may be after a compare and write.
 func swap(o *Op, s blockState, write func(v uint64, synced bool, kept string) blockState) []any {

@@ -117,7 +117,7 @@ func (p *Part) choose(dark []Op) error {
 	case len(dark) == 0:
 		p.model = blockModel
 	default:
-		p.model = powerBlockModel
+		p.model = powerBlockModel(p.Ops)
 	}
 	p.Ops = append(lastTries(boundWrites(p.Ops)), dark...)
 	return nil

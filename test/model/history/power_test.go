@@ -17,3 +17,19 @@ func TestAPowerLossWithAKeyExcusesOnlyThoseBlocks(t *testing.T) {
 		}
 	}
 }
+
+func TestManyUnansweredWritesBeforeAPowerLossAreDecided(t *testing.T) {
+	for value, want := range map[uint64]Verdict{0: True, 17: True, torn: True, 99: Untrue} {
+		var ops []Op
+		for i := range int64(40) {
+			ops = append(ops, Op{Kind: BlockWrite, Call: 2*i + 1, GaveUp: 2*i + 2, Return: 2*i + 2, Value: uint64(i + 1)})
+		}
+		parts, err := Divide(append(ops, Op{Kind: PowerLoss, Call: 100, Return: 101}, Op{Kind: BlockRead, Call: 102, Return: 103, Value: value}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if parts[0].Decide(time.Minute); parts[0].Verdict != want {
+			t.Errorf("a read of %d is %s, want %s", value, parts[0].Verdict, want)
+		}
+	}
+}
