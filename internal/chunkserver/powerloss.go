@@ -11,20 +11,32 @@ import (
 
 // powerLoss describes the group at the time when this replica became unverified.
 type powerLoss struct {
-	// epoch is the last one in which the replica was in sync, or 0 if the replica is verified.
+	// epoch is the result of lastActiveEpoch, or 0 if the replica is verified.
 	epoch ashlar.Epoch
 	// inSync are the members of that epoch. It is nil if an interrupted recovery has recorded a later one.
 	inSync []ashlar.DiskID
-	// resynced says that the group has continued without this replica.
-	resynced atomic.Bool
+	// recovery is the last epoch that the replica began as an unverified primary. It is 0 if there is
+	// none, or if the group has continued without this replica.
+	recovery atomic.Uint64
 }
 
-func newPowerLoss(store *chunkstore.Disk, g ashlar.PGID) *powerLoss {
-	if !store.Unverified(g) {
+// lastActiveEpoch returns the last epoch whose writes a replica may have received. A syncing replica
+// can join the in-sync set and fail before it records that. Its last in-sync epoch would then make
+// outdated replicas current (I-15).
+func lastActiveEpoch(store *chunkstore.Disk, k replicaKey) ashlar.Epoch {
+	rec := lastMembership(store, k.group)
+	if at := rec.Config.Index(k.disk); at >= 0 && rec.Config.Members[at].State == ashlar.Syncing {
+		return rec.Adopted
+	}
+	return rec.LastInSync
+}
+
+func newPowerLoss(store *chunkstore.Disk, k replicaKey) *powerLoss {
+	if !store.Unverified(k.group) {
 		return &powerLoss{}
 	}
-	rec := lastMembership(store, g)
-	p := &powerLoss{epoch: rec.LastInSync}
+	rec := lastMembership(store, k.group)
+	p := &powerLoss{epoch: lastActiveEpoch(store, k)}
 	for _, m := range rec.Config.Members {
 		if m.State == ashlar.InSync && rec.Config.Epoch == p.epoch {
 			p.inSync = append(p.inSync, m.Disk)
@@ -39,9 +51,10 @@ func (p *powerLoss) mayHaveBeenInSync(d ashlar.DiskID) bool {
 }
 
 // missedNoSync reports whether a member was in sync until the whole group stopped, and not since.
-// A member may have failed before it recorded the last epoch. That epoch then served no request.
+// Either replica may have failed before it recorded the last epoch. That epoch then served no request.
 func (p *powerLoss) missedNoSync(d ashlar.DiskID, lastInSync ashlar.Epoch) bool {
-	return p.epoch != 0 && !p.resynced.Load() && (lastInSync == p.epoch || lastInSync < p.epoch && slices.Contains(p.inSync, d))
+	recovery := ashlar.Epoch(p.recovery.Load())
+	return p.epoch != 0 && recovery != 0 && lastInSync <= recovery && (lastInSync >= p.epoch || slices.Contains(p.inSync, d))
 }
 
 // epochRecorder writes a replica's group record.
@@ -56,13 +69,17 @@ type epochRecorder struct {
 }
 
 // record makes a new epoch durable (I-4).
-func (r *epochRecorder) record(cfg ashlar.Group) error {
+func (r *epochRecorder) record(cfg ashlar.Group, loss *powerLoss) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rec, at := lastMembership(r.d.store, r.group), cfg.Index(r.d.number())
 	rec.Config, rec.Adopted = cfg, cfg.Epoch
-	recovering := cfg.Primary() == at && r.d.store.Unverified(r.group)
-	if at >= 0 && cfg.Members[at].State == ashlar.InSync && !recovering {
+	switch {
+	case at < 0 || cfg.Members[at].State != ashlar.InSync:
+	case cfg.Primary() == at && r.d.store.Unverified(r.group):
+		rec.LastInSync = max(rec.LastInSync, loss.epoch)
+		loss.recovery.Store(uint64(cfg.Epoch))
+	default:
 		rec.LastInSync = cfg.Epoch
 	}
 	return r.d.store.SetGroup(rec)

@@ -2,8 +2,14 @@ package chunkserver
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // loseAllPower stops both nodes, and leaves node 0 as the last in-sync replica.
@@ -79,5 +85,109 @@ func TestAnEarlierPowerLossDoesNotMakeAReplicaCurrent(t *testing.T) {
 		n.damageChunk(t, 5, "file")
 		c.rejoin(1, 2)
 		c.wantUnreadable(5, 0)
+	})
+}
+
+// failAfterResync resynchronizes node 0 from node 1. Both lose power before they learn that node 0 is
+// in sync again, and node 0 is left as the last in-sync replica.
+func (c *testbed) failAfterResync() {
+	n, source, ended := c.nodes[0], c.nodes[1], make(chan struct{})
+	n.intercept = func(m wire.Message) error {
+		if isMessage[*wire.CatchupEnd](m) {
+			c.leader.locked(func() { c.leader.deaf[source.name] = true })
+			close(ended)
+		}
+		return nil
+	}
+	n.start()
+	<-ended
+	synctest.Wait()
+	n.losePower()
+	source.losePower()
+	c.leader.locked(func() { clear(c.leader.deaf) })
+	c.change(1, func(g *ashlar.Group) { g.Members[0].State = ashlar.InSync })
+	c.dead(1)
+}
+
+// The third replica was in sync after the primary's last recorded in-sync epoch, but is outdated. I-10, I-15
+func TestAPowerLossAfterAResyncMakesNoOutdatedReplicaCurrent(t *testing.T) {
+	for _, missed := range []string{"write", "truncation"} {
+		runInBubble(t, missed, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 3, 0, 1, 2)
+			c.mustWrite(1, 5, 1, 0, pattern(4096, 1))
+			c.leave(0)
+			c.leave(2)
+			want := pattern(4096, 9)
+			c.mustWrite(1, 5, 0, 0, want)
+			if c.mustSync(5); missed == "truncation" {
+				c.cutBy(1, &wire.Cut{Group: 1, Layer: 5, Gen: 2, Term: 1, Truncate: true, From: 1})
+			}
+			c.failAfterResync()
+			n := c.nodes[0]
+			n.overwrite(t, testDataOff, []byte("rot"))
+			c.startRecovery()
+			n.losePower()
+			n.start()
+			if c.rejoin(2, 2); missed == "write" {
+				c.wantUnreadable(5, 0)
+			} else if n.cs.disks[0].store.Has(chunkstore.Key{Group: 1, Layer: 5, Index: 1}) {
+				t.Fatal("the truncated chunk has returned")
+			}
+			c.rejoin(1, 3)
+			c.wantStored(5, want, 0, 1, 2)
+		})
+	}
+}
+
+// A chunk stays suspect after the recovery if it has no header, or if the disk is full. I-15
+func TestAPowerLossDoesNotExplainDamageToALaterWrite(t *testing.T) {
+	for _, cause := range []string{"header", "full disk"} {
+		runInBubble(t, cause, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 2, 0, 1)
+			n := c.nodes[0]
+			c.awaitCommits()
+			if c.loseAllPower(); cause == "header" {
+				n.damageChunk(t, 5, "header")
+			} else {
+				n.spoil(3)
+				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+					if op.Kind&errfs.Create != 0 && strings.Contains(op.Path, "unresolved") {
+						return syscall.ENOSPC
+					}
+					return nil
+				})
+			}
+			n.start()
+			c.wantUnreadable(5, 3)
+			c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+			c.mustSync(5)
+			n.spoil(0)
+			c.rejoin(1, 2)
+			c.wantUnreadable(5, 0)
+		})
+	}
+}
+
+// Only the other replica has recorded the last epoch before the power loss. I-16
+func TestAnEpochThatServedNoRequestKeepsAReplicaCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.c.leader.unfinished.Store(true) })
+		c.makeGroup(1, 0, 1)
+		n, want := c.nodes[0], pattern(4096, 1)
+		for range 2 { // the second round makes the catalog durable
+			c.mustWrite(1, 5, 0, 0, want)
+			c.mustSync(5)
+			c.awaitCommits()
+			c.first(1, 0)
+		}
+		c.mustRead(1, 5, 0, 0, want)
+		n.losePower()
+		c.change(1, func(*ashlar.Group) {})
+		synctest.Wait()
+		c.loseAllPower()
+		n.damageChunk(t, 5, "file")
+		n.start()
+		c.rejoin(1, 2)
+		c.mustRead(1, 5, 0, 0, want)
 	})
 }

@@ -35,7 +35,7 @@ type replica struct {
 	news      chan struct{} // closed and replaced whenever the phase or epoch may have changed
 	jobs      map[ashlar.DiskID]*job
 	recovered bool         // suspect chunks were verified
-	before    ashlar.Epoch // the last in which it was in-sync before it was made
+	before    ashlar.Epoch // the result of lastActiveEpoch when the replica was made
 	// upToDate are the members that had missed no change when the catalog was rebuilt.
 	upToDate []ashlar.DiskID
 	noRoom   clock.Time // until when a member is taken to be full, 0 if none was found so; guarded by mu
@@ -109,7 +109,7 @@ func newReplica(l *incarnation, d *disk, k replicaKey) *replica {
 	t.repairs.t, t.repairs.pending = t, map[wire.ChunkKey]bool{}
 	t.merger.t = t
 	t.epochs.d, t.epochs.group = d, k.group
-	t.before, t.powerLoss = lastMembership(d.store, k.group).LastInSync, newPowerLoss(d.store, k.group)
+	t.before, t.powerLoss = lastActiveEpoch(d.store, k), newPowerLoss(d.store, k)
 	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
 	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
 	o.Horizons, o.Amnesia = d.slots.forgotten()
@@ -285,7 +285,7 @@ func (t *replica) record(e ashlar.Epoch) {
 	if cfg.Primary() != cfg.Index(t.d.number()) {
 		t.scrubs.NoteDemotion()
 	}
-	if err := t.epochs.record(cfg); err != nil {
+	if err := t.epochs.record(cfg, t.powerLoss); err != nil {
 		t.l.s.log.Error("cannot record the new epoch of a placement group on disk", "group", t.group, "epoch", e, "err", err)
 		return // the disk is lost, and with it this replica
 	}

@@ -266,7 +266,7 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 			}
 		}
 		t.d.store.SetVerified(m.Group)
-		t.powerLoss.resynced.Store(true)
+		t.powerLoss.recovery.Store(0)
 		t.d.store.ConfirmInventory(m.Group)
 		t.target.reached(m.Epoch, lastChunk, 0)
 		t.mu.Lock()

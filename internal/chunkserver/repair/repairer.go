@@ -63,10 +63,12 @@ type Repairer struct {
 	Patient bool
 	// Needed is a replica that must answer, because the caller is about to overwrite it.
 	Needed ashlar.DiskID
-	// Before is the last epoch in which this replica was in sync before its chunkserver registered.
+	// Before is the last epoch in which this replica was in sync or syncing before its chunkserver registered.
 	Before ashlar.Epoch
 	// OrderMissed says that a replica has missed a truncation or merge since then.
 	OrderMissed bool
+	// Recovered says that this replica has ended its recovery, or needed none.
+	Recovered bool
 	// Write supplies a header that no replica has. It may be nil.
 	Write *wire.Write
 
