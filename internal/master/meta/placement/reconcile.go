@@ -134,9 +134,13 @@ func (r *reconciler) addDisk(n *wire.NodeContents, in *wire.DiskContents, firstN
 		return fail("reconcile metadata", ashlar.Busy, n.Name+":"+in.Path, fmt.Sprintf("this is a second copy of disk %d; detach the older copy", d.ID))
 	}
 	r.present[d.ID] = true
-	for i := range in.Replicas {
-		if id := in.Replicas[i].Config.ID; id >= firstNew || r.v.Group(id) != nil {
-			r.replicas[id] = append(r.replicas[id], foundReplica{&in.Replicas[i], d, n})
+	for _, replica := range in.Replicas {
+		// A recovering primary still records the epoch of its power loss, but may already differ from the others.
+		if p := replica.Config.Primary(); replica.LastInSync > 0 && p >= 0 && replica.Config.Members[p].Disk == d.ID {
+			replica.LastInSync = replica.Config.Epoch
+		}
+		if id := replica.Config.ID; id >= firstNew || r.v.Group(id) != nil {
+			r.replicas[id] = append(r.replicas[id], foundReplica{&replica, d, n})
 		}
 	}
 	return nil

@@ -28,6 +28,8 @@ func TestReconciliationChoosesTheReplicasThatWereInSyncLast(t *testing.T) {
 			"epoch 1005, in sync [1 2], missing 0, unavailable false, outdated false"},
 		"one replica went on alone": {disks{1: {Config: config(5, 1, 2), LastInSync: 5}, 2: {Config: config(6, 2), LastInSync: 6}},
 			"epoch 1006, in sync [2], missing 0, unavailable false, outdated false"},
+		"one replica began its recovery": {disks{1: {Config: config(5, 1, 2), LastInSync: 5}, 2: {Config: config(7, 2), LastInSync: 5, Unverified: true}},
+			"epoch 1007, in sync [2], missing 0, unavailable false, outdated false"},
 		"the group moved to a new disk": {disks{7: {Config: config(9, 7), LastInSync: 9}},
 			"epoch 1009, in sync [7], missing 0, unavailable false, outdated false"},
 		"the last in-sync replica is missing": {disks{1: {Config: config(8, 2), LastInSync: 6}},
