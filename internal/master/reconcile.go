@@ -173,11 +173,6 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	if err != nil || r.check {
 		return nil, errors.Join(err, tx.Flush())
 	}
-	if !r.report.Exact {
-		if err := r.compareReplicas(ctx, now, groups); err != nil {
-			return nil, err
-		}
-	}
 	if err := r.matchFiles(ctx, now, groups, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, firstLayer)); err != nil {
 		return nil, err
 	}

@@ -120,7 +120,14 @@ func (r *reconciliation) askNodes(ctx context.Context) error {
 
 // matchFiles reads one in-sync replica of each group, and makes the files match them.
 func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []placement.GroupSource, firstNew ashlar.LayerID) (err error) {
-	scratch, err := kv.Open(r.c.stagingOptions(path.Join(r.c.Dir, stagingDir, "scratch")))
+	dir := "scratch"
+	if !r.report.Exact {
+		dir = "scratch-inexact"
+		if err := r.compareReplicas(ctx, now, groups); err != nil {
+			return err
+		}
+	}
+	scratch, err := kv.Open(r.c.stagingOptions(path.Join(r.c.Dir, stagingDir, dir)))
 	if err != nil {
 		return err
 	}
@@ -144,6 +151,7 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 	}
 	if r.report.Exact && !run.Exact {
 		r.report.Exact, r.report.InexactCause = false, "the disks have a snapshot that the log archive lacks"
+		return r.matchFiles(ctx, now, groups, firstNew) // comparing the replicas can change the sources
 	}
 	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
 		r.note("`ashlar metadata changes` lists volume snapshots as written or incomplete; if you deleted such a snapshot after this metadata was saved, delete it again")

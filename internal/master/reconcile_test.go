@@ -1,9 +1,11 @@
 package master
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -12,6 +14,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -90,5 +95,65 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 				t.Errorf("behind %v: the notes are %q", behind, r.report.Notes)
 			}
 		}
+	}
+}
+
+// serveHalfMadeFreeze serves two disks that are in sync in one group. Only one of them has made a freeze.
+func serveHalfMadeFreeze(server *rpc.Server, frozen wire.UUID) {
+	g := ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}}
+	node := &wire.NodeContents{Name: "n1", Disks: make([]wire.DiskContents, 2)}
+	for i := range node.Disks {
+		node.Disks[i].UUID, node.Disks[i].Replicas = wire.UUID{byte(i + 1)}, []wire.Replica{{Config: g, LastInSync: g.Epoch}}
+	}
+	server.Handle((&wire.GetNodeContents{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return node, nil })
+	server.Handle((&wire.ListChunks{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return &wire.ChunkPage{}, nil })
+	server.Handle((&wire.ListLayers{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+		page, l := new(wire.LayerPage), ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)
+		if r.Msg.(*wire.ListLayers).Disk == frozen {
+			page.Generations = []wire.ObjectGen{{Layer: l, Gen: 2}}
+			page.Stacks = []wire.Stacked{{Layer: l + 1, Parent: l, Hidden: wire.HiddenNone}, {Layer: l + 2, Parent: l, Hidden: wire.HiddenNone}}
+		}
+		return page, nil
+	})
+}
+
+// No position shows that the metadata lacks the freeze. A replica without it would read the new layers as zeros. I-5
+func TestARestoreThatFindsAnUnknownFreezeComparesTheReplicas(t *testing.T) {
+	t.Parallel()
+	for name, frozen := range map[string]wire.UUID{"first replica": {1}, "second replica": {2}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				must := func(err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				c := newCluster(t, 1, nil)
+				id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n1", Incarnation: 1, Secret: testSecret}
+				server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
+				defer server.Close()
+				defer client.Close()
+				serveHalfMadeFreeze(server, frozen)
+				cfg := &Config{Name: "n1", Addr: c.peers[0].Addr, Dir: c.dir, FS: c.fs, Cluster: testCluster, RPC: client, Clock: clock.Real, Logger: testLogger("n1")}
+				cfg.recovery = newRecovery()
+				ln, err := c.net.Listen(cfg.Addr)
+				must(err)
+				go server.Serve(ln)
+				store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
+				must(err)
+				defer store.Close()
+				r := &reconciliation{c: cfg, tx: newStagedTx(t.Context(), store)}
+				r.progress = func(string, uint64, uint64) {}
+				meta.InitCluster(r.tx, &meta.Cluster{})
+				_, err = r.run(t.Context())
+				must(err)
+				v, err := placement.Load(r.tx)
+				must(err)
+				if g := v.Group(1); r.report.Exact || g.Count(ashlar.InSync) != 1 || v.Disks[g.Members[g.Primary()].Disk].UUID != frozen {
+					t.Errorf("exact is %v, and the members are %+v", r.report.Exact, g.Members)
+				}
+			})
+		})
 	}
 }

@@ -168,6 +168,9 @@ func (r *Run) AddPeerLayers(g ashlar.PGID, page *wire.LayerPage) error {
 			key.StoreNumber(r.Scratch, peerTable.key(uint64(o.Layer), uint64(g), uint64(o.Gen)), r.peersAt(o.Layer, g, o.Gen)+1)
 		}
 	}
+	for _, s := range page.Stacks {
+		r.Exact = r.Exact && s.Layer < r.FirstNew
+	}
 	return r.flush()
 }
 

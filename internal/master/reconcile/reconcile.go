@@ -42,7 +42,7 @@ type Config struct {
 	// deleted since, because a disk records the log's position before it deletes data.
 	Behind bool
 	// Exact says that the metadata has every freeze, truncation, merge and deletion that the disks have made.
-	// AddLayers clears it if a group has a newer freeze.
+	// AddLayers and AddPeerLayers clear it if a replica has a newer freeze.
 	Exact bool
 	Now   int64
 	// ContentEnd returns the offset after the last byte of a chunk that is not zero. With Exact, it
