@@ -54,7 +54,7 @@ func (p *powerLoss) mayHaveBeenInSync(d ashlar.DiskID) bool {
 // Either replica may have failed before it recorded the last epoch. That epoch then served no request.
 func (p *powerLoss) missedNoSync(d ashlar.DiskID, lastInSync ashlar.Epoch) bool {
 	recovery := ashlar.Epoch(p.recovery.Load())
-	return p.epoch != 0 && recovery != 0 && lastInSync <= recovery && (lastInSync >= p.epoch || slices.Contains(p.inSync, d))
+	return p.epoch != 0 && lastInSync < recovery && (lastInSync >= p.epoch || slices.Contains(p.inSync, d))
 }
 
 // epochRecorder writes a replica's group record.
