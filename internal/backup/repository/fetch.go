@@ -54,7 +54,7 @@ type fetcher struct {
 // of files, so that the receiver learns the directories and links.
 func (rd *Reader) Send(ctx context.Context, start stream.Position, emit func(*stream.Record) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	f := &fetcher{Reader: rd, group: group, damaged: map[blockID]*download{}, spill: spill{dir: rd.index.dir}}
+	f := &fetcher{Reader: rd, group: group, damaged: map[blockID]*download{}}
 	defer f.spill.close()
 	steps, memory := make(chan step, readAhead/recordMemory), semaphore.NewWeighted(readAhead)
 	var walkErr error // is reported after the records that precede it

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"os"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
-	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -40,10 +38,10 @@ const (
 	endless = 1 << 62
 )
 
-// index holds the records of a chain in a temporary directory, so that memory does not limit the
+// index holds the records of a chain in temporary files, so that memory does not limit the
 // number of files.
 type index struct {
-	dir      string
+	files    *tempFS
 	db       sorted.Store
 	batch    []sorted.Op
 	batched  int
@@ -91,18 +89,22 @@ func decodeItem(b []byte) (*item, error) {
 }
 
 func newIndex() (*index, error) {
-	dir, err := os.MkdirTemp("", "ashlar-restore-")
+	files, err := newTempFS()
 	if err != nil {
 		return nil, err
 	}
-	db, err := pebbleenv.NewEngine(indexCache).Open(vfs.OS, dir)
+	db, err := pebbleenv.NewEngine(indexCache).Open(files, "/index")
 	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
+		files.discard()
+		return nil, err
 	}
-	return &index{dir: dir, db: db, changedDirs: map[ashlar.Inode]bool{}}, nil
+	return &index{files: files, db: db, changedDirs: map[ashlar.Inode]bool{}}, nil
 }
 
-func (x *index) close() error { return errors.Join(x.db.Close(), os.RemoveAll(x.dir)) }
+func (x *index) close() error {
+	defer x.files.discard()
+	return x.db.Close()
+}
 
 func key(table byte, ino ashlar.Inode, suffix ...uint64) []byte {
 	k := binary.BigEndian.AppendUint64(append(make([]byte, 0, 9+8*len(suffix)), table), uint64(ino))

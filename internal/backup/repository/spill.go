@@ -1,9 +1,6 @@
 package repository
 
-import (
-	"fmt"
-	"os"
-)
+import "fmt"
 
 const (
 	// spillSlot is the space of one block in the sparse spill file. Every block that a writer makes fits.
@@ -15,8 +12,7 @@ const (
 // spill keeps blocks in a temporary file between their uses. The blocks of increments mix the
 // files of many directories, so a walk of the tree returns to them many times.
 type spill struct {
-	dir   string
-	file  *os.File // nil until the first block
+	file  *tempFile // nil until the first block
 	slots map[blockID]int64
 	free  []int64
 }
@@ -27,11 +23,10 @@ func (s *spill) add(id blockID, data []byte) {
 		return
 	}
 	if s.file == nil {
-		f, err := os.CreateTemp(s.dir, "blocks-")
+		f, err := newTempFile()
 		if err != nil {
 			return
 		}
-		_ = os.Remove(f.Name()) // so that a killed restore leaves no data; otherwise it goes with the directory
 		s.file, s.slots = f, map[blockID]int64{}
 	}
 	if len(s.free) == 0 {
@@ -61,8 +56,4 @@ func (s *spill) read(id blockID, offset uint32, size uint64, last bool) ([]byte,
 	return b, nil
 }
 
-func (s *spill) close() {
-	if s.file != nil {
-		_ = s.file.Close() // its contents are no longer needed
-	}
-}
+func (s *spill) close() { s.file.discard() }
