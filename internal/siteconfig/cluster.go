@@ -68,22 +68,6 @@ func (c *cluster) volume(ctx context.Context, name string) (*client.Volume, erro
 	return v.WithContext(ctx).WithCred(ashlar.Cred{}), nil
 }
 
-// directory is an absolute path in a volume.
-type directory struct{ volume, path string }
-
-func (c *cluster) makeDirectories(ctx context.Context, all []directory) error {
-	for _, dir := range all {
-		v, err := c.volume(ctx, dir.volume)
-		if err != nil {
-			return err
-		}
-		if err := v.MkdirAll(client.Clean(dir.path), 0o755); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // convert applies f to each element of a list.
 func convert[From, To any](all []From, f func(*From) To) []To {
 	out := make([]To, len(all))

@@ -187,7 +187,6 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 	if err != nil {
 		return err
 	}
-	live, directories := r.live, r.directories
 	if k.editTargets != nil {
 		r.change.edit = func(ctx context.Context, c *cluster, all *admin.Targets) error {
 			return k.editTargets(ctx, c, all, want, have)
@@ -197,10 +196,10 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 	r.change.apply = func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
-		if err := live.makeDirectories(ctx, directories); err != nil {
+		if err := r.live.makeDirectories(ctx, r.directories); err != nil {
 			return err
 		}
-		return k.put(ctx, live, want, have)
+		return k.put(ctx, r.live, want, have)
 	}
 	return nil
 }

@@ -7,7 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 type directoryPool struct {
@@ -28,14 +31,12 @@ var directoryPoolKind = &kind[directoryPool]{
 		if want.Path == "/" {
 			return errors.New("the root directory has the pool of its volume; set pool in the item [[volume]] instead")
 		}
-		return cmp.Or(r.needAssignablePool(want.Pool), r.needDirectory(ctx, want.Volume, want.Path))
+		return cmp.Or(directory{want.Volume, want.Path}.checkOutsideSnapshots(), r.needAssignablePool(want.Pool), r.needDirectory(ctx, want.Volume, want.Path))
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *directoryPool) error {
-		v, err := c.volume(ctx, want.Volume)
-		if err != nil {
-			return err
-		}
-		return v.AssignPool(client.Clean(want.Path), want.Pool)
+		return state.ExplainAssignPool(c.changeDirectory(ctx, directory{want.Volume, want.Path}, func(ino ashlar.Inode) wire.Message {
+			return &wire.AssignPool{Inode: ino, Pool: want.Pool}
+		}))
 	},
 }
 

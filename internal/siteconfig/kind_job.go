@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
@@ -61,6 +62,9 @@ func shortens(keep, every, oldKeep, oldEvery int64) bool {
 
 // needPath is like needDirectory, but also accepts an existing file.
 func (r *review) needPath(ctx context.Context, volume, name string) error {
+	if !utf8.ValidString(name) {
+		return errPathNotUTF8
+	}
 	if v, err := r.live.volume(ctx, volume); err == nil {
 		if info, err := v.Lstat(client.Clean(name)); err == nil && info.Mode().IsRegular() {
 			return nil

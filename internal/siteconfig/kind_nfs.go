@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -25,6 +26,9 @@ var exportKind = &kind[admin.Export]{
 		return want.Check()
 	},
 	check: func(ctx context.Context, r *review, want, _ *admin.Export) error {
+		if !utf8.ValidString(want.Path) {
+			return errPathNotUTF8
+		}
 		return r.needDirectory(ctx, want.Volume, want.Path)
 	},
 	put: func(ctx context.Context, c *cluster, want, have *admin.Export) error {

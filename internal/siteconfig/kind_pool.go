@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -34,6 +35,8 @@ var diskKind = &kind[disk]{
 			r.manual("the cluster has no such disk; label another disk with `ashlar disk set`")
 			return errManual
 		}
+		i := slices.IndexFunc(r.disks, func(d ashlar.DiskStatus) bool { return ashlar.DiskID(d.ID) == have.id })
+		r.ifValid = append(r.ifValid, func() { r.disks[i].Labels = want.Labels })
 		return checkNames("label", want.Labels...)
 	},
 	put: func(ctx context.Context, c *cluster, want, have *disk) error {
@@ -112,6 +115,9 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	case want.WriteMin < 1 || want.WriteMin > want.Replicas:
 		return errors.New("write_min must be between 1 and the number of replicas")
 	}
+	if warning := LabelWarning(want.Labels, r.disks); warning != "" {
+		r.change.Notes = append(r.change.Notes, "warning: "+warning)
+	}
 	err := cmp.Or(checkNames("name", want.Name), checkNames("label", want.Labels...),
 		checkInterval("repair_after", want.RepairAfter), checkBandwidth("repair_bandwidth", want.RepairBandwidth))
 	if r.imagePools[want.Name] = err == nil && want.ImageTrash != nil; err != nil || have == nil {
@@ -123,6 +129,15 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 		}
 	}
 	return checkTrash(r, want.ImageTrash, have.ImageTrash, have.trashEntries)
+}
+
+// LabelWarning returns a warning if no disk has all labels of a pool, and otherwise "".
+func LabelWarning(labels []string, disks []ashlar.DiskStatus) string {
+	if len(labels) == 0 || countDomains(&pool{Labels: labels}, disks, nil) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("no disk has all labels of the pool (%s), so the pool cannot place or replace replicas; "+
+		"correct the labels, or label disks with `ashlar disk set`", strings.Join(labels, ", "))
 }
 
 // checkInterval and checkBandwidth also accept 0.

@@ -6,15 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/cors"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
@@ -73,6 +70,11 @@ var s3Kind = &kind[s3Settings]{
 }
 
 func retentionDays(r admin.Retention) uint32 { return 365*r.Years + r.Days }
+
+// weakens reports whether a default retention is shorter than before, or leaves the compliance mode.
+func weakens(want, have admin.Retention) bool {
+	return retentionDays(want) < retentionDays(have) || have.Mode == admin.RetentionCompliance && want.Mode != have.Mode
+}
 
 type bucket struct{ admin.BucketInfo }
 
@@ -139,8 +141,13 @@ func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 	if limit = cmp.Or(r.retentionDays, limit); retentionDays(want.Retention) > limit {
 		return fmt.Errorf("the retention exceeds the cluster's maximum of %d days", limit)
 	}
+	if have != nil && weakens(want.Retention, have.Retention) {
+		if err := r.risky(fmt.Sprintf("changing the default retention from %s to %s protects new objects less", have.Retention, want.Retention)); err != nil {
+			return err
+		}
+	}
 	if want.Lifecycle != "" && (have == nil || have.Lifecycle != want.Lifecycle) {
-		used, err := r.hasFiles(ctx, want.Volume, want.Path)
+		used, err := r.hasFiles(ctx, directory{want.Volume, want.Path})
 		if err == nil && (used || have != nil && have.Versions+have.Unmapped > 0) {
 			err = r.risky("the new lifecycle rules may delete existing objects")
 		}
@@ -179,27 +186,6 @@ func checkBucketRules(b *admin.Bucket) (err error) {
 	return err
 }
 
-// hasFiles reports whether a directory exists and is not empty.
-func (r *review) hasFiles(ctx context.Context, volume, dir string) (bool, error) {
-	if exists, err := r.findDirectory(ctx, volume, dir); !exists || r.live.volumeStatus(volume) == nil {
-		return false, err
-	}
-	v, err := r.live.volume(ctx, volume)
-	if err != nil {
-		return false, err
-	}
-	f, err := v.Open(client.Clean(dir))
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
-	entries, err := f.(fs.ReadDirFile).ReadDir(1)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return len(entries) > 0, err
-}
-
 // claimBucketDirectory fails if the directory of a new bucket is unusable, or belongs to another bucket.
 func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 	if r.bucketDirs == nil {
@@ -215,7 +201,7 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 	if other := r.bucketDirs[b.Source()]; other != "" {
 		return errors.New("the directory belongs to bucket " + other)
 	}
-	_, err := r.findDirectory(ctx, b.Volume, b.Path)
+	_, err := r.claimDirectory(ctx, directory{b.Volume, b.Path})
 	if err == nil {
 		r.bucketDirs[b.Source()] = b.Name
 	}

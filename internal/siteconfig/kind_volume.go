@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 type volume struct {
@@ -158,17 +159,24 @@ var quotaKind = &kind[quota]{
 		want.Path = rooted(want.Path)
 		return nil
 	},
-	check: func(ctx context.Context, r *review, want, _ *quota) error {
-		return r.needDirectory(ctx, want.Volume, want.Path)
-	},
+	check: checkQuota,
 	put: func(ctx context.Context, c *cluster, want, _ *quota) error {
-		v, err := c.volume(ctx, want.Volume)
-		if err != nil {
-			return err
-		}
-		return v.SetQuota(client.Clean(want.Path), client.Limits{Bytes: &want.Bytes, Inodes: &want.Inodes})
+		return c.changeDirectory(ctx, directory{want.Volume, want.Path}, func(ino ashlar.Inode) wire.Message {
+			return &wire.SetQuota{Inode: ino, Set: wire.QuotaBytes | wire.QuotaInodes, Bytes: want.Bytes, Inodes: want.Inodes}
+		})
 	},
 }
+
+func checkQuota(ctx context.Context, r *review, want, have *quota) error {
+	if have == nil && want.Bytes == 0 && want.Inodes == 0 { // the masters refuse to remove a missing quota
+		return cmp.Or(r.needVolume(want.Volume), errUnchanged)
+	}
+	dir := directory{want.Volume, want.Path}
+	r.planInodeLimit(dir, cmp.Or(have, new(quota)).Inodes, want.Inodes)
+	return cmp.Or(dir.checkOutsideSnapshots(), r.needDirectory(ctx, want.Volume, want.Path))
+}
+
+func hasPath(q client.Quota) bool { return q.ID == 0 || rooted(q.Path) != "/" }
 
 func readQuotas(ctx context.Context, c *cluster) (all []quota, _ error) {
 	for _, s := range c.status.Volumes {
@@ -181,7 +189,7 @@ func readQuotas(ctx context.Context, c *cluster) (all []quota, _ error) {
 			return nil, err
 		}
 		for _, q := range quotas {
-			if q.ID != 0 && rooted(q.Path) == "/" { // it must not become the quota of the whole volume
+			if !hasPath(q) { // it must not become the quota of the whole volume
 				c.warnf("quota %d of volume %s is left out, because its directory has no path", q.ID, s.Name)
 				continue
 			}

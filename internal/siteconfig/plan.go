@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -32,10 +30,12 @@ type planner struct {
 	images         map[string]*client.ImageInfo
 	imagePools     map[string]bool // the pools that get their volume for images
 	schedules      []admin.Schedule
-	bucketDirs     map[string]string // the buckets by their VOLUME:/path
-	accessKeys     map[string]string // the S3 keys by their access key
-	keyNames       map[string]bool   // the valid keys of all kinds
-	keyIDs         map[string]bool   // the client keys, including the revoked ones
+	bucketDirs     map[string]string   // the buckets by their VOLUME:/path
+	accessKeys     map[string]string   // the S3 keys by their access key
+	keyNames       map[string]bool     // the valid keys of all kinds
+	keyIDs         map[string]bool     // the client keys, including the revoked ones
+	disks          []ashlar.DiskStatus // with their new labels
+	inodes         inodePlan
 	hasPredecessor bool
 	retentionDays  uint32 // the new maximum retention, or 0
 }
@@ -49,6 +49,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 	p := &planner{
 		options: o, extras: extras, live: live, changes: []Change{},
 		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},
+		disks: slices.Clone(live.status.Disks), inodes: newInodePlan(),
 	}
 	rehearsal := *live
 	rehearsal.docs, rehearsal.sources = newOverlay(live.docs), plannedSources{c, p.images}
@@ -85,11 +86,15 @@ type review struct {
 	raw         rawItem
 	change      Change
 	manualSteps []string
-	directories []directory // to create before the change
+	directories []directory // to create before the change; later reviews may add to them
+	ifValid     []func()    // update the planner if the change will be made
 }
 
 // errManual ends the review of an item that only an administrator can change.
 var errManual = errors.New("the item needs a manual change")
+
+// errUnchanged ends the review of an item that the cluster lacks, but that would have no effect.
+var errUnchanged = errors.New("the item needs no change")
 
 // conclude records the outcome of a review. It fails if err says nothing about the item.
 func (r *review) conclude(ctx context.Context, err error) error {
@@ -102,8 +107,13 @@ func (r *review) conclude(ctx context.Context, err error) error {
 	if skip := r.options.Skip; skip != nil && skip(&r.change) {
 		return nil
 	}
-	if err != nil && !errors.Is(err, errManual) {
+	if err != nil && !errors.Is(err, errManual) && !errors.Is(err, errUnchanged) {
 		r.change.Error = errorText(err)
+	}
+	if r.change.Applicable() {
+		for _, update := range r.ifValid {
+			update()
+		}
 	}
 	if r.change.Applicable() && r.change.Action == Create {
 		r.created[[2]string{r.change.Kind, r.change.Name}] = true
@@ -181,39 +191,4 @@ func (r *review) needUpgrade(setting string) error {
 		return fmt.Errorf("%s needs the current release on all nodes; see `ashlar upgrade status`", setting)
 	}
 	return nil
-}
-
-// needDirectory makes the change create a directory if it is missing.
-func (r *review) needDirectory(ctx context.Context, volume, dir string) error {
-	exists, err := r.findDirectory(ctx, volume, dir)
-	if err == nil && !exists {
-		r.directories = append(r.directories, directory{volume, dir})
-		r.change.Notes = append(r.change.Notes, "a missing directory is created for root")
-	}
-	return err
-}
-
-// findDirectory reports whether a directory exists. It fails if its path leads through a file or a
-// symbolic link, which any user could have pointed to another user's files.
-func (r *review) findDirectory(ctx context.Context, volume, dir string) (bool, error) {
-	if err := r.needVolume(volume); err != nil || dir == "/" || r.live.volumeStatus(volume) == nil {
-		return dir == "/", err
-	}
-	v, err := r.live.volume(ctx, volume)
-	if err != nil {
-		return false, err
-	}
-	at := "."
-	for name := range strings.SplitSeq(client.Clean(dir), "/") {
-		at = path.Join(at, name)
-		switch info, err := v.Lstat(at); {
-		case errors.Is(err, fs.ErrNotExist):
-			return false, nil
-		case err != nil:
-			return false, err
-		case !info.IsDir():
-			return false, fmt.Errorf("%s:/%s is a file or a symbolic link, not a directory", volume, ashlar.Printable(at))
-		}
-	}
-	return true, nil
 }

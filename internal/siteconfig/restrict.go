@@ -81,7 +81,7 @@ func (r *restriction) keepElements(item string, raw rawItem, key string, check f
 }
 
 func textOf(raw rawItem, key string) string {
-	text, _ := raw[key].(string)
+	text, _ := decodeText(raw[key]) // an omitted setting is empty
 	return text
 }
 

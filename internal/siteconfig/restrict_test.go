@@ -52,3 +52,13 @@ luns = [
 		t.Errorf("got %+v, %v", target, err)
 	}
 }
+
+func TestAnExcludedPathIsRecognizedAlthoughItIsNotUTF8(t *testing.T) {
+	f, err := Parse("site.toml", []byte("[[quota]]\nvolume = 'v'\npath = "+quote("/tmp/caf\xe9")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if notes := f.RestrictToBackup(job.Contents{"v:": {"/tmp"}}); len(notes) != 1 {
+		t.Errorf("got the notes %q", notes)
+	}
+}
