@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig"
 )
 
 func newPoolCmd(g *global) *cobra.Command {
@@ -203,20 +205,28 @@ matching disks span --write-min failure domains.
 			if err != nil {
 				return err
 			}
-			return changePool(g, a[0], "created", func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
+			return changePool(c.Context(), g, a[0], "created", m.Labels, func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
 		},
 	}
 	o.addFlags(c, true)
 	return c
 }
 
-// changePool makes a change, and then prints that the pool is done.
-func changePool(g *global, name, done string, change func(*admin.Conn) error) error {
+// changePool makes a change, and then prints that the pool is done. It warns if the new labels match no disk.
+func changePool(ctx context.Context, g *global, name, done string, labels []string, change func(*admin.Conn) error) error {
 	return g.admin(func(a *admin.Conn) error {
 		if err := change(a); err != nil {
 			return err
 		}
 		g.sayf("%s pool %s", done, name)
+		if len(labels) == 0 {
+			return nil
+		}
+		if st, err := a.Summary(ctx); err == nil { // the change has succeeded even without this warning
+			if warning := siteconfig.LabelWarning(labels, st.Disks); warning != "" {
+				fmt.Fprintln(g.Err, "warning:", warning)
+			}
+		}
 		return nil
 	})
 }
@@ -244,7 +254,7 @@ repair status" shows the copying.
 			if m.Replicas == 0 && m.WriteMin == 0 && m.Domain == 0 && m.RepairBandwidth == 0 && m.RepairAfter == 0 && m.Labels == nil {
 				return usagef("nothing to set; give --replicas, --write-min, --domain, --labels, --repair-bandwidth or --repair-after")
 			}
-			return changePool(g, a[0], "changed", func(conn *admin.Conn) error { return conn.UpdatePool(c.Context(), a[0], *m) })
+			return changePool(c.Context(), g, a[0], "changed", m.Labels, func(conn *admin.Conn) error { return conn.UpdatePool(c.Context(), a[0], *m) })
 		},
 	}
 	o.addFlags(c, false)
