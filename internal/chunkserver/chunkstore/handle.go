@@ -46,6 +46,9 @@ type chunk struct {
 	// wmu: a bit for each page of records that was written since updateDigests
 	undigested uint64
 
+	stacked      bool    // wmu: it lay over another layer when it was opened
+	earlierHoles holeMap // wmu: its entry of the holeCache before it was opened
+
 	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
 
 	mu    sync.RWMutex
@@ -64,11 +67,13 @@ type handles struct {
 	leaving map[Key]chan struct{} // being closed, until the channel is
 	lru     *list.List            // front: most recent
 	max     int
+	holes   holeCache    // of chunks that are not in m
 	pages   atomic.Int64 // cached pages of records, of all chunks
 }
 
 func (h *handles) init(limit int, lose func(error) error) {
 	h.m, h.leaving, h.lru, h.max, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), limit, lose
+	h.holes.m = map[Key]holeMap{}
 }
 
 // acquire returns the chunk's handle, not opened yet if it is new. One that is being closed
@@ -84,7 +89,7 @@ func (h *handles) acquire(k Key) *chunk {
 	if c := h.use(k); c != nil {
 		return c
 	}
-	c := &chunk{key: k, salt: recordSalt(k), refs: 1}
+	c := &chunk{key: k, salt: recordSalt(k), refs: 1, earlierHoles: h.holes.take(k)}
 	c.elem = h.lru.PushFront(c)
 	h.m[k] = c
 	return c
@@ -170,6 +175,7 @@ func (h *handles) evict() (out []*chunk) {
 		}
 		over -= c.cachedPages()
 		h.remove(c)
+		h.holes.put(c.key, c.knownHoles())
 		out = append(out, c)
 	}
 	return out
@@ -308,6 +314,9 @@ func (d *Disk) open(c *chunk) error {
 	if c.state.Load() != unopened {
 		return nil
 	}
+	holes := c.earlierHoles
+	c.earlierHoles = nil // unless the file opens without damage
+	_, c.stacked = d.under(c.key)
 	if !d.Has(c.key) { // a file that the catalog does not list is not this chunk
 		c.state.Store(absent)
 		return nil
@@ -363,6 +372,7 @@ func (d *Disk) open(c *chunk) error {
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
 	c.correctEpoch(d.catalog.about(c.key))
 	if partial, unread := d.catalog.needsSurvey(entry); partial || unread {
+		holes = nil
 		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
 	}
 	c.pages = make([]*metaPage, c.pageCount())
@@ -374,6 +384,7 @@ func (d *Disk) open(c *chunk) error {
 			return errors.Join(err, f.Close())
 		}
 	}
+	c.earlierHoles = holes
 	d.handles.pages.Add(1)
 	c.state.Store(opened)
 	return nil

@@ -26,6 +26,7 @@ func (d *Disk) Read(k Key, off, n uint32, dst []byte) (sums []uint32, zero bool,
 	if err := d.checkRange("read chunk", k, off, n, dst); err != nil {
 		return nil, false, err
 	}
+	k = skipLayers(d, k, off, n)
 	c, err := d.get(k)
 	if err != nil {
 		return nil, false, err
@@ -62,6 +63,7 @@ func (d *Disk) ReadNow(k Key, off, n uint32, dst []byte) (sums []uint32, zero, o
 	if d.checkRange("read chunk", k, off, n, dst) != nil || d.Failed() != nil {
 		return nil, false, false
 	}
+	k = skipLayers(d, k, off, n)
 	c := d.handles.acquireNow(k)
 	if c == nil {
 		return nil, false, false

@@ -39,6 +39,7 @@ var All = []Limit{
 	{"chunkserver/chunkstore", "deletionsMax", "uint64", 1, 16},
 	{"chunkserver/chunkstore", "groupsLogMax", "int64", 1 << 10, 8 << 10},
 	{"chunkserver/chunkstore", "growthBurst", "int", 1, 4},
+	{"chunkserver/chunkstore", "holeCacheMax", "int", 256, 4 << 10},
 	{"chunkserver/chunkstore", "layerBlockMax", "int", 2, 8},
 	{"chunkserver/chunkstore", "marksLogMax", "int64", 1 << 10, 8 << 10},
 	{"chunkserver/chunkstore", "metaPagesMax", "int64", 2, 16},
