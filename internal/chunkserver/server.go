@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -101,6 +102,8 @@ type Config struct {
 	Budget  uint64 // bytes a second for resyncs, 0 for the default
 	Handles int    // chunks that are kept open on each disk, 0 for the default
 	Limits  Limits
+	// Descriptors is shared by all disks. It replaces Handles, unless it is nil.
+	Descriptors *chunkstore.DescriptorPool
 	// Checkpoint is the number of changes that the catalog of a disk keeps in memory, 0 for the default.
 	Checkpoint int
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
@@ -22,8 +23,9 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, chunkserver.DataDirName),
 		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader:  supervised{n.leader, n.supervisor},
-		Process: n.process, Handles: n.files.chunks, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
+		Process: n.process, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
 		Clock: n.clock, Logger: n.log, CheckNewDisk: n.checkNewDisk, CheckDir: n.encryption.Check,
+		Descriptors: chunkstore.NewDescriptorPool(n.files.disks * n.files.chunks),
 	}
 	boot, err := os.ReadFile(bootIDFile)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // limit.
 type descriptors struct {
 	connections, halfOpen int // of the node's server
-	chunks                int // of each disk
+	chunks                int // of each disk; the open disks also use those of the absent ones
 	disks                 int // that can be open with that many chunks
 	tables                int // of the masters' store
 	sessions              int // of initiators

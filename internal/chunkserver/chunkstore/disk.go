@@ -40,8 +40,9 @@ type Region struct{ Off, Len uint32 }
 const (
 	// HandlesDefault is how many chunks are kept open if Config does not say.
 	HandlesDefault = 1024
-	// leaveShare: that part of them is closed together if they were written to.
+	// leaveShare: that part of them is closed together if they were written to, but at most leaveMax.
 	leaveShare = 16
+	leaveMax   = 64
 	// metaPagesMax is how many 4 KiB pages of region records are cached.
 	metaPagesMax = 16384
 	// unsyncedMax is how many chunks may be unsynced before they are synced in
@@ -67,6 +68,8 @@ type Config struct {
 	Reserve uint64
 	// Handles is how many chunks are kept open, 0 for HandlesDefault.
 	Handles int
+	// Descriptors replaces Handles, unless it is nil.
+	Descriptors *DescriptorPool
 	// Engine stores the tables of the catalog. If it is nil, the whole catalog stays in memory.
 	Engine sorted.Engine
 	// CatalogDir is an existing directory on a faster disk for those tables, or "". Disks may share it.
@@ -109,6 +112,7 @@ type Disk struct {
 	unsynced    unsynced
 	dirs        dirs
 	handles     handles
+	descriptors *DescriptorPool
 	unexplained sync.Map // by Key: see Unexplained
 	unclean     sync.Map // by Key: suspect chunks for which clean may have work
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
@@ -150,8 +154,8 @@ func Open(c Config) (*Disk, error) {
 	d := &Disk{
 		fs: c.FS, dir: c.Dir, chunksDir: path.Join(c.Dir, chunksName), id: id, labels: c.Labels, lock: lock,
 		log: c.Logger.With("disk", c.Dir), clk: c.Clock, onFail: c.OnFail, engine: c.Engine, catalogDir: c.CatalogDir,
-		checkpointMin: cmp.Or(c.Checkpoint, checkpointDefault),
-		kicks:         make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		checkpointMin: cmp.Or(c.Checkpoint, checkpointDefault), descriptors: c.Descriptors,
+		kicks: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	d.unsynced.init()
 	d.dirs.m = map[slotKey]*nameDir{}
@@ -160,6 +164,7 @@ func Open(c Config) (*Disk, error) {
 		d.catalog.updateDigests(c)
 		d.catalog.unpin(c.entry)
 	}
+	d.descriptors.setOpen(d, true)
 	if err := d.start(&c); err != nil {
 		_ = d.release(false) // why it did not start is the error that matters
 		if ashlar.KindOf(err) != ashlar.Other {
@@ -412,6 +417,7 @@ func (d *Disk) maintain(tick bool) {
 	if d.Failed() != nil {
 		return
 	}
+	d.handles.trim()
 	_ = d.marks.j.waitAll() // an error has lost the disk
 	var age uint64 = 1
 	if tick {
@@ -491,5 +497,6 @@ func (d *Disk) release(saved bool) error {
 		errs = append(errs, d.table.close(saved))
 	}
 	d.handles.closeAll()
+	d.descriptors.setOpen(d, false)
 	return errors.Join(append(errs, d.lock.Close())...)
 }

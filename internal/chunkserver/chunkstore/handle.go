@@ -66,13 +66,14 @@ type handles struct {
 	m       map[Key]*chunk
 	leaving map[Key]chan struct{} // being closed, until the channel is
 	lru     *list.List            // front: most recent
-	max     int
+	max     atomic.Int64
 	holes   holeCache    // of chunks that are not in m
 	pages   atomic.Int64 // cached pages of records, of all chunks
 }
 
 func (h *handles) init(limit int, lose func(error) error) {
-	h.m, h.leaving, h.lru, h.max, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), limit, lose
+	h.m, h.leaving, h.lru, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), lose
+	h.max.Store(int64(limit))
 	h.holes.m = map[Key]holeMap{}
 }
 
@@ -131,13 +132,21 @@ func (h *handles) release(c *chunk) {
 	h.mu.Lock()
 	last := h.unuse(c)
 	var over []*chunk
-	if len(h.m) > h.max || h.pages.Load() > metaPagesMax {
+	if len(h.m) > int(h.max.Load()) || h.pages.Load() > metaPagesMax {
 		over = h.evict()
 	}
 	h.mu.Unlock()
 	if last {
 		h.close(c)
 	}
+	h.leave(over)
+}
+
+// trim closes the chunks that exceed a lowered limit.
+func (h *handles) trim() {
+	h.mu.Lock()
+	over := h.evict()
+	h.mu.Unlock()
 	h.leave(over)
 }
 
@@ -162,7 +171,8 @@ func (h *handles) unuse(c *chunk) bool {
 // the disk: then they do so together. h.mu must be held.
 func (h *handles) evict() (out []*chunk) {
 	over := h.pages.Load() - metaPagesMax
-	limit := h.max
+	limit := int(h.max.Load())
+	kept := min(limit, len(h.m))
 	for e := h.lru.Back(); e != nil && (len(h.m) > limit || over > 0); {
 		c := e.Value.(*chunk)
 		e = e.Prev()
@@ -170,7 +180,7 @@ func (h *handles) evict() (out []*chunk) {
 			continue
 		}
 		if c.dirty {
-			limit = h.max - h.max/leaveShare
+			limit = kept - min(kept/leaveShare, leaveMax)
 			h.leaving[c.key] = make(chan struct{})
 		}
 		over -= c.cachedPages()

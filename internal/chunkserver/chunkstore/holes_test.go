@@ -70,7 +70,7 @@ func (x *tracedDisk) want(k Key, b uint32, value byte) {
 }
 
 func (x *tracedDisk) closeChunks() {
-	for i := range uint32(x.handles.max) {
+	for i := range uint32(x.handles.max.Load()) {
 		x.want(Key{9, 1, i}, 0, 0)
 	}
 }
