@@ -154,7 +154,11 @@ func (c *chunk) at(b int) int64 { return dataOff(c.hdr.size) + int64(b)*block }
 func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	c := e.c
 	e.marked = true
-	err := d.marks.cover(c, extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block), c.f == nil)
+	x := extentsOf(uint32(e.b0)*block, uint32(e.b1-e.b0)*block)
+	if !c.marked.contains(x) && e.mayRepeat(d.catalog, size) {
+		d.unsynced.noteRecent(c.key, x)
+	}
+	err := d.marks.cover(c, x, c.f == nil)
 	if err == nil {
 		first, last := e.pages()
 		err = d.catalog.clearBeforeChange(c, first, last)

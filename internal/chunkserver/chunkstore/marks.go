@@ -25,6 +25,7 @@ const (
 //
 // A mark expires at the second tick after its sync. It stays while a write to it is in flight, because
 // other replicas may lack that write, and the table of writes in flight does not survive a power loss.
+// It also stays while its extent is among the recentWrites.
 type marks struct {
 	d      *Disk
 	j      *journal
@@ -52,6 +53,7 @@ type chunkMark struct {
 	// hold is the number of ticks for which a mark of the whole chunk is not narrowed. It starts again
 	// whenever that mark saves a sync.
 	hold int
+	idle bool // only the recentWrites keep the mark
 }
 
 func grainOf(l ashlar.LayerID) ashlar.LayerID { return l &^ (markGrain - 1) }
@@ -157,6 +159,7 @@ func (m *marks) expire() error {
 	// These come second, because a sync may just have moved a chunk here.
 	m.d.eachUnborn(func(k Key) { needed[k] = allExtents })
 	m.d.inflight.each(func(k Key, x extents) { needed[k] |= x })
+	recent := m.d.unsynced.recentExtents()
 	grains := map[ashlar.LayerID]bool{}
 	for _, k := range stillNew {
 		grains[grainOf(k.Layer)] = true
@@ -166,8 +169,11 @@ func (m *marks) expire() error {
 	}
 	for _, e := range leaving {
 		grains[grainOf(e.key.Layer)] = true
+		if x := recent[e.key]; x != 0 {
+			needed[e.key] |= x
+		}
 	}
-	if chunks, ranges := m.expireChunks(needed, synced), m.expireGrains(grains); chunks || ranges {
+	if chunks, ranges := m.expireChunks(needed, synced, recent), m.expireGrains(grains); chunks || ranges {
 		m.j.add(m.catalogMark())
 	}
 	m.mu.Unlock()
@@ -178,13 +184,18 @@ func (m *marks) expire() error {
 	return nil
 }
 
-// expireChunks marks the needed extents, keeps the marks of the synced ones, and ends all others. It
-// reports whether a mark has ended. m.mu must be held.
-func (m *marks) expireChunks(needed, synced map[Key]extents) (ended bool) {
+// expireChunks marks the needed extents, keeps the marks of the synced and recent ones, and ends all others.
+// It reports whether a mark has ended or become idle. m.mu must be held.
+func (m *marks) expireChunks(needed, synced, recent map[Key]extents) (ended bool) {
 	for k, c := range m.chunks {
-		if x, ok := synced[k]; ok {
-			needed[k] |= x & c.marked
-		} else if _, ok := needed[k]; !ok {
+		_, isNeeded := needed[k]
+		_, isSynced := synced[k]
+		if idle := !isNeeded && !isSynced; !idle || recent[k] != 0 {
+			needed[k] |= (synced[k] | recent[k]) & c.marked
+			ended = ended || idle && !c.idle
+			c.idle = idle
+			m.chunks[k] = c
+		} else {
 			delete(m.chunks, k)
 			m.j.add(encodeChunkMark(markChunk, flagExpired, k, 0))
 			ended = true
@@ -218,6 +229,7 @@ func (m *marks) expireGrains(used map[ashlar.LayerID]bool) (ended bool) {
 
 // expireAll ends the marks of all synced writes without delay.
 func (m *marks) expireAll() error {
+	m.d.unsynced.clearRecent()
 	if err := m.expire(); err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ type unsynced struct {
 	n      int
 	tick   uint64
 	synced map[Key]extents // synced or removed since the last takeActivity
+	recent recentWrites
 
 	progress atomic.Int64 // the clock.Time at which the sync of a chunk last finished
 }
@@ -48,6 +49,7 @@ type layerKey struct {
 
 func (u *unsynced) init() {
 	u.groups, u.synced = map[ashlar.PGID]map[ashlar.LayerID]*layerSync{}, map[Key]extents{}
+	u.recent = recentWrites{}
 }
 
 // add notes that a chunk is about to be written.
@@ -186,6 +188,7 @@ func (u *unsynced) older(age uint64, all bool) (out []layerKey) {
 func (u *unsynced) drop(k Key) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.recent.drop(k)
 	ls := u.groups[k.Group][k.Layer]
 	if ls == nil {
 		return

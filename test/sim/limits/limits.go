@@ -43,6 +43,7 @@ var All = []Limit{
 	{"chunkserver/chunkstore", "layerBlockMax", "int", 2, 8},
 	{"chunkserver/chunkstore", "marksLogMax", "int64", 1 << 10, 8 << 10},
 	{"chunkserver/chunkstore", "metaPagesMax", "int64", 2, 16},
+	{"chunkserver/chunkstore", "recentExtentsMax", "int", 1, 8},
 	{"chunkserver/chunkstore", "removalBatchMin", "int", 1, 2},
 	{"chunkserver/chunkstore", "rotMax", "int64", 1, 8},
 	{"chunkserver/chunkstore", "scanPage", "int", 2, 8},
