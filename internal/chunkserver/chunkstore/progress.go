@@ -7,8 +7,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// Syncing reports whether a sync of a group is in progress, and the disk has finished the sync of a
-// chunk within the given time. It does not wait for the disk.
+// Syncing reports whether a sync of a group is in progress, and the disk has synced a chunk or accepted
+// its writes within the given time. It does not wait for the disk.
 func (d *Disk) Syncing(g ashlar.PGID, within time.Duration) bool {
 	u := &d.unsynced
 	if last := clock.Time(u.progress.Load()); last == 0 || d.clk.Now().Sub(last) > within {

@@ -24,7 +24,7 @@ type unsynced struct {
 	synced map[Key]extents // synced or removed since the last takeActivity
 	recent recentWrites
 
-	progress atomic.Int64 // the clock.Time at which the sync of a chunk last finished
+	progress atomic.Int64 // the clock.Time at which a sync last finished a chunk, or queued its writes
 }
 
 // layerSync is the unsynced chunks of one object in one group.
@@ -318,12 +318,35 @@ func (d *Disk) syncFiles(keys []Key) error {
 	if len(keys) == 1 {
 		return d.syncChunk(keys[0])
 	}
+	startWriteback(d, keys)
 	var eg errgroup.Group
 	eg.SetLimit(syncParallel)
 	for _, k := range keys {
 		eg.Go(func() error { return d.syncChunk(k) })
 	}
 	return eg.Wait()
+}
+
+// startWriteback starts the write-back of chunks that are too many to be synced at once. The drive can
+// then order all writes, and the file system commits their metadata together.
+func startWriteback(d *Disk, keys []Key) {
+	if len(keys) <= syncParallel {
+		return
+	}
+	for _, k := range keys {
+		c := d.handles.peek(k)
+		if c == nil { // closing a chunk writes it back
+			continue
+		}
+		c.wmu.Lock()
+		due := c.state.Load() == opened && !c.syncedInBulk()
+		c.wmu.Unlock()
+		// The call waits while the drive's queue is full. The sync reports any error.
+		if due && c.f.Writeback(0, dataOff(c.hdr.size)+int64(c.hdr.size)) == nil {
+			d.unsynced.progress.Store(int64(d.clk.Now()))
+		}
+		d.handles.release(c)
+	}
 }
 
 func (d *Disk) syncChunk(k Key) error {

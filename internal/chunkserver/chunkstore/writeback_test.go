@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -92,4 +93,19 @@ func TestUnsyncedChunksAreNotReadAgainAfterTheyWereClosed(t *testing.T) {
 			t.Fatalf("read %q from layer %d after a power loss: %v", p[:4], 1+l, err)
 		}
 	}
+}
+
+func TestASyncStartsAllWriteBacksBeforeItWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := openTraced(t, Config{})
+		for chunks, hints := range map[int]int{1: 0, syncParallel: 0, 20: 20} {
+			for i := range uint32(chunks) {
+				put(t, x.Disk, Key{1, 5, i}, "x")
+			}
+			ops := x.trace(errfs.Writeback|errfs.Sync, func() { must(t, x.SyncLayer(1, 5)) })
+			if slices.Index(ops, errfs.Sync) != hints || len(ops) != hints+chunks {
+				t.Errorf("the sync of %d chunks made the calls %v", chunks, ops)
+			}
+		}
+	})
 }
