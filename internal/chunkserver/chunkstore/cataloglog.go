@@ -96,7 +96,9 @@ type logFile struct {
 }
 
 func (w *logFile) append(bodies [][]byte) error {
-	var b []byte
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b := s.bytes(pageSize)[:0]
 	for len(bodies) > 0 {
 		w.number++
 		b, bodies = appendFrame(b, bodies, w.nonce, w.number, frameTarget)

@@ -190,7 +190,9 @@ func (e *entry) record() []byte {
 		r.kind = recordRemoved
 	case released, vacant:
 	}
-	return encodeFields(r.fields)
+	c := wire.Encoder(make([]byte, 0, 64+10*len(e.synced)+8*len(e.digests)))
+	r.fields(c)
+	return c.Bytes()
 }
 
 func deletionRecord(c groupChange) []byte {

@@ -41,7 +41,7 @@ type chunk struct {
 	unclean  bool       // wmu: it may have leftovers of a power loss
 	restated bool       // wmu: what hdr says of the file is not in its file yet
 	// wmu: bytes written to each writebackRun of the chunk and not given to
-	// Writeback; nil if there are none
+	// Writeback; nil before the first write
 	unbacked []uint32
 	// wmu: a bit for each page of records that was written since updateDigests
 	undigested uint64
@@ -356,12 +356,15 @@ func (d *Disk) open(c *chunk) error {
 			d.catalog.unpin(entry)
 		}
 	}()
-	b := make([]byte, pageSize)
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b := s.bytes(pageSize)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		f.Close()
 		return d.headerDamage(c, err)
 	}
+	clear(b[n:])
 	hdr, err := decodeChunkHeader(b[:n], d.id.cluster, name)
 	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
 		err = fmt.Errorf("the chunk file is misplaced or damaged: its header belongs to a different chunk, %v", hdr.key)
@@ -380,13 +383,15 @@ func (d *Disk) open(c *chunk) error {
 	}
 	d.sound(c.key, headerBlock, headerBlock+1)
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
-	c.correctEpoch(d.catalog.about(c.key))
+	known := d.catalog.about(c.key)
+	c.correctEpoch(known)
 	if partial, unread := d.catalog.needsSurvey(entry); partial || unread {
 		holes = nil
 		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
+		known = d.catalog.about(c.key)
 	}
 	c.pages = make([]*metaPage, c.pageCount())
-	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)
+	c.pages[0] = c.decodePage(0, b, known.bounds)
 	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
 		if err := errors.Join(d.examineSuspect(c), d.unresolved.relist(c)); err != nil {

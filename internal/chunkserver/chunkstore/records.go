@@ -112,7 +112,10 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 		return p, nil
 	}
 	bounds := d.catalog.about(c.key).bounds
-	b := make([]byte, pageSize)
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b := s.bytes(pageSize)
+	clear(b)
 	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
 		first, n, _ := pageRegions(page)
 		d.spoilt(c, Region{uint32(first) * ashlar.RegionSize, block}) // it is one block of the disk

@@ -373,7 +373,8 @@ func (d *Disk) syncChunk(k Key) error {
 	d.catalog.updateDigests(c)
 	f, entry := c.f, c.entry
 	bounds := d.catalog.unsyncedBounds(entry)
-	c.unbacked, c.fresh = nil, nil
+	clear(c.unbacked)
+	c.fresh = nil
 	sync := vfs.File.Sync
 	if c.syncedInBulk() {
 		sync = vfs.File.Flush // only reports the file's errors
