@@ -241,3 +241,5 @@ func TestMergedLayersAreRemembered(t *testing.T) {
 type alone struct{ repair.Cluster }
 
 func (alone) ReportAmbiguous(context.Context, chunkstore.Key, wire.Origin, int) error { return nil }
+
+func (alone) MissedNoSync(ashlar.DiskID, ashlar.Epoch) bool { return false }
