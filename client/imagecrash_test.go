@@ -174,7 +174,7 @@ func (b *brokenOff) run(t *testing.T) (after string, done error) {
 	makeImages(t, c)
 	m.left, m.last = b.at, b.last
 	done = b.change(ctx, c)
-	if m.left != 0 && done != nil {
+	if m.allow(0) != 0 && done != nil {
 		t.Fatal(done)
 	}
 	m.gone(b.power)
@@ -335,9 +335,9 @@ func TestAnExportOfChangesGoesOnWhereItWasBrokenOff(t *testing.T) {
 	ok(t, err)
 	defer f.Close()
 	export := func(from string) (requests int, err error) {
-		m.left = 1 << 20
+		m.allow(1 << 20)
 		err = c.ExportImageDiffFile(ctx, from, "a@two", f, nil)
-		return 1<<20 - m.left, err
+		return 1<<20 - m.allow(-1), err
 	}
 	check := func(what string, reads int) {
 		t.Helper()
@@ -372,11 +372,11 @@ func TestAnExportOfChangesGoesOnWhereItWasBrokenOff(t *testing.T) {
 	check("changes from another snapshot", looks+records)
 	for n := 1; ; n++ {
 		ok(t, f.Truncate(0))
-		m.left = n
+		m.allow(n)
 		if err := c.ExportImageDiffFile(ctx, "a@one", "a@two", f, nil); err == nil {
 			break
 		}
-		m.left = -1
+		m.allow(-1)
 		check(fmt.Sprintf("broken off at request %d", n), -1)
 	}
 }
@@ -457,7 +457,7 @@ func TestAnImageHasTheSizeThatIsSaid(t *testing.T) {
 	c, conn := m.client()
 	makeImages(t, c)
 	for n := 1; ; n++ {
-		m.left = n
+		m.allow(n)
 		_ = c.ResizeImage(ctx, "a", 1<<30, true) // it is cut off
 		m.gone(false)
 		if i, err := c.Image(ctx, "a"); err != nil || i.Size == 1<<30 {
@@ -575,7 +575,7 @@ func TestAnImageThatIsOpenedIsOwnedWhateverItIsCalled(t *testing.T) {
 			ok(t, err)
 		}
 		i, err := c.OpenImage(ctx, "a", OpenImage{})
-		m.left = -1
+		m.allow(-1)
 		if errors.Is(err, ashlar.Busy) && renamed {
 			continue
 		}

@@ -102,6 +102,14 @@ func (m *mastering) request(f func() error) error {
 	return err
 }
 
+// allow sets the number of requests that are left, and returns the previous number.
+func (m *mastering) allow(n int) (left int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	left, m.left = m.left, n
+	return left
+}
+
 // interrupt runs f, and returns how many requests were left. At request n it calls meanwhile, or cuts
 // the client off if that is nil. The lock is for clients that send requests in the background.
 func (m *mastering) interrupt(n int, last bool, meanwhile, f func()) (left int) {

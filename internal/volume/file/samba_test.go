@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -16,26 +17,30 @@ import (
 )
 
 func TestADirectorysExtendedAttributesAreKeptUntilAnotherChangesThem(t *testing.T) {
-	c := filetest.New()
-	fs, _ := journaling(t, c)
-	other, _ := newFS(c)
-	for _, value := range []string{"first", "second"} {
-		ok(t, other.SetXattr(ctx, root, fs.Root(), "security.NTACL", []byte(value), 0))
-		_, err := fs.GetAttr(ctx, root, fs.Root())
-		ok(t, err)
-		asked := c.Count("GetXattr") + c.Count("GetXattrs")
-		for range 50 {
-			if got, err := fs.GetXattr(ctx, root, fs.Root(), "security.NTACL"); string(got) != value {
-				t.Fatalf("%q, %v; want %q", got, err, value)
+	synctest.Test(t, func(t *testing.T) {
+		c := filetest.New()
+		fs, _ := journaling(t, c)
+		other, _ := newFS(c)
+		defer other.Close(ctx)
+		for _, value := range []string{"first", "second"} {
+			ok(t, other.SetXattr(ctx, root, fs.Root(), "security.NTACL", []byte(value), 0))
+			synctest.Wait() // a client takes no new lease until the leader has confirmed the return of the old one
+			_, err := fs.GetAttr(ctx, root, fs.Root())
+			ok(t, err)
+			asked := c.Count("GetXattr") + c.Count("GetXattrs")
+			for range 50 {
+				if got, err := fs.GetXattr(ctx, root, fs.Root(), "security.NTACL"); string(got) != value {
+					t.Fatalf("%q, %v; want %q", got, err, value)
+				}
+				if _, err := fs.GetXattr(ctx, root, fs.Root(), "user.none"); !errors.Is(err, ashlar.NoAttr) {
+					t.Fatal(err)
+				}
 			}
-			if _, err := fs.GetXattr(ctx, root, fs.Root(), "user.none"); !errors.Is(err, ashlar.NoAttr) {
-				t.Fatal(err)
+			if n := c.Count("GetXattr") + c.Count("GetXattrs") - asked; n > 1 {
+				t.Errorf("the leader was asked %d times", n)
 			}
 		}
-		if n := c.Count("GetXattr") + c.Count("GetXattrs") - asked; n > 1 {
-			t.Errorf("the leader was asked %d times", n)
-		}
-	}
+	})
 }
 
 // attributed makes files that have their names as the value of user.name, and lists them by another client.
