@@ -19,7 +19,7 @@ import (
 // limit.
 type descriptors struct {
 	connections, halfOpen int // of the node's server
-	chunks                int // of each disk; the open disks also use those of the absent ones
+	chunks                int // per disk; open disks borrow the share that is reserved for future disks
 	disks                 int // that can be open with that many chunks
 	tables                int // of the masters' store
 	sessions              int // of initiators

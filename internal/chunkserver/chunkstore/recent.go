@@ -7,8 +7,8 @@ import "github.com/ashlarfs/ashlar"
 const recentExtentsMax = 512
 
 // recentWrites is a bounded activity log: the extents that clients have written within WriteBackAge, with
-// the tick of the write. They keep their marks after a sync, so a client that flushes needs no more marks
-// than one that does not. The time is short, because a marked extent proves less after a power loss (I-16).
+// the tick of the write. They keep their marks after a sync, so a flush does not cause additional
+// marks. The time is short, because a marked extent proves less after a power loss (I-16).
 type recentWrites map[chunkExtent]uint64
 
 // chunkExtent names one extent.
