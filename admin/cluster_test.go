@@ -50,6 +50,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		{"gateway configuration", cluster.testGatewayConfiguration},
 		{"unresponsive gateway", cluster.testUnresponsiveGateway},
 		{"keys", cluster.testKeys},
+		{"provisioning key", cluster.testProvisioningKey},
 		{"buckets", cluster.testBuckets},
 		{"objects in the trash", cluster.testObjectsInTheTrash},
 		{"explain and scrub", cluster.testExplainAndScrub},

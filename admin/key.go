@@ -41,6 +41,9 @@ type KeyOptions struct {
 	Images []string
 	// From restricts the key to clients in these networks.
 	From []netip.Prefix
+	// Provision also lets the key manage the images of the pools in Images, with their snapshots and
+	// iSCSI targets, and the directory quotas in Volumes. The pools may be empty.
+	Provision bool
 }
 
 // Key describes the key of a client or node.
@@ -49,21 +52,22 @@ type Key struct {
 	ID    string `json:"id"`    // 16 hexadecimal digits
 	Admin bool   `json:"admin"` // the key is an administrator key
 	// Volumes lists the allowed volumes, and "images:POOL" for images. Empty allows all.
-	Volumes  []string       `json:"volumes"`
-	ReadOnly bool           `json:"read_only"`        // see KeyOptions
-	Squash   bool           `json:"squash"`           // see KeyOptions
-	Encrypt  bool           `json:"encrypt"`          // see KeyOptions
-	From     []netip.Prefix `json:"from"`             // allowed networks; empty allows all
-	Created  time.Time      `json:"created"`          // zero in the result of Conn.CreateKey
-	By       string         `json:"created_by"`       // name of the creator's key, or "secret"
-	Revoked  time.Time      `json:"revoked,omitzero"` // zero while the key is valid
+	Volumes   []string       `json:"volumes"`
+	ReadOnly  bool           `json:"read_only"`        // see KeyOptions
+	Squash    bool           `json:"squash"`           // see KeyOptions
+	Encrypt   bool           `json:"encrypt"`          // see KeyOptions
+	From      []netip.Prefix `json:"from"`             // allowed networks; empty allows all
+	Created   time.Time      `json:"created"`          // zero in the result of Conn.CreateKey
+	By        string         `json:"created_by"`       // name of the creator's key, or "secret"
+	Revoked   time.Time      `json:"revoked,omitzero"` // zero while the key is valid
+	Provision bool           `json:"provision"`        // see KeyOptions
 }
 
 func describeKey(k *wire.Key, st *ashlar.Status) Key {
 	h := &k.Holder
 	key := Key{
 		Name: h.String(), ID: h.ID.String(), Admin: h.Administers(), Volumes: []string{}, ReadOnly: h.ReadOnly, Squash: h.Squash,
-		Encrypt: h.Encrypt, From: append([]netip.Prefix{}, h.From...), By: k.By,
+		Encrypt: h.Encrypt, From: append([]netip.Prefix{}, h.From...), By: k.By, Provision: h.Provision,
 	}
 	for _, id := range h.Volumes {
 		key.Volumes = append(key.Volumes, volumeName(st, id))
@@ -189,17 +193,46 @@ func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h w
 	if s3.Version != 0 {
 		return h, nil, keyNameTaken(name)
 	}
+	if o.Provision {
+		if st, err = c.prepareProvisioning(ctx, &o, st); err != nil {
+			return h, nil, err
+		}
+	}
 	h = wire.Holder{Kind: wire.HolderKey, Name: name}
 	h.Rights, err = o.rights(st)
 	return h, st, err
 }
 
+// prepareProvisioning creates the image volumes of a provisioning key, and returns a status that has them.
+func (c *Conn) prepareProvisioning(ctx context.Context, o *KeyOptions, st *ashlar.Status) (*ashlar.Status, error) {
+	if _, err := (&KeyOptions{Volumes: o.Volumes}).rights(st); err != nil { // a wrong name must activate nothing
+		return nil, err
+	}
+	for _, pool := range o.Images {
+		err := c.ensureImageVolume(ctx, strings.TrimSpace(pool))
+		if errors.Is(err, ashlar.NotExist) {
+			err = cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, nil), "`ashlar pool list` lists the pools")
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := c.activate(ctx, "create a provisioning key", wire.CapabilityProvisioning); err != nil {
+		return nil, err
+	}
+	return c.Summary(ctx)
+}
+
 // Check refuses a name and options that are wrong in every cluster.
 func (o *KeyOptions) Check(name string) error {
-	switch {
+	switch scope := len(o.Volumes) + len(o.Images); {
+	case o.Provision && (o.Admin || o.ReadOnly || o.Squash):
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("a provisioning key cannot be an administrator key, read-only or squashed"))
+	case o.Provision && (scope == 0 || scope >= KeyVolumesMax):
+		return ashlar.E("key", ashlar.Invalid, name, fmt.Errorf("a provisioning key must name 1 to %d image pools and volumes", KeyVolumesMax-1))
 	case len(o.Images) > 0 && o.Squash:
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key that squashes root cannot use images, because root owns them"))
-	case len(o.Volumes)+len(o.Images) > KeyVolumesMax || len(o.From) > KeyRangesMax:
+	case scope > KeyVolumesMax || len(o.From) > KeyRangesMax:
 		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
 	case slices.ContainsFunc(o.From, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("one of the key's address ranges is not a valid IPv4 or IPv6 network"))
@@ -209,7 +242,7 @@ func (o *KeyOptions) Check(name string) error {
 
 // rights resolves the names of volumes and pools.
 func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
-	r := wire.Rights{Admin: o.Admin, ReadOnly: o.ReadOnly, Squash: o.Squash, Encrypt: o.Encrypt}
+	r := wire.Rights{Admin: o.Admin, ReadOnly: o.ReadOnly, Squash: o.Squash, Encrypt: o.Encrypt, Provision: o.Provision}
 	for _, p := range o.From {
 		r.From = append(r.From, p.Masked())
 	}

@@ -38,6 +38,14 @@ func (i *DeletedImage) Path() string { return i.Pool + "/" + i.Name }
 
 // SetImageTrashRetention sets how long a pool keeps deleted images. 0 turns its trash off.
 func (c *Conn) SetImageTrashRetention(ctx context.Context, pool string, retention time.Duration) error {
+	if err := c.ensureImageVolume(ctx, pool); err != nil {
+		return err
+	}
+	return c.SetTrashRetention(ctx, ashlar.ImageVolume(pool), retention)
+}
+
+// ensureImageVolume creates the hidden volume of a pool, unless it exists.
+func (c *Conn) ensureImageVolume(ctx context.Context, pool string) error {
 	m := &wire.SetVolume{Name: ashlar.ImageVolume(pool), Pool: pool, Policy: ashlar.ImagePolicy, Mode: 0o700}
 	err := c.trashDo(ctx, &wire.FindVolume{Name: m.Name}, &wire.VolumeReply{})
 	if errors.Is(err, ashlar.NotExist) { // the pool has had no image yet
@@ -46,7 +54,7 @@ func (c *Conn) SetImageTrashRetention(ctx context.Context, pool string, retentio
 	if err != nil && !errors.Is(err, ashlar.Exist) {
 		return err
 	}
-	return c.SetTrashRetention(ctx, m.Name, retention)
+	return nil
 }
 
 // DeletedImages lists the images in the trash of all pools, the most recently deleted first.

@@ -170,6 +170,13 @@ func (c *Client) ownImage(ctx context.Context, uuid, name string, wait bool) (*L
 // ImageOwner returns the name of the client that owns the image with the given UUID, or "" if the
 // image has no owner.
 func (c *Client) ImageOwner(ctx context.Context, uuid string) (string, error) {
+	if c.rights().Provision { // the key cannot list all locks
+		var r wire.ListLocksReply
+		if err := c.do(ctx, &wire.GetImageOwner{UUID: uuid}, &r); err != nil || len(r.Locks) == 0 {
+			return "", err
+		}
+		return r.Locks[0].Client, nil
+	}
 	all, err := c.Locks(ctx)
 	for k := range all {
 		if all[k].Name == imageLock(uuid) && !all[k].Waiting {

@@ -27,59 +27,6 @@ func (o CreateImage) Check(name string) error {
 	return checkGeometry(name, o.Size, cmp.Or(o.BlockSize, 512))
 }
 
-// The changes of images are each one commit of documents: whatever is done
-// before that has no effect when it is not reached, and what is done after it is
-// done by the next change if it is not. Those of one pool's images take turns.
-
-// changeImages has f change images of a pool, nobody else doing so: what f asks for is
-// refused when the turn went to another with the session.
-func (c *Client) changeImages(ctx context.Context, pool string, f func(ctx context.Context) error) error {
-	return c.inTurn(ctx, "images/"+pool, func(ctx context.Context, _ *Lock) error { return f(ctx) })
-}
-
-// inTurn calls f under a named lock, with a context that ends when that is lost.
-func (c *Client) inTurn(ctx context.Context, name string, f func(context.Context, *Lock) error) error {
-	l, err := c.Lock(ctx, name, EX)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(context.WithValue(ctx, inSession{}, l.session))
-	defer cancel()
-	go func() {
-		select {
-		case <-l.Lost():
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	err = f(ctx, l)
-	if uerr := unlock(l); err != nil || !errors.Is(uerr, ashlar.NoSession) { // all is done if the turn was over only then
-		err = errors.Join(err, uerr)
-	}
-	return err
-}
-
-// changeImage is changeImages for one of them.
-func (c *Client) changeImage(ctx context.Context, n imageName, f func(ctx context.Context, r *imageRecord) error) error {
-	return c.changeImages(ctx, n.pool, func(ctx context.Context) error {
-		r, err := c.imageRecord(ctx, n)
-		if err != nil {
-			return err
-		}
-		return f(ctx, r)
-	})
-}
-
-// unlockWait bounds the giving up of a lock; it goes with the session otherwise.
-const unlockWait = 5 * time.Second
-
-// unlock gives a lock up, also when the caller's context has ended.
-func unlock(l *Lock) error {
-	ctx, cancel := context.WithTimeout(context.Background(), unlockWait)
-	defer cancel()
-	return l.Unlock(ctx)
-}
-
 // CreateImage creates an image. The name is "POOL/NAME", or "NAME" for the default pool. The image
 // is thinly provisioned: it uses no space until you write to it.
 func (c *Client) CreateImage(ctx context.Context, name string, o CreateImage) (*ImageInfo, error) {
@@ -99,9 +46,9 @@ func (c *Client) createImage(ctx context.Context, name string, o CreateImage, im
 		return nil, err
 	}
 	r := &imageRecord{ImageInfo: ImageInfo{
-		Pool: n.pool, Name: n.name, UUID: newUUID(), Size: o.Size, BlockSize: o.BlockSize, Created: time.Now().UTC(),
+		Pool: n.pool, Name: n.name, UUID: newUUID(n.pool), Size: o.Size, BlockSize: o.BlockSize, Created: time.Now().UTC(),
 	}, Importing: importing}
-	err = c.changeImages(ctx, n.pool, func(ctx context.Context) error {
+	err = c.changeName(ctx, n, EX, func(ctx context.Context) error {
 		if err := c.imageFree(ctx, n); err != nil {
 			return err
 		}
@@ -157,6 +104,9 @@ func (c *Client) imageVolume(ctx context.Context, pool string) (*wire.VolumeRepl
 	err := c.do(ctx, &wire.FindVolume{Name: name}, v)
 	if errors.Is(err, ashlar.NotExist) {
 		err = c.do(ctx, &wire.SetVolume{Name: name, Pool: pool, Policy: ashlar.ImagePolicy, Mode: 0o700}, v)
+		if errors.Is(err, ashlar.Exist) { // a concurrent change has created it
+			err = c.do(ctx, &wire.FindVolume{Name: name}, v)
+		}
 		if errors.Is(err, ashlar.NotExist) {
 			err = ashlar.E("pool", ashlar.NotExist, pool, nil)
 		}
@@ -266,7 +216,7 @@ func (c *Client) deleteImage(ctx context.Context, name string, snapshots, trash 
 	if err != nil {
 		return err
 	}
-	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
+	return c.discardFromImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
 		if len(r.Snapshots) > 0 && !snapshots {
 			return ashlar.E("delete image", ashlar.NotEmpty, n.String(), fmt.Errorf("the image has %d snapshots", len(r.Snapshots)))
 		}
@@ -283,9 +233,9 @@ func (c *Client) deleteImage(ctx context.Context, name string, snapshots, trash 
 				return err
 			}
 		}
-		uuids := []string{r.UUID}
+		uuids, files := []string{r.UUID}, []ashlar.Inode{r.Inode}
 		for _, s := range r.Snapshots {
-			uuids = append(uuids, s.UUID)
+			uuids, files = append(uuids, s.UUID), append(files, s.Inode)
 		}
 		gone, err := c.unitStates(ctx, uuids...)
 		if err != nil {
@@ -295,68 +245,6 @@ func (c *Client) deleteImage(ctx context.Context, name string, snapshots, trash 
 		if err := c.PutDocuments(ctx, gone...); err != nil {
 			return err
 		}
-		return c.sweepImages(ctx, n.pool)
+		return cmp.Or(c.removeImageFiles(ctx, n.pool, files...), c.forgetOwnersOf(ctx, uuids...))
 	})
-}
-
-// sweepBatch is how many names of the hidden volume are read at once.
-const sweepBatch = 1024
-
-// sweepImages removes the files of the hidden volume that belong to no image:
-// those of images that were deleted, and what was left when a change did not
-// come to its end; and what gateways have said of such images. Whoever calls it has
-// the turn to change the pool's images.
-func (c *Client) sweepImages(ctx context.Context, pool string) error {
-	all, _, err := c.imageRecords(ctx, ashlar.ImageDocument(pool, ""))
-	if err != nil {
-		return err
-	}
-	used, there := map[ashlar.Inode]bool{}, map[string]bool{}
-	for _, r := range all {
-		used[r.Inode], there[r.UUID] = true, true
-		for _, s := range r.Snapshots {
-			used[s.Inode], there[s.UUID] = true, true
-		}
-	}
-	if err := c.forgetOwners(ctx, pool, there); err != nil {
-		return err
-	}
-	v, err := c.imageVolume(ctx, pool)
-	if err != nil {
-		return err
-	}
-	for m := (&wire.Readdir{Inode: v.Root, Limit: sweepBatch}); ; {
-		var r wire.ReaddirReply
-		if err := c.do(ctx, m, &r); err != nil {
-			return err
-		}
-		for _, e := range r.Entries {
-			m.Cookie = e.Cookie
-			if used[e.Inode] || e.Type != ashlar.TypeFile {
-				continue
-			}
-			if err := c.removeImageFile(ctx, v.Root, e.Name, e.Inode); err != nil {
-				return err
-			}
-		}
-		if r.EOF {
-			return nil
-		}
-	}
-}
-
-// removeImageFile removes a file of the hidden volume, if it is there. Its data
-// goes when nobody has it open any more.
-func (c *Client) removeImageFile(ctx context.Context, root ashlar.Inode, name string, ino ashlar.Inode) error {
-	m := &wire.Remove{Parent: root, Name: name, Closed: ino}
-	c.mu.Lock()
-	if c.imageFiles[ino] > 0 {
-		m.Closed = 0
-	}
-	c.mu.Unlock()
-	err := c.do(ctx, m, &wire.Entry{})
-	if errors.Is(err, ashlar.NotExist) {
-		return nil
-	}
-	return err
 }

@@ -292,7 +292,7 @@ func applyDiff(ctx context.Context, i device, in *diffReader, resumed bool) erro
 // which is gone then, and a snapshot of it. Nobody else owns either meanwhile: what is
 // written late to the one that goes would be in the image.
 func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Image, d *ImageDiff) error {
-	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
+	return c.changeImages(ctx, n.pool, c.withRecord(n, func(ctx context.Context, r *imageRecord) error {
 		was := by.Info()
 		fresh, err := c.imageRecord(ctx, imageName{pool: was.Pool, name: was.Name})
 		switch {
@@ -310,7 +310,7 @@ func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Ima
 		if err := c.outlastReaders(ctx, r.UUID); err != nil {
 			return err
 		}
-		s := ImageSnapshot{Name: d.To.Name, UUID: newUUID(), Origin: d.To.origin(), Size: fresh.Size, Created: time.Now().UTC()}
+		s := ImageSnapshot{Name: d.To.Name, UUID: newUUID(n.pool), Origin: d.To.origin(), Size: fresh.Size, Created: time.Now().UTC()}
 		a, err := c.cloneImageFile(ctx, n.pool, fresh.Inode, imageFileName(n.name+"@"+s.Name, s.UUID))
 		if err != nil {
 			return err
@@ -325,5 +325,5 @@ func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Ima
 			return err
 		}
 		return c.sweepImages(ctx, n.pool)
-	})
+	}))
 }

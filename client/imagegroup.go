@@ -48,11 +48,7 @@ func (c *Client) changePools(ctx context.Context, pools []string, f func(context
 	if len(pools) == 0 {
 		return f(ctx)
 	}
-	outer := ctx.Value(inSession{})
 	return c.changeImages(ctx, pools[0], func(ctx context.Context) error {
-		if outer != nil && outer != ctx.Value(inSession{}) { // the earlier locks ended with their session
-			return ashlar.E("change images", ashlar.NoSession, pools[0], nil)
-		}
 		return c.changePools(ctx, pools[1:], f)
 	})
 }
@@ -75,7 +71,7 @@ func (c *Client) snapshotGroup(ctx context.Context, group []imageName) error {
 		if err != nil {
 			return err
 		}
-		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(), Size: r.Size, Created: created}
+		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(n.pool), Size: r.Size, Created: created}
 		r.Snapshots, records = append(r.Snapshots, s), append(records, r)
 		clones.List = append(clones.List, wire.Clone{Source: r.Inode, Parent: v.Root, Name: imageFileName(n.name+"@"+n.snapshot, s.UUID)})
 	}

@@ -203,13 +203,21 @@ type ImageSpace struct {
 // ImageSpace returns the capacity and usage of a pool for images. The pool must contain images or
 // have contained some before.
 func (c *Client) ImageSpace(ctx context.Context, pool string) (*ImageSpace, error) {
+	r, err := c.statImageVolume(ctx, pool)
+	if err != nil {
+		return nil, err
+	}
+	return &ImageSpace{Pool: pool, Total: r.Total, Free: r.Free, Size: r.Used}, nil
+}
+
+func (c *Client) statImageVolume(ctx context.Context, pool string) (*wire.StatFSReply, error) {
 	var v wire.VolumeReply
 	if err := c.do(ctx, &wire.FindVolume{Name: ashlar.ImageVolume(pool)}, &v); err != nil {
 		return nil, err
 	}
 	var r wire.StatFSReply
 	err := c.do(ctx, &wire.StatFS{Inode: v.Root}, &r)
-	return &ImageSpace{Pool: pool, Total: r.Total, Free: r.Free, Size: r.Used}, err
+	return &r, err
 }
 
 // imageDocuments begins the names of the documents of all images.
@@ -252,11 +260,11 @@ func (c *Client) ImageParent(ctx context.Context, i *ImageInfo) (string, error) 
 	return "", err
 }
 
-// newUUID returns a random UUID (RFC 9562 version 4).
-func newUUID() string {
+// newUUID returns a random UUID with the tag of a pool.
+func newUUID(pool string) string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails
-	return formatUUID(b, 4)
+	return wire.TagImageUUID(formatUUID(b, 4), pool)
 }
 
 func formatUUID(b [16]byte, version byte) string {

@@ -37,11 +37,21 @@ func (c *Client) forgetOwners(ctx context.Context, pool string, there map[string
 	return nil
 }
 
+// forgetOwnersOf deletes the owner records of deleted images and snapshots.
+func (c *Client) forgetOwnersOf(ctx context.Context, uuids ...string) error {
+	for _, uuid := range uuids {
+		err := state.Remove(ctx, c, "delete", state.ImageOwnerDocuments, uuid)
+		if err != nil && !errors.Is(err, ashlar.NotExist) && !errors.Is(err, ashlar.Conflict) { // a sweep tries again
+			return err
+		}
+	}
+	return nil
+}
+
 // outlastReaders waits until no gateway reads an image any more, which this client owns:
 // the data is about to be other data.
 func (c *Client) outlastReaders(ctx context.Context, uuid string) error {
-	owners, _, err := state.ImageOwners(ctx, c)
-	if _, served := owners[uuid]; err != nil || !served {
+	if owner, err := c.Document(ctx, state.ImageOwnerDocuments+uuid); err != nil || owner.Version == 0 {
 		return err
 	}
 	t := time.NewTimer(state.ReadBesideMax + state.ReadBesideMax/10)

@@ -125,7 +125,7 @@ func (w *ImageChanges) publish(ctx context.Context, n imageName, d *ImageDiff) e
 		if err := errors.Join(c.imageFree(ctx, n), r.takesSnapshot("receive image", d.To.Name)); err != nil {
 			return err
 		}
-		s := ImageSnapshot{Name: d.To.Name, UUID: newUUID(), Origin: d.To.origin(), Size: r.Size, Created: c.now()}
+		s := ImageSnapshot{Name: d.To.Name, UUID: newUUID(n.pool), Origin: d.To.origin(), Size: r.Size, Created: c.now()}
 		a, err := c.cloneImageFile(ctx, n.pool, r.Inode, imageFileName(n.name+"@"+s.Name, s.UUID))
 		if err != nil {
 			return err

@@ -57,7 +57,7 @@ func (c *Client) snapshotImage(ctx context.Context, name, schedule string, wante
 		if err := cmp.Or(wanted(), r.takesSnapshot("snapshot image", n.snapshot)); err != nil {
 			return err
 		}
-		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(), Size: r.Size, Created: c.now(), Schedule: schedule}
+		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(n.pool), Size: r.Size, Created: c.now(), Schedule: schedule}
 		a, err := c.cloneImageFile(ctx, n.pool, r.Inode, imageFileName(n.name+"@"+n.snapshot, s.UUID))
 		if err != nil {
 			return err
@@ -91,7 +91,7 @@ func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string)
 	if err != nil {
 		return err
 	}
-	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
+	return c.discardFromImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
 		i := slices.IndexFunc(r.Snapshots, func(s ImageSnapshot) bool { return s.Name == n.snapshot })
 		if i < 0 || schedule != "" && r.Snapshots[i].Schedule != schedule {
 			return ashlar.E("delete snapshot", ashlar.NotExist, n.String(), nil)
@@ -99,7 +99,8 @@ func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string)
 		if err := c.notServed(ctx, "delete snapshot", n); err != nil {
 			return err
 		}
-		gone, err := c.unitStates(ctx, r.Snapshots[i].UUID)
+		s := r.Snapshots[i]
+		gone, err := c.unitStates(ctx, s.UUID)
 		if err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string)
 		if err := c.PutDocuments(ctx, append(gone, d)...); err != nil {
 			return err
 		}
-		return c.sweepImages(ctx, n.pool)
+		return cmp.Or(c.removeImageFiles(ctx, n.pool, s.Inode), c.forgetOwnersOf(ctx, s.UUID))
 	})
 }
 
@@ -122,7 +123,7 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
+	return c.discardFromImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
 		s := r.Snapshot(n.snapshot)
 		if s == nil {
 			return ashlar.E("roll back image", ashlar.NotExist, n.String(), nil)
@@ -135,15 +136,16 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 		if err := c.outlastReaders(ctx, r.UUID); err != nil {
 			return err
 		}
-		a, err := c.cloneImageFile(ctx, n.pool, s.Inode, imageFileName(n.name, newUUID()))
+		a, err := c.cloneImageFile(ctx, n.pool, s.Inode, imageFileName(n.name, newUUID(n.pool)))
 		if err != nil {
 			return err
 		}
+		replaced := r.Inode
 		r.Inode, r.Size = a.Inode, s.Size
 		if err := c.putImages(ctx, r); err != nil {
 			return err
 		}
-		return c.sweepImages(ctx, n.pool)
+		return c.removeImageFiles(ctx, n.pool, replaced)
 	})
 }
 
@@ -168,12 +170,12 @@ func (c *Client) cloneImage(ctx context.Context, from, to, importing string) (*I
 		return nil, ashlar.E("clone image", ashlar.CrossVolume, to, fmt.Errorf("a clone must be in the same pool as its parent, %s; to copy the image to another pool, export it and import it", src.pool))
 	}
 	var r *imageRecord
-	err = c.changeImage(ctx, src, func(ctx context.Context, parent *imageRecord) error {
+	err = c.changeClone(ctx, src, n, c.withRecord(src, func(ctx context.Context, parent *imageRecord) error {
 		if err := c.imageFree(ctx, n); err != nil {
 			return err
 		}
 		r = &imageRecord{ImageInfo: ImageInfo{
-			Pool: n.pool, Name: n.name, UUID: newUUID(), Size: parent.Size, BlockSize: parent.BlockSize,
+			Pool: n.pool, Name: n.name, UUID: newUUID(n.pool), Size: parent.Size, BlockSize: parent.BlockSize,
 			Created: time.Now().UTC(), Parent: src.String(), ParentUUID: parent.UUID,
 		}, Importing: importing}
 		ino := parent.Inode
@@ -190,7 +192,7 @@ func (c *Client) cloneImage(ctx context.Context, from, to, importing string) (*I
 		}
 		r.Inode = a.Inode
 		return c.putImages(ctx, r)
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}

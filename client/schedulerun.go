@@ -193,7 +193,7 @@ func (i imageSeries) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return i.c.changeImage(ctx, n, func(ctx context.Context, _ *imageRecord) error { return i.c.sweepImages(ctx, n.pool) })
+	return i.c.discardFromImage(ctx, n, func(context.Context, *imageRecord) error { return nil })
 }
 
 func (i imageSeries) list(ctx context.Context) (out []ScheduledSnapshot, err error) {

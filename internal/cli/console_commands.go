@@ -39,7 +39,7 @@ const bearerToken = "bearer token, if the server requires one"
 const (
 	backupFlagNames = "public-key every at time-zone keep keep-daily keep-weekly keep-monthly exclude full-every verify-every verify-parts grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
-	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
+	keyFlagNames    = "volume images provision read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
 	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode time-machine time-machine-size option"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"

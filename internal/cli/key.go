@@ -34,6 +34,8 @@ func keyRights(i *admin.Key) string {
 	out := "read and write " + volumes
 	if i.Admin {
 		out = "administer"
+	} else if i.Provision {
+		out = "provision, " + out
 	} else if i.ReadOnly {
 		out = "read " + volumes
 	}

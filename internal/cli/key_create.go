@@ -40,6 +40,7 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 
 ` + s3KeyHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
+  ashlar key create kubernetes --provision --images default --volume main
   ashlar key create ops --admin --output ~/ashlar.toml
   ashlar key create restic --s3 --bucket backups/host1/ --data-only --output restic.env
   ashlar key create team --s3 --create-in main:/buckets --uid 2001 --gid 2001`,
@@ -56,7 +57,8 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 	}
 	f := c.Flags()
 	f.StringSliceVar(&o.Volumes, "volume", nil, "restrict the key to this volume; may be repeated (default: all, or none with --images)")
-	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use, but not create or delete, the images of this pool; may be repeated")
+	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use the images of this pool; may be repeated")
+	f.BoolVar(&o.Provision, "provision", false, "also allow managing images and directory quotas, in only the listed pools and volumes")
 	f.BoolVar(&o.ReadOnly, "read-only", false, "allow only reads")
 	f.BoolVar(&o.Squash, "squash", false, "map root to nobody, like root_squash in NFS, and have the masters enforce file permissions")
 	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated (default: any address)")
@@ -73,6 +75,9 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 func (o *keyOptions) check(name string) error {
 	if !config.ValidName(name) {
 		return usagef("invalid key name %q: %s", name, config.NameRule)
+	}
+	if o.Provision && (o.Admin || o.ReadOnly || o.Squash || len(o.Volumes)+len(o.Images) == 0) {
+		return usagef("--provision needs --images or --volume, and cannot be combined with --admin, --read-only or --squash")
 	}
 	if len(o.Images) > 0 && o.Squash {
 		return usagef("--images cannot be combined with --squash, because images are owned by root")

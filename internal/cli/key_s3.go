@@ -48,7 +48,7 @@ terminal or standard input.
 // The flags of "key create" that apply to only one kind of key.
 var (
 	s3KeyFlags     = []string{"bucket", "data-only", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
-	clientKeyFlags = []string{"volume", "images", "squash", "admin", "encrypt"}
+	clientKeyFlags = []string{"volume", "images", "provision", "squash", "admin", "encrypt"}
 )
 
 // s3KeyOptions are the flags of "key create" for an S3 key.

@@ -87,6 +87,7 @@ func (l *lead) coreOperations() []leader.Operation {
 		leader.Anywhere(&wire.GetStatusPage{}, l.serveStatus),
 		leader.Anywhere(&wire.Explain{}, l.explain),
 		leader.Anywhere(&wire.ListLocks{}, l.listLocks),
+		leader.Anywhere(&wire.GetImageOwner{}, l.getImageOwner),
 		leader.Anywhere(&wire.AddMaster{}, func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			return &wire.Empty{}, l.m.addMaster(ctx, l, r.Peer, r.Msg.(*wire.AddMaster))
 		}),

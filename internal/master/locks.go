@@ -197,6 +197,14 @@ func (l *lead) listLocks(ctx context.Context, r *rpc.Request) (wire.Message, err
 	}))
 }
 
+// getImageOwner serves wire.GetImageOwner.
+func (l *lead) getImageOwner(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+		reply, err := meta.ImageOwner(tx, env, r.Msg.(*wire.GetImageOwner))
+		return reply, "", err
+	}))
+}
+
 // standsForNone tells whether a lock is left of those that were delegated to a session, which holds
 // none: it has returned them, or has no lease on the file any more, as when that was removed.
 func (l *lead) standsForNone(s wire.LockStatus) bool {

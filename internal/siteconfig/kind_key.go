@@ -20,20 +20,21 @@ import (
 
 // key has the rights of a client key.
 type key struct {
-	Name     string         `json:"name"`
-	Admin    bool           `json:"admin"`
-	Volumes  []string       `json:"volumes"`
-	Images   []string       `json:"images"`
-	ReadOnly bool           `json:"read_only"`
-	Squash   bool           `json:"squash"`
-	Encrypt  bool           `json:"encrypt"`
-	From     []netip.Prefix `json:"from"`
+	Name      string         `json:"name"`
+	Admin     bool           `json:"admin"`
+	Provision bool           `json:"provision"`
+	Volumes   []string       `json:"volumes"`
+	Images    []string       `json:"images"`
+	ReadOnly  bool           `json:"read_only"`
+	Squash    bool           `json:"squash"`
+	Encrypt   bool           `json:"encrypt"`
+	From      []netip.Prefix `json:"from"`
 	// ID lets a successor of the cluster accept the existing client file. Without it, a key needs a new file.
 	ID string `json:"id"`
 }
 
 func (k *key) options() *admin.KeyOptions {
-	return &admin.KeyOptions{Admin: k.Admin, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt, Volumes: k.Volumes, Images: k.Images, From: k.From}
+	return &admin.KeyOptions{Admin: k.Admin, Provision: k.Provision, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt, Volumes: k.Volumes, Images: k.Images, From: k.From}
 }
 
 func (k *key) normalize() {
@@ -68,7 +69,7 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 		if !listed.Revoked.IsZero() || strings.HasPrefix(listed.Name, "node:") {
 			continue
 		}
-		k := key{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
+		k := key{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, Provision: listed.Provision, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
 		for _, name := range listed.Volumes {
 			if pool, ok := strings.CutPrefix(name, "images:"); ok {
 				k.Images = append(k.Images, pool)
@@ -111,7 +112,9 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 		err = cmp.Or(err, r.needVolume(name))
 	}
 	for _, name := range want.Images {
-		if !r.imagePools[name] && !slices.ContainsFunc(r.live.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == name }) {
+		if want.Provision {
+			err = cmp.Or(err, r.needPool(name))
+		} else if !r.imagePools[name] && !slices.ContainsFunc(r.live.status.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == name }) {
 			return fmt.Errorf("pool %q has no images; create one first", name)
 		}
 	}

@@ -2,7 +2,9 @@ package wire
 
 import (
 	"fmt"
+	"math"
 	"net/netip"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -43,6 +45,31 @@ type Rights struct {
 	Encrypt  bool              // its data connections are encrypted
 	Volumes  []ashlar.VolumeID // none for all
 	From     []netip.Prefix    // none for anywhere
+	// Provision lets the key manage the images, their targets and the directory quotas in Volumes.
+	Provision bool
+}
+
+// Provisions reports whether the key has a valid right to provision.
+func (r *Rights) Provisions() bool {
+	return r.Provision && len(r.Volumes) > 0 && !r.ReadOnly && !r.Squash
+}
+
+// provisionMark encodes Rights.Provision as the last entry of the volumes. An older release takes it
+// for a deleted volume, and so gives the key only ordinary access to the other entries.
+const provisionMark ashlar.VolumeID = math.MaxUint32
+
+func (r *Rights) codeVolumes(c *Codec) {
+	if !c.reading && r.Provision {
+		marked := append(slices.Clone(r.Volumes), provisionMark)
+		U32s(c, &marked, KeyVolumesMax)
+		return
+	}
+	if U32s(c, &r.Volumes, KeyVolumesMax); c.reading {
+		last := len(r.Volumes) - 1
+		if r.Provision = last > 0 && r.Volumes[last] == provisionMark; r.Provision { // an empty list would allow all volumes
+			r.Volumes = r.Volumes[:last]
+		}
+	}
 }
 
 // Holder is who has a certificate, as that says. The zero Holder has the secret.
@@ -81,7 +108,7 @@ func (h *Holder) Fields(c *Codec) {
 	Bool(c, &h.ReadOnly)
 	Bool(c, &h.Squash)
 	Bool(c, &h.Encrypt)
-	U32s(c, &h.Volumes, KeyVolumesMax)
+	h.codeVolumes(c)
 	List(c, &h.From, KeyRangesMax, codePrefix)
 }
 

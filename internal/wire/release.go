@@ -53,9 +53,11 @@ const (
 	CapabilityEncryption
 	// CapabilityOwnerQuotas covers user and group quotas.
 	CapabilityOwnerQuotas
+	// CapabilityProvisioning covers provisioning keys and published images.
+	CapabilityProvisioning
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityOwnerQuotas
+	LatestCapability = CapabilityProvisioning
 )
 
 // Since returns the first release that has the capability.
@@ -63,8 +65,11 @@ func (c Capability) Since() string {
 	if c <= CapabilityBucketSnapshots {
 		return "0.12.0"
 	}
-	if c <= LatestCapability {
+	if c <= CapabilityOwnerQuotas {
 		return "0.13.0"
+	}
+	if c <= LatestCapability {
+		return "0.14.0"
 	}
 	return "a later release"
 }

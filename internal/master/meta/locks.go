@@ -2,6 +2,7 @@ package meta
 
 import (
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
@@ -26,6 +27,19 @@ func ReleaseLocks(tx Tx, env *Env, s ashlar.SessionID, limit int) (more bool, no
 // session.
 func ListLocks(tx Tx, env *Env, m *wire.ListLocks) (wire.Message, error) {
 	reply, _, _, err := evaluateLock(tx, env, &wire.Operation{Body: m})
+	return reply, err
+}
+
+// ImageOwner answers wire.GetImageOwner.
+func ImageOwner(tx Tx, env *Env, m *wire.GetImageOwner) (wire.Message, error) {
+	name := imageLocks + m.UUID
+	if _, held := tx.Get(key.Name(name)); !held {
+		return &wire.ListLocksReply{}, nil
+	}
+	reply, err := ListLocks(tx, env, &wire.ListLocks{After: lock.CursorAt(name), Limit: 1})
+	if r, ok := reply.(*wire.ListLocksReply); ok {
+		r.Next = nil // it names another lock
+	}
 	return reply, err
 }
 

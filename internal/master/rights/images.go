@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,7 @@ import (
 
 // Images and their snapshots are files of a hidden volume. A key reads those. It changes none of
 // them at the masters, and writes only to the image that its session owns: so snapshots outlive
-// whatever is done with the key.
+// whatever is done with the key. A provisioning key is exempt from these limits.
 
 // images begins the names of the documents of images, image/POOL/NAME, and those of their owners'
 // locks, image/UUID (docs/internals/format/image.md).
@@ -39,22 +40,21 @@ type image struct {
 // field in it as the client writes that.
 func (c *check) findImage(prefix, field string, wanted func(*image) bool) *image {
 	text := []byte(field)
-	for after := ""; ; {
-		page := c.page(prefix, after)
-		for _, d := range page.Documents {
-			if i := (&image{document: d.Name}); bytes.Contains(d.Value, text) && json.Unmarshal(d.Value, i) == nil && wanted(i) {
-				return i
-			}
-			after = d.Name
-		}
-		if !page.More {
-			return nil
+	for d := range c.records(prefix) {
+		if i := (&image{document: d.Name}); bytes.Contains(d.Value, text) && json.Unmarshal(d.Value, i) == nil && wanted(i) {
+			return i
 		}
 	}
+	return nil
 }
 
 // hasUUID tells whether one of the key's images has a UUID.
 func (c *check) hasUUID(uuid string) bool {
+	if c.key.Provisions() {
+		pools := c.pools()
+		return slices.ContainsFunc(pools, func(pool string) bool { return wire.ImageUUIDHasTag(uuid, pool) }) ||
+			slices.ContainsFunc(pools, func(pool string) bool { return c.uuidsOf(pool)[uuid] }) // older images have no tag
+	}
 	i := c.findImage(images, `"uuid":"`+uuid+`"`, func(i *image) bool { return i.UUID == uuid })
 	return i != nil && c.hasImage(i.document)
 }
@@ -86,7 +86,7 @@ func (c *check) owns(pool string, ino ashlar.Inode) bool {
 
 // opens is uses, but for the owner of an image.
 func (c *check) opens(m *wire.Open) {
-	if m.Write && !m.Truncate {
+	if m.Write && !m.Truncate && !c.key.Provisions() {
 		if pool, ok := c.imagePool(m.Inode); ok && c.owns(pool, m.Inode) {
 			c.sees(m.Inode)
 			c.changes()
@@ -109,6 +109,9 @@ func (c *check) setsImageWriter(m *wire.SetImageWriter) {
 func (c *check) shielded(reply wire.Message, a *ashlar.Attr) bool {
 	if a != nil && wire.InSnapshot(a.Inode) {
 		return true
+	}
+	if c.key.Provisions() {
+		return false
 	}
 	if list, ok := reply.(*wire.ReaddirReply); ok { // all are of one volume, and no owner asks so
 		_, hidden := c.imagePool(list.Dir.Attr.Inode)

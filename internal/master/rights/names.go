@@ -1,6 +1,7 @@
 package rights
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -9,10 +10,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// documents refuses to read any but those of the key's images. None are written: gateways do what
-// they say, with all rights.
+// documents refuses to read any records but those of the key's images, and those that provisioning needs.
 func (c *check) documents(prefix string) {
-	switch {
+	switch f, _ := c.familyOf(prefix); {
+	case f != nil && f.prefix != images: // Show filters them
 	case !strings.HasPrefix(prefix, images):
 		c.forAdministrators()
 	case prefix != images && !c.hasImage(prefix):
@@ -26,8 +27,8 @@ func (c *check) locks(name string, mode wire.LockMode) {
 	if mode == wire.CW || mode >= wire.PW {
 		c.changes()
 	}
-	if strings.HasPrefix(name, images) && mode != wire.EX && mode != wire.NoLock { // who holds it at all is its owner
-		c.refuse(ashlar.Permission, "can lock an image only in exclusive mode")
+	if strings.HasPrefix(name, images) && mode < wire.PW && mode != wire.NoLock { // every holder counts as the owner, so two must exclude each other
+		c.refuse(ashlar.Permission, "can lock an image only in mode PW or EX")
 	}
 	if _, held := c.tx.Get(key.Namer(c.op.Session, name)); held { // its volume may have another name by now
 		return
@@ -36,6 +37,10 @@ func (c *check) locks(name string, mode wire.LockMode) {
 		if c.changes(); c.key.Squash || !c.hasUUID(uuid) {
 			c.refuse(ashlar.Permission, "is not allowed to open this image as its owner")
 		}
+		return
+	}
+	if path, ok := strings.CutPrefix(name, changeLocks); ok && c.key.Provisions() {
+		c.provisionsIn(path)
 		return
 	}
 	if volume, _, ok := strings.Cut(name, ":"); !ok || !c.hasNamed(volume) {
@@ -47,8 +52,8 @@ func (c *check) locks(name string, mode wire.LockMode) {
 // message names that change.
 func (c *check) refuseLock(name string) {
 	switch {
-	case strings.HasPrefix(name, "images/"):
-		c.refuse(ashlar.Permission, "is not an administrator key, so it cannot create, change or delete images or their snapshots; create such a key with `ashlar key create --admin`")
+	case strings.HasPrefix(name, changeLocks):
+		c.refuse(ashlar.Permission, "has no right to provision, so it cannot create, change or delete images or their snapshots; create a key with `ashlar key create --provision --images POOL`")
 	case strings.HasPrefix(name, "schedule/"):
 		c.forAdministrators()
 	default:
@@ -63,4 +68,19 @@ func (c *check) page(prefix, after string) *wire.DocumentsPage {
 		return &wire.DocumentsPage{}
 	}
 	return reply.(*wire.DocumentsPage)
+}
+
+// records yields all records with a prefix, regardless of the key's rights.
+func (c *check) records(prefix string) iter.Seq[wire.Document] {
+	return func(yield func(wire.Document) bool) {
+		for after, more := "", true; more; {
+			page := c.page(prefix, after)
+			for _, d := range page.Documents {
+				if after = d.Name; !yield(d) {
+					return
+				}
+			}
+			more = page.More
+		}
+	}
 }

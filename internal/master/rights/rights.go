@@ -55,6 +55,8 @@ type check struct {
 
 	volume     ashlar.VolumeID // the last, likewise
 	volumeName string
+
+	uuids map[string]map[string]bool // the results of uuidsOf
 }
 
 func (c *check) fail(err error) { c.err = cmp.Or(c.err, err) }
@@ -120,7 +122,7 @@ func (c *check) changes(inos ...ashlar.Inode) {
 		c.refuse(ashlar.ReadOnly, "is read-only")
 	}
 	for _, ino := range inos {
-		if _, hidden := c.imagePool(ino); hidden {
+		if _, hidden := c.imagePool(ino); hidden && !c.key.Provisions() {
 			c.refuse(ashlar.Permission, "is not an administrator key, so it cannot modify image files directly; open the image as its owner to write to it")
 		}
 	}

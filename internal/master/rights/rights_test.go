@@ -40,6 +40,8 @@ func TestEveryKindIsDecided(t *testing.T) {
 		}{
 			{w.key(wire.Rights{}), m, requests},
 			{w.key(wire.Rights{}), &wire.Operation{Body: m}, slices.Concat(reads, changes)},
+			{w.key(wire.Rights{Provision: true}), m, requests},
+			{w.key(wire.Rights{Provision: true}), &wire.Operation{Body: m}, slices.Concat(reads, changes, []string{"SetQuota", "CloneTogether"})},
 			{w.key(wire.Rights{ReadOnly: true}), &wire.Operation{Body: m}, reads},
 			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.Tenancy{Turn: wire.Turn{ID: 1}}}, nil},
 			{&wire.Holder{Kind: wire.HolderToken}, m, nil},
@@ -123,10 +125,12 @@ func TestEveryInodeThatAnOperationNamesIsLookedAt(t *testing.T) {
 			continue
 		}
 		for i, ino := range w.harmless(m) {
-			ours := Check(w, w.key(wire.Rights{}), &wire.Operation{Body: m})
+			ours := Check(w, w.key(wire.Rights{Provision: true}), &wire.Operation{Body: m})
 			*ino = w.theirs.file
-			if theirs := Check(w, w.key(wire.Rights{}), &wire.Operation{Body: m}); ours != nil || !errors.Is(theirs, ashlar.Permission) {
-				t.Errorf("inode %d of %T: ours %v, theirs %v", i, m, ours, theirs)
+			for _, provision := range []bool{false, true} {
+				if theirs := Check(w, w.key(wire.Rights{Provision: provision}), &wire.Operation{Body: m}); ours != nil || !errors.Is(theirs, ashlar.Permission) {
+					t.Errorf("inode %d of %T: ours %v, theirs %v", i, m, ours, theirs)
+				}
 			}
 			*ino = w.ours.file
 		}
@@ -250,12 +254,12 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 					t.Errorf("%d images owned: %T%+v gives %d grants to write", owned, m, m, got)
 				}
 			}
-			for _, mode := range []wire.LockMode{wire.NL, wire.CR, wire.PW} { // which others could have beside it
+			for _, mode := range []wire.LockMode{wire.NL, wire.CR, wire.CW, wire.PR} { // which others could have beside it
 				if _, err := w.do(h, &wire.SetName{Name: "image/u", Mode: mode}); !errors.Is(err, ashlar.Permission) {
 					t.Errorf("%d images owned: the lock in mode %v: %v", owned, mode, err)
 				}
 			}
-			w.must(h, &wire.SetName{Name: "image/u", Mode: wire.EX})
+			w.must(h, &wire.SetName{Name: "image/u", Mode: []wire.LockMode{wire.PW, wire.EX}[owned]})
 		}
 
 		// What a key that only reads is refused is a change.
@@ -323,7 +327,7 @@ func FuzzAKeyThatSendsAnythingStaysWithinItsRights(f *testing.F) {
 	kinds := slices.Sorted(maps.Keys(rules))
 	f.Fuzz(func(t *testing.T, seed uint64) {
 		w, rng := newWorld(t), rand.New(rand.NewPCG(seed, 0))
-		h := w.key(wire.Rights{ReadOnly: seed%4 == 0, Squash: seed%4 == 1})
+		h := w.key(wire.Rights{ReadOnly: seed%4 == 0, Squash: seed%4 == 1, Provision: seed%4 == 2})
 		theirs := func(ino ashlar.Inode) bool { return ino == w.theirs.Root || ino == w.theirs.file }
 		w.reserve(w.key(wire.Rights{}))
 		for range 1000 {

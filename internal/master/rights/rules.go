@@ -72,7 +72,7 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.Rename) { c.changes(m.OldParent, m.NewParent) }),
 	allow(inSession, func(c *check, m *wire.Clone) { c.changes(m.Source, m.Parent) }),
 	allow(inSession, func(c *check, m *wire.CloneInto) { c.changes(m.Source, m.Target) }),
-	allow(inSession, func(c *check, m *wire.SetXattr) { c.changes(m.Inode) }),
+	allow(inSession, (*check).setsXattr),
 	allow(inSession, func(c *check, m *wire.RemoveXattr) { c.changes(m.Inode) }),
 	allow(inSession, (*check).setsAttr),
 	allow(inSession, func(c *check, m *wire.Accessed) {
@@ -118,6 +118,13 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.HasBuckets) { c.seesVolume(m.Volume) }),
 	allow(inSession, func(c *check, m *wire.RestoreObject) { c.changes(m.Source, m.Target, m.Dir) }),
 
+	// Provisioning.
+	allow(inSession, (*check).putsRecords),
+	allow(inSession, (*check).setsQuota),
+	allow(inSession, (*check).clonesTogether),
+	allow(inSession, (*check).getsImageOwner),
+	allow(inSession, (*check).cryptsTargetSecret),
+
 	// Leases.
 	allow(alone, always[*wire.WatchLeases]),
 	allow(alone, always[*wire.WatchRecalls]),
@@ -149,6 +156,9 @@ func (c *check) journal(m *wire.Journal) {
 	c.journals()
 	for _, j := range m.List {
 		c.sees(j.Inode, j.Closed)
+		if x, ok := j.Body.(*wire.SetXattr); ok && x.Name == wire.TrashImageXattr && c.key.Provisions() {
+			c.forAdministrators() // setsXattr cannot find the pool of a file that this journal creates
+		}
 		rules[j.Body.Kind()].check(c, j.Body)
 	}
 }

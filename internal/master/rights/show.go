@@ -49,11 +49,11 @@ func (c *check) showOutcome(ring *trust.Ring, m *wire.Outcome, r *wire.OutcomeRe
 	c.fail(err)
 }
 
-// showDocuments leaves the key's images. A page that others follow is never empty.
+// showDocuments leaves the key's records. A page that others follow is never empty.
 func (c *check) showDocuments(m *wire.ListDocuments, page *wire.DocumentsPage) {
 	for len(page.Documents) > 0 {
 		last := page.Documents[len(page.Documents)-1].Name
-		page.Documents = slices.DeleteFunc(page.Documents, func(d wire.Document) bool { return !c.hasImage(d.Name) })
+		page.Documents = slices.DeleteFunc(page.Documents, func(d wire.Document) bool { return !c.seesRecord(d.Name) })
 		if len(page.Documents) > 0 || !page.More {
 			return
 		}

@@ -41,7 +41,12 @@ func newWorld(t *testing.T) *world {
 }
 
 func (w *world) volume(name string) volume {
-	v := w.must(nil, &wire.SetVolume{Name: name, Pool: namespace.DefaultPool, Policy: ashlar.DefaultPolicy, Mode: 0o1777}).(*wire.VolumeReply)
+	pool := namespace.DefaultPool
+	if of, hidden := ashlar.ImagePool(name); hidden {
+		pool = of
+		key.StoreNumber(w, key.PoolName(pool), uint32(1))
+	}
+	v := w.must(nil, &wire.SetVolume{Name: name, Pool: pool, Policy: ashlar.DefaultPolicy, Mode: 0o1777}).(*wire.VolumeReply)
 	return volume{v, w.must(nil, &wire.Make{Parent: v.Root, Name: "a", Type: ashlar.TypeFile, Mode: 0o600}).(*wire.Entry).Attr.Inode}
 }
 

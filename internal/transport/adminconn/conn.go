@@ -118,3 +118,17 @@ func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
 	err := c.Call(ctx, &wire.GetSecret{}, &r)
 	return r.Secret, err
 }
+
+// SealTargetSecret has the leader encrypt a CHAP secret for the record of an image's target.
+func (c *Conn) SealTargetSecret(ctx context.Context, record string, secret []byte) ([]byte, error) {
+	var r wire.Secret
+	err := c.Do(ctx, &wire.CryptTargetSecret{Record: record, Text: secret}, &r)
+	return r.Secret, err
+}
+
+// OpenTargetSecret decrypts the result of SealTargetSecret.
+func (c *Conn) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
+	var r wire.Secret
+	err := c.Do(ctx, &wire.CryptTargetSecret{Record: record, Decrypt: true, Text: sealed}, &r)
+	return r.Secret, err
+}

@@ -106,17 +106,24 @@ func (a *Authority) GrantKey() ([]byte, error) {
 	return derive(b, "ashlar grant key 1"), err
 }
 
-func sealer(secret []byte) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(derive(secret, "ashlar authority seal 1"))
+const authorityLabel = "ashlar authority seal 1"
+
+func sealer(secret []byte, label string) (cipher.AEAD, error) {
+	block, err := aes.NewCipher(derive(secret, label))
 	if err != nil {
 		return nil, err
 	}
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
+// TargetSecretCipher returns the cipher for wire.CryptTargetSecret.
+func TargetSecretCipher(secret []byte) (cipher.AEAD, error) {
+	return sealer(secret, wire.TargetSecretLabel)
+}
+
 // Seal returns the authority's key, encrypted under the cluster's secret.
 func (a *Authority) Seal(secret []byte) ([]byte, error) {
-	aead, err := sealer(secret)
+	aead, err := sealer(secret, authorityLabel)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +133,7 @@ func (a *Authority) Seal(secret []byte) ([]byte, error) {
 
 // OpenAuthority is the reverse of Seal.
 func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
-	aead, err := sealer(secret)
+	aead, err := sealer(secret, authorityLabel)
 	if err != nil {
 		return nil, err
 	}

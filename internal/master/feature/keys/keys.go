@@ -48,6 +48,7 @@ func (f *Manager) Feature() leader.Feature {
 			{Request: &wire.GetSecret{}, Serve: f.getSecret},
 			{Request: &wire.GetSuccessorKey{}, Serve: f.getSuccessorKey},
 			{Request: &wire.ImportKey{}, Serve: f.importKey},
+			leader.Anywhere(&wire.CryptTargetSecret{}, f.cryptTargetSecret),
 		},
 		Load: f.Load,
 	}
@@ -237,4 +238,21 @@ func (f *Manager) getSecret(ctx context.Context, r *rpc.Request) (wire.Message, 
 			" request the secret from the masters"))
 	}
 	return &wire.Secret{Secret: f.secret}, f.l.Confirm(ctx)
+}
+
+// cryptTargetSecret serves wire.CryptTargetSecret.
+func (f *Manager) cryptTargetSecret(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.CryptTargetSecret)
+	aead, err := trust.TargetSecretCipher(f.secret)
+	if err != nil {
+		return nil, err
+	}
+	if !m.Decrypt {
+		return &wire.Secret{Secret: aead.Seal(nil, nil, m.Text, []byte(m.Record))}, nil
+	}
+	text, err := aead.Open(nil, nil, m.Text, []byte(m.Record))
+	if err != nil {
+		return nil, ashlar.E("decrypt CHAP secret", ashlar.Invalid, m.Record, errors.New("the secret belongs to another image or cluster; unpublish the image and publish it again"))
+	}
+	return &wire.Secret{Secret: text}, nil
 }

@@ -68,6 +68,8 @@ func capabilityOf(m wire.Message) (c wire.Capability) {
 			c = max(c, wire.CapabilityS3Access)
 		case d.Name == wire.EncryptionDocument:
 			c = max(c, wire.CapabilityEncryption)
+		case strings.HasPrefix(d.Name, wire.ImageTargetDocuments):
+			c = max(c, wire.CapabilityProvisioning)
 		case strings.HasPrefix(d.Name, wire.BucketDocuments):
 			c = max(c, wire.BucketCapability(d.Value))
 		}

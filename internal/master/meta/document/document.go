@@ -54,6 +54,13 @@ func Revision(tx key.Tx) (uint64, error) {
 	return a.Revision, err
 }
 
+// Total returns the number of all documents.
+func Total(tx key.Tx) (uint64, error) {
+	var a all
+	_, err := key.Load(tx, key.Documents(), &a)
+	return a.Count, err
+}
+
 // Value returns that of a document, and whether there is one.
 func Value(tx key.Tx, name string) (value []byte, there bool, err error) {
 	var r key.DocumentRecord

@@ -76,6 +76,9 @@ func next(part byte, index int, from []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{part}, uint32(index)), from...)
 }
 
+// CursorAt returns the wire.ListLocks.After that starts a list at a named lock.
+func CursorAt(name string) []byte { return next(partNames, 0, []byte(name)) }
+
 func (o *op) listNames(p *page, after []byte) error {
 	first, from := resume(after)
 	lo, hi := key.Range(0, key.KindName)
