@@ -34,7 +34,7 @@
 //   - NFS: [AddExports], [ReadExports], [RemoveExport], [SetKeytab], [PutPrincipal].
 //   - SMB: [AddShares], [ReadShares], [RemoveShare], [ChangeSMBServer], [PutSMBUser], [GrantSMBPrivileges].
 //   - S3: [Conn.CreateBucket], [Conn.Buckets], [ChangeBucket], [Conn.CreateS3Key], [ReadS3Keys].
-//   - iSCSI: [Conn.TargetStore], [TargetStore.Change], [Conn.AwaitTargets].
+//   - iSCSI: [Conn.TargetStore], [TargetStore.Change], [Conn.AwaitTargets], [Conn.PublishImage].
 //   - Floating addresses (virtual IPs) and DNS: [Conn.AddAddress], [ReadAddresses], [PutZone].
 //
 // # Errors

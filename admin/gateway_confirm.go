@@ -28,7 +28,8 @@ const (
 var errFenced = errors.New("the gateway has no session")
 
 // AwaitTargets waits until every gateway serves the configuration t or has lost its session with the
-// masters. New initiators can then log in, and removed ones have no access. It fails with
+// masters. New initiators can then log in, and removed ones are fenced: no gateway can apply another
+// of their writes. Gateways before 0.14.0 do not wait for forwarded writes. AwaitTargets fails with
 // [ashlar.Timeout] after 30 seconds, and with [ErrNoGateway]. The configuration remains stored.
 func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
 	m := &wire.AwaitTargets{Changes: t.Changes()}
@@ -36,11 +37,37 @@ func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
 	if err != nil {
 		return err
 	}
-	errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, errFenced) })
+	asked := len(errs)
+	errs = withoutFenced(errs)
 	if len(errs) == 0 {
 		return ashlar.E("targets", ashlar.NotReady, "", ErrNoGateway)
 	}
-	return cmp.Or(errs...)
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	return c.drainForwards(ctx, len(errs) < asked)
+}
+
+// drainForwards waits until the commands that gateways have forwarded so far are complete or invalid.
+// A sender that is paused or cut off cannot withdraw them. someFenced avoids a second wait for such a gateway.
+func (c *Conn) drainForwards(ctx context.Context, someFenced bool) error {
+	errs, err := c.eachGateway(ctx, func(g *Gateway) error {
+		if someFenced && c.isFenced(ctx, g) {
+			return nil
+		}
+		return c.confirm(ctx, g, &wire.DrainForwards{}, &wire.Empty{})
+	})
+	return cmp.Or(err, cmp.Or(withoutFenced(errs)...))
+}
+
+func withoutFenced(errs []error) []error {
+	return slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, errFenced) })
+}
+
+// isFenced reports whether a gateway has certainly lost its lock.
+func (c *Conn) isFenced(ctx context.Context, g *Gateway) bool {
+	locks, err := c.Locks(ctx)
+	return err == nil && !slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name })
 }
 
 // AwaitExports waits until no gateway serves an NFS configuration from before the call. It fails with
@@ -50,7 +77,7 @@ func (c *Conn) AwaitExports(ctx context.Context) error {
 	if errors.Is(err, ErrNoGateway) {
 		return nil
 	}
-	return cmp.Or(err, cmp.Or(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, errFenced) })...))
+	return cmp.Or(err, cmp.Or(withoutFenced(errs)...))
 }
 
 // confirm repeats a request until a gateway answers it, or fails with errFenced. A gateway that does
@@ -63,8 +90,7 @@ func (c *Conn) confirm(ctx context.Context, g *Gateway, m, reply wire.Message) e
 		if cause == nil || errors.Is(cause, ashlar.Unsupported) { // an older release cannot confirm
 			return nil
 		}
-		locks, err := c.Locks(ctx)
-		if err == nil && !slices.ContainsFunc(locks, func(l ashlar.LockStatus) bool { return l.Name == state.GatewayLocks+g.Name }) {
+		if c.isFenced(ctx, g) {
 			return errFenced
 		}
 		if pause(ctx, confirmInterval) != nil {

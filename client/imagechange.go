@@ -160,6 +160,9 @@ func (c *Client) ResizeImage(ctx context.Context, name string, size uint64, shri
 			if !shrink {
 				return ashlar.E("resize image", ashlar.Invalid, n.String(), fmt.Errorf("the image has %d bytes, and shrinking it would discard all data after byte %d", was, size))
 			}
+			if err := c.notPublished(ctx, "shrink image", r.Path()); err != nil {
+				return err
+			}
 			if err := c.putImages(ctx, r); err != nil {
 				return err
 			}

@@ -91,6 +91,9 @@ func (c *Client) ownChanged(ctx context.Context, n imageName, d *ImageDiff) (*Lo
 	if err != nil {
 		return nil, err
 	}
+	if err := c.notPublished(ctx, "import changes", r.Path()); err != nil {
+		return nil, err
+	}
 	left, err := c.imageRecord(ctx, n.incoming())
 	resumed := err == nil && left.Importing == d.To.UUID
 	return afterBrokenOff(ctx, resumed, func(ctx context.Context, wait bool) (*Lock, error) {

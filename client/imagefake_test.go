@@ -145,6 +145,9 @@ func (m *mastering) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.M
 
 // DoIn implements file.Meta.
 func (m *mastering) DoIn(_ context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	if _, ok := body.(*wire.WatchDocumentNames); ok {
+		return ashlar.Unsupported // like a leader before 0.14.0
+	}
 	if w, ok := body.(*wire.WatchDocuments); ok {
 		return m.watch(w, reply.(*wire.DocumentsReply))
 	}

@@ -128,7 +128,10 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 		if s == nil {
 			return ashlar.E("roll back image", ashlar.NotExist, n.String(), nil)
 		}
-		l, err := c.ownImage(ctx, r.UUID, r.Path(), false)
+		if err := c.notPublished(ctx, "roll back image", r.Path()); err != nil {
+			return err
+		}
+		l, err := c.ownIdleImage(ctx, r)
 		if err != nil {
 			return err
 		}

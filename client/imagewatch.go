@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // recordsPerRequest estimates how many records of a listing cost as much as one more request.
@@ -16,15 +17,15 @@ const recordsPerRequest = 8
 // always accepts from a connection, and the session needs those for its renewals.
 func (c *Client) watchImages() {
 	ctx := context.Background()
-	var revision uint64
+	changes := new(wire.DocumentNames)
 	var err error
 	for total := 0; err == nil; { // the requests retry every temporary failure
-		if revision, err = c.WatchDocuments(ctx, imageDocuments, revision); err != nil {
+		if changes, err = c.adminConn().WatchDocumentNames(ctx, imageDocuments, changes.Revision); err != nil {
 			break
 		}
 		open := map[string][]*Image{}
 		for _, i := range c.openImages() {
-			if i.Object() != 0 { // a file has no record
+			if i.Object() != 0 && i.affectedBy(changes) { // a file has no record
 				uuid := i.Info().UUID
 				open[uuid] = append(open[uuid], i)
 			}
@@ -37,6 +38,14 @@ func (c *Client) watchImages() {
 		}
 	}
 	c.conf.Logger.Debug("stopped watching for image changes", "err", err)
+}
+
+// affectedBy reports whether the image's record may be among the changed ones. A rename changes both names.
+func (i *Image) affectedBy(changes *wire.DocumentNames) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	unconfirmed := i.version == 0 // it may have been renamed while it was being opened
+	return changes.All || unconfirmed || slices.Contains(changes.Names, ashlar.ImageDocument(i.info.Pool, i.info.Name))
 }
 
 // refreshByName calls refreshImages with the last known name of each image.

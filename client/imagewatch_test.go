@@ -16,9 +16,16 @@ import (
 type listCounter struct {
 	*mastering
 	lists, records atomic.Int64
+	changed        atomic.Pointer[string] // if set, the leader reports this name for every change
 }
 
 func (l *listCounter) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
+	if w, is := body.(*wire.WatchDocumentNames); is && l.changed.Load() != nil {
+		var r wire.DocumentsReply
+		err := l.watch((*wire.WatchDocuments)(w), &r)
+		*reply.(*wire.DocumentNames) = wire.DocumentNames{Revision: r.Revision, Names: []string{*l.changed.Load()}}
+		return err
+	}
 	err := l.mastering.Do(ctx, cred, body, reply)
 	if page, is := reply.(*wire.DocumentsPage); is {
 		l.lists.Add(1)
@@ -76,6 +83,9 @@ func TestAClientRereadsOnlyTheRecordsOfItsOpenImages(t *testing.T) {
 		grow(open("new"), "new", 1, 1)
 		grow(open("d01"), "d01", 2, 2)
 		grow(open("d02"), "d02", 1, 21) // one listing is now cheaper
+		count.changed.Store(new("image/default/d03"))
+		create("ends-the-current-watch")
+		grow(open("d03"), "d03", 1, 1)
 		if i.changed(first); i.Size() != 8<<20 {
 			t.Errorf("a late, older record set the size to %d", i.Size())
 		}

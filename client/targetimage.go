@@ -22,6 +22,11 @@ func (c *Client) targetsOf(ctx context.Context) (*admin.Targets, error) {
 // notServed refuses what would take an image with its snapshots, or one of those, from
 // the logical units that it is behind.
 func (c *Client) notServed(ctx context.Context, op string, n imageName) error {
+	if n.snapshot == "" {
+		if err := c.notPublished(ctx, op, n.pool+"/"+n.name); err != nil {
+			return err
+		}
+	}
 	t, err := c.targetsOf(ctx)
 	if err != nil {
 		return err
@@ -35,6 +40,16 @@ func (c *Client) notServed(ctx context.Context, op string, n imageName) error {
 		}
 	}
 	return nil
+}
+
+// notPublished fails with ashlar.Busy if the image POOL/NAME is published to an initiator. The image's
+// lock is not enough, because it is free while the initiator fails over.
+func (c *Client) notPublished(ctx context.Context, op, image string) error {
+	p, err := state.FindPublication(ctx, c, image)
+	if err != nil || p.Version == 0 {
+		return err
+	}
+	return ashlar.E(op, ashlar.Busy, image, fmt.Errorf("the image is published to %s; detach it there, or see `ashlar target published remove --help`", p.Initiator))
 }
 
 // unitStates returns the documents that delete what logical units of images and
@@ -78,6 +93,9 @@ func (c *Client) SourceInfo(ctx context.Context, s string) (*ImageInfo, error) {
 
 // putRenamed writes the documents of a renamed image, in one commit with its logical units.
 func (c *Client) putRenamed(ctx context.Context, from, to string, docs ...ashlar.Document) error {
+	if err := c.notPublished(ctx, "rename image", from); err != nil {
+		return err
+	}
 	s, err := c.Admin().TargetStore(ctx)
 	if err != nil {
 		return err

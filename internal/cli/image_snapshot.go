@@ -148,7 +148,7 @@ func newSnapshotRollbackCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "rollback IMAGE@NAME", Short: "restore an image from one of its snapshots",
 		Long: `Restores the size and contents that an image had when the snapshot was taken.
-The image must not be open for writing, for example by an iSCSI gateway.
+The image must not be open for writing. Log out its iSCSI initiators first.
 
 Data that was written after the snapshot is lost, unless a later snapshot
 contains it. All snapshots are kept.

@@ -35,7 +35,7 @@ tgtadm", or a link to ashlar named tgtadm or tgt-admin.`,
   ashlar target info iqn.2026-01.com.example:disk1`,
 		newTargetCreateCmd(g), newTargetListCmd(g), newTargetClientConfigCmd(g), newTargetInfoCmd(g), newTargetSetCmd(g), newTargetDeleteCmd(g),
 		newTargetLUNCmd(g), newTargetACLCmd(g), newTargetAccountCmd(g), newTargetSessionCmd(g), newTargetPortalCmd(g),
-		newTargetDumpCmd(g), newTargetApplyCmd(g), newTargetImportCmd(g))
+		newTargetDumpCmd(g), newTargetApplyCmd(g), newTargetImportCmd(g), newTargetPublishedCmd(g))
 }
 
 // configured is the configuration of targets, with a session to look up their images.
@@ -56,6 +56,11 @@ func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error)
 	if err := c.TargetStore.Change(ctx, units.Guard(ctx, c.client, c.Conn, edit)); err != nil {
 		return err
 	}
+	return c.await(ctx)
+}
+
+// await waits until no gateway serves an older configuration than the stored one.
+func (c configured) await(ctx context.Context) error {
 	all, err := c.Read(ctx)
 	if err != nil {
 		return fmt.Errorf("the change is stored, but the gateways have not confirmed it: %w", err)

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -27,8 +29,8 @@ matches any rule.`,
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each
 rule exactly as you added it. Initiators that the remaining rules do not allow
-are logged out. You cannot remove the last address rule or name rule while rules
-of the other kind remain.`,
+are logged out and fenced. You cannot remove the last address rule or name rule
+while rules of the other kind remain.`,
 			func(t *admin.Target, rules []string) error { return deny(&t.ACL, rules) }))
 }
 
@@ -51,6 +53,9 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*adm
 					now = t.ACL
 					return err
 				})
+				if errors.Is(err, ashlar.NotExist) { // an interrupted command may have removed the rule without fencing
+					return cmp.Or(s.await(ctx), err)
+				}
 				if err == nil {
 					g.sayf("target %s now allows: %s", a[0], describeACL(&now))
 				}

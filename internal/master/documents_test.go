@@ -54,3 +54,27 @@ func TestDocumentsAreWatchedOverAChangeOfLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestAWatcherLearnsTheNamesOfChangedDocuments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		a := c.dial("a")
+		var first, last wire.DocumentsReply
+		c.do(a, put("lun/1", 0), &first)
+		c.do(a, put("lun/2", 0), &last)
+		c.do(a, put("target/1", 0), &last)
+		watch := func(want string) {
+			t.Helper()
+			var r wire.DocumentNames
+			c.do(a, &wire.WatchDocumentNames{Prefix: "lun/", Revision: first.Revision}, &r)
+			if fmt.Sprint(r.All, r.Names) != want || r.Revision != last.Revision {
+				t.Errorf("got %+v, want %s at revision %d", r, want, last.Revision)
+			}
+		}
+		watch("false [lun/2]")
+		c.kill(c.leader().name)
+		c.leader()
+		watch("true []")
+	})
+}

@@ -6,6 +6,8 @@ const (
 	kindEndTargetSession   Kind = 226
 	kindAwaitTargets       Kind = 227
 	kindReloadExports      Kind = 1031
+	kindDrainForwards      Kind = 1462
+	kindYieldImage         Kind = 1463
 )
 
 var (
@@ -14,6 +16,8 @@ var (
 	_ = register[EndTargetSession]()
 	_ = register[AwaitTargets]()
 	_ = register[ReloadExports]()
+	_ = register[DrainForwards]()
+	_ = register[YieldImage]()
 )
 
 // Limits of what a gateway tells.
@@ -115,3 +119,25 @@ func (*ReloadExports) Kind() Kind { return kindReloadExports }
 
 // Fields implements Message.
 func (*ReloadExports) Fields(*Codec) {}
+
+// DrainForwards makes a gateway reject the forwarding tokens that it has issued so far, and finish the
+// forwarded commands that it has accepted, since 0.14.0. Answer: Empty.
+type DrainForwards struct{}
+
+// Kind implements Message.
+func (*DrainForwards) Kind() Kind { return kindDrainForwards }
+
+// Fields implements Message.
+func (*DrainForwards) Fields(*Codec) {}
+
+// YieldImage makes a gateway release an image briefly, since 0.14.0. It fails with ashlar.Busy if the
+// image may have an iSCSI session on any gateway. Answer: Empty.
+type YieldImage struct {
+	UUID string
+}
+
+// Kind implements Message.
+func (*YieldImage) Kind() Kind { return kindYieldImage }
+
+// Fields implements Message.
+func (m *YieldImage) Fields(c *Codec) { Text(c, &m.UUID, DocumentNameMax) }

@@ -95,6 +95,7 @@ func (c *conn) run() {
 		_ = c.nc.SetDeadline(time.Now().Add(discoveryMax))
 	case c.slot.Admit():
 		c.server.settle(c, fullFeature)
+		c.sess.follow.Do(func() { c.server.running.Go(c.sess.followNexus) })
 	default:
 		c.end(errMadeRoom)
 		return

@@ -8,12 +8,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/pdu"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 )
 
-// event sends an asynchronous message (RFC 7143 §11.9), with its third parameter. There
-// are none with SCSI events (§11.9.1): initiators have no way to ask for them, as SPC-4 has
-// taken the bits for that from INQUIRY data and the control mode page, and some boot firmware
-// ends the connection at what it did not expect. Unit attentions tell the same.
+// event sends an asynchronous message (RFC 7143 §11.9), with its third parameter.
 func (c *conn) event(e pdu.Event, parameter uint16) {
 	r := &reply{}
 	h := r.add(pdu.Async, pdu.Final, numberTake, nil)
@@ -21,6 +19,33 @@ func (c *conn) event(e pdu.Event, parameter uint16) {
 	h[36] = byte(e)
 	binary.BigEndian.PutUint16(h[42:], parameter)
 	c.send(r, false, false)
+}
+
+// scsiEvent sends an asynchronous message with sense data (RFC 7143 §11.9.1, §11.9.4).
+func (c *conn) scsiEvent(n scsi.Notice) {
+	r := &reply{}
+	h := r.add(pdu.Async, pdu.Final, numberTake, append(binary.BigEndian.AppendUint16(nil, uint16(len(n.Sense))), n.Sense...))
+	copy(h[8:16], n.LUN[:])
+	h.Set(pdu.TaskTag, pdu.NoTag)
+	h[36] = byte(pdu.SCSIEvent)
+	c.send(r, false, false)
+}
+
+// followNexus sends each notice of the nexus on one connection, and ends the session with the nexus.
+// A target without pings sends no notices either: boot firmware may disconnect at an unsolicited PDU.
+func (s *session) followNexus() {
+	for {
+		select {
+		case n := <-s.nexus.Notices():
+			conns := s.server.established(func(c *conn) bool { return c.sess == s && !c.closing.Load() })
+			if len(conns) > 0 && s.patience.ask > 0 {
+				conns[0].scsiEvent(n)
+			}
+		case <-s.nexus.Closed():
+			s.end(errEnded)
+			return
+		}
+	}
 }
 
 // established returns the connections in full feature phase that match.

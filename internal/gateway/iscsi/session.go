@@ -32,6 +32,7 @@ type session struct {
 	since    time.Time
 	patience patience
 	ended    chan struct{} // closed when nothing of it runs any more
+	follow   sync.Once     // starts followNexus
 
 	// The command window (RFC 7143 §4.2.2.1). Changed under mu.
 	expCmd atomic.Uint32

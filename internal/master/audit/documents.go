@@ -56,6 +56,7 @@ var families = []family{
 	{prefix: gatewayPrefix, kind: wire.EventGateway, shared: true},
 	{prefix: "gateway-ports"},
 	{prefix: imagePrefix, kind: wire.EventImage, quiet: []string{"format", "pool", "name", "uuid", "created", "inode", "snapshots"}, shared: true},
+	{prefix: wire.ImageTargetDocuments, kind: wire.EventTarget, label: "published image ", quiet: []string{"uuid", "sealed"}},
 	{prefix: iscsiSettings, kind: wire.EventTarget, label: "discovery", quiet: []string{"changes"}},
 	{prefix: "load/"},
 	{prefix: "lun/"},
@@ -136,6 +137,9 @@ func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
 			return nil, err
 		}
 		c.subject, c.verb = c.label+d.Name[len(c.prefix):], Verb(!there && c.prefix != iscsiSettings, created)
+		if c.prefix == wire.ImageTargetDocuments {
+			c.subject = strings.TrimSuffix(c.subject, "/")
+		}
 		if d.Delete {
 			c.verb, c.now = deleted, nil
 		}

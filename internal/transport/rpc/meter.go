@@ -65,7 +65,7 @@ func (r *Request) countOfNode(n *meter.Node, failed bool) {
 // waits tells whether an operation is answered when something happens: how long that takes says nothing of the server.
 func waits(m wire.Message) bool {
 	switch m.(type) {
-	case *wire.WaitLock, *wire.WaitName, *wire.WatchName, *wire.WatchDocuments, *wire.WatchTenants, *wire.WatchLock, *wire.WatchDelegations:
+	case *wire.WaitLock, *wire.WaitName, *wire.WatchName, *wire.WatchDocuments, *wire.WatchDocumentNames, *wire.WatchTenants, *wire.WatchLock, *wire.WatchDelegations:
 		return true
 	}
 	return false

@@ -16,10 +16,14 @@ type Nexus struct {
 	nowhere *path         // takes commands for LUNs that are not there
 	closing bool          // guarded by Target.mu
 	closed  chan struct{} // closed when Close is done
+	notices chan Notice
 }
 
 // ID returns the name of the nexus.
 func (n *Nexus) ID() NexusID { return n.id }
+
+// Closed returns a channel that is closed when Close has finished.
+func (n *Nexus) Closed() <-chan struct{} { return n.closed }
 
 // Begin takes a command into the task set. It returns at once; commands are
 // ordered as they were begun. Every task is run and released. The command and

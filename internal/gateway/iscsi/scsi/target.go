@@ -114,6 +114,7 @@ func (t *Target) change(f func() error) error {
 			if !n.closing {
 				n.attention(codeLUNsChanged)
 				gone = append(gone, n.connect(units)...)
+				n.find([8]byte{}).notify(codeLUNsChanged) // LUN 0 always exists
 			}
 		}
 	}
@@ -159,7 +160,8 @@ func (t *Target) Open(ctx context.Context, id NexusID) (*Nexus, error) {
 		old.Close()
 	}
 	defer t.mu.Unlock()
-	n := &Nexus{target: t, id: id, way: way(ways.Add(1)), closed: make(chan struct{})}
+	n := &Nexus{target: t, id: id, way: way(ways.Add(1)), closed: make(chan struct{}), notices: make(chan Notice, noticesMax)}
+	n.paths.Store(new([]*path)) // a unit can notify a path before connect has returned
 	n.nowhere = newPath(n, nil)
 	n.connect(t.inventory())
 	t.nexuses[id] = n

@@ -463,7 +463,12 @@ func (u *Unit) Resized() {
 	if size := m.dev.Size(); m.size.Swap(size) == size {
 		return
 	}
-	u.attend(nil, codeCapacityChanged)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for p := range u.paths {
+		p.attention(codeCapacityChanged)
+		p.notify(codeCapacityChanged)
+	}
 }
 
 func waitAll(c []<-chan struct{}) {

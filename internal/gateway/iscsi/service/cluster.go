@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,12 +26,31 @@ func Of(c *client.Client) Cluster { return session{c, plumbing.Wire(c.Admin())} 
 
 type session struct {
 	*client.Client
-	nodes state.Asker
+	conn *adminconn.Conn
 }
 
 // Ask implements Cluster.
 func (s session) Ask(ctx context.Context, addr string, m, reply wire.Message) error {
-	return s.nodes.Ask(ctx, addr, m, reply)
+	return s.conn.Ask(ctx, addr, m, reply)
+}
+
+// WatchDocumentNames implements Cluster.
+func (s session) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
+	return s.conn.WatchDocumentNames(ctx, prefix, revision)
+}
+
+// OpenTargetSecret implements Cluster.
+func (s session) OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error) {
+	return s.conn.OpenTargetSecret(ctx, record, sealed)
+}
+
+// Share implements Cluster.
+func (s session) Share(ctx context.Context, name string) (func(), error) {
+	l, err := s.Lock(ctx, name, client.PR)
+	if err != nil {
+		return nil, err
+	}
+	return func() { unlock(l) }, nil
 }
 
 // Life implements Cluster.

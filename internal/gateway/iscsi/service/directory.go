@@ -125,7 +125,10 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 		return nil, err
 	}
 	t, err := all.Find(name)
-	if err != nil || !t.ACL.Allows(who.Name, who.From.Addr()) {
+	if err != nil {
+		return s.accessPublished(ctx, name, who)
+	}
+	if !t.ACL.Allows(who.Name, who.From.Addr()) {
 		return nil, noTarget(name) // whoever may not use it is not told that it is there
 	}
 	group := s.fleet.tag(who.To.Addr(), s.fleet.port)
@@ -145,7 +148,7 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 		}
 	}
 	if s.fleet.closed() {
-		return nil, ashlar.E("login", ashlar.NotReady, t.Name, errors.New("this gateway is drained or stopping"))
+		return nil, ashlar.E("login", ashlar.NotReady, t.Name, errDrained)
 	}
 	a := &iscsi.Access{
 		Group: group, Offers: t.Settings, SessionsMax: int(t.SessionsMax),

@@ -18,6 +18,7 @@
 //	readers   who may read an image beside its owner
 //	guests    executes the commands of others
 //	logins    decides by all gateways who is let in, and where
+//	published serves published images, each in one session and without the fleet
 //
 // What a target has to remember, reservations and all, is a document of the masters,
 // as is what it is: the next owner of an image goes on where the last one ended.
@@ -43,6 +44,7 @@
 //	states.mu
 //	guests.mu
 //	limiter.mu
+//	published.mu
 //
 // Nothing here survives a crash.
 package service
@@ -91,6 +93,12 @@ type Cluster interface {
 	// OpenBeside opens what another gateway has opened, to read what that one writes as
 	// soon as it is written. It fails as Open does, and does not wait.
 	OpenBeside(ctx context.Context, source, uuid string) (Image, error)
+	// Share acquires a named lock in shared mode.
+	Share(ctx context.Context, name string) (release func(), err error)
+	// WatchDocumentNames is like WatchDocuments, but also reports which documents have changed.
+	WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error)
+	// OpenTargetSecret decrypts the CHAP secret in the record of a published image.
+	OpenTargetSecret(ctx context.Context, record string, sealed []byte) ([]byte, error)
 	// Ask asks another node.
 	Ask(ctx context.Context, addr string, m, reply wire.Message) error
 }

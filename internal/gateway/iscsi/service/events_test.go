@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -29,12 +30,46 @@ func event(t *testing.T, c *iscsitest.Conn, is func(*iscsitest.PDU) bool) {
 	}
 }
 
+// scsiEvent matches an asynchronous message with a unit attention (RFC 7143 §11.9).
+func scsiEvent(lun, asc, ascq byte) func(*iscsitest.PDU) bool {
+	return func(p *iscsitest.PDU) bool {
+		return p.Header[36] == byte(pdu.SCSIEvent) && [8]byte(p.Header[8:]) == [8]byte{1: lun} && p.Get(pdu.TaskTag) == pdu.NoTag &&
+			bytes.Equal(p.Data, []byte{0, 18, 0x70, 0, 6, 0, 0, 0, 0, 10, 0, 0, 0, 0, asc, ascq, 0, 0, 0, 0})
+	}
+}
+
+func TestIdleInitiatorsAreNotifiedOfANewSizeOrLUN(t *testing.T) {
+	t.Parallel()
+	w, _, conns := two(t)
+	w.owner(t)
+	w.images["default/a"].Resize(16 << 20)
+	for _, c := range conns {
+		before := c.ExpStatSN
+		if event(t, c, scsiEvent(1, 0x2a, 0x09)); c.ExpStatSN != before+1 {
+			t.Errorf("StatSN went from %d to %d", before, c.ExpStatSN)
+		}
+	}
+	w.image("default/b", 1<<20)
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 2, Source: "default/b"}) }))
+	for _, c := range conns {
+		if event(t, c, scsiEvent(0, 0x3f, 0x0e)); luns(t, c) != "012" {
+			t.Error("the notification came before the LUN")
+		}
+	}
+}
+
 // SBC-3 §4.10: all hear of a new size and of other LUNs, at whichever gateway they are, and
-// with the command that they send next: nobody has asked for SCSI events (RFC 7143 §11.9.1).
+// with the command that they send next: a target without pings sends no SCSI events.
 func TestInitiatorsHearOfChangesWhenTheyAsk(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
-	_, c := w.two(t)
+	members, c := w.two(t)
+	w.change(t, edit(func(x *admin.Target) error { x.Settings = map[string]string{"nop_interval": "0"}; return nil }))
+	for i, m := range members {
+		g := m.gateway.Load()
+		wantError(t, "await", g.now.Load().await(t.Context(), 2), nil)
+		c[i] = login(t, g.conf.Portals[0], c[i].Options)
+	}
 	w.owner(t)
 	w.images["default/a"].Resize(16 << 20)
 	w.image("default/b", 1<<20)

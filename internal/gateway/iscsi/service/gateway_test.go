@@ -31,7 +31,10 @@ const disk1 = "iqn.2026-01.com.example:disk1"
 // world is a cluster of which only the documents are real.
 type world struct {
 	documenttest.Memory
-	lives atomic.Uint64
+	lives     atomic.Uint64
+	masters   masters
+	limited   atomic.Bool  // the images have limits
+	throttled atomic.Int64 // bytes that were counted against them
 
 	mu     sync.Mutex
 	images map[string]*scsitest.Memory
@@ -47,7 +50,10 @@ type world struct {
 }
 
 func newWorld() *world {
-	return &world{images: map[string]*scsitest.Memory{}, owned: map[*scsitest.Memory]chan struct{}{}, members: map[string]*member{}, turn: make(chan struct{}, 1)}
+	return &world{
+		masters: masters{shared: map[string]int{}, wake: make(chan struct{})},
+		images:  map[string]*scsitest.Memory{}, owned: map[*scsitest.Memory]chan struct{}{}, members: map[string]*member{}, turn: make(chan struct{}, 1),
+	}
 }
 
 // member is a gateway's session with a world.
@@ -63,6 +69,7 @@ type member struct {
 	written atomic.Pointer[func()]
 	// answered, if set, is called when another gateway has answered a command.
 	answered atomic.Pointer[func()]
+	sharing  atomic.Pointer[func()] // called before the next shared lock is acquired
 	lost     chan struct{}
 	beside   atomic.Int64 // reads
 	far      atomic.Bool  // from what it reads so

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ const passMax = 2 * time.Second
 type guests struct {
 	mu sync.Mutex
 	by map[string]*guest
+	// drained is the time of the last drain, or 0. Tokens up to that time are invalid.
+	drained clock.Time
 }
 
 // guest is one of them, in its newest life.
@@ -78,7 +81,7 @@ func (g *guests) enter(ctx context.Context, m *wire.Forward) (context.Context, f
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	o := g.by[m.From]
-	if o == nil || o.begun != m.Life || o.life != m.Life {
+	if o == nil || o.begun != m.Life || o.life != m.Life || g.drained != 0 && clock.Time(m.Pass) <= g.drained {
 		return nil, nil, false
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -90,6 +93,29 @@ func (g *guests) enter(ctx context.Context, m *wire.Forward) (context.Context, f
 		delete(o.running, m.ID)
 		o.idle.Broadcast()
 	}, true
+}
+
+// drain serves wire.DrainForwards. A sender whose initiator still waits gets a new token and repeats its command.
+func (g *guests) drain(ctx context.Context, clk clock.Clock) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.drained = clk.Now()
+	accepted := map[*guest][]uint64{}
+	for _, o := range g.by {
+		accepted[o] = slices.Collect(maps.Keys(o.running))
+	}
+	for o, ids := range accepted {
+		stop := context.AfterFunc(ctx, func() {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			o.idle.Broadcast()
+		})
+		for ctx.Err() == nil && slices.ContainsFunc(ids, func(id uint64) bool { return o.running[id] != nil }) {
+			o.idle.Wait()
+		}
+		stop()
+	}
+	return ctx.Err()
 }
 
 // withdraw aborts a command.

@@ -34,6 +34,7 @@ type image struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	ended  chan struct{}
+	yields chan chan<- error // requests to keep, which sends the result of yield
 
 	mu     sync.Mutex // held while the way to the device changes; guards what follows
 	source string
@@ -50,7 +51,7 @@ func (s *serving) newImage(source string, about About) *image {
 	_, snapshot := admin.CutSnapshot(source)
 	i := &image{
 		s: s, uuid: about.UUID, readOnly: snapshot != "", block: about.BlockSize, source: source,
-		ended: make(chan struct{}), units: map[*scsi.Unit]*route{},
+		ended: make(chan struct{}), yields: make(chan chan<- error), units: map[*scsi.Unit]*route{},
 	}
 	i.size.Store(about.Size)
 	i.said = s.fleet.size(i.uuid)
@@ -91,6 +92,11 @@ func (i *image) keep(ctx context.Context) {
 		again := time.NewTimer(againAfter)
 		select {
 		case <-next:
+		case done := <-i.yields:
+			err := i.yield(ctx)
+			if done <- err; err == nil {
+				pause(ctx, yieldFor)
+			}
 		case <-again.C:
 			i.follow(ctx)
 			i.goHome(ctx)

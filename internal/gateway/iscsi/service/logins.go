@@ -62,23 +62,32 @@ func (s *serving) countAll(ctx context.Context, target string, names []string) (
 			n++
 		}
 	}
-	all, err := admin.Gateways(ctx, s.docs)
+	others, err := s.sessionsOf(ctx, names)
 	if err != nil {
-		return 0, err
+		return 0, ashlar.E("login", ashlar.Busy, target, fmt.Errorf("cannot check the target's session limit: %w", err))
 	}
-	all = slices.DeleteFunc(all, func(g admin.Gateway) bool { return !slices.Contains(names, g.Name) })
-	each := s.ask(ctx, all)
-	for i, r := range each {
-		if r.err != nil && !errors.Is(r.err, ashlar.NotReady) { // who is not ready serves nobody
-			return 0, ashlar.E("login", ashlar.Busy, target, fmt.Errorf("cannot check the target's session limit: gateway %s is running but did not list its sessions: %w", all[i].Name, r.err))
-		}
-		for _, o := range r.sessions {
-			if o.Target == target {
-				n++
-			}
+	for _, o := range others {
+		if o.Target == target {
+			n++
 		}
 	}
 	return n, nil
+}
+
+// sessionsOf lists the iSCSI sessions of the named gateways. It fails if one of them does not respond.
+func (s *serving) sessionsOf(ctx context.Context, names []string) (out []ashlar.TargetSession, err error) {
+	all, err := admin.Gateways(ctx, s.docs)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(g admin.Gateway) bool { return !slices.Contains(names, g.Name) })
+	for i, r := range s.ask(ctx, all) {
+		if r.err != nil && !errors.Is(r.err, ashlar.NotReady) { // a gateway that is not ready has no sessions
+			return nil, fmt.Errorf("gateway %s is running but did not list its sessions: %w", all[i].Name, r.err)
+		}
+		out = append(out, r.sessions...)
+	}
+	return out, nil
 }
 
 // answered is what a gateway says.

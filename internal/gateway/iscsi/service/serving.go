@@ -37,7 +37,8 @@ type serving struct {
 	untold     bool              // that this gateway has an image no more
 	applied    chan struct{}     // closed by the next apply
 
-	states states
+	states    states
+	published published
 }
 
 // target is a target that is served.
@@ -170,14 +171,20 @@ func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 		t.limit(was)
 		s.applyUnits(ctx, t, wanted)
 	}
+	deleted := map[string]bool{}
 	for name := range s.targets {
 		if !names[name] {
+			deleted[name] = true
 			delete(s.targets, name)
 		}
 	}
-	s.endForbidden()
+	s.endForbidden(s.server.Sessions(), deleted)
+	sessions := map[string][]iscsi.Session{}
+	for _, o := range s.server.Sessions() {
+		sessions[o.Target] = append(sessions[o.Target], o)
+	}
 	for _, t := range s.targets {
-		s.applyViews(t)
+		t.applyViews(sessions[t.Name])
 	}
 	s.disown(ctx, s.tidy())
 	s.show()
@@ -269,15 +276,15 @@ func (s *serving) uses(u *unit) int {
 // endForbidden closes the iSCSI sessions of those who may no longer be there, and
 // of those who see other units than they did: they log in again. Who is logging in
 // meets the configuration as it is when the nexus begins. mu must be held.
-func (s *serving) endForbidden() {
-	for _, o := range s.server.Sessions() {
-		if o.Target == "" {
+func (s *serving) endForbidden(sessions []iscsi.Session, deleted map[string]bool) {
+	for _, o := range sessions {
+		if s.targets[o.Target] == nil && !deleted[o.Target] { // discovery, or a published image
 			continue
 		}
 		name, from := o.Initiator.Name, o.Initiator.From.Addr()
 		if t := s.targets[o.Target]; t != nil {
 			has, entered := t.viewOf(nexusOf(&o))
-			if !entered || has == t.viewer(name, from) && t.ACL.Allows(name, from) {
+			if t.ACL.Allows(name, from) && (!entered || has == t.viewer(name, from)) {
 				continue
 			}
 		}
@@ -299,12 +306,10 @@ func (t *target) viewOf(id scsi.NexusID) (viewer, bool) {
 
 // applyViews gives every view the units it should have, and drops those nobody
 // uses any more. mu must be held.
-func (s *serving) applyViews(t *target) {
+func (t *target) applyViews(sessions []iscsi.Session) {
 	used := map[viewer]bool{}
-	for _, o := range s.server.Sessions() {
-		if o.Target == t.Name {
-			used[t.viewer(o.Initiator.Name, o.Initiator.From.Addr())] = true
-		}
+	for _, o := range sessions {
+		used[t.viewer(o.Initiator.Name, o.Initiator.From.Addr())] = true
 	}
 	for who, v := range t.views {
 		if used[who] {
@@ -374,9 +379,9 @@ func (s *serving) enter(ctx context.Context, name string, who *iscsi.Initiator, 
 
 // view finds or makes what an initiator sees, and notes that its nexus begins there.
 func (s *serving) view(name string, who *iscsi.Initiator, id scsi.NexusID) (*view, error) {
-	sessions := s.server.Sessions()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	sessions := s.server.Sessions() // under mu, or the nexus of a concurrent login would be forgotten
 	t := s.targets[name]
 	if t == nil || !t.ACL.Allows(who.Name, who.From.Addr()) { // it was changed since the login began
 		return nil, noTarget(name)
@@ -418,7 +423,7 @@ func (s *serving) entered(o *iscsi.Session) bool {
 	defer s.mu.Unlock()
 	t := s.targets[o.Target]
 	if t == nil {
-		return false
+		return s.published.nexus(o) != nil
 	}
 	_, ok := t.viewOf(nexusOf(o))
 	return ok
@@ -440,6 +445,9 @@ func (v *view) forget(sessions []iscsi.Session) {
 
 // traffic returns what an iSCSI session did with each unit.
 func (s *serving) traffic(o *iscsi.Session) []scsi.Traffic {
+	if n := s.published.nexus(o); n != nil {
+		return n.Traffic()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.targets[o.Target]
@@ -457,9 +465,14 @@ func (s *serving) traffic(o *iscsi.Session) []scsi.Traffic {
 // tidy gives up units and images that no LUN has any more, and tells whether there were
 // such images. mu must be held.
 func (s *serving) tidy() (closed bool) {
-	images := map[*image]bool{}
+	images, used := map[*image]bool{}, map[*unit]bool{}
+	for _, t := range s.targets {
+		for _, u := range t.units {
+			used[u] = true
+		}
+	}
 	for key, u := range s.units {
-		if s.uses(u) == 0 {
+		if !used[u] {
 			delete(s.units, key)
 			s.states.drop(u)
 			if u.image != nil {
@@ -519,6 +532,7 @@ func (s *serving) close() {
 	for _, i := range s.images {
 		wg.Go(func() { s.closeImage(i) })
 	}
+	s.published.awaitClosed()
 	wg.Wait()
 	s.images = nil
 }

@@ -23,6 +23,13 @@ func Handle(s *rpc.Server, get func() *Gateway) {
 		return nil, ashlar.E("gateway", ashlar.NotReady, "", errStandby)
 	}
 	handleForwards(s, serves)
+	s.Handle((*wire.YieldImage)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		i, err := serves()
+		if err != nil {
+			return nil, err
+		}
+		return nil, i.yield(ctx, r.Msg.(*wire.YieldImage).UUID)
+	})
 	s.Handle((*wire.ListTargetSessions)(nil).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
 		i, err := serves()
 		if err != nil {
@@ -77,6 +84,13 @@ func handleForwards(s *rpc.Server, serves func() (*serving, error)) {
 		}
 		return nil, i.fleet.stillWaits(ctx, r.Msg.(*wire.StillWaits))
 	})
+	s.Handle((*wire.DrainForwards)(nil).Kind(), func(ctx context.Context, _ *rpc.Request) (wire.Message, error) {
+		i, err := serves()
+		if err != nil {
+			return nil, err
+		}
+		return nil, i.guests.drain(ctx, i.conf.Clock)
+	})
 	s.HandleHere((*wire.Forward)(nil).Kind(), nil)
 	s.Handle((*wire.ReadNoMore)(nil).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 		i, err := serves()
@@ -98,7 +112,7 @@ func handleForwards(s *rpc.Server, serves func() (*serving, error)) {
 func (s *serving) await(ctx context.Context, changes uint64) error {
 	for {
 		s.mu.Lock()
-		done, next := s.all.Changes() >= changes, s.applied
+		done, next := s.all != nil && s.all.Changes() >= changes, s.applied
 		s.mu.Unlock()
 		if done {
 			return nil

@@ -22,7 +22,7 @@ const (
 	// watchTimeout is how long WatchDocuments waits at most.
 	watchTimeout = 30 * time.Second
 	// recentMax limits the remembered changes. A watcher that is further behind must read all records again.
-	recentMax = 1024
+	recentMax = wire.DocumentNamesMax
 )
 
 // Watcher tracks the recent changes of records during one term.
@@ -52,6 +52,7 @@ func (d *Watcher) Feature() leader.Feature {
 			{Request: &wire.PutDocuments{}, Audit: audit.Documents, Needs: capabilityOf, InSession: d.putDocuments},
 			{Request: &wire.ListDocuments{}, Serve: d.listDocuments},
 			leader.Anywhere(&wire.WatchDocuments{}, d.watchDocuments),
+			leader.Anywhere(&wire.WatchDocumentNames{}, d.watchNames),
 		},
 		Load: d.load,
 	}
@@ -137,6 +138,37 @@ func (d *Watcher) watchDocuments(ctx context.Context, r *rpc.Request) (wire.Mess
 		if left <= 0 {
 			return &wire.DocumentsReply{Revision: m.Revision}, nil
 		}
+		if err := d.l.Wait(ctx, next, left); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// namesSince is like since, but lists the changed records.
+func (d *Watcher) namesSince(prefix string, revision uint64) (*wire.DocumentNames, <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := &wire.DocumentNames{Revision: d.revision, All: revision < d.floor}
+	for i := len(d.recent) - 1; !r.All && i >= 0 && d.recent[i].revision > revision; i-- {
+		if name := d.recent[i].name; strings.HasPrefix(name, prefix) {
+			r.Names = append(r.Names, name)
+		}
+	}
+	return r, d.next
+}
+
+// watchNames serves wire.WatchDocumentNames. The revision advances past the changes of other records,
+// so those do not make the watcher fall behind.
+func (d *Watcher) watchNames(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.WatchDocumentNames)
+	deadline := d.term.Clock.Now().Add(watchTimeout)
+	for revision := m.Revision; ; {
+		changed, next := d.namesSince(m.Prefix, revision)
+		left := deadline.Sub(d.term.Clock.Now())
+		if changed.All || len(changed.Names) > 0 || left <= 0 {
+			return changed, d.l.Confirm(ctx)
+		}
+		revision = changed.Revision
 		if err := d.l.Wait(ctx, next, left); err != nil {
 			return nil, err
 		}
