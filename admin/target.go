@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -257,18 +258,27 @@ func (l *LUN) Check() error {
 			return err
 		}
 	}
-	if err := errors.Join(l.Limits.check(), l.PerInitiator.check()); err != nil {
+	if err := errors.Join(l.Limits.Check(), l.PerInitiator.Check()); err != nil {
 		return err
 	}
 	return l.ACL.check()
 }
 
-func (l *IOLimits) check() error {
+// Burst returns BurstMS as a duration, or its default.
+func (l IOLimits) Burst() time.Duration {
+	if l.BurstMS == 0 {
+		return time.Second
+	}
+	return time.Duration(l.BurstMS) * time.Millisecond
+}
+
+// Check refuses limits that are out of range.
+func (l IOLimits) Check() error {
 	if l.IOPS > iopsMax || l.Bandwidth > bandwidthMax || l.BurstMS > burstMax {
 		return ashlar.E("", ashlar.Invalid, "", errors.New("the IOPS or bandwidth limit is too large, or the burst is longer than one hour; use 0 for no limit"))
 	}
 	if l.IOPS == 0 && l.Bandwidth == 0 && l.BurstMS > 0 {
-		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst setting requires an IOPS or bandwidth limit on the same LUN"))
+		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst setting requires an IOPS or bandwidth limit on the same LUN or image"))
 	}
 	return nil
 }

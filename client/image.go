@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/rate"
 	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 	"github.com/ashlarfs/ashlar/internal/volume/intent"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
@@ -34,6 +36,10 @@ type OpenImage struct {
 	// Remote declares that the caller writes on behalf of other machines, which may keep running when this
 	// machine fails. See [Image.Sync].
 	Remote bool
+	// Ticket, if set, asks the current owner to hand the image over (see [Image.AwaitHandover]), and replaces
+	// Wait and Resume. The call fails with [ashlar.Fenced] if a newer client has written to the image. On success it
+	// sets Ticket.Used, and all older tickets are invalid. An unused ticket waits 30 seconds for the owner.
+	Ticket *ImageTicket
 }
 
 // Image is an open block device image. Offsets and lengths must be multiples of its block size.
@@ -47,6 +53,8 @@ type Image struct {
 	inode  ashlar.Inode
 	owner  *Lock       // nil if it is read-only
 	intent *intent.Log // likewise
+
+	limiter atomic.Pointer[rate.Limiter] // nil without limits
 
 	closing sync.Once
 	closed  chan struct{} // closed when it is given up; there since closing
@@ -124,7 +132,12 @@ func (c *Client) openImage(ctx context.Context, name string, o OpenImage) (*Imag
 	}
 	i := &Image{c: c, info: r.ImageInfo}
 	if !o.ReadOnly {
-		if i.owner, err = c.ownImage(ctx, r.UUID, n.String(), o.Wait); err != nil {
+		if o.Ticket != nil {
+			i.owner, err = c.requestHandover(ctx, r, o.Ticket)
+		} else {
+			i.owner, err = c.ownImage(ctx, r.UUID, n.String(), o.Wait)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -211,6 +224,8 @@ func (i *Image) open(ctx context.Context, n imageName, readOnly bool) error {
 			return ashlar.E("open image", ashlar.NotExist, n.String(), nil)
 		}
 		i.inode, size = s.Inode, s.Size
+	} else {
+		i.setLimits(r.Limits)
 	}
 	if err := c.holdImage(ctx, i.inode); err != nil {
 		return err

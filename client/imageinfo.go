@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -30,6 +31,8 @@ type ImageInfo struct {
 	Parent     string          `json:"parent,omitempty"`
 	ParentUUID string          `json:"parent_uuid,omitempty"` // UUID of Parent
 	Snapshots  []ImageSnapshot `json:"snapshots,omitempty"`   // snapshots of the image
+	// Limits throttle the image over iSCSI and NBD. See Client.SetImageLimits.
+	Limits admin.IOLimits `json:"limits,omitzero"`
 }
 
 // ImageSnapshot is a read-only, point-in-time copy of an image.

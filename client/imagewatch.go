@@ -86,6 +86,9 @@ func (i *Image) changed(r *imageRecord) {
 	if r.version < i.version {
 		return
 	}
+	if i.inode == r.Inode && i.info.Limits != r.Limits {
+		i.setLimits(r.Limits)
+	}
 	i.info, i.version = r.ImageInfo, r.version
 	if i.inode == r.Inode {
 		i.d.Resized(r.Size)

@@ -42,10 +42,15 @@ func (i *Image) openIntent(ctx context.Context, name string, o OpenImage) (err e
 	if c.conf.Dial == nil { // a simulation must not depend on its machine
 		options.Boot = bootID()
 	}
+	if o.Ticket != nil {
+		options.ID = o.Ticket.Number
+	}
 	if i.intent, err = intent.Open(ctx, options); err != nil {
 		return err
 	}
 	switch r := o.Resume; {
+	case o.Ticket != nil:
+		return i.redeem(name, o.Ticket)
 	case r == nil:
 	case r.intent == nil:
 		return ashlar.E("resume image", ashlar.Invalid, name, errors.New("the earlier image was opened read-only"))

@@ -10,6 +10,7 @@
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
 #   scripts/deps.sh tutorials  also PostgreSQL and the AWS CLI, which test/integration/tutorials runs
+#   scripts/deps.sh migration  also QEMU and an assembler, for test/integration/migration
 #   scripts/deps.sh domain   also winbind and a domain controller, for the stage smb-long
 #   scripts/deps.sh packages  also the tools of the stage packages
 #   scripts/deps.sh peers    also what make bench, bench-iscsi, bench-nfs and bench-backup compare with
@@ -49,6 +50,10 @@ guests)
 	command -v cpio >/dev/null || need+=(cpio)
 	command -v xz >/dev/null || need+=(xz-utils)
 	command -v mke2fs >/dev/null || need+=(e2fsprogs)
+	;;
+migration)
+	command -v qemu-system-x86_64 >/dev/null || need+=(qemu-system-x86)
+	command -v as >/dev/null || need+=(binutils)
 	;;
 applications)
 	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)

@@ -159,6 +159,7 @@ var offers = map[string]offer{
 	"image delete":            {grant: destroys, flags: "force"},
 	"image flatten":           {grant: changes},
 	"image info":              {grant: shows, noFile: true},
+	"image limit":             {grant: changes, flags: "iops bandwidth burst"},
 	"image list":              {grant: shows},
 	"image own":               {grant: operates, noFile: true, flags: "auto"},
 	"image rename":            {grant: changes},

@@ -40,7 +40,8 @@ var editors = map[string]editor{
 	"encryption require":      {current: viaAdmin(encryptionAtRestValues), replaces: true},
 	"export principal add":    {current: viaAdmin(principalValues), names: 1, replaces: true},
 	"export set":              {current: viaAdmin(exportValues), names: 1, selects: "to", emptied: map[string]string{"xprtsec": "xprtsec=none:tls:mtls"}},
-	"image resize":            {current: imageValues, names: 1, replaces: true},
+	"image limit":             {current: imageValues(imageLimitValues), names: 1, emptied: map[string]string{"iops": "iops=0", "bandwidth": "bandwidth=0", "burst": "burst=0"}},
+	"image resize":            {current: imageValues(imageSizeValues), names: 1, replaces: true},
 	"key set": {
 		current: viaAdmin(keyValues), names: 1, together: []string{"uid", "gid"},
 		emptied: map[string]string{"bucket": "clear=bucket", "from": "clear=from", "uid": "clear=uid", "gid": "clear=uid", "create-in": "clear=create-in"},
@@ -269,15 +270,26 @@ func principalValues(ctx context.Context, a *admin.Conn, call console.Call) sett
 	return nil
 }
 
-func imageValues(l *choiceLookup) (values settingValues) {
-	_ = l.g.images(l.c.Context(), func(c *client.Client) error { // without an answer the form has no values
-		info, err := c.Image(l.c.Context(), l.Args[0])
-		if err == nil {
-			values = settingValues{"SIZE": exactSize(info.Size, "0")}
-		}
-		return err
-	})
-	return values
+func imageSizeValues(i *client.ImageInfo) settingValues {
+	return settingValues{"SIZE": exactSize(i.Size, "0")}
+}
+
+func imageLimitValues(i *client.ImageInfo) settingValues {
+	l := i.Limits
+	return settingValues{"iops": countOr(l.IOPS, ""), "bandwidth": exactSize(l.Bandwidth, ""), "burst": exactSpan(float64(l.BurstMS)/1000, "")}
+}
+
+func imageValues(of func(*client.ImageInfo) settingValues) func(*choiceLookup) settingValues {
+	return func(l *choiceLookup) (values settingValues) {
+		_ = l.g.images(l.c.Context(), func(c *client.Client) error { // without an answer the form has no values
+			info, err := c.Image(l.c.Context(), l.Args[0])
+			if err == nil {
+				values = of(info)
+			}
+			return err
+		})
+		return values
+	}
 }
 
 func keyValues(ctx context.Context, a *admin.Conn, call console.Call) settingValues {

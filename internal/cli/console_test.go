@@ -38,6 +38,7 @@ var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
+		"image attach", "image attachments", "image reattach", "image detach",
 		"config diff", "config apply", "config export --output", "metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
 		"backup keygen", "backup list", "backup find", "backup verify", "backup restore-site", "backup restore --local", "backup run --new-store",
 		"--secret-key-file", "--password-file", "--secret-file", "--token-file",

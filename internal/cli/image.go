@@ -10,16 +10,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newImageCmd(g *global) *cobra.Command {
-	return newNoun("image", "manage block device images",
+	c := newNoun("image", "manage block device images",
 		`Manages images, which are thinly provisioned block devices. Trimming
 (discarding) blocks frees their unshared space. Serve an image with
-"ashlar target" (iSCSI) or "ashlar nbd".
+"ashlar target" (iSCSI), "ashlar image attach" or "ashlar nbd".
 
 Write an image name as POOL/NAME, or as NAME for the pool "default". You can
 also serve, export or benchmark a file in a volume, written as VOLUME:/path.
@@ -29,7 +30,9 @@ Only one client at a time can write to an image.`,
   ashlar image list`,
 		newImageListCmd(g), newImageInfoCmd(g), newImageCreateCmd(g), newImageResizeCmd(g), newImageRenameCmd(g),
 		newImageDeleteCmd(g), newImageSnapshotCmd(g), newImageCloneCmd(g), newImageFlattenCmd(g), newImageDiffCmd(g),
-		newImageExportCmd(g), newImageImportCmd(g), newImageBenchCmd(g), newImageOwnCmd(g))
+		newImageExportCmd(g), newImageImportCmd(g), newImageBenchCmd(g), newImageOwnCmd(g), newImageLimitCmd(g))
+	c.AddCommand(newImageAttachCmds(g)...)
+	return c
 }
 
 // images runs fn with a session.
@@ -203,6 +206,9 @@ func printImageInfo(g *global, i *imageInfo) {
 		g.sayf("  created  %s", i.Created.Local().Format(time.DateTime))
 	}
 	g.sayf("  owner    %s", orNone(i.Owner))
+	if i.Limits != (admin.IOLimits{}) {
+		g.sayf("  limits   %s", ioLimitsText(i.Limits))
+	}
 	switch {
 	case i.ParentDeleted:
 		g.sayf("  cloned from %s, which has since been deleted", i.Parent)

@@ -28,6 +28,10 @@ func newSMBUserDirCmd() *cobra.Command {
 	return &cobra.Command{Use: "prepare-user-directory", Hidden: true}
 }
 
+func newImageAttachCmds(*global) []*cobra.Command {
+	return []*cobra.Command{needsLinux("attach"), needsLinux("attachments"), needsLinux("reattach"), needsLinux("detach")}
+}
+
 // needsLinux returns a command that fails with any arguments and says why.
 func needsLinux(name string) *cobra.Command {
 	return &cobra.Command{

@@ -15,9 +15,10 @@ import (
 )
 
 type image struct {
-	Name      string `json:"name"`
-	Size      uint64 `json:"size"`
-	BlockSize uint32 `json:"block_size"`
+	Name      string         `json:"name"`
+	Size      uint64         `json:"size"`
+	BlockSize uint32         `json:"block_size"`
+	Limits    admin.IOLimits `json:"limits,omitzero"`
 }
 
 var imageKind = &kind[image]{
@@ -28,7 +29,7 @@ var imageKind = &kind[image]{
 	nameOf: func(i *image) string { return admin.FullSource(i.Name) },
 	read: func(ctx context.Context, c *cluster) ([]image, error) {
 		all, err := c.client.Images(ctx, "")
-		return convert(all, func(i *client.ImageInfo) image { return image{i.Path(), i.Size, i.BlockSize} }), err
+		return convert(all, func(i *client.ImageInfo) image { return image{i.Path(), i.Size, i.BlockSize, i.Limits} }), err
 	},
 	clean: func(_ context.Context, r *review, want, have *image) error {
 		want.Name, want.BlockSize = admin.FullSource(want.Name), cmp.Or(want.BlockSize, 512)
@@ -40,19 +41,24 @@ var imageKind = &kind[image]{
 	},
 	check: func(_ context.Context, r *review, want, have *image) error {
 		pool, name, _ := strings.Cut(want.Name, "/")
-		err := cmp.Or(client.CreateImage{Size: want.Size, BlockSize: want.BlockSize}.Check(want.Name), r.needPool(pool))
+		err := cmp.Or(client.CreateImage{Size: want.Size, BlockSize: want.BlockSize}.Check(want.Name), want.Limits.Check(), r.needPool(pool))
 		if err == nil && have == nil {
 			r.imagePools[pool] = true
 			r.images[want.Name] = &client.ImageInfo{Pool: pool, Name: name, UUID: want.Name, Size: want.Size, BlockSize: want.BlockSize}
 		}
 		return err
 	},
-	put: func(ctx context.Context, c *cluster, want, have *image) error {
-		if have != nil {
-			return c.client.ResizeImage(ctx, want.Name, want.Size, false)
+	put: func(ctx context.Context, c *cluster, want, have *image) (err error) {
+		if have == nil {
+			have = &image{}
+			_, err = c.client.CreateImage(ctx, want.Name, client.CreateImage{Size: want.Size, BlockSize: want.BlockSize})
+		} else if want.Size != have.Size {
+			err = c.client.ResizeImage(ctx, want.Name, want.Size, false)
 		}
-		_, err := c.client.CreateImage(ctx, want.Name, client.CreateImage{Size: want.Size, BlockSize: want.BlockSize})
-		return err
+		if err != nil || want.Limits == have.Limits {
+			return err
+		}
+		return c.client.SetImageLimits(ctx, want.Name, want.Limits)
 	},
 }
 

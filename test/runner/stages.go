@@ -171,6 +171,10 @@ var fullStages = []stage{
 		exclusive: true, noRepeat: true, areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
 	},
 	{
+		name: "migration", subject: "live migration, fencing and restarts of attached images under QEMU", budget: 5 * time.Minute,
+		packages: "./test/integration/migration", flags: integration, setup: []string{"scripts/deps.sh migration"}, exclusive: true,
+	},
+	{
 		name: "guests-iscsi", subject: "Linux as an iSCSI initiator, in virtual machines", budget: 8 * time.Minute,
 		packages: "./test/integration/guests", flags: integration + " -run=" + initiatorTests, setup: guestImage, exclusive: true,
 		areas: map[string]string{"guests": "", "iscsi": ""},

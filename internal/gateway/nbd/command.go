@@ -71,7 +71,7 @@ func (c *conn) carryOut(t *task) {
 	}
 	n, err := c.do(t)
 	if err != nil {
-		if lost(err) {
+		if lost(err) || c.ctx.Err() != nil { // the client resends the request to the next server
 			t.hangUp = true
 			c.share.drop(c.open)
 			return

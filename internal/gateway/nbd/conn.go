@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,8 @@ type conn struct {
 	open   *opened
 	dev    Device
 
+	stopping <-chan struct{} // closed when the server begins to stop
+
 	structured bool
 	status     bool // base:allocation was chosen
 
@@ -43,7 +46,7 @@ type conn struct {
 	goodbye bool  // the client has sent NBD_CMD_DISC
 
 	wrote    atomic.Bool // the client has sent a change
-	reported uint64      // the losses that need no more report; guarded by share.loss.mu
+	reported uint64      // the losses that need no more report; guarded by open.loss.mu
 
 	room *semaphore.Weighted // connMemoryMax
 
@@ -59,12 +62,12 @@ type conn struct {
 	broken bool           // the client takes no more replies
 }
 
-func newConn(ctx context.Context, h *handshake) *conn {
+func newConn(ctx context.Context, h *handshake, stopping <-chan struct{}) *conn {
 	return &conn{
 		server: h.server, ctx: ctx, net: h.net, share: h.share, open: h.dev, dev: h.dev.dev,
-		structured: h.structured, status: h.meta == h.share, r: h.r,
+		structured: h.structured, status: h.meta == h.share, r: h.r, stopping: stopping,
 		turn: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
-		quick: socket.NewWriter(h.net), reported: h.share.loss.confirmed.Load(),
+		quick: socket.NewWriter(h.net), reported: h.dev.loss.confirmed.Load(),
 	}
 }
 
@@ -76,10 +79,11 @@ func (c *conn) run() error {
 	c.work()
 	c.workers.Wait()
 	clean := c.goodbye && !c.broken
-	if clean && c.reported > c.share.loss.confirmed.Load() {
-		c.share.loss.mu.Lock()
+	c.open.goodbye.Store(clean)
+	if clean && c.reported > c.open.loss.confirmed.Load() {
+		c.open.loss.mu.Lock()
 		c.confirmLosses()
-		c.share.loss.mu.Unlock()
+		c.open.loss.mu.Unlock()
 	}
 	if !clean || c.wrote.Load() { // a probe such as nbdinfo says nothing about the writer
 		c.share.interrupted.Store(!clean)
@@ -104,8 +108,37 @@ func (c *conn) work() {
 			return
 		}
 		c.pass()
+		due := c.throttle(t)
 		c.carryOut(t)
+		c.await(due)
 		c.answer(t)
+	}
+}
+
+// throttle counts a request against the device's limits, and returns when its reply is due, or nil for
+// at once. Only the reply waits: a delayed write of a broken connection could overwrite newer data.
+func (c *conn) throttle(t *task) <-chan time.Time {
+	if t.code != 0 || t.cmd == cmdFlush || t.cmd == cmdBlockStatus {
+		return nil
+	}
+	n := int(min(t.n, math.MaxInt32))
+	if t.cmd == cmdTrim || t.cmd == cmdWriteZeroes && t.flags&(cmdFlagNoHole|cmdFlagFastZero) != cmdFlagNoHole {
+		n = 0 // no data is transferred
+	}
+	if wait := c.dev.Throttle(n); wait > 0 {
+		return time.After(wait)
+	}
+	return nil
+}
+
+// await delays a throttled reply, unless the server stops.
+func (c *conn) await(due <-chan time.Time) {
+	if due == nil {
+		return
+	}
+	select {
+	case <-due:
+	case <-c.stopping:
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/test/harness/disk"
@@ -18,6 +19,7 @@ type fileDevice struct {
 	path                      string
 	block                     uint32
 	writes, fua, syncs, zeros atomic.Int64
+	delay                     time.Duration // the result of Throttle
 	// before, if set, is called before each operation and may fail it.
 	before func(cmd command, off uint64) error
 }
@@ -50,6 +52,8 @@ func (d *fileDevice) ask(cmd command, off, n uint64) error {
 }
 
 func (d *fileDevice) BlockSize() uint32 { return d.block }
+
+func (d *fileDevice) Throttle(int) time.Duration { return d.delay }
 
 func (d *fileDevice) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	if err := d.ask(cmdRead, off, uint64(len(p))); err != nil {

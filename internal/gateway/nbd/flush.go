@@ -19,7 +19,7 @@ type lossReport struct {
 
 // flush syncs the device. It fails once after each loss.
 func (c *conn) flush() error {
-	r := &c.share.loss
+	r := c.open.loss
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c.confirmLosses()
@@ -36,9 +36,9 @@ func (c *conn) flush() error {
 	return r.last
 }
 
-// confirmLosses is called when the client has shown that the connection still works. share.loss.mu must be held.
+// confirmLosses is called when the client has shown that the connection still works. open.loss.mu must be held.
 func (c *conn) confirmLosses() {
-	if r := &c.share.loss; c.wrote.Load() {
+	if r := c.open.loss; c.wrote.Load() {
 		r.confirmed.Store(max(r.confirmed.Load(), c.reported))
 	}
 }

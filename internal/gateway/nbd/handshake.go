@@ -308,7 +308,7 @@ func (h *handshake) enter(name string) error {
 		return nil
 	}
 	h.leave()
-	o, err := s.open(h.ctx)
+	o, err := s.open(h.ctx, h.net)
 	if err != nil {
 		return err
 	}

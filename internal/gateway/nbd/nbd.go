@@ -24,6 +24,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"time"
 )
 
@@ -47,6 +48,8 @@ type Device interface {
 	// Data returns the runs of [off, off+n) that hold data, in order, as start
 	// and end; what is between them reads as zeros.
 	Data(ctx context.Context, off, n uint64) ([][2]uint64, error)
+	// Throttle counts a request that transfers n bytes, and returns how long it must take at least.
+	Throttle(n int) time.Duration
 }
 
 // Export is a device under the name that clients ask for. The empty name means
@@ -62,6 +65,10 @@ type Export struct {
 	// resume means that an earlier connection was interrupted. Its client may reconnect and
 	// resend old writes, so Open must fail if another writer has changed the device since.
 	Open func(ctx context.Context, resume bool) (Device, func(), error)
+	// Join, if set, replaces Open for an export that tells its clients apart. It returns the client to which a
+	// connection belongs. The server calls leave after the connection's last request. goodbye means
+	// that the client has disconnected cleanly, and will not resend requests.
+	Join func(ctx context.Context, c net.Conn) (client *Client, leave func(goodbye bool), err error)
 }
 
 // Config is what a server offers, and to whom.

@@ -2,6 +2,7 @@ package nbd
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
@@ -21,15 +22,20 @@ type share struct {
 
 // opened is a device and how many clients use it.
 type opened struct {
-	dev    Device
-	giveUp func()
-	users  int
+	dev     Device
+	giveUp  func()
+	users   int
+	loss    *lossReport
+	goodbye atomic.Bool // the latest connection has ended cleanly
 }
 
 func newShare(e Export) *share { return &share{Export: e, turn: make(chan struct{}, 1)} }
 
 // open returns the device for one more client.
-func (s *share) open(ctx context.Context) (*opened, error) {
+func (s *share) open(ctx context.Context, c net.Conn) (*opened, error) {
+	if s.Join != nil {
+		return s.join(ctx, c)
+	}
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
@@ -41,7 +47,7 @@ func (s *share) open(ctx context.Context) (*opened, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.now = &opened{dev: &bytewise{Device: dev}, giveUp: giveUp}
+		s.now = &opened{dev: &bytewise{Device: dev}, giveUp: giveUp, loss: &s.loss}
 	}
 	s.now.users++
 	return s.now, nil

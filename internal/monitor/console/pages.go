@@ -150,7 +150,7 @@ var pages = []*page{
 	{
 		Path: "/image", Title: "Image", under: "/images",
 		actions: []action{
-			{"Resize", "image resize: {}"}, {"Clone", "image clone: {}"}, {"Rename", "image rename: {}"}, {"Flatten", "image flatten: {}"},
+			{"Resize", "image resize: {}"}, {"Limit", "image limit: {}"}, {"Clone", "image clone: {}"}, {"Rename", "image rename: {}"}, {"Flatten", "image flatten: {}"},
 			{"Move", "image own: {}"}, {"Delete", "image delete: {}"},
 		},
 		panels: []panel{

@@ -42,6 +42,8 @@ type Device interface {
 type Options struct {
 	Inode  ashlar.Inode
 	Device Device
+	// ID is the writer ID of this owner. The default is a random number.
+	ID uint64
 	// Boot identifies this machine's current boot, or is 0. Remote means that writes can come from other machines.
 	Boot   uint64
 	Remote bool
@@ -78,7 +80,7 @@ type Log struct {
 
 // Open reads the record of an image. The Log ends with the device.
 func Open(ctx context.Context, o Options) (*Log, error) {
-	l := &Log{o: o, id: rand.Uint64(), syncing: make(chan struct{}, 1), writes: new(sync.WaitGroup)}
+	l := &Log{o: o, id: cmp.Or(o.ID, rand.Uint64()), syncing: make(chan struct{}, 1), writes: new(sync.WaitGroup)}
 	if err := o.Do(ctx, &wire.GetImageWriter{Inode: o.Inode}, &l.record); err != nil && !unsupported(err) {
 		return nil, err
 	}
@@ -111,6 +113,18 @@ func (l *Log) deviceEnded() bool {
 // Continues reports whether the image had no other writer between an earlier Log and this one.
 func (l *Log) Continues(earlier *Log) bool {
 	return l.o.Inode == earlier.o.Inode && (l.previous == earlier.id || l.previous == earlier.previous)
+}
+
+// Previous returns the ID of the last writer before this owner.
+func (l *Log) Previous() uint64 { return l.previous }
+
+// Claim records this owner as the last writer, and prepares the record for its writes.
+func (l *Log) Claim() error {
+	err := l.cover(l.previous == l.id) // an owner that only resumes may stay idle
+	if err != nil && l.deviceEnded() {
+		return ashlar.E("record the writer of an image", ashlar.NoSession, "", nil)
+	}
+	return err
 }
 
 // Write calls write once the record covers it. durable means that write syncs its own data.

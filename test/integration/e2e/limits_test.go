@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -30,10 +31,17 @@ func (s *shared) limits() {
 		{"initiator-bandwidth", "6400KiB", 16, [2]string{"one", "one"}},
 		{"iops", "100", 1, [2]string{"one", "two"}},
 		{"bandwidth", "6400KiB", 16, [2]string{"one", "two"}},
+		{"image-iops", "100", 1, [2]string{"one", "two"}},
+		{"image-bandwidth", "6400KiB", 16, [2]string{"one", "two"}},
 	} {
 		b, _, _ := strings.Cut(l.flag, "iops")
 		b, _, _ = strings.Cut(b, "bandwidth")
 		set := func(value, burst string) {
+			if flag, ok := strings.CutPrefix(l.flag, "image-"); ok {
+				s.Ashlar("image", "limit", "shared", "--"+flag, value, "--burst", burst)
+				harness.Elapse(s.Ctx, state.ReadBesideMax) // the other gateway may still read directly
+				return
+			}
 			s.Ashlar("target", "lun", "set", sharedTarget, "1", "--"+l.flag, value, "--"+b+"burst", burst)
 		}
 		set(l.value, burst.String())

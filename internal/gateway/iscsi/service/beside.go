@@ -195,7 +195,7 @@ func (r *route) Read(_ context.Context, target string, c *scsi.Command, p []byte
 // is not known.
 func (s *serving) limits(target string, lun [8]byte) bool {
 	t := s.guide.Load().targets[target]
-	return t == nil || (*t.limits.Load())[unitOf(lun)] != nil
+	return t == nil || (*t.limits.Load())[unitOf(lun)] != nil || t.limitedImage(lun) != nil
 }
 
 // allow notes that the owner lets this gateway read an image, which is opened if it is not.

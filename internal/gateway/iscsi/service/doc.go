@@ -116,6 +116,10 @@ type Image interface {
 	// Object numbers the data: images that are open and say the same have the same. 0:
 	// nobody may read it beside its owner.
 	Object() uint64
+	// Throttle counts a command of n bytes against the limits of the image, and returns its delay.
+	Throttle(n int) time.Duration
+	// Limited reports whether the image has limits.
+	Limited() bool
 	// Close gives it up when nothing is being written any more, also if ctx ends first.
 	Close(ctx context.Context) error
 }

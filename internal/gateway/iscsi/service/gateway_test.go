@@ -197,6 +197,7 @@ func (m *member) OpenBeside(_ context.Context, source, uuid string) (Image, erro
 
 // beside is an image that a member reads beside its owner.
 type beside struct {
+	unlimited
 	*scsitest.Memory
 	m      *member
 	closed atomic.Bool
@@ -226,7 +227,13 @@ func object(d *scsitest.Memory) uint64 { return uint64(reflect.ValueOf(d).Pointe
 
 func (o *opened) Object() uint64 { return object(o.Memory) }
 
+type unlimited struct{}
+
+func (unlimited) Throttle(int) time.Duration { return 0 }
+func (unlimited) Limited() bool              { return false }
+
 type opened struct {
+	unlimited
 	*scsitest.Memory
 	m      *member
 	using  sync.RWMutex // nothing is written any more when it is closed

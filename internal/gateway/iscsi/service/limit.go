@@ -15,9 +15,6 @@ import (
 // are more all begin anew.
 const initiatorsMax = 1024
 
-// burstDefault is the burst of limits that say none.
-const burstDefault = time.Second
-
 // limiter holds a logical unit of a target to its limits.
 type limiter struct {
 	all  *rate.Limiter // nil without a limit
@@ -28,11 +25,7 @@ type limiter struct {
 }
 
 func limitOf(l *admin.IOLimits) rate.Limit {
-	burst := time.Duration(l.BurstMS) * time.Millisecond
-	if burst == 0 {
-		burst = burstDefault
-	}
-	return rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: burst}
+	return rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: l.Burst()}
 }
 
 // newLimiter returns what holds a unit to its limits, nil if it has none.
@@ -115,11 +108,24 @@ func (g *guide) admit(m *wire.Forward, c *scsi.Command) time.Duration {
 }
 
 // take lets a command through and returns how long it waits.
-func (t *target) take(initiator string, lun [8]byte, n int) time.Duration {
-	if l := (*t.limits.Load())[unitOf(lun)]; l != nil {
-		return l.take(initiator, n)
+func (t *target) take(initiator string, lun [8]byte, n int) (wait time.Duration) {
+	if o := t.limitedImage(lun); o != nil {
+		wait = o.Throttle(n)
 	}
-	return 0
+	if l := (*t.limits.Load())[unitOf(lun)]; l != nil {
+		wait = max(wait, l.take(initiator, n))
+	}
+	return wait
+}
+
+// limitedImage returns the image of a unit if this gateway owns it and it has limits, and else nil.
+func (t *target) limitedImage(lun [8]byte) Image {
+	if i := (*t.images.Load())[unitOf(lun)]; i != nil {
+		if o := i.own.Load(); o != nil && (*o).Limited() {
+			return *o
+		}
+	}
+	return nil
 }
 
 // unitOf returns the number that a LUN means, one that no unit has if there is none.

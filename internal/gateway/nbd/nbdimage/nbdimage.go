@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
 )
@@ -27,14 +26,10 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// source is the image, snapshot or file behind an NBD export. Clients reconnect by the export's
-// name and resend their requests, so every connection must reach the same data.
+// source is an export whose clients share one device.
 type source struct {
 	Options
-	c    *client.Client
-	name string // when the server started
-	pool string
-	uuid string
+	Identity
 
 	// The server calls open for one client at a time.
 	last   *client.Image // through which the server last owned the image
@@ -47,12 +42,9 @@ func Export(ctx context.Context, c *client.Client, name string, o Options) (nbd.
 	if err != nil {
 		return nbd.Export{}, err
 	}
-	info := opened.Info()
-	i := &source{c: c, name: name, pool: info.Pool, uuid: info.UUID, Options: o}
-	_, snapshot := admin.CutSnapshot(name)
-	if s := info.Snapshot(snapshot); s != nil {
-		i.uuid, i.ReadOnly = s.UUID, true
-	}
+	id, snapshot := Identify(c, name, opened)
+	o.ReadOnly = o.ReadOnly || snapshot
+	i := &source{Options: o, Identity: id}
 	return nbd.Export{Name: name, ReadOnly: i.ReadOnly, Open: i.open}, opened.Close(ctx)
 }
 
@@ -61,17 +53,17 @@ func (i *source) open(ctx context.Context, resume bool) (nbd.Device, func(), err
 	if i.fenced != nil {
 		return nil, nil, i.fenced
 	}
-	name, err := i.currentName(ctx)
+	name, err := i.CurrentName(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	o := client.OpenImage{ReadOnly: i.ReadOnly, UUID: i.uuid, Remote: i.Remote}
+	o := client.OpenImage{ReadOnly: i.ReadOnly, UUID: i.UUID, Remote: i.Remote}
 	if resume && !i.ReadOnly {
 		o.Resume = i.last
 	}
 	image, err := i.openOrWait(ctx, name, o)
 	if errors.Is(err, ashlar.Fenced) {
-		i.fenced = ashlar.E("open", ashlar.Fenced, i.name, errors.New("another client has changed the image while a client of this server was disconnected; "+
+		i.fenced = ashlar.E("open", ashlar.Fenced, i.Name, errors.New("another client has changed the image while a client of this server was disconnected; "+
 			"stop this server's old clients, and then restart `ashlar nbd serve`"))
 		i.Logger.Error("cannot serve an image any more, because an old client could overwrite newer data", "err", i.fenced)
 		return nil, nil, i.fenced
@@ -88,39 +80,16 @@ func (i *source) open(ctx context.Context, resume bool) (nbd.Device, func(), err
 
 // openOrWait opens the image. It waits briefly for the owner, which may be a killed predecessor of this server.
 func (i *source) openOrWait(ctx context.Context, name string, o client.OpenImage) (*client.Image, error) {
-	image, first := i.c.OpenImage(ctx, name, o)
+	image, first := i.Client.OpenImage(ctx, name, o)
 	if !errors.Is(first, ashlar.Busy) {
 		return image, first
 	}
 	ctx, cancel := context.WithTimeout(ctx, lostOwnerWait)
 	defer cancel()
 	o.Wait = true
-	image, err := i.c.OpenImage(ctx, name, o)
+	image, err := i.Client.OpenImage(ctx, name, o)
 	if err != nil && ctx.Err() != nil {
 		return nil, first // it names the owner
 	}
 	return image, err
-}
-
-// currentName follows the renaming of an image. It cannot find a renamed file.
-func (i *source) currentName(ctx context.Context) (string, error) {
-	info, err := i.c.SourceInfo(ctx, admin.FullSource(i.name))
-	if moved := errors.Is(err, ashlar.NotExist) || err == nil && info.UUID != i.uuid; !moved {
-		return i.name, nil // OpenImage reports any other error
-	}
-	all, err := i.c.Images(ctx, i.pool)
-	if err != nil {
-		return "", err
-	}
-	for _, image := range all {
-		if image.UUID == i.uuid {
-			return image.Path(), nil
-		}
-		for _, s := range image.Snapshots {
-			if s.UUID == i.uuid {
-				return image.Path() + "@" + s.Name, nil
-			}
-		}
-	}
-	return "", ashlar.E("open", ashlar.NotExist, i.name, errors.New("it was deleted or replaced after the NBD server had started; to serve a replacement, restart the server"))
 }

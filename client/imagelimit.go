@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/rate"
+)
+
+// SetImageLimits replaces the IOPS and bandwidth limits of an image, which may be in use. The zero value
+// removes them. iSCSI gateways and NBD servers enforce the limits. Snapshots and clones do not inherit them.
+func (c *Client) SetImageLimits(ctx context.Context, name string, limits admin.IOLimits) error {
+	n, err := parseWhole(name)
+	if err != nil {
+		return err
+	}
+	if err := limits.Check(); err != nil {
+		return err
+	}
+	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
+		if r.Limits == limits {
+			return nil
+		}
+		r.Limits = limits
+		return c.putImages(ctx, r)
+	})
+}
+
+// Throttle counts one request of n bytes against the image's current limits, and returns how long
+// a server must delay that request. The other methods of Image ignore the limits.
+func (i *Image) Throttle(n int) time.Duration { return i.limiter.Load().Take(n) }
+
+// Limited reports whether [Image.Throttle] enforces a limit.
+func (i *Image) Limited() bool { return i.limiter.Load() != nil }
+
+// setLimits starts a new token bucket, so that the backlog of a lower limit delays no further request.
+func (i *Image) setLimits(l admin.IOLimits) {
+	if l == (admin.IOLimits{}) {
+		i.limiter.Store(nil)
+		return
+	}
+	i.limiter.Store(rate.New(rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: l.Burst()}))
+}

@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/tools/attach"
+)
+
+func newImageAttachCmds(g *global) []*cobra.Command {
+	serve := &cobra.Command{
+		Use: attach.ServeCommand + " ID", Hidden: true, Args: args(1, 1),
+		RunE: onHost(func(c *cobra.Command, h *attach.Host, a []string) error {
+			return h.Serve(c.Context(), a[0], slog.New(slog.NewTextHandler(g.Err, nil)))
+		}),
+	}
+	return []*cobra.Command{newImageAttachCmd(g), newImageAttachmentsCmd(g), newImageReattachCmd(g), newImageDetachCmd(g), serve}
+}
+
+// onHost passes this machine's attachments to a command.
+func onHost(run func(*cobra.Command, *attach.Host, []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, a []string) error {
+		h, err := attach.Local()
+		if err != nil {
+			return err
+		}
+		return run(c, h, a)
+	}
+}
+
+// attachmentInfo is the JSON form of an attachment.
+type attachmentInfo struct {
+	*attach.Attachment
+	URI string `json:"uri"`
+}
+
+func attachmentInfoOf(a *attach.Attachment) attachmentInfo {
+	return attachmentInfo{a, nbdURI(&net.UnixAddr{Net: "unix", Name: a.Socket}, a.Image, false)}
+}
+
+func newImageAttachCmd(g *global) *cobra.Command {
+	var o attach.Options
+	var owner string
+	c := &cobra.Command{
+		Use: "attach IMAGE", Short: "serve an image to this host's virtual machines",
+		Long: `Starts an NBD server for an image or snapshot on a Unix socket, unless it is
+already running. The attachment lasts until you detach it, delete the image or
+reboot.
+
+For live migration, attach the image on both hosts. A process takes the image
+over with its first write. Processes that connected earlier can then no longer
+write.
+
+The server runs as a systemd unit, which restarts it after a crash. Without
+systemd it is a background process: repeat this command after a crash.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image attach vms/web --user libvirt-qemu
+  ashlar image attach vms/web@monday --socket /run/monday.sock`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: onHost(func(c *cobra.Command, h *attach.Host, a []string) (err error) {
+			o.Image, o.Cluster = a[0], g.cluster
+			if o.UID, err = socketOwner(owner); err != nil {
+				return err
+			}
+			attached, err := h.Attach(c.Context(), o)
+			if err != nil {
+				return imageHint(err)
+			}
+			info := attachmentInfoOf(attached)
+			if g.json {
+				return printJSON(g.Out, info)
+			}
+			g.sayf("attached %s at %s", info.Image, info.URI)
+			return nil
+		}),
+	}
+	c.Flags().StringVar(&o.Socket, "socket", "", "path of the socket (default "+attach.DefaultDir+"/POOL/NAME.sock)")
+	c.Flags().BoolVar(&o.ReadOnly, "read-only", false, "reject writes")
+	c.Flags().StringVar(&owner, "user", "", "name or ID of the user who can connect, besides root (default: you)")
+	return c
+}
+
+func socketOwner(name string) (int, error) {
+	if name == "" {
+		return os.Geteuid(), nil
+	}
+	if u, err := user.Lookup(name); err == nil {
+		name = u.Uid
+	}
+	uid, err := strconv.ParseUint(name, 10, 31)
+	if err != nil {
+		return 0, usagef("invalid --user: this machine has no user %q", name)
+	}
+	return int(uid), nil
+}
+
+func newImageAttachmentsCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "attachments", Short: "list the images that are attached to this host",
+		Long: `Lists this host's attachments and their client processes. A client is "reading"
+until its first write, then "writing", and "fenced" once it has lost the image.
+The JSON output also names each server's systemd unit or log file.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: "  ashlar image attachments\n  ashlar image attachments -json",
+		Args:    args(0, 0),
+		RunE: onHost(func(_ *cobra.Command, h *attach.Host, _ []string) error {
+			all, err := h.List()
+			if err != nil {
+				return err
+			}
+			return printAttachments(g, all)
+		}),
+	}
+}
+
+func printAttachments(g *global, all []*attach.Attachment) error {
+	if g.json {
+		infos := []attachmentInfo{}
+		for _, a := range all {
+			infos = append(infos, attachmentInfoOf(a))
+		}
+		return printJSON(g.Out, infos)
+	}
+	t := table.New("image", "socket", "server", "clients")
+	for _, a := range all {
+		server := "running"
+		if a.PID == 0 {
+			server = "stopped"
+		}
+		var clients []string
+		for _, c := range a.Clients {
+			clients = append(clients, fmt.Sprintf("%s[%d] %s", c.Command, c.PID, c.State))
+		}
+		t.Add(a.Image, a.Socket, server, orNone(strings.Join(clients, ", ")))
+	}
+	g.printTable(t)
+	return nil
+}
+
+const selectSocketUsage = "select only the attachment with this socket"
+
+func newImageReattachCmd(g *global) *cobra.Command {
+	var socket string
+	c := &cobra.Command{
+		Use: "reattach [IMAGE]", Short: "restart the servers of attached images",
+		Long: `Restarts the NBD server of one attached image, or of all. Use it after you have
+upgraded Ashlar or resized the image. QEMU needs the option reconnect-delay, or
+its guest gets I/O errors.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar image reattach\n  ashlar image reattach vms/web",
+		Args:    args(0, 1), ValidArgsFunction: completeAttachments,
+		RunE: onHost(func(c *cobra.Command, h *attach.Host, a []string) error {
+			selected, err := selectAttachments(h, a, socket)
+			if err == nil && len(selected) == 0 && (len(a) > 0 || socket != "") {
+				return hintf(failf(ashlar.NotExist, "this host has no such attachment"), "run `ashlar image attachments` to see the attachments")
+			}
+			for _, one := range selected {
+				if err := h.Reattach(c.Context(), one); err != nil {
+					return err // a broken release must not stop the other guests too
+				}
+				g.sayf("reattached %s", one.Image)
+			}
+			return err
+		}),
+	}
+	c.Flags().StringVar(&socket, "socket", "", selectSocketUsage)
+	return c
+}
+
+func newImageDetachCmd(g *global) *cobra.Command {
+	var socket string
+	var force bool
+	c := &cobra.Command{
+		Use: "detach IMAGE", Short: "stop serving an image on this host",
+		Long: `Stops the NBD server of an attached image. Give the name under which you attached
+it. The command fails while a process uses the attachment, and succeeds if the
+image is not attached.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: "  ashlar image detach vms/web\n  ashlar image detach vms/web --force",
+		Args:    args(1, 1), ValidArgsFunction: completeAttachments,
+		RunE: onHost(func(c *cobra.Command, h *attach.Host, a []string) error {
+			selected, err := selectAttachments(h, a, socket)
+			switch {
+			case err != nil:
+				return err
+			case len(selected) == 0:
+				g.sayf("%s is not attached", a[0])
+				return nil
+			case len(selected) > 1: // they may belong to different clusters
+				return hintf(usagef("%s is attached at %d sockets", a[0], len(selected)), "choose one with --socket; `ashlar image attachments` lists them")
+			}
+			if err := h.Detach(c.Context(), selected[0], force); err != nil {
+				return err
+			}
+			g.sayf("detached %s", selected[0].Image)
+			return nil
+		}),
+	}
+	c.Flags().StringVar(&socket, "socket", "", selectSocketUsage)
+	c.Flags().BoolVar(&force, "force", false, "detach even if a process uses the image")
+	return c
+}
+
+// selectAttachments filters the attachments by an optional image and an optional socket.
+func selectAttachments(h *attach.Host, image []string, socket string) ([]*attach.Attachment, error) {
+	path, pathErr := filepath.Abs(socket)
+	all, err := h.List()
+	if socket != "" {
+		err = errors.Join(err, pathErr)
+	}
+	return slices.DeleteFunc(all, func(a *attach.Attachment) bool {
+		return len(image) > 0 && a.Image != admin.FullSource(image[0]) || socket != "" && a.Socket != path
+	}), err
+}
+
+func completeAttachments(_ *cobra.Command, a []string, _ string) (images []string, _ cobra.ShellCompDirective) {
+	if h, err := attach.Local(); err == nil && len(a) == 0 {
+		all, _ := h.List() // after an error there is nothing to offer
+		for _, one := range all {
+			images = append(images, one.Image)
+		}
+	}
+	return images, cobra.ShellCompDirectiveNoFileComp
+}

@@ -1,0 +1,154 @@
+package attach
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// ServeCommand is the hidden subcommand of `ashlar image` that calls Host.Serve with its argument.
+const ServeCommand = "serve-attachment"
+
+const (
+	startTimeout = 20 * time.Second
+	// stopTimeout is how long a server may take to finish its requests and sync, before it is killed.
+	stopTimeout = 30 * time.Second
+	// greetingSize is the length of the first message of an NBD server.
+	greetingSize = 18
+)
+
+// unitProperties configure the transient systemd unit of a server.
+var unitProperties = []string{
+	"Restart=on-failure", "RestartSec=500ms", "StartLimitIntervalSec=0", "TimeoutStopSec=" + stopTimeout.String(),
+	// At shutdown the guests stop first, then this server, and then the node and the network.
+	"Before=libvirt-guests.service pve-guests.service pve-ha-lrm.service", "After=network.target ashlar.service",
+	"OOMScoreAdjust=-900", "NoNewPrivileges=yes",
+}
+
+func (s slot) unit() string { return "ashlar-attach-" + s.name() + ".service" }
+
+// restart stops any running server, starts a new one, and waits until it is ready.
+func (s slot) restart(ctx context.Context, want *spec) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	command := []string{program, "image", ServeCommand, s.name()}
+	if s.systemd {
+		return s.restartUnit(ctx, want, command)
+	}
+	if err := s.stop(ctx); err != nil {
+		return err
+	}
+	return s.startProcess(ctx, want, command)
+}
+
+func (s slot) restartUnit(ctx context.Context, want *spec, command []string) error {
+	if run(ctx, "systemctl", "restart", s.unit()) != nil { // a transient unit exists only until it stops
+		args := []string{"--quiet", "--collect", "--unit=" + s.unit(), "--description=Ashlar image " + want.Image}
+		for _, p := range unitProperties {
+			args = append(args, "--property="+p)
+		}
+		if err := run(ctx, "systemd-run", append(args, command...)...); err != nil {
+			return err
+		}
+	}
+	return s.awaitReady(ctx, want)
+}
+
+func (s slot) startProcess(ctx context.Context, want *spec, command []string) error {
+	log, err := os.OpenFile(s.path(logFile), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	from, err := log.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(os.Environ(), EnvDir+"="+s.dir), log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	ctx, exited := context.WithCancelCause(ctx)
+	go func() { exited(cmd.Wait()) }()
+	err = s.awaitReady(ctx, want)
+	if errors.As(context.Cause(ctx), new(*exec.ExitError)) {
+		output, _ := io.ReadAll(io.NewSectionReader(log, from, 4096))
+		return fmt.Errorf("cannot start the NBD server of %s: %s", want.Image, bytes.TrimSpace(bytes.TrimPrefix(output, []byte("ashlar: "))))
+	}
+	return err
+}
+
+// awaitReady waits for the NBD greeting, which the server sends once it has a session.
+func (s slot) awaitReady(ctx context.Context, want *spec) error {
+	if poll(ctx, startTimeout, func() bool { return s.greets(ctx, want.Socket) }) {
+		return nil
+	}
+	err := fmt.Errorf("the NBD server of %s does not respond at %s", want.Image, want.Socket)
+	if s.systemd {
+		return cmderr.Hintf(err, "read `journalctl -u %s`", s.unit())
+	}
+	return cmderr.Hintf(err, "check `ashlar status` and `ashlar image attachments`")
+}
+
+func (s slot) greets(ctx context.Context, socket string) bool {
+	c, err := new(net.Dialer).DialContext(ctx, "unix", socket)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	peer, err := peerPID(c)
+	if server, _ := s.serverPID(); err != nil || peer != server { // another program has the socket
+		return false
+	}
+	_ = c.SetDeadline(time.Now().Add(time.Second))
+	_, err = io.ReadFull(c, make([]byte, greetingSize))
+	return err == nil
+}
+
+// stop returns when no server runs.
+func (s slot) stop(ctx context.Context) error {
+	if s.systemd {
+		const notLoaded = 5 // an exit status of systemctl
+		var exit *exec.ExitError
+		if err := run(ctx, "systemctl", "stop", s.unit()); err != nil && (!errors.As(err, &exit) || exit.ExitCode() != notLoaded) {
+			return err
+		}
+	}
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		pid, err := s.serverPID()
+		if err != nil || pid == 0 {
+			return err
+		}
+		if err := syscall.Kill(pid, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
+			return fmt.Errorf("cannot stop the NBD server, process %d: %w", pid, err)
+		}
+		if poll(ctx, stopTimeout, func() bool { pid, err = s.serverPID(); return pid == 0 }) || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+	}
+	return errors.New("the NBD server does not exit, although it was killed")
+}
+
+func run(ctx context.Context, program string, args ...string) error {
+	path, err := exec.LookPath(program)
+	if err != nil { // hypervisors call their hooks with an almost empty environment
+		path = "/usr/bin/" + program
+	}
+	if output, err := exec.CommandContext(ctx, path, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s failed: %w: %s", program, err, bytes.TrimSpace(output))
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package attach
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/gateway/nbd/nbdimage"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+const (
+	// socketPathMax is the length of sockaddr_un.sun_path without its terminator.
+	socketPathMax = 107
+	// clusterTimeout bounds a few requests, including a leader election.
+	clusterTimeout = 15 * time.Second
+)
+
+// Options describe a requested attachment.
+type Options struct {
+	Image    string `json:"image"`
+	Socket   string `json:"socket"` // empty for the default
+	ReadOnly bool   `json:"read_only"`
+	UID      int    `json:"uid"`     // the owner of the socket
+	Cluster  string `json:"cluster"` // as for --cluster
+}
+
+// spec is all that a server needs to start. It does not depend on the environment or working directory.
+type spec struct {
+	Options
+	SecretFile string `json:"secret_file,omitempty"`
+	Pool       string `json:"pool"`
+	UUID       string `json:"uuid"`
+}
+
+// newSpec completes the options, except for the image's identity.
+func (h *Host) newSpec(o Options) (*spec, error) {
+	if strings.Contains(o.Image, ":") {
+		return nil, cmderr.Hintf(cmderr.Usagef("cannot attach %s: only images and their snapshots can be attached", o.Image), "serve a file with `ashlar nbd serve`")
+	}
+	conf, err := config.FindClient(o.Cluster, os.LookupEnv)
+	if err != nil {
+		return nil, err
+	}
+	s := &spec{Options: o, SecretFile: os.Getenv(config.EnvSecretFile)}
+	s.Image = admin.FullSource(o.Image)
+	s.Socket = cmp.Or(o.Socket, filepath.Join(h.dir, s.Image+".sock"))
+	for _, path := range []*string{&s.Socket, &s.SecretFile, &conf.File} {
+		if *path == "" {
+			continue
+		}
+		if *path, err = filepath.Abs(*path); err != nil {
+			return nil, err
+		}
+	}
+	s.Cluster = cmp.Or(conf.File, o.Cluster, os.Getenv(config.EnvCluster), config.DefaultClientFile)
+	if len(s.Socket) > socketPathMax {
+		return nil, cmderr.Hintf(cmderr.Usagef("the socket path %s is longer than %d bytes", s.Socket, socketPathMax), "choose a shorter path with --socket")
+	}
+	return s, nil
+}
+
+func (s *spec) dial(ctx context.Context) (*client.Client, error) {
+	c, err := config.LoadClient(s.Cluster, s.SecretFile)
+	if err != nil {
+		return nil, err
+	}
+	return client.DialConfig(ctx, client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, File: c.File})
+}
+
+// identify looks the image up, and checks that the cluster supports handovers.
+func (s *spec) identify(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+	defer cancel()
+	c, err := s.dial(ctx)
+	if err != nil {
+		return err
+	}
+	image, err := c.OpenImage(ctx, s.Image, client.OpenImage{ReadOnly: true})
+	if err == nil {
+		id, snapshot := nbdimage.Identify(c, s.Image, image)
+		s.Pool, s.UUID, s.ReadOnly = id.Pool, id.UUID, s.ReadOnly || snapshot
+		_, err = image.NewTicket(ctx)
+	}
+	return errors.Join(err, c.Close(ctx))
+}
+
+// checkCluster fails if a new server could not connect.
+func (s *spec) checkCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
+	defer cancel()
+	c, err := s.dial(ctx)
+	if err != nil {
+		return fmt.Errorf("the server of %s was not restarted: %w", s.Image, err)
+	}
+	return c.Close(ctx)
+}
+
+// sameExport reports whether clients would see no difference between the servers of two specs.
+func (s *spec) sameExport(t *spec) bool {
+	return s.UUID == t.UUID && s.Image == t.Image && s.ReadOnly == t.ReadOnly && s.UID == t.UID
+}
+
+// spec returns nil if the slot has no attachment.
+func (s slot) spec() (found *spec, err error) {
+	err = readJSON(s.path(specFile), &found)
+	return found, err
+}
