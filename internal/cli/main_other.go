@@ -16,6 +16,7 @@ import (
 func newServeCmd(*global) *cobra.Command    { return needsLinux("serve") }
 func newMountCmd(*global) *cobra.Command    { return needsLinux("mount") }
 func newDevCmd(*global) *cobra.Command      { return needsLinux("dev") }
+func newCSICmd(*global) *cobra.Command      { return needsLinux("csi") }
 func newInstallCmd(*global) *cobra.Command  { return needsLinux("install") }
 func newDoctorCmd(*global) *cobra.Command   { return needsLinux("doctor") }
 func newInspectCmd(*global) *cobra.Command  { return needsLinux("inspect") }

@@ -35,6 +35,9 @@ const siteRestoreTest = "IsRestoredFromItsBackup"
 // initiatorTests are the tests of iSCSI in virtual machines.
 const initiatorTests = "Initiator|Multipath|SCSI"
 
+// csiTests are the tests of the CSI driver in virtual machines.
+const csiTests = "^TestCSI"
+
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
@@ -180,13 +183,18 @@ var fullStages = []stage{
 		areas: map[string]string{"guests": "", "iscsi": ""},
 	},
 	{
+		name: "guests-csi", subject: "the CSI driver under csi-sanity, and its fencing, in virtual machines", budget: 12 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -run=" + csiTests, setup: append([]string{"scripts/csi-tools.sh"}, guestImage...), exclusive: true,
+		areas: map[string]string{"guests": "", "kubernetes": ""},
+	},
+	{
 		name: "guests-knfsd", subject: "the behavior of NFS, compared with knfsd in a virtual machine", budget: 10 * time.Minute,
 		packages: "./test/integration/guests", flags: integration + " -run=LikeKnfsd", setup: guestImage, exclusive: true,
 		areas: map[string]string{"guests": "", "nfs": ""},
 	},
 	{
 		name: "guests", subject: "Linux as an NFS client, and the remaining tests in virtual machines", budget: 12 * time.Minute,
-		packages: "./test/integration/guests", flags: integration + " -skip=LikeKnfsd|" + initiatorTests, setup: guestImage, exclusive: true,
+		packages: "./test/integration/guests", flags: integration + " -skip=LikeKnfsd|" + initiatorTests + "|" + csiTests, setup: guestImage, exclusive: true,
 		areas: map[string]string{"nfs": ""},
 	},
 	{

@@ -21,6 +21,7 @@ var libraries = map[string][]string{
 	"github.com/zeebo/xxh3":             {"internal/gateway/s3/checksum"},
 	"filippo.io/age":                    {"internal/backup", "internal/wire/backupfile/agefile"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
+	"google.golang.org/grpc":            {"internal/tools/csi"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},
 }
 

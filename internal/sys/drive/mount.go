@@ -53,6 +53,23 @@ func MountOf(dir string) (Mount, error) {
 	return m, nil
 }
 
+// MountAt returns the mount whose mount point is exactly an absolute path. It does not access that
+// mount, so it also works if the file system hangs.
+func MountAt(path string) (_ Mount, ok bool, _ error) {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(path)))
+	if os.IsNotExist(err) {
+		return Mount{}, false, nil
+	} else if err != nil {
+		return Mount{}, false, err
+	}
+	path = filepath.Join(parent, filepath.Base(path))
+	table, err := os.ReadFile("/proc/self/mountinfo")
+	if m, _ := findMount(string(table), path); err == nil && m.Dir == path {
+		return m, true, nil
+	}
+	return Mount{}, false, err
+}
+
 // findMount returns the innermost mount above a path, from a table in the format of
 // proc_pid_mountinfo(5). Of several mounts on one directory, the last one is visible.
 func findMount(table, path string) (found Mount, ok bool) {

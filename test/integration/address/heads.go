@@ -1,6 +1,8 @@
 package address
 
 import (
+	"context"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -52,6 +54,18 @@ func StartHeads(t *testing.T, bridge string) *Heads {
 func (h *Heads) Ashlar(args ...string) string {
 	h.c.T.Helper()
 	return h.c.must(args...)
+}
+
+// Fixture returns the cluster. Programs in this process reach it through Dial.
+func (h *Heads) Fixture() *harness.Fixture { return h.c.Fixture }
+
+// Dial connects to a node from the administrator's machine.
+func (h *Heads) Dial(ctx context.Context, addr string) (conn net.Conn, err error) {
+	err = h.c.client.Namespace.Inside(func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, "tcp", addr)
+		return err
+	})
+	return conn, err
 }
 
 // Client returns an address for a client, by a number from 101 to 253.

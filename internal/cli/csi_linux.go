@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"log/slog"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
+	"github.com/ashlarfs/ashlar/internal/tools/csi"
+)
+
+func newCSICmd(g *global) *cobra.Command {
+	return newNoun("csi", "run the storage driver for Kubernetes",
+		`Runs the Container Storage Interface (CSI) driver. It offers block volumes over
+iSCSI and shared volumes over NFS. The Helm chart starts these commands for you.`,
+		"  ashlar csi controller --portal 10.0.0.100 --nfs-server 10.0.0.100\n  ashlar csi node --node-name worker1",
+		newCSIControllerCmd(g), newCSINodeCmd(g))
+}
+
+// csiOptions holds the flags that both services have.
+type csiOptions struct{ endpoint, name string }
+
+func (o *csiOptions) addFlags(c *cobra.Command) {
+	c.Flags().StringVar(&o.endpoint, "endpoint", "unix:///csi/csi.sock", "listen on this Unix socket")
+	c.Flags().StringVar(&o.name, "driver-name", csi.DriverName, "the name by which storage classes refer to the driver")
+}
+
+func (o *csiOptions) check() error {
+	if !strings.HasPrefix(o.endpoint, "unix:///") {
+		return usagef("invalid --endpoint %q: expected unix:///PATH", o.endpoint)
+	}
+	if !regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`).MatchString(o.name) {
+		return usagef("invalid --driver-name %q: expected a lowercase domain name of at most 63 characters", o.name)
+	}
+	return nil
+}
+
+func (o *csiOptions) serve(ctx context.Context, g *global, s *csi.Server) error {
+	l, err := nbd.Listen(ctx, strings.TrimPrefix(o.endpoint, "unix://")) // it replaces a stale socket, and admits only this user
+	if err != nil {
+		return err
+	}
+	s.Name, s.Version, s.Logger = o.name, thisVersion().Version, slog.New(slog.NewTextHandler(g.Err, nil))
+	if g.json {
+		s.Logger = slog.New(slog.NewJSONHandler(g.Err, nil))
+	}
+	s.Logger.Info("the CSI driver is ready", "name", s.Name, "version", s.Version, "endpoint", o.endpoint)
+	return s.Serve(ctx, l)
+}
+
+func newCSIControllerCmd(g *global) *cobra.Command {
+	var o csiOptions
+	var portals, servers []string
+	c := &cobra.Command{
+		Use: "controller", Short: "create, attach and delete Kubernetes volumes",
+		Long: `Runs the CSI controller service until you interrupt the command. It needs a key
+with the right to provision in the pools and volumes of your storage classes.
+
+Give floating addresses to --portal and --nfs-server. If you give several, the
+controller spreads the volumes over them. A change applies to new attachments.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar csi controller --portal 10.0.0.100 --nfs-server 10.0.0.100
+  ashlar csi controller --cluster k8s.toml --portal 10.0.0.100,10.0.0.101`,
+		Args: args(0, 0), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, _ []string) error { return runCSIController(c.Context(), g, o, portals, servers) },
+	}
+	o.addFlags(c)
+	c.Flags().StringSliceVar(&portals, "portal", nil, "iSCSI portals for block volumes, as IP[:PORT]")
+	c.Flags().StringSliceVar(&servers, "nfs-server", nil, "NFS servers for shared volumes, as HOST[:PORT]")
+	return c
+}
+
+func runCSIController(ctx context.Context, g *global, o csiOptions, portals, servers []string) (err error) {
+	if err := o.check(); err != nil {
+		return err
+	}
+	if len(portals)+len(servers) == 0 {
+		return usagef("give --portal for block volumes, --nfs-server for shared volumes, or both")
+	}
+	for i := range portals {
+		if portals[i], err = admin.ParsePortal(portals[i]); err != nil {
+			return usagef("invalid --portal: %v", err)
+		}
+	}
+	for i := range servers {
+		if servers[i], err = csi.ParseNFSServer(servers[i]); err != nil {
+			return usagef("invalid --nfs-server: %v", err)
+		}
+	}
+	return g.session(ctx, func(c *client.Client) error {
+		return o.serve(ctx, g, &csi.Server{Controller: csi.NewController(c, portals, servers)})
+	})
+}
+
+func newCSINodeCmd(g *global) *cobra.Command {
+	var o csiOptions
+	var name, iscsiadm string
+	c := &cobra.Command{
+		Use: "node", Short: "mount Kubernetes volumes on this machine",
+		Long: `Runs the CSI node service until you interrupt the command. It needs root, but no
+key. Block volumes need a running iscsid, and shared volumes need mount.nfs.
+The kernel does all I/O, so you can restart the service while pods run.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: `  ashlar csi node --node-name worker1
+  ashlar csi node --node-name worker1 --iscsiadm /usr/local/sbin/iscsiadm`,
+		Args: args(0, 0), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := o.check(); err != nil {
+				return err
+			}
+			if name == "" {
+				return usagef("give this machine's name in Kubernetes with --node-name")
+			}
+			return o.serve(c.Context(), g, &csi.Server{Node: csi.NewNode(name, strings.Fields(iscsiadm))})
+		},
+	}
+	o.addFlags(c)
+	c.Flags().StringVar(&name, "node-name", "", "the unique name of this Kubernetes node (required)")
+	c.Flags().StringVar(&iscsiadm, "iscsiadm", "iscsiadm", "the command that runs the host's iscsiadm, with arguments separated by spaces")
+	return c
+}
