@@ -99,16 +99,25 @@ func (s *shared) fencePublished() {
 	})
 	s.wantRefusal("is published to", "image", "delete", "claim")
 	s.wantRefusal("is published to", "image", "rename", "claim", "other")
+	s.Ashlar("image", "snapshot", "create", "claim@one")
+	s.wantRefusal("is published to", "image", "snapshot", "rollback", "claim@one")
+	s.Ashlar("image", "snapshot", "delete", "claim@one")
+	s.wantRefusal("is published to", "image", "resize", "claim", "8MiB", "--shrink")
 	if list := s.Ashlar("target", "published", "list"); !strings.Contains(list, p.Login.Initiator) {
 		s.T.Errorf("the list lacks the initiator:\n%s", list)
 	}
 	s.fence(first, p, 0, func() { s.Check(conn.UnpublishImage(s.Ctx, "claim", p.Login.Initiator)) })
 	s.wantFirstBlock(publish(second, "new"), 0, 5)
 
-	p = publish(first, "new") // the initiator fails over, and stays logged in
-	defer p.Close()
+	p = publish(first, "new") // the initiator fails over
 	_, err = p.Do(s.Ctx, &iscsitest.Command{CDB: rw16(0x8a, 0, 1), Out: blockOf(6)})
 	s.Check(err)
+	q := publish(second, "new") // it fails over again, from a paused gateway
+	s.fence(first, p, 0, func() { s.wantFirstBlock(q, 0, 6) })
+	s.wantFirstBlock(q, 0, 6)
+	_, err = q.Do(s.Ctx, &iscsitest.Command{CDB: make([]byte, 6)}) // it stays logged in
+	s.Check(err)
+	defer q.Close()
 	s.Ashlar("target", "published", "remove", "claim")
 	s.wantRefusal("is not published", "target", "published", "remove", "claim")
 	s.Ashlar("image", "delete", "claim")

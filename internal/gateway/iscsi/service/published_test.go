@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi/scsitest"
+	"github.com/ashlarfs/ashlar/internal/volume/intent"
 )
 
 const hostA, hostB = "iqn.2026-01.com.example:a", "iqn.2026-01.com.example:b"
@@ -142,6 +144,44 @@ func TestAFenceStopsALoginThatHasAlreadyAuthenticated(t *testing.T) {
 	m.sharing.Store(new(func() { done <- m.admin().UnpublishImage(t.Context(), "a", hostA) }))
 	wantNoLogin(t, "a fenced initiator", addr, m.publish(t, "a", hostA))
 	wantError(t, "unpublish", <-done, nil)
+}
+
+// I-9
+func TestAPublishedImageMovesToAnotherGatewayOnlyAfterItsSession(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	var lost atomic.Bool
+	w.image("default/a", 1<<20).Before = func(_ context.Context, op string) error {
+		if op == "sync" && lost.Swap(false) {
+			return intent.ErrInherited
+		}
+		return nil
+	}
+	_, m, first := w.start(t, "n1")
+	g, _, second := w.start(t, "n2")
+	o := m.publish(t, "a", hostA)
+	old := login(t, first, o)
+	login(t, second, iscsitest.Options{})
+	var c *iscsitest.Conn
+	moved := make(chan error, 1)
+	go func() {
+		var err error
+		c, err = iscsitest.Dial(t.Context(), second, o)
+		moved <- err
+	}()
+	poll(t, "the login has arrived", func() bool { return len(g.now.Load().server.Sessions()) == 2 })
+	if r := do(t, old, 0, 0, make([]byte, 512), writeFirstBlock...); r.Status != 0 || len(moved) > 0 {
+		t.Fatalf("the login has not waited for the first session, whose write got %+v", r)
+	}
+	wantError(t, "drain", m.admin().DrainGateway(t.Context(), "n1", true), nil)
+	event(t, old, func(*iscsitest.PDU) bool { return true })
+	old.Close()
+	wantError(t, "login", <-moved, nil)
+	defer c.Close()
+	lost.Store(true)
+	if r := do(t, c, 0, 0, nil, 0x35, 0, 0, 0, 0, 0, 0, 0, 0, 0); r.Status == 0 {
+		t.Error("a flush hides the loss of the first session's unsynced writes")
+	}
 }
 
 func TestTheThousandthPublishedImageCostsAtMostTwiceTheTenth(t *testing.T) {
