@@ -273,6 +273,9 @@ var offers = map[string]offer{
 	"target session list":   {grant: shows},
 	"target set":            {grant: changes, flags: targetFlagNames},
 
+	"target published list":   {grant: shows},
+	"target published remove": {grant: destroys},
+
 	"trash empty":   {grant: destroys, flags: "since until image volume id force"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
 	"trash restore": {grant: changes, flags: "since until image volume id to"},

@@ -42,7 +42,9 @@ func (s *session) followNexus() {
 				conns[0].scsiEvent(n)
 			}
 		case <-s.nexus.Closed():
-			s.end(errEnded)
+			if !s.loggedOut.Load() {
+				s.end(errEnded)
+			}
 			return
 		}
 	}

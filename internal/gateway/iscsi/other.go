@@ -124,6 +124,7 @@ func (c *conn) logout(r *request) {
 	switch r.h[1] &^ pdu.Final {
 	case pdu.LogoutSession:
 		if s.nexus != nil {
+			s.loggedOut.Store(true)
 			s.nexus.Close()
 		}
 		s.closeOthers(c)

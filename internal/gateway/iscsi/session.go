@@ -33,6 +33,8 @@ type session struct {
 	patience patience
 	ended    chan struct{} // closed when nothing of it runs any more
 	follow   sync.Once     // starts followNexus
+	// loggedOut is set before a logout closes the nexus. The session then ends after the response.
+	loggedOut atomic.Bool
 
 	// The command window (RFC 7143 §4.2.2.1). Changed under mu.
 	expCmd atomic.Uint32

@@ -681,6 +681,7 @@ func TestAnImageThatIsMadeLaterIsServedThen(t *testing.T) {
 func TestLimitsHoldForAllAndForEachAndChangeAtOnce(t *testing.T) {
 	l := admin.LUN{Number: 1, Limits: admin.IOLimits{IOPS: 100, BurstMS: 100}, PerInitiator: admin.IOLimits{Bandwidth: 1 << 20, BurstMS: 1000}}
 	x := &target{Target: &admin.Target{LUNs: []admin.LUN{l, {Number: 2}}}}
+	x.images.Store(new(map[int]*image))
 	x.limit(nil)
 	lun := [8]byte{1: 1}
 	var wait time.Duration
