@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -32,7 +33,7 @@ func (c cluster) testProvisioningKey(t *testing.T) {
 	c.Check(err)
 	img, err := host.OpenImage(ctx, "template", client.OpenImage{})
 	c.Check(err)
-	c.Check(img.WriteAt(ctx, make([]byte, 512), 0, true))
+	c.Check(img.WriteAt(ctx, bytes.Repeat([]byte("t"), 512), 0, true))
 	if owner, err := host.ImageOwner(ctx, info.UUID); owner == "" || err != nil {
 		t.Errorf("the owner is %q: %v", owner, err)
 	}
@@ -51,6 +52,8 @@ func (c cluster) testProvisioningKey(t *testing.T) {
 	_, err = host.CreateImage(ctx, "other/disk", client.CreateImage{Size: 512})
 	wantKind(t, "create an image in another pool", err, ashlar.Permission)
 
+	c.testTrashWithoutSweep(t, host)
+
 	conn := plumbing.Wire(host.Admin())
 	sealed, err := conn.SealTargetSecret(ctx, "image-target/default/a/", []byte("secret"))
 	c.Check(err)
@@ -67,4 +70,35 @@ func (c cluster) testProvisioningKey(t *testing.T) {
 	c.Check(v.SnapshotTree("a", "b", client.TreeOptions{NotAtomic: func(err error) { t.Error(err) }}))
 	c.Check(v.Rename("a", "c"))
 	c.Check(v.RemoveAll("c"))
+}
+
+// In a large or busy pool no sweep follows a deletion, which must find all its files by itself.
+func (c cluster) testTrashWithoutSweep(t *testing.T, host *client.Client) {
+	ctx := c.Ctx
+	busy, err := host.Lock(ctx, "images/default", client.CW)
+	c.Check(err)
+	before, err := host.ImageSpace(ctx, "default")
+	c.Check(err)
+	_, err = host.CloneImage(ctx, "template", "first")
+	c.Check(err)
+	c.Check(host.SnapshotImage(ctx, "first@one"))
+	c.Check(host.RenameImage(ctx, "first", "second"))
+	c.Check(host.SnapshotImage(ctx, "second@two"))
+	c.Check(host.RollbackImage(ctx, "second@one"))
+	c.Check(host.DeleteImage(ctx, "second", true))
+	if after, err := host.ImageSpace(ctx, "default"); err != nil || after.Size != before.Size {
+		t.Errorf("the pool has %+v, and had %+v: %v", after, before, err)
+	}
+	c.Check(busy.Unlock(ctx))
+
+	c.Ashlar("trash", "restore", "--image", "second")
+	for _, name := range []string{"second", "second@one", "second@two"} {
+		img, err := host.OpenImage(ctx, name, client.OpenImage{ReadOnly: true})
+		c.Check(err)
+		data := make([]byte, 512)
+		if err := img.ReadAt(ctx, data, 0); err != nil || data[0] != 't' {
+			t.Errorf("%s starts with %q: %v", name, data[0], err)
+		}
+		c.Check(img.Close(ctx))
+	}
 }

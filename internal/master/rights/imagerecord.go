@@ -39,6 +39,11 @@ type imageLimits struct {
 	BurstMS   uint64 `json:"burst_ms,omitempty"`
 }
 
+// valid has the rules of admin.IOLimits. Other limits would make the exported configuration invalid.
+func (l imageLimits) valid() bool {
+	return l.IOPS <= 1e9 && l.Bandwidth <= 1<<50 && l.BurstMS <= 3600*1000 && (l.BurstMS == 0 || l.IOPS+l.Bandwidth > 0)
+}
+
 type imageSnapshot struct {
 	Name     string       `json:"name"`
 	UUID     string       `json:"uuid"`
@@ -62,7 +67,7 @@ func (r *imageRecord) parts() []imageSnapshot {
 // parseImageRecord accepts only the encoding that package client writes. Readers could disagree about
 // any other, such as one with a repeated field.
 func parseImageRecord(value []byte) (r imageRecord, ok bool) {
-	if json.Unmarshal(value, &r) != nil || r.Format != 1 || r.BlockSize != 512 && r.BlockSize != 4096 {
+	if json.Unmarshal(value, &r) != nil || r.Format != 1 || !r.Limits.valid() || r.BlockSize != 512 && r.BlockSize != 4096 {
 		return r, false
 	}
 	for _, p := range r.parts() {
