@@ -19,7 +19,7 @@ export SOURCE_DATE_EPOCH
 
 parts=$(mktemp -d)
 trap 'rm -rf "$parts"' EXIT
-cp packaging/* LICENSE "$parts"
+cp -r packaging/* LICENSE "$parts"
 packaging/manual.sh "$parts/manual"
 install -m 755 "$binary" "$parts/ashlar"
 bin/ashlar man "$parts/man" >/dev/null
@@ -30,9 +30,10 @@ for shell in bash zsh fish; do
 	bin/ashlar completion $shell >"$parts/completion.$shell"
 done
 
-rm -f "$dist"/ashlar{,-compat,-smb}[-_][0-9]*.{deb,rpm}
-for package in ashlar ashlar-compat ashlar-smb; do
+rm -f "$dist"/ashlar{,-compat,-smb,-proxmox}[-_][0-9]*.{deb,rpm}
+for package in ashlar ashlar-compat ashlar-smb ashlar-proxmox; do
 	for format in deb rpm; do
+		[ $package.$format != ashlar-proxmox.rpm ] || continue
 		(cd "$parts" && "$OLDPWD/bin/nfpm" package -f $package.yaml -p $format -t "$dist") >/dev/null
 	done
 done

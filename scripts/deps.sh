@@ -47,6 +47,7 @@ case ${1:-} in
 "") ;;
 guests)
 	command -v qemu-system-x86_64 >/dev/null || need+=(qemu-system-x86)
+	[ -e /usr/share/perl5/JSON.pm ] || need+=(libjson-perl) # for the Proxmox plugin
 	command -v cpio >/dev/null || need+=(cpio)
 	command -v xz >/dev/null || need+=(xz-utils)
 	command -v mke2fs >/dev/null || need+=(e2fsprogs)

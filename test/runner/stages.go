@@ -99,6 +99,10 @@ var fullStages = []stage{
 		packages: "./test/integration/console", flags: integration, setup: systemPackages,
 	},
 	{
+		name: "proxmox", subject: "the Proxmox VE plugin with QEMU, against stand-ins for Proxmox's modules", budget: 2 * time.Minute,
+		packages: "./test/integration/proxmox", flags: integration, setup: []string{"scripts/deps.sh guests"},
+	},
+	{
 		name: "posix", subject: "every file system call, compared with the local file system", budget: 2 * time.Minute,
 		packages: "./test/integration/posix", flags: integration, longEnv: "ASHLAR_POSIX_ENTRIES=1000000",
 		setup: systemPackages, noRepeat: true, areas: map[string]string{"files": ""},
