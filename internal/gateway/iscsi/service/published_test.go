@@ -158,9 +158,9 @@ func TestAPublishedImageMovesToAnotherGatewayOnlyAfterItsSession(t *testing.T) {
 		return nil
 	}
 	_, m, first := w.start(t, "n1")
-	g, _, second := w.start(t, "n2")
 	o := m.publish(t, "a", hostA)
 	old := login(t, first, o)
+	g, _, second := w.start(t, "n2")
 	login(t, second, iscsitest.Options{})
 	var c *iscsitest.Conn
 	moved := make(chan error, 1)
@@ -188,7 +188,9 @@ func TestTheThousandthPublishedImageCostsAtMostTwiceTheTenth(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	_, m, addr := w.start(t, "n1")
-	w.start(t, "n2")
+	login(t, addr, iscsitest.Options{})
+	_, _, second := w.start(t, "n2")
+	login(t, second, iscsitest.Options{})
 	cost := map[int]int64{}
 	for n := 1; n <= 1000; n++ {
 		image := fmt.Sprintf("default/%d", n)
