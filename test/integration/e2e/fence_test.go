@@ -3,6 +3,10 @@
 package e2e
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,11 +35,20 @@ func TestAFenceOutlastsAPausedGateway(t *testing.T) {
 // fence calls revoke while a gateway is paused with a write in its socket.
 func (s *shared) fence(gateway string, p *path, lun byte, revoke func()) {
 	defer p.Close()
-	s.signal(gateway, syscall.SIGSTOP)
+	pid := s.Node(gateway).PID
+	s.Check(syscall.Kill(pid, syscall.SIGSTOP))
+	s.Eventually("all threads have stopped", func() bool { // until then, the gateway can still apply the write
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		s.Check(err)
+		return !slices.ContainsFunc(threads, func(file string) bool {
+			stat, _ := os.ReadFile(file) // a thread that has exited is missing next time
+			return !strings.Contains(string(stat), ") T ")
+		})
+	})
 	_, err := p.Conn.Start(&iscsitest.Command{LUN: [8]byte{1: lun}, CDB: rw16(0x8a, 0, 1), Out: blockOf(666)})
 	s.Check(err)
 	revoke()
-	s.signal(gateway, syscall.SIGCONT)
+	s.Check(syscall.Kill(pid, syscall.SIGCONT))
 	p.Conn.SetDeadline(time.Now().Add(harness.HangTimeout))
 	if r, err := p.Conn.Wait(); err == nil && r.Status == 0 {
 		s.T.Fatal("a write succeeded after the fence")
