@@ -150,9 +150,11 @@ func (o *op) relatives(i *Inode) (longest ashlar.Layout, size uint64, err error)
 		if l.Inode == 0 || l.Inode == i.Attr.Inode {
 			continue
 		}
-		other, err := o.file(l.Inode)
+		other, err := loadInode(o.tx, l.Inode) // o.file would hide an image in the trash
 		if err != nil {
 			return longest, 0, err
+		} else if other == nil {
+			return longest, 0, o.fail(ashlar.Stale, "")
 		}
 		size = max(size, other.Attr.Size)
 		if continues(&other.Object.Layout, &longest, i.Attr.Size) {
