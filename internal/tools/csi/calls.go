@@ -7,7 +7,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
@@ -78,5 +77,5 @@ func (l *callLocks) lock(ctx context.Context, subject string) (unlock func(), er
 		case <-ctx.Done():
 		}
 	}
-	return nil, status.Errorf(codes.Aborted, "an earlier call for %s is still in progress", subject)
+	return nil, errorf(codes.Aborted, "an earlier call for %s is still in progress", subject)
 }

@@ -14,7 +14,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -158,7 +157,7 @@ func chooseSize(kind string, r *spec.CapacityRange, least int64) (int64, error) 
 		}
 	}
 	if size > limit {
-		return 0, status.Errorf(codes.OutOfRange, "cannot meet the capacity_range: the volume needs %d bytes, but the limit is %d", size, limit)
+		return 0, errorf(codes.OutOfRange, "cannot meet the capacity_range: the volume needs %d bytes, but the limit is %d", size, limit)
 	}
 	return size, nil
 }

@@ -11,7 +11,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/ashlarfs/ashlar"
@@ -61,7 +60,7 @@ func NewController(c *client.Client, portals, nfsServers []string) *Controller {
 func (c *Controller) address(h handle) (string, error) {
 	if len(c.addresses[h.kind]) == 0 {
 		flag := map[string]string{kindBlock: "--portal", kindShared: "--nfs-server"}[h.kind]
-		return "", status.Errorf(codes.FailedPrecondition, "the controller has no gateway address for %s volumes; start it with %s", h.kind, flag)
+		return "", errorf(codes.FailedPrecondition, "the controller has no gateway address for %s volumes; start it with %s", h.kind, flag)
 	}
 	return slices.MaxFunc(c.addresses[h.kind], func(a, b string) int { return cmp.Compare(digest(a+h.String()), digest(b+h.String())) }), nil
 }
@@ -117,7 +116,7 @@ func (c *Controller) CreateVolume(ctx context.Context, r *spec.CreateVolumeReque
 		}
 	}
 	if d.Size < r.CapacityRange.GetRequiredBytes() || d.Size > cmp.Or(r.CapacityRange.GetLimitBytes(), d.Size) {
-		return nil, status.Errorf(codes.AlreadyExists, "%s already exists with %d bytes, which is outside the capacity_range", h, d.Size)
+		return nil, errorf(codes.AlreadyExists, "%s already exists with %d bytes, which is outside the capacity_range", h, d.Size)
 	}
 	if err := c.backends[h.kind].configure(ctx, h, class); err != nil {
 		return nil, err
@@ -173,7 +172,7 @@ func (c *Controller) ensure(ctx context.Context, h handle, source string, class 
 		return d, explain(err)
 	}
 	if d.Source != source {
-		return d, status.Errorf(codes.AlreadyExists, "%s already exists, but its source is %q instead of %q", h, d.Source, source)
+		return d, errorf(codes.AlreadyExists, "%s already exists, but its source is %q instead of %q", h, d.Source, source)
 	}
 	return d, nil
 }
@@ -242,7 +241,7 @@ func (c *Controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 		return nil, err
 	}
 	if !strings.HasPrefix(r.NodeId, nodePrefix) {
-		return nil, status.Errorf(codes.NotFound, "unknown node_id %q: the ID of a node begins with %s", r.NodeId, nodePrefix)
+		return nil, errorf(codes.NotFound, "unknown node_id %q: the ID of a node begins with %s", r.NodeId, nodePrefix)
 	}
 	address, err := c.address(h)
 	if err := cmp.Or(checkCapabilities(h.kind, r.VolumeCapability), err); err != nil {
@@ -268,7 +267,7 @@ func (c *Controller) ValidateVolumeCapabilities(ctx context.Context, r *spec.Val
 		return nil, err
 	}
 	if err := checkCapabilities(h.kind, r.VolumeCapabilities...); err != nil {
-		return &spec.ValidateVolumeCapabilitiesResponse{Message: status.Convert(err).Message()}, nil
+		return &spec.ValidateVolumeCapabilitiesResponse{Message: err.Error()}, nil
 	}
 	return &spec.ValidateVolumeCapabilitiesResponse{Confirmed: &spec.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeCapabilities: r.VolumeCapabilities}}, nil
 }

@@ -212,6 +212,13 @@ func deletionRemovesOnlyTheNamedVolume(t *testing.T, s *site) {
 	}
 	s.wantEntries(deletedDir, 0)
 	s.wantEntries("csi/csi-foreign", 1)
+
+	id = s.create(claim("regretted", sharedClass, mib))
+	s.Check(s.main.WriteFile("csi/csi-regretted/data/file", []byte("data"), 0o644))
+	s.Check(s.remove(id))
+	s.create(claim("rescue", sharedClass, mib))
+	s.Ashlar("trash", "restore", "main:/csi/.deleted/csi-regretted/data", "--to", "/csi/csi-rescue/data/restored")
+	s.wantEntries("csi/csi-rescue/data/restored", 1)
 }
 
 func anImageHasOneNode(t *testing.T, s *site) {

@@ -13,7 +13,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -62,7 +61,7 @@ func readRecord(v *client.Volume, h handle) (d description, err error) {
 		return d, err
 	}
 	if json.Unmarshal(record, &d) != nil || d.Size <= 0 {
-		return d, status.Errorf(codes.FailedPrecondition, "%s:/%s has no valid attribute %s, so the driver will not use or delete it; move the directory away",
+		return d, errorf(codes.FailedPrecondition, "%s:/%s has no valid attribute %s, so the driver will not use or delete it; move the directory away",
 			h.container, h.dir(), recordXattr)
 	}
 	return d, nil

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
@@ -63,7 +62,7 @@ func (d disk) awaitSize(size int64) (err error) {
 func (d disk) release() error {
 	f, err := os.OpenFile(d.path(), os.O_RDONLY|os.O_EXCL|unix.O_NONBLOCK, 0)
 	if errors.Is(err, unix.EBUSY) {
-		return status.Errorf(codes.FailedPrecondition, "cannot disconnect %s, because it is in use; stop its pods, and exclude it from multipath and LVM on this node", d.path())
+		return errorf(codes.FailedPrecondition, "cannot disconnect %s, because it is in use; stop its pods, and exclude it from multipath and LVM on this node", d.path())
 	}
 	if err == nil {
 		_ = f.Sync()

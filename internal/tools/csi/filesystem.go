@@ -8,7 +8,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
@@ -86,7 +85,7 @@ func prepareAndMount(ctx context.Context, h handle, d disk, dir string, o *spec.
 	}
 	f, known := fileSystems[found]
 	if !known || found != cmp.Or(o.FsType, found) {
-		return status.Errorf(codes.FailedPrecondition, "%s holds data, so it will not be formatted, but blkid finds %s instead of the fstype %s; "+
+		return errorf(codes.FailedPrecondition, "%s holds data, so it will not be formatted, but blkid finds %s instead of the fstype %s; "+
 			"inspect %s on this node, or recreate the claim if it is new and its formatting was interrupted",
 			h, cmp.Or(found, "no file system"), cmp.Or(o.FsType, defaultFileSystem), d.path())
 	}

@@ -6,7 +6,6 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -48,11 +47,11 @@ func (b images) configure(ctx context.Context, h handle, c class) error {
 	case err != nil:
 		return err
 	case c.blockSize != 0 && c.blockSize != i.BlockSize:
-		return status.Errorf(codes.AlreadyExists, `%s already exists with the "blockSize" %d`, h, i.BlockSize)
+		return errorf(codes.AlreadyExists, `%s already exists with the "blockSize" %d`, h, i.BlockSize)
 	case c.limits == i.Limits:
 		return nil
 	case i.Limits != admin.IOLimits{}:
-		return status.Errorf(codes.AlreadyExists, `%s already exists with other limits on "iops" or "bandwidth"`, h)
+		return errorf(codes.AlreadyExists, `%s already exists with other limits on "iops" or "bandwidth"`, h)
 	}
 	return b.client.SetImageLimits(ctx, h.image(), c.limits)
 }

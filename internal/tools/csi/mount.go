@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
@@ -42,7 +41,7 @@ func isMountOf(m drive.Mount, h handle) bool {
 }
 
 func occupied(m drive.Mount) error {
-	return status.Errorf(codes.AlreadyExists, "%s already has a different mount: %s (%s, %s)", m.Dir, m.Source, m.Type, m.Options[0])
+	return errorf(codes.AlreadyExists, "%s already has a different mount: %s (%s, %s)", m.Dir, m.Source, m.Type, m.Options[0])
 }
 
 func mount(ctx context.Context, fsType, source, dir string, options []string) error {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // Kubernetes stores the names and keys of this file, so they must not change.
@@ -92,7 +91,7 @@ func parseHandle(id string) (h handle, ok bool) {
 func parseVolumeID(id string) (handle, error) {
 	h, ok := parseHandle(id)
 	if !ok || h.isSnapshot() {
-		return h, status.Errorf(codes.NotFound, "%q is not a volume ID: expected block/POOL/IMAGE or shared/VOLUME/NAME, and not a snapshot", id)
+		return h, errorf(codes.NotFound, "%q is not a volume ID: expected block/POOL/IMAGE or shared/VOLUME/NAME, and not a snapshot", id)
 	}
 	return h, nil
 }
@@ -100,7 +99,7 @@ func parseVolumeID(id string) (handle, error) {
 func parseSnapshotID(id string) (handle, error) {
 	h, ok := parseHandle(id)
 	if !ok || !h.isSnapshot() {
-		return h, status.Errorf(codes.NotFound, "%q is not a snapshot ID: expected block/POOL/%[2]sNAME or shared/VOLUME/%[2]sNAME", id, snapshotPrefix)
+		return h, errorf(codes.NotFound, "%q is not a snapshot ID: expected block/POOL/%[2]sNAME or shared/VOLUME/%[2]sNAME", id, snapshotPrefix)
 	}
 	return h, nil
 }

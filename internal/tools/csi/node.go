@@ -10,7 +10,6 @@ import (
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/ashlarfs/ashlar/internal/sys/drive"
 )
@@ -138,7 +137,7 @@ func stagedSource(h handle, r *spec.NodePublishVolumeRequest) (string, error) {
 	} else if ok && d.holds(m) {
 		return m.Dir, nil
 	}
-	return "", status.Errorf(codes.FailedPrecondition, "%s is not staged at the staging_target_path %q; stop all its pods on this node, and start them again", h, r.StagingTargetPath)
+	return "", errorf(codes.FailedPrecondition, "%s is not staged at the staging_target_path %q; stop all its pods on this node, and start them again", h, r.StagingTargetPath)
 }
 
 // NodeUnpublishVolume undoes NodePublishVolume. It does not need the cluster.
@@ -170,7 +169,7 @@ func findMounted(id, path string) (mounted, error) {
 			return mounted{m, d, !d.holds(m)}, nil
 		}
 	}
-	return mounted{}, status.Errorf(codes.NotFound, "%s is not mounted at the volume_path %s", h, path)
+	return mounted{}, errorf(codes.NotFound, "%s is not mounted at the volume_path %s", h, path)
 }
 
 // NodeGetVolumeStats returns the usage of a file system, or the size of a raw block volume.

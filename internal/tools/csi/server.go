@@ -7,7 +7,6 @@ package csi
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"path"
@@ -15,12 +14,7 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
-
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/admin"
 )
 
 // DriverName is the default name of the driver. Kubernetes stores it in every persistent volume.
@@ -91,42 +85,6 @@ func (s *Server) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 		s.Logger.Info("call succeeded", "method", method, "subject", subject, "duration", time.Since(began).Round(time.Millisecond))
 	}
 	return reply, nil
-}
-
-// statusCodes translates the cluster's errors. Kubernetes assumes that a call may have taken effect
-// only after codes such as Unavailable and Aborted.
-var statusCodes = map[ashlar.Kind]codes.Code{
-	ashlar.Invalid: codes.InvalidArgument, ashlar.NotExist: codes.NotFound, ashlar.Busy: codes.FailedPrecondition,
-	ashlar.Permission: codes.PermissionDenied, ashlar.ReadOnly: codes.PermissionDenied, ashlar.Auth: codes.Unauthenticated,
-	ashlar.NoSpace: codes.ResourceExhausted, ashlar.Quota: codes.ResourceExhausted, ashlar.TooBig: codes.ResourceExhausted,
-	ashlar.Exist: codes.Aborted, ashlar.NotEmpty: codes.Aborted, ashlar.Conflict: codes.Aborted,
-	ashlar.Unsupported: codes.FailedPrecondition,
-}
-
-func statusOf(err error) error {
-	if _, ok := status.FromError(err); ok {
-		return err
-	}
-	text := err.Error()
-	if hint := admin.Hint(err); hint != "" {
-		text += "; " + hint
-	}
-	if code, ok := statusCodes[ashlar.KindOf(err)]; ok {
-		return status.Error(code, text)
-	}
-	return status.Error(codes.Unavailable, text)
-}
-
-func invalidf(format string, a ...any) error {
-	return status.Errorf(codes.InvalidArgument, format, a...)
-}
-
-// ignore returns nil if err is the expected error.
-func ignore(err, expected error) error {
-	if errors.Is(err, expected) {
-		return nil
-	}
-	return err
 }
 
 // identity is the CSI identity service.
