@@ -99,11 +99,17 @@ func TestALeaderOfAnEarlierReleaseIsAskedForEachExtendedAttribute(t *testing.T) 
 }
 
 func TestExtendedAttributesThatWereFetchedLongAgoMakeRoom(t *testing.T) {
+	synctest.Test(t, testEvictionOfXattrs)
+}
+
+func testEvictionOfXattrs(t *testing.T) {
 	c := filetest.New()
 	value := strings.Repeat("x", wire.XattrsBytesMax-100)
 	maker, fs, all := attributed(t, c, names.XattrsHeld/len(value))
+	defer maker.Close(ctx)
 	for _, e := range all[:wire.ReaddirMax] {
 		ok(t, maker.SetXattr(ctx, root, e.Inode, "user.large", []byte(value), 0))
+		synctest.Wait() // for the return of the lease
 		_, err := fs.GetAttr(ctx, root, e.Inode)
 		ok(t, err)
 		hasXattr(t, fs, e.Inode, "user.large", value)
