@@ -46,7 +46,7 @@ import (
 const (
 	// WritesMax is the most unanswered writes of a session.
 	WritesMax = 256
-	// ParallelMax is the most requests that one call has under way.
+	// ParallelMax is the most reads or writes that one call has in flight.
 	ParallelMax = 16
 	// doubtAfter is how long an answer may take before the masters are asked
 	// whether the group still has this primary.

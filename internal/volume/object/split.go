@@ -44,11 +44,15 @@ func split(ref *Ref, p []byte, n, off uint64, cut func(e *ashlar.Extent, n uint6
 // first error in their order. All are waited for: a write that others were
 // abandoned for would be half done for no reason.
 func parallel[T any](pieces []T, do func(*T) error) error {
+	return parallelUpTo(ParallelMax, pieces, do)
+}
+
+func parallelUpTo[T any](limit int, pieces []T, do func(*T) error) error {
 	if len(pieces) == 1 {
 		return do(&pieces[0])
 	}
 	errs := make([]error, len(pieces))
-	slots := make(chan struct{}, ParallelMax)
+	slots := make(chan struct{}, limit)
 	var wg sync.WaitGroup
 	for i := range pieces {
 		slots <- struct{}{}

@@ -9,6 +9,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// syncsMax is the most groups that one call syncs at a time. A sync has no payload, and the requests
+// for one node share their packets, so a flush usually takes two round trips.
+const syncsMax = 128
+
 // Sync returns when every acknowledged write of the object, by whomever, is
 // on stable storage on all in-sync members of every group that an object of
 // the given size uses. It fails with ErrUnsyncedLost if writes that ref.Unsynced tracks may be lost.
@@ -25,7 +29,7 @@ func (s *Store) SyncGroups(ctx context.Context, ref *Ref, groups []ashlar.PGID) 
 	}
 	// A loss in one group must not keep the others from being synced, or it would be reported again.
 	var lost, gone atomic.Pointer[error]
-	err := parallel(pieces, func(x *piece) error {
+	err := parallelUpTo(syncsMax, pieces, func(x *piece) error {
 		err := s.syncGroup(ctx, ref, x.Group)
 		if errors.Is(err, ErrUnsyncedLost) {
 			lost.Store(&err)
