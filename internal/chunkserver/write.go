@@ -250,7 +250,7 @@ func (t *replica) store(w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) e
 	}
 	err := t.d.store.Write(k, &cw)
 	if err == nil && w.Flags&wire.WriteSync != 0 {
-		err = t.d.store.SyncLayer(t.group, w.Layer)
+		err = t.d.store.SyncChunk(k)
 	}
 	return err
 }

@@ -143,7 +143,11 @@ func TestAfterPowerLossEveryBlockIsOldOrNewOrSuspect(t *testing.T) {
 			off, n := rng.IntN(7*block), 1+rng.IntN(block)
 			switch rng.IntN(6) {
 			case 0:
-				if err := d.SyncLayer(k.Group, k.Layer); err != nil {
+				flush := d.SyncChunk
+				if off%2 == 0 {
+					flush = func(k chunkstore.Key) error { return d.SyncLayer(k.Group, k.Layer) }
+				}
+				if err := flush(k); err != nil {
 					t.Fatal(err)
 				}
 				locked(h.sync)

@@ -22,7 +22,7 @@
 // Of the process (kill -9): every operation that returned, and every record
 // in the in-flight table. A write cut short leaves blocks whose checksum may
 // not match; it stands in the in-flight table. Of the machine: what
-// SyncLayer, SyncGroup, SetGroup, SetGeneration, Truncate, Cut and the
+// SyncChunk, SyncLayer, SyncGroup, SetGroup, SetGeneration, Truncate, Cut and the
 // deletes covered when they returned; of the rest, any chunk that may be torn
 // is listed by Suspect until ClearSuspect. After an error of fsync or write
 // nothing at all is served: the disk is lost. So it is after GiveUp, of a disk that

@@ -17,7 +17,7 @@ func (d *Disk) Syncing(g ashlar.PGID, within time.Duration) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, ls := range u.groups[g] {
-		if ls.running != nil || ls.next != nil {
+		if len(ls.taken) > 0 {
 			return true
 		}
 	}

@@ -4,212 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"sync"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
-
-// unsynced is which chunks were written since they were last synced, by
-// object. A chunk enters it before its first write and before that write's
-// mark is looked for, and leaves it when a sync of it succeeded.
-type unsynced struct {
-	mu     sync.Mutex
-	groups map[ashlar.PGID]map[ashlar.LayerID]*layerSync
-	n      int
-	tick   uint64
-	synced map[Key]extents // synced or removed since the last takeActivity
-	recent recentWrites
-
-	progress atomic.Int64 // the clock.Time at which a sync last finished a chunk, or queued its writes
-}
-
-// layerSync is the unsynced chunks of one object in one group.
-type layerSync struct {
-	chunks  map[uint32]extents // written and not taken by a run
-	taken   map[uint32]extents // being synced by running
-	running *syncRun
-	next    *syncRun // waits for running; whoever comes now joins it
-	since   uint64   // tick of the oldest write
-}
-
-// syncRun is one sync of a layer, shared by all that wait for it.
-type syncRun struct {
-	done chan struct{}
-	err  error
-}
-
-type layerKey struct {
-	group ashlar.PGID
-	layer ashlar.LayerID
-}
-
-func (u *unsynced) init() {
-	u.groups, u.synced = map[ashlar.PGID]map[ashlar.LayerID]*layerSync{}, map[Key]extents{}
-	u.recent = recentWrites{}
-}
-
-// add notes that a chunk is about to be written.
-func (u *unsynced) add(k Key, x extents) (total int) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	layers := u.groups[k.Group]
-	if layers == nil {
-		layers = map[ashlar.LayerID]*layerSync{}
-		u.groups[k.Group] = layers
-	}
-	ls := layers[k.Layer]
-	if ls == nil {
-		ls = &layerSync{since: u.tick}
-		layers[k.Layer] = ls
-	}
-	if ls.chunks == nil {
-		ls.chunks = map[uint32]extents{}
-	}
-	if _, ok := ls.chunks[k.Index]; !ok {
-		u.n++
-	}
-	ls.chunks[k.Index] |= x
-	return u.n
-}
-
-func (u *unsynced) has(k Key) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	ls := u.groups[k.Group][k.Layer]
-	if ls == nil {
-		return false
-	}
-	_, a := ls.chunks[k.Index]
-	_, b := ls.taken[k.Index]
-	return a || b
-}
-
-// each calls f for every chunk whose sync has not succeeded.
-func (u *unsynced) each(f func(Key)) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for g, layers := range u.groups {
-		for l, ls := range layers {
-			for i := range ls.chunks {
-				f(Key{g, l, i})
-			}
-			for i := range ls.taken {
-				if _, again := ls.chunks[i]; !again {
-					f(Key{g, l, i})
-				}
-			}
-		}
-	}
-}
-
-// in returns the unsynced chunks of a group.
-func (u *unsynced) in(g ashlar.PGID) (keys []Key) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for l, ls := range u.groups[g] {
-		for i := range ls.chunks {
-			keys = append(keys, Key{g, l, i})
-		}
-		for i := range ls.taken {
-			if _, again := ls.chunks[i]; !again {
-				keys = append(keys, Key{g, l, i})
-			}
-		}
-	}
-	return keys
-}
-
-// takeActivity returns the extents that are unsynced, and those that were synced since its last call.
-func (u *unsynced) takeActivity() (pending, synced map[Key]extents) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	pending = make(map[Key]extents, u.n)
-	for g, layers := range u.groups {
-		for l, ls := range layers {
-			for i, x := range ls.chunks {
-				pending[Key{g, l, i}] = x
-			}
-			for i, x := range ls.taken {
-				pending[Key{g, l, i}] |= x
-			}
-		}
-	}
-	synced, u.synced = u.synced, map[Key]extents{}
-	return pending, synced
-}
-
-func (u *unsynced) count() int {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.n
-}
-
-func (u *unsynced) advance() {
-	u.mu.Lock()
-	u.tick++
-	u.mu.Unlock()
-}
-
-// layers returns the objects with unsynced chunks in a group, in all groups if
-// nil.
-func (u *unsynced) layers(g *ashlar.PGID) (out []layerKey) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for group, layers := range u.groups {
-		if g != nil && *g != group {
-			continue
-		}
-		for l := range layers {
-			out = append(out, layerKey{group, l})
-		}
-	}
-	return out
-}
-
-// older returns the objects that have been unsynced for age ticks, or all.
-func (u *unsynced) older(age uint64, all bool) (out []layerKey) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for g, layers := range u.groups {
-		for l, ls := range layers {
-			if all || ls.since+age <= u.tick {
-				out = append(out, layerKey{g, l})
-			}
-		}
-	}
-	return out
-}
-
-// drop forgets a chunk that is removed.
-func (u *unsynced) drop(k Key) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.recent.drop(k)
-	ls := u.groups[k.Group][k.Layer]
-	if ls == nil {
-		return
-	}
-	if x, ok := ls.chunks[k.Index]; ok {
-		u.synced[k] |= x
-		delete(ls.chunks, k.Index)
-		u.n--
-	}
-	u.tidy(k.Group, k.Layer, ls)
-}
-
-// tidy forgets a layer with nothing to remember. u.mu must be held.
-func (u *unsynced) tidy(g ashlar.PGID, l ashlar.LayerID, ls *layerSync) {
-	if len(ls.chunks) == 0 && ls.running == nil && ls.next == nil {
-		delete(u.groups[g], l)
-		if len(u.groups[g]) == 0 {
-			delete(u.groups, g)
-		}
-	}
-}
 
 // SyncLayer makes durable everything that was written of an object in a group
 // before the call, by anyone, also before it was frozen: the layers below are
@@ -229,61 +29,42 @@ func (d *Disk) SyncLayer(g ashlar.PGID, l ashlar.LayerID) error {
 	return d.Failed()
 }
 
+// SyncChunk makes the earlier writes to one chunk durable. It does not wait for other chunks.
+func (d *Disk) SyncChunk(k Key) error { return syncSelected(d, selection{Key: k}) }
+
 // syncOne is SyncLayer without the layers below.
 func (d *Disk) syncOne(g ashlar.PGID, l ashlar.LayerID) error {
+	return syncSelected(d, selection{Key: Key{Group: g, Layer: l}, wholeLayer: true})
+}
+
+// syncSelected is a group commit for each chunk. A run that is in progress may have missed the caller's
+// writes. Any run that starts later covers them, so the callers that have waited share it.
+func syncSelected(d *Disk, s selection) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
-	u := &d.unsynced
-	u.mu.Lock()
-	ls := u.groups[g][l]
-	if ls == nil {
-		u.mu.Unlock()
-		return nil
+	if err := waitForRuns(d.unsynced.running(s)); err != nil {
+		return err
 	}
-	if ls.next != nil { // begins after this call did: it covers it
-		run := ls.next
-		u.mu.Unlock()
-		<-run.done
-		return run.err
+	own, others := d.unsynced.beginRun(s)
+	if own != nil {
+		own.err = d.syncChunks(s.Group, s.Layer, own.keys)
+		d.unsynced.endRun(s, own)
+		others = append(others, own)
 	}
-	run := &syncRun{done: make(chan struct{})}
-	if before := ls.running; before != nil {
-		ls.next = run
-		u.mu.Unlock()
-		<-before.done
-		u.mu.Lock()
-		ls.next = nil
-	}
-	ls.running = run
-	ls.taken, ls.chunks = ls.chunks, nil
-	ls.since = u.tick
-	u.mu.Unlock()
+	return cmp.Or(waitForRuns(others), d.Failed())
+}
 
-	run.err = d.syncChunks(g, l, ls.taken)
-	u.mu.Lock()
-	if run.err == nil {
-		u.n -= len(ls.taken)
+func waitForRuns(runs []*syncRun) (err error) {
+	for _, run := range runs {
+		<-run.done
+		err = cmp.Or(err, run.err)
 	}
-	for i, x := range ls.taken {
-		u.synced[Key{g, l, i}] |= x
-	}
-	ls.running, ls.taken = nil, nil
-	u.tidy(g, l, ls)
-	u.mu.Unlock()
-	close(run.done)
-	return run.err
+	return err
 }
 
 // syncChunks syncs the files of chunks and then their directory, and logs that in the catalog.
-func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]extents) error {
-	keys := make([]Key, 0, len(indexes))
-	for i := range indexes {
-		keys = append(keys, Key{g, l, i})
-	}
-	if len(keys) == 0 {
-		return nil
-	}
+func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, keys []Key) error {
 	// The directory is synced twice. The first sync runs beside those of the files, and usually leaves
 	// nothing for the second. But a write that is still running may create its file after the first.
 	var names errgroup.Group
