@@ -316,7 +316,9 @@ func (s *streams) restoresEveryBackupOfAnImage(random *rand.Rand) {
 				s.T.Fatalf("receive %s: %v, want %v", name, err, want)
 			}
 		}
-		receive(&brokenSource{backup, 3 + 3*round}, to, errBrokenOff)
+		records := 0
+		s.Check(backup.Send(s.Ctx, stream.Position{}, func(*stream.Record) error { records++; return nil }))
+		receive(&brokenSource{backup, min(3+3*round, records-1)}, to, errBrokenOff)
 		if round == 0 { // A stream and a backup of one snapshot cannot resume each other.
 			receive(src, to, ashlar.Exist)
 			receive(&brokenSource{src, 4}, "mixed", errBrokenOff)
