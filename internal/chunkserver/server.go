@@ -100,9 +100,8 @@ type Config struct {
 	BootID  string
 	Reserve uint64 // bytes that new data leaves free on each disk, 0 for the default
 	Budget  uint64 // bytes a second for resyncs, 0 for the default
-	Handles int    // chunks that are kept open on each disk, 0 for the default
 	Limits  Limits
-	// Descriptors is shared by all disks. It replaces Handles, unless it is nil.
+	// Descriptors limits the open chunks of all disks. If it is nil, each disk has the default limit.
 	Descriptors *chunkstore.DescriptorPool
 	// Checkpoint is the number of changes that the catalog of a disk keeps in memory, 0 for the default.
 	Checkpoint int

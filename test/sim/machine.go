@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -121,7 +123,8 @@ func (p *process) start() error {
 			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
 			BootID: m.bootID(), Server: p.server, RPC: p.client,
 			Leader: observedLeader{leader, c}, FS: p.fs, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
-			Handles: c.conf.Handles, Reserve: c.conf.DiskBytes / reserveShare, Rotational: func(string) bool { return c.conf.HardDisk != nil },
+			Descriptors: chunkstore.NewDescriptorPool(len(m.disks[1:]) * cmp.Or(c.conf.Handles, chunkstore.HandlesDefault)),
+			Reserve:     c.conf.DiskBytes / reserveShare, Rotational: func(string) bool { return c.conf.HardDisk != nil },
 		}
 		if !c.conf.NoWitness {
 			conf.Process = id.Incarnation

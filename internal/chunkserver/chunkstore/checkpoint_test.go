@@ -53,7 +53,7 @@ func (m *modelDisk) open() {
 	})
 	var err error
 	m.d, err = Open(Config{
-		FS: fsys, Dir: "/disk", Cluster: testCluster, BootID: "b", Reserve: 1, Handles: 4, Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.ssd,
+		FS: fsys, Dir: "/disk", Cluster: testCluster, BootID: "b", Reserve: 1, Descriptors: NewDescriptorPool(4), Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.ssd,
 	})
 	must(m.t, err)
 }

@@ -24,7 +24,7 @@ func TestARaceOfAReadWithAWriteIsNotDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := p.Config()
-	c.Handles = 3
+	c.Descriptors = chunkstore.NewDescriptorPool(3)
 	d := chunkstoretest.Open(t, c)
 	key := func(i int) chunkstore.Key { return chunkstore.Key{Group: 1, Layer: ashlar.LayerID(i % 5)} }
 	var writers, readers errgroup.Group

@@ -128,7 +128,7 @@ func TestAfterPowerLossEveryBlockIsOldOrNewOrSuspect(t *testing.T) {
 			return nil
 		})
 		c := p.Config()
-		c.Handles = 2
+		c.Descriptors = chunkstore.NewDescriptorPool(2)
 		if err := chunkstore.Format(m, "/disk", chunkstoretest.Cluster); err != nil {
 			t.Fatal(err)
 		}

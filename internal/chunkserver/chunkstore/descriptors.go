@@ -19,18 +19,16 @@ type DescriptorPool struct {
 func NewDescriptorPool(size int) *DescriptorPool { return &DescriptorPool{size: size} }
 
 // setOpen adds or removes a disk. The other disks close their surplus in the background, so a stalled
-// disk cannot delay the caller. p may be nil.
+// disk cannot delay the caller.
 func (p *DescriptorPool) setOpen(d *Disk, open bool) {
-	if p == nil {
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.disks = slices.DeleteFunc(p.disks, func(o *Disk) bool { return o == d }); open {
 		p.disks = append(p.disks, d)
 	}
 	for _, o := range p.disks {
-		o.handles.max.Store(int64(min(handlesMax, max(1, p.size/len(p.disks)))))
-		o.kick()
+		if limit := int64(min(handlesMax, max(1, p.size/len(p.disks)))); o.handles.max.Swap(limit) > limit {
+			o.kick()
+		}
 	}
 }

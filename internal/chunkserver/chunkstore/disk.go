@@ -66,9 +66,7 @@ type Config struct {
 	// Reserve is how many free bytes new data leaves alone; 0 means the larger
 	// of 1 GiB and 2 %.
 	Reserve uint64
-	// Handles is how many chunks are kept open, 0 for HandlesDefault.
-	Handles int
-	// Descriptors replaces Handles, unless it is nil.
+	// Descriptors limits the open chunks. If it is nil, the disk keeps HandlesDefault open.
 	Descriptors *DescriptorPool
 	// Engine stores the tables of the catalog. If it is nil, the whole catalog stays in memory.
 	Engine sorted.Engine
@@ -144,8 +142,8 @@ func Open(c Config) (*Disk, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Handles == 0 {
-		c.Handles = HandlesDefault
+	if c.Descriptors == nil {
+		c.Descriptors = NewDescriptorPool(HandlesDefault)
 	}
 	id, lock, err := claim(&c)
 	if err != nil {
@@ -159,7 +157,7 @@ func Open(c Config) (*Disk, error) {
 	}
 	d.unsynced.init()
 	d.dirs.m = map[slotKey]*nameDir{}
-	d.handles.init(c.Handles, d.lose)
+	d.handles.init(d.lose)
 	d.handles.closed = func(c *chunk) {
 		d.catalog.updateDigests(c)
 		d.catalog.unpin(c.entry)

@@ -191,7 +191,7 @@ func TestHandlesStayWithinTheirLimit(t *testing.T) {
 	if err := Format(m, "/d", testCluster); err != nil {
 		t.Fatal(err)
 	}
-	d, err := Open(Config{FS: m, Dir: "/d", Cluster: testCluster, BootID: "b", Reserve: 1, Handles: 4})
+	d, err := Open(Config{FS: m, Dir: "/d", Cluster: testCluster, BootID: "b", Reserve: 1, Descriptors: NewDescriptorPool(4)})
 	if err != nil {
 		t.Fatal(err)
 	}

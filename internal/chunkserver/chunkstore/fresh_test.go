@@ -75,7 +75,7 @@ func (o *overlaid) must(err error) {
 
 func (o *overlaid) open() {
 	c := chunkstoretest.Place{FS: o.fs, Dir: "/disk"}.Config()
-	c.Handles = 1 // so that it forgets what it need not know
+	c.Descriptors = chunkstore.NewDescriptorPool(1) // so that it forgets what it need not know
 	d, err := chunkstore.Open(c)
 	o.must(err)
 	o.d = d

@@ -71,9 +71,8 @@ type handles struct {
 	pages   atomic.Int64 // cached pages of records, of all chunks
 }
 
-func (h *handles) init(limit int, lose func(error) error) {
+func (h *handles) init(lose func(error) error) {
 	h.m, h.leaving, h.lru, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), lose
-	h.max.Store(int64(limit))
 	h.holes.m = map[Key]holeMap{}
 }
 

@@ -78,7 +78,7 @@ func (x *tracedDisk) closeChunks() {
 func TestAReadUnderManySnapshotsOpensOneFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const chunks, top = 6, 31
-		x, blocks := openTraced(t, Config{Handles: 4}), []uint32{0, 500, 900} // one for each page of records
+		x, blocks := openTraced(t, Config{Descriptors: NewDescriptorPool(4)}), []uint32{0, 500, 900} // one for each page of records
 		for l := ashlar.LayerID(1); l < top; l++ {
 			for _, b := range blocks {
 				for i := range uint32(chunks) {
@@ -106,7 +106,7 @@ func TestAReadUnderManySnapshotsOpensOneFile(t *testing.T) {
 
 func TestReadsThatSkipLayersSeeEveryChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x, rng := openTraced(t, Config{Handles: 2}), rand.New(rand.NewPCG(1, 2))
+		x, rng := openTraced(t, Config{Descriptors: NewDescriptorPool(2)}), rand.New(rand.NewPCG(1, 2))
 		for l := range ashlar.LayerID(3) {
 			must(t, x.Freeze(1, l+1, 1, []ashlar.LayerID{l + 2}))
 		}
@@ -140,7 +140,7 @@ func TestADamagedUpperLayerIsNeverSkipped(t *testing.T) {
 	for name, zeroed := range map[string]int64{"header": 0, "records": pageSize, "data": dataAlign + b*block, "file": -1} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				x, upper := openTraced(t, Config{Handles: 2}), Key{1, 2, 0}
+				x, upper := openTraced(t, Config{Descriptors: NewDescriptorPool(2)}), Key{1, 2, 0}
 				must(t, errors.Join(x.Write(Key{1, 1, 0}, imageWrite(b, 1)), x.Freeze(1, 1, 1, []ashlar.LayerID{2})))
 				x.want(upper, b, 1)
 				x.closeChunks()

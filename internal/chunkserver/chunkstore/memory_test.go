@@ -105,7 +105,7 @@ func TestWhatAKilledProcessLeftIsNotSuspectWhileTheDiskStaysMounted(t *testing.T
 func TestAChunkIsNotClosedBeforeItsWriteBack(t *testing.T) {
 	m := vfs.NewMem()
 	c := chunkstoretest.Place{FS: m, Dir: "/disk"}.Config()
-	c.Handles = 1
+	c.Descriptors = chunkstore.NewDescriptorPool(1)
 	if err := chunkstore.Format(m, "/disk", chunkstoretest.Cluster); err != nil {
 		t.Fatal(err)
 	}

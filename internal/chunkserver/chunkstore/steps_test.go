@@ -52,7 +52,7 @@ func newWorkload(t *testing.T, seed uint64) *workload {
 	w.must(chunkstore.Format(m, "/disk", chunkstoretest.Cluster))
 	w.fs.Pause(false)
 	w.c = chunkstoretest.Place{FS: w.fs, Dir: "/disk"}.Config()
-	w.c.Handles = 2
+	w.c.Descriptors = chunkstore.NewDescriptorPool(2)
 	w.open()
 	return w
 }

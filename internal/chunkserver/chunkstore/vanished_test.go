@@ -19,7 +19,7 @@ import (
 func TestASyncedChunkWithoutAHeaderIsDamaged(t *testing.T) {
 	place := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
 	conf := place.Config()
-	conf.Handles = 1
+	conf.Descriptors = chunkstore.NewDescriptorPool(1)
 	place.Format(t).Close()
 	d := chunkstoretest.Open(t, conf)
 	k, other := chunkstore.Key{Group: 1, Layer: 9}, chunkstore.Key{Group: 1, Layer: 9, Index: 1}
@@ -54,7 +54,7 @@ func TestAChunkWhoseFileIsGoneIsDamaged(t *testing.T) {
 		t.Run(whole, func(t *testing.T) {
 			place := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
 			conf := place.Config()
-			conf.Handles = 1
+			conf.Descriptors = chunkstore.NewDescriptorPool(1)
 			place.Format(t).Close()
 			d := chunkstoretest.Open(t, conf)
 			k, other := chunkstore.Key{Group: 1, Layer: 9}, chunkstore.Key{Group: 1, Layer: 9, Index: 1}
@@ -197,7 +197,7 @@ func TestAChunkWhoseFileIsGoneCanBeDeleted(t *testing.T) {
 func TestADiskWhoseIdentityIsGoneIsLost(t *testing.T) {
 	place := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
 	conf := place.Config()
-	conf.Handles = 1
+	conf.Descriptors = chunkstore.NewDescriptorPool(1)
 	place.Format(t).Close()
 	d := chunkstoretest.Open(t, conf)
 	for i := range uint32(2) {

@@ -71,7 +71,7 @@ func TestUnsyncedChunksAreNotReadAgainAfterTheyWereClosed(t *testing.T) {
 		}
 		return nil
 	})
-	d, err := Open(Config{FS: counted, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Handles: 4})
+	d, err := Open(Config{FS: counted, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Descriptors: NewDescriptorPool(4)})
 	if err != nil {
 		t.Fatal(err)
 	}
