@@ -9,14 +9,23 @@ import (
 // capabilityEvery is how often a node asks whether the cluster's upgrade is finished.
 const capabilityEvery = 10 * time.Second
 
+// capabilityFastDigests is the first capability that rules out a downgrade below 0.14.0.
+const capabilityFastDigests = wire.CapabilityProvisioning
+
 // enableDigests lets the disks store content digests once the cluster can no longer be downgraded.
 func (l *incarnation) enableDigests() {
 	for ; l.ctx.Err() == nil; l.s.sleep(l.ctx, capabilityEvery) {
 		var active wire.ActiveCapability
-		if err := l.s.cfg.Leader.Call(l.ctx, &wire.GetCapability{}, &active); err == nil && active.Capability >= wire.CapabilityContentDigests {
-			for _, d := range l.present {
-				d.store.EnableDigests()
+		if err := l.s.cfg.Leader.Call(l.ctx, &wire.GetCapability{}, &active); err != nil || active.Capability < wire.CapabilityContentDigests {
+			continue
+		}
+		fast := active.Capability >= capabilityFastDigests
+		for _, d := range l.present {
+			if d.store.EnableDigests(); fast {
+				d.store.UseFastDigests()
 			}
+		}
+		if fast {
 			return
 		}
 	}

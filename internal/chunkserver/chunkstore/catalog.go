@@ -36,8 +36,9 @@ type catalog struct {
 	id  uint64 // random; the disk's identity has it too
 	log catalogLog
 	// started says that the disk is open. No checkpoint is made before.
-	started   bool
-	digesting atomic.Bool // see EnableDigests
+	started     bool
+	digesting   atomic.Bool // see EnableDigests
+	fastDigests atomic.Bool // see UseFastDigests
 
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time

@@ -7,6 +7,8 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -50,11 +52,17 @@ func (d ContentDigest) Matches(blocks []wire.Block) bool {
 		r.set(i%perRegion, b.State, b.Sum)
 		r.hashes[i%perRegion] = b.Hash
 	}
-	return digestOf(regions) == d.sum&^superseded
+	return hasDigest(regions, d.sum&^superseded)
+}
+
+// hasDigest reports whether sum is a digest of a page. A stored digest does not name its hash function.
+func hasDigest(regions []region, sum uint64) bool {
+	return digestOf(regions, true) == sum || digestOf(regions, false) == sum
 }
 
 // digestOf hashes the states and fingerprints of a page. It returns 0 if they do not identify its content.
-func digestOf(regions []region) uint64 {
+// fast selects XXH64 instead of SHA-256. The input consists of CRCs, so SHA-256 adds no protection.
+func digestOf(regions []region, fast bool) uint64 {
 	le, b := binary.LittleEndian, make([]byte, 0, pageSize)
 	for i := range regions {
 		r := &regions[i]
@@ -71,6 +79,9 @@ func digestOf(regions []region) uint64 {
 			}
 		}
 	}
+	if fast {
+		return max(superseded+1, xxhash.Sum64(b)&^superseded)
+	}
 	sum := sha256.Sum256(b)
 	return max(superseded+1, le.Uint64(sum[:])&^superseded)
 }
@@ -83,6 +94,9 @@ func pageData(page int) Region {
 
 // EnableDigests lets the disk store content digests. Releases before 0.12.0 cannot read such a catalog.
 func (d *Disk) EnableDigests() { d.catalog.digesting.Store(true) }
+
+// UseFastDigests selects XXH64 for new digests. Those prove nothing to releases before 0.14.0.
+func (d *Disk) UseFastDigests() { d.catalog.fastDigests.Store(true) }
 
 // ContentDigests returns the digests that the catalog has for a chunk.
 func (d *Disk) ContentDigests(k Key) (out []ContentDigest) {
@@ -203,7 +217,7 @@ func regionsOf(regs []region, page int) []region {
 // c.wmu must be held.
 func (v *catalog) outdateDiffering(c *chunk, regs []region) error {
 	differing := v.suspectDigests(c)
-	maps.DeleteFunc(differing, func(page int, sum uint64) bool { return digestOf(regionsOf(regs, page)) == sum })
+	maps.DeleteFunc(differing, func(page int, sum uint64) bool { return hasDigest(regionsOf(regs, page), sum) })
 	if len(differing) == 0 {
 		return nil
 	}
@@ -235,7 +249,7 @@ func (d *Disk) syncDigests(g ashlar.PGID) error {
 func (v *catalog) updateDigests(c *chunk) {
 	for ; c.undigested != 0 && v.digesting.Load(); c.undigested &= c.undigested - 1 {
 		page := bits.TrailingZeros64(c.undigested)
-		sum, t := digestOf(c.pages[page].regions[:]), c.pages[page].tally()
+		sum, t := digestOf(c.pages[page].regions[:], v.fastDigests.Load()), c.pages[page].tally()
 		v.mu.Lock()
 		// If c is being closed, another handle may have changed the page.
 		if e := c.entry; sum != 0 && e.isLive() && boundOf(e.bounds(), page) == t {

@@ -24,6 +24,24 @@ func (x *cataloged) proves(blocks []wire.Block) bool {
 	return slices.ContainsFunc(x.d.ContentDigests(x.key), func(d ContentDigest) bool { return d.Off == 0 && d.Matches(blocks) })
 }
 
+func TestDigestsOfBothHashFunctionsAreStable(t *testing.T) {
+	blocks := []wire.Block{{State: Zero}, {State: Data, Data: make([]byte, block)}}
+	for _, sum := range []uint64{0x6b8726c0343f40d4, 0xf3202cf1bb357246} { // SHA-256 and XXH64
+		if d := (ContentDigest{sum: sum}); !d.Matches(blocks) || d.Matches(blocks[1:]) {
+			t.Errorf("%#x does not identify its content", sum)
+		}
+	}
+	x := newCataloged(t)
+	x.d.EnableDigests()
+	x.write(0, block, 3)
+	slow := x.d.ContentDigests(x.key)
+	x.d.UseFastDigests()
+	x.write(0, block, 3)
+	if fast := x.d.ContentDigests(x.key); slices.Equal(slow, fast) || !x.proves(x.firstBlocks()) {
+		t.Errorf("got %v after %v, want another valid digest", fast, slow)
+	}
+}
+
 func TestADigestOutlivesTheChunkFile(t *testing.T) {
 	x := newCataloged(t)
 	old := x.firstBlocks()

@@ -165,7 +165,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		var p metaPage
 		p.decode(raw[page*pageSize:], page, c.regions(), c.salt)
 		if pages[page] = p.tally(); pages[page].written != 0 && partial && !d.IsSuspect(c.key) {
-			digests[page] = digestOf(p.regions[:])
+			digests[page] = digestOf(p.regions[:], d.catalog.fastDigests.Load())
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
