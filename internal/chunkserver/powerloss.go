@@ -99,6 +99,5 @@ func (r *epochRecorder) recovered(e ashlar.Epoch) error {
 			return err
 		}
 	}
-	r.d.store.SetVerified(r.group)
-	return nil
+	return r.d.store.SetVerified(r.group)
 }

@@ -140,32 +140,83 @@ func TestAPowerLossAfterAResyncMakesNoOutdatedReplicaCurrent(t *testing.T) {
 }
 
 // A chunk stays suspect after the recovery if it has no header, or if the disk is full. I-15
-func TestAPowerLossDoesNotExplainDamageToALaterWrite(t *testing.T) {
-	for _, cause := range []string{"header", "full disk"} {
-		runInBubble(t, cause, func(t *testing.T) {
-			c, _ := damagedTestbed(t, 2, 0, 1)
+func TestAPowerLossDoesNotExplainLaterDamage(t *testing.T) {
+	for _, script := range []string{
+		"header start write rot",
+		"header start write stop rot start",
+		"header start write kill rot start",
+		"header start describe read rot",
+		"full start write rot",
+		"full start write stop rot start",
+		"full start read kill rot start",
+	} {
+		runInBubble(t, script, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
 			n := c.nodes[0]
 			c.awaitCommits()
-			if c.loseAllPower(); cause == "header" {
-				n.damageChunk(t, 5, "header")
-			} else {
-				n.spoil(3)
-				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
-					if op.Kind&errfs.Create != 0 && strings.Contains(op.Path, "unresolved") {
-						return syscall.ENOSPC
-					}
-					return nil
-				})
+			c.loseAllPower()
+			for step := range strings.FieldsSeq(script) {
+				switch step {
+				case "header":
+					n.damageChunk(t, 5, "header")
+				case "full":
+					n.spoil(3)
+					n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+						if op.Kind&errfs.Create != 0 && strings.Contains(op.Path, "unresolved") {
+							return syscall.ENOSPC
+						}
+						return nil
+					})
+				case "start":
+					n.start()
+					c.mustRead(1, 6, 0, 0, make([]byte, 4096)) // it waits for the end of the recovery
+				case "describe":
+					c.leader.describesLayers.Store(true)
+				case "read":
+					c.mustRead(1, 5, 0, 0, want[:4096])
+					synctest.Wait()
+					c.nodes[1].overwrite(t, testDataOff, []byte("other rot"))
+				case "write":
+					c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+					c.mustSync(5)
+				case "stop":
+					n.stop()
+				case "kill":
+					n.kill()
+				case "rot":
+					n.spoil(0)
+				}
 			}
-			n.start()
-			c.wantUnreadable(5, 3)
-			c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
-			c.mustSync(5)
-			n.spoil(0)
 			c.rejoin(1, 2)
 			c.wantUnreadable(5, 0)
 		})
 	}
+}
+
+// The epoch of a recovery serves requests, so its other members can miss a sync. I-15
+func TestAMemberOfTheEpochOfARecoveryCanBeOutdated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		n, other := c.nodes[0], c.nodes[1]
+		c.awaitCommits()
+		n.losePower()
+		c.leave(1)
+		refusing := other.refuse(isMessage[*wire.ReadBlocks])
+		c.startRecovery()
+		other.start()
+		synctest.Wait()
+		c.state(1, 1, ashlar.InSync)
+		synctest.Wait()
+		refusing.Store(false)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+		c.awaitCommits()
+		other.losePower()
+		c.dead(1)
+		c.mustSync(5)
+		n.damageChunk(t, 5, "file")
+		c.rejoin(1, 2)
+		c.wantUnreadable(5, 0)
+	})
 }
 
 // Only the other replica has recorded the last epoch before the power loss. I-16

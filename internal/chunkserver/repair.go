@@ -33,7 +33,6 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r.Recovered = t.recovered
 	// If the epoch is over, the other replicas refuse to answer.
 	r.Primary = t.sm.Primary() && t.sm.Epoch() == e
 	r.Patient = r.Primary && t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience // the other nodes may be starting too

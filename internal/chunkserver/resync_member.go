@@ -265,7 +265,9 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 				return err
 			}
 		}
-		t.d.store.SetVerified(m.Group)
+		if err := t.d.store.SetVerified(m.Group); err != nil {
+			return err
+		}
 		t.powerLoss.recovery.Store(0)
 		t.d.store.ConfirmInventory(m.Group)
 		t.target.reached(m.Epoch, lastChunk, 0)

@@ -274,8 +274,7 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 	for _, k := range d.Suspect(g) {
 		suspects = append(suspects, Key{g, k.Layer, k.Index})
 	}
-	d.dropSuspects(suspects...)
-	d.SetVerified(g)
+	d.dropSuspects(append(suspects, unverifiedKey(g))...)
 	err := d.fs.RemoveAll(d.groupDir(g))
 	if err == nil {
 		err = d.fs.SyncDir(d.chunksDir)

@@ -214,11 +214,11 @@ func appendFrame(b []byte, bodies [][]byte, nonce, number uint32, limit int) ([]
 	return b, bodies
 }
 
-// add queues a body and returns the ticket to wait for.
-func (j *journal) add(body []byte) uint64 {
+// add queues bodies for the same frame, and returns the ticket to wait for.
+func (j *journal) add(bodies ...[]byte) uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.pending = append(j.pending, body)
+	j.pending = append(j.pending, bodies...)
 	return j.ticket
 }
 

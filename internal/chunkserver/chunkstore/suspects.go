@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -48,11 +49,29 @@ func (m *marks) suspect(k Key, s suspicion) (ticket uint64) {
 	m.suspectMu.Lock()
 	m.addSuspect(k, s)
 	m.suspectMu.Unlock()
-	for _, body := range s.appendRecords(nil, k) {
-		ticket = m.j.add(body)
-	}
-	return ticket
+	return m.j.add(s.appendRecords(nil, k)...)
 }
+
+// clearTorn durably records that an earlier power loss no longer explains damage in some extents (I-15).
+// The extents stay suspect.
+func (m *marks) clearTorn(k Key, x extents) error {
+	if _, ok := m.suspicion(k); !ok {
+		return nil
+	}
+	m.mu.Lock()
+	if s := m.suspects[k.Group][k]; s.torn&x != 0 {
+		s.torn &^= x
+		m.j.add(s.appendRecords([][]byte{(&mark{kind: markUnsuspect, key: k}).encode()}, k)...)
+		m.suspectMu.Lock()
+		m.suspects[k.Group][k] = s
+		m.suspectMu.Unlock()
+	}
+	m.mu.Unlock()
+	return m.j.waitAll() // another caller may have added the record
+}
+
+// ClearTorn durably empties MayBeTorn, after all blocks of a chunk were found intact or were repaired.
+func (d *Disk) ClearTorn(k Key) error { return d.marks.clearTorn(k, allExtents) }
 
 // suspectUnfinished durably makes the chunks suspect that a truncation or a merge has changed in the last
 // in-sync epoch. Restored masters may never repeat that operation, so it may stay on this replica alone.
@@ -122,13 +141,13 @@ func (d *Disk) MayBeTorn(k Key) []Region {
 
 // ClearSuspect records that a chunk was verified. If that changed the chunk, its suspect ranges stay
 // marked until it is synced. The record becomes durable within a tick. A chunk stays suspect while a full
-// disk cannot list it as unresolved, or while its leftovers cannot be removed.
+// disk cannot list it as unresolved, or while its leftovers cannot be removed. It no longer counts as torn.
 func (d *Disk) ClearSuspect(k Key) error {
 	err := d.clean(k)
 	if err == nil {
 		d.dropSuspects(k)
 	}
-	return err
+	return cmp.Or(d.ClearTorn(k), err)
 }
 
 // dropSuspects is ClearSuspect for chunks that are clean or have no file.

@@ -24,5 +24,8 @@ func (d *Disk) markUnverified() {
 // a group. The answer survives restarts.
 func (d *Disk) Unverified(g ashlar.PGID) bool { return d.IsSuspect(unverifiedKey(g)) }
 
-// SetVerified records that a group is no longer unverified. The record becomes durable in time.
-func (d *Disk) SetVerified(g ashlar.PGID) { d.dropSuspects(unverifiedKey(g)) }
+// SetVerified durably records that a group is no longer unverified, and which of its chunks were verified.
+func (d *Disk) SetVerified(g ashlar.PGID) error {
+	d.dropSuspects(unverifiedKey(g))
+	return d.marks.j.waitAll()
+}

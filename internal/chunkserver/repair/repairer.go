@@ -67,8 +67,6 @@ type Repairer struct {
 	Before ashlar.Epoch
 	// OrderMissed says that a replica has missed a truncation or merge since then.
 	OrderMissed bool
-	// Recovered says that this replica has ended its recovery, or needed none.
-	Recovered bool
 	// Write supplies a header that no replica has. It may be nil.
 	Write *wire.Write
 
@@ -243,7 +241,7 @@ func (r *Repairer) Chunk(ctx context.Context, k chunkstore.Key) error {
 	if err != nil {
 		return err
 	}
-	return r.Store.Unresolved().Resolved(k)
+	return cmp.Or(r.Store.ClearTorn(k), r.Store.Unresolved().Resolved(k))
 }
 
 // Retry looks for the unresolved blocks of a chunk again. It reads the other blocks only if it succeeds.

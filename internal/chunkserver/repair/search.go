@@ -38,16 +38,11 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 		if !r.Settling {
 			b.Flags &^= wire.BlockInterrupted
 		}
-		changed := min(content, cmp.Or(b.Since, content))
-		// A chunk can stay suspect after the recovery. The power loss has not torn its later writes (I-15).
-		if r.Recovered && changed > r.Before && !b.Is(wire.BlockRecorded) {
-			b.Flags &^= wire.BlockTorn
-		}
 		switch {
 		case b.Is(wire.BlockTorn) && !b.Is(wire.BlockRecorded):
 			b.Since = r.Before
 		case !b.Is(wire.BlockTorn) && content != 0:
-			b.Since = changed
+			b.Since = min(content, cmp.Or(b.Since, content))
 		}
 		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
 	}
