@@ -169,7 +169,7 @@ func (v *catalog) clearSuperseded(k Key) error {
 	if v.unlock(e); !found {
 		return err
 	}
-	return v.sync()
+	return v.syncProofs()
 }
 
 // clearDigests clears the digests that overlap extents. v.mu must be held.
@@ -226,7 +226,7 @@ func (v *catalog) outdateDiffering(c *chunk, regs []region) error {
 		v.outdateDigest(c.entry, page, slices.ContainsFunc(regionsOf(regs, page), func(r region) bool { return r.hasLost() }))
 	}
 	v.mu.Unlock()
-	return v.sync()
+	return v.syncProofs()
 }
 
 // syncDigests makes the digests of a group durable, including those of its unsynced writes.
@@ -242,7 +242,7 @@ func (d *Disk) syncDigests(g ashlar.PGID) error {
 		}
 		d.handles.releaseNow(c)
 	}
-	return d.catalog.sync()
+	return d.catalog.syncProofs()
 }
 
 // updateDigests stores the digests of the pages that were written. c.wmu must be held, or c unused.

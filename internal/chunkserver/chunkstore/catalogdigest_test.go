@@ -219,16 +219,38 @@ func TestADamagedFrameOfTheLogRevivesNoContentEpoch(t *testing.T) {
 	}
 }
 
+func TestADamagedFrameOfTheLogRevivesNoDeletedChunk(t *testing.T) {
+	x, _ := keepDigest(t, func(x *cataloged, logged int64) {
+		x.write(0, block, 4)
+		must(t, errors.Join(x.d.Delete(x.key), x.d.Abandon(), x.fs.Overwrite(x.d.catalog.log.path(), []byte("rot"), logged+20)))
+	})
+	if x.d.Has(x.key) {
+		t.Error("the deleted chunk is listed")
+	}
+}
+
 // I-15
 func TestADamagedEndOfTheLogRevivesNoDigest(t *testing.T) {
-	x, old := keepDigest(t, func(x *cataloged, logged int64) {
-		x.write(0, block, 4)
-		log := &x.d.catalog.log
-		must(t, x.d.marks.j.waitAll()) // as the next tick does
-		must(t, errors.Join(x.d.Abandon(), x.fs.Overwrite(log.path(), make([]byte, log.file.off-logged), logged)))
-	})
-	if x.proves(old) {
-		t.Error("the digest matches content that a synced write has replaced")
+	for name, epochFirst := range map[string]bool{"written in the new epoch": true, "written before the new epoch": false} {
+		t.Run(name, func(t *testing.T) {
+			x := newCataloged(t)
+			x.d.EnableDigests()
+			x.write(0, block, 3)
+			old, log := x.firstBlocks(), &x.d.catalog.log
+			next := GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 4}}
+			w := &Write{Len: block, Zero: true, ChunkSize: catalogedSize, Epoch: 3}
+			if epochFirst {
+				must(t, x.d.SetGroup(next))
+				w.Epoch++
+			}
+			logged := log.file.off
+			must(t, errors.Join(x.d.Write(x.key, w), x.d.SyncGroup(1), x.d.SetGroup(next), x.d.Abandon()))
+			must(t, x.fs.Overwrite(log.path(), make([]byte, log.file.off-logged), logged))
+			x.fs = x.fs.CrashClone(nil)
+			if x.open(); x.proves(old) {
+				t.Error("the digest matches content that a synced write has replaced")
+			}
+		})
 	}
 }
 

@@ -375,11 +375,16 @@ func (v *catalog) syncedNames(list []*entry) error {
 	if !urgent {
 		return v.flush()
 	}
+	return v.syncProofs()
+}
+
+// syncProofs is sync for records that outdate a digest or a content epoch. The journal of marks then
+// names their frame. Otherwise damage of the log's end would look like a torn append (I-15).
+func (v *catalog) syncProofs() error {
 	if err := v.sync(); err != nil {
 		return err
 	}
-	// Otherwise damage of the log's end would look like a torn append for as long as the chunk stays marked.
-	return v.d.marks.noteCatalog(false)
+	return v.d.marks.noteCatalog(true)
 }
 
 // release logs that the files of chunks are about to be removed or renamed, or that a file is about to

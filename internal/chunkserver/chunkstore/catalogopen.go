@@ -41,6 +41,7 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 			d.log.Warn("cannot use the directory of the setting disk.catalog; the chunk catalog is kept on the disk itself", "err", err)
 		}
 	}
+	var known []Key
 	log, err := d.readCatalogLog(marks)
 	switch {
 	case ashlar.KindOf(err) == ashlar.Version:
@@ -51,6 +52,9 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 		// other replicas.
 		d.table.forget()
 		d.table.saved = false
+		if log != nil {
+			known, log = slices.SortedFunc(maps.Keys(log.tail), compareKeys), nil
+		}
 	}
 	o := &catalogOpening{log: log, upgrade: log != nil && v.id == 0, dirty: map[Key]extents{}}
 	if log == nil || o.upgrade {
@@ -65,12 +69,20 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 	if err := v.restore(log, o.upgrade); err != nil {
 		return nil, err
 	}
+	for _, k := range known { // a rebuild alone would take a missing file for a hole (I-15)
+		if !d.isGone(d.chunkPath(k)) {
+			continue
+		}
+		if err := v.adopt(k, true); err != nil {
+			return nil, err
+		}
+	}
 	o.adjusted = v.memory != "" && v.memory == marks.memory
 	return o, v.examine(o, marks)
 }
 
 // readCatalogLog reads the catalog's log, or the inventory if an older release has used the disk last.
-// It returns nil if the disk should have neither.
+// It returns nil if the disk should have neither. A log with a gap and an intact end comes with an error.
 func (d *Disk) readCatalogLog(marks *loadedMarks) (*replayed, error) {
 	name, magic := catalogLogName, catalogMagic
 	if d.id.catalog == 0 {
@@ -95,11 +107,15 @@ func (d *Disk) readCatalogLog(marks *loadedMarks) (*replayed, error) {
 		return nil, fmt.Errorf("%s belongs to another disk or to an earlier catalog", name)
 	}
 	for _, frame := range []uint32{marks.catalogFrame(d.id.catalog), d.table.catalogFrame()} {
-		if frame != 0 && precedes(log.last, frame) {
+		switch {
+		case frame == 0:
+		case precedes(log.end, frame):
 			return nil, fmt.Errorf("%s is damaged, or was restored from an older copy", name)
+		case precedes(log.last, frame):
+			err = fmt.Errorf("%s is damaged", name)
 		}
 	}
-	return log, nil
+	return log, err
 }
 
 // restore fills a catalog that is not shared yet from its log, which may be nil, and its tables.

@@ -23,6 +23,9 @@ type replayed struct {
 	torn bool
 	// later has the content epochs in the intact frames after that gap.
 	later map[Key]ashlar.Epoch
+	// tail has the durable chunks that exist according to the frames after the last gap. end is the last of these frames.
+	tail map[Key]bool
+	end  uint32
 }
 
 // replayLog reads a log up to its first bad frame.
@@ -43,6 +46,10 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 		}
 		bodies, err := splitRecords(nil, records)
 		r.torn = r.torn || at > catalogStart && number != r.last+1
+		if r.torn && (r.tail == nil || number != r.end+1) {
+			r.tail = map[Key]bool{}
+		}
+		r.end = number
 		for i := 0; i < len(bodies) && err == nil; i++ {
 			err = r.apply(bodies[i])
 		}
@@ -65,10 +72,14 @@ func (r *replayed) apply(body []byte) error {
 	switch k := rec.key; {
 	case rec.kind == recordInDoubt, r.torn && rec.kind == recordRemoved:
 		r.entries[k] = &entry{key: k, state: vacant}
+		delete(r.tail, k)
 	case rec.kind == inventoryRemoval:
 		delete(r.entries, k)
 	case r.torn && rec.kind == recordChunk:
 		r.later[k] = max(r.later[k], rec.row.epoch)
+		if rec.row.durable {
+			r.tail[k] = true
+		}
 	case r.torn:
 	case rec.kind == recordState, rec.kind == inventoryOpening:
 		r.state = new(rec.state)

@@ -38,6 +38,9 @@ type marks struct {
 	grains map[ashlar.LayerID]uint64 // the tickets of the range marks, by first layer
 	tokens int                       // see growthBurst
 	base   int64                     // size of the log after its last rewriting
+	// notedFrame and notedTicket describe the last record of noteCatalog.
+	notedFrame  uint32
+	notedTicket uint64
 
 	// Changing suspects needs both mu and suspectMu. Readers take only suspectMu, because mu is held
 	// while the log is rewritten.
@@ -294,7 +297,10 @@ func (m *marks) catalogMark() []byte {
 // wait is set.
 func (m *marks) noteCatalog(wait bool) error {
 	m.mu.Lock()
-	ticket := m.j.add(m.catalogMark())
+	if frame := m.d.catalog.log.synced.Load(); frame != m.notedFrame {
+		m.notedFrame, m.notedTicket = frame, m.j.add(m.catalogMark())
+	}
+	ticket := m.notedTicket
 	m.mu.Unlock()
 	if !wait {
 		return nil
