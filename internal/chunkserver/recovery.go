@@ -139,7 +139,7 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m) })
 }
 
-// findUpToDate notes the replicas that have missed no change. The masters forget them at the next one.
+// findUpToDate records the replicas that have missed no change. The masters forget them at the next one.
 func (v *recovery) findUpToDate(ctx context.Context) error {
 	t := v.t
 	if !t.d.store.InventoryRebuilt(t.group) {
@@ -149,10 +149,7 @@ func (v *recovery) findUpToDate(ctx context.Context) error {
 	if err := (repairCluster{t, v.epoch}).AskLeader(ctx, &wire.FindUpToDate{Group: t.group}, &found); err != nil && !errors.Is(err, ashlar.Unsupported) {
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.upToDate = append(t.upToDate, found.Disks...)
-	return nil
+	return t.guarded(v.epoch, func() error { return t.d.store.AddUpToDate(t.group, found.Disks, v.epoch) })
 }
 
 func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {

@@ -36,16 +36,14 @@ type replica struct {
 	jobs      map[ashlar.DiskID]*job
 	recovered bool         // suspect chunks were verified
 	before    ashlar.Epoch // the result of lastActiveEpoch when the replica was made
-	// upToDate are the members that had missed no change when the catalog was rebuilt.
-	upToDate []ashlar.DiskID
-	noRoom   clock.Time // until when a member is taken to be full, 0 if none was found so; guarded by mu
-	asking   sync.Mutex // whether it still is; one write asks, and others wait
-	closing  bool
-	notices  commitNotices
-	renewal  renewal
-	yielded  clock.Time // when it last agreed to hand over the primary's role; 0 for never
-	permits  permits
-	scrubs   scrub.Tracker
+	noRoom    clock.Time   // until when a member is taken to be full, 0 if none was found so; guarded by mu
+	asking    sync.Mutex   // whether it still is; one write asks, and others wait
+	closing   bool
+	notices   commitNotices
+	renewal   renewal
+	yielded   clock.Time // when it last agreed to hand over the primary's role; 0 for never
+	permits   permits
+	scrubs    scrub.Tracker
 
 	target resyncTarget
 

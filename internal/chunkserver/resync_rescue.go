@@ -72,16 +72,13 @@ func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member as
 	if err := t.announce(ctx, r.Epoch); err != nil {
 		return err
 	}
-	t.mu.Lock()
-	upToDate := slices.Contains(t.upToDate, member)
-	t.mu.Unlock()
 	for _, name := range keys {
 		k := t.key(name)
 		err := t.withChunk(ctx, k, r.Epoch, func() error {
 			if gone, err := truncated(k); err != nil || gone || t.gateHole(k.Layer) != nil || t.d.store.Has(k) {
 				return err
 			}
-			return r.Rescue(ctx, k, member, upToDate)
+			return r.Rescue(ctx, k, member, t.d.store.WasUpToDate(t.group, member))
 		})
 		if unlessDamage(err) != nil {
 			return err

@@ -64,6 +64,46 @@ func TestAnOutdatedChunkDoesNotReplaceAFileThatWasLostWithItsCatalog(t *testing.
 	})
 }
 
+// I-15, I-16
+func TestARestartKeepsTheUpToDateReplicasOfOneRebuild(t *testing.T) {
+	for name, tc := range map[string]struct {
+		stop      func(*node)
+		lostAgain bool
+	}{
+		"stop":           {(*node).stop, false},
+		"kill":           {(*node).kill, false},
+		"power loss":     {(*node).losePower, false},
+		"second rebuild": {(*node).stop, true},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			n := c.nodes[0]
+			c.awaitCommits()
+			c.leave(1)
+			c.mustRead(1, 5, 0, 0, want)
+			n.stop()
+			n.damageChunk(t, 5, "file")
+			n.remove(t, "disk/catalog.log")
+			n.start()
+			for range 2 {
+				c.mustRead(1, 6, 0, 0, make([]byte, 4096)) // it waits for the end of the recovery
+				if tc.lostAgain {
+					c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+				}
+				if tc.stop(n); tc.lostAgain {
+					n.loseFileAndCatalog(t)
+				}
+				n.start()
+			}
+			if c.rejoin(1, 2); tc.lostAgain {
+				c.wantUnreadable(5, 0)
+			} else {
+				c.wantStored(5, want, 0, 1)
+			}
+		})
+	}
+}
+
 // The masters drain a disk for damage that it has not inherited.
 func TestAnUnfinishedDeletionDoesNotCountAgainstADiskWithARebuiltCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

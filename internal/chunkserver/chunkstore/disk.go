@@ -246,7 +246,7 @@ func (d *Disk) TakeWritten() bool { return d.modified.Swap(false) }
 // than is recorded with WrongCluster.
 func (d *Disk) SetHistory(h ashlar.History) error {
 	if old := d.History(); old != 0 && h > old {
-		if err := d.suspectUnfinished(); err != nil {
+		if err := cmp.Or(d.suspectUnfinished(), d.marks.forgetUpToDate()); err != nil {
 			return err
 		}
 	}

@@ -24,7 +24,8 @@ import (
 //	28  reserved  u32, zero
 //
 // A record of kind 5 for group 0, which no chunk has, says that the catalog with the ID "layer" has
-// synced its log up to the frame "value". Releases before 0.9.0 ignore it.
+// synced its log up to the frame "value". Releases before 0.9.0 ignore it. One for layer 0 and an index
+// above 0 names an up-to-date replica (uptodate.go). Releases before 0.13.0 ignore it.
 const (
 	markBoot      = 1
 	markChunk     = 2
@@ -118,6 +119,7 @@ type loadedMarks struct {
 	// blanket says that the ranges cover all their chunks, and not only the new ones.
 	blanket  bool
 	suspects map[Key]suspicion
+	upToDate map[Key]ashlar.Epoch
 	damaged  bool // marks are missing
 	catalog  mark // the last one about the catalog
 }
@@ -131,7 +133,7 @@ func (l *loadedMarks) catalogFrame(id uint64) uint32 {
 }
 
 func readMarks(bodies [][]byte, damaged bool) (*loadedMarks, error) {
-	l := &loadedMarks{chunks: map[Key]extents{}, suspects: map[Key]suspicion{}, damaged: damaged}
+	l := &loadedMarks{chunks: map[Key]extents{}, suspects: map[Key]suspicion{}, upToDate: map[Key]ashlar.Epoch{}, damaged: damaged}
 	for _, b := range bodies {
 		m, err := decodeMark(b)
 		if err != nil {
@@ -175,6 +177,8 @@ func (l *loadedMarks) apply(m *mark) {
 		delete(l.suspects, m.key)
 		if m.key.Group == 0 {
 			l.catalog = *m
+		} else if m.key.Layer == 0 && m.key.Index != 0 {
+			l.upToDate[m.key] = ashlar.Epoch(m.value)
 		}
 	}
 }

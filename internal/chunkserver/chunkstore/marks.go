@@ -41,6 +41,7 @@ type marks struct {
 	// notedFrame and notedTicket describe the last record of noteCatalog.
 	notedFrame  uint32
 	notedTicket uint64
+	upToDate    map[Key]ashlar.Epoch // see uptodate.go
 
 	// Changing suspects needs both mu and suspectMu. Readers take only suspectMu, because mu is held
 	// while the log is rewritten.
@@ -282,6 +283,11 @@ func (m *marks) records() [][]byte {
 	for _, keys := range m.suspects {
 		for k, s := range keys {
 			bodies = s.appendRecords(bodies, k)
+		}
+	}
+	for k, rebuiltIn := range m.upToDate {
+		if m.wasUpToDate(k) {
+			bodies = append(bodies, encodeUpToDate(k, rebuiltIn))
 		}
 	}
 	return append(bodies, m.catalogMark())

@@ -75,6 +75,9 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	}
 	trusted := survived && !loaded.damaged && d.table.name() != "" // lost marks may have named suspects
 	d.bootChanged = !trusted && d.id.owner > 1
+	if m.upToDate = loaded.upToDate; m.upToDate == nil || loaded.damaged {
+		m.upToDate = map[Key]ashlar.Epoch{}
+	}
 	for k, s := range loaded.suspects {
 		m.addSuspect(k, s)
 	}

@@ -1,0 +1,63 @@
+package chunkstore
+
+import "github.com/ashlarfs/ashlar"
+
+// The masters forget a group's up-to-date replicas at its next change. A rebuilt catalog needs them until
+// they return (I-16), so the journal of marks records them with the epoch of that rebuild.
+
+// upToDateKey names a replica in the journal. No chunk has layer 0, and no disk has the number 0.
+func upToDateKey(g ashlar.PGID, disk ashlar.DiskID) Key { return Key{Group: g, Index: uint32(disk)} }
+
+func encodeUpToDate(k Key, rebuiltIn ashlar.Epoch) []byte {
+	return (&mark{kind: markUnsuspect, key: k, value: uint64(rebuiltIn)}).encode()
+}
+
+// rebuildEpoch returns the epoch in which a group's rebuild began, or 0 if InventoryRebuilt is false.
+func (v *catalog) rebuildEpoch(g ashlar.PGID) ashlar.Epoch {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if s := v.groups[g]; s != nil && s.unproven {
+		return s.rebuiltIn
+	}
+	return 0
+}
+
+// AddUpToDate durably records replicas that have missed no change of a group before an epoch.
+func (d *Disk) AddUpToDate(g ashlar.PGID, disks []ashlar.DiskID, epoch ashlar.Epoch) error {
+	m, rebuiltIn := d.marks, d.catalog.rebuildEpoch(g)
+	if rebuiltIn >= epoch { // a change and a second rebuild could follow in the same epoch
+		return nil
+	}
+	m.mu.Lock()
+	for _, disk := range disks {
+		k := upToDateKey(g, disk)
+		m.upToDate[k] = rebuiltIn
+		m.j.add(encodeUpToDate(k, rebuiltIn))
+	}
+	m.mu.Unlock()
+	return m.j.waitAll()
+}
+
+// WasUpToDate reports whether a replica had missed no change when the group's current rebuild began.
+func (d *Disk) WasUpToDate(g ashlar.PGID, disk ashlar.DiskID) bool {
+	d.marks.mu.Lock()
+	defer d.marks.mu.Unlock()
+	return d.marks.wasUpToDate(upToDateKey(g, disk))
+}
+
+// wasUpToDate needs m.mu.
+func (m *marks) wasUpToDate(k Key) bool {
+	return m.upToDate[k] != 0 && m.upToDate[k] == m.d.catalog.rebuildEpoch(k.Group)
+}
+
+// forgetUpToDate durably cancels all records, because restored masters can issue the numbers of groups
+// and disks again.
+func (m *marks) forgetUpToDate() error {
+	m.mu.Lock()
+	for k := range m.upToDate {
+		m.j.add(encodeUpToDate(k, 0))
+	}
+	clear(m.upToDate)
+	m.mu.Unlock()
+	return m.j.waitAll()
+}
