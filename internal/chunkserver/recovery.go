@@ -165,5 +165,11 @@ func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.
 	if err := store.TouchSuspect(k, v.epoch); err != nil {
 		return err
 	}
+	// Unsynced extents would stay marked, so another power loss would clear the digests of their unresolved blocks (I-16).
+	if store.Unresolved().Has(k) {
+		if err := store.SyncLayer(k.Group, k.Layer); err != nil {
+			return err
+		}
+	}
 	return store.ClearSuspect(k)
 }
