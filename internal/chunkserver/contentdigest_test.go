@@ -3,6 +3,8 @@ package chunkserver
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // I-15, I-16
@@ -222,4 +224,45 @@ func TestTheBytesUnderAZeroedRecordRepairAnotherReplicaAfterAPowerLoss(t *testin
 		c.rejoin(1, 2)
 		c.wantStored(5, want, 0, 1)
 	})
+}
+
+// The other replica has the last change only from an unfinished resync. I-15, I-16
+func TestAFileThatWasWrittenAloneReturnsIfItsDigestSurvivesTheCrash(t *testing.T) {
+	for name, tc := range map[string]struct {
+		crash                 func(*node)
+		laterWrite, recovered bool
+	}{
+		"kill":               {(*node).kill, false, true},
+		"power loss":         {(*node).losePower, false, true},
+		"kill after a write": {(*node).kill, true, true},
+		// The catalog's log may lack a further synced write of that epoch.
+		"power loss after a write": {(*node).losePower, true, false},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			n, other := c.nodes[0], c.nodes[1]
+			write := func() {
+				c.mustWrite(1, 5, 0, 0, want[:4096])
+				c.mustSync(5)
+			}
+			c.leave(1)
+			copy(want, pattern(4096, 9))
+			write()
+			refusing := other.refuse(isMessage[*wire.CatchupEnd])
+			other.start()
+			c.wantStored(5, want, 1)
+			if c.leave(1); tc.laterWrite {
+				write()
+			}
+			tc.crash(n)
+			n.damageChunk(t, 5, "file")
+			n.start()
+			refusing.Store(false)
+			if c.rejoin(1, 2); !tc.recovered {
+				c.wantUnreadable(5, 0)
+				c.salvage(5)
+			}
+			c.wantStored(5, want, 0, 1)
+		})
+	}
 }
