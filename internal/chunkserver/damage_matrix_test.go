@@ -70,23 +70,25 @@ var regressions = []string{
 	"snapshot overwrite stop1 shrink [zeros 0:10] grow start1",
 	"snapshot overwrite stop1 [record 0:10] write sync off0 start0 start1",
 	"snapshot overwrite stop1 [file 0:10] trim start1",
+	"snapshot write sync off1 [file 0:5] off0 start0 read off0 start0 start1",
+	"cut0 [blocks 1:5] off0 shrink start0 grow",
 }
 
-// unproven are the cases that violate I-16, because nothing identifies the other replica's copy as current.
-// Their reads may fail, but must not return wrong data.
-var unproven = []string{
-	// Only one replica has made the truncation, so the fingerprint or digest describes another version.
-	"stop1 shrink [file 0:5] grow start1",
-	"cut0 [blocks 1:5] off0 shrink start0 grow",
-	"cut0 [file 1:5] off0 shrink start0 grow",
-	"snapshot overwrite stop1 shrink [file 0:10] grow start1",
-	"snapshot overwrite cut0 [blocks 1:10] off0 shrink start0 grow",
-	"snapshot overwrite cut0 [file 1:10] off0 shrink start0 grow",
-	// The digest includes an unsynced write that the other replica has lost.
-	"write [file 1:5] off0 start0",
-	"snapshot overwrite write [file 1:10] off0 start0",
-	// The second power loss comes in the epoch in which the chunk was verified.
-	"snapshot write sync off1 [file 0:5] off0 start0 read off0 start0 start1",
+// unproven are the cases in which Ashlar cannot identify the other replica's copy as current. Their reads
+// fail until a salvage returns that copy. The value is the step that the copy lacks.
+var unproven = map[string]string{
+	// These violate I-16. Only one replica has made the truncation, so the fingerprint or digest describes
+	// another version.
+	"stop1 shrink [file 0:5] grow start1":                           "shrink",
+	"snapshot overwrite stop1 shrink [file 0:10] grow start1":       "shrink",
+	"cut0 [blocks 1:5] off0 shrink start0 grow":                     "",
+	"cut0 [file 1:5] off0 shrink start0 grow":                       "",
+	"snapshot overwrite cut0 [blocks 1:10] off0 shrink start0 grow": "",
+	"snapshot overwrite cut0 [file 1:10] off0 shrink start0 grow":   "",
+	// These are undecidable. The other replica has lost a write that the digest includes. A write to any
+	// other block of the page can leave the same digest.
+	"write [file 1:5] off0 start0":                     "write",
+	"snapshot overwrite write [file 1:10] off0 start0": "write",
 }
 
 // damageCase is one run of a script.
@@ -111,7 +113,7 @@ func runDamageMatrix(t *testing.T, replicas int, scripts ...string) {
 					name := d.name(steps)
 					seed := crc32.ChecksumIEEE([]byte(name))
 					if steps[d.at] == "*" && (!testing.Short() || seed%sampleRate == 0 || slices.Contains(regressions, name)) {
-						runInBubble(t, name, func(t *testing.T) { d.run(newScriptedFile(t, replicas, seed), steps) })
+						d.test(t, replicas, seed, steps)
 					}
 				}
 			}
@@ -126,9 +128,33 @@ func (d damageCase) name(steps []string) string {
 	return strings.ReplaceAll(strings.Join(steps, " "), "* ", "")
 }
 
-func (d damageCase) run(f *scriptedFile, steps []string) {
-	f.mayBeUnreadable = slices.Contains(unproven, d.name(steps))
+func (d damageCase) test(t *testing.T, replicas int, seed uint32, steps []string) {
+	name := d.name(steps)
+	runInBubble(t, name, func(t *testing.T) {
+		f := newScriptedFile(t, replicas, seed)
+		d.run(f, steps)
+		f.mergeAndRead()
+	})
+	if _, ok := unproven[name]; !ok {
+		return
+	}
+	for primary := range replicas {
+		runInBubble(t, fmt.Sprint(name, " salvage", primary), func(t *testing.T) {
+			f := newScriptedFile(t, replicas, seed)
+			f.salvageAndRead(primary, d.run(f, steps))
+			f.mergeAndRead()
+		})
+	}
+}
+
+// run returns the content of the undamaged replica.
+func (d damageCase) run(f *scriptedFile, steps []string) (kept []byte) {
+	missed, ok := unproven[d.name(steps)]
+	kept, f.mayBeUnreadable = f.want, ok
 	for i, step := range steps {
+		if step == missed {
+			kept = slices.Clone(f.want)
+		}
 		if i == d.at {
 			f.nodes[d.node].damageChunk(f.t, d.layer, d.damage)
 		} else if step != "*" {
@@ -137,12 +163,31 @@ func (d damageCase) run(f *scriptedFile, steps []string) {
 		synctest.Wait()
 	}
 	f.readEverywhere()
+	return kept
+}
+
+func (f *scriptedFile) mergeAndRead() {
 	if f.top == 10 {
 		f.snapshot = nil
 		f.remove(11)
 		f.merge(5, 10)
 		f.readEverywhere()
 	}
+}
+
+// salvageAndRead checks that a salvage gives the unreadable blocks the content that a replica has kept.
+func (f *scriptedFile) salvageAndRead(primary int, kept []byte) {
+	f.lead(primary)
+	for off := uint32(0); int(off) < len(kept); off += 4096 {
+		if _, err := f.read(1, f.top, 0, off, 4096); err != nil {
+			copy(f.want[off:][:4096], kept[off:])
+		}
+	}
+	if got := f.salvage(f.top); got.Blocks == 0 || got.Cause != "" {
+		f.t.Fatalf("salvage: %+v", got)
+	}
+	f.mayBeUnreadable = false
+	f.readEverywhere()
 }
 
 // scriptedFile is a file of one chunk, and its expected content.

@@ -267,6 +267,10 @@ func (e *Evidence) salvaged() Choice {
 	}
 	hasBytes := func(b *wire.Block) bool { return len(b.Data) > 0 && !isZeros(b.Data) }
 	best := Choice{Ambiguous, chunkstore.Data, e.Own.Data, -1}
+	// A copy that ends exactly at the truncation has very likely made it, which needs an intact block.
+	if i := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Place == SameLayer && endsAt(c.Data, e.Own.Keep) }); i >= 0 && !endsAt(e.Own.Data, e.Own.Keep) {
+		return Choice{Ambiguous, chunkstore.Data, e.Copies[i].Data, i}
+	}
 	if hasBytes(&e.Own) {
 		return best
 	}
@@ -292,6 +296,9 @@ func (e *Evidence) salvaged() Choice {
 var zeros [ashlar.BlockSize]byte
 
 func isZeros(p []byte) bool { return bytes.Equal(p, zeros[:]) }
+
+// endsAt reports whether a block has n bytes of data, followed only by zeros. It is false if n is 0.
+func endsAt(p []byte, n uint16) bool { return n != 0 && len(bytes.TrimRight(p, "\x00")) == int(n) }
 
 // truncated returns a block with zeros from keep on. keep 0 leaves it whole.
 func truncated(p []byte, keep uint16) []byte {
