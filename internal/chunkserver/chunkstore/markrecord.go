@@ -25,7 +25,7 @@ import (
 //
 // A record of kind 5 for group 0, which no chunk has, says that the catalog with the ID "layer" has
 // synced its log up to the frame "value". Releases before 0.9.0 ignore it. One for layer 0 and an index
-// above 0 names an up-to-date replica (uptodate.go). Releases before 0.13.0 ignore it.
+// above 0 names an up-to-date replica (uptodate.go). Releases before 0.14.0 ignore it.
 const (
 	markBoot      = 1
 	markChunk     = 2
