@@ -72,6 +72,7 @@ var regressions = []string{
 	"snapshot overwrite stop1 [file 0:10] trim start1",
 	"snapshot write sync off1 [file 0:5] off0 start0 read off0 start0 start1",
 	"cut0 [blocks 1:5] off0 shrink start0 grow",
+	"snapshot overwrite cut0 [file 1:10] off0 shrink start0 grow",
 }
 
 // unproven are the cases in which Ashlar cannot identify the other replica's copy as current. Their reads
@@ -138,6 +139,12 @@ func (d damageCase) test(t *testing.T, replicas int, seed uint32, steps []string
 	if _, ok := unproven[name]; !ok {
 		return
 	}
+	runInBubble(t, name+" merge salvage", func(t *testing.T) {
+		f := newScriptedFile(t, replicas, seed)
+		kept := d.run(f, steps)
+		f.mergeAndRead()
+		f.salvageAndRead((d.node+1)%replicas, kept)
+	})
 	for primary := range replicas {
 		runInBubble(t, fmt.Sprint(name, " salvage", primary), func(t *testing.T) {
 			f := newScriptedFile(t, replicas, seed)

@@ -234,6 +234,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 		if err == nil {
 			err = d.Fill(into, 0, info.ChunkSize, epoch)
 		}
+		if err == nil {
+			err = keepLowerBytes(d, from, into, epoch)
+		}
 		if err == nil { // a member that loses the lower chunk in a catch-up may have missed a Fill of an earlier epoch
 			err = d.Touch(into, epoch, nil)
 		}

@@ -77,3 +77,48 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 	}
 	return checkMovable(d, k)
 }
+
+// keepLowerBytes precedes the removal of a lower chunk. An unresolved upper block that has neither a
+// fingerprint nor bytes may have been absent, so that the lower block is current. It gets those bytes for a
+// salvage, as in a downward merge, and stays unresolved.
+func keepLowerBytes(d *Disk, lower, upper Key, epoch ashlar.Epoch) error {
+	regs, err := d.allRecords(upper)
+	for i := 0; i < len(regs) && err == nil; i++ {
+		if regs[i].hasLost() {
+			err = keepLowerRegion(d, lower, upper, uint32(i)*ashlar.RegionSize, epoch)
+		}
+	}
+	return err
+}
+
+func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) error {
+	below, err := d.Inspect(lower, off, ashlar.RegionSize)
+	if err != nil {
+		return err
+	}
+	own, err := d.Inspect(upper, off, ashlar.RegionSize)
+	if err != nil {
+		return err
+	}
+	for _, r := range blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
+		b := &own.List[i]
+		return b.State == Lost && !b.Is(wire.BlockKnown) && isZero(b.Data) && !isZero(below.List[i].Data)
+	}) {
+		first, run := int(r.Off/block), *own
+		run.Off, run.List = off+r.Off, own.List[first:][:r.Len/block]
+		// The records go first. Their old flags would let an outdated replica confirm the new bytes (I-15).
+		for i, b := range run.List {
+			run.List[i] = wire.Block{State: Lost, Keep: b.Keep}
+		}
+		if err := cmp.Or(d.Store(upper, &run, true, epoch), d.SyncChunk(upper)); err != nil {
+			return err
+		}
+		for i := range run.List {
+			run.List[i].Data = below.List[first+i].Data
+		}
+		if err := d.Store(upper, &run, true, epoch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
