@@ -100,9 +100,17 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 	if err != nil {
 		return err
 	}
+	c, err := d.get(upper)
+	if err != nil {
+		return err
+	}
+	defer d.handles.release(c)
+	p := make([]byte, block)
+	// Inspect omits both zeros and bytes that it cannot read. The latter may be the last copy.
+	empty := func(i int) bool { return c.state.Load() == opened && c.readBlocks(int(off/block)+i, p) && isZero(p) }
 	for _, r := range blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
 		b := &own.List[i]
-		return b.State == Lost && !b.Is(wire.BlockKnown) && isZero(b.Data) && !isZero(below.List[i].Data)
+		return b.State == Lost && !b.Is(wire.BlockKnown) && !isZero(below.List[i].Data) && empty(i)
 	}) {
 		first, run := int(r.Off/block), *own
 		run.Off, run.List = off+r.Off, own.List[first:][:r.Len/block]

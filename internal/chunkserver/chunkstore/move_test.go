@@ -1,0 +1,43 @@
+package chunkstore
+
+import (
+	"bytes"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// I-16
+func TestLowerBytesReplaceOnlyZerosThatCanBeRead(t *testing.T) {
+	var unreadable atomic.Value
+	mem, lower, upper := vfs.NewMem(), Key{1, 5, 0}, Key{1, 10, 0}
+	must(t, Format(mem, "/d", testCluster))
+	d, err := Open(Config{Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, FS: errfs.Wrap(mem, func(op errfs.Op) error {
+		if op.Kind == errfs.Read && op.Path == unreadable.Load() {
+			return syscall.EIO
+		}
+		return nil
+	})})
+	must(t, err)
+	defer d.Close()
+	must(t, d.Write(lower, imageWrite(0, 1)))
+	must(t, d.Write(lower, imageWrite(1, 1)))
+	must(t, d.Write(upper, imageWrite(0, 2)))
+	must(t, d.Store(upper, &wire.Blocks{ChunkSize: ashlar.ChunkSizeImage, List: []wire.Block{{State: Lost}, {State: Lost}}}, false, 1))
+	for _, path := range []string{d.chunkPath(upper), ""} {
+		unreadable.Store(path)
+		must(t, keepLowerRegion(d, lower, upper, 0, 2))
+	}
+	got, err := d.Inspect(upper, 0, 2*block)
+	must(t, err)
+	for i, want := range []byte{2, 1} {
+		if b := got.List[i]; b.State != Lost || !bytes.HasPrefix(b.Data, []byte{want}) {
+			t.Errorf("block %d has the state %d and the bytes %.1x, want it unresolved with %02x", i, b.State, b.Data, want)
+		}
+	}
+}
