@@ -188,6 +188,7 @@ var workloads = []struct {
 	{withStreams, (*worker).copyBucket},
 	{withRollbacks, (*worker).copyBucket},
 	{withOwnerQuotas, (*worker).changeOwners},
+	{withHandover, (*worker).runAttachedGuest},
 }
 
 // run starts the client's workers.

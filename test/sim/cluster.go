@@ -99,6 +99,7 @@ type Cluster struct {
 	service     standbyService
 	backupStore store.Memory
 	nbd         nbdDisk
+	handover    handoverDisk
 
 	replicaReads int // blocks that were read from one replica alone
 

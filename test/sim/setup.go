@@ -84,6 +84,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withSchedules) {
 		steps = append(steps, r.makeSchedules)
 	}
+	if r.c.conf.has(withHandover) {
+		steps = append(steps, r.makeHandoverImage)
+	}
 	if r.c.conf.has(withNBD) {
 		steps = append(steps, r.makeNBDImage)
 	}

@@ -175,7 +175,7 @@ func TestTheLimitsOfAnImageApplyToAConnectedClient(t *testing.T) {
 	s := a.connect()
 	slow := func() bool {
 		began := time.Now()
-		for range 3 {
+		for range 4 {
 			s.does("write 0 64k")
 			s.does("read 0 64k")
 		}

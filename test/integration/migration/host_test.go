@@ -34,7 +34,7 @@ func twoHosts(t *testing.T) (f *harness.Fixture, a, b *host) {
 	f.Check(harness.Exec(f.Ctx, "ld", "-m", "elf_i386", "-Ttext=0x7c00", "-e", "0x7c00", "--oformat=binary", "-o", raw, raw+".o"))
 	f.Check(os.Truncate(raw, 16<<20))
 	f.Ashlar("image", "import", raw, "vm")
-	f.Check(os.WriteFile(key, []byte(f.Ashlar("key", "create", "hosts", "--images", "default")), 0o600))
+	f.Ashlar("key", "create", "hosts", "--images", "default", "--output", key)
 	newHost := func(name string) *host {
 		h := &host{Fixture: f, dir: filepath.Join(f.Dir, name), key: key}
 		h.attach()

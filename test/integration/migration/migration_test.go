@@ -5,6 +5,7 @@ package migration
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -82,6 +83,14 @@ func TestACanceledMigrationLeavesTheSourceTheOwner(t *testing.T) {
 	}
 }
 
+func contents(f *harness.Fixture) string {
+	file := filepath.Join(f.T.TempDir(), "raw")
+	f.Ashlar("image", "export", "vm", file)
+	data, err := os.ReadFile(file)
+	f.Check(err)
+	return string(data)
+}
+
 func TestOfTwoGuestsTheOlderOneStaysFenced(t *testing.T) {
 	f, a, b := twoHosts(t)
 	for name, start := range map[string]func() *vm{
@@ -104,13 +113,13 @@ func TestOfTwoGuestsTheOlderOneStaysFenced(t *testing.T) {
 		older.fails()
 		newer.progresses(2 * ring)
 		newer.stop(syscall.SIGTERM) // the image has no owner now
-		data, writes := f.Ashlar("image", "export", "vm", "-"), older.count('.')
+		data, writes := contents(f), older.count('.')
 		older.fails()
 		a.awaitListed("fenced")
 		a.image("detach", "vm", "--force")
 		a.attach()
 		older.fails()
-		if older.count('.') != writes || older.count('X') != 0 || f.Ashlar("image", "export", "vm", "-") != data {
+		if older.count('.') != writes || older.count('X') != 0 || contents(f) != data {
 			t.Fatal("the older guest has used the image after the takeover")
 		}
 		older.stop(syscall.SIGKILL)
@@ -151,14 +160,17 @@ func TestAGuestOutlivesItsServerAndItsSession(t *testing.T) {
 
 func TestTheDiskOfARunningGuestGrows(t *testing.T) {
 	f, a, _ := twoHosts(t)
-	v := a.boot()
+	idle := a.startQEMU("-boot", "order=a,strict=on") // it finds no floppy disk
+	busy := a.boot()
 	f.Ashlar("image", "resize", "vm", "1GiB")
 	a.image("reattach", "vm")
-	v.qmp("stop") // its flush makes even an idle QEMU reconnect
-	v.qmp("cont")
-	v.qmp("block_resize", "device", "disk", "size", 1<<30)
-	if disks := v.qmp("query-block"); !strings.Contains(disks, `"virtual-size": 1073741824`) {
-		t.Error(disks)
+	for _, v := range []*vm{idle, busy} {
+		v.qmp("stop") // its flush makes even an idle QEMU reconnect
+		v.qmp("cont")
+		v.qmp("block_resize", "device", "disk", "size", 1<<30)
+		if disks := v.qmp("query-block"); !strings.Contains(disks, `"virtual-size": 1073741824`) {
+			t.Error(disks)
+		}
 	}
-	v.progresses(ring)
+	busy.progresses(ring)
 }
