@@ -23,6 +23,8 @@ import (
 func newImageAttachCmds(g *global) []*cobra.Command {
 	serve := &cobra.Command{
 		Use: attach.ServeCommand + " ID", Hidden: true, Args: args(1, 1),
+		Short: "run the server of an attached image",
+		Long:  "\"ashlar image attach\" starts this command.\n\n" + exits(exitOK, exitFailed, exitUsage),
 		RunE: onHost(func(c *cobra.Command, h *attach.Host, a []string) error {
 			return h.Serve(c.Context(), a[0], slog.New(slog.NewTextHandler(g.Err, nil)))
 		}),

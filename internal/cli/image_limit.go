@@ -15,13 +15,14 @@ import (
 
 type imageLimitOptions struct {
 	iops      uint64
-	bandwidth string
+	bandwidth uint64
 	burst     time.Duration
 	given     func(flag string) bool
 }
 
 func newImageLimitCmd(g *global) *cobra.Command {
 	var o imageLimitOptions
+	var bandwidth string
 	c := &cobra.Command{
 		Use: "limit IMAGE", Short: "limit the IOPS and bandwidth of an image",
 		Long: `Changes the given limits of an image, and prints all of them. They apply at once
@@ -32,13 +33,17 @@ not inherit them.
 		Example: `  ashlar image limit vms/web --iops 500 --bandwidth 100MiB --burst 10s
   ashlar image limit vms/web --iops 0 --bandwidth 0`,
 		Args: args(1, 1), ValidArgsFunction: g.completeImages,
-		RunE: func(c *cobra.Command, a []string) error {
-			o.given = c.Flags().Changed
+		RunE: func(c *cobra.Command, a []string) (err error) {
+			if o.given = c.Flags().Changed; o.given("bandwidth") {
+				if o.bandwidth, err = config.ParseSize(bandwidth); err != nil {
+					return usagef("--bandwidth: %v", err)
+				}
+			}
 			return g.images(c.Context(), func(cl *client.Client) error { return runImageLimit(c.Context(), g, cl, o, a[0]) })
 		},
 	}
 	c.Flags().Uint64Var(&o.iops, "iops", 0, "maximum requests per second; 0 means no limit")
-	c.Flags().StringVar(&o.bandwidth, "bandwidth", "", "maximum bytes per second, such as 100MiB; 0 means no limit")
+	c.Flags().StringVar(&bandwidth, "bandwidth", "", "maximum bytes per second, such as 100MiB; 0 means no limit")
 	c.Flags().DurationVar(&o.burst, "burst", 0, "allow bursts, by saving up unused I/O for at most this time (default 1s)")
 	return c
 }
@@ -53,9 +58,7 @@ func runImageLimit(ctx context.Context, g *global, cl *client.Client, o imageLim
 		l.IOPS = o.iops
 	}
 	if o.given("bandwidth") {
-		if l.Bandwidth, err = config.ParseSize(o.bandwidth); err != nil {
-			return usagef("--bandwidth: %v", err)
-		}
+		l.Bandwidth = o.bandwidth
 	}
 	if o.given("burst") || l.IOPS == 0 && l.Bandwidth == 0 {
 		l.BurstMS = uint64(o.burst.Milliseconds())

@@ -44,7 +44,7 @@ func TestAGuestMigratesFiftyTimes(t *testing.T) {
 			source.progresses(2)
 		}
 		source.qmp("migrate", "uri", destination.incoming)
-		destination.progresses(5) // the source still runs, so its server must hand the image over
+		destination.progresses(5) // the source is still connected, so its server must hand the image over
 		source.stop(syscall.SIGTERM)
 		source.progresses(0)
 		source, from, to = destination, to, from
