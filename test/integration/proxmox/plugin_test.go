@@ -161,6 +161,7 @@ func templates(a, b *host) {
 	a.returns(`["ashlar:vm-131-disk-1"]`, "rename_volume", config, storage, "vm-132-disk-0", 131, nil)
 	a.io("vm-131-disk-0", "read -P 2 0 4k")
 	a.io("vm-131-disk-1", "read -P 1 0 1M")
+	a.call("volume_resize", config, storage, "vm-131-disk-1", 32<<30, nil) // while its template is in the trash
 }
 
 func resize(a, b *host) {
