@@ -15,6 +15,7 @@ func (r *run) disturb() error {
 	}
 	r.c.origin = time.Now()
 	r.startInitiators()
+	r.startPublishing()
 	for _, k := range r.mounters {
 		k.run(r.schedule)
 	}

@@ -235,7 +235,7 @@ func (r *run) readDisk() error {
 		d := r.newInitiator(0, r.rec, m.name)
 		for block := range diskBlocks + 1 {
 			if err := eventually(repairTimeout, func() error { return r.c.unlessDamaged(d.read(block)) }); err != nil {
-				return fmt.Errorf("read of %s through %s at the end: %w", diskKey(block), m.name, err)
+				return fmt.Errorf("read of %s through %s at the end: %w", d.keyOf(block), m.name, err)
 			}
 		}
 		if err := d.checkReservation(); err != nil {

@@ -37,12 +37,18 @@ type initiator struct {
 	conn     *iscsitest.Conn
 	seen     [diskBlocks + 1]uint64
 	open     map[string]int // by block: changes that it gave up and that may be made yet
+
+	target   iscsitest.Options
+	lun      uint8  // of the first blocks
+	prefix   string // of the blocks' keys in the history
+	writer   int    // its process in the history, which is no session of a client
+	fencedAt int64  // when its image was unpublished, or 0
 }
 
 // lunOf is the logical unit of a block.
-func lunOf(block int) [8]byte { return [8]byte{1: byte(1 + block/diskBlocks)} }
+func (i *initiator) lunOf(block int) [8]byte { return [8]byte{1: i.lun + byte(block/diskBlocks)} }
 
-func diskKey(block int) string { return fmt.Sprintf("disk/%d", block) }
+func (i *initiator) keyOf(block int) string { return fmt.Sprintf("%s/%d", i.prefix, block) }
 
 // newInitiator makes an initiator with paths through some gateways.
 func (r *run) newInitiator(n int, rec *history.Recorder, paths ...string) *initiator {
@@ -51,7 +57,8 @@ func (r *run) newInitiator(n int, rec *history.Recorder, paths ...string) *initi
 	k.stop = make(chan struct{})
 	i := &initiator{
 		worker: &worker{client: k, id: 10 * k.id, rng: rand.New(rand.NewPCG(r.c.conf.Seed, uint64(2000+10*k.id)))},
-		paths:  paths, open: map[string]int{},
+		paths:  paths, open: map[string]int{}, lun: 1, prefix: "disk", writer: -k.id,
+		target: iscsitest.Options{Target: diskTarget, Initiator: "iqn.2026-01.com.example:" + k.name},
 	}
 	i.path = n % len(paths)
 	return i
@@ -138,7 +145,7 @@ func (i *initiator) login() error {
 	}
 	c := iscsitest.New(nc)
 	c.SetDeadline(time.Now().Add(i.patience))
-	if err := c.Login(iscsitest.Options{Target: diskTarget, Initiator: "iqn.2026-01.com.example:" + i.name}); err != nil {
+	if err := c.Login(i.target); err != nil {
 		_ = c.Close()
 		return err
 	}
@@ -160,11 +167,11 @@ type asking struct {
 
 // prepare makes a command that reads, writes or compares and writes a block.
 func (i *initiator) prepare(kind history.Kind, block int, value uint64) *asking {
-	a := &asking{block: block, Op: history.Op{Client: i.id + block, Kind: kind, Key: diskKey(block)}}
+	a := &asking{block: block, Op: history.Op{Client: i.id + block, Kind: kind, Key: i.keyOf(block)}}
 	cdb := make([]byte, 16)
 	binary.BigEndian.PutUint64(cdb[2:], uint64(block%diskBlocks)*diskStep)
 	cdb[13] = history.BlockSize / 512 // COMPARE AND WRITE has its length there, too
-	a.cmd = iscsitest.Command{LUN: lunOf(block), CDB: cdb}
+	a.cmd = iscsitest.Command{LUN: i.lunOf(block), CDB: cdb}
 	if kind == history.BlockRead {
 		cdb[0], a.cmd.In = opRead, history.BlockSize
 		return a
@@ -193,7 +200,7 @@ func (i *initiator) burst() {
 	var all []*asking
 	for _, block := range i.rng.Perm(diskBlocks)[:1+i.rng.IntN(burstMax)] {
 		kind := []history.Kind{history.BlockRead, history.BlockRead, history.BlockWrite, history.BlockWrite, history.BlockSwap}[i.rng.IntN(5)]
-		if i.c.unanswered.full(diskKey(block)) {
+		if i.c.unanswered.full(i.keyOf(block)) {
 			kind = history.BlockRead
 		}
 		all = append(all, i.prepare(kind, block, i.value()))
@@ -294,7 +301,8 @@ func (i *initiator) take(a *asking, r *iscsitest.Result) {
 func (i *initiator) end(a *asking, err error) {
 	i.answer(&a.Op, err)
 	if a.Kind.Changes() {
-		a.Process = -i.client.id // no session of a client
+		a.Process = i.writer
+		i.boundByFence(&a.Op)
 		i.note(&a.Op)
 	}
 }

@@ -95,7 +95,7 @@ func (i *initiator) order(action byte, key, other uint64) (number uint64, err er
 	if action != prRegister { // that changes nobody's reservation
 		number = i.c.reserved.ask(i)
 	}
-	r, err := i.do(&iscsitest.Command{LUN: lunOf(diskBlocks), CDB: []byte{opReserveOut, action, writeExclusive, 0, 0, 0, 0, 0, 24, 0}, Out: list})
+	r, err := i.do(&iscsitest.Command{LUN: i.lunOf(diskBlocks), CDB: []byte{opReserveOut, action, writeExclusive, 0, 0, 0, 0, 0, 24, 0}, Out: list})
 	switch {
 	case err != nil:
 		return 0, err
@@ -138,7 +138,7 @@ func (i *initiator) reserve() {
 
 // readReservation returns the key of who has the last block reserved, 0 for nobody.
 func (i *initiator) readReservation() (holder uint64, err error) {
-	r, err := i.do(&iscsitest.Command{LUN: lunOf(diskBlocks), CDB: []byte{opReserveIn, prReadReservation, 0, 0, 0, 0, 0, 0, 24, 0}, In: 24})
+	r, err := i.do(&iscsitest.Command{LUN: i.lunOf(diskBlocks), CDB: []byte{opReserveIn, prReadReservation, 0, 0, 0, 0, 0, 0, 24, 0}, In: 24})
 	switch {
 	case err != nil:
 		return 0, err
@@ -159,7 +159,7 @@ func (i *initiator) checkReservation() error {
 		return fmt.Errorf("read of the reservation at the end: %w", err)
 	}
 	if h, _ := i.c.reserved.standing(); h != nil && h.key() != key {
-		return fmt.Errorf("%s had reserved %s, and %d has it at the end", h.name, diskKey(diskBlocks), key)
+		return fmt.Errorf("%s had reserved %s, and %d has it at the end", h.name, i.keyOf(diskBlocks), key)
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func (i *initiator) checkReservation() error {
 func (i *initiator) useReserved() {
 	holder, number := i.c.reserved.standing()
 	kind := history.BlockWrite
-	if i.rng.IntN(3) == 0 || i.c.unanswered.full(diskKey(diskBlocks)) {
+	if i.rng.IntN(3) == 0 || i.c.unanswered.full(i.keyOf(diskBlocks)) {
 		kind = history.BlockRead
 	}
 	a := i.prepare(kind, diskBlocks, i.value())
@@ -196,7 +196,7 @@ func (i *initiator) activate() {
 	}
 	to := i.paths[i.path]
 	r, err := i.do(&iscsitest.Command{
-		LUN: lunOf(0), CDB: []byte{0xa4, 0x0a, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0}, Out: []byte{0, 0, 0, 0, 0, 0, byte(group >> 8), byte(group)},
+		LUN: i.lunOf(0), CDB: []byte{0xa4, 0x0a, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0}, Out: []byte{0, 0, 0, 0, 0, 0, byte(group >> 8), byte(group)},
 	})
 	what := fmt.Sprint(err)
 	if err == nil {

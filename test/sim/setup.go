@@ -75,6 +75,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withImageGroups) {
 		steps = append(steps, r.makeImageGroup)
 	}
+	if r.c.conf.publishes() {
+		steps = append(steps, r.makePublishedImage)
+	}
 	if r.c.conf.has("idle-image") {
 		steps = append(steps, r.makeIdleImage)
 	}

@@ -43,7 +43,7 @@ const (
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
 	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5,
-	withNFSDelegations: 60, withNFS3: 70, withNFSSilence: 40,
+	withNFSDelegations: 60, withNFS3: 70, withNFSSilence: 40, withPublished: 60,
 	withCatalog: 35, withImageGroups: 20, withTrash: 40,
 	withScrub: 35, withLoss: 12, withBackups: 34, withoutArchive: 20, withActions: 20, withHardDisks: 20,
 

@@ -23,6 +23,8 @@ type Paths struct {
 	Takeovers int // images that came to a gateway from another that was lost
 	Late      int // changes that a gateway had when it woke, whose blocks their initiators had changed since
 	Kept      int // writes refused because of a reservation that was granted before a takeover
+
+	Unpublished int // initiators that were fenced with unanswered changes
 }
 
 // sum returns what has come to pass.

@@ -41,6 +41,8 @@ var surely = map[string]struct {
 	"damaged":   {20, "a chunk was damaged"},
 	"destroyed": {70, "faults destroyed the last copy of a block"},
 	"disasters": {30, "a failure domain was destroyed while the status said ok"},
+
+	"unpublished": {100, "an image was unpublished while its initiator had unanswered writes"},
 }
 
 // counts has the rare events and the exemptions of a run, by name.
