@@ -13,7 +13,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD  := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 RUNNER := $(BUILD) run ./test/runner $(if $(AREA),-area '$(AREA)') $(if $(FOR),-for $(FOR))
 
-.PHONY: help build run test test-full test-long stress stages bench lint deps check man screenshots dist clean
+.PHONY: help build run test test-full test-long stress stages bench lint deps check man screenshots dist dist-csi clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 13
@@ -68,6 +68,9 @@ screenshots: ## regenerate the pictures of the console (needs chromium and fonts
 
 dist: build ## build packages and a container image in dist/ (VERSION=1.2.3)
 	packaging/build.sh $(ASHLAR) dist
+
+dist-csi: build ## build the CSI driver's container image and Helm chart in dist/
+	packaging/csi/build.sh $(ASHLAR) dist
 
 clean: ## remove the build output, but keep ./run
 	rm -rf $(BIN) dist docs/man

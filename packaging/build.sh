@@ -10,11 +10,7 @@ mkdir -p "$2"
 dist=$(realpath "$2")
 cd "$(dirname "$0")/.."
 
-VERSION=${VERSION:-$(scripts/version.sh)}
-export VERSION=${VERSION#v} ARCH
-ARCH=$(go version -m "$binary" | sed -n 's/.*GOARCH=//p')
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-export SOURCE_DATE_EPOCH
+. packaging/metadata.sh "$binary"
 (cd packaging && go build -o ../bin/nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm)
 
 parts=$(mktemp -d)

@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
-# Writes a container image with a binary and the public root certificates: packaging/image.sh BINARY DIR.
+# Writes a container image with a binary and the public root certificates: packaging/image.sh BINARY DIR [TREE CONFIG].
 # DIR is an OCI image layout (github.com/opencontainers/image-spec, image-layout.md), which
 # skopeo, podman and ctr take: skopeo copy oci:DIR docker-daemon:ashlar:latest
+# TREE is a directory of further files. CONFIG replaces the JSON fields that make the image run a node.
 # CA_BUNDLE names another file of root certificates, in PEM format.
 set -euo pipefail
-binary=$1 dir=$2
+binary=$1 dir=$2 tree=${3:-}
+node='"Cmd":["serve"],"ExposedPorts":{"9500/tcp":{},"3260/tcp":{},"9425/tcp":{}}'
+fields=${4:-$node}
 time=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
 rm -rf "$dir"
 mkdir -p "$dir/blobs/sha256"
@@ -34,19 +37,20 @@ roots() {
 	fi
 }
 
+[ -z "$tree" ] || cp -a "$tree" "$work/root"
 roots >"$work/roots"
 install -D -m 644 "$work/roots" "$work/root/etc/ssl/certs/ca-certificates.crt"
 install -D -m 755 "$binary" "$work/root/usr/bin/ashlar"
 install -d -m 1777 "$work/root/tmp" # a backup restore keeps its index there
-tar --create --file "$work/layer" --directory "$work/root" --format=ustar --sort=name --mtime="@$SOURCE_DATE_EPOCH" \
-	--owner=0 --group=0 --numeric-owner etc tmp usr
+LC_ALL=C ls "$work/root" | tar --create --file "$work/layer" --directory "$work/root" --format=ustar --sort=name --mtime="@$SOURCE_DATE_EPOCH" \
+	--owner=0 --group=0 --numeric-owner --files-from=-
 diff=$(sum "$work/layer")
 gzip -n "$work/layer"
 layer=$(blob application/vnd.oci.image.layer.v1.tar+gzip "$work/layer.gz")
 
 cat >"$work/config" <<END
 {"created":"$time","architecture":"$ARCH","os":"linux",
-"config":{"Entrypoint":["/usr/bin/ashlar"],"Cmd":["serve"],"ExposedPorts":{"9500/tcp":{},"3260/tcp":{},"9425/tcp":{}},
+"config":{"Entrypoint":["/usr/bin/ashlar"],$fields,
 "Labels":{"org.opencontainers.image.version":"$VERSION","org.opencontainers.image.licenses":"Apache-2.0"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$diff"]}}
 END

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds csi-sanity and the Kubernetes sidecars that test/integration/kubernetes/tools/go.mod lists, and prints
 # their directory. Its subdirectory crd has the resource definitions for volume snapshots.
-# The directory is built once, in about five minutes, and again when that go.mod changes.
+# The directory is built once, in about ten minutes, and again when that go.mod changes.
 #
 # The directory is kept in ASHLAR_CACHE, or otherwise in ~/.cache/ashlar.
 set -euo pipefail

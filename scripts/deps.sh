@@ -111,6 +111,8 @@ s3-peers)
 kubernetes)
 	conda kubernetes etcd kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm ||
 		echo "deps: cannot install Kubernetes from conda-forge. Install micromamba, or put etcd, kube-apiserver, kube-controller-manager, kubectl and helm in PATH" >&2
+	command -v umoci >/dev/null || need+=(umoci)
+	[ -d /usr/share/ca-certificates/mozilla ] || need+=(ca-certificates)
 	;;
 *)
 	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, kubernetes, packages, peers, s3 or s3-peers" >&2

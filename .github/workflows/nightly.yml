@@ -44,6 +44,8 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
+      - if: matrix.stage == 'kubernetes'
+        uses: mamba-org/setup-micromamba@v2
       - run: sudo --preserve-env=PATH,HOME,GOPATH,GOCACHE make test-long STAGE=${{ matrix.stage }} ARGS="$ARGS"
       # What is needed to go on: inputs of fuzz targets, schedules and histories of rounds, logs.
       - if: failure()

@@ -173,6 +173,11 @@ var fullStages = []stage{
 		packages: "./test/integration/s3", flags: integration, setup: []string{"scripts/deps.sh s3"}, exclusive: true,
 	},
 	{
+		name: "kubernetes", subject: "the CSI driver's chart and image, with a real control plane and sidecars", budget: 10 * time.Minute,
+		packages: "./test/integration/kubernetes", flags: integration, setup: []string{"scripts/deps.sh kubernetes", "scripts/csi-tools.sh"},
+		exclusive: true, noRepeat: true, areas: map[string]string{"csi": ""},
+	},
+	{
 		name: "faults", subject: "real processes under fixed faults of processes, networks, disks and clocks", budget: 5 * time.Minute,
 		packages: "./test/chaos ./test/bench/stall ./test/harness/device", flags: integration + " -p=1", setup: systemPackages,
 		exclusive: true, noRepeat: true, areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
