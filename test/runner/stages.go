@@ -175,7 +175,7 @@ var fullStages = []stage{
 	{
 		name: "kubernetes", subject: "the CSI driver's chart and image, with a real control plane and sidecars", budget: 10 * time.Minute,
 		packages: "./test/integration/kubernetes", flags: integration, setup: []string{"scripts/deps.sh kubernetes", "scripts/csi-tools.sh"},
-		exclusive: true, noRepeat: true, areas: map[string]string{"csi": ""},
+		exclusive: true, noRepeat: true,
 	},
 	{
 		name: "faults", subject: "real processes under fixed faults of processes, networks, disks and clocks", budget: 5 * time.Minute,

@@ -64,7 +64,7 @@ rules: [{level: Metadata, userGroups: ["system:serviceaccounts"]}]`)
 		return body.Close()
 	})
 	s.sh("kubectl create -f " + filepath.Join(*tools, "crd") + "; kubectl wait --for=condition=Established --all crd")
-	// At its default of 20 requests a second, the controller manager binds only about four claims a second.
+	// With its default of 20 requests a second, the test would measure the controller manager's rate limit.
 	s.start("kube-controller-manager", `--kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=500 --kube-api-burst=500
 		--controllers=persistentvolume-binder,pvc-protection,pv-protection,serviceaccount,deployment,replicaset,daemonset`)
 	s.start(filepath.Join(*tools, "snapshot-controller"), "--kubeconfig=kubeconfig --kube-api-qps=100")
