@@ -41,7 +41,8 @@ omitStages: [RequestReceived]
 rules: [{level: Metadata, userGroups: ["system:serviceaccounts"]}]`)
 	s.sh("openssl ecparam -name prime256v1 -genkey -noout -out accounts.key")
 
-	s.start("etcd", "--data-dir=etcd --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
+	s.AddMemoryDisk("etcd", 1<<30)
+	s.start("etcd", "--data-dir=etcd/disk/data --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379")
 	// The estimates of list costs need a newer etcd than conda-forge's.
 	server := s.start("kube-apiserver", `--etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1 --advertise-address=127.0.0.1
 		--endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24 --cert-dir=certs --token-auth-file=tokens
@@ -103,12 +104,11 @@ func (s *site) request(method, path, yaml string) (io.ReadCloser, error) {
 
 // object has the fields that the tests read, from several kinds of API object.
 type object struct {
-	Items      []object
-	Metadata   struct{ Name string }
-	Data       map[string][]byte
-	Parameters map[string]string
-	Message    string
-	Spec       struct {
+	Items    []object
+	Metadata struct{ Name string }
+	Data     map[string][]byte
+	Message  string
+	Spec     struct {
 		podSpec
 		VolumeName string
 		Capacity   struct{ Storage string }
@@ -149,8 +149,11 @@ func (s *site) await(collection, selector string, condition func(object) bool) o
 	defer body.Close()
 	for events := json.NewDecoder(body); ; {
 		var event struct{ Object object }
-		if err := events.Decode(&event); err != nil {
-			s.T.Fatalf("waiting for %s in %s failed: %v\n%s", selector, collection, err, s.sh("kubectl events -A --types=Warning | tail"))
+		if err := events.Decode(&event); err == io.EOF { // The server ends a watch that falls behind.
+			return s.await(collection, selector, condition)
+		} else if err != nil {
+			warnings, _ := s.try("kubectl events -A --types=Warning | tail")
+			s.T.Fatalf("waiting for %s in %s failed: %v\n%s", selector, collection, err, warnings)
 		}
 		if condition(event.Object) {
 			return event.Object

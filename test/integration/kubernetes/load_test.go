@@ -68,20 +68,22 @@ func testFailures(s *site) {
 	s.AwaitRedundancy()
 }
 
-// samples is the number of claims whose median is the cost of the middle one.
-const samples = 19
+// samples is the number of measurements of each step for each kind. Their median is the cost.
+const samples = 11
 
-// testCost creates 1,000 claims of each kind. It does not delete them.
+// testCost binds 1,000 claims, half of each kind. Direct calls, which are cheaper, then raise each kind to 1,000 volumes.
 func testCost(s *site) {
-	const last = 1000 - samples/2
-	early := s.measure(1)
-	for _, kind := range kinds {
-		for i := samples + 1; i < last; i++ {
-			s.claim(fmt.Sprint(kind, i), "ashlar-"+kind, "")
-		}
-		s.awaitBound(kind, last-1)
+	const total = 1000
+	early := s.measure("early")
+	more := total - len(kinds)*samples
+	for i := range more {
+		s.claim(fmt.Sprint("more-", i), "ashlar-"+kinds[i%2], "")
 	}
-	late := s.measure(last)
+	s.awaitBound("more-", more)
+	for i := range total {
+		s.createVolume(fmt.Sprint("direct-", i), kinds[i%2])
+	}
+	late := s.measure("late")
 	for _, step := range slices.Sorted(maps.Keys(early)) {
 		s.T.Logf("%s takes %v at the 10th claim, and %v at the 1,000th", step, early[step], late[step])
 		if late[step] > 2*early[step] {
@@ -90,8 +92,17 @@ func testCost(s *site) {
 	}
 }
 
+func (s *site) createVolume(name, kind string) (id string) {
+	place := map[string]string{"block": "pool", "shared": "volume"}[kind]
+	created, err := s.driver.CreateVolume(s.Ctx, &spec.CreateVolumeRequest{
+		Name: name, Parameters: map[string]string{"kind": kind, place: "kubernetes"}, VolumeCapabilities: []*spec.VolumeCapability{capability},
+	})
+	s.Check(err)
+	return created.Volume.VolumeId
+}
+
 // measure binds claims one after another. It also times the driver's calls, whose growth the cost of Kubernetes could hide.
-func (s *site) measure(first int) (medians map[string]time.Duration) {
+func (s *site) measure(prefix string) (medians map[string]time.Duration) {
 	times := map[string][]time.Duration{}
 	timed := func(step string, run func()) {
 		began := time.Now()
@@ -100,22 +111,17 @@ func (s *site) measure(first int) (medians map[string]time.Duration) {
 	}
 	for i := range len(kinds) * samples {
 		kind := kinds[i%len(kinds)]
-		name := fmt.Sprint(kind, first+i/len(kinds))
-		parameters := s.get("/apis/storage.k8s.io/v1/storageclasses/ashlar-" + kind).Parameters
+		name := fmt.Sprint(prefix, i)
 		timed(kind+": binding", func() {
 			s.claim(name, "ashlar-"+kind, "")
 			s.bound(name)
 		})
-		var created *spec.CreateVolumeResponse
-		var err error
-		timed(kind+": CreateVolume", func() {
-			created, err = s.driver.CreateVolume(s.Ctx, &spec.CreateVolumeRequest{Name: name, Parameters: parameters, VolumeCapabilities: []*spec.VolumeCapability{capability}})
-		})
-		s.Check(err)
+		var id string
+		timed(kind+": CreateVolume", func() { id = s.createVolume(name, kind) })
 		timed(kind+": DeleteVolume", func() {
-			_, err = s.driver.DeleteVolume(s.Ctx, &spec.DeleteVolumeRequest{VolumeId: created.Volume.VolumeId})
+			_, err := s.driver.DeleteVolume(s.Ctx, &spec.DeleteVolumeRequest{VolumeId: id})
+			s.Check(err)
 		})
-		s.Check(err)
 	}
 	medians = map[string]time.Duration{}
 	for step, all := range times {
