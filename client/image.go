@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/rate"
 	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 	"github.com/ashlarfs/ashlar/internal/volume/intent"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
@@ -54,7 +53,7 @@ type Image struct {
 	owner  *Lock       // nil if it is read-only
 	intent *intent.Log // likewise
 
-	limiter atomic.Pointer[rate.Limiter] // nil without limits
+	limiter atomic.Pointer[imageLimiter] // nil without limits
 
 	closing sync.Once
 	closed  chan struct{} // closed when it is given up; there since closing

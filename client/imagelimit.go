@@ -29,16 +29,38 @@ func (c *Client) SetImageLimits(ctx context.Context, name string, limits admin.I
 
 // Throttle counts one request of n bytes against the image's current limits, and returns how long
 // a server must delay that request. The other methods of Image ignore the limits.
-func (i *Image) Throttle(n int) time.Duration { return i.limiter.Load().Take(n) }
+func (i *Image) Throttle(n int) time.Duration {
+	if l := i.limiter.Load(); l != nil {
+		return l.Take(n)
+	}
+	return 0
+}
+
+// LimitsChanged returns a channel that is closed when the current limits are replaced. The delays that they
+// have caused may end then. The channel is nil if the image has no limits.
+func (i *Image) LimitsChanged() <-chan struct{} {
+	if l := i.limiter.Load(); l != nil {
+		return l.replaced
+	}
+	return nil
+}
+
+// imageLimiter enforces one setting of an image's limits.
+type imageLimiter struct {
+	*rate.Limiter
+	replaced chan struct{}
+}
 
 // Limited reports whether [Image.Throttle] enforces a limit.
 func (i *Image) Limited() bool { return i.limiter.Load() != nil }
 
 // setLimits starts a new token bucket, so that the backlog of a lower limit delays no further request.
 func (i *Image) setLimits(l admin.IOLimits) {
-	if l == (admin.IOLimits{}) {
-		i.limiter.Store(nil)
-		return
+	var next *imageLimiter
+	if l != (admin.IOLimits{}) {
+		next = &imageLimiter{rate.New(rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: l.Burst()}), make(chan struct{})}
 	}
-	i.limiter.Store(rate.New(rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: l.Burst()}))
+	if old := i.limiter.Swap(next); old != nil {
+		close(old.replaced)
+	}
 }

@@ -108,9 +108,9 @@ func (c *conn) work() {
 			return
 		}
 		c.pass()
-		due := c.throttle(t)
-		c.carryOut(t)
-		c.await(due)
+		c.carryOut(t) // first, because it may open the image again, with a new token bucket
+		changed := c.dev.LimitsChanged()
+		c.await(c.throttle(t), changed)
 		c.answer(t)
 	}
 }
@@ -131,13 +131,14 @@ func (c *conn) throttle(t *task) <-chan time.Time {
 	return nil
 }
 
-// await delays a throttled reply, unless the server stops.
-func (c *conn) await(due <-chan time.Time) {
+// await delays a throttled reply, unless the limits change or the server stops.
+func (c *conn) await(due <-chan time.Time, changed <-chan struct{}) {
 	if due == nil {
 		return
 	}
 	select {
 	case <-due:
+	case <-changed:
 	case <-c.stopping:
 	}
 }

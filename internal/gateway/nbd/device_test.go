@@ -53,6 +53,8 @@ func (d *fileDevice) ask(cmd command, off, n uint64) error {
 
 func (d *fileDevice) BlockSize() uint32 { return d.block }
 
+func (*fileDevice) LimitsChanged() <-chan struct{} { return nil }
+
 func (d *fileDevice) Throttle(int) time.Duration { return d.delay }
 
 func (d *fileDevice) ReadAt(ctx context.Context, p []byte, off uint64) error {

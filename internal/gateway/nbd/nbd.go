@@ -48,8 +48,10 @@ type Device interface {
 	// Data returns the runs of [off, off+n) that hold data, in order, as start
 	// and end; what is between them reads as zeros.
 	Data(ctx context.Context, off, n uint64) ([][2]uint64, error)
-	// Throttle counts a request that transfers n bytes, and returns how long it must take at least.
+	// Throttle counts a request that transfers n bytes, and returns how long its reply must wait.
 	Throttle(n int) time.Duration
+	// LimitsChanged returns a channel that is closed when the earlier results of Throttle no longer apply.
+	LimitsChanged() <-chan struct{}
 }
 
 // Export is a device under the name that clients ask for. The empty name means

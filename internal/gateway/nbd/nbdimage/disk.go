@@ -96,6 +96,9 @@ func (d *Disk) BlockSize() uint32 { return d.current.Load().BlockSize() }
 // Throttle implements nbd.Device.
 func (d *Disk) Throttle(n int) time.Duration { return d.current.Load().Throttle(n) }
 
+// LimitsChanged implements nbd.Device.
+func (d *Disk) LimitsChanged() <-chan struct{} { return d.current.Load().LimitsChanged() }
+
 // ReadAt implements nbd.Device.
 func (d *Disk) ReadAt(ctx context.Context, p []byte, off uint64) error {
 	return d.use(ctx, reader, func(i *client.Image) error { return i.ReadAt(ctx, p, off) })
