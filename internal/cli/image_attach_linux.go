@@ -67,7 +67,7 @@ over with its first write. Processes that connected earlier can then no longer
 write.
 
 The server runs as a systemd unit, which restarts it after a crash. Without
-systemd it is a background process: repeat this command after a crash.
+systemd it is a background process: run "ashlar image reattach" after a crash.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image attach vms/web --user libvirt-qemu
@@ -160,8 +160,9 @@ func newImageReattachCmd(g *global) *cobra.Command {
 	var socket string
 	c := &cobra.Command{
 		Use: "reattach [IMAGE]", Short: "restart the servers of attached images",
-		Long: `Restarts the NBD server of one attached image, or of all. Use it after you have
-upgraded Ashlar or resized the image. QEMU needs the option reconnect-delay, or
+		Long: `Restarts the NBD server of one attached image, or of all. Give the name under
+which you attached it. Use the command after you have upgraded Ashlar, replaced
+the key or resized the image. QEMU needs the option reconnect-delay, or
 its guest gets I/O errors.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),

@@ -66,14 +66,19 @@ func (h *Host) Attach(ctx context.Context, o Options) (*Attachment, error) {
 		}
 		have = nil
 	}
-	if err := s.write(specFile, want); err != nil {
-		return nil, err
-	}
-	pid, err := s.serverPID()
+	now, err := s.describe(want)
 	if err != nil {
 		return nil, err
 	}
-	if pid == 0 || have == nil {
+	// The server's old key may be revoked. A restart could break a client, so that is left to Reattach.
+	start := have == nil || now.PID == 0 || have.Credentials != want.Credentials && len(now.Clients) == 0
+	if !start {
+		want.Credentials = have.Credentials
+	}
+	if err := s.write(specFile, want); err != nil {
+		return nil, err
+	}
+	if start {
 		err = s.restart(ctx, want)
 	} else {
 		err = s.awaitReady(ctx, want)

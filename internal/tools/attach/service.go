@@ -100,7 +100,7 @@ func (s slot) awaitReady(ctx context.Context, want *spec) error {
 	if s.systemd {
 		return cmderr.Hintf(err, "read `journalctl -u %s`", s.unit())
 	}
-	return cmderr.Hintf(err, "check `ashlar status` and `ashlar image attachments`")
+	return cmderr.Hintf(err, "check `ashlar status`; if the server hangs, run `ashlar image reattach`")
 }
 
 func (s slot) greets(ctx context.Context, socket string) bool {

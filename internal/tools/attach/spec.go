@@ -3,6 +3,7 @@ package attach
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -39,6 +40,8 @@ type spec struct {
 	SecretFile string `json:"secret_file,omitempty"`
 	Pool       string `json:"pool"`
 	UUID       string `json:"uuid"`
+	// Credentials is a hash of the client's key. It shows that a server was started with another key.
+	Credentials string `json:"credentials,omitempty"`
 }
 
 // newSpec completes the options, except for the image's identity.
@@ -51,6 +54,7 @@ func (h *Host) newSpec(o Options) (*spec, error) {
 		return nil, err
 	}
 	s := &spec{Options: o, SecretFile: os.Getenv(config.EnvSecretFile)}
+	s.Credentials = fmt.Sprintf("%.8x", sha256.Sum256(conf.Key))
 	s.Image = admin.FullSource(o.Image)
 	s.Socket = cmp.Or(o.Socket, filepath.Join(h.dir, s.Image+".sock"))
 	for _, path := range []*string{&s.Socket, &s.SecretFile, &conf.File} {

@@ -191,3 +191,32 @@ func TestTheLimitsOfAnImageApplyToAConnectedClient(t *testing.T) {
 		f.Eventually("the limit is gone", func() bool { return !slow() })
 	}
 }
+
+func TestRaisingALimitEndsTheDelayOfARequest(t *testing.T) {
+	f, a, _ := twoHosts(t)
+	f.Ashlar("image", "limit", "vm", "--bandwidth", "1")
+	s, raw := a.connect(), filepath.Join(f.Dir, "raw")
+	s.does("aio_write -P 7 0 64k")
+	f.Eventually("the write has landed", func() bool {
+		f.Check(os.RemoveAll(raw))
+		f.Ashlar("image", "export", "vm", raw)
+		data, err := os.ReadFile(raw)
+		return err == nil && data[0] == 7
+	})
+	f.Ashlar("image", "limit", "vm", "--bandwidth", "100MiB")
+	f.Check(s.flushAndQuit())
+}
+
+func TestAttachingAgainReplacesARevokedKey(t *testing.T) {
+	f, a, _ := twoHosts(t)
+	for _, name := range []string{"first", "second"} {
+		f.Check(os.Remove(a.key))
+		f.Ashlar("key", "create", name, "--images", "default", "--output", a.key)
+		if name == "first" {
+			a.image("reattach")
+		}
+	}
+	f.Ashlar("key", "revoke", "first")
+	a.attach()
+	a.connect().does("write 0 4k")
+}
