@@ -198,6 +198,9 @@ func aKilledControllerLeavesNoHalfClone(t *testing.T, s *site) {
 }
 
 func deletionRemovesOnlyTheNamedVolume(t *testing.T, s *site) {
+	s.Ashlar("image", "create", "vm-100-disk-0", "--size", "1MiB")
+	wantError(t, s.remove("block/default/vm-100-disk-0"), codes.FailedPrecondition, "has not created")
+	s.Ashlar("image", "delete", "vm-100-disk-0")
 	s.Check(s.main.MkdirAll("csi/csi-foreign/data", 0o755))
 	wantError(t, s.remove("shared/main/csi-foreign"), codes.FailedPrecondition, recordXattr)
 	_, err := s.CreateVolume(s.Ctx, claim("foreign", sharedClass, mib))

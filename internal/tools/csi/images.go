@@ -63,6 +63,12 @@ func (b images) grow(ctx context.Context, h handle, size int64) error {
 // remove takes the image's own snapshots to the trash with it, such as those of a backup job.
 // It fails while the image is published.
 func (b images) remove(ctx context.Context, h handle) error {
+	if !strings.HasPrefix(h.name, volumePrefix) && !h.isSnapshot() {
+		if _, err := b.describe(ctx, h); err != nil {
+			return ignore(err, ashlar.NotExist)
+		}
+		return errorf(codes.FailedPrecondition, "the driver has not created %s, so it will not delete it; run `ashlar image delete %[1]s`", h.image())
+	}
 	return ignore(b.client.DeleteImage(ctx, h.image(), true), ashlar.NotExist)
 }
 
