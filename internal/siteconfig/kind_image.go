@@ -62,6 +62,17 @@ var imageKind = &kind[image]{
 	},
 }
 
+// ImageLimits returns the limits of the images that have any, by POOL/NAME.
+func (f *File) ImageLimits() map[string]admin.IOLimits {
+	all := map[string]admin.IOLimits{}
+	for _, raw := range f.items[imageKind.name] {
+		if i, _ := imageKind.decode(raw, nil); i.Limits != (admin.IOLimits{}) { // Parse has checked the item
+			all[admin.FullSource(i.Name)] = i.Limits
+		}
+	}
+	return all
+}
+
 // imageOwner is the preferred gateway of an image or file.
 type imageOwner struct {
 	Source  string `json:"source"`

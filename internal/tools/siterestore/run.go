@@ -91,6 +91,9 @@ func (r *restore) run(ctx context.Context) error {
 	if !r.options.AcceptLoss && slices.ContainsFunc(r.result.Members, func(m MemberResult) bool { return m.State == Failed }) {
 		return r.failure("no service was started; remove the cause and run the command again, or add --accept-loss to continue without this data")
 	}
+	if err := r.restoreImageLimits(ctx, unusable); err != nil {
+		return err
+	}
 	// A share would create its directory in the empty volume, and an administrator could no longer restore into it.
 	r.whole = r.config.Items()
 	r.leftOut = r.config.Restrict(func(source string) error { return r.lacks(ctx, source, unusable) })
@@ -109,6 +112,24 @@ func (r *restore) run(ctx context.Context) error {
 		return nil
 	}
 	return r.apply(ctx, siteconfig.Jobs, r.options.AcceptLoss)
+}
+
+// restoreImageLimits completes the restored images, whose streams have no limits. It keeps the limits that an
+// administrator has set since an earlier command.
+func (r *restore) restoreImageLimits(ctx context.Context, unusable map[string]bool) error {
+	if r.record.has(siteconfig.Services) {
+		return nil
+	}
+	for name, limits := range r.config.ImageLimits() {
+		info, err := r.c.Image(ctx, name)
+		if err == nil && !unusable[name] && info.Limits.IOPS+info.Limits.Bandwidth == 0 {
+			err = r.c.SetImageLimits(ctx, name, limits)
+		}
+		if err != nil && !errors.Is(err, ashlar.NotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // lacks returns the reason why the restored data does not have a source, or nil. source is as in job.Contents.Lacks.
