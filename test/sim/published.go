@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -73,8 +74,20 @@ func (r *run) startPublishing() {
 		for tolerate(t.unpublish(w.client)) && w.think() { // a failed call may have published the image too
 			w.linger(time.Second)
 		}
+		tolerate(r.readFenced())
 		path = t.path
 	})
+}
+
+// readFenced reads the image from the chunkservers. The next tenant waits for the image's lock, so its
+// reads alone would miss a write between the fence and the release of that lock.
+func (r *run) readFenced() error {
+	defer setNode(setNode(r.admin.node))
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	i := slices.IndexFunc(r.c.items, func(it *item) bool { return it.key == publishedKey })
+	_, err := (&worker{client: r.admin}).readItem(ctx, r.c.items[i])
+	return err
 }
 
 func (t *tenant) publish(controller *client) error {
