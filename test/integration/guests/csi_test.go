@@ -246,7 +246,7 @@ func csiKilledPluginDoesNotDisturbIO(t *testing.T, c *csiCluster, n *csiNode) {
 	const state = "grep csi- /proc/self/mountinfo; ls /sys/class/iscsi_session; ss -Htn state established '( dport 3260 or dport 2049 )' | awk '{print $3}' | sort"
 	before := n.Run(state)
 	io := n.verify(block.path() + "/fio")
-	files := n.Start(`set -e; cd %s; until [ -e /tmp/enough ]; do echo $((++i)) >f; test $(dd if=f iflag=direct status=none) = $i; : >/tmp/progress; done`, shared.path())
+	files := n.Start(`set -e; cd %s; until [ -e /tmp/enough ]; do echo $((++i)) >f; test $(dd if=f iflag=direct status=none) = $i; : >/tmp/progress; sleep 1; done`, shared.path())
 	n.killPlugin()
 	io.goesOn()
 	n.Run("rm -f /tmp/progress")
