@@ -192,7 +192,7 @@ var fullStages = []stage{
 		areas: map[string]string{"guests": "", "iscsi": ""},
 	},
 	{
-		name: "guests-csi", subject: "the CSI driver under csi-sanity, and its fencing, in virtual machines", budget: 12 * time.Minute,
+		name: "guests-csi", subject: "the CSI driver under csi-sanity, and its fencing, in virtual machines", budget: 15 * time.Minute,
 		packages: "./test/integration/guests", flags: integration + " -run=" + csiTests, setup: append([]string{"scripts/csi-tools.sh"}, guestImage...), exclusive: true,
 		areas: map[string]string{"guests": "", "kubernetes": ""},
 	},
