@@ -90,6 +90,9 @@ func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, er
 	if err := c.limits(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.provisioning(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.backups(ctx); err != nil {
 		return nil, err
 	}

@@ -26,3 +26,13 @@ func (c *making) limits(ctx context.Context) error {
 		"bucket create guarded limited:/guarded --acls --block-public-access BlockPublicPolicy",
 		"bucket proxy set 192.0.2.0/28")
 }
+
+// provisioning stores a provisioning key and an image with limits, if the release has them.
+func (c *making) provisioning(ctx context.Context) error {
+	if !c.has("image limit") {
+		return nil
+	}
+	return c.commands(ctx,
+		"key create hypervisor --provision --images default --volume limited --output "+c.Key("hypervisor"),
+		"image limit disk3 --iops 50000 --bandwidth 2GiB --burst 5s")
+}
