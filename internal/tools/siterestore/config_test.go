@@ -115,15 +115,3 @@ func TestAConfigurationNamesThePoolsWhoseLabelsMatchNoDisk(t *testing.T) {
 		}
 	}
 }
-
-func TestARestoreContinuesPastAQuotaAmongTheSnapshots(t *testing.T) {
-	s := newSite(t)
-	s.backUpSite(itemsAt("quota", "'/.snapshots/x', inodes = 9", "'/a', inodes = 9"))
-	s.options.AcceptLoss = true
-	result, err := s.restore(s.Ctx, func(siteconfig.Change) {})
-	if err != nil || len(result.Missing) != 1 {
-		t.Fatalf("got %+v, %v; want one missing item", result, err)
-	}
-	_, err = s.volume("main").Stat("a")
-	s.Check(err)
-}

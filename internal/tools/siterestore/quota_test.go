@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
 )
 
@@ -37,4 +39,21 @@ func TestAHardLinkAcrossQuotasDoesNotEndARetry(t *testing.T) {
 			t.Errorf("%s differs: %v", name, err)
 		}
 	}
+}
+
+func TestARestoreContinuesPastAQuotaAmongTheSnapshots(t *testing.T) {
+	s := newSite(t)
+	s.Ashlar("snapshot", "create", "main@s")
+	src, err := stream.OpenVolume(s.Ctx, s.c, "main", "", "s")
+	s.Check(err)
+	b, err := s.options.Repository.Member("key").Write(s.Ctx, src, s.write)
+	s.Check(errors.Join(err, src.Close(s.Ctx)))
+	s.backUpSite(`volume = [{ name = 'new' }]
+quota = [{ volume = 'new', path = '/.snapshots/x', inodes = 9 }, { volume = 'new', path = '/a', inodes = 9 }]`,
+		repository.Member{Name: "new:", Key: "key", Backup: b.ID})
+	if result, err := s.restore(s.Ctx, func(siteconfig.Change) {}); err != nil {
+		t.Fatalf("got %+v, %v", result, err)
+	}
+	_, err = s.volume("new").Stat("a")
+	s.Check(err)
 }
