@@ -72,7 +72,7 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 		{"principal add host/a@EXAMPLE.TEST 2001", "2001:100", true},
 		{"principal add host/a@EXAMPLE.TEST 2001:100,27,44", "is mapped to", false},
 		{"principal list", "27 44", false},
-		{"principal remove host/a@EXAMPLE.TEST", "accounts", false},
+		{"principal remove host/a@EXAMPLE.TEST", "removed the mapping", false},
 	} {
 		if out, err := c.try(c.admin, strings.Fields("export "+x.command)...); (err != nil) != x.fails || !strings.Contains(out, x.says) {
 			t.Errorf("export %s: %v\n%s", x.command, err, out)
