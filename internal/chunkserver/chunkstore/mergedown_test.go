@@ -75,6 +75,12 @@ func TestADownwardMergeSurvivesACrashBeforeEveryDiskOperation(t *testing.T) {
 
 // I-16, I-17.
 func TestAReadErrorDelaysAMergeForAMinute(t *testing.T) {
+	t.Run("with fingerprints", func(t *testing.T) { testReadErrorDelay(t, wire.BlockKnown) })
+	t.Run("with a damaged record", func(t *testing.T) { testReadErrorDelay(t, wire.BlockBadRecord) })
+	t.Run("with an outdated record", func(t *testing.T) { testReadErrorDelay(t, 0) })
+}
+
+func testReadErrorDelay(t *testing.T, flags wire.BlockFlags) {
 	synctest.Test(t, func(t *testing.T) {
 		var failing atomic.Bool
 		p := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
@@ -90,7 +96,11 @@ func TestAReadErrorDelaysAMergeForAMinute(t *testing.T) {
 		changedSinceSnapshot(t, d)
 		failing.Store(true)
 		unresolved, err := d.Inspect(upperChunk(3), 0, 3*block)
-		check(t, err, d.Repair(upperChunk(3), unresolved.List, unresolved, 1))
+		check(t, err)
+		for i := range unresolved.List {
+			unresolved.List[i].Flags = flags
+		}
+		check(t, d.Repair(upperChunk(3), unresolved.List, unresolved, 1))
 		var delay *chunkstore.MoveDelayed
 		if err := mergerOn(d).Copy(wire.OffsetIn(3, 0), wire.LayerEnd); !errors.As(err, &delay) {
 			t.Fatalf("the first attempt: %v", err)

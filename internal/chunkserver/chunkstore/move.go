@@ -67,15 +67,44 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 		}
 		return cmp.Or(err, error(ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})))
 	}
-	if slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.Is(wire.BlockKnown) && len(b.Data) == 0 }) {
-		if since, _ := d.unreadable.LoadOrStore(k, d.clk.Now()); d.clk.Now().Sub(since.(clock.Time)) < readErrorPatience {
-			return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
+	for i := range in.List {
+		if readFailed(d, k, in, i) {
+			if err := delayMove(d, k); err != nil {
+				return err
+			}
+			break
 		}
 	}
 	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
 		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
 	}
 	return checkMovable(d, k)
+}
+
+// readFailed reports whether a read error has kept a block's bytes out of the result of Inspect.
+func readFailed(d *Disk, k Key, in *wire.Blocks, i int) bool {
+	switch b := &in.List[i]; {
+	case b.State != Lost || len(b.Data) > 0:
+		return false
+	case b.Is(wire.BlockKnown | wire.BlockBadRecord):
+		return true
+	}
+	// Inspect also omits the zeros of such a block.
+	c, err := d.get(k)
+	if err != nil {
+		return true
+	}
+	defer d.handles.release(c)
+	p := make([]byte, block)
+	return c.state.Load() != opened || !c.readBlocks(int(in.Off/block)+i, p) || !isZero(p)
+}
+
+// delayMove fails until readErrorPatience has passed since its first call for the chunk that a merge removes.
+func delayMove(d *Disk, k Key) error {
+	if since, _ := d.unreadable.LoadOrStore(k, d.clk.Now()); d.clk.Now().Sub(since.(clock.Time)) < readErrorPatience {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
+	}
+	return nil
 }
 
 // keepLowerBytes precedes the removal of a lower chunk. An unresolved upper block that has neither a
@@ -100,18 +129,22 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 	if err != nil {
 		return err
 	}
-	c, err := d.get(upper)
-	if err != nil {
-		return err
+	var delay error
+	empty := blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
+		if b := &own.List[i]; b.State != Lost || b.Is(wire.BlockKnown) || !isZero(b.Data) {
+			return false
+		}
+		needed := !isZero(below.List[i].Data)
+		if readFailed(d, lower, below, i) || needed && readFailed(d, upper, own, i) { // either may be the last copy
+			delay = delayMove(d, lower)
+			return false
+		}
+		return needed
+	})
+	if delay != nil {
+		return delay
 	}
-	defer d.handles.release(c)
-	p := make([]byte, block)
-	// Inspect omits both zeros and bytes that it cannot read. The latter may be the last copy.
-	empty := func(i int) bool { return c.state.Load() == opened && c.readBlocks(int(off/block)+i, p) && isZero(p) }
-	for _, r := range blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
-		b := &own.List[i]
-		return b.State == Lost && !b.Is(wire.BlockKnown) && !isZero(below.List[i].Data) && empty(i)
-	}) {
+	for _, r := range empty {
 		first, run := int(r.Off/block), *own
 		run.Off, run.List = off+r.Off, own.List[first:][:r.Len/block]
 		// The records go first. Their old flags would let an outdated replica confirm the new bytes (I-15).

@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"bytes"
+	"errors"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -29,10 +30,14 @@ func TestLowerBytesReplaceOnlyZerosThatCanBeRead(t *testing.T) {
 	must(t, d.Write(lower, imageWrite(1, 1)))
 	must(t, d.Write(upper, imageWrite(0, 2)))
 	must(t, d.Store(upper, &wire.Blocks{ChunkSize: ashlar.ChunkSizeImage, List: []wire.Block{{State: Lost}, {State: Lost}}}, false, 1))
-	for _, path := range []string{d.chunkPath(upper), ""} {
-		unreadable.Store(path)
-		must(t, keepLowerRegion(d, lower, upper, 0, 2))
+	for _, k := range []Key{upper, lower} {
+		unreadable.Store(d.chunkPath(k))
+		if err := keepLowerRegion(d, lower, upper, 0, 2); !errors.As(err, new(*MoveDelayed)) {
+			t.Errorf("with a read error in %v: got %v, want a delay", k, err)
+		}
 	}
+	unreadable.Store("")
+	must(t, keepLowerRegion(d, lower, upper, 0, 2))
 	got, err := d.Inspect(upper, 0, 2*block)
 	must(t, err)
 	for i, want := range []byte{2, 1} {
