@@ -25,6 +25,7 @@ const (
 // handoverWrite is the oracle's record of a write.
 type handoverWrite struct {
 	ticket, value uint64
+	block         int
 	forbidden     bool
 }
 
@@ -35,7 +36,7 @@ func (a handoverWrite) before(b handoverWrite) bool {
 // handoverDisk is the oracle's knowledge of the image.
 type handoverDisk struct {
 	uuid             string
-	writes           map[uint64]handoverWrite // by value
+	writes           map[uint64]handoverWrite // by value; 0 is the initial content
 	attempted, owner uint64                   // the newest tickets that have sent and completed a write
 	durable          [nbdBlocks]handoverWrite
 }
@@ -50,7 +51,8 @@ func (r *run) makeHandoverImage(ctx context.Context) error {
 	return r.admin.command(ctx, func(ctx context.Context, k *sdk.Client, _ *sdk.Volume) error {
 		info, err := k.CreateImage(ctx, handoverImageName, sdk.CreateImage{Size: nbdBlocks * ashlar.ChunkSizeImage})
 		if err == nil {
-			r.c.handover = handoverDisk{uuid: info.UUID, writes: map[uint64]handoverWrite{}}
+			r.c.handover = handoverDisk{uuid: info.UUID, writes: map[uint64]handoverWrite{0: {}}}
+			r.c.expect(&item{name: handoverImageName, inode: info.Inode, offsets: spaced(nbdBlocks, ashlar.ChunkSizeImage)})
 		}
 		return err
 	})
@@ -102,18 +104,23 @@ func (g *attachedGuest) request(disk *nbdimage.Disk) error {
 			return err
 		}
 		for _, value := range history.Values(data) {
-			if w := d.writes[value]; w.forbidden || w.before(least) {
+			if w, ok := d.writes[value]; !ok || value != 0 && w.block != block {
+				g.wrong("block %d of the attached image has the value %d, which was never written there", block, value)
+			} else if w.forbidden || w.before(least) {
 				g.wrong("block %d of the attached image has the write %+v, although %+v was durable", block, w, least)
 			}
 		}
 	case n < 8:
-		w := handoverWrite{ticket: ticket, value: uint64(len(d.writes) + 1), forbidden: ticket < d.owner}
+		w := handoverWrite{ticket: ticket, value: uint64(len(d.writes)), block: block, forbidden: ticket < d.owner}
 		d.writes[w.value], d.attempted = w, max(d.attempted, ticket)
 		if err := disk.WriteAt(ctx, blockOf(w.value), off, false); err != nil {
 			return err
 		}
 		if w.forbidden {
 			g.wrong("ticket %d has written after ticket %d", ticket, d.owner)
+		}
+		if d.owner != 0 && d.owner < ticket {
+			g.c.takeovers.paths.Handovers++
 		}
 		g.unsynced[block], d.owner = w, max(d.owner, ticket)
 	default:

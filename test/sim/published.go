@@ -28,8 +28,8 @@ const (
 	rushedBursts = 8               // sent without a pause when a fence begins
 )
 
-// tenant is the initiator of one publication.
-type tenant struct {
+// attachment is an initiator's use of one publication.
+type attachment struct {
 	*initiator
 	rush chan struct{} // each element skips a pause
 }
@@ -46,11 +46,11 @@ func (r *run) makePublishedImage(ctx context.Context) error {
 	})
 }
 
-// newTenant creates the n-th tenant. It runs on the host of an initiator, and shares that host's faults.
-func (r *run) newTenant(n, path int) *tenant {
+// newAttachment creates the n-th attachment. It runs on the host of an initiator, and shares that host's faults.
+func (r *run) newAttachment(n, path int) *attachment {
 	host := r.initiators[n%len(r.initiators)]
-	w := &worker{client: host.client, id: 10 * (2*firstInitiator + n), rng: newRand(r.c.conf.Seed, fmt.Sprint("tenant ", n))}
-	return &tenant{rush: make(chan struct{}, rushedBursts), initiator: &initiator{
+	w := &worker{client: host.client, id: 10 * (2*firstInitiator + n), rng: newRand(r.c.conf.Seed, fmt.Sprint("attachment ", n))}
+	return &attachment{rush: make(chan struct{}, rushedBursts), initiator: &initiator{
 		worker: w, paths: host.paths, path: path % len(host.paths), open: map[string]int{},
 		target: host.target, prefix: publishedKey, writer: publishedProcess - n,
 	}}
@@ -66,20 +66,20 @@ func (r *run) startPublishing() {
 	n, path := 0, 0
 	w.repeat(func(w *worker) {
 		n++
-		t := r.newTenant(n, path+1)
-		if !tolerate(t.publish(w.client)) {
-			t.start()
+		a := r.newAttachment(n, path+1)
+		if !tolerate(a.publish(w.client)) {
+			a.start()
 		}
 		w.linger(publishedFor)
-		for tolerate(t.unpublish(w.client)) && w.think() { // a failed call may have published the image too
+		for tolerate(a.unpublish(w.client)) && w.think() { // a failed call may have published the image too
 			w.linger(time.Second)
 		}
 		tolerate(r.readFenced())
-		path = t.path
+		path = a.path
 	})
 }
 
-// readFenced reads the image from the chunkservers. The next tenant waits for the image's lock, so its
+// readFenced reads the image from the chunkservers. The next attachment waits for the image's lock, so its
 // reads alone would miss a write between the fence and the release of that lock.
 func (r *run) readFenced() error {
 	defer setNode(setNode(r.admin.node))
@@ -90,66 +90,66 @@ func (r *run) readFenced() error {
 	return err
 }
 
-func (t *tenant) publish(controller *client) error {
+func (a *attachment) publish(controller *client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	return controller.command(ctx, func(ctx context.Context, k *sdk.Client, _ *sdk.Volume) error {
-		l, err := k.Admin().PublishImage(ctx, publishedImage, admin.PublishOptions{Initiator: t.target.Initiator})
-		if t.c.trace.add("publish to %s as process %d: %v", t.name, t.writer, err); err == nil {
-			t.target.Target, t.target.User, t.target.Secret, t.lun = l.Target, l.User, l.Secret, l.LUN
+		l, err := k.Admin().PublishImage(ctx, publishedImage, admin.PublishOptions{Initiator: a.target.Initiator})
+		if a.c.trace.add("publish to %s as process %d: %v", a.name, a.writer, err); err == nil {
+			a.target.Target, a.target.User, a.target.Secret, a.lun = l.Target, l.User, l.Secret, l.LUN
 		}
 		return err
 	})
 }
 
-func (t *tenant) unpublish(controller *client) error {
+func (a *attachment) unpublish(controller *client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	return controller.command(ctx, func(ctx context.Context, k *sdk.Client, _ *sdk.Volume) error {
-		for len(t.rush) < cap(t.rush) {
-			t.rush <- struct{}{}
+		for len(a.rush) < cap(a.rush) {
+			a.rush <- struct{}{}
 		}
-		call := t.now()
+		call := a.now()
 		err := k.Admin().UnpublishImage(ctx, publishedImage, "")
-		if t.c.trace.add("unpublish process %d after %v: %v", t.writer, time.Duration(t.now()-call), err); err == nil {
-			t.fencedAt = t.now()
-			t.rec.Add(history.Op{Client: t.id, Kind: history.Fence, Process: t.writer, Call: call, Return: t.fencedAt})
+		if a.c.trace.add("unpublish process %d after %v: %v", a.writer, time.Duration(a.now()-call), err); err == nil {
+			a.fencedAt = a.now()
+			a.rec.Add(history.Op{Client: a.id, Kind: history.Fence, Process: a.writer, Call: call, Return: a.fencedAt})
 		}
 		return err
 	})
 }
 
 // start uses the image until well after the fence.
-func (t *tenant) start() {
-	defer setNode(setNode(t.node))
-	t.done.Go(func() {
-		defer t.leave()
-		for (t.fencedAt == 0 || t.now() < t.fencedAt+int64(retriesFor)) && t.rest() {
-			t.burst()
+func (a *attachment) start() {
+	defer setNode(setNode(a.node))
+	a.done.Go(func() {
+		defer a.leave()
+		for (a.fencedAt == 0 || a.now() < a.fencedAt+int64(retriesFor)) && a.rest() {
+			a.burst()
 		}
 		unanswered := 0
-		for key, n := range t.open {
-			t.c.unanswered.settled(key, n)
+		for key, n := range a.open {
+			a.c.unanswered.settled(key, n)
 			unanswered += n
 		}
-		if t.fencedAt != 0 && unanswered > 0 {
-			t.c.takeovers.paths.Unpublished++
+		if a.fencedAt != 0 && unanswered > 0 {
+			a.c.takeovers.paths.Unpublished++
 		}
 	})
 }
 
-// rest pauses between two bursts, and reports whether the tenant is to continue.
-func (t *tenant) rest() bool {
+// rest pauses between two bursts, and reports whether the attachment is to continue.
+func (a *attachment) rest() bool {
 	most := 5 * thinkMax
-	if t.c.slow {
+	if a.c.slow {
 		most = slowThink
 	}
 	select {
-	case <-t.stop:
-	case <-t.rush:
-	case <-time.After(time.Duration(t.rng.Int64N(int64(most)))):
+	case <-a.stop:
+	case <-a.rush:
+	case <-time.After(time.Duration(a.rng.Int64N(int64(most)))):
 	}
-	return !isClosed(t.stop)
+	return !isClosed(a.stop)
 }
 
 // boundByFence requires that an acknowledged change took effect before the fence. Only its reply may be later.
@@ -169,16 +169,16 @@ func (r *run) readPublished() error {
 		return nil
 	}
 	defer setNode(setNode(r.admin.node))
-	t := r.newTenant(0, 0)
-	defer t.leave()
+	a := r.newAttachment(0, 0)
+	defer a.leave()
 	return eventually(repairTimeout, func() error {
-		err := errors.Join(t.unpublish(r.admin), t.publish(r.admin))
+		err := errors.Join(a.unpublish(r.admin), a.publish(r.admin))
 		if errors.Is(err, ashlar.Unsupported) && r.c.conf.has(withUpgrade) && !r.upgraded.Load() {
 			return nil
 		}
-		t.leave()
+		a.leave()
 		for block := 0; block < diskBlocks && err == nil; block++ {
-			err = r.c.unlessDamaged(t.read(block))
+			err = r.c.unlessDamaged(a.read(block))
 		}
 		if err != nil {
 			return fmt.Errorf("publish and read %s at the end: %w", publishedImage, err)

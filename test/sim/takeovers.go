@@ -25,6 +25,7 @@ type Paths struct {
 	Kept      int // writes refused because of a reservation that was granted before a takeover
 
 	Unpublished int // initiators that were fenced with unanswered changes
+	Handovers   int // guests that took an attached image from an older guest
 }
 
 // sum returns what has come to pass.

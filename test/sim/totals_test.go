@@ -43,6 +43,7 @@ var surely = map[string]struct {
 	"disasters": {30, "a failure domain was destroyed while the status said ok"},
 
 	"unpublished": {100, "an image was unpublished while its initiator had unanswered writes"},
+	"handovers":   {70, "an attached image moved to a newer guest"},
 }
 
 // counts has the rare events and the exemptions of a run, by name.
