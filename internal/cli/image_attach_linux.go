@@ -173,8 +173,11 @@ its guest gets I/O errors.
 			if err == nil && len(selected) == 0 && (len(a) > 0 || socket != "") {
 				return hintf(failf(ashlar.NotExist, "this host has no such attachment"), "run `ashlar image attachments` to see the attachments")
 			}
-			for _, one := range selected {
+			for i, one := range selected {
 				if err := h.Reattach(c.Context(), one); err != nil {
+					for _, skipped := range selected[i+1:] {
+						g.sayf("skipped %s, because reattaching %s failed", skipped.Image, one.Image)
+					}
 					return err // a broken release must not stop the other guests too
 				}
 				g.sayf("reattached %s", one.Image)

@@ -220,3 +220,12 @@ func TestAttachingAgainReplacesARevokedKey(t *testing.T) {
 	a.attach()
 	a.connect().does("write 0 4k")
 }
+
+func TestAFailedReattachNamesTheSkippedImages(t *testing.T) {
+	f, a, _ := twoHosts(t)
+	f.Ashlar("image", "create", "web", "--size", "16MiB")
+	a.image("attach", "web")
+	defer a.image("detach", "web")
+	f.Check(os.Remove(a.key))
+	a.refuses("skipped default/web", "reattach")
+}
