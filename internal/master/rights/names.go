@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// documents refuses to read any records but those of the key's images, and those that provisioning needs.
+// documents lets the key read only its images' records, and the records that provisioning needs.
 func (c *check) documents(prefix string) {
 	switch f, _ := c.familyOf(prefix); {
 	case f != nil && f.prefix != images: // Show filters them
@@ -21,8 +21,8 @@ func (c *check) documents(prefix string) {
 	}
 }
 
-// locks refuses named locks but those called VOLUME:NAME after a volume of the key, and those of
-// its images. The name of no lock of the cluster's own begins like the former.
+// locks allows only the locks of the key's images, and named locks called VOLUME:NAME for one of its volumes.
+// No internal lock has a name of that form.
 func (c *check) locks(name string, mode wire.LockMode) {
 	if mode == wire.CW || mode >= wire.PW {
 		c.changes()
