@@ -22,8 +22,8 @@ var fileSystems = map[string]struct {
 }{
 	// The usage type keeps a small volume from getting blocks of 1 KiB, which it would keep when it grows.
 	"ext4": {16 << 20, []string{"mkfs.ext4", "-q", "-T", "default", "-m", "0", "-E", "nodiscard"}, []string{"errors=remount-ro"}},
-	// A clone has the UUID of its source, and XFS would refuse to mount both.
-	"xfs": {300 << 20, []string{"mkfs.xfs", "-q", "-K"}, []string{"nouuid"}},
+	// A clone has the UUID of its source, and XFS would refuse to mount both. A repeated mkfs needs -f.
+	"xfs": {300 << 20, []string{"mkfs.xfs", "-q", "-f", "-K"}, []string{"nouuid"}},
 }
 
 // Exit statuses of programs.
@@ -56,37 +56,23 @@ func mountDisk(ctx context.Context, h handle, d disk, dir string, o *spec.Volume
 }
 
 // probe returns the type of the disk's file system, and whether the disk has any signature, such as a partition table.
-func probe(ctx context.Context, d disk) (fsType string, signature bool, err error) {
-	fsType, err = run(ctx, "blkid", "-p", "-s", "TYPE", "-o", "value", d.path())
+func probe(ctx context.Context, device string) (fsType string, signature bool, err error) {
+	fsType, err = run(ctx, "blkid", "-p", "-s", "TYPE", "-o", "value", device)
 	if exitedWith(err, blkidFoundNothing) {
 		return "", false, nil
 	}
 	return fsType, true, err
 }
 
-// formatIfBlank formats a disk only if it has no signature and the cluster stores no block of it. The
-// probe alone is no proof, because it also finds nothing after a read error. formatIfBlank returns the
-// type of the file system that the disk then has, or "".
-func formatIfBlank(ctx context.Context, d disk, fsType string) (string, error) {
-	if found, signature, err := probe(ctx, d); err != nil || signature {
-		return found, err
-	}
-	if blank, err := d.blank(); err != nil || !blank {
-		return "", err
-	}
-	_, err := run(ctx, slices.Concat(fileSystems[fsType].mkfs, []string{d.path()})...)
-	return fsType, err
-}
-
 func prepareAndMount(ctx context.Context, h handle, d disk, dir string, o *spec.VolumeCapability_MountVolume) error {
-	found, err := formatIfBlank(ctx, d, cmp.Or(o.FsType, defaultFileSystem))
+	found, err := d.formatter().formatIfUnused(ctx, cmp.Or(o.FsType, defaultFileSystem))
 	if err != nil {
 		return fmt.Errorf("cannot prepare the file system of %s: %w", h, err)
 	}
 	f, known := fileSystems[found]
 	if !known || found != cmp.Or(o.FsType, found) {
 		return errorf(codes.FailedPrecondition, "%s holds data, so it will not be formatted, but blkid finds %s instead of the fstype %s; "+
-			"inspect %s on this node, or recreate the claim if it is new and its formatting was interrupted",
+			"inspect %s on this node",
 			h, cmp.Or(found, "no file system"), cmp.Or(o.FsType, defaultFileSystem), d.path())
 	}
 	if found == "ext4" {

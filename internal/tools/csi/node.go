@@ -86,6 +86,8 @@ func (n *Node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	d, err := n.initiator.awaitDisk(ctx, a)
 	if err == nil && options != nil {
 		err = mountDisk(ctx, h, d, dir, options)
+	} else if err == nil {
+		err = d.formatter().unmark() // a raw volume may have been a file system volume before
 	}
 	return &spec.NodeStageVolumeResponse{}, err
 }
