@@ -47,7 +47,7 @@ func subjectOf(req any) string {
 		return storedName(snapshotPrefix, r.Name)
 	case *spec.DeleteSnapshotRequest:
 		return path.Base(r.SnapshotId)
-	case *spec.NodeGetVolumeStatsRequest: // it blocks while an NFS server is away, and must not delay an unmount
+	case *spec.NodeGetVolumeStatsRequest: // it blocks while an NFS server is unreachable, and must not delay an unmount
 		return "the usage of " + r.VolumePath
 	case interface{ GetTargetPath() string }:
 		return r.GetTargetPath()

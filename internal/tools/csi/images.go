@@ -60,7 +60,7 @@ func (b images) grow(ctx context.Context, h handle, size int64) error {
 	return b.client.ResizeImage(ctx, h.image(), uint64(size), false)
 }
 
-// remove takes the image's own snapshots to the trash with it, such as those of a backup job.
+// remove takes the image's own snapshots to the trash with it, such as a backup job's snapshots.
 // It fails while the image is published.
 func (b images) remove(ctx context.Context, h handle) error {
 	if !strings.HasPrefix(h.name, volumePrefix) && !h.isSnapshot() {

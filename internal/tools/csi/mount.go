@@ -119,7 +119,7 @@ func completeBind(ctx context.Context, source string, from fs.FileInfo, m drive.
 	return err
 }
 
-// unmount removes the mounts at a path. It never accesses the path, which would block while a server is away.
+// unmount removes the mounts at a path. It never accesses the path, which would block while a server is unreachable.
 func unmount(path string) error {
 	for {
 		m, ok, err := drive.MountAt(path)

@@ -135,10 +135,10 @@ func TestCSIVolumesFollowAFloatingAddress(t *testing.T) {
 	n.mount(shared)
 	io := n.verify(block.path() + "/fio")
 	for _, how := range []string{"kill -9", "drained", "SIGSTOP"} {
-		mend := heads.Move(how)
+		restore := heads.Move(how)
 		io.goesOn()
 		n.Run("echo %s | dd of=%s/file conv=fsync", how, shared.path())
-		mend()
+		restore()
 	}
 	t.Logf("the slowest request took %v", io.end())
 	n.unmount(block)

@@ -19,7 +19,7 @@ const repository = "../../.."
 
 var (
 	dist  = flag.String("dist", "", "the absolute path of the output of `make dist-csi`, which is otherwise built")
-	tools = flag.String("tools", "", "the directory of the sidecars, which is otherwise that of scripts/csi-tools.sh")
+	tools = flag.String("tools", "", "the directory of the sidecars (default: the directory that scripts/csi-tools.sh prints)")
 )
 
 func TestMain(m *testing.M) {

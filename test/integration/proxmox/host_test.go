@@ -45,7 +45,7 @@ func newHost(t *testing.T, cluster *harness.Fixture) *host {
 	return h
 }
 
-// run runs a program in an environment as small as that of a Proxmox VE service.
+// run runs a program in the minimal environment of a Proxmox VE service.
 func (h *host) run(program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(h.Ctx), harness.HangTimeout)
 	defer cancel()

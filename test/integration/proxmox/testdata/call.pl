@@ -1,7 +1,7 @@
 # Usage: perl -T call.pl PLUGIN HOST_DIRECTORY API_VERSION METHOD JSON_ARGUMENTS
 #
 # Calls one method of the plugin with tainted arguments, and prints its results as a JSON array.
-# The packages below are minimal stand-ins for those of Proxmox VE. A method that the plugin
+# The packages below are minimal stand-ins for Proxmox VE's packages. A method that the plugin
 # would inherit is missing here, so that calling it fails.
 use v5.36;
 
