@@ -368,7 +368,7 @@ var environmentVariables = []struct {
 		{config.EnvCluster, "The cluster to use if you omit ‹--cluster›. The value is a client file, or master addresses as ‹host:port,host:port›. The default is ‹" + config.DefaultClientFile + "›."},
 		{config.EnvSecretFile, "The file that contains the cluster secret. It overrides the secret in a client file, but not a key. If you give master addresses instead of a client file, the default is ‹/etc/ashlar/secret›."},
 	}},
-	{"Attached images", "This variable applies to ‹ashlar image attach› and the related commands.", []helpEntry{
+	{"Attached images", "This variable applies to `ashlar image attach` and the related commands.", []helpEntry{
 		{"ASHLAR_ATTACH_DIR", "Replaces ‹/run/ashlar-nbd›. Its servers run without systemd."},
 	}},
 	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []helpEntry{
