@@ -60,9 +60,16 @@ func TestInitiatorOfLinux(t *testing.T) {
 		useFileSystem(t, g, c, fs, disk)
 	}
 
+	// Only the asynchronous event makes iscsid scan for LUNs. The kernel does not scan after a unit attention.
+	c.Ashlar("image", "create", "default/second", "--size", "1MiB")
+	c.Ashlar("target", "lun", "add", targetName, "default/second")
+	g.Until(slow, "readlink -e /dev/disk/by-path/ip-%s-iscsi-%s-lun-2", portal, targetName)
+
 	if err := c.sdk.ResizeImage(t.Context(), "default/disk", 600*mib, false); err != nil {
 		t.Fatal(err)
 	}
+	// iscsid ignores the event for a new size. The kernel logs the unit attention, but does not rescan.
+	g.Until(slow, "sg_turs %s; dmesg | grep 'Capacity data has changed'", disk)
 	g.Until(slow, "iscsiadm -m session --rescan >/dev/null && test $(blockdev --getsize64 %s) = %d", disk, 600*mib)
 	g.Run("mount %s /mnt && xfs_growfs /mnt && test $(df -m --output=size /mnt | tail -1) -gt 500", disk)
 
