@@ -37,8 +37,8 @@ type Client struct {
 	State   string `json:"state"` // reading, writing or fenced
 }
 
-// Attach returns when a server for the image accepts connections. It does not disturb a running server
-// of the same image.
+// Attach returns when a server for the image accepts connections. It never disturbs a server that has
+// clients. It replaces a server without clients if the image, the options or the key have changed.
 func (h *Host) Attach(ctx context.Context, o Options) (*Attachment, error) {
 	want, err := h.newSpec(o)
 	if err != nil {

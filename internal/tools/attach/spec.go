@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -23,6 +24,8 @@ const (
 	socketPathMax = 107
 	// clusterTimeout bounds a few requests, including a leader election.
 	clusterTimeout = 15 * time.Second
+	// gatewayPrefix begins the client name of an iSCSI gateway.
+	gatewayPrefix = "gateway "
 )
 
 // Options describe a requested attachment.
@@ -80,7 +83,7 @@ func (s *spec) dial(ctx context.Context) (*client.Client, error) {
 	return client.DialConfig(ctx, client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, File: c.File})
 }
 
-// identify looks the image up, and checks that the cluster supports handovers.
+// identify looks the image up, and checks that the cluster and the image's owner support handovers.
 func (s *spec) identify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
@@ -94,7 +97,21 @@ func (s *spec) identify(ctx context.Context) error {
 		s.Pool, s.UUID, s.ReadOnly = id.Pool, id.UUID, s.ReadOnly || snapshot
 		_, err = image.NewTicket(ctx)
 	}
+	if err == nil && !s.ReadOnly {
+		err = s.checkOwner(ctx, c)
+	}
 	return errors.Join(err, c.Close(ctx))
+}
+
+// checkOwner fails if an iSCSI gateway owns the image, because a gateway never hands an image over.
+// The check only saves time: the image's lock protects the data.
+func (s *spec) checkOwner(ctx context.Context, c *client.Client) error {
+	owner, _ := c.ImageOwner(ctx, s.UUID) // some keys may not see the owner
+	if !strings.HasPrefix(owner, gatewayPrefix) {
+		return nil
+	}
+	return cmderr.Hintf(ashlar.E("attach", ashlar.Busy, s.Image, fmt.Errorf("%s serves the image over iSCSI, so writes would fail", owner)),
+		"add --read-only, or first stop serving the image with `ashlar target lun remove` or `ashlar target published remove`")
 }
 
 // checkCluster fails if a new server could not connect.
