@@ -76,10 +76,9 @@ func (c *Client) imageFilePath(ctx context.Context, ino ashlar.Inode) (string, e
 // sweepBatch is how many names of the hidden volume are read at once.
 const sweepBatch = 1024
 
-// sweepImages removes the files of the hidden volume that belong to no image:
-// those of images that were deleted, and what was left when a change did not
-// come to its end; and what gateways have said of such images. The caller must
-// hold the pool's lock exclusively.
+// sweepImages removes the files of the hidden volume that belong to no image. Deleted images and
+// interrupted changes leave such files. It also removes the gateways' owner records of deleted images.
+// The caller must hold the pool's lock exclusively.
 func (c *Client) sweepImages(ctx context.Context, pool string) error {
 	all, _, err := c.imageRecords(ctx, ashlar.ImageDocument(pool, ""))
 	if err != nil {
@@ -119,8 +118,8 @@ func (c *Client) sweepImages(ctx context.Context, pool string) error {
 	}
 }
 
-// removeImageFile removes a file of the hidden volume, if it is there. Its data
-// goes when nobody has it open any more.
+// removeImageFile removes a file of the hidden volume, if it exists. The data is deleted
+// after the last client has closed the file.
 func (c *Client) removeImageFile(ctx context.Context, root ashlar.Inode, name string, ino ashlar.Inode) error {
 	m := &wire.Remove{Parent: root, Name: name, Closed: ino}
 	c.mu.Lock()

@@ -29,7 +29,7 @@ const (
 //
 // A ticket does not depend on a session. You can store it, and use it after a restart.
 type ImageTicket struct {
-	Number uint64       `json:"number"` // higher than that of every earlier ticket
+	Number uint64       `json:"number"` // increases with each new ticket
 	Inode  ashlar.Inode `json:"inode"`  // the image's data, which a rollback replaces
 	Writer uint64       `json:"writer"` // the image's last writer when the ticket was issued
 	Used   bool         `json:"used"`   // Client.OpenImage has succeeded with this ticket
