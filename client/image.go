@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 	"github.com/ashlarfs/ashlar/internal/volume/intent"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
@@ -56,8 +57,8 @@ type Image struct {
 	limiter atomic.Pointer[imageLimiter] // nil without limits
 
 	closing sync.Once
-	closed  chan struct{} // closed when it is given up; there since closing
-	outcome error         // of that
+	closed  chan struct{} // created by Close under mu, and closed when the image is released
+	outcome error         // of the release
 
 	mu      sync.Mutex
 	info    ImageInfo
@@ -356,7 +357,10 @@ func (i *Image) Object() uint64 {
 // writes have finished and a master responds. Call Close again to get the result.
 func (i *Image) Close(ctx context.Context) error {
 	i.closing.Do(func() {
+		i.mu.Lock()
 		i.closed = make(chan struct{})
+		i.setLimits(admin.IOLimits{}) // a closed image would miss a correction of its limits
+		i.mu.Unlock()
 		go func() {
 			defer close(i.closed)
 			var synced error

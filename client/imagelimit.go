@@ -36,8 +36,17 @@ func (i *Image) Throttle(n int) time.Duration {
 	return 0
 }
 
-// LimitsChanged returns a channel that is closed when the current limits are replaced. The delays that they
-// have caused may end then. The channel is nil if the image has no limits.
+// Backlog returns the delay that [Image.Throttle] would return now, without counting a request.
+// A longer remaining delay was caused by earlier limits, and a server may shorten it to the backlog.
+func (i *Image) Backlog() time.Duration {
+	if l := i.limiter.Load(); l != nil {
+		return l.Backlog()
+	}
+	return 0
+}
+
+// LimitsChanged returns a channel that is closed when the current limits are replaced or the image is closed.
+// The earlier delays may end then. The channel is nil if the image has no limits.
 func (i *Image) LimitsChanged() <-chan struct{} {
 	if l := i.limiter.Load(); l != nil {
 		return l.replaced

@@ -86,7 +86,7 @@ func (i *Image) changed(r *imageRecord) {
 	if r.version < i.version {
 		return
 	}
-	if i.inode == r.Inode && i.info.Limits != r.Limits {
+	if i.inode == r.Inode && i.info.Limits != r.Limits && i.closed == nil {
 		i.setLimits(r.Limits)
 	}
 	i.info, i.version = r.ImageInfo, r.version

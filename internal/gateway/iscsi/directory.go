@@ -75,6 +75,9 @@ type Access struct {
 	// at most, and returns how long it has to wait: limits on operations and bytes of
 	// a logical unit, an initiator or both (package rate).
 	Admit func(lun [8]byte, bytes int) time.Duration
+	// Backlog, if not nil, returns how long a new command would wait. Every RecheckInterval, the delay of
+	// a waiting command is shortened to the backlog. Raising a limit therefore releases the command.
+	Backlog func(lun [8]byte) time.Duration
 	// Redirect sends the initiator elsewhere, if not nil (RFC 7143 §11.13.5).
 	Redirect *Redirect
 	// Open makes the nexus of a new session, or of one that takes the place of

@@ -170,6 +170,7 @@ func TestCommandsWaitForTheirLimits(t *testing.T) {
 			}
 			return limit.Take(n)
 		}
+		d.access.Backlog = func([8]byte) time.Duration { return limit.Backlog() }
 		p, stop := inMemory(t, d, iscsi.Options{})
 		defer stop()
 		c := p.dial()
@@ -183,8 +184,12 @@ func TestCommandsWaitForTheirLimits(t *testing.T) {
 		if took := time.Since(start); took != time.Second {
 			t.Fatalf("eleven commands at ten a second in %v", took)
 		}
-		limit.Set(rate.Limit{Bytes: 1})
+		limit.Set(rate.Limit{Bytes: 128})
 		limit.Take(512)
+		start = time.Now()
+		if do(t, c, read(0, 1)); time.Since(start) != 4*time.Second {
+			t.Fatalf("an unchanged limit delayed a command by %v, want 4 s", time.Since(start))
+		}
 		tag, err := c.Start(read(0, 1))
 		if err != nil {
 			t.Fatal(err)

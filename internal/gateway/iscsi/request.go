@@ -244,8 +244,29 @@ func (r *request) delayed() bool {
 	}
 	s.mu.Lock()
 	r.delay = time.AfterFunc(d, r.do)
+	s.recheckLater(r.delay, r.cmd.LUN, d)
 	s.mu.Unlock()
 	return true
+}
+
+// RecheckInterval is how often a throttled command checks whether its limits were raised.
+const RecheckInterval = time.Second
+
+// recheckLater periodically shortens a delay to the LUN's backlog, until the timer fires or is stopped.
+func (s *session) recheckLater(delay *time.Timer, lun [8]byte, left time.Duration) {
+	if s.backlog == nil || left <= RecheckInterval {
+		return
+	}
+	due := time.Now().Add(left)
+	time.AfterFunc(RecheckInterval, func() {
+		left := min(s.backlog(lun), time.Until(due))
+		s.mu.Lock() // an abort must not find the timer stopped
+		defer s.mu.Unlock()
+		if delay.Stop() {
+			delay.Reset(left)
+			s.recheckLater(delay, lun, left)
+		}
+	})
 }
 
 // do runs a command on a worker.

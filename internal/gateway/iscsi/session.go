@@ -27,6 +27,7 @@ type session struct {
 	group    uint16
 	nexus    *scsi.Nexus
 	admit    func(lun [8]byte, bytes int) time.Duration // Access.Admit
+	backlog  func(lun [8]byte) time.Duration            // Access.Backlog
 	p        params
 	offers   map[string]string // Access.Offers
 	since    time.Time
@@ -82,7 +83,8 @@ func (l *login) establish(h *pdu.Header) error {
 	s.target, s.patience = l.target, c.server.o.patience(l.neg.offers)
 	limit := 0
 	if l.access != nil {
-		s.group, s.admit, s.offers, limit = l.access.Group, l.access.Admit, l.access.Offers, l.access.SessionsMax
+		s.group, s.offers, limit = l.access.Group, l.access.Offers, l.access.SessionsMax
+		s.admit, s.backlog = l.access.Admit, l.access.Backlog
 	}
 	c.server.awaitDropped(l.ctx, s)
 	older, err := c.server.enter(s, limit)

@@ -133,7 +133,7 @@ func (c *conn) throttle(t *task) <-chan time.Time {
 
 // await delays a throttled reply, unless the limits change or the server stops.
 func (c *conn) await(due <-chan time.Time, changed <-chan struct{}) {
-	if due == nil {
+	if due == nil || changed != c.dev.LimitsChanged() { // a nil channel cannot report new limits
 		return
 	}
 	select {

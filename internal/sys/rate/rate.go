@@ -57,6 +57,15 @@ func (r *Limiter) Take(n int) time.Duration {
 	return max(take(&r.operations, 1, l.Operations, l.Burst, now), take(&r.bytes, uint64(n), l.Bytes, l.Burst, now))
 }
 
+// Backlog returns how long the next operation would wait, without counting one. No earlier operation
+// has longer left to wait. A nil limiter has no backlog.
+func (r *Limiter) Backlog() time.Duration {
+	if r == nil {
+		return 0
+	}
+	return max(time.Duration(max(r.operations.Load(), r.bytes.Load()))-time.Since(r.start), 0)
+}
+
 // take moves the time of a limit on by what n cost.
 func take(at *atomic.Int64, n, perSecond uint64, burst time.Duration, now int64) time.Duration {
 	if perSecond == 0 {

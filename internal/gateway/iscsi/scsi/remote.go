@@ -40,6 +40,7 @@ const (
 	Lose    Action = 2 // the nexus is gone
 	Reset   Action = 3 // the logical unit, with the Code to tell; the nexus asked for it
 	Look    Action = 4 // at the State
+	Backlog Action = 5 // report the delay of the I/O limits; the gateway replies, not the Unit
 )
 
 // Request is what a gateway asks of the one that has the device.

@@ -152,7 +152,8 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 	}
 	a := &iscsi.Access{
 		Group: group, Offers: t.Settings, SessionsMax: int(t.SessionsMax),
-		Admit: func(lun [8]byte, n int) time.Duration { return x.admit(s.fleet.port, who.Name, lun, n) },
+		Admit:   func(lun [8]byte, n int) time.Duration { return x.admit(s.fleet.port, who.Name, lun, n) },
+		Backlog: func(lun [8]byte) time.Duration { return x.backlog(who.Name, lun) },
 		Open: func(ctx context.Context, id scsi.NexusID) (*scsi.Nexus, error) {
 			done, err := s.room(ctx, t, id)
 			if err != nil {

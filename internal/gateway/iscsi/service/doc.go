@@ -118,6 +118,8 @@ type Image interface {
 	Object() uint64
 	// Throttle counts a command of n bytes against the limits of the image, and returns its delay.
 	Throttle(n int) time.Duration
+	// Backlog returns the delay of the next command, without counting one.
+	Backlog() time.Duration
 	// Limited reports whether the image has limits.
 	Limited() bool
 	// Close gives it up when nothing is being written any more, also if ctx ends first.

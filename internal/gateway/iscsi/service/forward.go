@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -91,7 +92,7 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 				return r.answer(&a), nil
 			case err == nil && a.Outcome == wire.ForwardWait:
 				m.Admitted = true
-				pause(ctx, time.Duration(a.DelayMs)*time.Millisecond)
+				r.awaitLimits(ctx, m, time.Duration(a.DelayMs)*time.Millisecond)
 				end = time.Now().Add(holdMax)
 				if ctx.Err() == nil {
 					continue
@@ -121,6 +122,40 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 			return nil, ashlar.E("forward", ashlar.Busy, r.i.name(), errors.New("timed out forwarding the SCSI command: no gateway accepted it as the owner of the image"))
 		}
 	}
+}
+
+// awaitLimits delays a throttled command. It shortens the delay as iscsi.Access.Backlog describes.
+func (r *route) awaitLimits(ctx context.Context, m *wire.Forward, left time.Duration) {
+	for left > iscsi.RecheckInterval {
+		due := time.Now().Add(left)
+		if pause(ctx, iscsi.RecheckInterval); ctx.Err() != nil || r.i.own.Load() != nil {
+			return
+		}
+		backlog, ok := r.askBacklog(ctx, m)
+		if left = time.Until(due); ok {
+			left = min(left, backlog)
+		}
+	}
+	pause(ctx, left)
+}
+
+// askBacklog asks the owner how long a new command like m would wait. An older owner rejects the request.
+func (r *route) askBacklog(ctx context.Context, m *wire.Forward) (time.Duration, bool) {
+	f := r.i.s.fleet
+	w, ok := f.way(r.i.uuid, 0)
+	if !ok {
+		return 0, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, iscsi.RecheckInterval)
+	defer cancel()
+	var a wire.Forwarded
+	if err := f.conf.Cluster.Ask(ctx, w.addr, &wire.Forward{
+		From: m.From, Life: m.Life, To: w.life, Pass: w.pass, ID: forwards.Add(1),
+		Unit: m.Unit, Action: uint8(scsi.Backlog), Target: m.Target, Initiator: m.Initiator, LUN: m.LUN,
+	}, &a); err != nil {
+		return 0, false
+	}
+	return time.Duration(a.DelayMs) * time.Millisecond, a.Outcome == wire.ForwardWait
 }
 
 // Reaches implements scsi.Remote.

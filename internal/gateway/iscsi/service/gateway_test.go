@@ -35,6 +35,8 @@ type world struct {
 	masters   masters
 	limited   atomic.Bool  // the images have limits
 	throttled atomic.Int64 // bytes that were counted against them
+	backlog   atomic.Int64 // the time.Duration by which they delay a command
+	rechecks  atomic.Int64 // calls of Image.Backlog
 
 	mu     sync.Mutex
 	images map[string]*scsitest.Memory
@@ -230,6 +232,7 @@ func (o *opened) Object() uint64 { return object(o.Memory) }
 type unlimited struct{}
 
 func (unlimited) Throttle(int) time.Duration { return 0 }
+func (unlimited) Backlog() time.Duration     { return 0 }
 func (unlimited) Limited() bool              { return false }
 
 type opened struct {

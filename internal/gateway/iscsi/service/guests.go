@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -175,13 +176,16 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		return &wire.Forwarded{Outcome: wire.ForwardMoved}, nil
 	}
 	q := request(m)
+	if q.Action == scsi.Backlog {
+		return waitReply(g.backlog(m)), nil
+	}
 	if q.Command != nil {
 		q.Command.Since, q.Command.Waiter = m.Since, asker{s.fleet, m}
 	}
 	if q.Action == scsi.Execute && !m.Admitted {
 		u.image.used.count(s.fleet.portOf(m.From), 1+int(m.Beside))
 		if d := g.admit(m, q.Command); d > 0 {
-			return &wire.Forwarded{Outcome: wire.ForwardWait, DelayMs: uint32((d + time.Millisecond - 1) / time.Millisecond)}, nil
+			return waitReply(d), nil
 		}
 	}
 	// Between the two looks the write has its place before all that overlap it: one
@@ -210,6 +214,10 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		out.Object = u.image.let(m.From, u.scsi, m.Revision)
 	}
 	return out, nil
+}
+
+func waitReply(d time.Duration) *wire.Forwarded {
+	return &wire.Forwarded{Outcome: wire.ForwardWait, DelayMs: uint32(min((d+time.Millisecond-1)/time.Millisecond, math.MaxUint32))}
 }
 
 func request(m *wire.Forward) *scsi.Request {

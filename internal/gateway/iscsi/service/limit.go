@@ -1,6 +1,7 @@
 package service
 
 import (
+	"encoding/binary"
 	"strings"
 	"sync"
 	"time"
@@ -116,6 +117,29 @@ func (t *target) take(initiator string, lun [8]byte, n int) (wait time.Duration)
 		wait = max(wait, l.take(initiator, n))
 	}
 	return wait
+}
+
+// backlog returns the result that take would have, without counting a command.
+func (t *target) backlog(initiator string, lun [8]byte) (wait time.Duration) {
+	if o := t.limitedImage(lun); o != nil {
+		wait = o.Backlog()
+	}
+	if l := (*t.limits.Load())[unitOf(lun)]; l != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		wait = max(wait, l.all.Backlog(), l.initiators[initiator].Backlog())
+	}
+	return wait
+}
+
+// backlog is target.backlog for a command that waits on another gateway.
+func (g *guide) backlog(m *wire.Forward) time.Duration {
+	t := g.targets[m.Target]
+	if t == nil {
+		return 0
+	}
+	name, _, _ := strings.Cut(m.Initiator, ",i,")
+	return t.backlog(name, [8]byte(binary.BigEndian.AppendUint64(nil, m.LUN)))
 }
 
 // limitedImage returns the image of a unit if this gateway owns it and it has limits, and else nil.

@@ -71,7 +71,12 @@ func (o *opened) Limited() bool { return o.m.limited.Load() }
 
 func (o *opened) Throttle(bytes int) time.Duration {
 	o.m.throttled.Add(int64(bytes))
-	return 0
+	return time.Duration(o.m.backlog.Load())
+}
+
+func (o *opened) Backlog() time.Duration {
+	defer o.m.rechecks.Add(1)
+	return time.Duration(o.m.backlog.Load())
 }
 
 // adminRoute leads an administrator's requests to the world of a member.

@@ -121,7 +121,8 @@ func (s *serving) accessPublished(ctx context.Context, name string, who *iscsi.I
 	return &iscsi.Access{
 		Group: s.fleet.tag(who.To.Addr(), s.fleet.port), In: []iscsi.Account{{Name: p.UUID, Secret: secret}},
 		SessionsMax: publishedLoginsMax, Open: x.start,
-		Admit: func(_ [8]byte, n int) time.Duration { return x.image.Throttle(n) },
+		Admit:   func(_ [8]byte, n int) time.Duration { return x.image.Throttle(n) },
+		Backlog: func([8]byte) time.Duration { return x.image.Backlog() },
 	}, nil
 }
 
