@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -26,6 +27,8 @@ const (
 	publishedFor = 3 * time.Second // at most
 	retriesFor   = 3 * time.Second // of an initiator after its fence
 	rushedBursts = 8               // sent without a pause when a fence begins
+
+	noticeDelayMax = time.Second
 )
 
 // attachment is an initiator's use of one publication.
@@ -150,6 +153,19 @@ func (a *attachment) rest() bool {
 	case <-time.After(time.Duration(a.rng.Int64N(int64(most)))):
 	}
 	return !isClosed(a.stop)
+}
+
+// WatchDocumentNames implements service.Cluster. It delays half of the replies, because a gateway
+// otherwise ends a session before even a faulty fence could return.
+func (w watched) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
+	names, err := w.cluster.WatchDocumentNames(ctx, prefix, revision)
+	if c := w.m.c; err == nil && c.random()%2 == 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Duration(c.random() % uint64(noticeDelayMax))):
+		}
+	}
+	return names, err
 }
 
 // boundByFence requires that an acknowledged change took effect before the fence. Only its reply may be later.
