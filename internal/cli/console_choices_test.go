@@ -96,3 +96,15 @@ func TestTheButtonsOfTheTrashNameTheirRow(t *testing.T) {
 		t.Errorf("the page lacks a valid command for the images:\n%s", page)
 	}
 }
+
+func TestTheTargetsPageListsKubernetesVolumesAndConfirmsARemoval(t *testing.T) {
+	get := makeUp(3, 3, "a").open(t)
+	page := get("/targets")
+	button := regexp.MustCompile(`/run/target/published/remove\?[^"]*arg1=a\b`).FindString(page)
+	if button == "" || !strings.Contains(page, "ashlar target published list<") {
+		t.Fatal("the page lacks the published images or their button")
+	}
+	if form := get(button); !strings.Contains(form, "cannot be undone") {
+		t.Errorf("the form asks for no confirmation:\n%s", form)
+	}
+}

@@ -164,7 +164,11 @@ var pages = []*page{
 	},
 
 	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"Create a disk for a host", "/task/disk"}, {"New target", "target create"}, {"Apply a targets.conf", "target apply"}}, panels: []panel{
-		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators.", each: []action{{"Edit", "target set: {target}"}}},
+		{title: "Targets", command: "target list", every: seldom, empty: "You have not created a target yet. A target serves images to initiators.", each: []action{{"Edit", "target set: {target}"}}},
+		{
+			title: "Targets of Kubernetes volumes", command: "target published list", every: seldom, empty: "No block volume is attached to a Kubernetes node.",
+			each: []action{{"Remove", "target published remove: {image}"}},
+		},
 		{
 			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Bind an account to a target to make initiators authenticate.",
 			actions: []action{{"New account", "target account add"}},
