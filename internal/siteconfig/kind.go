@@ -56,6 +56,8 @@ type kind[T any] struct {
 	read func(context.Context, *cluster) ([]T, error)
 	// blank reports that an item has no settings, so that it is neither exported nor extra.
 	blank func(*T) bool
+	// external reports that another system creates and deletes an item, so that it is never extra.
+	external func(*T) bool
 	// clean normalizes want before the comparison.
 	clean func(ctx context.Context, r *review, want, have *T) error
 	// check validates a change.
@@ -149,7 +151,11 @@ func (k *kind[T]) plan(ctx context.Context, p *planner, items []rawItem) error {
 		return err
 	}
 	for i := range current {
-		if name, id := k.names(&current[i]); p.extras && unlisted[id] != nil && (k.blank == nil || !k.blank(&current[i])) {
+		item := &current[i]
+		if k.blank != nil && k.blank(item) || k.external != nil && k.external(item) {
+			continue
+		}
+		if name, id := k.names(item); p.extras && unlisted[id] != nil {
 			p.changes = append(p.changes, Change{Kind: k.name, Name: name, Action: Extra})
 		}
 	}

@@ -26,13 +26,20 @@ var imageKind = &kind[image]{
 		name: "image", stage: Images,
 		required: []string{"name", "size"}, kept: []string{"block_size"}, fixed: []string{"block_size"},
 	},
-	nameOf: func(i *image) string { return admin.FullSource(i.Name) },
+	nameOf:   func(i *image) string { return admin.FullSource(i.Name) },
+	external: (*image).ownedByKubernetes,
 	read: func(ctx context.Context, c *cluster) ([]image, error) {
 		all, err := c.client.Images(ctx, "")
 		return convert(all, func(i *client.ImageInfo) image { return image{i.Path(), i.Size, i.BlockSize, i.Limits} }), err
 	},
 	clean: func(_ context.Context, r *review, want, have *image) error {
 		want.Name, want.BlockSize = admin.FullSource(want.Name), cmp.Or(want.BlockSize, 512)
+		if want.ownedByKubernetes() {
+			if have == nil {
+				return errUnchanged
+			}
+			want.Size = have.Size
+		}
 		if have != nil && want.Size < have.Size {
 			r.manual("the image has %s, and is never shrunk; correct the file, or run `ashlar image resize --shrink`", config.FormatSize(have.Size))
 			want.Size = have.Size

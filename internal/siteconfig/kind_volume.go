@@ -154,9 +154,13 @@ var quotaKind = &kind[quota]{
 	kindInfo: kindInfo{name: "quota", stage: Services, required: []string{"volume"}},
 	nameOf:   func(q *quota) string { return q.Volume + ":" + rooted(q.Path) },
 	blank:    func(q *quota) bool { return q.Path == "/" && q.Bytes == 0 && q.Inodes == 0 },
+	external: (*quota).ownedByKubernetes,
 	read:     readQuotas,
-	clean: func(_ context.Context, _ *review, want, _ *quota) error {
+	clean: func(_ context.Context, _ *review, want, have *quota) error {
 		want.Path = rooted(want.Path)
+		if have != nil && want.ownedByKubernetes() {
+			want.Bytes = cmp.Or(have.Bytes, want.Bytes)
+		}
 		return nil
 	},
 	check: checkQuota,
@@ -172,6 +176,11 @@ func checkQuota(ctx context.Context, r *review, want, have *quota) error {
 		return cmp.Or(r.needVolume(want.Volume), errUnchanged)
 	}
 	dir := directory{want.Volume, want.Path}
+	if want.ownedByKubernetes() {
+		if at, err := r.findDirectory(ctx, dir); err != nil || len(at.missing) > 0 {
+			return cmp.Or(err, errUnchanged)
+		}
+	}
 	r.planInodeLimit(dir, cmp.Or(have, new(quota)).Inodes, want.Inodes)
 	return cmp.Or(dir.checkOutsideSnapshots(), r.needDirectory(ctx, want.Volume, want.Path))
 }

@@ -93,7 +93,7 @@ type review struct {
 // errManual ends the review of an item that only an administrator can change.
 var errManual = errors.New("the item needs a manual change")
 
-// errUnchanged ends the review of an item that the cluster lacks, but that would have no effect.
+// errUnchanged ends the review of an item that the cluster lacks, but does not need.
 var errUnchanged = errors.New("the item needs no change")
 
 // conclude records the outcome of a review. It fails if err says nothing about the item.

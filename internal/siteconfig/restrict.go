@@ -114,6 +114,7 @@ func (r *restriction) restrictItems() {
 }
 
 // checkData fails if the data of an item is missing. Apply creates an excluded directory, so its items stay.
+// The directory of a Kubernetes volume is an exception.
 func (r *restriction) checkData(item string, raw rawItem) error {
 	if source := cmp.Or(textOf(raw, "source"), textOf(raw, "image")); source != "" {
 		return r.lacks(admin.FullSource(source))
@@ -122,8 +123,9 @@ func (r *restriction) checkData(item string, raw rawItem) error {
 	if volume == "" {
 		return nil
 	}
-	err := r.lacks(volume + ":" + strings.TrimSuffix(rooted(textOf(raw, "path")), "/") + "/")
-	if errors.Is(err, job.ErrExcluded) {
+	dir := rooted(textOf(raw, "path"))
+	err := r.lacks(volume + ":" + strings.TrimSuffix(dir, "/") + "/")
+	if errors.Is(err, job.ErrExcluded) && !csiDirectory.MatchString(dir) {
 		r.notef("%s gets an empty directory, because %v", item, err)
 		return nil
 	}

@@ -62,3 +62,13 @@ func TestAnExcludedPathIsRecognizedAlthoughItIsNotUTF8(t *testing.T) {
 		t.Errorf("got the notes %q", notes)
 	}
 }
+
+func TestAnExcludedKubernetesVolumeGetsNoEmptyDirectory(t *testing.T) {
+	f, err := Parse("site.toml", []byte("[[quota]]\nvolume = 'v'\npath = '/csi/csi-pvc-30e41fe4-89e4-457d-8133-65afc74e2cc5'"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if notes := f.RestrictToBackup(job.Contents{"v:": {"/csi"}}); len(notes) != 1 || !strings.Contains(notes[0], "is left out") {
+		t.Errorf("got the notes %q", notes)
+	}
+}
