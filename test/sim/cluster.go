@@ -182,6 +182,7 @@ var lastNode atomic.Uint32
 // newNode returns a number for a process's goroutines.
 func (c *Cluster) newNode() uint32 { return lastNode.Add(1) }
 
+// random returns an odd number, so that it can serve as an ID.
 func (c *Cluster) random() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

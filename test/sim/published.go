@@ -155,11 +155,11 @@ func (a *attachment) rest() bool {
 	return !isClosed(a.stop)
 }
 
-// WatchDocumentNames implements service.Cluster. It delays half of the replies, because a gateway
+// WatchDocumentNames implements service.Cluster. It delays some replies, because a gateway
 // otherwise ends a session before even a faulty fence could return.
 func (w watched) WatchDocumentNames(ctx context.Context, prefix string, revision uint64) (*wire.DocumentNames, error) {
 	names, err := w.cluster.WatchDocumentNames(ctx, prefix, revision)
-	if c := w.m.c; err == nil && c.random()%2 == 0 {
+	if c := w.m.c; err == nil && c.random()%3 == 0 {
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Duration(c.random() % uint64(noticeDelayMax))):
