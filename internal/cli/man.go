@@ -29,7 +29,7 @@ func runMan(g *global, root *cobra.Command, dir string) error {
 		return err
 	}
 	root.DisableAutoGenTag = true
-	keepLists(root)
+	helpToMarkdown(root)
 	// They are of today, or of SOURCE_DATE_EPOCH.
 	h := &doc.GenManHeader{Section: "1", Source: "Ashlar " + thisVersion().Version, Manual: "Ashlar"}
 	if err := doc.GenManTree(root, h, dir); err != nil {
@@ -39,19 +39,32 @@ func runMan(g *global, root *cobra.Command, dir string) error {
 	return nil
 }
 
-// keepLists has manual pages show what is indented in the help of commands as it stands
-// there: they are made from Markdown, where a paragraph takes four spaces for that.
-func keepLists(c *cobra.Command) {
+// helpToMarkdown converts the descriptions of all commands to Markdown, from which the man pages are made.
+// Indented paragraphs become code blocks.
+func helpToMarkdown(c *cobra.Command) {
 	paragraphs := strings.Split(c.Long, "\n\n")
 	for i, p := range paragraphs {
 		if strings.HasPrefix(p, "  ") {
 			paragraphs[i] = indented(p)
+		} else if !strings.HasPrefix(p, "\t") { // a tab already starts a code block
+			paragraphs[i] = escapeMarkdown(p)
 		}
 	}
 	c.Long = strings.Join(paragraphs, "\n\n")
 	for _, sub := range c.Commands() {
-		keepLists(sub)
+		helpToMarkdown(sub)
 	}
+}
+
+var markupRE = regexp.MustCompile(`[\\_*<]`)
+
+// escapeMarkdown escapes the characters that Markdown would remove, except in code spans.
+func escapeMarkdown(text string) string {
+	parts := strings.Split(text, "`")
+	for i := 0; i < len(parts); i += 2 {
+		parts[i] = markupRE.ReplaceAllString(parts[i], `\$0`)
+	}
+	return strings.Join(parts, "`")
 }
 
 var lineRE = regexp.MustCompile("(?m)^.")

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// Lists stand in manual pages as in the help, the first line of each included.
-func TestManualPagesKeepLists(t *testing.T) {
+func TestManPagesKeepListsAndSpecialCharacters(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1766563200")
 	dir := t.TempDir()
 	if code := Main(context.Background(), []string{"ashlar", "man", dir}, stdio{In: os.Stdin, Out: io.Discard, Err: io.Discard}); code != 0 {
@@ -20,6 +19,9 @@ func TestManualPagesKeepLists(t *testing.T) {
 		"ashlar-mount.1":  ".EX\nro, rw\n    Mount the volume read-only, or read-write (default).\nhard, soft\n",
 		"ashlar-tgtadm.1": "\n--lld iscsi --mode target --op delete [--force] --tid ID\n    delete ",
 		"ashlar.1":        `"Dec 2025"`,
+
+		"ashlar-address-import.1":  "notify_*",
+		"ashlar-completion-bash.1": "/etc/bash_completion.d",
 	} {
 		b, err := os.ReadFile(filepath.Join(dir, page))
 		if err != nil {
