@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -29,7 +28,8 @@ type conn struct {
 	open   *opened
 	dev    Device
 
-	stopping <-chan struct{} // closed when the server begins to stop
+	lastRead chan struct{}       // closed when no more requests are read
+	delayed  *semaphore.Weighted // connDelayedMax
 
 	structured bool
 	status     bool // base:allocation was chosen
@@ -62,10 +62,11 @@ type conn struct {
 	broken bool           // the client takes no more replies
 }
 
-func newConn(ctx context.Context, h *handshake, stopping <-chan struct{}) *conn {
+func newConn(ctx context.Context, h *handshake) *conn {
 	return &conn{
 		server: h.server, ctx: ctx, net: h.net, share: h.share, open: h.dev, dev: h.dev.dev,
-		structured: h.structured, status: h.meta == h.share, r: h.r, stopping: stopping,
+		structured: h.structured, status: h.meta == h.share, r: h.r,
+		lastRead: make(chan struct{}), delayed: semaphore.NewWeighted(connDelayedMax),
 		turn: make(chan struct{}, 1), room: semaphore.NewWeighted(connMemoryMax),
 		quick: socket.NewWriter(h.net), reported: h.dev.loss.confirmed.Load(),
 	}
@@ -105,41 +106,11 @@ func (c *conn) work() {
 				c.ended = err
 			}
 			close(c.turn)
+			close(c.lastRead)
 			return
 		}
 		c.pass()
-		c.carryOut(t) // first, because it may open the image again, with a new token bucket
-		changed := c.dev.LimitsChanged()
-		c.await(c.throttle(t), changed)
-		c.answer(t)
-	}
-}
-
-// throttle counts a request against the device's limits, and returns when its reply is due, or nil for
-// at once. Only the reply waits: a delayed write of a broken connection could overwrite newer data.
-func (c *conn) throttle(t *task) <-chan time.Time {
-	if t.code != 0 || t.cmd == cmdFlush || t.cmd == cmdBlockStatus {
-		return nil
-	}
-	n := int(min(t.n, math.MaxInt32))
-	if t.cmd == cmdTrim || t.cmd == cmdWriteZeroes && t.flags&(cmdFlagNoHole|cmdFlagFastZero) != cmdFlagNoHole {
-		n = 0 // no data is transferred
-	}
-	if wait := c.dev.Throttle(n); wait > 0 {
-		return time.After(wait)
-	}
-	return nil
-}
-
-// await delays a throttled reply, unless the limits change or the server stops.
-func (c *conn) await(due <-chan time.Time, changed <-chan struct{}) {
-	if due == nil || changed != c.dev.LimitsChanged() { // a nil channel cannot report new limits
-		return
-	}
-	select {
-	case <-due:
-	case <-changed:
-	case <-c.stopping:
+		c.serve(t)
 	}
 }
 

@@ -112,7 +112,7 @@ const (
 	// needs more waits for others to finish.
 	memoryMax = 512 << 20
 	// connMemoryMax is the same for one connection, so that none can take it
-	// all, and connRequestsMax how many requests it may have unanswered.
+	// all, and connRequestsMax how many requests it may have in progress.
 	connMemoryMax   = 64 << 20
 	connRequestsMax = 128
 	// stallMax is how long a client may take over its replies, or the data of a

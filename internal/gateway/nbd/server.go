@@ -127,7 +127,7 @@ func (s *Server) serve(ctx, work context.Context, raw net.Conn, slot *socket.Slo
 	}
 	log := s.log.With("client", raw.RemoteAddr().String(), "export", h.share.Name)
 	log.Info("nbd: export opened", "tls", h.secure)
-	err = newConn(work, h, ctx.Done()).run()
+	err = newConn(work, h).run()
 	log.Info("nbd: export closed", "err", err)
 }
 
