@@ -82,6 +82,10 @@ systemd it is a background process: run "ashlar image reattach" after a crash.
 			if err != nil {
 				return imageHint(err)
 			}
+			if attached.OldKey {
+				fmt.Fprintf(g.Err, "warning: the server of %s has clients, so it keeps its old key for now; it switches to %s at its next start: run `ashlar image reattach %[1]s`\n",
+					attached.Image, ashlar.Printable(attached.Cluster))
+			}
 			info := attachmentInfoOf(attached)
 			if g.json {
 				return printJSON(g.Out, info)
@@ -174,13 +178,13 @@ its guest gets I/O errors.
 				return hintf(failf(ashlar.NotExist, "this host has no such attachment"), "run `ashlar image attachments` to see the attachments")
 			}
 			for i, one := range selected {
-				if err := h.Reattach(c.Context(), one); err != nil {
+				if err := h.Reattach(c.Context(), one, g.cluster); err != nil {
 					for _, skipped := range selected[i+1:] {
 						g.sayf("skipped %s, because reattaching %s failed", skipped.Image, one.Image)
 					}
 					return err // a broken release must not stop the other guests too
 				}
-				g.sayf("reattached %s", one.Image)
+				g.sayf("reattached %s with %s", one.Image, one.Cluster)
 			}
 			return err
 		}),

@@ -28,6 +28,10 @@ type Attachment struct {
 	Unit     string   `json:"unit,omitempty"` // with systemd
 	Log      string   `json:"log,omitempty"`  // without systemd
 	Clients  []Client `json:"clients"`
+	// Cluster is the client file that the server reads when it starts.
+	Cluster string `json:"cluster"`
+	// OldKey says that Attach has left the server running with another key.
+	OldKey bool `json:"old_key,omitempty"`
 }
 
 // Client is a process that is connected to an attachment, or that may reconnect.
@@ -72,7 +76,8 @@ func (h *Host) Attach(ctx context.Context, o Options) (*Attachment, error) {
 	}
 	// The server's old key may be revoked. A restart could break a client, so that is left to Reattach.
 	start := have == nil || now.PID == 0 || have.Credentials != want.Credentials && len(now.Clients) == 0
-	if !start {
+	oldKey := !start && have.Credentials != want.Credentials
+	if oldKey {
 		want.Credentials = have.Credentials
 	}
 	if err := s.write(specFile, want); err != nil {
@@ -89,13 +94,23 @@ func (h *Host) Attach(ctx context.Context, o Options) (*Attachment, error) {
 		}
 		return nil, err
 	}
-	return s.describe(want)
+	if now, err = s.describe(want); err == nil {
+		now.OldKey = oldKey
+	}
+	return now, err
 }
 
-// Reattach restarts the server of an attachment.
-func (h *Host) Reattach(ctx context.Context, a *Attachment) error {
+// Reattach restarts the server of an attachment. Unless cluster is empty, it must be the attachment's client file.
+func (h *Host) Reattach(ctx context.Context, a *Attachment, cluster string) error {
 	return h.change(ctx, a, func(s slot, have *spec) error {
+		if file, _ := filepath.Abs(cluster); cluster != "" && cluster != have.Cluster && file != have.Cluster {
+			return cmderr.Hintf(cmderr.Usagef("%s is attached with %s, not with %s", have.Image, have.Cluster, cluster),
+				"omit --cluster, or first repeat `ashlar image attach` with the new --cluster")
+		}
 		if err := have.checkCluster(ctx); err != nil {
+			return err
+		}
+		if err := s.write(specFile, have); err != nil {
 			return err
 		}
 		return s.restart(context.WithoutCancel(ctx), have) // an interrupt must not leave a guest without its server
@@ -163,7 +178,7 @@ func (s slot) describe(have *spec) (*Attachment, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Attachment{Image: have.Image, UUID: have.UUID, Socket: have.Socket, ReadOnly: have.ReadOnly, PID: pid, Clients: []Client{}}
+	a := &Attachment{Image: have.Image, UUID: have.UUID, Socket: have.Socket, ReadOnly: have.ReadOnly, PID: pid, Clients: []Client{}, Cluster: have.Cluster}
 	if s.systemd {
 		a.Unit = s.unit()
 	} else {

@@ -57,7 +57,6 @@ func (h *Host) newSpec(o Options) (*spec, error) {
 		return nil, err
 	}
 	s := &spec{Options: o, SecretFile: os.Getenv(config.EnvSecretFile)}
-	s.Credentials = fmt.Sprintf("%.8x", sha256.Sum256(conf.Key))
 	s.Image = admin.FullSource(o.Image)
 	s.Socket = cmp.Or(o.Socket, filepath.Join(h.dir, s.Image+".sock"))
 	for _, path := range []*string{&s.Socket, &s.SecretFile, &conf.File} {
@@ -75,11 +74,13 @@ func (h *Host) newSpec(o Options) (*spec, error) {
 	return s, nil
 }
 
+// dial connects with the current content of the client file, and sets s.Credentials.
 func (s *spec) dial(ctx context.Context) (*client.Client, error) {
 	c, err := config.LoadClient(s.Cluster, s.SecretFile)
 	if err != nil {
 		return nil, err
 	}
+	s.Credentials = fmt.Sprintf("%.8x", sha256.Sum256(c.Key))
 	return client.DialConfig(ctx, client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, File: c.File})
 }
 

@@ -229,3 +229,20 @@ func TestAFailedReattachNamesTheSkippedImages(t *testing.T) {
 	f.Check(os.Remove(a.key))
 	a.refuses("skipped default/web", "reattach")
 }
+
+func TestAnAttachmentInUseSwitchesToAnotherClientFile(t *testing.T) {
+	f, a, _ := twoHosts(t)
+	s, file := a.connect(), filepath.Join(f.Dir, "new.toml")
+	s.does("write 0 4k")
+	f.Ashlar("key", "create", "new", "--images", "default", "--output", file)
+	a.refuses("first repeat `ashlar image attach`", "reattach", "--cluster", file)
+	if out := a.image("attach", "vm", "--cluster", file); !strings.Contains(out, "keeps its old key") {
+		t.Errorf("no warning before the restart: %s", out)
+	}
+	a.image("reattach", "--cluster", file)
+	if out := a.image("attach", "vm", "--cluster", file); strings.Contains(out, "warning") {
+		t.Errorf("a warning after the restart: %s", out)
+	}
+	f.Ashlar("key", "revoke", "hosts")
+	s.does("write 0 4k")
+}
