@@ -29,7 +29,7 @@ func runMan(g *global, root *cobra.Command, dir string) error {
 		return err
 	}
 	root.DisableAutoGenTag = true
-	helpToMarkdown(root)
+	prepareForMan(root)
 	// They are of today, or of SOURCE_DATE_EPOCH.
 	h := &doc.GenManHeader{Section: "1", Source: "Ashlar " + thisVersion().Version, Manual: "Ashlar"}
 	if err := doc.GenManTree(root, h, dir); err != nil {
@@ -39,9 +39,9 @@ func runMan(g *global, root *cobra.Command, dir string) error {
 	return nil
 }
 
-// helpToMarkdown converts the descriptions of all commands to Markdown, from which the man pages are made.
+// prepareForMan converts the descriptions of all commands to Markdown, from which the man pages are made.
 // Indented paragraphs become code blocks.
-func helpToMarkdown(c *cobra.Command) {
+func prepareForMan(c *cobra.Command) {
 	paragraphs := strings.Split(c.Long, "\n\n")
 	for i, p := range paragraphs {
 		if strings.HasPrefix(p, "  ") {
@@ -52,7 +52,7 @@ func helpToMarkdown(c *cobra.Command) {
 	}
 	c.Long = strings.Join(paragraphs, "\n\n")
 	for _, sub := range c.Commands() {
-		helpToMarkdown(sub)
+		prepareForMan(sub)
 	}
 }
 
