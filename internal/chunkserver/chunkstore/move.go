@@ -69,7 +69,7 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 	}
 	for i := range in.List {
 		if readFailed(d, k, in, i) {
-			if err := delayMove(d, k); err != nil {
+			if err := delayMove(d, k, blockAt(k, in, i)); err != nil {
 				return err
 			}
 			break
@@ -89,19 +89,47 @@ func readFailed(d *Disk, k Key, in *wire.Blocks, i int) bool {
 	case b.Is(wire.BlockKnown | wire.BlockBadRecord):
 		return true
 	}
-	// Inspect also omits the zeros of such a block.
-	c, err := d.get(k)
-	if err != nil {
-		return true
-	}
-	defer d.handles.release(c)
-	p := make([]byte, block)
-	return c.state.Load() != opened || !c.readBlocks(int(in.Off/block)+i, p) || !isZero(p)
+	p, ok := blockAt(k, in, i).read(d) // Inspect also omits the zeros of such a block
+	return !ok || !isZero(p)
 }
 
-// delayMove fails until readErrorPatience has passed since its first call for the chunk that a merge removes.
-func delayMove(d *Disk, k Key) error {
-	if since, _ := d.unreadable.LoadOrStore(k, d.clk.Now()); d.clk.Now().Sub(since.(clock.Time)) < readErrorPatience {
+// blockAddress names a block of a chunk.
+type blockAddress struct {
+	key   Key
+	index int
+}
+
+func blockAt(k Key, in *wire.Blocks, i int) blockAddress {
+	return blockAddress{k, int(in.Off/block) + i}
+}
+
+// read returns the block's bytes without verifying them.
+func (a blockAddress) read(d *Disk) (p []byte, ok bool) {
+	c, err := d.get(a.key)
+	if err != nil {
+		return nil, false
+	}
+	defer d.handles.release(c)
+	p = make([]byte, block)
+	return p, c.state.Load() == opened && c.readBlocks(a.index, p)
+}
+
+// readError is the error for which a chunk's move waits.
+type readError struct {
+	at    blockAddress
+	since clock.Time
+}
+
+// delayMove fails until one block has been unreadable for readErrorPatience. k is the chunk that the merge removes.
+func delayMove(d *Disk, k Key, failed blockAddress) error {
+	now := readError{failed, d.clk.Now()}
+	stored, _ := d.unreadable.LoadOrStore(k, now)
+	first := stored.(readError)
+	if _, passed := first.at.read(d); passed {
+		first = now
+		d.unreadable.Store(k, now)
+	}
+	if now.since.Sub(first.since) < readErrorPatience {
 		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
 	}
 	return nil
@@ -134,12 +162,17 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 		if b := &own.List[i]; b.State != Lost || b.Is(wire.BlockKnown) || !isZero(b.Data) {
 			return false
 		}
-		needed := !isZero(below.List[i].Data)
-		if readFailed(d, lower, below, i) || needed && readFailed(d, upper, own, i) { // either may be the last copy
-			delay = delayMove(d, lower)
-			return false
+		// An unreadable block in either layer may be the last copy.
+		switch {
+		case readFailed(d, lower, below, i):
+			delay = cmp.Or(delay, delayMove(d, lower, blockAt(lower, below, i)))
+		case isZero(below.List[i].Data):
+		case readFailed(d, upper, own, i):
+			delay = cmp.Or(delay, delayMove(d, lower, blockAt(upper, own, i)))
+		default:
+			return true
 		}
-		return needed
+		return false
 	})
 	if delay != nil {
 		return delay

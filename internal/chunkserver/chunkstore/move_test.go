@@ -6,19 +6,24 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // I-16
-func TestLowerBytesReplaceOnlyZerosThatCanBeRead(t *testing.T) {
+func TestLowerBytesReplaceOnlyZerosThatCanBeRead(t *testing.T) { synctest.Test(t, testLowerBytes) }
+
+func testLowerBytes(t *testing.T) {
 	var unreadable atomic.Value
 	mem, lower, upper := vfs.NewMem(), Key{1, 5, 0}, Key{1, 10, 0}
 	must(t, Format(mem, "/d", testCluster))
-	d, err := Open(Config{Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, FS: errfs.Wrap(mem, func(op errfs.Op) error {
+	d, err := Open(Config{Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Clock: clocktest.Bubble, FS: errfs.Wrap(mem, func(op errfs.Op) error {
 		if op.Kind == errfs.Read && op.Path == unreadable.Load() {
 			return syscall.EIO
 		}
@@ -35,6 +40,7 @@ func TestLowerBytesReplaceOnlyZerosThatCanBeRead(t *testing.T) {
 		if err := keepLowerRegion(d, lower, upper, 0, 2); !errors.As(err, new(*MoveDelayed)) {
 			t.Errorf("with a read error in %v: got %v, want a delay", k, err)
 		}
+		<-time.After(readErrorPatience) // each error gets its own time
 	}
 	unreadable.Store("")
 	must(t, keepLowerRegion(d, lower, upper, 0, 2))
