@@ -49,7 +49,11 @@ func (n *Nexus) manageTask(f Function, tag uint64) Response {
 	one := func(t *Task) bool { return t.cmd.Tag == tag }
 	for _, p := range append(slices.Clone(*n.paths.Load()), n.nowhere) {
 		switch {
-		case p == nil || !p.holds(one):
+		case p == nil:
+		case !p.holds(one):
+			if f == AbortTask { // it may be aborted, but still running
+				waitAll(p.abort(one, abortedByNexus))
+			}
 		case f == QueryTask:
 			return FunctionSucceeded
 		default:

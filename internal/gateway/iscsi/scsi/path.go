@@ -98,13 +98,15 @@ func endAll(paths []*path) {
 		p.gone = true
 		p.mu.Unlock()
 		wait = append(wait, p.abort(func(*Task) bool { return true }, abortedByNexus)...)
+	}
+	waitAll(wait) // until then, a reset must find the paths
+	for _, p := range paths {
 		if u := p.unit; u != nil {
 			u.mu.Lock()
 			delete(u.paths, p)
 			u.mu.Unlock()
 		}
 	}
-	waitAll(wait)
 }
 
 // attentionsMax is how many unit attentions wait for a nexus; they differ, and

@@ -146,6 +146,9 @@ func (t *Task) perform() *fault {
 // execute does what the command asks for, here or where the device is.
 func (t *Task) execute(o *operation) *fault {
 	r := t.unit.remote.Load()
+	if t.missedAbort(o, t.unit.state.Load()) {
+		return faultBusy
+	}
 	if o.flags&keeps != 0 || r != nil && t.path.conflicts(o.access) {
 		t.unit.settle(t.ctx) // only this gateway knows which of its nexuses are lost
 	}

@@ -73,10 +73,11 @@ const abroadWay = 1 << 63
 
 func wayOf(r *Request) way {
 	type from struct {
-		nexus NexusID
-		lost  uint64
+		nexus      NexusID
+		gateway    string
+		life, lost uint64
 	}
-	return way(maphash.Comparable(waysSeed, from{r.Nexus, r.Lost}) | abroadWay)
+	return way(maphash.Comparable(waysSeed, from{r.Nexus, r.Gateway, r.Life, r.Lost}) | abroadWay)
 }
 
 // past is a write that is over.

@@ -58,6 +58,9 @@ type Request struct {
 	// Lost is how many changes its gateway has sent here that were not answered: one of
 	// them may still come, and this one be its repetition.
 	Lost uint64
+	// Gateway and Life identify the sender. A nexus at a floating address keeps its ID on another gateway.
+	Gateway string
+	Life    uint64
 	// Still tells whether who sent the request is still there; it is asked when
 	// a write has its turn. nil: yes.
 	Still func() bool
@@ -250,6 +253,9 @@ func (t *Task) readBeside(r Remote) bool {
 func (t *Task) delegate(r Remote, o *operation) *fault {
 	q := &Request{Action: Execute, Target: t.nexus.target.name, Nexus: t.nexus.id, Command: t.cmd}
 	for s := t.known; ; s = t.unit.state.Load() {
+		if t.missedAbort(o, s) {
+			return faultBusy
+		}
 		q.Revision = s.Revision
 		a, err := r.Do(t.ctx, q)
 		if err != nil {
@@ -271,6 +277,12 @@ func (t *Task) delegate(r Remote, o *operation) *fault {
 			}
 		}
 	}
+}
+
+// missedAbort reports whether a change may have waited on this gateway during a reset or PREEMPT AND ABORT,
+// which the owner applies only to the commands that it has. The change may also be newer, so it gets BUSY.
+func (t *Task) missedAbort(o *operation, s *State) bool {
+	return s.Revision != t.arrival && o.flags&(changes|keeps) != 0 && s.Aborts(t.nexus.id, t.arrival)
 }
 
 // notDone says what it comes to that the owner gave no answer. BUSY has initiators

@@ -9,13 +9,14 @@ import (
 
 // Task is a command between its arrival and its result.
 type Task struct {
-	nexus  *Nexus
-	path   *path
-	unit   *Unit   // the path's
-	medium *medium // the unit's when the command began to run
-	known  *State  // likewise, before it was looked for unit attentions
-	cmd    *Command
-	ctx    *taskContext
+	nexus   *Nexus
+	path    *path
+	unit    *Unit   // the path's
+	medium  *medium // the unit's when the command began to run
+	known   *State  // likewise, before it was looked for unit attentions
+	arrival uint64  // the revision of the State when the task entered its set
+	cmd     *Command
+	ctx     *taskContext
 
 	phase atomic.Uint32
 	ready chan struct{} // closed when a task that waits may run; nil if it need not
@@ -73,7 +74,9 @@ func (p *path) enter(t *Task) bool {
 	if p.gone {
 		return false
 	}
-	t.path, t.unit = p, p.unit
+	if t.path, t.unit = p, p.unit; t.unit != nil {
+		t.arrival = t.unit.state.Load().Revision
+	}
 	if p.count >= tasksMax {
 		t.phase.Store(taskFull)
 		return true
@@ -166,22 +169,25 @@ func (p *path) start(t *Task) {
 	}
 }
 
-// abort aborts the tasks that match and returns what to wait for: the end of
-// those that run.
+// abort aborts the matching tasks. It returns the ends of the running ones, even if they were aborted before.
+// Reservation commands are awaited only once, because they can wait for each other.
 func (p *path) abort(match func(*Task) bool, why aborted) (wait []<-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for t := p.first; t != nil; t = t.next {
-		if t.why != notAborted || !match(t) {
+		if !match(t) || t.why != notAborted && t.isReserveOut() {
 			continue
 		}
-		t.why = why
-		if !t.phase.CompareAndSwap(taskBegun, taskAborted) {
+		if t.phase.CompareAndSwap(taskBegun, taskAborted); t.phase.Load() == taskRunning {
 			if t.ended == nil {
 				t.ended = make(chan struct{})
 			}
 			wait = append(wait, t.ended)
 		}
+		if t.why != notAborted {
+			continue
+		}
+		t.why = why
 		t.ctx.abort()
 		if t.ready != nil {
 			p.start(t)

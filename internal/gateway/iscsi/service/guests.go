@@ -223,7 +223,7 @@ func waitReply(d time.Duration) *wire.Forwarded {
 func request(m *wire.Forward) *scsi.Request {
 	q := &scsi.Request{
 		Action: scsi.Action(m.Action), Target: m.Target, Nexus: scsi.NexusID{Initiator: m.Initiator, Port: m.Port},
-		Revision: m.Revision, Code: m.Code, Lost: m.Lost,
+		Revision: m.Revision, Code: m.Code, Lost: m.Lost, Gateway: m.From, Life: m.Life,
 	}
 	if q.Action == scsi.Execute {
 		out := m.Data

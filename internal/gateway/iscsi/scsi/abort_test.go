@@ -1,0 +1,95 @@
+package scsi
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"testing/synctest"
+)
+
+func writeOf(value byte) *Command {
+	return &Command{LUN: lun1, CDB: unhex(cdb10(0x2a, 0, 5, 1)), Out: bytes.Repeat([]byte{value}, 512)}
+}
+
+// heldRoute delays writes on the forwarding gateway, as a rate limit does.
+type heldRoute struct {
+	to
+	release chan struct{}
+}
+
+func (r heldRoute) Do(ctx context.Context, q *Request) (*Answer, error) {
+	if q.Changes() {
+		<-r.release
+	}
+	return r.to.Do(ctx, q)
+}
+
+// I-9
+func TestAResetEndsTheWritesThatWaitOnAnotherGateway(t *testing.T) {
+	for _, moves := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			g, release := twoGateways(t), make(chan struct{})
+			g.route(1, heldRoute{to{g, 1}, release})
+			throttled := start(g.n[1], writeOf(1))
+			ordered := writeOf(1)
+			ordered.Attr = Ordered
+			queued := start(g.n[1], ordered)
+			synctest.Wait()
+			g.n[0].Manage(t.Context(), LogicalUnitReset, lun1, 0)
+			want(t, send(g.n[0], writeOf(2)), "29/03")
+			want(t, send(g.n[0], writeOf(2)), "good")
+			want(t, send(g.n[1], read1(1, HeadOfQueue)), "29/03") // the writes get no unit attention now
+			if moves {
+				g.move()
+			}
+			close(release)
+			first, second := throttled.wait(), queued.wait()
+			if got := do(g.n[0], cdb10(0x28, 0, 5, 1)).In[0]; got != 2 || first.Status != Busy || second.Status != Busy {
+				t.Errorf("moves %v: the block has %d, and the old writes ended with %v and %v", moves, got, first, second)
+			}
+			want(t, send(g.n[1], writeOf(3)), "good")
+		})
+	}
+}
+
+// I-9: a floating address has moved between two gateways that both forward.
+func TestANexusOvertakesItselfThroughAnotherGateway(t *testing.T) {
+	g, old := twoGateways(t), writeOf(1)
+	forward := func(gateway string, c *Command) Status {
+		a, release, err := g.units[0].Serve(t.Context(), &Request{Action: Execute, Nexus: g.n[1].ID(), Gateway: gateway, Revision: AnyRevision, Command: c})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer release()
+		return a.Status
+	}
+	old.Since, old.Waiter = Moment(), &word{}
+	if newer, older := forward("b", writeOf(2)), forward("a", old); newer != Good || older != Busy {
+		t.Errorf("the newer write ended with %v, and the abandoned one with %v", newer, older)
+	}
+}
+
+// I-9
+func TestEveryAbortWaitsForARunningWrite(t *testing.T) {
+	aborts := map[string]func(*pair){
+		"ABORT TASK": func(g *pair) { g.n[0].Manage(g.t.Context(), AbortTask, lun1, 0) },
+		"reset":      func(g *pair) { g.n[1].Manage(g.t.Context(), LogicalUnitReset, lun1, 0) },
+		"logout":     func(g *pair) { g.n[0].Close() },
+	}
+	for _, order := range [][]string{{"ABORT TASK", "reset", "logout"}, {"reset", "ABORT TASK"}, {"logout", "reset"}} {
+		synctest.Test(t, func(t *testing.T) {
+			g, release, returned := twoGateways(t), make(chan struct{}), make(chan string, len(order))
+			g.dev.Before = func(context.Context, string) error { <-release; return nil }
+			write := start(g.n[0], writeOf(1))
+			synctest.Wait()
+			for _, name := range order {
+				go func() { aborts[name](g); returned <- name }()
+				if synctest.Wait(); len(returned) > 0 {
+					t.Errorf("%q: %s returned while the write was running", order, <-returned)
+				}
+			}
+			close(release)
+			write.wait()
+		})
+	}
+}
