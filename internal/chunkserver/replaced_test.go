@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -55,4 +56,27 @@ func TestAReplacedReplicaIsKeptWhileThePrimaryCannotStoreItsBlocks(t *testing.T)
 			c.mustRead(1, 5, 0, off, want)
 		})
 	}
+}
+
+// I-16
+func TestAReplacedReplicaKeepsItsUnprovenBytesUntilASalvage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := loseNewerVersion(t, 3)
+		c.rejoin(1, 2) // its blocks become unresolved too
+		c.leave(1)
+		c.change(1, func(g *ashlar.Group) {
+			g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
+		})
+		c.eventually("rebuilt", func() bool { return c.inSync(1) == 2 })
+		c.nodes[1].start()
+		<-time.After(offerEvery)
+		replaced := c.nodes[1].cs.disks[0].store
+		if replaced.Chunks() == 0 {
+			t.Fatal("the only remaining bytes were deleted")
+		}
+		c.salvage(5)
+		c.wantStored(5, old, 0, 2)
+		<-time.After(offerEvery)
+		c.eventually("deleted", func() bool { return replaced.Chunks() == 0 })
+	})
 }

@@ -293,6 +293,15 @@ func (e *Evidence) salvaged() Choice {
 	return best
 }
 
+// mayBeCurrent reports whether a copy that Choose has not taken may still have the block's content (I-16).
+// A resynchronization records such a copy as unresolved too, but leaves its bytes.
+func (e *Evidence) mayBeCurrent(c *Copy) bool {
+	if c.Place != SameLayer || e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0 {
+		return false
+	}
+	return c.State == chunkstore.Data || c.State == chunkstore.Lost && len(c.Data) > 0 && !isZeros(c.Data) && !bytes.Equal(c.Data, e.Own.Data)
+}
+
 var zeros [ashlar.BlockSize]byte
 
 func isZeros(p []byte) bool { return bytes.Equal(p, zeros[:]) }

@@ -252,7 +252,7 @@ func (s *search) store(ctx context.Context) error {
 		for j, c := range e.Copies {
 			needed := unstored
 			if s.choices[i].Verdict == Unresolved {
-				needed = !e.Own.Is(wire.BlockKnown) && c.Place == SameLayer && c.State == chunkstore.Data
+				needed = e.mayBeCurrent(&c)
 			}
 			if needed && s.sources[j].replaced {
 				r.Unproven++
