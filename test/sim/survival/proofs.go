@@ -17,6 +17,7 @@ import (
 // proofs are the faults that have taken such proofs.
 type proofs struct {
 	lostRecords []replica // files as a fault of their header or records has left them
+	vanished    []replica // unsynced files that a power loss has removed from an in-sync replica
 	failed      []Disk    // that have lost power or their content, and may not be resynchronized yet
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
 	upgrading   bool
@@ -57,7 +58,7 @@ func (t *Tracker) Crash(d Disk) error { return errors.Join(t.noteAlone(d), t.che
 
 // noteAlone adds the files of a disk that is crashing to alone.
 func (t *Tracker) noteAlone(d Disk) error {
-	names, err := listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
+	names, err := t.inSyncFiles(d)
 	for _, name := range names {
 		p, _ := placeOf(name)
 		changed, readErr := changedEpoch(d, name)
@@ -107,13 +108,43 @@ func (t *Tracker) FinishUpgrade() (err error) {
 // LoseCatalog records damage of a disk's catalog.
 func (t *Tracker) LoseCatalog(d Disk) error {
 	t.noCatalog = append(t.noCatalog, d)
-	return errors.Join(t.noteOneSided(d), t.checkProofs())
+	return errors.Join(t.noteOneSided(d), t.noteVanished(d), t.checkProofs())
+}
+
+// inSyncFiles lists the files of a disk's in-sync replicas.
+func (t *Tracker) inSyncFiles(d Disk) ([]string, error) {
+	return listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
+}
+
+// trackVanished runs a fault of a whole disk, and records the files that it removes.
+func (t *Tracker) trackVanished(d Disk, fault func() error) error {
+	before, err := t.inSyncFiles(d)
+	err = errors.Join(err, fault())
+	after, lerr := t.inSyncFiles(d)
+	for _, name := range before {
+		if p, ok := placeOf(name); ok && !slices.Contains(after, name) {
+			t.vanished = append(t.vanished, replica{chunkFile: new(chunkFile), place: p, disk: d, name: name})
+		}
+	}
+	return errors.Join(err, lerr)
+}
+
+// noteVanished counts the vanished files of a group's only in-sync replica as lost. Only its catalog
+// showed that they had no synced write, which the other replicas would have missed.
+func (t *Tracker) noteVanished(d Disk) error {
+	own, err := t.inSyncFiles(d)
+	for _, r := range t.vanished {
+		if r.disk == d && slices.Equal(t.inSync[r.group], []Disk{d}) && !slices.Contains(own, r.name) {
+			t.lostRecords = append(t.lostRecords, r)
+		}
+	}
+	return err
 }
 
 // noteOneSided counts the files as lost that an interrupted write has created only on another in-sync
 // replica. Without its catalog, a disk cannot tell these from files that it has lost.
 func (t *Tracker) noteOneSided(d Disk) error {
-	own, err := listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
+	own, err := t.inSyncFiles(d)
 	groups := map[ashlar.PGID]bool{}
 	for _, name := range own {
 		p, _ := placeOf(name)
@@ -133,7 +164,7 @@ func (t *Tracker) noteOneSided(d Disk) error {
 
 // Resynchronized says that all replicas are in sync, and that all catalogs are complete.
 func (t *Tracker) Resynchronized() {
-	t.failed, t.noCatalog = nil, nil
+	t.failed, t.noCatalog, t.vanished = nil, nil, nil
 	clear(t.alone)
 }
 
