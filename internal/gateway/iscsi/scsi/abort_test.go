@@ -93,3 +93,34 @@ func TestEveryAbortWaitsForARunningWrite(t *testing.T) {
 		})
 	}
 }
+
+// I-9
+func TestAResetEndsACopyOnAnotherGateway(t *testing.T) {
+	g := twoGateways(t)
+	copying := g.n[1].Begin(writeOf(0))
+	defer copying.Release()
+	ctx := context.WithValue(t.Context(), copyKey{}, copying)
+	want(t, do(g.n[0], "16 00 00 00 00 00"), "good") // RESERVE and RELEASE abort nothing
+	want(t, do(g.n[0], "17 00 00 00 00 00"), "good")
+	if a, err := ForwardCopy(ctx, to{g, 1}, writeOf(1)); err != nil || a.Stale || a.Status != Good {
+		t.Fatalf("before the reset: %+v, %v", a, err)
+	}
+	g.n[0].Manage(t.Context(), LogicalUnitReset, lun1, 0)
+	want(t, do(g.n[0], "00 00 00 00 00 00"), "29/03")
+	_, err := ForwardCopy(ctx, to{g, 1}, writeOf(2))
+	if got := do(g.n[0], cdb10(0x28, 0, 5, 1)).In[0]; got != 1 || err == nil {
+		t.Errorf("after the reset, the block has %d, and the error is %v", got, err)
+	}
+}
+
+// A drive has two owners while its medium changes.
+func TestACommandThatFindsAResetDoesNotWaitForItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := twoGateways(t)
+		g.route(1, nil)
+		g.n[1].Manage(t.Context(), LogicalUnitReset, lun1, 0)
+		if r := do(g.n[0], "16 00 00 00 00 00"); r.Status != TaskAborted {
+			t.Errorf("RESERVE ended with %v", r)
+		}
+	})
+}

@@ -354,14 +354,32 @@ func (u *Unit) resetAt(ctx context.Context, r Remote, by NexusID, c code) error 
 
 type copyKey struct{}
 
-// CopyOf returns for whom a device is read or written by EXTENDED COPY, as which logical
-// unit, and the command, given the context that it got. That goes on where the device is
-// elsewhere; other commands are sent there as a whole, and for their contexts the command
-// is nil.
-func CopyOf(ctx context.Context) (NexusID, *Unit, *Command) {
-	t, _ := ctx.Value(copyKey{}).(*Task)
-	if t == nil {
-		return NexusID{}, nil, nil
+// CopyOf returns the unit that EXTENDED COPY reads or writes with a context, or nil for other commands.
+// Those are forwarded as a whole.
+func CopyOf(ctx context.Context) *Unit {
+	if t, ok := ctx.Value(copyKey{}).(*Task); ok && t != nil {
+		return t.unit
 	}
-	return t.nexus.id, t.unit, t.cmd
+	return nil
+}
+
+// ForwardCopy sends one READ or WRITE of an EXTENDED COPY to the owner of CopyOf(ctx).
+// A write fails if a reset or PREEMPT AND ABORT may have aborted the copy there.
+func ForwardCopy(ctx context.Context, r Remote, c *Command) (*Answer, error) {
+	t := ctx.Value(copyKey{}).(*Task)
+	c.Since, c.Waiter = t.cmd.Since, t.cmd.Waiter
+	for q := (&Request{Action: Execute, Nexus: t.nexus.id, Revision: AnyRevision, Command: c}); ; {
+		if s := t.unit.state.Load(); q.Changes() {
+			if q.Revision = s.Revision; s.Aborts(q.Nexus, t.arrival) {
+				return nil, ashlar.E("copy", ashlar.Busy, "", errors.New("a reset or preemption has aborted the copy"))
+			}
+		}
+		a, err := r.Do(ctx, q)
+		if err != nil || !a.Stale {
+			return a, err
+		}
+		if err := t.unit.learn(a.State); err != nil {
+			return nil, err
+		}
+	}
 }

@@ -267,7 +267,13 @@ func (u *Unit) update(ctx context.Context, f func(*State) *fault) (refused *faul
 		wait = u.adopt(next)
 	}
 	<-u.changing
-	waitAll(wait)
+	for _, ended := range wait {
+		select {
+		case <-ended:
+		case <-ctx.Done(): // a stored event may have aborted the calling command too
+			return nil, ctx.Err()
+		}
+	}
 	return refused, err
 }
 

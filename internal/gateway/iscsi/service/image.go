@@ -351,11 +351,11 @@ func (i *image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) er
 
 // copy reads or writes a device that is elsewhere, with READ(16) or WRITE(16).
 func (i *image) copy(ctx context.Context, op byte, p []byte, off uint64, sync bool) error {
-	id, u, from := scsi.CopyOf(ctx)
+	u := scsi.CopyOf(ctx)
 	i.mu.Lock()
 	r := i.units[u]
 	i.mu.Unlock()
-	if from == nil || r == nil {
+	if u == nil || r == nil {
 		return scsi.ErrMoved // a command that is sent there as a whole
 	}
 	cdb := make([]byte, 16)
@@ -365,13 +365,13 @@ func (i *image) copy(ctx context.Context, op byte, p []byte, off uint64, sync bo
 	}
 	binary.BigEndian.PutUint64(cdb[2:], off/uint64(r.block))
 	binary.BigEndian.PutUint32(cdb[10:], uint32(len(p))/r.block)
-	c := &scsi.Command{CDB: cdb, Since: from.Since, Waiter: from.Waiter}
+	c := &scsi.Command{CDB: cdb}
 	if op == 0x88 {
 		c.InMax = uint32(len(p))
 	} else {
 		c.Out = p
 	}
-	a, err := r.Do(ctx, &scsi.Request{Action: scsi.Execute, Nexus: id, Revision: scsi.AnyRevision, Command: c})
+	a, err := scsi.ForwardCopy(ctx, r, c)
 	if err != nil {
 		return err
 	}
