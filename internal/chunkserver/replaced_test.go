@@ -80,3 +80,32 @@ func TestAReplacedReplicaKeepsItsUnprovenBytesUntilASalvage(t *testing.T) {
 		c.eventually("deleted", func() bool { return replaced.Chunks() == 0 })
 	})
 }
+
+// I-16
+func TestAReplacedReplicaIsKeptDuringAReadErrorOfTheLastCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.awaitCommits()
+		c.leave(1)
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.nodes[0].spoil(3)
+		c.wantUnreadable(5, 3)
+		var passed atomic.Bool
+		n := c.nodes[1]
+		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+			if !passed.Load() && strings.HasSuffix(op.Path, "5.00000000") && op.Kind&errfs.Read != 0 && op.Off >= testDataOff {
+				return syscall.EIO
+			}
+			return nil
+		})
+		n.start()
+		<-time.After(offerEvery)
+		replaced := n.cs.disks[0].store
+		if replaced.Chunks() == 0 {
+			t.Fatal("the only intact copy was deleted")
+		}
+		passed.Store(true)
+		c.eventually("deleted", func() bool { return replaced.Chunks() == 0 })
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}

@@ -296,7 +296,12 @@ func (e *Evidence) salvaged() Choice {
 // mayBeCurrent reports whether a copy that Choose has not taken may still have the block's content (I-16).
 // A resynchronization records such a copy as unresolved too, but leaves its bytes.
 func (e *Evidence) mayBeCurrent(c *Copy) bool {
-	if c.Place != SameLayer || e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0 {
+	switch {
+	case c.Place != SameLayer:
+		return false
+	case c.State == chunkstore.Lost && c.Is(wire.BlockKnown|wire.BlockBadRecord) && len(c.Data) == 0: // the read error may pass
+		return true
+	case e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0:
 		return false
 	}
 	return c.State == chunkstore.Data || c.State == chunkstore.Lost && len(c.Data) > 0 && !isZeros(c.Data) && !bytes.Equal(c.Data, e.Own.Data)
