@@ -17,7 +17,7 @@ import (
 // proofs are the faults that have taken such proofs.
 type proofs struct {
 	lostRecords []replica // files as a fault of their header or records has left them
-	vanished    []replica // unsynced files that a power loss has removed from an in-sync replica
+	vanished    []replica // files that a fault of the whole disk has removed from an in-sync replica
 	failed      []Disk    // that have lost power or their content, and may not be resynchronized yet
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
 	upgrading   bool
@@ -134,7 +134,11 @@ func (t *Tracker) trackVanished(d Disk, fault func() error) error {
 func (t *Tracker) noteVanished(d Disk) error {
 	own, err := t.inSyncFiles(d)
 	for _, r := range t.vanished {
-		if r.disk == d && slices.Equal(t.inSync[r.group], []Disk{d}) && !slices.Contains(own, r.name) {
+		upToDate := func(other Disk) bool { // the masters vouch for such a replica
+			m := member{r.group, other}
+			return t.left[m] != 0 && len(t.alone[m]) == 0 && !slices.Contains(t.failed, other)
+		}
+		if r.disk == d && slices.Equal(t.inSync[r.group], []Disk{d}) && !slices.Contains(own, r.name) && !slices.ContainsFunc(t.disks(), upToDate) {
 			t.lostRecords = append(t.lostRecords, r)
 		}
 	}
