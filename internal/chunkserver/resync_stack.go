@@ -262,26 +262,42 @@ func (c *resync) completed() error {
 	if err != nil {
 		return err
 	}
-	if known {
-		return c.resendUpwards(keys)
+	// All chunks are listed first. Each page would otherwise resend all layers above it, and frequent
+	// snapshots could keep the resync from ending.
+	var layers chunksByLayer
+	collect := func(page []wire.ChunkKey) error {
+		for _, k := range page {
+			if e, _ := t.d.store.Stacked(t.group, k.Layer); e.Parent != 0 {
+				layers.add(k.Layer, k.Index)
+			}
+		}
+		return nil
 	}
-	return t.eachPage(wire.ChunkKey{}, lastChunk, c.resendUpwards)
+	if known {
+		err = collect(keys)
+	} else {
+		err = t.eachPage(wire.ChunkKey{}, lastChunk, collect)
+	}
+	if err != nil {
+		return err
+	}
+	return c.resendUpwards(&layers)
+}
+
+// chunksByLayer has the indexes of chunks, in the order of their layers.
+type chunksByLayer struct {
+	btree.Map[ashlar.LayerID, []uint32]
+}
+
+func (m *chunksByLayer) add(l ashlar.LayerID, indexes ...uint32) {
+	have, _ := m.Get(l)
+	m.Set(l, append(have, indexes...))
 }
 
 // resendUpwards resends some chunks and those above them, lowest layer first. Until a chunk is resent, the
 // member may complete further blocks from it.
-func (c *resync) resendUpwards(keys []wire.ChunkKey) error {
+func (c *resync) resendUpwards(layers *chunksByLayer) error {
 	store, g := c.t.d.store, c.t.group
-	var layers btree.Map[ashlar.LayerID, []uint32]
-	add := func(l ashlar.LayerID, indexes ...uint32) {
-		have, _ := layers.Get(l)
-		layers.Set(l, append(have, indexes...))
-	}
-	for _, k := range keys {
-		if e, _ := store.Stacked(g, k.Layer); e.Parent != 0 {
-			add(k.Layer, k.Index)
-		}
-	}
 	for layers.Len() > 0 {
 		l, indexes, _ := layers.PopMin()
 		slices.Sort(indexes)
@@ -299,7 +315,7 @@ func (c *resync) resendUpwards(keys []wire.ChunkKey) error {
 			return err
 		}
 		for _, upper := range above {
-			add(upper, indexes...)
+			layers.add(upper, indexes...)
 		}
 	}
 	return nil

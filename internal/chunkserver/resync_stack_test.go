@@ -268,3 +268,28 @@ func TestTheNextPrimarySendsAMissedFoldToo(t *testing.T) {
 		p.wantStored(10, want, 1)
 	})
 }
+
+func TestAResyncWithoutAListOfChangesResendsEachLayerOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const top = 210 // its chunk is on the third page of the listing
+		p, copies := newFillingPair(t), 0
+		p.mustWrite(1, 10, 0, 0, pattern(128, 1))
+		p.freeze(10, 20, 21)
+		p.join(before[*wire.CopyBatch](func() {
+			p.store(0).ForgetDeletions(1, p.groupNow(1).Epoch)
+		}), before[*wire.ListLayersIn](func() {
+			for l := ashlar.LayerID(20); l < top; l += 10 {
+				p.freeze(l, l+10, l+11)
+				p.check(p.write(1, l+10, 0, 128, pattern(64, byte(l))))
+			}
+		}), func(m wire.Message) bool {
+			if c, ok := m.(*wire.Copy); ok && c.Layer == top {
+				copies++
+			}
+			return isMessage[*wire.CatchupEnd](m)
+		})
+		if p.wantSameContents(); copies != 1 {
+			t.Errorf("the top layer was sent %d times", copies)
+		}
+	})
+}
