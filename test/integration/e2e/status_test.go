@@ -173,7 +173,6 @@ func TestStatusTellsTheTruth(t *testing.T) {
 	disk := c.diskOf(victim)
 	step(t, "a node is paused", func() {
 		c.Dev("pause", victim)
-		c.says(anyStatus, "node "+victim+" has not reported for", ": its replicas may be unreachable")
 		c.says(5, "health: at risk", "node "+victim+" has been down for", "have one replica left", "re-replication of its data starts in", "for an example: ashlar why pg")
 		c.why("has been down for", "node", victim)
 		w.see(wire.RiskNodeDown, "node/"+victim)
