@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/ashlarfs/ashlar"
 )
 
 // disturb lets the clients work while faults come and go.
@@ -128,10 +130,34 @@ func (r *run) awaitRedundancy(before string) error {
 	defer r.c.slowDown()()
 	r.awaitEndOfFaults()
 	recovered := func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }
-	if err := eventually(repairTimeout, recovered); err != nil {
+	err := eventually(repairTimeout, recovered)
+	// The clients keep writing, and can saturate hard disks. Each further minute must then complete a replica.
+	for inSync := 0; err != nil && r.c.conf.HardDisk != nil; err = eventually(time.Minute, recovered) {
+		was := inSync
+		if inSync = r.inSyncReplicas(); inSync <= was {
+			break
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("before %s: %w", before, err)
 	}
 	return nil
+}
+
+// inSyncReplicas counts the in-sync replicas of all groups. It returns 0 if the masters do not respond.
+func (r *run) inSyncReplicas() (n int) {
+	st, err := r.status()
+	if err != nil {
+		return 0
+	}
+	for _, g := range st.Groups {
+		for _, m := range g.Members {
+			if m.State == ashlar.InSync.String() {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // awaitEndOfFaults waits until the faults of servers are over, and the masters know of every
