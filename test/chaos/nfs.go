@@ -62,7 +62,11 @@ func (r *round) move(ctx context.Context, n *node) (*effect, error) {
 		return r.c.ashlar(ctx, "address", "move", floating[0], where)
 	}
 	came := ask(to.Name) == nil // other faults may be in the way, of this and of the end
-	return &effect{met: func() (bool, error) { return came && was != to, nil }, end: func() error { _ = ask("--auto"); return nil }}, nil
+	met := func() (bool, error) {
+		owner, _ := r.c.owner(ctx) // the address can arrive after the command has timed out
+		return was != to && (came || owner == to), nil
+	}
+	return &effect{met: met, end: func() error { _ = ask("--auto"); return nil }}, nil
 }
 
 // withMoves adds planned moves to the faults of a seed.
