@@ -214,7 +214,8 @@ func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
 		s2 := c.fakeServer("s2", 1, 2)
 		c.well()
 		s2.cancel() // it renews no more, and its connection stands
-		c.says(placement.StateDegraded, "node s2 has not reported for", ": its replicas may be unreachable", "the node is marked down if it does not report for")
+		c.says(placement.StateDegraded, "node s2 has not reported for", "the node is marked down if it does not report for")
+		c.says(placement.StateDegraded, ": its replicas may be unreachable", "the node is marked down if it does not report for")
 		c.says(warning, "node s2 has been down for", "ashlar why node s2")
 	})
 }
