@@ -3,8 +3,11 @@ package scsi
 import (
 	"bytes"
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi/scsitest"
 )
 
 func writeOf(value byte) *Command {
@@ -110,6 +113,31 @@ func TestAResetEndsACopyOnAnotherGateway(t *testing.T) {
 	_, err := ForwardCopy(ctx, to{g, 1}, writeOf(2))
 	if got := do(g.n[0], cdb10(0x28, 0, 5, 1)).In[0]; got != 1 || err == nil {
 		t.Errorf("after the reset, the block has %d, and the error is %v", got, err)
+	}
+}
+
+// I-9: no segment is running while the reset happens.
+func TestAResetEndsACopyBeforeItsNextSegment(t *testing.T) {
+	for _, lun := range []uint16{1, 2} { // the destination, and another unit
+		g := twoGateways(t)
+		source, err := NewUnit(t.Context(), Config{ID: 2}, scsitest.New(testSize, 512))
+		if err = errors.Join(err, g.n[1].target.AddUnit(2, source)); err != nil {
+			t.Fatal(err)
+		}
+		readyAt(g.n[1], 2)
+		list := copyList(1, []*Unit{source, g.units[1]}, segmentOf{0, 1, 1, 0, 5})
+		copying := g.n[1].Begin(&Command{LUN: at(lun), CDB: copyCDB(list), Out: list})
+		g.n[0].Manage(t.Context(), LogicalUnitReset, lun1, 0)
+		want(t, send(g.n[0], writeOf(2)), "29/03")
+		want(t, send(g.n[0], writeOf(2)), "good")
+		g.move()
+		readyAt(g.n[1], 1)
+		r, _ := copying.Run(t.Context())
+		copying.Release()
+		if got := do(g.n[1], cdb10(0x28, 0, 5, 1)).In[0]; got != 2 || r.Status == Good {
+			t.Errorf("LUN %d: the block has %d, and the old copy ended with %v", lun, got, r.Status)
+		}
+		want(t, extendedCopy(g.n[1], list), "good")
 	}
 }
 

@@ -205,6 +205,9 @@ func (t *Task) at(p *path, n need, a access) (*Task, *fault) {
 		o.Release()
 		return nil, check(keyCopyAborted, codeCopyTargetUnreachable)
 	}
+	if revision, ok := t.arrivals[p.unit]; ok {
+		o.arrival = revision
+	}
 	o.medium = p.unit.medium.Load()
 	f := o.reach(a)
 	if f == nil {
@@ -244,18 +247,21 @@ func (t *Task) copySegment(s segment) (size uint64, f *fault) {
 	if beyondSource != nil || beyond != nil {
 		return 0, check(keyCopyAborted, codeNone)
 	}
-	f = copyRange(from, to, src, dst)
+	f = t.copyRange(from, to, src, dst)
 	if f != nil && f.aborted && t.ctx.Err() == nil { // not this command, but one of its units
 		f = check(keyCopyAborted, codeCopyTargetUnreachable)
 	}
 	return size, f
 }
 
-func copyRange(from, to *Task, src, dst extent) *fault {
+func (t *Task) copyRange(from, to *Task, src, dst extent) *fault {
 	for at := uint64(0); at < src.size; at += compareStep {
 		p := from.bufferFor(min(compareStep, src.size-at))
 		if err := from.medium.dev.ReadAt(from.ctx, p, src.off+at); err != nil {
 			return failed(from.ctx, err, false)
+		}
+		if t.abortedIn(t.unit.state.Load()) || to.abortedIn(to.unit.state.Load()) {
+			return faultAborted
 		}
 		if f := to.store(extent{off: dst.off + at}, p, to.writeThrough()); f != nil {
 			return f

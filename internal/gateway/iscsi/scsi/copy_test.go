@@ -35,9 +35,14 @@ func copyList(id byte, units []*Unit, segments ...segmentOf) []byte {
 	return b
 }
 
+func copyCDB(list []byte) []byte {
+	cdb := [16]byte{opExtendedCopy}
+	binary.BigEndian.PutUint32(cdb[10:], uint32(len(list)))
+	return cdb[:]
+}
+
 func extendedCopy(n *Nexus, list []byte) reply {
-	cdb := binary.BigEndian.AppendUint32(append([]byte{0x83}, make([]byte, 9)...), uint32(len(list)))
-	return do(n, hex.EncodeToString(append(cdb, 0, 0)), list...)
+	return do(n, hex.EncodeToString(copyCDB(list)), list...)
 }
 
 // SPC-4 §6.4, §6.28.
@@ -114,10 +119,9 @@ func TestACopyEndsWithItsDestination(t *testing.T) {
 	f.ready(n)
 	g := hold(f, "read")
 	list := copyList(1, []*Unit{second, f.unit}, segmentOf{1, 0, 8, 0, 0})
-	cdb := binary.BigEndian.AppendUint32(append([]byte{0x83}, make([]byte, 9)...), uint32(len(list)))
 	// The command is at LUN 2 and reads from LUN 1, which goes.
 	readyAt(n, 2)
-	r := start(n, &Command{LUN: at(2), CDB: append(cdb, 0, 0), Out: list})
+	r := start(n, &Command{LUN: at(2), CDB: copyCDB(list), Out: list})
 	<-g.begun
 	if err := f.target.RemoveUnit(1); err != nil {
 		t.Fatal(err)

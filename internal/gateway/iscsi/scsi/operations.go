@@ -6,6 +6,7 @@ const (
 	opInquiry      = 0x12
 	opReportLUNs   = 0xa0
 
+	opExtendedCopy    = 0x83
 	opCompareAndWrite = 0x89
 )
 

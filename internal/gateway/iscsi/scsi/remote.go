@@ -282,7 +282,12 @@ func (t *Task) delegate(r Remote, o *operation) *fault {
 // missedAbort reports whether a change may have waited on this gateway during a reset or PREEMPT AND ABORT,
 // which the owner applies only to the commands that it has. The change may also be newer, so it gets BUSY.
 func (t *Task) missedAbort(o *operation, s *State) bool {
-	return s.Revision != t.arrival && o.flags&(changes|keeps) != 0 && s.Aborts(t.nexus.id, t.arrival)
+	return o.flags&(changes|keeps) != 0 && t.abortedIn(s)
+}
+
+// abortedIn reports whether s has an abort for the task's nexus that was unknown at the task's arrival.
+func (t *Task) abortedIn(s *State) bool {
+	return s.Revision != t.arrival && s.Aborts(t.nexus.id, t.arrival)
 }
 
 // notDone says what it comes to that the owner gave no answer. BUSY has initiators
@@ -370,7 +375,7 @@ func ForwardCopy(ctx context.Context, r Remote, c *Command) (*Answer, error) {
 	c.Since, c.Waiter = t.cmd.Since, t.cmd.Waiter
 	for q := (&Request{Action: Execute, Nexus: t.nexus.id, Revision: AnyRevision, Command: c}); ; {
 		if s := t.unit.state.Load(); q.Changes() {
-			if q.Revision = s.Revision; s.Aborts(q.Nexus, t.arrival) {
+			if q.Revision = s.Revision; t.abortedIn(s) {
 				return nil, ashlar.E("copy", ashlar.Busy, "", errors.New("a reset or preemption has aborted the copy"))
 			}
 		}

@@ -17,6 +17,8 @@ type Task struct {
 	arrival uint64  // the revision of the State when the task entered its set
 	cmd     *Command
 	ctx     *taskContext
+	// arrivals has the arrival for each unit of the nexus, if the command is EXTENDED COPY.
+	arrivals map[*Unit]uint64
 
 	phase atomic.Uint32
 	ready chan struct{} // closed when a task that waits may run; nil if it need not
@@ -75,7 +77,7 @@ func (p *path) enter(t *Task) bool {
 		return false
 	}
 	if t.path, t.unit = p, p.unit; t.unit != nil {
-		t.arrival = t.unit.state.Load().Revision
+		t.noteArrival()
 	}
 	if p.count >= tasksMax {
 		t.phase.Store(taskFull)
@@ -105,6 +107,21 @@ func (p *path) enter(t *Task) bool {
 	p.last = t
 	p.count++
 	return true
+}
+
+// noteArrival records the revisions after which a reset or preemption applies to the task.
+// The units that a copy writes to are not known before its parameter list has arrived.
+func (t *Task) noteArrival() {
+	t.arrival = t.unit.state.Load().Revision
+	if len(t.cmd.CDB) == 0 || t.cmd.CDB[0] != opExtendedCopy || t.cmd.Attr == apart {
+		return
+	}
+	t.arrivals = map[*Unit]uint64{}
+	for _, p := range *t.nexus.paths.Load() {
+		if p != nil {
+			t.arrivals[p.unit] = p.unit.state.Load().Revision
+		}
+	}
 }
 
 // apart is the attribute of what a command does at another logical unit: it
