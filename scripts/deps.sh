@@ -106,7 +106,6 @@ s3)
 s3-peers)
 	conda s3-peers minio-server seaweedfs ||
 		echo "deps: cannot install MinIO and SeaweedFS from conda-forge. Install micromamba, or put minio and weed in PATH" >&2
-	command -v strace >/dev/null || need+=(strace)
 	;;
 kubernetes)
 	conda kubernetes etcd kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm ||
@@ -129,6 +128,7 @@ command -v rpcbind >/dev/null || need+=(rpcbind)
 command -v qemu-img >/dev/null || need+=(qemu-utils)
 command -v nbdcopy >/dev/null || need+=(libnbd-bin)
 compgen -G '/usr/lib*/*/qemu/block-iscsi.so' >/dev/null || need+=(qemu-block-extra)
+command -v strace >/dev/null || need+=(strace)
 command -v mkfs.ext4 >/dev/null || need+=(e2fsprogs)
 command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
 command -v mkfs.btrfs >/dev/null || need+=(btrfs-progs)
