@@ -97,7 +97,7 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 	case f.Kind == lose:
 		return m.replaceDisk(d)
 	case f.Kind == rollback:
-		d.setContents(earlier)
+		d.setContents(earlier, d.survival.Fail)
 		return nil
 	}
 	dir, keep := d.path+"/chunks", func(string) bool { return true }

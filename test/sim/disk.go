@@ -64,10 +64,10 @@ func (d *Disk) String() string { return d.host + ":" + d.path }
 // Chunks implements survival.Disk.
 func (d *Disk) Chunks() (vfs.FS, string) { return d.mem, d.path + "/chunks" }
 
-// setContents replaces the contents of the disk because of a fault.
-func (d *Disk) setContents(mem *vfs.Mem) {
+// setContents replaces the contents of the disk because of a fault, which track records.
+func (d *Disk) setContents(mem *vfs.Mem, track func(survival.Disk, func() error) error) {
 	d.failedAt = time.Now()
-	if err := d.survival.Fail(d, func() error { d.mem = mem; return nil }); err != nil {
+	if err := track(d, func() error { d.mem = mem; return nil }); err != nil {
 		panic(err) // reads of a vfs.Mem do not fail
 	}
 }
@@ -135,7 +135,7 @@ func (d *Disk) ReleaseLocks() { d.mem.ReleaseLocks() }
 func (d *Disk) PowerLoss() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.setContents(d.mem.CrashClone(d.rng))
+	d.setContents(d.mem.CrashClone(d.rng), d.survival.LosePower)
 	if d.model != nil {
 		d.model.PowerLoss()
 	}
@@ -145,7 +145,7 @@ func (d *Disk) PowerLoss() {
 func (d *Disk) Replace() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.setContents(vfs.NewMem())
+	d.setContents(vfs.NewMem(), d.survival.Fail)
 	d.trouble = Trouble{}
 }
 

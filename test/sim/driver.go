@@ -130,13 +130,11 @@ func (r *run) awaitRedundancy(before string) error {
 	defer r.c.slowDown()()
 	r.awaitEndOfFaults()
 	recovered := func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }
-	err := eventually(repairTimeout, recovered)
-	// The clients keep writing, and can saturate hard disks. Each further minute must then complete a replica.
-	for inSync := 0; err != nil && r.c.conf.HardDisk != nil; err = eventually(time.Minute, recovered) {
-		was := inSync
-		if inSync = r.inSyncReplicas(); inSync <= was {
-			break
-		}
+	err := eventually(repairTimeout-time.Minute, recovered)
+	for progress := true; err != nil && progress; {
+		was := r.inSyncReplicas()
+		err = eventually(time.Minute, recovered)
+		progress = exSlowRepair.applies(err != nil && r.c.conf.HardDisk != nil && was > 0 && r.inSyncReplicas() > was)
 	}
 	if err != nil {
 		return fmt.Errorf("before %s: %w", before, err)

@@ -136,6 +136,9 @@ var (
 	exTrashEntryMissing = knownFault("trash-entry-missing",
 		"A deleted file may be missing from the trash or fail to be restored, even if the trash was not full.",
 		unproven)
+	exSlowRepair = knownFault("slow-repair",
+		"Between two faults, repairs on hard disks get another minute if their last minute has completed a replica.",
+		"Clients that saturate hard disks slow down a resynchronization.")
 	exClockOnlyAhead = knownFault("clock-only-ahead",
 		"Wall clocks are only set ahead, and by less than half an hour.",
 		unproven)

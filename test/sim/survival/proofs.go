@@ -17,7 +17,7 @@ import (
 // proofs are the faults that have taken such proofs.
 type proofs struct {
 	lostRecords []replica // files as a fault of their header or records has left them
-	vanished    []replica // files that a fault of the whole disk has removed from an in-sync replica
+	vanished    []replica // files that a power loss has removed from an in-sync replica
 	failed      []Disk    // that have lost power or their content, and may not be resynchronized yet
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
 	upgrading   bool
@@ -116,10 +116,10 @@ func (t *Tracker) inSyncFiles(d Disk) ([]string, error) {
 	return listChunks(d, func(g ashlar.PGID) bool { return slices.Contains(t.inSync[g], d) })
 }
 
-// trackVanished runs a fault of a whole disk, and records the files that it removes.
-func (t *Tracker) trackVanished(d Disk, fault func() error) error {
+// LosePower is Fail for a power loss. It records the unsynced files that the fault removes.
+func (t *Tracker) LosePower(d Disk, fault func() error) error {
 	before, err := t.inSyncFiles(d)
-	err = errors.Join(err, fault())
+	err = errors.Join(err, t.Fail(d, fault))
 	after, lerr := t.inSyncFiles(d)
 	for _, name := range before {
 		if p, ok := placeOf(name); ok && !slices.Contains(after, name) {

@@ -133,8 +133,7 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
 	t.failed = append(t.failed, d)
-	tracked := func() error { return t.trackVanished(d, fault) }
-	return errors.Join(t.noteAlone(d), t.compare(d, t.watched, tracked, func(b Block, _ replica) bool { return t.Damaged(b) }), t.checkProofs())
+	return errors.Join(t.noteAlone(d), t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) }), t.checkProofs())
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the

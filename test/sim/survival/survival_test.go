@@ -66,6 +66,10 @@ func lose(disk int) step {
 	}
 }
 
+func loseUnsyncedFile(t *Tracker, disks []Disk) error {
+	return t.LosePower(disks[0], func() error { return productDeletes(0)(t, disks) })
+}
+
 func losePower(disk int) step {
 	return func(t *Tracker, disks []Disk) error { return t.Fail(disks[disk], func() error { return nil }) }
 }
@@ -134,10 +138,11 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"outdated replica has it":        {"ax", outdated, []step{rot(0, firstBlock)}, [2]bool{}, false},
 		"outdated replica lacks it":      {"xb", outdated, []step{rot(0, firstBlock)}, [2]bool{true}, true},
 		"only current record":            {"ax", outdated, []step{rot(0, recordsStart)}, [2]bool{true, true}, true},
-		"a file lost alone":              {"ab", current, []step{secondLeftEarlier, lose(0)}, [2]bool{}, true},
-		"the same, and its catalog":      {"ab", current, []step{secondLeftEarlier, lose(0), loseCatalog(0)}, [2]bool{true, true}, true},
-		"the same, but up to date":       {"ab", current, []step{secondLeaves, lose(0), loseCatalog(0)}, [2]bool{}, true},
-		"the same, but not alone":        {"ab", current, []step{lose(0), loseCatalog(0)}, [2]bool{}, true},
+		"a file lost alone":              {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile}, [2]bool{}, true},
+		"the same, and its catalog":      {"ab", current, []step{secondLeftEarlier, loseUnsyncedFile, loseCatalog(0)}, [2]bool{true, true}, true},
+		"the same, but by a rollback":    {"ab", current, []step{secondLeftEarlier, lose(0), loseCatalog(0)}, [2]bool{}, true},
+		"the same, but up to date":       {"ab", current, []step{secondLeaves, loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
+		"the same, but not alone":        {"ab", current, []step{loseUnsyncedFile, loseCatalog(0)}, [2]bool{}, true},
 		"a record and its catalog":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0)}, [2]bool{}, false},
 		"the same, and an absence":       {"ab", current, []step{rot(0, recordsStart), loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
 		"both lose power at once":        {"ab", current, []step{losePower(1), losePower(0), secondLeaves, rot(0, recordsStart)}, [2]bool{}, false},
