@@ -180,7 +180,7 @@ its guest gets I/O errors.
 			for i, one := range selected {
 				if err := h.Reattach(c.Context(), one, g.cluster); err != nil {
 					for _, skipped := range selected[i+1:] {
-						g.sayf("skipped %s, because reattaching %s failed", skipped.Image, one.Image)
+						err = fmt.Errorf("%w; skipped %s", err, skipped.Image)
 					}
 					return err // a broken release must not stop the other guests too
 				}

@@ -228,6 +228,7 @@ func TestAFailedReattachNamesTheSkippedImages(t *testing.T) {
 	defer a.image("detach", "web")
 	f.Check(os.Remove(a.key))
 	a.refuses("skipped default/web", "reattach")
+	a.refuses("skipped default/web", "reattach", "-json")
 }
 
 func TestAnAttachmentInUseSwitchesToAnotherClientFile(t *testing.T) {
