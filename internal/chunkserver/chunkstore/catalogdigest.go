@@ -16,7 +16,7 @@ import (
 // ContentDigest identifies the current content of the blocks that one page of records describes. It
 // proves that another replica has that content when the records here are gone.
 //
-// A change of the content first clears the digest in the catalog's log, and the next sync stores a new one.
+// A change of the content first clears the digest (catalogcleared.go), and the next sync stores a new one.
 // If the log may lack such a record after a crash, the digests of the marked extents are cleared, unless
 // their unsynced writes are lost with the file. So a digest is never outdated.
 //
@@ -124,10 +124,10 @@ func (v *catalog) setDigest(e *entry, page int, sum uint64) {
 	}
 }
 
-// clearBeforeChange logs that the digests of some pages are gone, before their content changes. The other
+// clearBeforeChange records that the digests of some pages are gone, before their content changes. The other
 // digests then stay valid if the process is killed. c.wmu must be held.
 func (v *catalog) clearBeforeChange(c *chunk, first, last int) error {
-	cleared := false
+	recorded := true
 	v.mu.Lock()
 	for e, page := c.entry, first; e.isLive() && page <= last && page < len(e.digests); page++ {
 		switch {
@@ -136,10 +136,11 @@ func (v *catalog) clearBeforeChange(c *chunk, first, last int) error {
 			v.d.table.setDigestOpening(0) // only the result of the change shows whether the digest can stay
 		default:
 			v.setDigest(e, page, 0)
-			c.undigested, cleared = c.undigested|1<<page, true
+			c.undigested |= 1 << page
+			recorded = recorded && v.d.table.addCleared(c.key, page)
 		}
 	}
-	if v.mu.Unlock(); !cleared {
+	if v.mu.Unlock(); recorded {
 		return nil
 	}
 	return v.flush()

@@ -142,6 +142,7 @@ func (v *catalog) flush() error {
 	if err := l.d.Failed(); err != nil {
 		return err
 	}
+	cleared := l.d.table.nextCleared() // first, so that the queue has all earlier elements
 	bodies := v.takeQueue()
 	if l.recent != nil && len(bodies) > 0 {
 		l.recent = append(l.recent, bodies)
@@ -157,6 +158,7 @@ func (v *catalog) flush() error {
 		return l.d.lose(err)
 	}
 	l.d.table.setCatalogFrame(l.file.number)
+	l.d.table.dropCleared(cleared)
 	return nil
 }
 

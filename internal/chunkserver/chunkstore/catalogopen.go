@@ -292,6 +292,9 @@ func (v *catalog) examineChunk(o *catalogOpening, marks *loadedMarks, k Key, exi
 func (d *Disk) startCatalog(o *catalogOpening) error {
 	v := d.catalog
 	survived := v.memory != "" && v.memory == d.marks.memory // the page cache
+	if err := v.replayCleared(); err != nil {
+		return err
+	}
 	keys := slices.Collect(maps.Keys(o.dirty))
 	for _, suspects := range d.marks.suspects {
 		keys = slices.AppendSeq(keys, maps.Keys(suspects))
@@ -313,6 +316,7 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 	}
 	if !v.log.absent {
 		d.table.setDigestOpening(d.id.owner)
+		d.table.dropCleared(d.table.nextCleared())
 	}
 	if v.started = true; !v.log.absent {
 		v.takeQueue() // the new log has these changes

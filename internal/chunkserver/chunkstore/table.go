@@ -43,7 +43,7 @@ const (
 	tableNameOff   = header.Size
 	tableNameEnd   = tableNameOff + 16
 	tableFrameOff  = tableNameEnd
-	tableDigestOff = tableFrameOff + 4
+	tableDigestOff = tableFrameOff + 12 // releases that do not know the ring of cleared digests use the 8 bytes before
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -159,7 +159,7 @@ func (t *table) catalogFrame() uint32 {
 	return binary.LittleEndian.Uint32(t.b[tableFrameOff:])
 }
 
-// setDigestOpening notes the opening whose catalog log has no outdated digest at any moment, or 0 for none.
+// setDigestOpening notes the opening whose ring of cleared digests names all outdated ones in the log, or 0 for none.
 func (t *table) setDigestOpening(opening uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
