@@ -28,10 +28,13 @@ func NewWindow(size uint64, lost <-chan struct{}) *Window {
 
 // Begin gives out a number, waiting while too many are unanswered. It returns
 // 0 and no error if the session is lost meanwhile.
-func (w *Window) Begin(ctx context.Context) (uint64, error) {
+func (w *Window) Begin(ctx context.Context) (uint64, error) { return w.BeginAfter(ctx, 0) }
+
+// BeginAfter is Begin, but also waits until all numbers up to settled are settled.
+func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error) {
 	for {
 		w.mu.Lock()
-		if w.next-w.lowest < w.size {
+		if w.next-w.lowest < w.size && w.lowest > settled {
 			seq := w.next
 			w.next++
 			w.mu.Unlock()

@@ -36,7 +36,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 	}
 	var late lateWrites
 	return late.mark(parallel(pieces, func(x *copyPiece) error {
-		q := &copyRequest{sequence: sequence{store: s}, copyPiece: *x, from: from, to: to}
+		q := &copyRequest{sequence: sequence{store: s, target: target{x.dst.Group, x.dst.Chunk}}, copyPiece: *x, from: from, to: to}
 		defer q.settle()
 		err := s.run(ctx, to, x.dst.Group, q)
 		late.note(ctx, &q.sequence, err)
@@ -71,7 +71,7 @@ func (q *copyRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 	if source.addr == "" {
 		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "from the source file", errNoPrimary)
 	}
-	if err := q.take(ctx); err != nil {
+	if err := q.take(ctx, k.group.Epoch); err != nil {
 		return nil, nil, err
 	}
 	if q.from.Expired(q.store.clock.Now()) {

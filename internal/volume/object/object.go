@@ -140,13 +140,6 @@ type Store struct {
 	attached clock.Time // when the ticket was last shown because of a refusal
 }
 
-// writes is the window of one session's data writes (I-7).
-type writes struct {
-	session ashlar.SessionID
-	lost    <-chan struct{}
-	window  *masterconn.Window
-}
-
 // New returns a store whose data connections show the session's ticket. There
 // is one store to an rpc.Client.
 func New(m Masters, c *rpc.Client, o Options) *Store {
@@ -238,7 +231,7 @@ func (s *Store) window(ctx context.Context) (*writes, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writes == nil || s.writes.session != id {
-		s.writes = &writes{session: id, lost: lost, window: masterconn.NewWindow(WritesMax, lost)}
+		s.writes = &writes{session: id, lost: lost, window: masterconn.NewWindow(WritesMax, lost), abandoned: map[target]uint64{}}
 	}
 	return s.writes, nil
 }

@@ -1,0 +1,151 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// target is the chunk that a write changes. It omits the layer, which a snapshot replaces.
+type target struct {
+	group ashlar.PGID
+	chunk uint32
+}
+
+// writes is the window of one session's data writes (I-7).
+type writes struct {
+	session ashlar.SessionID
+	lost    <-chan struct{}
+	window  *masterconn.Window
+
+	mu sync.Mutex
+	// abandoned has the highest number of a failed write that may still arrive at each chunk.
+	abandoned map[target]uint64
+}
+
+// abandon records a failed write that may still arrive.
+func (w *writes) abandon(t target, seq uint64) {
+	lowest := w.window.Lowest()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.abandoned, func(_ target, old uint64) bool { return old < lowest })
+	w.abandoned[t] = max(w.abandoned[t], seq)
+}
+
+// begin returns the number of a new write. A chunkserver rejects only the numbers below the lowest
+// unanswered one, so the write waits until that has passed the abandoned writes of its chunk.
+func (w *writes) begin(ctx context.Context, t target) (uint64, error) {
+	w.mu.Lock()
+	abandoned := w.abandoned[t]
+	w.mu.Unlock()
+	return w.window.BeginAfter(ctx, abandoned)
+}
+
+// sequence is the number that a change of data keeps in every attempt (I-7).
+type sequence struct {
+	target
+	store *Store
+	under *writes // the session that seq belongs to, nil while it has none
+	seq   uint64
+	maybe bool // it may have arrived under that session
+	// epoch is that of the last attempt, and lostIn that of the last attempt without a reply, or 0.
+	epoch, lostIn ashlar.Epoch
+}
+
+// take prepares an attempt in an epoch. It gets a number in the current session if necessary.
+func (q *sequence) take(ctx context.Context, epoch ashlar.Epoch) error {
+	for {
+		now, err := q.store.window(ctx)
+		if err != nil {
+			return err
+		}
+		if q.under == now {
+			q.epoch = epoch
+			return nil
+		}
+		if q.under != nil && q.maybe {
+			return ashlar.E("write", ashlar.OutcomeUnknown, fmt.Sprintf("session %d", q.under.session), errSessionLost)
+		}
+		q.settle()
+		seq, err := now.begin(ctx, q.target)
+		if err != nil {
+			return err
+		}
+		if seq != 0 {
+			q.under, q.seq = now, seq
+		}
+	}
+}
+
+var errSessionLost = errors.New("the session expired while the request was in progress")
+
+// flags says in a message's flags whether it may have arrived before.
+func (q *sequence) flags(f uint32) uint32 {
+	if q.maybe {
+		return f | wire.WriteRetry
+	}
+	return f &^ wire.WriteRetry
+}
+
+// failed notes that the write may have taken effect, unless it never arrived
+// or was refused for who sent it.
+func (q *sequence) failed(err error) {
+	switch {
+	case errors.Is(err, rpc.ErrNotSent):
+	case errors.Is(err, ashlar.Unreachable), errors.Is(err, ashlar.Timeout), errors.Is(err, ashlar.Canceled):
+		q.maybe, q.lostIn = true, q.epoch
+	case errors.Is(err, ashlar.Auth), errors.Is(err, ashlar.NoSession):
+	default:
+		q.maybe = true
+	}
+}
+
+// done notes the success. The replicas now recognize an earlier attempt as a duplicate.
+func (q *sequence) done() error {
+	q.lostIn = 0
+	return nil
+}
+
+// settle ends the sequence: from now on servers may be told to refuse it.
+func (q *sequence) settle() {
+	if q.maybe {
+		q.store.doubted.Store(int64(q.store.clock.Now()))
+	}
+	if q.under != nil {
+		if q.lostIn != 0 {
+			q.under.abandon(q.target, q.seq)
+		}
+		q.under.window.Settle(q.seq)
+		q.under, q.seq, q.maybe = nil, 0, false
+	}
+}
+
+// ErrAbandoned matches the error of a change that a chunkserver may still apply within LateWriteMax.
+var ErrAbandoned = errors.New("the write may still be applied")
+
+// lateWrites notes whether any piece of a change may still be applied.
+type lateWrites struct{ possible atomic.Bool }
+
+func (l *lateWrites) note(ctx context.Context, q *sequence, err error) {
+	// A full or damaged disk can refuse a retry, and later accept the delayed first attempt.
+	refused := errors.Is(err, ashlar.NoSpace) || errors.Is(err, ashlar.IO) || errors.Is(err, ashlar.Corrupt)
+	if err != nil && q.maybe && (ctx.Err() != nil || refused && q.lostIn == q.epoch) {
+		l.possible.Store(true)
+	}
+}
+
+// mark adds ErrAbandoned to the error of the whole change, if it applies.
+func (l *lateWrites) mark(err error) error {
+	if l.possible.Load() {
+		return fmt.Errorf("%w (%w)", err, ErrAbandoned)
+	}
+	return err
+}
