@@ -355,6 +355,7 @@ func (n *Node) leaveDeadLeader() {
 	if err := n.rn.ForgetLeader(); err != nil {
 		return
 	}
+	n.voteAfter = 0
 	rank := 0
 	for _, v := range n.members.voters() {
 		if v != id && v < n.cfg.ID {

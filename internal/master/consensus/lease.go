@@ -39,6 +39,9 @@ func (l *lease) drop() {
 // block drops the lease: heir is, or will be, told to take over without
 // waiting for it.
 func (l *lease) block(heir uint64) {
+	if l.blocked && l.heir != heir {
+		heir = 0 // two offers may be in transit, so only a new term ends the block
+	}
 	l.blocked, l.heir, l.refused = true, heir, 0
 	l.until.Store(0)
 }

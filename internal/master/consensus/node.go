@@ -281,6 +281,9 @@ func (n *Node) step(events []event) {
 	}
 }
 
+// transferVote is the context of raft's vote requests after a leader has given up its lease.
+const transferVote = "CampaignTransfer"
+
 func (n *Node) stepMessage(m message) {
 	n.inboxCount.Add(-1)
 	n.inboxBytes.Add(-messageSize(m))
@@ -294,7 +297,7 @@ func (n *Node) stepMessage(m message) {
 			return
 		}
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		if n.cfg.Clock.Now().Before(n.voteAfter) {
+		if n.cfg.Clock.Now().Before(n.voteAfter) && string(m.GetContext()) != transferVote {
 			return
 		}
 	case raftpb.MsgTimeoutNow:
@@ -329,6 +332,8 @@ func (n *Node) heardLeader(m message) {
 		return
 	}
 	n.quiet = 0
+	// Raft refuses votes too, but only until any message raises its term (I-2).
+	n.voteAfter = n.cfg.Clock.Now().Add(n.cfg.leaseDuration())
 	if n.patience <= n.cfg.ElectionTicks {
 		n.newPatience() // LeaderIsDead had made it short
 	}
