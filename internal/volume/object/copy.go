@@ -38,7 +38,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 	return late.mark(parallel(pieces, func(x *copyPiece) error {
 		q := &copyRequest{sequence: sequence{store: s, target: target{x.dst.Group, x.dst.Chunk}}, copyPiece: *x, from: from, to: to}
 		defer q.settle()
-		err := s.run(ctx, to, x.dst.Group, q)
+		err := q.send(ctx, to, q)
 		late.note(ctx, &q.sequence, err)
 		if err == nil {
 			to.Unsynced.wrote(x.dst.Group, q.msg.Epoch)
@@ -64,6 +64,7 @@ type copyRequest struct {
 }
 
 func (q *copyRequest) prepare(ctx context.Context, k *known) (wire.Message, wire.Message, error) {
+	q.epoch = k.group.Epoch
 	source, err := q.store.place(q.src.Group).get(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -71,7 +72,7 @@ func (q *copyRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 	if source.addr == "" {
 		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "from the source file", errNoPrimary)
 	}
-	if err := q.take(ctx, k.group.Epoch); err != nil {
+	if err := q.take(ctx); err != nil {
 		return nil, nil, err
 	}
 	if q.from.Expired(q.store.clock.Now()) {

@@ -335,9 +335,11 @@ func (n *fakeNode) sync(r *rpc.Request) (wire.Message, error) {
 	return nil, nil
 }
 
-func (f *fakes) store(t testing.TB) *Store {
+func (f *fakes) store(t testing.TB) *Store { return f.storeWith(t, Options{}) }
+
+func (f *fakes) storeWith(t testing.TB, o Options) *Store {
 	cli := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: "c", Secret: []byte("s"), Incarnation: 2}, rpc.ClientOptions{})
-	s := New(f, cli, Options{})
+	s := New(f, cli, o)
 	t.Cleanup(func() { s.Close(); cli.Close() })
 	return s
 }

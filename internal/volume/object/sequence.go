@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -58,17 +62,36 @@ type sequence struct {
 	maybe bool // it may have arrived under that session
 	// epoch is that of the last attempt, and lostIn that of the last attempt without a reply, or 0.
 	epoch, lostIn ashlar.Epoch
+	lostAt        clock.Time
 }
 
-// take prepares an attempt in an epoch. It gets a number in the current session if necessary.
-func (q *sequence) take(ctx context.Context, epoch ashlar.Epoch) error {
+// send runs the request r that has this sequence. A chunkserver can refuse a retry, and later accept a
+// delayed earlier attempt. So a refusal is final only when no such attempt can be accepted any more.
+func (q *sequence) send(ctx context.Context, ref *Ref, r request) error {
+	clk := q.store.clock
+	for pause := (backoff.Backoff{Min: backoffMax, Max: time.Second}); ; {
+		err := q.store.run(ctx, ref, q.group, r)
+		mayArrive := q.lostIn != 0 && q.lostIn == q.epoch && clk.Now().Sub(q.lostAt) < LateWriteMax
+		if !mayArrive || !slices.Contains(temporaryRefusals, ashlar.KindOf(err)) {
+			return err
+		}
+		if !pause.Wait(ctx, clk) {
+			return ended(ctx, err)
+		}
+	}
+}
+
+// temporaryRefusals are the final errors whose cause can end within one epoch.
+var temporaryRefusals = []ashlar.Kind{ashlar.NoSpace, ashlar.IO, ashlar.Corrupt, ashlar.Unsupported}
+
+// take gets a number in the current session, unless the change has one.
+func (q *sequence) take(ctx context.Context) error {
 	for {
 		now, err := q.store.window(ctx)
 		if err != nil {
 			return err
 		}
 		if q.under == now {
-			q.epoch = epoch
 			return nil
 		}
 		if q.under != nil && q.maybe {
@@ -101,7 +124,7 @@ func (q *sequence) failed(err error) {
 	switch {
 	case errors.Is(err, rpc.ErrNotSent):
 	case errors.Is(err, ashlar.Unreachable), errors.Is(err, ashlar.Timeout), errors.Is(err, ashlar.Canceled):
-		q.maybe, q.lostIn = true, q.epoch
+		q.maybe, q.lostIn, q.lostAt = true, q.epoch, q.store.clock.Now()
 	case errors.Is(err, ashlar.Auth), errors.Is(err, ashlar.NoSession):
 	default:
 		q.maybe = true
@@ -128,16 +151,15 @@ func (q *sequence) settle() {
 	}
 }
 
-// ErrAbandoned matches the error of a change that a chunkserver may still apply within LateWriteMax.
+// ErrAbandoned matches the error of a change whose context has ended, and which a chunkserver may still
+// apply within LateWriteMax.
 var ErrAbandoned = errors.New("the write may still be applied")
 
 // lateWrites notes whether any piece of a change may still be applied.
 type lateWrites struct{ possible atomic.Bool }
 
 func (l *lateWrites) note(ctx context.Context, q *sequence, err error) {
-	// A full or damaged disk can refuse a retry, and later accept the delayed first attempt.
-	refused := errors.Is(err, ashlar.NoSpace) || errors.Is(err, ashlar.IO) || errors.Is(err, ashlar.Corrupt)
-	if err != nil && q.maybe && (ctx.Err() != nil || refused && q.lostIn == q.epoch) {
+	if err != nil && q.maybe && ctx.Err() != nil {
 		l.possible.Store(true)
 	}
 }

@@ -9,17 +9,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// loseFirstAttempt makes the next write look lost in the network, and refuses its retry for a lack of space.
-func (n *fakeNode) loseFirstAttempt() {
-	var attempts atomic.Int32
-	fail := func(wire.Message) error {
-		return map[int32]error{1: ashlar.Unreachable, 2: ashlar.NoSpace}[attempts.Add(1)]
-	}
-	n.fail.Store(&fail)
-}
 
 // I-7
 func TestAWriteExcludesAnAbandonedOneAlthoughAnOlderOneHangs(t *testing.T) {
@@ -34,9 +26,12 @@ func TestAWriteExcludesAnAbandonedOneAlthoughAnOlderOneHangs(t *testing.T) {
 	<-arrived
 
 	const abandoned = 2
-	f.nodes[0].loseFirstAttempt()
-	if err := s.WriteAt(t.Context(), o, p, 0, 0); !errors.Is(err, ashlar.NoSpace) || !errors.Is(err, ErrAbandoned) {
-		t.Errorf("the write whose first attempt may still arrive: %v", err)
+	interrupted, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	lose := func(wire.Message) error { interrupt(); return ashlar.Unreachable }
+	f.nodes[0].fail.Store(&lose)
+	if err := s.WriteAt(interrupted, o, p, 0, 0); !errors.Is(err, ErrAbandoned) {
+		t.Errorf("the interrupted write: %v", err)
 	}
 	check := func(m wire.Message) error {
 		if w := m.(*wire.Write); w.Lowest <= abandoned {
@@ -59,13 +54,33 @@ func TestAWriteExcludesAnAbandonedOneAlthoughAnOlderOneHangs(t *testing.T) {
 	}
 }
 
-func TestARefusedWriteIsNotAbandoned(t *testing.T) {
+// advancedClock is the real clock plus an offset.
+type advancedClock struct {
+	clock.Clock
+	offset atomic.Int64
+}
+
+func (c *advancedClock) Now() clock.Time { return c.Clock.Now().Add(time.Duration(c.offset.Load())) }
+
+// I-7
+func TestARefusalIsFinalOnlyWhenNoEarlierAttemptCanArrive(t *testing.T) {
 	t.Parallel()
-	f := newFakes(t, 1, 1)
-	s, full := f.store(t), func(wire.Message) error { return ashlar.NoSpace }
-	f.nodes[0].fail.Store(&full)
-	err := s.WriteAt(t.Context(), ref(testChunk), make([]byte, 1), 0, 0)
-	if !errors.Is(err, ashlar.NoSpace) || errors.Is(err, ErrAbandoned) || len(s.writes.abandoned) > 0 {
-		t.Errorf("got %v, and the abandoned writes %v", err, s.writes.abandoned)
+	for first, want := range map[ashlar.Kind]int32{ashlar.NoSpace: 1, ashlar.Overloaded: 2, ashlar.Unreachable: 4} {
+		f, clk := newFakes(t, 1, 1), &advancedClock{Clock: clock.Real}
+		var attempts atomic.Int32
+		full := func(wire.Message) error {
+			switch attempts.Add(1) {
+			case 1:
+				return first
+			case 4:
+				clk.offset.Store(int64(LateWriteMax))
+			}
+			return ashlar.NoSpace
+		}
+		f.nodes[0].fail.Store(&full)
+		err := f.storeWith(t, Options{Clock: clk}).WriteAt(t.Context(), ref(testChunk), make([]byte, 1), 0, 0)
+		if !errors.Is(err, ashlar.NoSpace) || attempts.Load() != want {
+			t.Errorf("after %v: got %v in attempt %d, want attempt %d", first, err, attempts.Load(), want)
+		}
 	}
 }

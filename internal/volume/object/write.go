@@ -45,7 +45,7 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 			w.msg.Sums = checksum.Append(make([]uint32, 0, checksum.Count(uint64(x.Off), len(x.data))), uint64(x.Off), x.data)
 		}
 		defer w.settle()
-		err := s.run(ctx, ref, x.Group, w)
+		err := w.send(ctx, ref, w)
 		late.note(ctx, &w.sequence, err)
 		if err == nil && flags&wire.WriteSync == 0 {
 			ref.Unsynced.wrote(x.Group, w.msg.Epoch)
@@ -68,7 +68,8 @@ type writeRequest struct {
 }
 
 func (w *writeRequest) prepare(ctx context.Context, k *known) (wire.Message, wire.Message, error) {
-	if err := w.take(ctx, k.group.Epoch); err != nil {
+	w.epoch = k.group.Epoch
+	if err := w.take(ctx); err != nil {
 		return nil, nil, err
 	}
 	w.msg.Address = address(w.ref, k, w.under.session, w.chunk)
