@@ -141,6 +141,23 @@ func TestAResetEndsACopyBeforeItsNextSegment(t *testing.T) {
 	}
 }
 
+// I-9
+func TestAResetOfTheAddressedUnitEndsACopyToAnother(t *testing.T) {
+	g := twoGateways(t)
+	other, err := NewUnit(t.Context(), Config{ID: 2}, scsitest.New(testSize, 512))
+	if err = errors.Join(err, g.n[1].target.AddUnit(2, other)); err != nil {
+		t.Fatal(err)
+	}
+	readyAt(g.n[1], 1)
+	list := copyList(1, []*Unit{g.units[1], other}, segmentOf{0, 1, 1, 0, 5})
+	want(t, extendedCopy(g.n[1], list), "good")
+	g.dev.Before = func(context.Context, string) error {
+		g.n[0].Manage(t.Context(), LogicalUnitReset, lun1, 0)
+		return nil
+	}
+	want(t, extendedCopy(g.n[1], list), "0d/02")
+}
+
 // A drive has two owners while its medium changes.
 func TestACommandThatFindsAResetDoesNotWaitForItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
