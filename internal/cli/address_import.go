@@ -26,8 +26,8 @@ The scripts that keepalived runs through track_script, notify and notify_*
 become health checks and hooks under the --programs directory. Existing programs
 are not overwritten. Copy the new programs to every gateway. A health check
 keeps its interval, timeout, fall and rise, and nopreempt turns off failback.
-VRRP settings such as priority are ignored. Lines that begin with "left:" list
-other skipped settings and scripts.
+Global settings, VRRP settings and address options such as label are ignored.
+Lines that begin with "left:" list other skipped settings and scripts.
 
 No gateway takes an address while CTDB or keepalived still holds it. Stop that
 service on all machines, or remove the address from its configuration.

@@ -25,7 +25,7 @@ func newInstallCmd(g *global) *cobra.Command {
 		Short: "write the configuration files of a new node",
 		Long: `Writes the files of a new node into a directory: ashlar.toml, client.toml and
 the cluster secret. It neither starts the node nor overwrites an existing
-configuration.
+ashlar.toml or secret.
 
 Installing the first node creates the cluster. Start that node, and then create
 a join token on it for each additional node:

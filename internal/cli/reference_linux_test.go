@@ -372,7 +372,7 @@ var environmentVariables = []struct {
 		{"ASHLAR_ATTACH_DIR", "Replaces ‹/run/ashlar-nbd›. Its servers run without systemd."},
 	}},
 	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []helpEntry{
-		{secretEnv, "The CHAP secret for ‹ashlar target account› and ‹tgtadm›."},
+		{secretEnv, "The CHAP secret for ‹ashlar target account›, and for ‹tgtadm› with the password ‹-›."},
 		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb join› and ‹ashlar smb leave›."},
 		{s3SecretEnv, "The secret access key for ‹ashlar key create --s3 --access-key›."},
 		{consolePasswordEnv, "The password for ‹ashlar console user add›."},

@@ -64,13 +64,24 @@ func (in *Imported) keepalived(words []token) error {
 			k.block(s, "INSTANCE", k.first[s.word(1)])
 		case "vrrp_sync_group":
 			k.group(s)
-		case "global_defs", "vrrp_script":
+		case "global_defs":
+			k.globalScripts(s)
+		case "vrrp_script":
 		default:
 			k.strange(s)
 		}
 	}
 	k.checks(all)
 	return nil
+}
+
+// globalScripts names the scripts and notification pipes of global_defs, which are not imported.
+func (k *keepalived) globalScripts(defs *statement) {
+	for _, s := range defs.block {
+		if strings.HasSuffix(s.word(0), "_script") || strings.HasSuffix(s.word(0), "notify_fifo") {
+			k.strange(s)
+		}
+	}
 }
 
 // strange names a statement that is not read, unless it was named.

@@ -102,6 +102,8 @@ func TestAddressesOfOthersAreImported(t *testing.T) {
 		"global_defs {\nscript_user nobody\n}\n" + keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
 			"line 21: " + asNobody + ", line 22: " + asNobody + ", " +
 			"line 8: " + asNobody,
+		"global_defs {\nrouter_id a\nstartup_script /s\nnotify_fifo /f\n}\nvrrp_instance a { virtual_ipaddress { 192.0.2.1 dev eth0 } }": "192.0.2.1/32 eth0; " +
+			"line 3: startup_script, line 4: notify_fifo",
 		keepalivedMachines: "2001:db8::1/64 eth0; line 2: include is not followed: import the included files separately, line 6: @a: conditional lines, which apply to some machines only, are not imported, " +
 			"line 8: fe80::1: a link-local address cannot be a floating address, line 1: $DIR=/opt, line 11: the script is not imported because it uses a keepalived parameter ($NAME), " +
 			"line 3: vrrp_script unused is skipped: no track_script in this file uses it, line 12: elsewhere",
