@@ -68,6 +68,7 @@ func (s *Server) handlers() {
 	node((*wire.CatchupEnd)(nil).Kind(), s.handleCatchupEnd)
 	node((*wire.ReadBlocks)(nil).Kind(), s.handleReadBlocks)
 	node((*wire.FindMovedBlocks)(nil).Kind(), s.handleFindMovedBlocks)
+	node((*wire.ReadTruncation)(nil).Kind(), s.handleReadTruncation)
 	node((*wire.ReadStack)(nil).Kind(), s.handleReadStack)
 	node((*wire.StoreBlocks)(nil).Kind(), s.handleStoreBlocks)
 	node((*wire.OfferReplica)(nil).Kind(), s.handleOfferReplica)

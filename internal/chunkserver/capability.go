@@ -12,20 +12,23 @@ const capabilityEvery = 10 * time.Second
 // capabilityFastDigests is the first capability that rules out a downgrade below 0.14.0.
 const capabilityFastDigests = wire.CapabilityProvisioning
 
-// enableDigests lets the disks store content digests once the cluster can no longer be downgraded.
+// enableDigests lets the disks store content digests and truncations once the cluster can no longer be downgraded.
 func (l *incarnation) enableDigests() {
 	for ; l.ctx.Err() == nil; l.s.sleep(l.ctx, capabilityEvery) {
 		var active wire.ActiveCapability
 		if err := l.s.cfg.Leader.Call(l.ctx, &wire.GetCapability{}, &active); err != nil || active.Capability < wire.CapabilityContentDigests {
 			continue
 		}
-		fast := active.Capability >= capabilityFastDigests
+		last := active.Capability >= wire.CapabilityTruncationRecords
 		for _, d := range l.present {
-			if d.store.EnableDigests(); fast {
+			if d.store.EnableDigests(); active.Capability >= capabilityFastDigests {
 				d.store.UseFastDigests()
 			}
+			if last {
+				d.store.RecordTruncations()
+			}
 		}
-		if fast {
+		if last {
 			return
 		}
 	}

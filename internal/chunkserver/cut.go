@@ -118,6 +118,11 @@ func (t *replica) cut(m *wire.Cut) error {
 		return err
 	}
 	t.unfinished.CompareAndDelete(m.Layer, partialRemoval{m.Gen, m.From})
+	for _, c := range m.Cuts { // a copy that was truncated earlier may be sufficient now
+		if k := (chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}); t.d.store.Unresolved().Has(k) {
+			t.repairs.add(k)
+		}
+	}
 	return nil
 }
 

@@ -30,7 +30,11 @@ func TestOneDamagedFileDuringATruncationLosesNothing(t *testing.T) {
 		"cut0 * blackout0 shrink grow",
 		"cut1 * blackout0 shrink grow",
 		"shrink * grow * blackout0",
-		"stop1 * trim start1",
+		"stop1 * trim * start1",
+		"stop1 shrink * shrink * start1",
+		"stop1 align * start1",
+		"cut0 cut0 * off0 shrink shrink start0",
+		"cut0 * off0 start0 lead0 shrink grow",
 		"stop1 * trim merge start1",
 		"stop1 * read prune start1",
 		"off1 * align grow start1",
@@ -73,19 +77,16 @@ var regressions = []string{
 	"snapshot write sync off1 [file 0:5] off0 start0 read off0 start0 start1",
 	"cut0 [blocks 1:5] off0 shrink start0 grow",
 	"snapshot overwrite cut0 [file 1:10] off0 shrink start0 grow",
+	"stop1 shrink [file 0:5] grow start1",
+	"snapshot overwrite stop1 shrink [file 0:10] grow start1",
+	"snapshot overwrite stop1 trim [file 0:10] start1",
+	"stop1 shrink [blocks 0:5] shrink start1",
+	"cut0 [file 1:5] off0 start0 lead0 shrink grow",
 }
 
 // unproven are the cases in which Ashlar cannot identify the other replica's copy as current. Their reads
 // fail until a salvage returns that copy. The value is the step that the copy lacks.
 var unproven = map[string]string{
-	// These violate I-16. Only one replica has made the truncation, so the fingerprint or digest describes
-	// another version.
-	"stop1 shrink [file 0:5] grow start1":                           "shrink",
-	"snapshot overwrite stop1 shrink [file 0:10] grow start1":       "shrink",
-	"cut0 [blocks 1:5] off0 shrink start0 grow":                     "",
-	"cut0 [file 1:5] off0 shrink start0 grow":                       "",
-	"snapshot overwrite cut0 [blocks 1:10] off0 shrink start0 grow": "",
-	"snapshot overwrite cut0 [file 1:10] off0 shrink start0 grow":   "",
 	// These are undecidable. The other replica has lost a write that the digest includes. A write to any
 	// other block of the page can leave the same digest.
 	"write [file 1:5] off0 start0":                     "write",

@@ -116,6 +116,14 @@ func (s *Server) handleReadStack(_ context.Context, r *rpc.Request) (wire.Messag
 	})
 }
 
+func (s *Server) handleReadTruncation(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ReadTruncation)
+	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {
+		t := store.LastTruncation(chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index})
+		return &t, store.Failed()
+	})
+}
+
 // handleChunkSums tells the stored checksums of a chunk, for scrubbing, after
 // verifying its data against them: a block that is damaged is told as lost.
 func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -55,9 +55,11 @@ const (
 	CapabilityOwnerQuotas
 	// CapabilityProvisioning covers provisioning keys and published images.
 	CapabilityProvisioning
+	// CapabilityTruncationRecords lets disks store truncations in their catalogs.
+	CapabilityTruncationRecords
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityProvisioning
+	LatestCapability = CapabilityTruncationRecords
 )
 
 // Since returns the first release that has the capability.

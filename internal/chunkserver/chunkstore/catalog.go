@@ -39,6 +39,7 @@ type catalog struct {
 	started     bool
 	digesting   atomic.Bool // see EnableDigests
 	fastDigests atomic.Bool // see UseFastDigests
+	truncations atomic.Bool // see RecordTruncations
 
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // row is what the catalog stores about a chunk.
@@ -18,6 +19,8 @@ type row struct {
 	modified uint64   // time of the last write that was synced, in seconds since 1970
 	synced   []tally  // by page
 	digests  []uint64 // by page, 0 if unknown; see ContentDigest
+	// truncation is the last one, or nil. Copies of the row share it.
+	truncation *wire.Truncation
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed

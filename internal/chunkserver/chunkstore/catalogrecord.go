@@ -124,8 +124,14 @@ func (r *row) fields(c *wire.Codec) {
 		wire.U32(c, &t.versions)
 		wire.U16(c, &t.blocks)
 	})
-	if c.More() || len(r.digests) > 0 {
+	if c.More() || len(r.digests) > 0 || r.truncation != nil {
 		wire.U64s(c, &r.digests, pagesMost)
+	}
+	if c.More() {
+		r.truncation = new(wire.Truncation)
+	}
+	if r.truncation != nil {
+		r.truncation.Fields(c)
 	}
 }
 

@@ -349,7 +349,11 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 		}
 		e.set(b, state, 0)
 	}
+	truncation := d.catalog.describeTruncation(e)
 	if err := d.prepare(e, size, origin); err != nil {
+		return err
+	}
+	if err := d.catalog.recordTruncation(e.c, truncation); err != nil {
 		return err
 	}
 	writeEdges := func(late bool) error {

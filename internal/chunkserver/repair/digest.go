@@ -11,34 +11,40 @@ import (
 // proveByDigests adds a Proven copy for the blocks whose content matches a digest of this replica.
 func (s *search) proveByDigests(ctx context.Context) {
 	for _, d := range s.r.Store.ContentDigests(s.key) {
-		waiting := s.awaitingProof(d)
-		if len(waiting) == 0 {
-			continue
-		}
-		content := s.r.findContent(ctx, s.key, d)
-		if content == nil {
-			continue
-		}
-		s.add(Peer{}, SameLayer, &wire.Blocks{End: content.End})
-		for _, i := range waiting {
-			if at := int(s.own.Off/block) + i - int(d.Off/block); at < len(content.List) {
-				s.evidence[i].Copies[len(s.sources)-1] = Copy{Block: content.List[at], Proven: true}
-			}
+		if waiting := slices.DeleteFunc(s.describedBy(d), s.hasNoRemains); len(waiting) > 0 {
+			s.addProven(waiting, s.r.findContent(ctx, s.key, d))
 		}
 	}
 }
 
-// awaitingProof returns the unresolved blocks of a digest that have no fingerprint, but bytes or a copy.
-func (s *search) awaitingProof(d chunkstore.ContentDigest) (out []int) {
-	usable := func(c Copy) bool { return !unknown(c.Block) }
+// addProven adds a Proven copy for some blocks, unless content is nil.
+func (s *search) addProven(blocks []int, content *wire.Blocks) {
+	if content == nil {
+		return
+	}
+	s.add(Peer{}, SameLayer, &wire.Blocks{End: content.End})
+	for _, i := range blocks {
+		if at := int(s.own.Off/block) + i - int(content.Off/block); at < len(content.List) {
+			s.evidence[i].Copies[len(s.sources)-1] = Copy{Block: content.List[at], Proven: true}
+		}
+	}
+}
+
+// describedBy returns the unresolved blocks of a digest that have no fingerprint.
+func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 	for i, e := range s.evidence {
 		at := s.own.Off + uint32(i)*block
-		described := at >= d.Off && at < d.Off+d.Len && d.Describes(&e.Own)
-		if described && s.choices[i].Verdict == Unresolved && unknown(e.Own) && (len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, usable)) {
+		if at >= d.Off && at < d.Off+d.Len && d.Describes(&e.Own) && s.choices[i].Verdict == Unresolved && unknown(e.Own) {
 			out = append(out, i)
 		}
 	}
 	return out
+}
+
+// hasNoRemains reports whether a block has neither bytes nor a copy.
+func (s *search) hasNoRemains(i int) bool {
+	e := &s.evidence[i]
+	return len(e.Own.Data) == 0 && !slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) })
 }
 
 // findContent returns blocks that match a digest, or nil. For the blocks

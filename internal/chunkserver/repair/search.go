@@ -92,6 +92,7 @@ func (s *search) run(ctx context.Context) error {
 		}
 	}
 	s.proveByDigests(ctx)
+	s.proveByTruncations(ctx)
 	if r.Primary && where(0, len(s.choices), s.needsLower) != nil {
 		s.readBelow(ctx)
 	}
