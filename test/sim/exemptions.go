@@ -67,7 +67,7 @@ var (
 		unproven)
 	exWrittenAlone = knownFault("written-alone",
 		"A chunk may stay unreadable if a disk crashes and loses its records, and no other copy was in sync for its last change.",
-		"That is undecidable only if the crash has also taken the content digest, which is not checked.")
+		"A crash can take the content digest, and no record shows that a syncing replica has received every synced write.")
 	exRestartAfterDamage = knownFault("restart-after-damage",
 		"A node is restarted after damage of its master's directory, or of a disk's identity and journals.",
 		"A running node does not verify all of these files, so the damage would meet the next fault.")
