@@ -255,11 +255,6 @@ func (c *resync) waited(k chunkstore.Key, readError bool) bool {
 	return w.expired
 }
 
-// hasReadError reports whether the disk has returned no bytes for a block that has some.
-func hasReadError(b wire.Block) bool {
-	return b.Is(wire.BlockKnown|wire.BlockBadRecord) && len(b.Data) == 0
-}
-
 // copyDamaged is the part of copyRange for a range with damage.
 func (c *resync) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
 	var own *wire.Blocks
@@ -267,7 +262,7 @@ func (c *resync) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32
 	if err != nil || own.ChunkSize == 0 {
 		return false, err
 	}
-	if chunkstore.LostIn(own) != nil && !c.waited(k, slices.ContainsFunc(own.List, hasReadError)) {
+	if chunkstore.LostIn(own) != nil && !c.waited(k, slices.ContainsFunc(own.List, func(b wire.Block) bool { return b.ReadFailed() })) {
 		return false, ashlar.E("resynchronize", ashlar.Corrupt, k.String(), errors.New("no reachable replica has an intact copy of some blocks"))
 	}
 	m := &wire.StoreBlocks{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Done: done, Blocks: *own}

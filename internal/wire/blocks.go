@@ -38,7 +38,8 @@ type Fingerprint struct {
 // BlockFlags describe a Block.
 type BlockFlags uint16
 
-// The first two flags apply to any block, and the last to an absent block. The others apply to a damaged block.
+// The first two flags and the last apply to any block, and BlockUnlisted to an absent block. The others apply
+// to a damaged block.
 const (
 	// BlockSuspect means that a power loss may have undone writes to the block.
 	BlockSuspect BlockFlags = 1 << iota
@@ -62,6 +63,8 @@ const (
 	BlockFromBelow
 	// BlockUnlisted means that the chunk is absent from a rebuilt catalog, so its file may have been lost.
 	BlockUnlisted
+	// BlockReadError means that the disk could not read the bytes. Releases before 0.14.0 neither set nor use it.
+	BlockReadError
 )
 
 // Block is all that one replica has of a block.
@@ -79,6 +82,12 @@ type Block struct {
 
 // Is reports whether the block has any of the flags.
 func (b *Block) Is(f BlockFlags) bool { return b.Flags&f != 0 }
+
+// ReadFailed reports whether a read error has left Data empty. An older release shows that only for the
+// blocks whose bytes it always sends.
+func (b *Block) ReadFailed() bool {
+	return len(b.Data) == 0 && b.Is(BlockReadError|BlockKnown|BlockBadRecord)
+}
 
 func codeBlock(c *Codec, b *Block) {
 	U8(c, &b.State)

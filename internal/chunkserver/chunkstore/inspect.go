@@ -49,10 +49,12 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	out := &wire.Blocks{LastInSync: rec.LastInSync, Off: off, List: make([]wire.Block, n/block), Awaited: d.unresolved.Awaited(k)}
 	c, err := d.lockForWrite(k)
 	if HeaderDamaged(err) {
-		c, err = nil, nil
 		for i := range out.List {
-			out.List[i].State = Lost
+			if out.List[i].State = Lost; HeaderUnreadable(err) {
+				out.List[i].Flags = wire.BlockReadError
+			}
 		}
+		return out, nil
 	}
 	if c == nil {
 		return out, err
@@ -157,7 +159,9 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			if b.State == Lost && r.epoch == unknownEpoch && r.version != 0 && !known.mayHave(index) {
 				b.Flags |= wire.BlockUnwritten
 			}
-			if b.State == Data || b.Is(wire.BlockKnown|wire.BlockBadRecord) || !isZero(p) {
+			if p == nil {
+				b.Flags |= wire.BlockReadError
+			} else if b.State == Data || b.Is(wire.BlockKnown|wire.BlockBadRecord) || !isZero(p) {
 				b.Data = p
 			}
 		}

@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"bytes"
+	"errors"
 	"io"
 
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
@@ -107,7 +108,9 @@ func addLeftovers(f io.ReaderAt, chunkSize uint32, out *wire.Blocks) {
 		if b.State != Absent && !headless {
 			continue
 		}
-		switch n, _ := f.ReadAt(p, dataOff(chunkSize)+int64(out.Off)+int64(i)*block); {
+		switch n, err := f.ReadAt(p, dataOff(chunkSize)+int64(out.Off)+int64(i)*block); {
+		case err != nil && !errors.Is(err, io.EOF):
+			b.Flags |= wire.BlockReadError
 		case n < block:
 		case headless:
 			b.Flags, b.Data = wire.BlockRecorded, bytes.Clone(p)

@@ -297,11 +297,9 @@ func (e *Evidence) salvaged() Choice {
 // A resynchronization records such a copy as unresolved too, but leaves its bytes.
 func (e *Evidence) mayBeCurrent(c *Copy) bool {
 	switch {
-	case c.Place != SameLayer:
-		return false
-	case c.State == chunkstore.Lost && c.Is(wire.BlockKnown|wire.BlockBadRecord) && len(c.Data) == 0: // the read error may pass
-		return true
-	case e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0:
+	case c.ReadFailed(): // the error may pass
+		return c.Place == SameLayer || e.Own.Is(wire.BlockKnown)
+	case c.Place != SameLayer, e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0:
 		return false
 	}
 	return c.State == chunkstore.Data || c.State == chunkstore.Lost && len(c.Data) > 0 && !isZeros(c.Data) && !bytes.Equal(c.Data, e.Own.Data)

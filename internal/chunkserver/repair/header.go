@@ -18,7 +18,7 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		return nil
 	}
 	r.Damaged++
-	file, deleted := r.headerOfPeers(ctx, k, cause)
+	file, deleted, offered := r.headerOfPeers(ctx, k, cause)
 	if deleted {
 		r.Repaired++
 		r.Store.Inflight().Undo(k, chunkstore.Region{Len: ashlar.ChunkSizeMax})
@@ -31,6 +31,9 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		file = r.headerOfFile(ctx, k)
 	}
 	if file == nil {
+		if offered {
+			r.Unproven++
+		}
 		if !r.Store.Unresolved().Has(k) {
 			r.Log.Error("cannot read a chunk header, and no reachable replica has an intact header; the chunk is unreadable", "chunk", k.String(), "err", cause)
 		}
@@ -47,7 +50,8 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 
 // headerOfPeers returns another replica's header. deleted says that the file is gone here, and that
 // the current replicas do not know the chunk. This catalog has then lost the record of its deletion.
-func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause error) (file *wire.LayerFile, deleted bool) {
+// offered says that a replaced replica has the chunk, but cannot read its start either.
+func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause error) (file *wire.LayerFile, deleted, offered bool) {
 	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
 	known := false
 	for _, p := range r.Peers {
@@ -58,16 +62,17 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 		if theirs.ChunkSize != 0 {
 			if file = (&wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}); p.inSync() {
-				return file, false
+				return file, false, false
 			}
 		}
+		offered = offered || p.Replaced && theirs.List[0].State == chunkstore.Lost
 		if c := r.copyOn(p, theirs, theirs.List[0]); e.current(&c) {
 			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent
 		}
 	}
 	merged := r.Store.WasWritten(k) && r.Store.HasOver(k.Group, k.Layer) // the others may have it in another layer
 	rebuilt := r.Store.InventoryRebuilt(k.Group)                         // they may have been copied from this replica since
-	return file, deleted && !known && !merged && !rebuilt && chunkstore.FileGone(cause)
+	return file, deleted && !known && !merged && !rebuilt && chunkstore.FileGone(cause), offered
 }
 
 // headerOfFile returns a header by the write in progress or by the masters, or nil.

@@ -36,8 +36,8 @@ func FindMoved(store *chunkstore.Disk, q *wire.FindMovedBlocks) (found []wire.Ch
 		if l == k.Layer || len(found) == layersMax || !store.Has(inLayer(k, l)) {
 			continue
 		}
-		states, sums, _ := store.Sums(inLayer(k, l)) // a chunk that cannot be read has no copy
-		if where(0, min(len(q.Sums), len(sums)-first), func(i int) bool {
+		states, sums, err := store.Sums(inLayer(k, l)) // a chunk without readable records may still have the bytes
+		if err != nil || where(0, min(len(q.Sums), len(sums)-first), func(i int) bool {
 			return states[first+i] == chunkstore.Lost || states[first+i] == chunkstore.Data && sums[first+i] == q.Sums[i]
 		}) != nil {
 			found = append(found, name(inLayer(k, l)))

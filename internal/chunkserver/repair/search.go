@@ -121,7 +121,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	}
 	frozen := s.r.Store.HasOver(s.key.Group, s.key.Layer)
 	released := frozen && s.r.released(s.key, theirs)
-	s.sources = append(s.sources, source{theirs.End, p.Replaced})
+	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := s.r.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
