@@ -114,7 +114,7 @@ type Disk struct {
 	unexplained sync.Map // by Key: see Unexplained
 	unclean     sync.Map // by Key: suspect chunks for which clean may have work
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
-	unreadable  sync.Map // by Key, the readError that delays a merge
+	unreadable  sync.Map // by Key, the moveDelay of a merge
 	deleting    sync.Map // by ashlar.PGID: groups that DeleteGroup is removing
 	space       space
 	audit       audit

@@ -284,6 +284,7 @@ func (d *Disk) renameChunk(from, into Key) error {
 		return d.ioErr("rename", from, err)
 	}
 	d.unborn.Delete(into)
+	d.unreadable.Delete(from)
 	d.handles.forget(a)
 	d.handles.forget(b)
 	d.healed.Add(d.rot.gone(from) + d.rot.gone(into))

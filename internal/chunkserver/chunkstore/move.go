@@ -14,8 +14,12 @@ import (
 // This file decides when damaged blocks may move to another layer (I-16). They move with their bytes and
 // fingerprints, after a repair has recorded them as unresolved.
 
-// readErrorPatience is how long a block stays in its layer because a read error may pass.
-const readErrorPatience = time.Minute
+const (
+	// readErrorPatience is how long a block stays in its layer because a read error may pass.
+	readErrorPatience = time.Minute
+	// moveDelaysMax is how often new read errors can delay the merge of one chunk (I-17).
+	moveDelaysMax = 10
+)
 
 // MoveDelayed says that a merge must leave a chunk in its layer for now. It is the detail of an error of
 // kind Corrupt.
@@ -68,29 +72,16 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 		return cmp.Or(err, error(ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})))
 	}
 	for i := range in.List {
-		if readFailed(d, k, in, i) {
+		if in.List[i].ReadFailed() {
 			if err := delayMove(d, k, blockAt(k, in, i)); err != nil {
 				return err
 			}
-			break
 		}
 	}
 	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
 		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
 	}
 	return checkMovable(d, k)
-}
-
-// readFailed reports whether a read error has kept a block's bytes out of the result of Inspect.
-func readFailed(d *Disk, k Key, in *wire.Blocks, i int) bool {
-	switch b := &in.List[i]; {
-	case b.State != Lost || len(b.Data) > 0:
-		return false
-	case b.Is(wire.BlockKnown | wire.BlockBadRecord):
-		return true
-	}
-	p, ok := blockAt(k, in, i).read(d) // Inspect also omits the zeros of such a block
-	return !ok || !isZero(p)
 }
 
 // blockAddress names a block of a chunk.
@@ -103,36 +94,54 @@ func blockAt(k Key, in *wire.Blocks, i int) blockAddress {
 	return blockAddress{k, int(in.Off/block) + i}
 }
 
-// read returns the block's bytes without verifying them.
-func (a blockAddress) read(d *Disk) (p []byte, ok bool) {
-	c, err := d.get(a.key)
-	if err != nil {
-		return nil, false
-	}
-	defer d.handles.release(c)
-	p = make([]byte, block)
-	return p, c.state.Load() == opened && c.readBlocks(a.index, p)
+// moveDelay is the latest delay of a chunk's merge. It does not change once it is stored.
+type moveDelay struct {
+	count      int
+	until      clock.Time
+	unreadable map[blockAddress]bool // the blocks for which the merge has waited by then
 }
 
-// readError is the error for which a chunk's move waits.
-type readError struct {
-	at    blockAddress
-	since clock.Time
-}
-
-// delayMove fails until one block has been unreadable for readErrorPatience. k is the chunk that the merge removes.
+// delayMove fails until a block has been unreadable for readErrorPatience. k is the chunk that the merge removes.
 func delayMove(d *Disk, k Key, failed blockAddress) error {
-	now := readError{failed, d.clk.Now()}
-	stored, _ := d.unreadable.LoadOrStore(k, now)
-	first := stored.(readError)
-	if _, passed := first.at.read(d); passed {
-		first = now
-		d.unreadable.Store(k, now)
+	stored, _ := d.unreadable.Load(k)
+	switch last, delayed := stored.(moveDelay); {
+	case delayed && d.clk.Now().Before(last.until):
+	case last.unreadable[failed] || last.count == moveDelaysMax:
+		return nil
+	default:
+		// All bad sectors of the chunk share this delay.
+		unreadable, err := unreadableBlocks(d, failed.key)
+		if err != nil {
+			return err
+		}
+		unreadable[failed] = true
+		for at := range last.unreadable {
+			if at.key != failed.key { // it is in the other layer
+				unreadable[at] = true
+			}
+		}
+		d.unreadable.Store(k, moveDelay{last.count + 1, d.clk.Now().Add(readErrorPatience), unreadable})
 	}
-	if now.since.Sub(first.since) < readErrorPatience {
-		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
+	return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
+}
+
+// unreadableBlocks reads a whole chunk, and returns the blocks with read errors.
+func unreadableBlocks(d *Disk, k Key) (map[blockAddress]bool, error) {
+	found := map[blockAddress]bool{}
+	for off := uint32(0); ; off += ashlar.IOMax {
+		in, err := d.Inspect(k, off, ashlar.IOMax)
+		if err != nil {
+			return nil, err
+		}
+		for i := range in.List {
+			if in.List[i].ReadFailed() {
+				found[blockAt(k, in, i)] = true
+			}
+		}
+		if off+ashlar.IOMax >= in.ChunkSize {
+			return found, nil
+		}
 	}
-	return nil
 }
 
 // keepLowerBytes precedes the removal of a lower chunk. An unresolved upper block that has neither a
@@ -164,10 +173,10 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 		}
 		// An unreadable block in either layer may be the last copy.
 		switch {
-		case readFailed(d, lower, below, i):
+		case below.List[i].ReadFailed():
 			delay = cmp.Or(delay, delayMove(d, lower, blockAt(lower, below, i)))
 		case isZero(below.List[i].Data):
-		case readFailed(d, upper, own, i):
+		case own.List[i].ReadFailed():
 			delay = cmp.Or(delay, delayMove(d, lower, blockAt(upper, own, i)))
 		default:
 			return true

@@ -52,3 +52,58 @@ func testLowerBytes(t *testing.T) {
 		}
 	}
 }
+
+// withReadErrors runs f with a merge whose upper chunk has an unresolved block at the start of each of 16
+// regions. delayed tries the merge while the regions in a bit mask are unreadable, and then lets a minute pass.
+func withReadErrors(t *testing.T, f func(t *testing.T, delayed func(regions uint32) bool)) {
+	synctest.Test(t, func(t *testing.T) {
+		var unreadable atomic.Uint32
+		mem, upper := vfs.NewMem(), Key{1, 10, 0}
+		must(t, Format(mem, "/d", testCluster))
+		d, err := Open(Config{Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Clock: clocktest.Bubble, FS: errfs.Wrap(mem, func(op errfs.Op) error {
+			if at := op.Off - dataOff(ashlar.ChunkSizeImage); op.Kind == errfs.Read && at >= 0 && unreadable.Load()>>(at/ashlar.RegionSize)&1 != 0 {
+				return syscall.EIO
+			}
+			return nil
+		})})
+		must(t, err)
+		defer d.Close()
+		lost := []wire.Block{{State: Lost, Data: bytes.Repeat([]byte{1}, block)}}
+		for i := range uint32(16) {
+			must(t, d.Store(upper, &wire.Blocks{ChunkSize: ashlar.ChunkSizeImage, Off: i * ashlar.RegionSize, List: lost}, false, 1))
+		}
+		f(t, func(regions uint32) bool {
+			unreadable.Store(regions)
+			err := (&Merger{Disk: d, Group: 1, Lower: 5, Upper: 10, Epoch: 2}).Copy(0, wire.LayerEnd)
+			if !errors.As(err, new(*MoveDelayed)) {
+				must(t, err)
+			}
+			<-time.After(readErrorPatience)
+			return err != nil
+		})
+	})
+}
+
+// I-16, I-17
+func TestANewReadErrorBesideBadSectorsDelaysAMergeAgain(t *testing.T) {
+	withReadErrors(t, func(t *testing.T, delayed func(uint32) bool) {
+		const bad, later = 0x7fff, 0x8000
+		if !delayed(bad) || !delayed(bad|later) {
+			t.Error("a new read error has caused no delay")
+		}
+		if delayed(bad | later) {
+			t.Error("the merge still waits, although each error has lasted a minute")
+		}
+	})
+}
+
+// I-17
+func TestChangingReadErrorsDelayAMergeAtMostTenTimes(t *testing.T) {
+	withReadErrors(t, func(t *testing.T, delayed func(uint32) bool) {
+		for i := range 11 {
+			if got := delayed(1 << (i % 2)); got != (i < 10) {
+				t.Errorf("attempt %d: delayed is %v", i, got)
+			}
+		}
+	})
+}
