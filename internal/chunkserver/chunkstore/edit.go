@@ -158,6 +158,9 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	if !c.marked.contains(x) && e.mayRepeat(d.catalog, size) {
 		d.unsynced.noteRecent(c.key, x)
 	}
+	if err := e.recordTorn(d, x); err != nil {
+		return err
+	}
 	err := d.marks.cover(c, x, c.f == nil)
 	if err == nil {
 		first, last := e.pages()

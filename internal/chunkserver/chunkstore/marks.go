@@ -73,8 +73,8 @@ func (d *Disk) markData(c *chunk, x extents) error { return d.marks.cover(c, x, 
 // next. c.wmu must be held.
 func (m *marks) cover(c *chunk, x extents, creating bool) error {
 	c.bulk = nil
-	// A chunk can stay suspect after the recovery. The power loss has not torn its later writes.
-	if m.d.IsSuspect(c.key) && !m.d.Unverified(c.key.Group) {
+	// The power loss has not torn later writes.
+	if staysSuspect(m.d, c.key) {
 		if err := m.clearTorn(c.key, x); err != nil {
 			return err
 		}

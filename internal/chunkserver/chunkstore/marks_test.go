@@ -321,3 +321,25 @@ func TestWithoutABootIDEveryCrashCountsAsAPowerLoss(t *testing.T) {
 		openMarked(t, x.mem, "").wantSuspect(oldChunk, 1, 1)
 	})
 }
+
+// I-8
+func TestATruncationOfAnUnverifiedChunkKeepsItsBlocksTorn(t *testing.T) {
+	withMarkedDisk(t, func(t *testing.T, x *markedDisk) {
+		x.write(oldChunk, 0, 5)
+		x = x.afterPowerLoss()
+		must(t, x.mem.Overwrite(x.chunkPath(oldChunk), []byte("torn"), dataOff(ashlar.ChunkSizeMax)))
+		must(t, x.SetVerified(1))
+		c, err := x.lockForWrite(oldChunk)
+		must(t, err)
+		err = x.cutChunk(c, 100, 6)
+		x.unlock(c)
+		must(t, err)
+		for keep, y := range map[uint16]*markedDisk{100: x, 0: x.afterPowerLoss()} {
+			got, err := y.Inspect(oldChunk, 0, block)
+			must(t, err)
+			if b := got.List[0]; !b.Is(wire.BlockTorn) || !b.Is(wire.BlockRecorded) || b.Keep != keep {
+				t.Errorf("the block has the flags %b and keeps %d bytes, want it recorded as torn with %d", b.Flags, b.Keep, keep)
+			}
+		}
+	})
+}
