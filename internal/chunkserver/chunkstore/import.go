@@ -27,6 +27,7 @@ func (d *Disk) Import(k Key, in *wire.Copy, epoch ashlar.Epoch) error {
 
 // Store stores blocks that Inspect has returned. moved says that they come from another layer.
 // Otherwise an unresolved block leaves the bytes in its place, because they may be the last copy.
+// tornBlocks has the exception.
 // Store and Import rewrite a damaged header.
 func (d *Disk) Store(k Key, in *wire.Blocks, moved bool, epoch ashlar.Epoch) error {
 	return (&importer{d: d, key: k, in: in, epoch: epoch, moved: moved}).run()
@@ -162,9 +163,10 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	e.how, e.end, e.repair = imported, uint64(in.End), p.was != nil
 	e.sameLost = p.own
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
+	replaced, stillTorn := p.tornBlocks(e)
 	writes := func(b int) bool {
 		x := &in.List[b-e.b0]
-		return x.State == Data && (occupied(b) || !c.hasLeftover(b, x)) || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || !e.repair && (p.moved || x.Is(wire.BlockTorn)))
+		return x.State == Data && (occupied(b) || !c.hasLeftover(b, x)) || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || p.moved || replaced[b])
 	}
 	runs := blocksWhere(e.b0, e.b1, writes)
 	holes := blocksWhere(e.b0, e.b1, func(b int) bool { return occupied(b) && !writes(b) && in.List[b-e.b0].State != Lost })
@@ -206,6 +208,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 			if !e.repair && !writes(b) && x.Hash == 0 && x.Is(wire.BlockKnown) && c.holds(b, x.Sum, make([]byte, block)) { // the sender has rejected these bytes
 				x.Flags &^= wire.BlockKnown
 			}
+			if flags, ok := stillTorn[b]; ok {
+				x.Flags = flags
+			}
 			if p.moved { // these describe the other layer
 				x.Since, x.Flags = 0, x.Flags&^(wire.BlockFresh|wire.BlockFromBelow)
 				if x.Hash == 0 { // the version that it replaces may have the same CRC-32C
@@ -222,6 +227,37 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	}
 	d.inherited.Add(d.spoilt(c, LostIn(in)...))
 	return uint32(Size(runs)), d.punch(c, holes)
+}
+
+// tornBlocks examines the unresolved blocks from another replica. replaced are those whose torn bytes
+// overwrite the bytes here. stillTorn has the flags of those that are already torn here, and unchanged since.
+func (p *importer) tornBlocks(e *edit) (replaced map[int]bool, stillTorn map[int]wire.BlockFlags) {
+	if e.repair || p.moved || e.c.state.Load() != opened || LostIn(p.in) == nil {
+		return nil, nil
+	}
+	replaced, stillTorn = map[int]bool{}, map[int]wire.BlockFlags{}
+	stored := make([]byte, block)
+	for i, x := range p.in.List {
+		b := e.b0 + i
+		switch own := e.regs[b/perRegion-e.r0].damaged(b % perRegion); {
+		case x.State != Lost:
+		case x.Is(wire.BlockTorn) && len(x.Data) > 0 && e.c.readBlocks(b, stored) && supersedes(&x, stored):
+			replaced[b] = true
+		case own.Is(wire.BlockTorn) && own.Is(wire.BlockKnown|wire.BlockBadRecord) &&
+			own.Fingerprint == x.Fingerprint && own.Keep == x.Keep && x.Since != 0 && x.Since <= own.Since:
+			stillTorn[b] = own.Flags
+		}
+	}
+	return replaced, stillTorn
+}
+
+// supersedes reports whether a torn block may replace other bytes (I-16). It can contain acknowledged
+// sectors, so it replaces a version that its fingerprint rules out. Zeros may be the result of damage.
+func supersedes(torn *wire.Block, other []byte) bool {
+	if isZero(other) || bytes.Equal(other, torn.Data) {
+		return true
+	}
+	return !isZero(torn.Data) && torn.Is(wire.BlockKnown) && torn.Keep == 0 && !Matches(torn.Fingerprint, other)
 }
 
 // joined returns the bytes of blocks in one slice. It copies them only if they are not adjacent.

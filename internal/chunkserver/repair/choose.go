@@ -82,7 +82,7 @@ type Choice struct {
 
 // Choose returns the content of a damaged block (I-15). The first rule that applies decides.
 func Choose(e *Evidence) Choice {
-	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted, e.salvaged} {
+	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted, e.tornElsewhere, e.salvaged} {
 		if c := rule(); c.Verdict != Unresolved {
 			c.Data = truncated(c.Data, e.Own.Keep)
 			return c
@@ -257,6 +257,30 @@ func (e *Evidence) interrupted() Choice {
 		c.State, c.Data = chunkstore.Absent, nil
 	}
 	return c
+}
+
+// tornCopy returns the index of an in-sync replica that has the torn bytes of an unresolved block, or -1.
+// This replica has kept other bytes when it received the block.
+func (e *Evidence) tornCopy() int {
+	if !e.Primary || !e.Own.Is(wire.BlockRecorded) || e.Own.Is(wire.BlockTorn) {
+		return -1
+	}
+	return slices.IndexFunc(e.Copies, func(c Copy) bool {
+		return c.InSync && c.Place == SameLayer && c.Is(wire.BlockTorn) && c.Is(wire.BlockRecorded) && !c.Is(wire.BlockInFlight) &&
+			c.Fingerprint == e.Own.Fingerprint && c.Keep == e.Own.Keep
+	})
+}
+
+// tornElsewhere chooses as that replica would as the primary, so that the block needs no salvage.
+func (e *Evidence) tornElsewhere() Choice {
+	i := e.tornCopy()
+	if i < 0 {
+		return Choice{}
+	}
+	theirs := *e
+	theirs.Copies, theirs.Salvage = slices.Clone(e.Copies), false
+	theirs.Own, theirs.Copies[i].Block = e.Copies[i].Block, e.Own
+	return Choose(&theirs)
 }
 
 // salvaged takes the newest remains of a block that is recorded as unresolved. Zeros under a lost

@@ -106,7 +106,8 @@ func (s *search) run(ctx context.Context) error {
 		return err
 	}
 	final := !slices.ContainsFunc(r.Peers, func(p Peer) bool { return r.silent[p.Disk] != nil && (p.inSync() || r.Patient) })
-	complete := final && r.Primary && (r.Salvage || s.lacks(wire.BlockTorn)) && s.noDiskMissing(ctx)
+	torn := s.lacks(wire.BlockTorn) || slices.ContainsFunc(s.evidence, func(e Evidence) bool { return e.tornCopy() >= 0 })
+	complete := final && r.Primary && (r.Salvage || torn) && s.noDiskMissing(ctx)
 	for i := range s.evidence {
 		s.evidence[i].Final, s.evidence[i].Complete = final, complete
 	}
