@@ -189,3 +189,25 @@ func TestASalvageOfManyStepsIsOneEvent(t *testing.T) {
 		}
 	})
 }
+
+// No block awaits a replaced replica that the primary has already asked. I-16
+func TestASalvageIsRefusedWhileADiskMayKeepAReplacedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		a, absent := c.administrator(), c.fakeServer("s3", 1, 3)
+		absent.stop()
+		a.Problem(wire.RiskNodeDown, "s3")
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Owner: c.file.Attr.Inode, Blocks: 3}}})
+		salvage := func(context.Context, *rpc.Request) (wire.Message, error) { return &wire.Salvaged{Blocks: 3}, nil }
+		c.server.snapshot(func() { c.server.optional = map[wire.Kind]rpc.Handler{(&wire.SalvageLayers{}).Kind(): salvage} })
+		conn, files := c.adminConn(), []ashlar.Inode{c.file.Attr.Inode}
+		blocks, err := conn.Salvage(c.ctx(), files)
+		if blocks != 0 || ashlar.KindOf(err) != ashlar.Conflict {
+			t.Fatalf("salvaged %d blocks without the disk: %v", blocks, err)
+		}
+		a.Follow(err.Error(), "disk remove")
+		if blocks, err := conn.Salvage(c.ctx(), files); blocks != 3 || err != nil {
+			t.Fatalf("salvaged %d blocks after the removal: %v", blocks, err)
+		}
+	})
+}

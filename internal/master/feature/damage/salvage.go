@@ -39,6 +39,10 @@ func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Messag
 	if err != nil {
 		return nil, err
 	}
+	disks, err := salvageSources(v)
+	if err != nil {
+		return nil, err
+	}
 	if !continued {
 		if err := f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			e := wire.Event{Kind: wire.EventLoss, Subject: "unreadable blocks", What: fmt.Sprintf("accepted: salvage of %d files", len(files))}
@@ -47,7 +51,7 @@ func (f *tracker) salvageFiles(ctx context.Context, r *rpc.Request) (wire.Messag
 			return nil, err
 		}
 	}
-	total, disks := new(wire.Salvaged), disksInService(v)
+	total := new(wire.Salvaged)
 	for _, node := range slices.Sorted(maps.Keys(layers)) {
 		var step wire.Salvaged
 		if err := f.l.Call(ctx, v.Nodes[node].Addr, &wire.SalvageLayers{Layers: layers[node], Disks: disks}, &step); err != nil {
@@ -85,11 +89,15 @@ func (f *tracker) unreadableLayers(tx meta.Tx, files []ashlar.Inode) (map[ashlar
 	return layers, nil
 }
 
-func disksInService(v *placement.View) (disks []wire.DiskAddr) {
-	for _, id := range slices.Sorted(maps.Keys(v.Disks)) {
-		if v.Serves(id) {
-			disks = append(disks, wire.DiskAddr{Disk: id, Addr: v.Nodes[v.Disks[id].Node].Addr})
+// salvageSources returns all disks, or fails if one is out of service. Any disk may keep a replaced replica
+// with the last copy of a block, and only that disk has a record of it (I-16).
+func salvageSources(v *placement.View) (disks []wire.DiskAddr, err error) {
+	for _, id := range v.DiskIDs() {
+		if !v.Serves(id) {
+			return nil, ashlar.E("salvage", ashlar.Conflict, "unreadable blocks", fmt.Errorf("disk %[1]d is out of service, and may have an intact copy; "+
+				"bring it back; only if it is permanently lost: ashlar disk remove %[1]d --force", id))
 		}
+		disks = append(disks, wire.DiskAddr{Disk: id, Addr: v.Nodes[v.Disks[id].Node].Addr})
 	}
-	return disks
+	return disks, nil
 }
