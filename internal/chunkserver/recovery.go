@@ -133,7 +133,7 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if !t.d.store.InventoryRebuilt(t.group) {
 		return nil
 	}
-	if complete, err := r.WasInSync(ctx, t.group, m, 1); !complete {
+	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
 		return err
 	}
 	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m) })

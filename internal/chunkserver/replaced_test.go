@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // I-16
@@ -108,4 +110,55 @@ func TestAReplacedReplicaIsKeptDuringAReadErrorOfTheLastCopy(t *testing.T) {
 		c.eventually("deleted", func() bool { return replaced.Chunks() == 0 })
 		c.mustRead(1, 5, 0, 0, want)
 	})
+}
+
+// replaceWhileAlone replaces node 1. It keeps its replica, because node 2 is offline. It returns the former member.
+func (c *testbed) replaceWhileAlone() ashlar.Member {
+	d := c.nodes[1].cs.disks[0]
+	m := ashlar.Member{Disk: d.number(), State: ashlar.Syncing}
+	c.change(1, func(g *ashlar.Group) {
+		g.Members = slices.DeleteFunc(g.Members, func(o ashlar.Member) bool { return o.Disk == m.Disk })
+	})
+	c.eventually("kept", func() bool { rec, ok := d.store.Group(1); return ok && rec.Adopted == 0 })
+	return m
+}
+
+// I-15, I-16
+func TestAReplacedReplicaThatRejoinsIsASourceForARebuiltCatalog(t *testing.T) {
+	for _, when := range []string{"resynchronization", "recovery", "replaced again"} {
+		runInBubble(t, when, func(t *testing.T) {
+			c, want := damagedTestbed(t, 3, 0, 1, 2)
+			c.awaitCommits()
+			c.nodes[1].stop()
+			stalled := c.nodes[1].refuse(isMessage[*wire.SyncCopies])
+			stalled.Store(false)
+			c.rejoin(1, 3)
+			c.mustRead(1, 5, 0, 0, want)
+			c.leave(2)
+			m := c.replaceWhileAlone()
+			rejoin := func() {
+				c.change(1, func(g *ashlar.Group) { g.Members = append(g.Members, m) })
+				c.eventually("adopted", func() bool { rec, _ := c.nodes[1].cs.disks[0].store.Group(1); return rec.Adopted != 0 })
+			}
+			if stalled.Store(when != "resynchronization"); stalled.Load() {
+				rejoin()
+			}
+			c.nodes[0].stop()
+			c.nodes[0].loseFileAndCatalog(t)
+			c.nodes[0].start()
+			c.mustRead(1, 6, 0, 0, make([]byte, 4096)) // it waits for the end of the recovery
+			if !stalled.Load() {
+				rejoin()
+				c.eventually("in sync", func() bool { return c.inSync(1) == 2 })
+			}
+			c.wantUnreadable(5, 0)
+			if when == "replaced again" {
+				c.replaceWhileAlone()
+			}
+			c.leader.locked(func() { c.leader.health.removed = c.leader.byName["n3"].disks })
+			c.mustRead(1, 6, 0, 0, make([]byte, 4096))
+			c.salvage(5)
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
 }

@@ -50,8 +50,9 @@ func (t *replica) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, 
 
 // rescue finds the chunks that only the returning member has, before the resync would delete them. It does
 // so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
+// A member that counts as new may have such chunks too, for example from before it was replaced (I-16).
 func (c *resync) rescue(need *needs) error {
-	if need.since == 0 || !c.t.d.store.InventoryRebuilt(c.t.group) {
+	if !c.t.d.store.InventoryRebuilt(c.t.group) {
 		return nil
 	}
 	return rescueChunks(c.ctx, c.t, c.repairer(), c.member, func(k chunkstore.Key) (bool, error) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -60,11 +59,15 @@ func (v *salvage) group(t *replica) error {
 	}
 	ctx, r := t.job(t.d.number(), e), t.repairer(e)
 	r.Salvage, r.Patient = true, false
-	if err := v.addReplaced(ctx, t, r); err != nil {
-		return err
-	}
+	others := slices.DeleteFunc(slices.Clone(v.Disks), func(d wire.DiskAddr) bool { return t.memberOn(d.Disk).Disk != 0 })
+	members := len(r.Peers)
 	for _, name := range keys {
 		k, before := t.key(name), r.Repaired
+		r.Peers = r.Peers[:members]
+		if err := r.AddReplaced(ctx, k, others); err != nil {
+			v.noteFailure(err)
+			break
+		}
 		err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
 		v.noteFailure(err)
 		if v.result.More = r.Repaired > before && !t.l.s.clk.Now().Before(v.end); v.result.More {
@@ -72,21 +75,5 @@ func (v *salvage) group(t *replica) error {
 		}
 	}
 	v.result.Blocks += r.Accepted
-	return nil
-}
-
-// addReplaced makes the replaced replicas of a group sources of a repair. They may have the best bytes.
-func (v *salvage) addReplaced(ctx context.Context, t *replica, r *repair.Repairer) error {
-	for _, d := range v.Disks {
-		if t.memberOn(d.Disk).Disk != 0 {
-			continue
-		}
-		r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: d.Disk, Addr: d.Addr}, Replaced: true})
-		if kept, err := r.WasInSync(ctx, t.group, d.Disk, 1); err != nil {
-			return err
-		} else if !kept {
-			r.Peers = r.Peers[:len(r.Peers)-1]
-		}
-	}
 	return nil
 }

@@ -74,6 +74,22 @@ func (r *Repairer) mustRead(ctx context.Context, disk ashlar.DiskID, k chunkstor
 	return nil, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
 }
 
+// AddReplaced adds to the peers those of some disks that keep a replaced replica. A replica that was replaced
+// during a full resynchronization has no last in-sync epoch, and counts if it has the chunk (I-16).
+func (r *Repairer) AddReplaced(ctx context.Context, k chunkstore.Key, disks []wire.DiskAddr) error {
+	for _, d := range disks {
+		p := Peer{Member: ashlar.Member{Disk: d.Disk, Addr: d.Addr}, Replaced: true}
+		theirs := r.readMerged(ctx, p, k, chunkstore.Region{Len: block}, 1, nil)
+		if theirs == nil {
+			return ashlar.E("look for a replaced replica", ashlar.NotReady, fmt.Sprintf("disk %d", d.Disk), r.silent[d.Disk])
+		}
+		if theirs.LastInSync != 0 || theirs.ChunkSize != 0 || chunkstore.LostIn(theirs) != nil {
+			r.Peers = append(r.Peers, p)
+		}
+	}
+	return nil
+}
+
 // fetch is read for a release before 0.12.0. That refuses a range with any damage, and reveals its
 // last in-sync epoch and its suspect chunks only by refusing.
 func (r *Repairer) fetch(ctx context.Context, p Peer, q *wire.ReadBlocks, since ashlar.Epoch) (*wire.Blocks, error) {
