@@ -114,6 +114,23 @@ func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 	return err
 }
 
+// collectRemains runs Repairer.CollectRemains for [from, to) of the upper layer.
+func (g *merger) collectRemains(e ashlar.Epoch, upper ashlar.LayerID, from, to wire.LayerOffset) error {
+	t := g.t
+	for _, c := range t.d.store.Unresolved().In(t.group) {
+		lo, hi := max(from, wire.OffsetIn(c.Index, 0)), min(to, wire.OffsetIn(c.Index, ashlar.ChunkSizeMax))
+		if c.Layer != upper || lo >= hi {
+			continue
+		}
+		r := t.repairer(e)
+		r.Patient = false
+		if err := r.CollectRemains(t.job(t.d.number(), e), t.key(c.ChunkKey), chunkstore.Region{Off: lo.Off(), Len: uint32(hi - lo)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // mayDiffer reports whether an interrupted merge explains differences between the replicas of a layer.
 func (g *merger) mayDiffer(l ashlar.LayerID) bool {
 	store := g.t.d.store

@@ -179,7 +179,12 @@ func (m *downwardMerge) apply(step wire.MergeStep, from, to wire.LayerOffset) er
 	case wire.StepUnhide:
 		return disk.Unhide()
 	case wire.StepCopy:
-		return m.despiteDamage(m.Epoch, func() error { return disk.Copy(from, to) })
+		return m.despiteDamage(m.Epoch, func() error {
+			if err := m.collectRemains(m.Epoch, m.Upper, from, to); err != nil {
+				return err
+			}
+			return disk.Copy(from, to)
+		})
 	case wire.StepRelease:
 		return disk.Release(from, to)
 	case wire.StepRelink:

@@ -222,13 +222,14 @@ func (u upwardMerge) plan(m *wire.Merge, at *wire.MergeReply, mayFold bool) (*me
 func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 	t := u.t
 	s.Until, s.next = s.Chunk+1, wire.MergeReply{Chunk: s.Chunk + 1}
-	o, err := t.d.store.Overlap(chunkstore.Key{Group: s.Group, Layer: s.Into, Index: s.Chunk})
+	k := chunkstore.Key{Group: s.Group, Layer: s.Into, Index: s.Chunk}
+	o, err := t.d.store.Overlap(k)
 	switch {
 	case errors.Is(err, ashlar.Corrupt):
 		return nil // the step repairs the damage, and fills the chunk
 	case err != nil:
 		return err
-	case mayFold && off == 0 && o.Folds():
+	case mayFold && off == 0 && o.Folds() && !t.d.store.Unresolved().Has(k): // only a fill collects remains
 		s.Len, s.bytes = wire.MergeSynced, o.Changed
 		return nil
 	}
@@ -275,6 +276,9 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 	case e.Parent != m.Layer && m.Step != wire.MergeEnd:
 		return nil // done before
 	case m.Step == wire.MergeFill:
+		if err := u.collectRemains(m.Epoch, m.Into, wire.OffsetIn(m.Chunk, m.Off), wire.OffsetIn(m.Chunk, m.Off+m.Len)); err != nil {
+			return err
+		}
 		return d.Fill(k, m.Off, m.Len, m.Epoch+1)
 	case synced && m.Until == m.Chunk:
 		return d.DiscardCovered(k, m.Off, m.Epoch+1)

@@ -2,8 +2,10 @@ package chunkserver
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -87,5 +89,68 @@ func TestASalvageKeepsTheBytesOfARottedBlock(t *testing.T) {
 		c.salvage(5)
 		copy(want, "rot")
 		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// loseUpperLayer leaves node 1 absent with the only version of layer 10, which has missed one write.
+func loseUpperLayer(t *testing.T) (c *testbed, kept []byte) {
+	c, kept = damagedTestbed(t, 2, 0, 1)
+	c.leader.describesLayers.Store(true)
+	c.freeze(5, 10)
+	slices.Reverse(kept[:4*4096])
+	c.mustWrite(1, 10, 0, 0, kept[:4*4096])
+	c.mustSync(10)
+	c.awaitCommits()
+	c.leave(1)
+	c.mustWrite(1, 10, 0, 0, pattern(4096, 9))
+	c.freeze(10, 20)
+	c.nodes[0].damageChunk(t, 10, "file")
+	c.wantUnreadable(20, 1)
+	return c, kept
+}
+
+// I-16
+func TestASalvageAfterAMergePrefersAnotherReplicaToTheSnapshot(t *testing.T) {
+	for name, merge := range bothMerges {
+		for _, other := range []string{"secondary", "primary", "replaced"} {
+			if name == "down" && other == "replaced" {
+				continue // the failure model states this limit
+			}
+			runInBubble(t, name+"/"+other, func(t *testing.T) {
+				c, kept := loseUpperLayer(t)
+				if other == "replaced" {
+					c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+					c.nodes[1].start()
+				} else {
+					c.rejoin(1, 2)
+				}
+				if other == "primary" {
+					c.lead(1)
+				}
+				merge(c)
+				c.lead(0)
+				c.wantUnreadable(20, 1)
+				<-time.After(2 * offerEvery)
+				c.salvage(5)
+				c.salvage(10)
+				c.mustRead(1, 20, 0, 0, kept)
+			})
+		}
+	}
+}
+
+// I-16
+func TestAMergeTakesNoRemainsFromTheLowerLayerOfAnotherReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, kept := loseUpperLayer(t)
+		c.rejoin(1, 2)
+		ahead := c.nodes[1]
+		ahead.spoil(8)
+		if err := ahead.cs.disks[0].store.Take(1, 5, 10, 0, 1, c.groupNow(1).Epoch+1, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.merge(5, 10)
+		c.salvage(10)
+		c.mustRead(1, 20, 0, 4*4096, kept[4*4096:])
 	})
 }

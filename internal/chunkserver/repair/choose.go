@@ -54,6 +54,8 @@ type Evidence struct {
 	Final, Complete bool
 	// Salvage says that an administrator has accepted the loss of the block.
 	Salvage bool
+	// Overwritten says that the block has the bytes of a lower layer, which another replica has overwritten.
+	Overwritten bool
 }
 
 // Verdict says why a content was chosen.
@@ -289,19 +291,19 @@ func (e *Evidence) salvaged() Choice {
 	if !e.Salvage || !e.Primary || !e.Complete || !e.Own.Is(wire.BlockRecorded) {
 		return Choice{}
 	}
-	hasBytes := func(b *wire.Block) bool { return len(b.Data) > 0 && !isZeros(b.Data) }
+	hasRemains := func(b *wire.Block) bool { return hasBytes(b) && !(e.Overwritten && bytes.Equal(b.Data, e.Own.Data)) }
 	best := Choice{Ambiguous, chunkstore.Data, e.Own.Data, -1}
 	// A copy that ends exactly at the truncation has very likely made it, which needs an intact block.
 	if i := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Place == SameLayer && endsAt(c.Data, e.Own.Keep) }); i >= 0 && !endsAt(e.Own.Data, e.Own.Keep) {
 		return Choice{Ambiguous, chunkstore.Data, e.Copies[i].Data, i}
 	}
-	if hasBytes(&e.Own) {
+	if hasRemains(&e.Own) {
 		return best
 	}
 	best.State, best.Data = chunkstore.Absent, nil
 	for i := range e.Copies {
 		c := &e.Copies[i]
-		usable := c.Place == SameLayer && (c.State != chunkstore.Lost || hasBytes(&c.Block))
+		usable := c.Place == SameLayer && (c.State != chunkstore.Lost || hasRemains(&c.Block))
 		if usable && (best.Source < 0 || c.LastInSync > e.Copies[best.Source].LastInSync) {
 			best.State, best.Data, best.Source = c.State, c.Data, i
 		}
@@ -332,6 +334,8 @@ func (e *Evidence) mayBeCurrent(c *Copy) bool {
 var zeros [ashlar.BlockSize]byte
 
 func isZeros(p []byte) bool { return bytes.Equal(p, zeros[:]) }
+
+func hasBytes(b *wire.Block) bool { return len(b.Data) > 0 && !isZeros(b.Data) }
 
 // endsAt reports whether a block has n bytes of data, followed only by zeros. It is false if n is 0.
 func endsAt(p []byte, n uint16) bool { return n != 0 && len(bytes.TrimRight(p, "\x00")) == int(n) }

@@ -1,0 +1,97 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A merge leaves the lower layer's bytes in an unresolved upper block that has none. This file keeps a
+// salvage from preferring them to another replica's upper bytes (I-16).
+
+// CollectRemains precedes the merge of a range of an upper chunk. Its unresolved blocks that have no bytes get
+// those of an in-sync replica.
+func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
+	empty := func(b wire.Block) bool { return chunkstore.Unidentified(b) && len(b.Data) == 0 }
+	for piece := range pieces([]chunkstore.Region{at}) {
+		own, err := r.Store.Inspect(k, piece.Off, piece.Len)
+		if err != nil || piece.Off >= own.ChunkSize {
+			return err
+		}
+		if !slices.ContainsFunc(own.List, empty) {
+			continue
+		}
+		if len(own.Awaited) > 0 { // the chunk could not leave its layer anyway
+			return ashlar.E("merge", ashlar.Corrupt, k.String(), &chunkstore.MoveDelayed{Key: k, Awaited: own.Awaited})
+		}
+		for _, p := range r.Peers {
+			if !p.inSync() {
+				continue
+			}
+			for i, b := range r.upperBlocks(ctx, p, k, piece) {
+				if !hasBytes(&b) || b.State == chunkstore.Absent {
+					continue
+				}
+				if err := chunkstore.StoreRemains(r.Store, k, piece.Off+uint32(i)*block, b.Data); err != nil {
+					return err
+				}
+			}
+		}
+		if err := r.unanswered(k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// upperBlocks returns a replica's blocks, without the bytes that an interrupted upward merge may have taken
+// from its lower chunk. Those may be damaged there, and intact here.
+func (r *Repairer) upperBlocks(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region) []wire.Block {
+	upper := r.read(ctx, p, k, at, 0)
+	if upper == nil {
+		return nil
+	}
+	below, layered := r.below(k)
+	if downward := upper.Gen == wire.GenerationMerged; downward || !layered {
+		return upper.List
+	}
+	lower := r.read(ctx, p, below, at, 0)
+	if lower == nil || lower.ChunkSize == 0 {
+		return nil
+	}
+	for i := range min(len(upper.List), len(lower.List)) {
+		if bytes.Equal(upper.List[i].Data, lower.List[i].Data) {
+			upper.List[i].Data = nil
+		}
+	}
+	return upper.List
+}
+
+// findOverwritten sets Evidence.Overwritten by the replaced replicas that have missed an upward merge.
+func (s *search) findOverwritten(ctx context.Context) {
+	r := s.r
+	for _, p := range r.Peers {
+		if !p.Replaced {
+			continue
+		}
+		below, unmerged, _ := r.unmergedOn(ctx, p, s.key) // a replica that does not answer stops the salvage
+		if !unmerged {
+			continue
+		}
+		upper, lower := r.read(ctx, p, s.key, s.region(), 0), r.read(ctx, p, below, s.region(), 0)
+		if upper == nil || lower == nil {
+			continue
+		}
+		for i := range min(len(s.evidence), len(upper.List), len(lower.List)) {
+			e, b := &s.evidence[i], &upper.List[i]
+			written := b.State != chunkstore.Absent && (b.State != chunkstore.Lost || hasBytes(b))
+			if written && chunkstore.Unidentified(e.Own) && bytes.Equal(e.Own.Data, lower.List[i].Data) && !bytes.Equal(e.Own.Data, b.Data) {
+				e.Overwritten = true
+			}
+		}
+	}
+}
