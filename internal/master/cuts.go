@@ -96,7 +96,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
-			if l.leasing.BeforeCut(tx, o, need) != nil {
+			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
 			return fmt.Sprintf("cut of layer %d begins", need.Layer), namespace.BeginCut(tx, need)
@@ -144,7 +144,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			return nil, "", err
 		}
 		note := fmt.Sprintf("cut of layer %d is done", need.Layer)
-		if o := need.Op; o != nil {
+		if o := need.Op; o != nil && !l.replacesLate(o) {
 			done := *env
 			done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 				return layer == need.Layer && gen == need.Gen
@@ -165,6 +165,13 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 		return nil, note, err
 	}))
 	return err
+}
+
+// replacesLate reports whether o is a superseded clone over another file. The freeze stops only the
+// writes to the source, so the target may have newer data (I-7).
+func (l *lead) replacesLate(o *wire.Operation) bool {
+	m, ok := o.Body.(*wire.Clone)
+	return ok && m.Replace && l.superseded(o)
 }
 
 // pendingCut returns the cut of a layer that is logged and not done, nil if

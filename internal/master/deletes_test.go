@@ -123,7 +123,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 		l := c.leader().master.lead.Load()
 		id := conn.Session()
 		o := &wire.Operation{
-			Session: id, Seq: 500, Lowest: 400, Cred: root,
+			Session: id, Generation: 1, Seq: 500, Lowest: 400, Cred: root,
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
 		tx := &readTx{store: l.m.store}
@@ -156,7 +156,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			l.makeCut(need, &wire.Operation{Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root, Body: cut})
+			l.makeCut(need, &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root, Body: cut})
 		}()
 		eventually(t, "it is given up, or waits for the lease", func() bool {
 			select {
@@ -188,7 +188,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 10000}, e)
 		l := c.leader().master.lead.Load()
 		o := &wire.Operation{
-			Session: conn.Session(), Seq: 500, Lowest: 400, Cred: root,
+			Session: conn.Session(), Generation: 1, Seq: 500, Lowest: 400, Cred: root,
 			Body: &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 5000},
 		}
 		need := &meta.NeedCut{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen + 1, Size: 5000, Op: o}

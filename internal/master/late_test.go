@@ -1,11 +1,14 @@
 package master
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -61,4 +64,87 @@ func TestARequestThatItsSessionGaveUpDoesNotComeLate(t *testing.T) {
 			}
 		}
 	})
+}
+
+// I-7: an older change that waits for a recall keeps Lowest below the abandoned change.
+func TestAnAbandonedChangeIsRefusedWhileAnOlderOneWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, h, other, dir, file := leased(t)
+		conn, l := c.dial("client"), c.leader().master.lead.Load()
+		second := h.ask(ashlar.LeaseExclusive, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile, Open: true}).Attr.Inode
+		chmod := func(ino ashlar.Inode, mode uint16) *wire.SetAttr {
+			return &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: mode}
+		}
+		older := c.begin(conn, chmod(file.Attr.Inode, 0o600), &wire.Entry{})
+		eventually(t, "the first change waits", func() bool { return len(h.asked()) == 1 })
+		ctx, cancel := context.WithCancel(c.ctx())
+		abandoned := make(chan error)
+		go func() { abandoned <- conn.Do(ctx, root, chmod(second, 0o666), &wire.Entry{}) }()
+		eventually(t, "the second change waits", func() bool { return len(h.asked()) == 2 })
+		cancel()
+		<-abandoned
+		var e wire.Entry
+		later := c.begin(conn, chmod(second, 0o400), &e)
+		synctest.Wait()
+		h.give(second, ashlar.LeaseNone, true)
+		ended(t, "the third change", later)
+
+		// The second change was admitted, and reaches the evaluator only now.
+		_, err := l.evaluated(c.ctx(), &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 2, Lowest: 1, Cred: root, Body: chmod(second, 0o666)})
+		if c.do(other, &wire.GetAttr{Inode: second}, &e); err == nil || e.Attr.Mode != 0o400 {
+			t.Errorf("the abandoned change returned %v, and the mode is %o", err, e.Attr.Mode)
+		}
+		h.give(file.Attr.Inode, ashlar.LeaseNone, true)
+		ended(t, "the first change", older)
+		l.sessMu.Lock()
+		defer l.sessMu.Unlock()
+		if n := l.sessions[conn.Session()].generation; n != 2 {
+			t.Errorf("the client sent %d hellos, want 2", n)
+		}
+	})
+}
+
+// I-7
+func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
+	for _, name := range []string{"truncation", "replacing clone"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, nil)
+				c.startAll()
+				c.fakeServer("s1", 1, 1)
+				conn, l := c.dial("client"), c.leader().master.lead.Load()
+				dir := c.makeVolume(conn)
+				source, e := c.makeFile(conn, dir, "source"), c.makeFile(conn, dir, "f")
+				commit := func(e *wire.Entry, size uint64) *wire.Commit {
+					return &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: size}
+				}
+				c.do(conn, commit(source, 10), source)
+				c.do(conn, commit(e, 100), e)
+				o := &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 20, Lowest: 20, Cred: root}
+				later := &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 21, Lowest: 21, Cred: root, Body: commit(e, 200)}
+				o.Body = &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: 10}
+				if name == "replacing clone" {
+					o.Body = &wire.Clone{Source: source.Attr.Inode, Parent: dir, Name: "f", Replace: true}
+				}
+				_, err := l.do(c.ctx(), l.request(o))
+				need := meta.AsNeedCut(err)
+				if need == nil {
+					t.Fatalf("the operation needs no cut: %v", err)
+				}
+				if _, err := l.evaluated(c.ctx(), later); err != nil {
+					t.Fatal(err)
+				}
+				if need.Freeze { // the source's freeze does not delay writes to the target
+					need.Op, need.Pending = o, true
+					c.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginCut(tx, need) })
+				}
+				if err := l.cut(c.ctx(), need, o); err != nil {
+					t.Fatal(err)
+				}
+				if c.do(conn, &wire.GetAttr{Inode: e.Attr.Inode}, e); e.Attr.Size != 200 {
+					t.Errorf("the file has %d bytes, want 200", e.Attr.Size)
+				}
+			})
+		})
+	}
 }

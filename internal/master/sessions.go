@@ -97,9 +97,22 @@ func (l *lead) hear(o *wire.Operation) error {
 	if err != nil {
 		return err
 	}
+	if o.Seq != 0 && o.Generation < s.generation {
+		// I-7. NoSession would claim that the change had no effect, but it may have begun a cut.
+		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has reconnected since it sent the request"))
+	}
 	s.lowest = max(s.lowest, o.Lowest)
 	o.Lowest = s.lowest
 	return nil
+}
+
+// superseded reports whether the client may have abandoned a change and sent later ones (I-7).
+// A client that still waits for the change sends it again.
+func (l *lead) superseded(o *wire.Operation) bool {
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	s, err := l.live(o.Session)
+	return o.Seq != 0 && (err != nil || !s.hello || o.Generation < s.generation || o.Seq < s.lowest)
 }
 
 func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, error) {

@@ -417,7 +417,7 @@ func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
 		dir := c.makeVolume(conn)
 		ask := func(l *lead) *wire.Entry {
 			reply, err := l.evaluated(c.ctx(), &wire.Operation{
-				Session: conn.Session(), Seq: 20, Cred: root,
+				Session: conn.Session(), Generation: 1 << 40, Seq: 20, Cred: root,
 				Body: &wire.Make{Parent: dir, Type: ashlar.TypeFile, Mode: 0o600, Open: true, Unnamed: true},
 			})
 			if err != nil {

@@ -60,6 +60,17 @@ type session struct {
 	needHello  bool
 	doubted    bool       // renew now: an operation was refused
 	asked      clock.Time // when it last was for that reason
+
+	accepted    uint64 // generation of the last hello that a leader accepted
+	abandoned   uint64 // highest number of a change that was abandoned after it was sent
+	abandonedIn uint64 // highest generation in which such a change was sent
+}
+
+// mayArriveLate reports whether the leader would accept an abandoned change even after the next
+// operation, because an older change keeps Lowest down. A hello prevents that (I-7). Waiting for the
+// older change could deadlock, because it may wait for a recall.
+func (s *session) mayArriveLate() bool {
+	return s.abandonedIn >= s.accepted && s.abandoned >= s.operations.Lowest()
 }
 
 func newSession(id ashlar.SessionID, inc ashlar.Incarnation) *session {
@@ -329,7 +340,7 @@ func (c *Conn) hello(ctx context.Context, v *view, s *session) error {
 		return err
 	}
 	c.mu.Lock()
-	s.helloAt, s.needHello = v.number, false
+	s.helloAt, s.needHello, s.accepted = v.number, false, m.Generation
 	c.change()
 	c.mu.Unlock()
 	c.renewed(s, sent, reply.LeaseMs, reply.Ticket)

@@ -63,10 +63,17 @@ func (c *Conn) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 	return c.doIn(ctx, in, cred, body, reply)
 }
 
-func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) (err error) {
 	o := operation{c: c, changes: wire.Changes(body)}
-	defer o.settle()
 	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, S3Client: s3ClientOf(ctx), Body: body}
+	defer func() {
+		s, seq := o.s, o.seq
+		if o.settle(); err != nil && ctx.Err() != nil && o.maybe && s != nil {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			s.abandoned, s.abandonedIn = max(s.abandoned, seq), max(s.abandonedIn, m.Generation)
+		}
+	}()
 	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
 		in, m.For = a.Host, a.Tenancy
 	}
@@ -119,6 +126,9 @@ func (c *Conn) ready(ctx context.Context) (*session, *view, error) {
 		c.mu.Lock()
 		v := c.leader.view()
 		s, closed, refused, changed := c.now, c.closed, c.refused, c.changed
+		if s != nil && s.mayArriveLate() {
+			s.needHello = true
+		}
 		said := s != nil && v != nil && s.helloAt == v.number && !s.needHello
 		c.mu.Unlock()
 		switch {
