@@ -37,7 +37,9 @@ func (h *Handle) allocate(ctx context.Context, off, n uint64, keep bool) error {
 			return err
 		}
 	}
-	h.i.io.RLock()
+	if err := h.i.shareIO(ctx); err != nil {
+		return err
+	}
 	defer h.i.io.RUnlock()
 	return t.within(ctx, func(ctx context.Context) error { return h.i.changedTo(ctx, t, off+n, keep) })
 }
@@ -62,7 +64,9 @@ func (h *Handle) zero(ctx context.Context, off, n uint64, keep bool) error {
 			return err
 		}
 	}
-	h.i.io.Lock()
+	if err := h.i.lockIO(ctx); err != nil {
+		return err
+	}
 	defer h.i.io.Unlock()
 	return t.within(ctx, func(ctx context.Context) error { return h.i.zeroIn(ctx, t, off, n, keep) })
 }
@@ -233,7 +237,9 @@ func (h *Handle) copyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 	if err := i.clearTo(ctx, t, off); err != nil {
 		return 0, err
 	}
-	i.io.Lock()
+	if err := i.lockIO(ctx); err != nil {
+		return 0, err
+	}
 	defer i.io.Unlock()
 	err = t.within(ctx, func(ctx context.Context) error {
 		if err := i.flush(ctx, false); err != nil {

@@ -15,7 +15,11 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 	const data = wire.SetSize | wire.SetMtime | wire.SetMtimeNow
 	set := func() (*wire.Entry, error) {
 		e := new(wire.Entry)
-		return e, fs.Do(ctx, cred, m, e)
+		err := fs.Do(ctx, cred, m, e)
+		if m.Valid&wire.SetSize != 0 {
+			err = fs.guardLateTruncation(ctx, m.Inode, err)
+		}
+		return e, err
 	}
 	i := fs.files.state(m.Inode)
 	if m.Valid&wire.SetSize != 0 {

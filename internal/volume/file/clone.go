@@ -50,7 +50,9 @@ func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone, e *wir
 	if err := i.patched(ctx); err != nil {
 		return err
 	}
-	i.io.Lock()
+	if err := i.lockIO(ctx); err != nil {
+		return err
+	}
 	defer i.io.Unlock()
 	if err := i.writeOut(ctx); err != nil {
 		return err
@@ -100,6 +102,9 @@ func (h *Handle) CloneFrom(ctx context.Context, src *Handle, srcOff, off, n uint
 		return err
 	}
 	defer h.i.standStill(src.i)()
+	if err := cmp.Or(h.i.awaitTruncation(ctx), src.i.awaitTruncation(ctx)); err != nil {
+		return err
+	}
 	size := src.Attr().Size
 	if srcOff > size || n > size-srcOff {
 		return ashlar.E("clone", ashlar.Invalid, "", errors.New("the range extends past the end of the source file"))

@@ -106,6 +106,8 @@ type FS struct {
 
 	clientBuffers *fair.Pool[ashlar.SessionID] // replaces dirty for the clients of a gateway
 
+	truncations sync.Map // a channel for each inode, open or not: see lateTruncation
+
 	unsynced    unsyncedFiles
 	powerLosses atomic.Uint32 // see Handle.PowerLosses
 	showsTimes  atomic.Bool   // see ShowTimesRemotely

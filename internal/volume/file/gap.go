@@ -30,7 +30,9 @@ func (i *inode) clearTo(ctx context.Context, t *term, end uint64) error {
 	if !gap {
 		return nil
 	}
-	i.io.Lock()
+	if err := i.lockIO(ctx); err != nil {
+		return err
+	}
 	defer i.io.Unlock()
 	return t.within(ctx, func(ctx context.Context) error {
 		if err := i.flush(ctx, false); err != nil {

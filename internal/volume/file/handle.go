@@ -81,7 +81,7 @@ func (i *inode) open(ctx context.Context, cred ashlar.Cred, flags Flags) error {
 	m := &wire.Open{Inode: i.id, Write: flags&Write != 0, Truncate: flags&Truncate != 0}
 	if m.Truncate {
 		return i.truncate(ctx, 0, func() (*wire.Entry, error) {
-			return e, i.fs.openAtLeader(ctx, i, cred, m, e)
+			return e, i.fs.guardLateTruncation(ctx, i.id, i.fs.openAtLeader(ctx, i, cred, m, e))
 		})
 	}
 	if err := i.fs.openAtLeader(ctx, i, cred, m, e); err != nil {
@@ -227,7 +227,7 @@ func (h *Handle) WriteAt(ctx context.Context, p []byte, off uint64) error {
 // WritesAtOnce tells whether n bytes can, as it seems, be written without waiting for anybody.
 func (h *Handle) WritesAtOnce(n int) bool {
 	i := h.i
-	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != ashlar.LeaseExclusive || i.patches.any() {
+	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != ashlar.LeaseExclusive || i.patches.any() || i.lateTruncation() != nil {
 		return false
 	}
 	i.mu.Lock()
@@ -283,7 +283,9 @@ func (h *Handle) write(ctx context.Context, t *term, p []byte, off uint64) error
 	if err := h.i.clearTo(ctx, t, off); err != nil {
 		return err
 	}
-	h.i.io.RLock()
+	if err := h.i.shareIO(ctx); err != nil {
+		return err
+	}
 	defer h.i.io.RUnlock()
 	return h.put(ctx, t, p, off)
 }
@@ -331,7 +333,9 @@ func (h *Handle) Append(ctx context.Context, p []byte, guess uint64) (uint64, er
 	defer end()
 	i.appending.Lock()
 	defer i.appending.Unlock()
-	i.io.RLock() // nobody cuts the file between
+	if err := i.shareIO(ctx); err != nil { // nobody cuts the file between
+		return 0, err
+	}
 	defer i.io.RUnlock()
 	i.mu.Lock()
 	off := i.size()

@@ -278,7 +278,9 @@ func (i *inode) writePatches(ctx context.Context) error {
 	}
 	i.patches.writing.Lock()
 	defer i.patches.writing.Unlock()
-	i.io.RLock() // nobody cuts them between
+	if err := i.shareIO(ctx); err != nil { // nobody cuts them between
+		return err
+	}
 	defer i.io.RUnlock()
 	for {
 		i.mu.Lock()

@@ -264,7 +264,9 @@ func (i *inode) leftToOthers() {
 // truncate changes the size through set, which does it at the leader. Dirty
 // data beyond it is dropped, if that is done, and nothing is in flight meanwhile.
 func (i *inode) truncate(ctx context.Context, size uint64, set func() (*wire.Entry, error)) (err error) {
-	i.io.Lock()
+	if err := i.lockIO(ctx); err != nil {
+		return err
+	}
 	defer i.io.Unlock()
 	end := i.cut(size)
 	defer func() {

@@ -218,7 +218,7 @@ func (t *Tree) DoCommits(ctx context.Context, in ashlar.SessionID, m *wire.Commi
 // answered takes in the answer to an operation, or that there is none.
 func (t *Tree) answered(ctx context.Context, asked uint64, m, reply wire.Message, err error) error {
 	if err != nil {
-		if unsure(ctx, err) {
+		if Unsure(ctx, err) {
 			t.doubt(m)
 		}
 		return err
@@ -239,8 +239,8 @@ func (t *Tree) answered(ctx context.Context, asked uint64, m, reply wire.Message
 	return nil
 }
 
-// unsure tells whether an operation may have taken effect although it failed.
-func unsure(ctx context.Context, err error) bool {
+// Unsure tells whether an operation may have taken effect although it failed.
+func Unsure(ctx context.Context, err error) bool {
 	if ctx.Err() != nil {
 		return true
 	}
