@@ -107,6 +107,20 @@ func (h *Handle) changes(ctx context.Context, off, n uint64, keep bool) error {
 func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error) {
 	defer i.changingInPlace()()
 	err = i.withObject(ctx, off, n, false, func(ref *Ref) error {
+		overwrite := func(start, stop uint64) error {
+			if err := i.announce(ctx, ref, start); err != nil {
+				return err
+			}
+			found = true
+			return i.guardLateWrite(i.fs.o.Data.Zero(ctx, ref, start, stop-start), names.Span{})
+		}
+		// Only a later write keeps an abandoned one out of a hole (I-7). A range beyond the layout
+		// belongs to a layer that the file no longer has.
+		for _, w := range i.fs.LateWrites(i.id, off, off+n) {
+			if err := overwrite(w.Off, w.End); err != nil && !errors.Is(err, ashlar.ErrBeyondLayout) {
+				return err
+			}
+		}
 		for at, end := off, off+n; at < end; {
 			// What is a hole already stays one, and takes no chunk.
 			start, err := i.fs.o.Data.Seek(ctx, ref, at, end, false)
@@ -120,13 +134,10 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 			if err != nil {
 				return err
 			}
-			if err := i.announce(ctx, ref, start); err != nil {
+			if err := overwrite(start, stop); err != nil {
 				return err
 			}
-			if err := i.fs.o.Data.Zero(ctx, ref, start, stop-start); err != nil {
-				return i.guardLateWrite(err)
-			}
-			at, found = stop, true
+			at = stop
 		}
 		return nil
 	})
@@ -288,9 +299,14 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode
 
 // copyRange copies through the servers, and what can not be had that way
 // through here. io must be held.
-func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) error {
+func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) (err error) {
 	defer i.changingInPlace()()
-	err := i.changeObject(ctx, off, n, true, func(to *Ref) error {
+	defer func() {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.stored.bounded = i.stored.bounded && err == nil // a failed copy may leave data beyond the end
+	}()
+	err = i.changeObject(ctx, off, n, true, func(to *Ref) error {
 		src.mu.Lock()
 		from := src.known.ref // as it is now: it may have grown with to
 		src.mu.Unlock()

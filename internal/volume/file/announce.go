@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -21,15 +22,16 @@ func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f fu
 		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
-		return i.guardLateWrite(f(ref))
+		return i.guardLateWrite(f(ref), names.Span{Off: off, End: off + n})
 	})
 }
 
 // guardLateWrite returns the error of a change of the data. If that change may still be applied, the
-// client keeps its exclusive lease until that is no longer possible (I-7).
-func (i *inode) guardLateWrite(err error) error {
+// client keeps its exclusive lease until that is no longer possible (I-7). data is the range in which
+// the change writes anything but zeros.
+func (i *inode) guardLateWrite(err error, data names.Span) error {
 	if errors.Is(err, object.ErrAbandoned) {
-		i.fs.KeepExclusive(i.id, object.LateWriteMax)
+		i.fs.KeepExclusive(i.id, data, object.LateWriteMax)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package file_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -90,4 +91,66 @@ func TestOthersWaitUntilAnAbandonedWriteCannotArrive(t *testing.T) {
 		}
 		soft.Returned([]ashlar.Inode{h.Inode()})
 	})
+}
+
+// delayingData abandons writes. As on a chunkserver, a later change of the range makes the write obsolete.
+type delayingData struct {
+	*filetest.Client
+	off    uint64
+	arrive func() error
+}
+
+func (d *delayingData) WriteAt(_ context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
+	p = bytes.Clone(p)
+	d.off, d.arrive = off, func() error { return d.Client.WriteAt(ctx, ref, p, off, flags) }
+	return errors.Join(ashlar.Timeout, object.ErrAbandoned)
+}
+
+func (d *delayingData) Copy(ctx context.Context, _ *file.Ref, _ uint64, to *file.Ref, off, n uint64) error {
+	return d.WriteAt(ctx, to, bytes.Repeat([]byte("c"), int(n)), off, 0)
+}
+
+func (d *delayingData) Zero(ctx context.Context, ref *file.Ref, off, n uint64) error {
+	if off <= d.off && d.off < off+n {
+		d.arrive = func() error { return nil }
+	}
+	return d.Client.Zero(ctx, ref, off, n)
+}
+
+// I-7
+func TestAnAbandonedWriteDoesNotFillAHoleThatWasZeroedLater(t *testing.T) {
+	for name, off := range map[string]uint64{"punch": 10, "extend": 110, "extend after a copy": 110} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := filetest.New()
+				data := &delayingData{Client: c.Client()}
+				fs := file.New(file.Options{Meta: data.Client, Data: data, Volume: c.Volume(), Clock: bubbleClock{clock.Real}, Lease: func() time.Duration { return time.Minute }})
+				data.Attach(fs)
+				defer fs.Close(ctx)
+				h := create(t, fs, "f")
+				ok(t, h.Truncate(ctx, 100))
+				var err error
+				if name == "extend after a copy" {
+					_, err = h.CopyFrom(ctx, h, 0, off, 4)
+				} else {
+					ok(t, h.WriteAt(ctx, []byte("late"), off))
+					err = h.Close(ctx)
+					synctest.Wait()
+					h = open(t, fs, "f", rw)
+				}
+				if !errors.Is(err, object.ErrAbandoned) {
+					t.Fatalf("the write returned %v", err)
+				}
+				if name == "punch" {
+					ok(t, h.Zero(ctx, 0, 100, true))
+				} else {
+					ok(t, h.Truncate(ctx, 200))
+				}
+				ok(t, data.arrive())
+				if got := bytes.Trim(contents(t, h), "\x00"); len(got) > 0 {
+					t.Errorf("the file contains %q", got)
+				}
+			})
+		})
+	}
 }

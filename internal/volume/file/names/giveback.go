@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -156,13 +157,32 @@ func (t *Tree) shed(x *Lease, g *giving) {
 
 // KeepExclusive delays the return of an exclusive lease by d, or until the session is fenced. A write that
 // was abandoned under the lease then cannot change the data of another client or of a snapshot (I-7).
-func (t *Tree) KeepExclusive(ino ashlar.Inode, d time.Duration) {
+func (t *Tree) KeepExclusive(ino ashlar.Inode, write Span, d time.Duration) {
 	l := &t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive {
+		if t.keptFor(x) == 0 {
+			x.lateWrites = map[Span]clock.Time{}
+		}
 		x.keepUntil = t.o.Clock.Now().Add(d)
+		x.lateWrites[write] = x.keepUntil
 	}
+}
+
+// LateWrites returns the parts of [off, end) in which a write that was passed to KeepExclusive may still arrive.
+func (t *Tree) LateWrites(ino ashlar.Inode, off, end uint64) (parts []Span) {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if x := l.m[ino]; x != nil && t.keptFor(x) > 0 {
+		for w, until := range x.lateWrites {
+			if w.Off < end && off < w.End && t.o.Clock.Now().Before(until) {
+				parts = append(parts, Span{max(w.Off, off), min(w.End, end)})
+			}
+		}
+	}
+	return parts
 }
 
 // keptFor returns the rest of the delay of KeepExclusive. leases.mu must be held.

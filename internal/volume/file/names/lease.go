@@ -73,6 +73,8 @@ type Lease struct {
 	unchanged bool
 	// keepUntil is the time before which the exclusive lease must not be returned. See KeepExclusive.
 	keepUntil clock.Time
+	// lateWrites has the ranges of abandoned writes, and the time until which each may arrive.
+	lateWrites map[Span]clock.Time
 	// suspended is closed when a suspension ends (reclaim.go); nil if there is none.
 	suspended chan struct{}
 
