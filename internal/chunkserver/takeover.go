@@ -48,11 +48,15 @@ func (t *replica) adopt(a *replication.Action) {
 // equalise gives one range the same content on every in-sync member: this
 // one's. It is written here again too, so that its regions carry the epoch.
 func (t *replica) equalise(a *replication.Action) {
+	ctx := t.job(t.d.number(), a.Epoch)
 	defer func() {
+		if ctx.Err() != nil { // the replicas may still differ, so the write stays in flight (I-4)
+			t.exit()
+			return
+		}
 		a.Range.Applied = t.d.store.Inflight().IsApplied(t.group, &a.Range) // a repair may have undone it
 		t.step(nil, func(g *replication.Group) { g.Equalised(a.Epoch, &a.Range) })
 	}()
-	ctx := t.job(t.d.number(), a.Epoch)
 	select {
 	case t.equalising <- struct{}{}:
 		defer func() { <-t.equalising }()

@@ -24,7 +24,7 @@ const (
 	// ActAdopt: send Adopt to Disk until it answers; then HandedOver.
 	ActAdopt
 	// ActEqualise: write the local content of Range again, here and on every
-	// other in-sync member, under Epoch; then Equalised.
+	// other in-sync member, under Epoch; then Equalised, or Leave if it is canceled.
 	ActEqualise
 	// ActResolve: send Results to Disk; then Resolved.
 	ActResolve

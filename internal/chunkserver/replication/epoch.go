@@ -137,7 +137,7 @@ func (g *Group) equalise(f wire.Inflight) {
 }
 
 // Equalised reports that the content of a range is the same on every in-sync
-// member, or that the epoch is over. f says whether the write still counts as applied here.
+// member. f says whether the write still counts as applied here.
 func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
 	g.applied()
 	if e != g.cfg.Epoch || g.phase != Equalising {

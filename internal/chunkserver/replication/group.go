@@ -257,7 +257,7 @@ func (g *Group) Enter(e ashlar.Epoch) error {
 	return nil
 }
 
-// Leave ends what Enter began.
+// Leave ends what Enter began, or an ActEqualise that was canceled.
 func (g *Group) Leave() {
 	g.changes++ // who looked meanwhile saw half of it
 	g.applied()
