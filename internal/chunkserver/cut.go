@@ -296,7 +296,11 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 		return nil, ashlar.E("yield", ashlar.NotReady, "", errors.New("this node has no replica of the placement group"))
 	}
 	if m.Resume {
-		t.step(nil, func(g *replication.Group) { g.Resume(m.Epoch) })
+		t.step(nil, func(g *replication.Group) {
+			if s.heardTerm(m.Term) { // a later leader may have obtained a consent meanwhile (I-6)
+				g.Resume(m.Epoch)
+			}
+		})
 		t.changed()
 		return nil, nil
 	}

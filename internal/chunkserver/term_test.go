@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"testing/synctest"
 
@@ -46,5 +47,30 @@ func TestADeletionIsRefusedIfANewLeaderSuppliesItsPosition(t *testing.T) {
 		m := &wire.DeleteLayers{Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []ashlar.LayerID{5}, Term: 1}
 		wantKind(t, n.cli.Call(t.Context(), n.addr, m, nil), ashlar.Stale)
 		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// I-6
+func TestAWaitingResumeDoesNotRevokeAConsentToTheNextLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 1, 0)
+		n, e := c.nodes[0], c.groupNow(1).Epoch
+		r, done := n.cs.incarnation.Load().primary(1), make(chan error)
+		r.mu.Lock()
+		go func() {
+			done <- n.cli.Call(t.Context(), n.addr, &wire.Yield{Group: 1, Epoch: e, Resume: true, Term: 6}, nil)
+		}()
+		for n.cs.term.Load() != 6 { // synctest.Wait would wait for the mutex
+			runtime.Gosched()
+		}
+		n.cs.heardTerm(7)
+		err := r.sm.Yield(e)
+		r.mu.Unlock()
+		if resumed := <-done; err != nil || resumed != nil {
+			t.Fatal(err, resumed)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		wantKind(t, r.sm.Ready(e), ashlar.NotReady)
 	})
 }

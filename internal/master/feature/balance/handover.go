@@ -18,6 +18,8 @@ type handovers struct {
 	mu     sync.Mutex
 	active map[ashlar.PGID]bool
 	held   map[ashlar.PGID]bool // may not be asked yet
+
+	unanswered sync.Map // by group, the last epoch in which a request to resume got no response
 }
 
 func (y *handovers) begin(g ashlar.PGID) bool {
@@ -60,6 +62,14 @@ func (f *balancer) handOver(ctx context.Context, q placement.Yield) {
 	if err != nil || v.Nodes[q.Node] == nil {
 		return
 	}
+	if e, _ := f.handovers.unanswered.Load(q.Group); e == q.Epoch {
+		// That request may still arrive and revoke a consent. The planner asks again in the next epoch.
+		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+			return fmt.Sprintf("pg %d: new epoch before a handover", q.Group), placement.EndEpoch(tx, env.Now, q.Group, q.Epoch)
+		})
+		f.term.LogFailure("cannot start a new epoch before the handover of a placement group", err)
+		return
+	}
 	consent := leader.CallNode(ctx, f.l, v.Nodes[q.Node].Addr, &wire.Yield{Group: q.Group, Epoch: q.Epoch, Term: f.term.Number}, &wire.Empty{})
 	f.term.LogFailure("cannot ask a primary to hand over its placement group", consent)
 	if stays, err := f.rotate(ctx, q, consent == nil); err == nil && stays {
@@ -82,6 +92,9 @@ func (f *balancer) resume(ctx context.Context, id ashlar.PGID, e ashlar.Epoch) {
 				return // it comes back as another incarnation, which has not yielded
 			}
 			err = leader.CallNode(ctx, f.l, n.Addr, &wire.Yield{Group: id, Epoch: e, Resume: true, Term: f.term.Number}, &wire.Empty{})
+			if k := ashlar.KindOf(err); k == ashlar.Timeout || k == ashlar.Unreachable || k == ashlar.Canceled {
+				f.handovers.unanswered.Store(id, e)
+			}
 			if err == nil || !ashlar.KindOf(err).Retryable() {
 				f.term.LogFailure("cannot ask a primary to resume serving its placement group", err)
 				return

@@ -21,3 +21,15 @@ func RenewEpoch(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch 
 	c.save(tx)
 	return nil
 }
+
+// EndEpoch raises the epoch of a group that is still in the given epoch, and changes nothing else.
+func EndEpoch(tx Tx, now int64, id ashlar.PGID, epoch ashlar.Epoch) error {
+	g, ok, err := getGroup(tx, id)
+	if err != nil || !ok || g.Epoch != epoch {
+		return err
+	}
+	c := edit(g, now)
+	c.hit = true
+	c.save(tx)
+	return nil
+}
