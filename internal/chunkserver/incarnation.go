@@ -73,15 +73,25 @@ type incarnation struct {
 // errLost ends an incarnation.
 var errLost = errors.New("the chunkserver's session with the masters has expired")
 
+// nextIncarnation returns an odd number, at most 2^28 above last unless last is 0. The masters recognize
+// a delayed registration by this order (I-6). The step is random, so that a process that is restored
+// from a memory snapshot does not repeat a number.
+func nextIncarnation(last ashlar.Incarnation) ashlar.Incarnation {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	n := ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1)
+	if last == 0 {
+		return n
+	}
+	return last + n%(1<<28) + 1
+}
+
 // register announces a new incarnation and returns its incarnation, which has every
 // replica and the fence list before it serves anybody (I-7).
 func (s *Server) register() (*incarnation, error) {
-	var b [8]byte
-	if _, err := rand.Read(b[:]); err != nil {
-		return nil, err
-	}
+	s.lastAttempt = nextIncarnation(s.lastAttempt)
 	l := &incarnation{
-		s: s, inc: ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1), lease: lease{clk: s.clk},
+		s: s, inc: s.lastAttempt, lease: lease{clk: s.clk},
 		disks: map[ashlar.DiskID]*disk{}, replicas: map[replicaKey]*replica{}, byGroup: map[ashlar.PGID][]*replica{}, gone: map[ashlar.PGID]bool{},
 		news: make(chan struct{}), deleting: map[replicaKey]*replaced{},
 	}

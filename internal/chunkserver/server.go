@@ -160,6 +160,8 @@ type Server struct {
 
 	// incarnation is the one that serves, nil while there is none.
 	incarnation atomic.Pointer[incarnation]
+	// lastAttempt is the incarnation of the last attempt to register. Only run uses it.
+	lastAttempt ashlar.Incarnation
 	// firstSession is the first this process held: sessions below it may have
 	// written before power was lost.
 	firstSession atomic.Uint64

@@ -74,3 +74,17 @@ func TestAWaitingResumeDoesNotRevokeAConsentToTheNextLeader(t *testing.T) {
 		wantKind(t, r.sm.Ready(e), ashlar.NotReady)
 	})
 }
+
+// The masters recognize a delayed registration by this order (I-6).
+func TestTheIncarnationsOfAProcessRiseInSmallSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		current := &c.nodes[0].cs.incarnation
+		first := current.Load()
+		first.cancel(errLost)
+		c.eventually("registered again", func() bool { l := current.Load(); return l != nil && l != first })
+		if step := current.Load().inc - first.inc; step == 0 || step > 1<<28 {
+			t.Errorf("the incarnation rose by %d", step)
+		}
+	})
+}

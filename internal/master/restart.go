@@ -68,7 +68,7 @@ func (l *lead) restarted(q *wire.Register) *placement.Node {
 	}
 	for _, id := range v.NodeIDs() {
 		n := v.Nodes[id]
-		if n.Name == q.Name && n.UUID == q.UUID && n.Addr == q.Addr && n.Up && n.Incarnation != q.Incarnation {
+		if n.Name == q.Name && n.UUID == q.UUID && n.Addr == q.Addr && n.Up && n.Incarnation != q.Incarnation && !v.Predates(q, n) {
 			return n
 		}
 	}

@@ -25,7 +25,7 @@ type Registered struct {
 
 // Register takes a new incarnation of a chunkserver under a session of its
 // own, which open makes. It is refused with Busy while another data directory
-// or another address lives under its name, or one of its disks on another live
+// or address or a later incarnation lives under its name, or one of its disks on another live
 // node; with Fenced if a disk is older than it was and comes from elsewhere, or
 // had the last copy of anything; with WrongCluster if a disk that nobody knows
 // holds chunks, or a disk was removed. Repeating a registration changes nothing.
@@ -144,11 +144,35 @@ func (v *View) claimNode(m *wire.Register) (*Node, error) {
 			// A restart where the old process listened proves that one dead;
 			// this may be a copy, and the old one's lease holds (I-6).
 			return nil, fail("register", ashlar.Busy, m.Name, "this node is still registered as running at "+n.Addr)
+		case n.Name == m.Name && n.Up && v.Predates(m, n):
+			return nil, fail("register", ashlar.Busy, m.Name, "a later run of this node is still registered; a node that was restored from a snapshot joins when that registration expires")
 		case n.Name == m.Name:
 			return n, nil
 		}
 	}
 	return nil, nil
+}
+
+// incarnationSpan is the distance within which two incarnations count as attempts of one process.
+// A chunkserver adds at most 2^28 for each attempt.
+const incarnationSpan = 1 << 44
+
+// Predates reports whether a registration may have been sent before the node's current one. Such a
+// registration does not prove that the current incarnation has stopped serving (I-6).
+func (v *View) Predates(m *wire.Register, n *Node) bool {
+	if m.Process == n.Process {
+		switch {
+		case m.Incarnation-n.Incarnation < incarnationSpan:
+			return false
+		case n.Incarnation-m.Incarnation < incarnationSpan:
+			return true
+		}
+	}
+	// Each process raises the open count of its disks.
+	return slices.ContainsFunc(m.Disks, func(in wire.DiskInfo) bool {
+		d := v.diskByUUID(in.UUID)
+		return d != nil && d.Node == n.ID && d.Attached && in.Owner < d.Owner
+	})
 }
 
 // outdated are disks that are older than they were.
