@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -63,6 +64,7 @@ func TestOnACluster(t *testing.T) {
 		{"a read fails if the file is changed in place", (*world).changedWhileRead},
 		{"a sparse file reads as zeros", (*world).sparse},
 		{"a clone keeps the content of its moment", (*world).clone},
+		{"a published file is queued for release", (*world).released},
 		{"parts are assembled", (*world).multipart},
 		{"a stalled part cannot write into the object", (*world).stalledPart},
 		{"a bucket ends at the directory of another", (*world).nested},
@@ -132,6 +134,15 @@ func (w *world) sizes() {
 			w.publish(w.b.Write(w.Ctx, "sizes/unknown", iotest.HalfReader(bytes.NewReader(data)), bucket.UnknownSize))
 			w.expect("sizes/unknown", data)
 		}
+	}
+}
+
+func (w *world) released() {
+	var references map[ashlar.Inode]int
+	w.b, references = w.b.WithoutSweeps()
+	w.put("released", content(1, 3*mib))
+	if !slices.Contains(slices.Collect(maps.Values(references)), 0) {
+		w.t.Errorf("no file awaits its release: %v", references)
 	}
 }
 

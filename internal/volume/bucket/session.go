@@ -110,15 +110,6 @@ func (s *Session) unpin(ino ashlar.Inode) {
 	s.open[ino]--
 }
 
-// forget drops the reference to a staged file that the masters have taken over.
-func (s *Session) forget(ino ashlar.Inode) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.open[ino]--; s.open[ino] == 0 {
-		delete(s.open, ino)
-	}
-}
-
 // release tells the masters of the files without references.
 func (s *Session) release() {
 	s.mu.Lock()

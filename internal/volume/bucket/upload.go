@@ -111,7 +111,7 @@ func (p *Part) Commit(ctx context.Context, etag, checksum string) error {
 	}
 	err := p.b.s.do(ctx, p.b.cred, m, nil)
 	if err == nil && p.own != nil {
-		p.own.handOver()
+		p.own.Discard()
 	}
 	return err
 }

@@ -42,19 +42,13 @@ func (s *Staged) Publish(ctx context.Context, m wire.PutObject) (*wire.BucketObj
 	}
 	out, err := s.b.object(ctx, &m)
 	if err == nil {
-		s.handOver()
+		s.Discard()
 	}
 	return out, err
 }
 
-func (s *Staged) handOver() {
-	if s.file != nil {
-		s.b.s.forget(s.file.inode)
-		s.file = nil
-	}
-}
-
-// Discard deletes the data unless it was published.
+// Discard releases the file, which deletes the data unless it was published. A published file needs the
+// release too, because a concurrent hello may have reported it as open again.
 func (s *Staged) Discard() {
 	if s.file != nil {
 		s.b.s.unpin(s.file.inode)
