@@ -229,7 +229,7 @@ func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 		return nil // the step repairs the damage, and fills the chunk
 	case err != nil:
 		return err
-	case mayFold && off == 0 && o.Folds() && !t.d.store.Unresolved().Has(k): // only a fill collects remains
+	case mayFold && off == 0 && o.Folds() && !t.d.store.Unresolved().Has(k): // a fold collects no remains
 		s.Len, s.bytes = wire.MergeSynced, o.Changed
 		return nil
 	}
@@ -284,6 +284,11 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 		return d.DiscardCovered(k, m.Off, m.Epoch+1)
 	case synced:
 		if err := d.Fold(k, m.Epoch+1, origin); err != nil {
+			return err
+		}
+	}
+	if d.Has(chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}) && m.Chunk < e.Hidden { // the damage may be newer than the fill
+		if err := u.collectRemains(m.Epoch, m.Into, wire.OffsetIn(m.Chunk, 0), wire.OffsetIn(m.Chunk, ashlar.ChunkSizeMax)); err != nil {
 			return err
 		}
 	}

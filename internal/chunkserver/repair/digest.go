@@ -49,7 +49,7 @@ func (s *search) hasNoRemains(i int) bool {
 
 // findContent returns blocks that match a digest, or nil. For the blocks
 // without a fingerprint, it tries those of each other replica, and then the
-// bytes that are stored here.
+// bytes that are stored here, and then the layers that another replica has not merged.
 func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
 	own := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks {
 		blocks, _ := r.Store.Inspect(k, at.Off, at.Len) // storing the result reports a failed disk
@@ -91,7 +91,7 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 	if d.Matches(own.List) {
 		return own
 	}
-	return nil
+	return r.findUnmerged(ctx, k, d)
 }
 
 // unknown reports whether a block is damaged and has no fingerprint.

@@ -39,13 +39,25 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		}
 		return cmp.Or(ctx.Err(), r.Store.Unresolved().Add(k, r.absent()), r.unresolved(k))
 	}
-	if err := r.Store.RestoreHeader(k, file.ChunkSize, file.Origin, r.Epoch); err != nil {
+	if err := r.restoreHeader(k, file); err != nil {
 		r.Unproven++ // no block can be repaired without the header
 		return err
 	}
 	r.Repaired++
 	r.Log.Warn("repaired a damaged chunk header", "chunk", k.String())
 	return nil
+}
+
+// restoreHeader writes a header. That can record blocks as unresolved without a search, so the chunk first
+// awaits the absent disks. A merge would otherwise discard the proof that their copy is current (I-16).
+func (r *Repairer) restoreHeader(k chunkstore.Key, file *wire.LayerFile) error {
+	if absent, list := r.absent(), r.Store.Unresolved(); absent != nil {
+		if err := list.Add(k, absent); err != nil {
+			return err
+		}
+		defer func() { _ = list.Resolved(k) }() // a chunk that stays listed is examined again
+	}
+	return r.Store.RestoreHeader(k, file.ChunkSize, file.Origin, r.Epoch)
 }
 
 // headerOfPeers returns another replica's header. deleted says that the file is gone here, and that

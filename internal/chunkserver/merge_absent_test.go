@@ -1,0 +1,89 @@
+package chunkserver
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// I-16: a merge changes the epoch and the digest of a chunk, but not the content that the absent replica has.
+func TestAReplicaThatMissedOnlyAMergeRepairsTheUpperChunk(t *testing.T) {
+	for _, script := range []string{
+		"unlink merge", "unlink fill merge", "file merge", "merge file", "merge record",
+		"fill file", "fill record", "fill file merge", "fillpart file", "prune fill file",
+	} {
+		for _, upper := range []string{"overwrite", "shrink grow"} {
+			runInBubble(t, upper+" "+script, func(t *testing.T) {
+				f := newScriptedFile(t, 2, 0)
+				for step := range strings.FieldsSeq("snapshot " + upper + " stop1 " + script + " read start1") {
+					f.mergeStep(step)
+				}
+				f.readEverywhere()
+				f.mergeAndRead()
+			})
+		}
+	}
+}
+
+// I-16
+func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
+	for _, children := range [][]ashlar.LayerID{{20}, {20, 21}} {
+		for _, upper := range []string{"overwrite", "shrink grow"} {
+			runInBubble(t, fmt.Sprint(upper, children), func(t *testing.T) {
+				f := newScriptedFile(t, 2, 0)
+				for step := range strings.FieldsSeq("snapshot " + upper) {
+					f.step(step)
+				}
+				f.remove(11)
+				f.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: f.truncations[10] + 2, Heads: children, Term: 1})
+				f.top, f.snapshot = 20, nil
+				f.step("stop1")
+				f.mergeDown(5, 10)
+				f.nodes[0].damageChunk(t, 5, "file")
+				f.step("read")
+				f.step("start1")
+				f.readEverywhere()
+			})
+		}
+	}
+}
+
+// I-16
+func TestAMergeThatResumesAfterItsFillKeepsAnotherReplicasBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, kept := loseUpperLayer(t)
+		c.rejoin(1, 2)
+		c.lead(0)
+		c.wantUnreadable(20, 1)
+		m := &wire.Merge{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Into: 10, Off: mergeUnit, Term: 1}
+		if err := c.asMaster(t.Context(), c.nodes[0].addr, m, new(wire.MergeReply)); err != nil {
+			t.Fatal(err)
+		}
+		c.salvage(10)
+		c.mustRead(1, 20, 0, 0, kept)
+	})
+}
+
+// mergeStep adds to step the damage of node 0's upper chunk, and parts of its merge.
+func (f *scriptedFile) mergeStep(step string) {
+	var err error
+	switch n := f.nodes[0]; step {
+	case "unlink": // the file stays open
+		err = n.fs.Remove("disk/chunks/00000001/00/000000000000000a.00000000")
+	case "file", "record":
+		n.damageChunk(f.t, 10, step)
+	case "fill", "fillpart":
+		length := map[string]uint32{"fill": 32 * 4096, "fillpart": 3 * 4096}[step]
+		err = n.cs.disks[0].store.Fill(chunkstore.Key{Group: 1, Layer: 10}, 0, length, f.groupNow(1).Epoch+1)
+	default:
+		f.step(step)
+	}
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
