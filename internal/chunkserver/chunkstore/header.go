@@ -112,8 +112,11 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 			lost.encode(record, c.salt, i)
 		}
 	}
-	if _, err := f.WriteAt(pages, 0); err != nil {
-		return d.ioErr("write records of", c.key, err)
+	// Blank pages are unchanged. They may be holes, for which a full disk has no space.
+	for _, r := range blocksWhere(0, len(pages)/pageSize, func(i int) bool { return !isZero(pages[i*pageSize:][:pageSize]) }) {
+		if _, err := f.WriteAt(pages[r.Off:][:r.Len], int64(r.Off)); err != nil {
+			return d.ioErr("write records of", c.key, err)
+		}
 	}
 	if err := f.Sync(); err != nil {
 		return d.lose(err)
