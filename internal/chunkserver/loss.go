@@ -20,7 +20,8 @@ const lossLayer ashlar.LayerID = 0
 
 // recordLoss runs before an unverified replica serves as the primary of epoch e.
 func (t *replica) recordLoss(e ashlar.Epoch) error {
-	if !t.d.store.Unverified(t.group) {
+	// The retries of a recovery must not use up the journal of a full disk.
+	if !t.d.store.Unverified(t.group) || t.d.store.Generation(t.group, lossLayer) == ashlar.Generation(e) {
 		return nil
 	}
 	return t.guarded(e, func() error { return t.d.store.SetGeneration(t.group, lossLayer, ashlar.Generation(e)) })
