@@ -2,12 +2,15 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -51,6 +54,10 @@ func (t *replica) read(ctx context.Context, m *wire.Read, buf []byte) (sums []ui
 	t.unlock(s)
 	if damage(err) != nil {
 		sums, zero, err = t.readRepaired(ctx, m, buf)
+		if errors.Is(err, ashlar.NoSpace) {
+			zero = false
+			sums, err = readUnrepaired(ctx, t, m, buf[:m.Len])
+		}
 	}
 	if err != nil {
 		return nil, false, err
@@ -106,6 +113,27 @@ func (t *replica) readRepaired(ctx context.Context, m *wire.Read, buf []byte) (s
 		return err
 	})
 	return sums, zero, err
+}
+
+// readUnrepaired reads damaged blocks from the other replicas, because this disk has no space for their repair (I-16).
+func readUnrepaired(ctx context.Context, t *replica, m *wire.Read, buf []byte) (sums []uint32, err error) {
+	s := span(m.Layer, m.Chunk, m.Off, m.Len, false)
+	if err := t.lock(ctx, m.Epoch, s); err != nil {
+		return nil, err
+	}
+	defer t.unlock(s)
+	if err := t.gateRead(&m.Address); err != nil {
+		return nil, err
+	}
+	k := chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}
+	read := func() error { return t.repairer(m.Epoch).ReadUnrepaired(t.job(t.d.number(), m.Epoch), k, m.Off, buf) }
+	if err := t.guarded(m.Epoch, read); err != nil {
+		return nil, err
+	}
+	for p := range slices.Chunk(buf, ashlar.BlockSize) {
+		sums = append(sums, checksum.Of(p))
+	}
+	return sums, t.gateHole(m.Layer)
 }
 
 // guarded runs a change of the local disk that is not a write of the group:

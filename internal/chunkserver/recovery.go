@@ -75,16 +75,21 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	}
 	r := t.repairer(e)
 	r.Patient = patient
+	mustRetry := func(err error) bool { // a hole that a full disk could not fill would read as zeros (I-15)
+		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace))
+	}
 	for _, p := range r.Peers {
-		if err := v.fillHoles(ctx, r, p.Disk); err != nil && (patient || t.d.failed() != nil) {
+		if err := v.fillHoles(ctx, r, p.Disk); mustRetry(err) {
 			return err
 		}
 	}
 	for _, p := range r.Peers {
-		if err := v.rescue(ctx, r, p.Disk); err != nil && (patient || t.d.failed() != nil) {
+		if err := v.rescue(ctx, r, p.Disk); mustRetry(err) {
 			return err
 		}
 	}
+	// A disk without space even for the records must wait. After a restart, no replica would count as current (I-16).
+	r.RecordIfFull = true
 	for _, k := range t.d.store.Suspect(t.group) {
 		if err := ctx.Err(); err != nil {
 			return err

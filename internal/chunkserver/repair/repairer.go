@@ -61,6 +61,9 @@ type Repairer struct {
 	Settling bool
 	// Patient makes a repair fail with NotReady, instead of Corrupt, while a replica is absent.
 	Patient bool
+	// RecordIfFull records blocks as unresolved if the disk has no space for their content. The record keeps the
+	// epoch of a power loss for the next attempt (I-16).
+	RecordIfFull bool
 	// Needed is a replica that must answer, because the caller is about to overwrite it.
 	Needed ashlar.DiskID
 	// Before is the last epoch in which this replica was in sync or syncing before its chunkserver registered.
@@ -175,7 +178,11 @@ func (r *Repairer) piece(ctx context.Context, k chunkstore.Key, piece chunkstore
 		if err := s.run(ctx); err != nil {
 			return err
 		}
-		if err := s.store(ctx); err != nil {
+		err := s.store(ctx)
+		if r.RecordIfFull && errors.Is(err, ashlar.NoSpace) {
+			err = s.postpone(ctx)
+		}
+		if err != nil {
 			return err
 		}
 	}

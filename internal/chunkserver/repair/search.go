@@ -267,6 +267,16 @@ func (s *search) store(ctx context.Context) error {
 	return nil
 }
 
+// postpone records all blocks as unresolved, which needs no space for data.
+func (s *search) postpone(ctx context.Context) error {
+	s.r.Log.Warn("cannot repair damaged blocks because the disk is full; free some space on that disk", "chunk", s.key.String())
+	if err := s.r.Store.Unresolved().Add(s.key, nil); err != nil { // otherwise store would log that no copy exists
+		return err
+	}
+	s.choices = slices.Repeat([]Choice{{Source: -1}}, len(s.choices))
+	return s.store(ctx)
+}
+
 // write stores the result, unless a merge has removed the lower chunk since the start. The chosen holes
 // stand for that chunk's blocks, and would read as zeros (I-15).
 func (s *search) write() error {

@@ -1,0 +1,138 @@
+package chunkserver
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// runOnFullDisks runs a script of scriptedFile's steps and of the following ones. It then frees space, and
+// reads through every replica. The damage is on node 0.
+func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
+	runInBubble(t, fmt.Sprint(script, " in layer ", damaged), func(t *testing.T) {
+		f := newScriptedFile(t, 2, 1)
+		setCapacity := func(bytes uint64) {
+			for _, n := range f.nodes {
+				n.fs.SetCapacity(bytes)
+			}
+		}
+		for step := range strings.FieldsSeq(script) {
+			switch n := f.nodes[0]; step {
+			case "file", "record":
+				n.damageChunk(t, damaged, step)
+			case "short":
+				file, err := n.fs.Open(fmt.Sprintf("disk/chunks/00000001/00/%016x.00000000", uint64(damaged)))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := errors.Join(file.Truncate(testDataOff+4096), file.Sync(), file.Close()); err != nil {
+					t.Fatal(err)
+				}
+			case "fill":
+				setCapacity(1)
+			case "squeeze": // only a little of the reserve is left
+				setCapacity(testReserve / 4)
+			case "age": // the catalog becomes durable
+				<-time.After(2 * time.Second)
+			case "outage":
+				f.awaitCommits()
+				f.loseAllPower()
+			case "boot":
+				for _, n := range f.nodes {
+					n.start()
+				}
+			case "restart":
+				n.stop()
+				n.start()
+			case "recovered":
+				f.mustRead(1, 6, 0, 0, make([]byte, 4096))
+			case "check":
+				f.eventually("all replicas online", func() bool { g := f.groupNow(1); return g.Count(ashlar.Offline) == 0 })
+				if f.compare(0, f.top, f.want); f.snapshot != nil {
+					f.compare(0, 11, f.snapshot)
+				}
+			case "unreadable":
+				if _, err := f.read(1, f.top, 0, 4096, 4096); err == nil {
+					t.Fatal("the read succeeded")
+				}
+			default:
+				f.step(step)
+			}
+			synctest.Wait()
+		}
+		setCapacity(0)
+		f.eventually("in sync again", func() bool { return f.inSync(1) == 2 })
+		f.readEverywhere()
+		f.wantStored(f.top, f.want, 0)
+	})
+}
+
+func runOnFullDisksInEachLayer(t *testing.T, script string, damages ...string) {
+	for _, damage := range damages {
+		steps := strings.ReplaceAll(script, "*", damage)
+		runOnFullDisks(t, 5, steps)
+		runOnFullDisks(t, 5, "snapshot overwrite "+steps)
+		runOnFullDisks(t, 10, "snapshot overwrite "+steps)
+	}
+}
+
+// I-16, I-17
+func TestDamageOnAFullDiskDoesNotStopTheRecovery(t *testing.T) {
+	for _, steps := range []string{"check restart check", "recovered outage boot check"} {
+		runOnFullDisksInEachLayer(t, "age outage * boot "+steps, "short fill", "record fill", "file squeeze")
+	}
+}
+
+// I-16
+func TestALostFileOnAFullDiskNeedsNoSalvageAfterARestart(t *testing.T) {
+	runOnFullDisks(t, 5, "age outage file fill boot read restart")
+}
+
+// I-16
+func TestAFullPrimaryReadsDamagedBlocksFromAnotherReplica(t *testing.T) {
+	runOnFullDisksInEachLayer(t, "* fill check", "short", "file", "record")
+	runOnFullDisksInEachLayer(t, "shrink grow * fill check", "short", "file", "record")
+}
+
+// The power fails before the catalog lists the chunk. I-11, I-15
+func TestAFullPrimaryDoesNotServeALostChunkAsZeros(t *testing.T) {
+	runOnFullDisks(t, 5, "outage file fill boot unreadable")
+}
+
+// I-15
+func TestAFullPrimaryDoesNotReadFromAnOutdatedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newScriptedFile(t, 2, 1)
+		f.leave(1)
+		f.step("overwrite")
+		f.nodes[0].damageChunk(t, 5, "file")
+		f.nodes[0].fs.SetCapacity(1)
+		f.nodes[1].start()
+		f.eventually("syncing", func() bool { g := f.groupNow(1); return g.Count(ashlar.Syncing) == 1 })
+		_, err := f.read(1, 5, 0, 4096, 4096)
+		wantKind(t, err, ashlar.NoSpace)
+	})
+}
+
+// A large chunk has pages of records that were never written. I-16
+func TestAFullPrimaryRepairsAHeaderInPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		g := c.groupNow(1)
+		w := c.makeWrite(&g, 6, 0, 0, want, c.nextSeq())
+		w.ChunkSize = ashlar.ChunkSizeMax
+		if err := c.once(1, w, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.mustSync(6)
+		c.nodes[0].damageChunk(t, 6, "header")
+		c.nodes[0].fs.SetCapacity(1)
+		c.mustRead(1, 6, 0, 0, want)
+		c.wantStored(6, want, 0)
+	})
+}
