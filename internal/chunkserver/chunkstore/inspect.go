@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math"
 
@@ -15,7 +14,7 @@ import (
 
 // hashOf returns the second part of a block's fingerprint. It is never 0. Its polynomial differs from
 // that of CRC-32C, so a checksum inside the block cannot cancel both.
-func hashOf(p []byte) uint16 { return uint16(crc32.ChecksumIEEE(p)%math.MaxUint16) + 1 }
+func hashOf(p []byte) uint16 { return uint16(checksum.IEEE(p)%math.MaxUint16) + 1 }
 
 func hashMatches(hash uint16, p []byte) bool { return hash == 0 || hash == hashOf(p) }
 

@@ -3,13 +3,13 @@ package nfs
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"hash/crc32"
 	"slices"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 )
 
 // How a client learns which flavor of security an export wants (RFC 8881, 2.6; RFC 2623).
@@ -54,7 +54,7 @@ func (c *request) protection(w *xdr.Writer) {
 // sum tells a call in a slot from another. Users of Kerberos share a session, so theirs is one that they can not work out.
 func (c *compound) sum(args []byte) uint32 {
 	if c.call.Flavor != oncrpc.AuthGSS {
-		return crc32.ChecksumIEEE(args)
+		return checksum.IEEE(args)
 	}
 	var w xdr.Writer
 	c.protection(&w)
