@@ -101,10 +101,12 @@ type Device struct {
 	gate  sync.RWMutex
 	mu    sync.Mutex // held while the object is looked up
 	dirty dirty
-	// syncing is full while somebody syncs: who comes meanwhile waits, because what
-	// it wants may be among what the first has taken.
+	// syncing is full during a sync. Other syncs wait, because that one may have taken their groups.
 	syncing chan struct{}
-	pattern flushPattern
+	// syncsBegun numbers the syncs. lastSynced, which syncing guards, is the last one that succeeded.
+	syncsBegun atomic.Uint64
+	lastSynced uint64
+	pattern    flushPattern
 }
 
 var (

@@ -202,8 +202,9 @@ func (d *Device) runs(ctx context.Context, off, n uint64, do func(*object.Ref) (
 }
 
 // Sync returns when everything that was written, also by owners before, is on
-// stable storage.
+// stable storage. Calls that wait for the same sync share the next one.
 func (d *Device) Sync(ctx context.Context) error {
+	earlier := d.syncsBegun.Load()
 	select {
 	case d.syncing <- struct{}{}:
 		defer func() { <-d.syncing }()
@@ -212,6 +213,10 @@ func (d *Device) Sync(ctx context.Context) error {
 	case <-d.ctx.Done():
 		return context.Cause(d.ctx)
 	}
+	if d.lastSynced > earlier {
+		return d.answer(ctx)
+	}
+	number := d.syncsBegun.Add(1)
 	d.pattern.flushed()
 	groups := d.dirty.take(&d.ref.Load().Layout)
 	err := d.on(ctx, func(ref *object.Ref) error { return d.o.Data.SyncGroups(ctx, ref, groups) })
@@ -219,6 +224,7 @@ func (d *Device) Sync(ctx context.Context) error {
 		d.dirty.add(groups)
 		return err
 	}
+	d.lastSynced = number
 	return d.answer(ctx)
 }
 
