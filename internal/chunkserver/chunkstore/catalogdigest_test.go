@@ -107,6 +107,10 @@ func TestADigestSurvivesAKillUnlessItsPageMayHaveChanged(t *testing.T) {
 			must(x.t, err)
 			must(x.t, x.d.prepare(e, catalogedSize, nil))
 		}, false},
+		"run by 0.13.0": {func(x *cataloged) {
+			copy(x.d.table.b[84:92], x.d.table.b[92:])
+			x.d.table.setDigestOpening(0)
+		}, true},
 		"run by an earlier version": {func(x *cataloged) { x.d.table.setDigestOpening(0) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {

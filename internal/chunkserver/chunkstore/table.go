@@ -40,10 +40,11 @@ type table struct {
 // Where the name is, the number of the last frame that was written to the catalog's log, and the
 // value of digestOpening.
 const (
-	tableNameOff   = header.Size
-	tableNameEnd   = tableNameOff + 16
-	tableFrameOff  = tableNameEnd
-	tableDigestOff = tableFrameOff + 12 // releases that do not know the ring of cleared digests use the 8 bytes before
+	tableNameOff      = header.Size
+	tableNameEnd      = tableNameOff + 16
+	tableFrameOff     = tableNameEnd
+	tableOldDigestOff = tableFrameOff + 4 // used by releases without the ring of cleared digests
+	tableDigestOff    = tableOldDigestOff + 8
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -169,7 +170,9 @@ func (t *table) setDigestOpening(opening uint64) {
 }
 
 // digestOpening returns that opening.
-func (t *table) digestOpening() uint64 { return binary.LittleEndian.Uint64(t.b[tableDigestOff:]) }
+func (t *table) digestOpening() uint64 {
+	return max(binary.LittleEndian.Uint64(t.b[tableDigestOff:]), binary.LittleEndian.Uint64(t.b[tableOldDigestOff:]))
+}
 
 // save leaves the table in the disk's file.
 func (t *table) save(fsys vfs.FS, dir string, opening uint64) error {
