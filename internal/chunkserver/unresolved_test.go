@@ -42,6 +42,8 @@ func (c *testbed) leave(i int) {
 
 func (c *testbed) rejoin(i, inSync int) {
 	c.nodes[i].start()
+	// After a short stop, the masters still count the replica as in sync.
+	c.eventually("registered", func() bool { return c.nodes[i].cs.incarnation.Load() != nil })
 	c.eventually("in sync again", func() bool { return c.inSync(1) == inSync })
 }
 
