@@ -1,10 +1,12 @@
 package chunkserver
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -57,11 +59,19 @@ func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
 func TestAMergeThatResumesAfterItsFillKeepsAnotherReplicasBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, kept := loseUpperLayer(t)
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if isMessage[*wire.ReadBlocks](m) { // the node finishes its own step before it answers
+				<-time.After(time.Millisecond)
+			}
+			return nil
+		}
 		c.rejoin(1, 2)
 		c.lead(0)
 		c.wantUnreadable(20, 1)
 		m := &wire.Merge{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Into: 10, Off: mergeUnit, Term: 1}
-		if err := c.asMaster(t.Context(), c.nodes[0].addr, m, new(wire.MergeReply)); err != nil {
+		if err := c.hard(1, func(ctx context.Context, _ *ashlar.Group, addr string, _ bool) error {
+			return c.asMaster(ctx, addr, m, new(wire.MergeReply))
+		}); err != nil {
 			t.Fatal(err)
 		}
 		c.salvage(10)

@@ -101,6 +101,24 @@ type mergeStep struct {
 	wire.Merge
 	next  wire.MergeReply // where the merge continues
 	bytes uint32          // of data that the step copies
+	// damaged says that the step takes a chunk that both layers have, and that may have unresolved blocks.
+	damaged bool
+}
+
+// perform makes a planned step on every replica. It first fills all of a damaged chunk, which collects its remains.
+// Once a replica has removed its lower chunk, the others cannot tell which layer its bytes are from (I-16).
+func (u upwardMerge) perform(ctx context.Context, s *mergeStep) error {
+	if s.damaged {
+		fill := s.Merge
+		fill.Step, fill.Len = wire.MergeFill, ashlar.ChunkSizeMax
+		if err := u.onAll(ctx, &fill); err != nil {
+			return err
+		}
+		if err := u.syncLayer(s.Epoch, s.Into); err != nil {
+			return err
+		}
+	}
+	return u.onAll(ctx, &s.Merge)
 }
 
 // advance makes the next step on every member. If a disk is full, it discards the blocks of the
@@ -111,7 +129,7 @@ func (u upwardMerge) advance(ctx context.Context, m *wire.Merge, at *wire.MergeR
 	if err != nil {
 		return nil, err
 	}
-	if err := u.onAll(ctx, &step.Merge); !errors.Is(err, ashlar.NoSpace) {
+	if err := u.perform(ctx, step); !errors.Is(err, ashlar.NoSpace) {
 		return step, err
 	}
 	discard := *m
@@ -123,7 +141,7 @@ func (u upwardMerge) advance(ctx context.Context, m *wire.Merge, at *wire.MergeR
 	if step, err = u.plan(m, at, false); err != nil {
 		return nil, err
 	}
-	return step, u.onAll(ctx, &step.Merge)
+	return step, u.perform(ctx, step)
 }
 
 // closeLower marks the lower layer as deleted. A late request of an earlier
@@ -226,6 +244,7 @@ func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 	o, err := t.d.store.Overlap(k)
 	switch {
 	case errors.Is(err, ashlar.Corrupt):
+		s.damaged = true
 		return nil // the step repairs the damage, and fills the chunk
 	case err != nil:
 		return err
@@ -238,6 +257,8 @@ func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 		last := rest[len(rest)-1]
 		s.Step, s.Off, s.Len = wire.MergeFill, rest[0].Off, min(mergeUnit, last.Off+last.Len-rest[0].Off)
 		s.next, s.bytes = wire.MergeReply{Chunk: s.Chunk, Off: s.Off + s.Len}, overlap(o.Shown, s.Off, s.Len)
+	} else {
+		s.damaged = len(o.Lower) > 0 && t.d.store.Unresolved().Has(k)
 	}
 	return nil
 }
