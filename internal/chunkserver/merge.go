@@ -117,18 +117,20 @@ func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 // collectRemains runs Repairer.CollectRemains for [from, to) of the upper layer.
 func (g *merger) collectRemains(e ashlar.Epoch, upper ashlar.LayerID, from, to wire.LayerOffset) error {
 	t := g.t
-	for _, c := range t.d.store.Unresolved().In(t.group) {
-		lo, hi := max(from, wire.OffsetIn(c.Index, 0)), min(to, wire.OffsetIn(c.Index, ashlar.ChunkSizeMax))
-		if c.Layer != upper || lo >= hi {
-			continue
+	unresolved := t.d.store.Unresolved()
+	if unresolved.Count(t.group) == 0 {
+		return nil
+	}
+	layer := chunkstore.Merger{Disk: t.d.store, Group: t.group, Upper: upper}
+	return layer.EachChunk(from, to, func(index uint32, part chunkstore.Region) error {
+		k := t.key(wire.ChunkKey{Layer: upper, Index: index})
+		if !unresolved.Has(k) {
+			return nil
 		}
 		r := t.repairer(e)
 		r.Patient = false
-		if err := r.CollectRemains(t.job(t.d.number(), e), t.key(c.ChunkKey), chunkstore.Region{Off: lo.Off(), Len: uint32(hi - lo)}); err != nil {
-			return err
-		}
-	}
-	return nil
+		return r.CollectRemains(t.job(t.d.number(), e), k, part)
+	})
 }
 
 // mayDiffer reports whether an interrupted merge explains differences between the replicas of a layer.

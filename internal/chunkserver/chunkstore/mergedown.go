@@ -59,8 +59,8 @@ func (m *Merger) Unhide() error {
 	return m.Disk.SetHidden(m.Group, []wire.Stacked{{Layer: m.Upper, Parent: m.Lower, Hidden: wire.HiddenNone}})
 }
 
-// eachChunk calls f with the part of each upper chunk that is in [from, to).
-func (m *Merger) eachChunk(from, to wire.LayerOffset, f func(index uint32, part Region) error) error {
+// EachChunk calls f with the part of each upper chunk that is in [from, to).
+func (m *Merger) EachChunk(from, to wire.LayerOffset, f func(index uint32, part Region) error) error {
 	for from < to {
 		next, err := m.Disk.ChunksOf(m.Group, m.Upper, from.Chunk(), 1)
 		if err != nil || len(next) == 0 {
@@ -104,7 +104,7 @@ func (m *Merger) Plan(from wire.LayerOffset, chunks int, bytesMax uint64) (to wi
 
 // Copy writes the upper blocks in [from, to) into the lower layer, including zero blocks. It also
 // rewrites blocks that it has copied before, so that a replica that has left since is sent them.
-func (m *Merger) Copy(from, to wire.LayerOffset) error { return m.eachChunk(from, to, m.copyChunk) }
+func (m *Merger) Copy(from, to wire.LayerOffset) error { return m.EachChunk(from, to, m.copyChunk) }
 
 func (m *Merger) copyChunk(index uint32, part Region) error {
 	d, source, target := m.Disk, m.upper(index), m.lower(index)
@@ -216,7 +216,7 @@ func (m *Merger) datedOrigin(k Key) wire.Origin {
 // in this epoch.
 func (m *Merger) Release(from, to wire.LayerOffset) error {
 	var whole []wire.ChunkKey
-	err := m.eachChunk(from, to, func(index uint32, part Region) error {
+	err := m.EachChunk(from, to, func(index uint32, part Region) error {
 		if err := m.checkCopied(index, part); err != nil {
 			return err
 		}
@@ -286,7 +286,7 @@ func (m *Merger) Prune(from, to wire.LayerOffset) error {
 	if e, _ := m.Disk.Stacked(m.Group, m.Upper); e.Parent != m.Lower || m.Disk.Generation(m.Group, m.Upper) == merged {
 		return nil
 	}
-	return m.eachChunk(from, to, func(index uint32, _ Region) error {
+	return m.EachChunk(from, to, func(index uint32, _ Region) error {
 		if err := m.pruneChunk(index, 0); !errors.Is(err, ashlar.Corrupt) {
 			return err
 		}
