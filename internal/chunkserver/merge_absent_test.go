@@ -45,6 +45,12 @@ func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
 				f.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: f.truncations[10] + 2, Heads: children, Term: 1})
 				f.top, f.snapshot = 20, nil
 				f.step("stop1")
+				f.nodes[1].intercept = func(m wire.Message) error {
+					if isMessage[*wire.FindMovedBlocks](m) { // an older release does not list its layers
+						return ashlar.Unsupported
+					}
+					return nil
+				}
 				f.mergeDown(5, 10)
 				f.nodes[0].damageChunk(t, 5, "file")
 				f.step("read")
@@ -53,6 +59,61 @@ func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
 			})
 		}
 	}
+}
+
+// missMerges writes to the layers 5, 10 and 20, and merges them while node 1 is absent. Node 0 then loses the result.
+func missMerges(t *testing.T, into ashlar.LayerID) (c *testbed, want []byte) {
+	c, want = damagedTestbed(t, 2, 0, 1)
+	c.leader.describesLayers.Store(true)
+	for i, l := range []ashlar.LayerID{10, 20} {
+		c.freeze(l/2, l)
+		copy(want[i*4096:], pattern(8192, byte(l)))
+		c.mustWrite(1, l, 0, uint32(i)*4096, want[i*4096:][:8192])
+		c.mustSync(l)
+	}
+	c.awaitCommits()
+	c.leave(1)
+	c.freeze(20, 30)
+	if into == 5 {
+		c.mergeDown(5, 10)
+	} else {
+		c.merge(5, 10)
+	}
+	if into == 20 {
+		c.merge(10, 20)
+	} else {
+		c.mergeDown(into, 20)
+	}
+	c.nodes[0].damageChunk(t, into, "file")
+	c.wantUnreadable(30, 0)
+	return c, want
+}
+
+// I-16
+func TestAReplicaThatMissedTwoMergesRepairsTheChunk(t *testing.T) {
+	for _, into := range []ashlar.LayerID{5, 10, 20} {
+		runInBubble(t, fmt.Sprint(into), func(t *testing.T) {
+			c, want := missMerges(t, into)
+			c.rejoin(1, 2)
+			c.mustRead(1, 30, 0, 0, want)
+		})
+	}
+}
+
+// I-16
+func TestAReplicaThatCannotNameItsUnmergedLayersKeepsThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := missMerges(t, 5)
+		end := time.Now().Add(10 * time.Second)
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if time.Now().Before(end) && (isMessage[*wire.ReadStack](m) || isMessage[*wire.FindMovedBlocks](m)) {
+				return ashlar.Stale
+			}
+			return nil
+		}
+		c.rejoin(1, 2)
+		c.mustRead(1, 30, 0, 0, want)
+	})
 }
 
 // I-16

@@ -176,7 +176,8 @@ func (m *StoreBlocks) Fields(c *Codec) {
 }
 
 // FindMovedBlocks asks a replica for other layers in which a block of a range has the given CRC-32C.
-// The replica searches the chunk's stack and Layers. Answer: ChunkKeysReply.
+// The replica searches the chunk's stack and Layers. Since 0.14.0, an empty Sums matches every layer that
+// has the chunk. Answer: ChunkKeysReply.
 type FindMovedBlocks struct {
 	ReadBlocks
 	Sums   []uint32 // one for each block

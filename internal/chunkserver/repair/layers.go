@@ -37,7 +37,7 @@ func FindMoved(store *chunkstore.Disk, q *wire.FindMovedBlocks) (found []wire.Ch
 			continue
 		}
 		states, sums, err := store.Sums(inLayer(k, l)) // a chunk without readable records may still have the bytes
-		if err != nil || where(0, min(len(q.Sums), len(sums)-first), func(i int) bool {
+		if err != nil || len(q.Sums) == 0 || where(0, min(len(q.Sums), len(sums)-first), func(i int) bool {
 			return states[first+i] == chunkstore.Lost || states[first+i] == chunkstore.Data && sums[first+i] == q.Sums[i]
 		}) != nil {
 			found = append(found, name(inLayer(k, l)))
@@ -120,7 +120,6 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	}
 	below, merging, err := r.unmergedOn(ctx, p, k)
 	if err != nil {
-		r.giveUp(p, err)
 		return nil
 	}
 	if !merging {

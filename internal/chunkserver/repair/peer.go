@@ -25,7 +25,11 @@ func (r *Repairer) ask(ctx context.Context, p Peer, req, reply wire.Message) err
 		return ashlar.Unreachable
 	}
 	err := r.Cluster.Ask(ctx, p, req, reply)
-	if k := ashlar.KindOf(err); err != nil && k != ashlar.Unsupported && k != ashlar.Corrupt && k != ashlar.Stale {
+	switch req.(type) {
+	case *wire.Fetch, *wire.FetchIntact:
+		return err // fetch expects refusals, and read handles its errors
+	}
+	if err != nil && ashlar.KindOf(err) != ashlar.Unsupported {
 		r.giveUp(p, err)
 	}
 	return err
@@ -74,8 +78,8 @@ func (r *Repairer) mustRead(ctx context.Context, disk ashlar.DiskID, k chunkstor
 	return nil, ashlar.E("compare chunks", ashlar.NotReady, fmt.Sprintf("disk %d", disk), r.silent[disk])
 }
 
-// AddReplaced adds to the peers those of some disks that keep a replaced replica. A replica that was replaced
-// during a full resynchronization has no last in-sync epoch, and counts if it has the chunk (I-16).
+// AddReplaced asks each disk whether it keeps a replaced replica, and then adds it to the peers. A replica that was
+// replaced during a full resynchronization has no last in-sync epoch, and counts if it has the chunk (I-16).
 func (r *Repairer) AddReplaced(ctx context.Context, k chunkstore.Key, disks []wire.DiskAddr) error {
 	for _, d := range disks {
 		p := Peer{Member: ashlar.Member{Disk: d.Disk, Addr: d.Addr}, Replaced: true}

@@ -13,8 +13,8 @@ import (
 // A merge leaves the lower layer's bytes in an unresolved upper block that has none. This file keeps a
 // salvage from preferring them to another replica's upper bytes (I-16).
 
-// CollectRemains precedes the merge of a range of an upper chunk. Its unresolved blocks that have no bytes get
-// those of an in-sync replica.
+// CollectRemains precedes the merge of a range of an upper chunk. It copies an in-sync replica's bytes into
+// the unresolved blocks that are empty here.
 func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
 	empty := func(b wire.Block) bool { return chunkstore.Unidentified(b) && len(b.Data) == 0 }
 	for piece := range pieces([]chunkstore.Region{at}) {

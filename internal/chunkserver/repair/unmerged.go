@@ -2,30 +2,82 @@ package repair
 
 import (
 	"context"
+	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// findUnmerged returns the blocks that match a digest after a merge that another replica has missed, or nil (I-16).
+// missedMax bounds the missed merges that are replayed in each direction.
+const missedMax = 8
+
+// findUnmerged returns the blocks that match a digest after the merges that another replica has missed, or nil (I-16).
+// A replica that fails a request counts as absent, as after every call of ask.
 func (r *Repairer) findUnmerged(ctx context.Context, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
 	for _, p := range r.Peers {
-		read := func(k chunkstore.Key) *wire.Blocks {
-			return readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
-		}
-		// The merge need not have removed the lower chunk here.
-		if below, _, _ := r.unmergedOn(ctx, p, k); below.Layer != 0 {
-			if merged := replayMerge(d, read(k), read(below), false); merged != nil {
-				return merged
-			}
-		}
-		if above, ok := r.upperOn(ctx, p, k); ok {
-			if merged := replayMerge(d, read(k), read(above), true); merged != nil {
-				return merged
-			}
+		if merged := r.replayOn(ctx, p, k, d); merged != nil {
+			return merged
 		}
 	}
 	return nil
+}
+
+// replayOn is findUnmerged for one replica. It tries the downward merges after each number of upward merges.
+func (r *Repairer) replayOn(ctx context.Context, p Peer, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
+	read := func(k chunkstore.Key) *wire.Blocks {
+		return readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
+	}
+	lower, upper := r.missedOn(ctx, p, k)
+	// The merge need not have removed the lower chunk here.
+	if below, _, _ := r.unmergedOn(ctx, p, k); below.Layer != 0 && len(lower) == 0 {
+		lower = append(lower, below)
+	}
+	var downward [][]chunkstore.Key
+	if len(upper) > 0 {
+		downward = append(downward, upper)
+	}
+	if above, ok := r.upperOn(ctx, p, k); ok && slices.Index(upper, above) != 0 { // it needs no tombstone
+		downward = append(downward, []chunkstore.Key{above})
+	}
+	if len(lower)+len(downward) == 0 {
+		return nil
+	}
+	for filled := read(k); ; lower = lower[1:] {
+		for _, chunks := range downward {
+			into := *filled
+			into.List = slices.Clone(into.List)
+			for _, above := range chunks {
+				if merged := replayMerge(d, &into, read(above), true); merged != nil {
+					return merged
+				}
+			}
+		}
+		if len(lower) == 0 {
+			return nil
+		}
+		if merged := replayMerge(d, filled, read(lower[0]), false); merged != nil {
+			return merged
+		}
+	}
+}
+
+// missedOn returns an outdated replica's chunks that merges may have moved into k here, the nearest first.
+func (r *Repairer) missedOn(ctx context.Context, p Peer, k chunkstore.Key) (lower, upper []chunkstore.Key) {
+	var found wire.ChunkKeysReply
+	if p.inSync() || r.ask(ctx, p, &wire.FindMovedBlocks{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &found) != nil {
+		return nil, nil
+	}
+	own, _ := r.Store.Stacked(k.Group, k.Layer)
+	for _, c := range found.Chunks { // a layer has a higher number than its parent
+		switch {
+		case c.Layer < k.Layer && c.Layer >= own.Parent:
+			lower = append(lower, inLayer(k, c.Layer))
+		case c.Layer > k.Layer && r.Store.Generation(k.Group, c.Layer) == wire.GenerationMerged:
+			upper = append(upper, inLayer(k, c.Layer))
+		}
+	}
+	slices.Reverse(lower)
+	return lower[:min(len(lower), missedMax)], upper[:min(len(upper), missedMax)]
 }
 
 // upperOn returns a replica's chunk that a downward merge may have copied into k here.
