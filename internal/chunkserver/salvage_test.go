@@ -113,9 +113,6 @@ func loseUpperLayer(t *testing.T) (c *testbed, kept []byte) {
 func TestASalvageAfterAMergePrefersAnotherReplicaToTheSnapshot(t *testing.T) {
 	for name, merge := range bothMerges {
 		for _, other := range []string{"secondary", "primary", "replaced"} {
-			if name == "down" && other == "replaced" {
-				continue // the failure model states this limit
-			}
 			runInBubble(t, name+"/"+other, func(t *testing.T) {
 				c, kept := loseUpperLayer(t)
 				if other == "replaced" {
@@ -152,5 +149,30 @@ func TestAMergeTakesNoRemainsFromTheLowerLayerOfAnotherReplica(t *testing.T) {
 		c.merge(5, 10)
 		c.salvage(10)
 		c.mustRead(1, 20, 0, 4*4096, kept[4*4096:])
+	})
+}
+
+// I-16
+func TestAReplacedReplicaKeepsAChunkThatWasMergedDownUnresolved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+		c.makeGroup(1, 0, 1)
+		c.leader.describesLayers.Store(true)
+		c.freeze(5, 10) // layer 5 lacks the chunk
+		kept := pattern(8192, 1)
+		c.mustWrite(1, 10, 0, 0, kept)
+		c.mustSync(10)
+		c.awaitCommits()
+		c.leave(1)
+		c.mustWrite(1, 10, 0, 0, pattern(4096, 9))
+		c.freeze(10, 20)
+		c.nodes[0].damageChunk(t, 10, "file")
+		c.wantUnreadable(20, 1)
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.nodes[1].start()
+		c.mergeDown(5, 10)
+		<-time.After(2 * offerEvery)
+		c.salvage(5)
+		c.mustRead(1, 20, 0, 0, kept)
 	})
 }

@@ -25,6 +25,8 @@ type Copy struct {
 	Place Place
 	// OtherFile says that the header of the copy names another file. A clone can explain that.
 	OtherFile bool
+	// Newer says that the copy is in an upper layer, where it replaces the bytes that the damaged block has.
+	Newer bool
 }
 
 // Place is the layer of a Copy, as seen from the damaged block.
@@ -303,8 +305,8 @@ func (e *Evidence) salvaged() Choice {
 	best.State, best.Data = chunkstore.Absent, nil
 	for i := range e.Copies {
 		c := &e.Copies[i]
-		usable := c.Place == SameLayer && (c.State != chunkstore.Lost || hasRemains(&c.Block))
-		if usable && (best.Source < 0 || c.LastInSync > e.Copies[best.Source].LastInSync) {
+		usable := (c.Place == SameLayer || c.Newer) && (c.State != chunkstore.Lost || hasRemains(&c.Block))
+		if usable && (best.Source < 0 || c.LastInSync > e.Copies[best.Source].LastInSync || c.Newer && c.LastInSync == e.Copies[best.Source].LastInSync) {
 			best.State, best.Data, best.Source = c.State, c.Data, i
 		}
 	}
@@ -323,6 +325,8 @@ func (e *Evidence) salvaged() Choice {
 // A resynchronization records such a copy as unresolved too, but leaves its bytes.
 func (e *Evidence) mayBeCurrent(c *Copy) bool {
 	switch {
+	case c.Newer:
+		return true
 	case c.ReadFailed(): // the error may pass
 		return c.Place == SameLayer || e.Own.Is(wire.BlockKnown)
 	case c.Place != SameLayer, e.Own.Is(wire.BlockKnown) && e.Own.Keep == 0:

@@ -88,10 +88,47 @@ func (s *search) findOverwritten(ctx context.Context) {
 		}
 		for i := range min(len(s.evidence), len(upper.List), len(lower.List)) {
 			e, b := &s.evidence[i], &upper.List[i]
-			written := b.State != chunkstore.Absent && (b.State != chunkstore.Lost || hasBytes(b))
-			if written && chunkstore.Unidentified(e.Own) && bytes.Equal(e.Own.Data, lower.List[i].Data) && !bytes.Equal(e.Own.Data, b.Data) {
+			if overwrites(b, &lower.List[i], &e.Own) {
 				e.Overwritten = true
 			}
 		}
 	}
+}
+
+// addNewer adds the upper blocks of the replaced replicas that have missed a downward merge. A tombstone does not
+// show the direction of its merge, so these blocks count only for a salvage, and keep their replica until then.
+func (s *search) addNewer(ctx context.Context) {
+	r := s.r
+	for _, p := range r.Peers {
+		if !p.Replaced {
+			continue
+		}
+		_, missed := r.missedOn(ctx, p, s.key)
+		if len(missed) == 0 {
+			continue
+		}
+		shown := r.read(ctx, p, s.key, s.region(), 0)
+		for _, k := range missed {
+			upper := r.read(ctx, p, k, s.region(), 0)
+			if shown == nil || upper == nil || upper.ChunkSize != 0 && upper.Owner != s.own.Owner { // a clone's layer
+				continue
+			}
+			s.add(p, OtherLayer, upper)
+			for i := range min(len(s.evidence), len(upper.List), len(shown.List)) {
+				e, b := &s.evidence[i], &upper.List[i]
+				overwritten := overwrites(b, &shown.List[i], &e.Own)
+				e.Overwritten = e.Overwritten || overwritten
+				e.Copies[len(e.Copies)-1].Newer = overwritten || b.ReadFailed() && b.State == chunkstore.Lost
+				if b.State != chunkstore.Absent {
+					shown.List[i] = *b
+				}
+			}
+		}
+	}
+}
+
+// overwrites reports whether an unresolved block has the bytes of a replica's lower block, and its upper block differs.
+func overwrites(upper, lower, own *wire.Block) bool {
+	written := upper.State != chunkstore.Absent && (upper.State != chunkstore.Lost || hasBytes(upper))
+	return written && chunkstore.Unidentified(*own) && bytes.Equal(own.Data, lower.Data) && !bytes.Equal(own.Data, upper.Data)
 }

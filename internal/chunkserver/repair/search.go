@@ -102,6 +102,9 @@ func (s *search) run(ctx context.Context) error {
 	if r.Primary && slices.ContainsFunc(s.own.List, unknown) {
 		s.readAbove(ctx)
 	}
+	if slices.ContainsFunc(s.own.List, chunkstore.Unidentified) {
+		s.addNewer(ctx)
+	}
 	if r.Salvage {
 		s.findOverwritten(ctx)
 	}
