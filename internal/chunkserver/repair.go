@@ -6,6 +6,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -122,6 +123,12 @@ func (c repairCluster) ReportAmbiguous(ctx context.Context, k chunkstore.Key, or
 
 func (c repairCluster) MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool {
 	return c.t.powerLoss.missedNoSync(disk, lastInSync)
+}
+
+func (c repairCluster) WaitedForReads(k chunkstore.Key) bool {
+	now := c.t.l.s.clk.Now()
+	first, _ := c.t.repairs.readErrors.LoadOrStore(k, now)
+	return now.Sub(first.(clock.Time)) >= chunkstore.ReadErrorPatience
 }
 
 func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }

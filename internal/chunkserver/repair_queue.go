@@ -25,6 +25,8 @@ const (
 // repairQueue repairs the known damage of an in-sync replica in the background, one chunk at a time.
 type repairQueue struct {
 	t *replica
+	// readErrors has the time at which a copy of a torn chunk was first unreadable. Only a power loss adds chunks.
+	readErrors sync.Map
 
 	mu      sync.Mutex
 	pending map[wire.ChunkKey]bool // chunks with more damage than a request has met

@@ -332,3 +332,26 @@ func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
 		c.mustRead(1, 5, 0, 0, pattern(64<<10, 1)[:8192])
 	})
 }
+
+// I-8, I-16
+func TestATornBlockWaitsForAReadErrorOfAnotherReplica(t *testing.T) {
+	for name, passes := range map[string]bool{"temporary": true, "permanent": false} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.awaitCommits()
+			c.loseAllPower()
+			c.nodes[0].overwrite(t, testDataOff, []byte("torn"))
+			end := c.nodes[1].failChunkReads(testDataOff)
+			c.nodes[0].start()
+			c.rejoin(1, 2)
+			c.wantUnreadable(5, 0)
+			if passes {
+				end()
+			} else {
+				<-time.After(time.Minute)
+				copy(want, "torn")
+			}
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
+}

@@ -15,8 +15,8 @@ import (
 // fingerprints, after a repair has recorded them as unresolved.
 
 const (
-	// readErrorPatience is how long a block stays in its layer because a read error may pass.
-	readErrorPatience = time.Minute
+	// ReadErrorPatience is how long a merge or a torn block waits because a read error may pass.
+	ReadErrorPatience = time.Minute
 	// moveDelaysMax is how often new read errors can delay the merge of one chunk (I-17).
 	moveDelaysMax = 10
 )
@@ -101,7 +101,7 @@ type moveDelay struct {
 	unreadable map[blockAddress]bool // the blocks for which the merge has waited by then
 }
 
-// delayMove fails until a block has been unreadable for readErrorPatience. k is the chunk that the merge removes.
+// delayMove fails until a block has been unreadable for ReadErrorPatience. k is the chunk that the merge removes.
 func delayMove(d *Disk, k Key, failed blockAddress) error {
 	stored, _ := d.unreadable.Load(k)
 	switch last, delayed := stored.(moveDelay); {
@@ -120,7 +120,7 @@ func delayMove(d *Disk, k Key, failed blockAddress) error {
 				unreadable[at] = true
 			}
 		}
-		d.unreadable.Store(k, moveDelay{last.count + 1, d.clk.Now().Add(readErrorPatience), unreadable})
+		d.unreadable.Store(k, moveDelay{last.count + 1, d.clk.Now().Add(ReadErrorPatience), unreadable})
 	}
 	return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k})
 }

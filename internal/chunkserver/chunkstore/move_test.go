@@ -40,7 +40,7 @@ func testLowerBytes(t *testing.T) {
 		if err := keepLowerRegion(d, lower, upper, 0, 2); !errors.As(err, new(*MoveDelayed)) {
 			t.Errorf("with a read error in %v: got %v, want a delay", k, err)
 		}
-		<-time.After(readErrorPatience) // each error gets its own time
+		<-time.After(ReadErrorPatience) // each error gets its own time
 	}
 	unreadable.Store("")
 	must(t, keepLowerRegion(d, lower, upper, 0, 2))
@@ -78,7 +78,7 @@ func withReadErrors(t *testing.T, f func(t *testing.T, delayed func(regions uint
 			if !errors.As(err, new(*MoveDelayed)) {
 				must(t, err)
 			}
-			<-time.After(readErrorPatience)
+			<-time.After(ReadErrorPatience)
 			return err != nil
 		})
 	})

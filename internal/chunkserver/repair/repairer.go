@@ -32,6 +32,8 @@ type Cluster interface {
 	ReportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error
 	// MissedNoSync returns that field of a Copy.
 	MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool
+	// WaitedForReads reports whether the read errors of a torn chunk's copies have had time to pass since the first call.
+	WaitedForReads(k chunkstore.Key) bool
 	// Schedule has all of a chunk repaired in the background.
 	Schedule(k chunkstore.Key)
 }

@@ -115,10 +115,17 @@ func (s *search) run(ctx context.Context) error {
 	torn := s.lacks(wire.BlockTorn) || slices.ContainsFunc(s.evidence, func(e Evidence) bool { return e.tornCopy() >= 0 })
 	complete := final && r.Primary && (r.Salvage || torn) && s.noDiskMissing(ctx)
 	for i := range s.evidence {
-		s.evidence[i].Final, s.evidence[i].Complete = final, complete
+		s.evidence[i].Final, s.evidence[i].Complete = final, complete && !s.awaitsRead(&s.evidence[i])
 	}
 	s.choose()
 	return nil
+}
+
+// awaitsRead reports whether a block must not be accepted as torn yet, because an unreadable copy may be intact (I-16).
+// The wait is limited, because a power loss can also leave a bad sector.
+func (s *search) awaitsRead(e *Evidence) bool {
+	unreadable := func(c Copy) bool { return c.State == chunkstore.Lost && c.ReadFailed() && e.mayBeCurrent(&c) }
+	return !e.Salvage && slices.ContainsFunc(e.Copies, unreadable) && !s.r.Cluster.WaitedForReads(s.key)
 }
 
 // add adds a replica's blocks, unless they are nil.
