@@ -2,10 +2,15 @@ package chunkserver
 
 import (
 	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -54,4 +59,52 @@ func TestRestoringStacksCanBeRepeatedButNotInALaterEpoch(t *testing.T) {
 		c.mustRead(1, 20, 0, 0, want)
 		c.mustRead(1, 21, 0, 0, want)
 	})
+}
+
+// I-16, I-17
+func TestAMergeOnTheLastReplicaWaitsForAReadError(t *testing.T) {
+	for page, bad := range map[string]int64{"data": testDataOff, "header": 0} {
+		for name, passes := range map[string]bool{"temporary": true, "permanent": false} {
+			runInBubble(t, page+" "+name, func(t *testing.T) {
+				var failing atomic.Bool
+				c := newTestbedWith(t, 1, func(n *node) {
+					n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+						if !strings.HasSuffix(op.Path, "a.00000000") || op.Off >= bad+4096 || op.Off+int64(op.Len) <= bad {
+							return nil
+						}
+						if op.Kind == errfs.Write { // the drive replaces the sector
+							failing.Store(false)
+						} else if op.Kind == errfs.Read && failing.Load() {
+							return syscall.EIO
+						}
+						return nil
+					})
+				})
+				c.makeGroup(1, 0)
+				c.mustWrite(1, 5, 0, 0, pattern(8192, 1))
+				c.freeze(5, 10)
+				want := pattern(8192, 2)
+				c.mustWrite(1, 10, 0, 0, want)
+				c.freeze(10, 20)
+				n := c.nodes[0]
+				n.close(t)
+				failing.Store(true)
+				m := &wire.RestoreStacks{Disk: n.cs.disks[0].store.UUID(), Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []wire.Ancestry{
+					{Layer: 5, Merged: []ashlar.LayerID{10}}, {Layer: 20, Parent: 5},
+				}}
+				wantKind(t, c.asMaster(t.Context(), n.addr, m, new(wire.LayerPage)), ashlar.Corrupt)
+				if failing.Store(!passes); !passes {
+					<-time.After(time.Minute)
+				}
+				if err := c.asMaster(t.Context(), n.addr, m, new(wire.LayerPage)); err != nil {
+					t.Fatal(err)
+				}
+				if passes {
+					c.mustRead(1, 20, 0, 0, want)
+				} else {
+					c.wantUnreadable(20, 0)
+				}
+			})
+		}
+	}
 }

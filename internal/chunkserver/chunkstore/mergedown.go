@@ -19,7 +19,7 @@ type Merger struct {
 	Lower, Upper ashlar.LayerID
 	// Epoch labels the changed regions.
 	Epoch ashlar.Epoch
-	// LastReplica says that no repair is possible, so damaged blocks move at once.
+	// LastReplica says that no repair is possible, so damaged blocks wait only for read errors.
 	LastReplica bool
 }
 
@@ -132,7 +132,9 @@ func (m *Merger) copyChunk(index uint32, part Region) error {
 			continue
 		}
 		in, err := d.Inspect(source, uint32(i)*ashlar.RegionSize, ashlar.RegionSize)
-		if err == nil && !m.LastReplica {
+		if err == nil && m.LastReplica {
+			err = checkReadable(d, source, in)
+		} else if err == nil {
 			err = checkMovableBlocks(d, source, in)
 		}
 		if err != nil {
@@ -178,6 +180,11 @@ func (m *Merger) storeRegion(target Key, in *wire.Blocks, old *region) error {
 func (m *Merger) restoreHeader(k Key) error {
 	if info, _, err := m.Disk.Info(k); !info.Damaged {
 		return err
+	}
+	if _, err := m.Disk.allRecords(k); HeaderUnreadable(err) { // a new header would cost the records in its page
+		if err := delayMove(m.Disk, m.upper(k.Index), blockAddress{k, headerBlock}); err != nil {
+			return err
+		}
 	}
 	for _, l := range []ashlar.LayerID{m.Upper, m.Lower} {
 		others, err := m.Disk.ChunksOf(m.Group, l, 0, takePage)

@@ -32,7 +32,7 @@ type MoveDelayed struct {
 // Error implements error.
 func (e *MoveDelayed) Error() string {
 	if len(e.Awaited) == 0 {
-		return "the disk cannot read a block, and no other replica has it"
+		return "the disk cannot read a block, and no other replica has it; the merge can continue in a minute"
 	}
 	return fmt.Sprintf("the chunk is damaged, and waits for the disks %v", e.Awaited)
 }
@@ -71,6 +71,17 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 		}
 		return cmp.Or(err, error(ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})))
 	}
+	if err := checkReadable(d, k, in); err != nil {
+		return err
+	}
+	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
+	}
+	return checkMovable(d, k)
+}
+
+// checkReadable fails while the read error of a block may pass.
+func checkReadable(d *Disk, k Key, in *wire.Blocks) error {
 	for i := range in.List {
 		if in.List[i].ReadFailed() {
 			if err := delayMove(d, k, blockAt(k, in, i)); err != nil {
@@ -78,10 +89,7 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 			}
 		}
 	}
-	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
-		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
-	}
-	return checkMovable(d, k)
+	return nil
 }
 
 // blockAddress names a block of a chunk.
