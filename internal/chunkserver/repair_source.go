@@ -128,13 +128,13 @@ func (s *Server) handleReadTruncation(_ context.Context, r *rpc.Request) (wire.M
 // verifying its data against them: a block that is damaged is told as lost.
 func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ChunkSums)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	_, bad, err := t.d.store.Verify(k)
+	return s.asSource(&wire.ReadBlocks{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(store *chunkstore.Disk) (wire.Message, error) {
+		return verifiedSums(store, chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk})
+	})
+}
+
+func verifiedSums(store *chunkstore.Disk, k chunkstore.Key) (wire.Message, error) {
+	_, bad, err := store.Verify(k)
 	if chunkstore.HeaderDamaged(err) {
 		return &wire.ChunkSumsReply{Header: true}, nil
 	}
@@ -142,10 +142,10 @@ func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Messag
 		return nil, err
 	}
 	rep := &wire.ChunkSumsReply{}
-	if info, ok, err := t.d.store.Info(k); err == nil && ok {
+	if info, ok, err := store.Info(k); err == nil && ok {
 		rep.Origin = info.Origin
 	}
-	if rep.States, rep.Sums, err = t.d.store.Sums(k); err != nil {
+	if rep.States, rep.Sums, err = store.Sums(k); err != nil {
 		return nil, err
 	}
 	for _, r := range bad {

@@ -92,6 +92,13 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	ctx, r := t.job(t.d.number(), e), t.repairer(e)
 	r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: m.Disk, Addr: m.Addr}, Replaced: true})
 	r.Needed, r.Patient = m.Disk, false
+	unlisted, err := r.Unlisted(ctx, t.group, m.Disk)
+	if err == nil {
+		err = rescueListed(ctx, t, r, m.Disk, unlisted, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) })
+	}
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range t.d.store.Unresolved().In(t.group) {
 		k := t.key(c.ChunkKey)
 		if err := unlessDamage(t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })); err != nil {

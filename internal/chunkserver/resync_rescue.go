@@ -15,19 +15,13 @@ import (
 // This file restores what the primary lacks from other replicas. The absence of a file or a
 // record on the primary is never a reason to remove data elsewhere (I-11).
 
-// handleChunkKeys lists the chunks of a member.
+// handleChunkKeys lists the chunks of a member or a replaced replica.
 func (s *Server) handleChunkKeys(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ChunkKeys)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	keys, err := t.d.store.Keys(m.Group, m.From, wire.ChunkListMax)
-	if err != nil {
-		return nil, err
-	}
-	return &wire.ChunkKeysReply{Chunks: keys}, nil
+	return s.asSource(&wire.ReadBlocks{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(store *chunkstore.Disk) (wire.Message, error) {
+		keys, err := store.Keys(m.Group, m.From, wire.ChunkListMax)
+		return &wire.ChunkKeysReply{Chunks: keys}, err
+	})
 }
 
 // onlyOn returns the chunks that a member has and the primary does not.
@@ -64,9 +58,15 @@ func (c *resync) rescue(need *needs) error {
 // rescueChunks repairs the chunks that only a member has, unless it has missed their removal.
 func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, truncated func(chunkstore.Key) (bool, error)) error {
 	keys, err := t.onlyOn(member, r.Epoch)
-	if err == nil {
-		keys, err = withoutDeletedLayers(ctx, t, r.Cluster, keys)
+	if err != nil {
+		return err
 	}
+	return rescueListed(ctx, t, r, member, keys, truncated)
+}
+
+// rescueListed is rescueChunks for a list of such chunks. The member may have been replaced.
+func rescueListed(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, keys []wire.ChunkKey, truncated func(chunkstore.Key) (bool, error)) error {
+	keys, err := withoutDeletedLayers(ctx, t, r.Cluster, keys)
 	if err != nil || len(keys) == 0 {
 		return err
 	}

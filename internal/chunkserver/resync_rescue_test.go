@@ -348,3 +348,43 @@ func TestAMemberSyncsItsCopiesBeforeItRemovesChunks(t *testing.T) {
 		}
 	})
 }
+
+// I-11, I-16
+func TestAReplacedReplicaRestoresAChunkThatARebuiltCatalogLacks(t *testing.T) {
+	for _, history := range []string{"unchanged", "written", "deleted"} {
+		runInBubble(t, history, func(t *testing.T) {
+			c, want := damagedTestbed(t, 3, 0, 1)
+			c.leave(1)
+			if history == "written" {
+				c.mustWrite(1, 5, 0, 0, pattern(4096, 9))
+			}
+			c.nodes[0].stop()
+			c.nodes[0].loseFileAndCatalog(t)
+			c.nodes[0].start()
+			c.change(1, func(g *ashlar.Group) {
+				g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
+			})
+			c.eventually("rebuilt", func() bool { return c.inSync(1) == 2 && !c.nodes[0].cs.disks[0].store.InventoryRebuilt(1) })
+			if history == "deleted" {
+				c.leader.locked(func() { c.leader.health.deleted = []ashlar.LayerID{5} })
+				clear(want)
+			}
+			var asked atomic.Bool
+			c.nodes[1].intercept = func(m wire.Message) error {
+				if isMessage[*wire.ChunkSums](m) && !asked.Swap(true) { // as after a read error of its records
+					return ashlar.Corrupt
+				}
+				return nil
+			}
+			c.nodes[1].start()
+			<-time.After(2 * offerEvery)
+			if history == "written" {
+				c.wantUnreadable(5, 0)
+			}
+			c.salvage(5)
+			c.wantStored(5, want, 0, 2)
+			<-time.After(offerEvery)
+			c.eventually("deleted", func() bool { return c.nodes[1].cs.disks[0].store.Chunks() == 0 })
+		})
+	}
+}

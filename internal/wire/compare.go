@@ -67,6 +67,7 @@ func (m *ChunkDigestsReply) Fields(c *Codec) {
 }
 
 // ChunkKeys asks a member which chunks of a group it has, from a key on. Answer: ChunkKeysReply.
+// Since 0.14.0, Epoch 0 asks a replaced replica.
 type ChunkKeys struct {
 	Disk  ashlar.DiskID
 	Group ashlar.PGID

@@ -452,6 +452,7 @@ func (m *FetchReply) PayloadBuffer(n int) []byte { return grow(&m.Data, n) }
 
 // ChunkSums asks a member for the stored state and checksum of every block of
 // a chunk, for scrubbing. Answer: ChunkSumsReply.
+// Since 0.14.0, Epoch 0 asks a replaced replica.
 type ChunkSums struct {
 	Disk  ashlar.DiskID
 	Group ashlar.PGID

@@ -320,6 +320,15 @@ func (d *Disk) InventoryRebuilt(g ashlar.PGID) bool {
 	return s != nil && s.unproven
 }
 
+// RebuiltWithout reports whether a group's list of chunks was rebuilt after a replaced replica was last in sync.
+// The replicas that have confirmed the list since may be mere copies of this one. lastInSync is 0 if it is unknown.
+func RebuiltWithout(d *Disk, g ashlar.PGID, lastInSync ashlar.Epoch) bool {
+	d.catalog.mu.Lock()
+	defer d.catalog.mu.Unlock()
+	s := d.catalog.groups[g]
+	return s != nil && lastInSync <= s.rebuiltIn && (s.unproven || lastInSync != 0)
+}
+
 // AddMissing lists a chunk that a rebuilt catalog lacks as one whose file is missing. Its content has not
 // changed after the given epoch, or after the rebuild if that is 0. The caller keeps other requests out.
 func (d *Disk) AddMissing(k Key, epoch ashlar.Epoch) error {

@@ -49,7 +49,16 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 		return nil, err
 	}
 	var rep wire.ChunkSumsReply
-	if err := r.Cluster.Call(ctx, disk, &wire.ChunkSums{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index}, &rep); err != nil || rep.Header {
+	q := &wire.ChunkSums{Disk: disk, Group: k.Group, Layer: k.Layer, Chunk: k.Index}
+	if p := r.peer(disk); p.Replaced {
+		if err := r.ask(ctx, p, q, &rep); err != nil { // a rescue would skip the chunk after Corrupt, and the replica would be deleted
+			return nil, ashlar.E("compare chunks", ashlar.NotReady, k.String(), err)
+		}
+	} else {
+		q.Epoch = r.Epoch
+		err = r.Cluster.Call(ctx, disk, q, &rep)
+	}
+	if err != nil || rep.Header {
 		return &Comparison{header: true}, err
 	}
 	at := func(states []byte, sums []uint32, i int) (state byte, sum uint32) {

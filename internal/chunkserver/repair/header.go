@@ -77,6 +77,9 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 				return file, false, false
 			}
 		}
+		if p.Replaced && (theirs.ChunkSize != 0 || theirs.List[0].State == chunkstore.Lost) {
+			known = known || chunkstore.RebuiltWithout(r.Store, k.Group, theirs.LastInSync)
+		}
 		offered = offered || p.Replaced && theirs.List[0].State == chunkstore.Lost
 		if c := r.copyOn(p, theirs, theirs.List[0]); e.current(&c) {
 			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent

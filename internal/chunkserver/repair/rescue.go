@@ -12,6 +12,28 @@ import (
 // A catalog that was rebuilt from the files does not show that a file is missing. This file finds such
 // a loss by the chunks of another replica (I-11).
 
+// Unlisted returns the chunks of a replaced replica that a rebuild of the catalog may have dropped here.
+func (r *Repairer) Unlisted(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID) (out []wire.ChunkKey, err error) {
+	if !chunkstore.RebuiltWithout(r.Store, g, 1) { // it was never rebuilt
+		return nil, nil
+	}
+	theirs, err := r.mustRead(ctx, disk, chunkstore.Key{Group: g}, chunkstore.Region{Len: block}, 0)
+	if err != nil || !chunkstore.RebuiltWithout(r.Store, g, theirs.LastInSync) {
+		return nil, err
+	}
+	for from := (wire.ChunkKey{}); ; from.Index++ {
+		var page wire.ChunkKeysReply
+		if err := r.ask(ctx, r.peer(disk), &wire.ChunkKeys{Disk: disk, Group: g, From: from}, &page); err != nil || len(page.Chunks) == 0 {
+			return out, err
+		}
+		for _, from = range page.Chunks {
+			if !r.Store.Has(chunkstore.Key{Group: g, Layer: from.Layer, Index: from.Index}) {
+				out = append(out, from)
+			}
+		}
+	}
+}
+
 // MissedTruncation reports whether a truncation or a merge may have removed a chunk here, and not from
 // another replica.
 func (r *Repairer) MissedTruncation(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
