@@ -139,8 +139,12 @@ func (r modelReplica) block() wire.Block {
 }
 
 // check repairs the primary while the replicas in a bit mask are reachable, and returns a broken promise.
-func (m model) check(reachable int, weaken func(*Evidence)) string {
+// If failover is set, replica 1 may make that repair instead.
+func (m model) check(reachable int, failover bool, weaken func(*Evidence)) string {
 	own := m.replicas[0]
+	if failover && (reachable&2 == 0 || !own.suspect) {
+		return ""
+	}
 	e := &Evidence{Own: own.block(), Primary: true, Ordered: true, Final: true, Complete: reachable == 1<<m.n-1}
 	oldest := m.latest
 	if e.Own.Since = ashlar.Epoch(m.changed); own.suspect {
@@ -158,6 +162,9 @@ func (m model) check(reachable int, weaken func(*Evidence)) string {
 			e.Copies = append(e.Copies, Copy{Block: r.block(), InSync: r.left == 0, LastInSync: ashlar.Epoch(cmp.Or(r.left, m.epoch))})
 		}
 	}
+	if failover && !failOver(e) {
+		return ""
+	}
 	weaken(e)
 	c := Choose(e)
 	got := uint8(slices.IndexFunc(contents[:], func(p []byte) bool { return bytes.Equal(p, c.Data) }))
@@ -172,6 +179,21 @@ func (m model) check(reachable int, weaken func(*Evidence)) string {
 		return "wrong bytes are returned"
 	}
 	return ""
+}
+
+// failOver reports whether a torn block is unresolved while only the first copy is reachable. That replica
+// then receives the block, keeps its own bytes, and becomes the primary.
+func failOver(e *Evidence) bool {
+	before := *e
+	before.Copies, before.Complete = e.Copies[:1], false
+	if Choose(&before).Verdict != Unresolved {
+		return false
+	}
+	torn := e.Own
+	torn.Flags = torn.Flags&^wire.BlockSuspect | wire.BlockRecorded
+	e.Own.Flags, e.Own.Data = torn.Flags&^(wire.BlockTorn|wire.BlockBadRecord), e.Copies[0].Data
+	e.Copies[0] = Copy{Block: torn, InSync: true, LastInSync: torn.Since + 1}
+	return true
 }
 
 // damagedStates returns the reachable states in which the primary's block is damaged.
@@ -194,8 +216,10 @@ func damagedStates(replicas int) (out []model) {
 func firstViolation(states []model, weaken func(*Evidence)) string {
 	for _, m := range states {
 		for reachable := 1; reachable < 1<<m.n; reachable += 2 {
-			if fault := m.check(reachable, weaken); fault != "" {
-				return fmt.Sprintf("%s: %+v, reachable %03b", fault, m, reachable)
+			for _, failover := range []bool{false, true} {
+				if fault := m.check(reachable, failover, weaken); fault != "" {
+					return fmt.Sprintf("%s: %+v, reachable %03b, failover %v", fault, m, reachable, failover)
+				}
 			}
 		}
 	}
@@ -228,6 +252,7 @@ func TestTheModelNeedsEachKindOfEvidence(t *testing.T) {
 		"absent disks":  func(e *Evidence) { e.Complete = true },
 		"marked extent": func(e *Evidence) { e.Own.Flags |= wire.BlockTorn },
 		"epoch":         eachCopy(func(c *Copy) { c.LastInSync = math.MaxUint64 }),
+		"torn copy":     eachCopy(func(c *Copy) { c.Flags &^= wire.BlockTorn }),
 		"missed sync":   eachCopy(func(c *Copy) { c.MissedNoSync = true }),
 	} {
 		if firstViolation(states, weaken) == "" {
