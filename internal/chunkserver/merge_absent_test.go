@@ -46,6 +46,9 @@ func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
 				f.top, f.snapshot = 20, nil
 				f.step("stop1")
 				f.nodes[1].intercept = func(m wire.Message) error {
+					if isMessage[*wire.ReadStack](m) { // the resynchronization overtakes the background repair
+						<-time.After(100 * time.Millisecond)
+					}
 					if isMessage[*wire.FindMovedBlocks](m) { // an older release does not list its layers
 						return ashlar.Unsupported
 					}

@@ -32,6 +32,7 @@ func (c *resync) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
 
 // relabelUnstacked is called before the member stores stack records. It covers a merge that has ended here.
 func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
+	missed := false
 	for len(stacks) > 0 && since > 0 && !c.older {
 		req, rep := &wire.FindOverlaps{Attempt: c.attempt(), Stacks: stacks[:min(len(stacks), overlapsPage)]}, new(wire.FindOverlapsReply)
 		if err := c.call(req, rep); err != nil {
@@ -45,23 +46,36 @@ func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) err
 				return err
 			}
 		}
-		stacks = stacks[rep.Done:]
+		stacks, missed = stacks[rep.Done:], missed || len(rep.Chunks) > 0
+	}
+	if !missed {
+		return nil
+	}
+	// The member's old stack records say which of its layers can repair these chunks (I-16).
+	for _, u := range c.t.d.store.Unresolved().In(c.t.group) {
+		if err := c.repairLost(c.t.key(u.ChunkKey)); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// repairLost repairs a chunk's header, and its blocks that are unresolved or have damaged records. Damage may remain.
+func (c *resync) repairLost(k chunkstore.Key) error {
+	return unlessDamage(c.t.withChunk(c.ctx, k, c.epoch, func() error {
+		r := c.repairer()
+		if err := r.Header(c.ctx, k); err != nil {
+			return err
+		}
+		return r.LostBlocks(c.ctx, k)
+	}))
 }
 
 // relabel labels a chunk as changed in this epoch, unless all of it has changed after since.
 func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	k := c.t.key(ck)
 	// A damaged record hides its label, and the member's lower chunk may be the only source of its blocks (I-16).
-	err := c.t.withChunk(c.ctx, k, c.epoch, func() error {
-		r := c.repairer()
-		if err := r.Header(c.ctx, k); err != nil {
-			return err
-		}
-		return r.LostBlocks(c.ctx, k)
-	})
-	if unlessDamage(err) != nil {
+	if err := c.repairLost(k); err != nil {
 		return err
 	}
 	used, err := c.t.d.store.ChangedRegions(k, 0)
