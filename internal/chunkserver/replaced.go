@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -90,6 +91,9 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	}
 	e := t.epoch()
 	ctx, r := t.job(t.d.number(), e), t.repairer(e)
+	if slices.Contains(t.peers(e), m.Disk) { // the checks below would count it as a remaining replica
+		return refuse("the primary does not know yet that the replica was replaced")
+	}
 	r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: m.Disk, Addr: m.Addr}, Replaced: true})
 	r.Needed, r.Patient = m.Disk, false
 	unlisted, err := r.Unlisted(ctx, t.group, m.Disk)

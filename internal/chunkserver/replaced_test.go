@@ -112,6 +112,18 @@ func TestAReplacedReplicaIsKeptDuringAReadErrorOfTheLastCopy(t *testing.T) {
 	})
 }
 
+// I-16: the replaced disk can learn the new membership before the primary.
+func TestAPrimaryDoesNotReleaseAReplicaThatItCountsAsInSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		n := c.nodes[1]
+		offer := &wire.OfferReplica{Disk: n.cs.disks[0].number(), Group: 1, Addr: n.addr}
+		if err := n.cli.Call(t.Context(), c.nodes[0].addr, offer, nil); ashlar.KindOf(err) != ashlar.Busy {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+	})
+}
+
 // replaceWhileAlone replaces node 1. It keeps its replica, because node 2 is offline. It returns the former member.
 func (c *testbed) replaceWhileAlone() ashlar.Member {
 	d := c.nodes[1].cs.disks[0]
