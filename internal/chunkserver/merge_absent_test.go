@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,9 +46,13 @@ func TestAReplicaThatMissedOnlyAMergeRepairsTheLowerChunk(t *testing.T) {
 				f.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: f.truncations[10] + 2, Heads: children, Term: 1})
 				f.top, f.snapshot = 20, nil
 				f.step("stop1")
+				var resyncing atomic.Bool
 				f.nodes[1].intercept = func(m wire.Message) error {
-					if isMessage[*wire.ReadStack](m) { // the resynchronization overtakes the background repair
-						<-time.After(100 * time.Millisecond)
+					if isMessage[*wire.FindOverlaps](m) {
+						resyncing.Store(true)
+					}
+					if isMessage[*wire.ReadStack](m) && !resyncing.Load() { // the resynchronization overtakes the background repair
+						return ashlar.NotReady
 					}
 					if isMessage[*wire.FindMovedBlocks](m) { // an older release does not list its layers
 						return ashlar.Unsupported
@@ -140,6 +145,29 @@ func TestAMergeThatResumesAfterItsFillKeepsAnotherReplicasBytes(t *testing.T) {
 		}
 		c.salvage(10)
 		c.mustRead(1, 20, 0, 0, kept)
+	})
+}
+
+// I-15
+func TestAnUnresolvedBlockThatWasCopiedDownIsNotRepairedFromTheSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := loseUpperLayer(t)
+		c.rejoin(1, 2)
+		<-time.After(2 * unresolvedRetryMin) // no disk is awaited afterwards
+		m := &chunkstore.Merger{Disk: c.nodes[0].cs.disks[0].store, Group: 1, Lower: 5, Upper: 10, Epoch: c.groupNow(1).Epoch}
+		if err := m.Begin(); err != nil {
+			t.Fatal(err)
+		}
+		if err := m.Copy(0, wire.LayerEnd); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(2 * unresolvedRetryMin)
+		if err := m.Release(0, wire.LayerEnd); err != nil {
+			t.Fatal(err)
+		}
+		if states, _, err := m.Disk.Sums(chunkstore.Key{Group: 1, Layer: 5}); err != nil || states[1] != chunkstore.Lost {
+			t.Fatalf("the merged block is not unresolved: %v, %v", states, err)
+		}
 	})
 }
 

@@ -22,6 +22,8 @@ type search struct {
 	// below and merged are the results of halfMerged at the start.
 	below  chunkstore.Key
 	merged bool
+	// upper has the block states of the chunk that is being merged down into this one, or is nil.
+	upper []byte
 }
 
 type source struct {
@@ -33,6 +35,9 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 	s := &search{r: r, key: k, own: own, choices: make([]Choice, len(own.List))}
 	s.below, s.merged = r.halfMerged(k)
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
+	if above, ok := r.above(k); ok && r.Store.Generation(k.Group, above.Layer) == wire.GenerationMerged {
+		s.upper, _, _ = r.Store.Sums(above) // a chunk with unreadable records is not released
+	}
 	content := r.contentEpoch(k)
 	for _, b := range own.List {
 		if !r.Settling {
@@ -59,9 +64,18 @@ func (s *search) region() chunkstore.Region {
 // choose decides by the copies so far, and reports whether every block has a content.
 func (s *search) choose() bool {
 	for i := range s.evidence {
-		s.choices[i] = Choose(&s.evidence[i])
+		if s.choices[i] = Choose(&s.evidence[i]); s.copiedDown(i) {
+			s.choices[i] = Choice{Source: -1}
+		}
 	}
 	return s.count(Unresolved) == 0
+}
+
+// copiedDown reports whether an unfinished downward merge may have made a block unresolved. A replica that
+// has not made that step still has the snapshot's version in its place (I-15).
+func (s *search) copiedDown(i int) bool {
+	b := int(s.own.Off/block) + i
+	return s.own.List[i].Is(wire.BlockRecorded) && b < len(s.upper) && s.upper[b] == chunkstore.Lost
 }
 
 func (s *search) count(v Verdict) (n int) {
