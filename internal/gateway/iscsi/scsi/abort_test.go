@@ -158,6 +158,25 @@ func TestAResetOfTheAddressedUnitEndsACopyToAnother(t *testing.T) {
 	want(t, extendedCopy(g.n[1], list), "0d/02")
 }
 
+// I-9
+func TestACopyEndsIfTheOwnerOfTheAddressedUnitDoesNotRespond(t *testing.T) {
+	for failure, status := range map[error]string{context.DeadlineExceeded: "0d/02", ErrMoved: "good"} {
+		g, dev := twoGateways(t), scsitest.New(testSize, 512)
+		other, err := NewUnit(t.Context(), Config{ID: 2}, dev)
+		if err = errors.Join(err, g.n[1].target.AddUnit(2, other)); err != nil {
+			t.Fatal(err)
+		}
+		readyAt(g.n[1], 1)
+		written := false
+		dev.Before = func(context.Context, string) error { written = true; return nil }
+		g.dev.Before = func(context.Context, string) error { g.fail = failure; return nil }
+		want(t, extendedCopy(g.n[1], copyList(1, []*Unit{g.units[1], other}, segmentOf{0, 1, 1, 0, 5})), status)
+		if written != (status == "good") {
+			t.Errorf("after %v: written is %v", failure, written)
+		}
+	}
+}
+
 // A drive has two owners while its medium changes.
 func TestACommandThatFindsAResetDoesNotWaitForItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

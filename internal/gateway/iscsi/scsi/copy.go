@@ -260,8 +260,9 @@ func (t *Task) copyRange(from, to *Task, src, dst extent) *fault {
 		if err := from.medium.dev.ReadAt(from.ctx, p, src.off+at); err != nil {
 			return failed(from.ctx, err, false)
 		}
-		if t.unit != to.unit { // only a forwarded write finds a reset by itself
-			t.unit.look(t.ctx)
+		// A forwarded write detects only a reset of the destination, so the addressed unit's owner must respond too (I-9).
+		if t.unit != to.unit && t.unit.look(t.ctx) != nil {
+			return faultAborted
 		}
 		if t.abortedIn(t.unit.state.Load()) || to.abortedIn(to.unit.state.Load()) {
 			return faultAborted

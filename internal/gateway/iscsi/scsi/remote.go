@@ -321,13 +321,17 @@ func (u *Unit) learn(value []byte) error {
 }
 
 // look asks the owner of the device for the State.
-func (u *Unit) look(ctx context.Context) {
-	if r := u.remote.Load(); r != nil {
+func (u *Unit) look(ctx context.Context) error {
+	for r := u.remote.Load(); r != nil; r = u.remote.Load() {
 		a, err := (*r).Do(ctx, &Request{Action: Look, Revision: u.state.Load().Revision})
 		if err == nil {
-			_ = u.learn(a.State) // what is known is as good as it gets
+			return u.learn(a.State)
+		}
+		if !errors.Is(err, ErrMoved) || ctx.Err() != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // loseAt has the owner of the device give up what nexuses held that are gone.

@@ -18,7 +18,7 @@ func (t *Task) testUnitReady() *fault {
 // requestSense is REQUEST SENSE (SPC-4 §6.39): a unit attention that waits, or
 // why the unit is not ready, as data.
 func (t *Task) requestSense() *fault {
-	t.unit.look(t.ctx)
+	_ = t.unit.look(t.ctx) // without a reply, the last known state is reported
 	f := t.path.attend()
 	if f == nil {
 		f = t.testUnitReady()
