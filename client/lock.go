@@ -133,7 +133,8 @@ func (l *Lock) hold(r *wire.NameReply) {
 // Name returns the lock's name.
 func (l *Lock) Name() string { return l.name }
 
-// Mode returns the mode in which the lock is held, as last confirmed by the masters.
+// Mode returns the mode in which the lock is held, as last confirmed by the masters. While the outcome
+// of a failed conversion is unknown, it returns the strongest mode that both outcomes include.
 func (l *Lock) Mode() LockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -220,13 +221,8 @@ func (l *Lock) Convert(ctx context.Context, mode LockMode) error {
 		return err
 	}
 	r, late, err := l.wait(ctx, mode)
-	if late != nil { // the turn goes on when it is known what is held
-		go func() {
-			defer l.end()
-			if r, ok := <-late; ok {
-				l.note(&r)
-			}
-		}()
+	if late != nil {
+		l.abandonConversion(mode, late)
 		return err
 	}
 	defer l.end()
@@ -234,6 +230,24 @@ func (l *Lock) Convert(ctx context.Context, mode LockMode) error {
 		l.note(r)
 	}
 	return err
+}
+
+// abandonConversion lowers the reported mode until late delivers the outcome of a conversion. It
+// then ends the caller's turn.
+func (l *Lock) abandonConversion(to LockMode, late <-chan wire.NameReply) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if from := l.now.Mode; min(from, to) == CW && max(from, to) == PR { // neither mode includes the other
+		l.now.Mode = CR
+	} else {
+		l.now.Mode = min(from, to)
+	}
+	go func() {
+		defer l.end()
+		if r, ok := <-late; ok {
+			l.note(&r)
+		}
+	}()
 }
 
 // TryConvert is like [Lock.Convert], but does not wait. It reports whether the mode was changed.
@@ -263,8 +277,14 @@ func (l *Lock) set(ctx context.Context, m wire.SetName) (*wire.NameReply, error)
 	if err := l.begin(ctx); err != nil {
 		return nil, err
 	}
-	defer l.end()
 	r, err := l.try(ctx, m)
+	if err != nil && ctx.Err() != nil {
+		// The withdrawal of an unused ID returns the current mode. The leader refuses m afterwards.
+		query := &wire.WaitName{ID: file.NextWait(), Want: wire.SetName{Name: l.name, Holder: l.holder, Mode: m.Mode}}
+		l.abandonConversion(m.Mode, l.withdraw(query))
+		return nil, err
+	}
+	defer l.end()
 	if err == nil {
 		l.note(r)
 	}

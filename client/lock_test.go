@@ -397,3 +397,40 @@ func TestLockValueMaxMatchesTheProtocol(t *testing.T) {
 		t.Errorf("LockValueMax is %d, but the protocol has %d", LockValueMax, wire.LockValueMax)
 	}
 }
+
+func TestTheModeIsNeverTooStrongAfterAnAbandonedConversion(t *testing.T) {
+	try := func(l *Lock, ctx context.Context, m LockMode) error { _, err := l.TryConvert(ctx, m); return err }
+	with := func(l *Lock, ctx context.Context, m LockMode) error { return l.ConvertWith(ctx, m, []byte("v")) }
+	for n, x := range []struct {
+		convert           func(*Lock, context.Context, LockMode) error
+		from, to, certain LockMode
+	}{
+		{(*Lock).Convert, EX, NL, NL}, {try, EX, PR, PR}, {with, EX, NL, NL}, {try, PR, CW, CR}, {try, CW, PR, CR}, {try, PR, EX, PR},
+	} {
+		for _, final := range []LockMode{x.from, x.to} {
+			synctest.Test(t, func(t *testing.T) {
+				k := newLocking()
+				conn := k.client()
+				l := locked(t, conn, "n", x.from)
+				var reconnect func()
+				if final == x.from { // the request is lost
+					reconnect = conn.cutOff()
+				} else { // the reply is lost
+					conn.refuse = func(wire.Message) error { conn.refuse, reconnect = nil, conn.cutOff(); return nil }
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+				defer cancel()
+				want(t, "the conversion", x.convert(l, ctx, x.to), ashlar.Timeout)
+				if l.Mode() != x.certain {
+					t.Errorf("case %d: mode %v without a reply, want %v", n, l.Mode(), x.certain)
+				}
+				reconnect()
+				if synctest.Wait(); l.Mode() != final {
+					t.Errorf("case %d: mode %v in the end, want %v", n, l.Mode(), final)
+				}
+				given(t, l)
+				k.free(t, "n")
+			})
+		}
+	}
+}
