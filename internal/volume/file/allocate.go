@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 )
 
 // Allocate sees to it that [off, off+n) can be written: there is as much free
@@ -112,7 +113,11 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 				return err
 			}
 			found = true
-			return i.guardLateWrite(i.fs.o.Data.Zero(ctx, ref, start, stop-start), names.Span{})
+			err := i.fs.o.Data.Zero(ctx, ref, start, stop-start)
+			if errors.Is(err, object.ErrAbandoned) { // I-7: a retry may skip the range as a hole
+				i.fs.KeepExclusive(i.id, names.Span{}, object.LateWriteMax)
+			}
+			return err
 		}
 		// Only a later write keeps an abandoned one out of a hole (I-7). A range beyond the layout
 		// belongs to a layer that the file no longer has.

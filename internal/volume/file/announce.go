@@ -16,22 +16,20 @@ import (
 // raises the file's version and ctime beforehand. An unchanged version therefore proves that no
 // other client has changed the data. The recovery from a lost session relies on this (I-7).
 
-// changeObject is withObject for a change of the data.
+// changeObject is withObject for a change of the data. If a failed change may still be applied, the
+// client keeps its exclusive lease until that is no longer possible.
 func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f func(*Ref) error) error {
-	return i.withObject(ctx, off, n, grow, func(ref *Ref) error {
+	abandoned := false
+	err := i.withObject(ctx, off, n, grow, func(ref *Ref) error {
 		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
-		return i.guardLateWrite(f(ref), names.Span{Off: off, End: off + n})
+		err := f(ref)
+		abandoned = abandoned || errors.Is(err, object.ErrAbandoned)
+		return err
 	})
-}
-
-// guardLateWrite returns the error of a change of the data. If that change may still be applied, the
-// client keeps its exclusive lease until that is no longer possible (I-7). data is the range in which
-// the change writes anything but zeros.
-func (i *inode) guardLateWrite(err error, data names.Span) error {
-	if errors.Is(err, object.ErrAbandoned) {
-		i.fs.KeepExclusive(i.id, data, object.LateWriteMax)
+	if abandoned && err != nil { // a successful retry makes the chunkservers reject the abandoned write (I-7)
+		i.fs.KeepExclusive(i.id, names.Span{Off: off, End: off + n}, object.LateWriteMax)
 	}
 	return err
 }

@@ -154,3 +154,43 @@ func TestAnAbandonedWriteDoesNotFillAHoleThatWasZeroedLater(t *testing.T) {
 		})
 	}
 }
+
+// expiredInFlight abandons its first write because the reference has expired. Later writes fail with retry, unless that is nil.
+type expiredInFlight struct {
+	*filetest.Client
+	expired atomic.Bool
+	retry   error
+}
+
+func (d *expiredInFlight) WriteAt(ctx context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
+	if !d.expired.Swap(true) {
+		return errors.Join(ashlar.WrongGeneration, object.ErrAbandoned)
+	}
+	if d.retry != nil {
+		return d.retry
+	}
+	return d.Client.WriteAt(ctx, ref, p, off, flags)
+}
+
+// I-7
+func TestOthersWaitForAnExpiredWriteOnlyIfItsRetryFails(t *testing.T) {
+	for _, retry := range []error{nil, ashlar.Timeout} {
+		synctest.Test(t, func(t *testing.T) {
+			c := filetest.New()
+			data := &expiredInFlight{Client: c.Client(), retry: retry}
+			fs := file.New(file.Options{Meta: data.Client, Data: data, Volume: c.Volume(), Clock: bubbleClock{clock.Real}, Lease: func() time.Duration { return time.Minute }})
+			data.Attach(fs)
+			defer fs.Close(ctx)
+			h, start := create(t, fs, "f"), time.Now()
+			ok(t, h.WriteAt(ctx, []byte("late"), 0))
+			if err := h.Sync(ctx, false); !errors.Is(err, retry) {
+				t.Fatalf("the sync returned %v, want %v", err, retry)
+			}
+			fs.Recall(h.Inode(), ashlar.LeaseShared)
+			if waited := time.Since(start); (waited >= object.LateWriteMax) != (retry != nil) {
+				t.Errorf("the retry returned %v, and the lease was kept for %v", retry, waited)
+			}
+			fs.Returned([]ashlar.Inode{h.Inode()})
+		})
+	}
+}

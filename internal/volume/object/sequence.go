@@ -60,22 +60,26 @@ type sequence struct {
 	under *writes // the session that seq belongs to, nil while it has none
 	seq   uint64
 	maybe bool // it may have arrived under that session
-	// epoch is that of the last attempt, and lostIn that of the last attempt without a reply, or 0.
-	epoch, lostIn ashlar.Epoch
-	lostAt        clock.Time
+
+	epoch  ashlar.Epoch // the last attempt's epoch
+	lostIn ashlar.Epoch // the last unanswered attempt's epoch, or 0
+	lostAt clock.Time
+}
+
+// mayArrive reports whether a chunkserver can still accept an unanswered attempt.
+func (q *sequence) mayArrive() bool {
+	return q.lostIn != 0 && q.lostIn == q.epoch && q.store.clock.Now().Sub(q.lostAt) < LateWriteMax
 }
 
 // send runs the request r that has this sequence. A chunkserver can refuse a retry, and later accept a
 // delayed earlier attempt. So a refusal is final only when no such attempt can be accepted any more.
 func (q *sequence) send(ctx context.Context, ref *Ref, r request) error {
-	clk := q.store.clock
 	for pause := (backoff.Backoff{Min: backoffMax, Max: time.Second}); ; {
 		err := q.store.run(ctx, ref, q.group, r)
-		mayArrive := q.lostIn != 0 && q.lostIn == q.epoch && clk.Now().Sub(q.lostAt) < LateWriteMax
-		if !mayArrive || !slices.Contains(temporaryRefusals, ashlar.KindOf(err)) {
+		if !q.mayArrive() || !slices.Contains(temporaryRefusals, ashlar.KindOf(err)) {
 			return err
 		}
-		if !pause.Wait(ctx, clk) {
+		if !pause.Wait(ctx, q.store.clock) {
 			return ended(ctx, err)
 		}
 	}
@@ -151,15 +155,15 @@ func (q *sequence) settle() {
 	}
 }
 
-// ErrAbandoned matches the error of a change whose context has ended, and which a chunkserver may still
-// apply within LateWriteMax.
+// ErrAbandoned matches the error of a change whose context has ended or whose Ref has expired, and which
+// a chunkserver may still apply within LateWriteMax.
 var ErrAbandoned = errors.New("the write may still be applied")
 
 // lateWrites notes whether any piece of a change may still be applied.
 type lateWrites struct{ possible atomic.Bool }
 
 func (l *lateWrites) note(ctx context.Context, q *sequence, err error) {
-	if err != nil && q.maybe && ctx.Err() != nil {
+	if err != nil && (q.maybe && ctx.Err() != nil || errors.Is(err, errExpired) && q.mayArrive()) {
 		l.possible.Store(true)
 	}
 }

@@ -84,3 +84,18 @@ func TestARefusalIsFinalOnlyWhenNoEarlierAttemptCanArrive(t *testing.T) {
 		}
 	}
 }
+
+// I-7
+func TestAnUnansweredWriteWhoseReferenceExpiresIsAbandoned(t *testing.T) {
+	t.Parallel()
+	for first, want := range map[ashlar.Kind]bool{ashlar.Overloaded: false, ashlar.Unreachable: true} {
+		f, clk, o := newFakes(t, 1, 1), &advancedClock{Clock: clock.Real}, ref(testChunk)
+		o.Expires = clk.Now().Add(time.Hour)
+		expire := func(wire.Message) error { clk.offset.Store(int64(time.Hour)); return first }
+		f.nodes[0].fail.Store(&expire)
+		err := f.storeWith(t, Options{Clock: clk}).WriteAt(t.Context(), o, make([]byte, 1), 0, 0)
+		if !errors.Is(err, ashlar.WrongGeneration) || errors.Is(err, ErrAbandoned) != want {
+			t.Errorf("after %v: %v", first, err)
+		}
+	}
+}
