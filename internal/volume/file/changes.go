@@ -17,7 +17,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 		e := new(wire.Entry)
 		err := fs.Do(ctx, cred, m, e)
 		if m.Valid&wire.SetSize != 0 {
-			err = fs.guardLateTruncation(ctx, m.Inode, err)
+			err = fs.truncations.guard(ctx, m.Inode, err)
 		}
 		return e, err
 	}

@@ -102,7 +102,7 @@ func (h *Handle) CloneFrom(ctx context.Context, src *Handle, srcOff, off, n uint
 		return err
 	}
 	defer h.i.standStill(src.i)()
-	if err := cmp.Or(h.i.awaitTruncation(ctx), src.i.awaitTruncation(ctx)); err != nil {
+	if err := cmp.Or(h.i.fs.truncations.await(ctx, h.i.id), src.i.fs.truncations.await(ctx, src.i.id)); err != nil {
 		return err
 	}
 	size := src.Attr().Size

@@ -106,7 +106,7 @@ type FS struct {
 
 	clientBuffers *fair.Pool[ashlar.SessionID] // replaces dirty for the clients of a gateway
 
-	truncations sync.Map // a channel for each inode, open or not: see lateTruncation
+	truncations lateTruncations
 
 	unsynced    unsyncedFiles
 	powerLosses atomic.Uint32 // see Handle.PowerLosses
@@ -131,7 +131,7 @@ func New(o Options) *FS {
 	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax), clientBuffers: newClientBuffers()}
 	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}
-	fs.behind.fs, fs.grants.fs = fs, fs
+	fs.behind.fs, fs.grants.fs, fs.truncations.fs = fs, fs, fs
 	fs.unsynced = unsyncedFiles{fs: fs, m: map[ashlar.Inode]*unsyncedFile{}, lost: map[ashlar.Inode]error{}}
 	fs.nextTerm()
 	t := names.Options{

@@ -81,7 +81,7 @@ func (i *inode) open(ctx context.Context, cred ashlar.Cred, flags Flags) error {
 	m := &wire.Open{Inode: i.id, Write: flags&Write != 0, Truncate: flags&Truncate != 0}
 	if m.Truncate {
 		return i.truncate(ctx, 0, func() (*wire.Entry, error) {
-			return e, i.fs.guardLateTruncation(ctx, i.id, i.fs.openAtLeader(ctx, i, cred, m, e))
+			return e, i.fs.truncations.guard(ctx, i.id, i.fs.openAtLeader(ctx, i, cred, m, e))
 		})
 	}
 	if err := i.fs.openAtLeader(ctx, i, cred, m, e); err != nil {
@@ -227,7 +227,7 @@ func (h *Handle) WriteAt(ctx context.Context, p []byte, off uint64) error {
 // WritesAtOnce tells whether n bytes can, as it seems, be written without waiting for anybody.
 func (h *Handle) WritesAtOnce(n int) bool {
 	i := h.i
-	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != ashlar.LeaseExclusive || i.patches.any() || i.lateTruncation() != nil {
+	if h.flags&(Through|Direct) != 0 || i.fs.Holds(i.id) != ashlar.LeaseExclusive || i.patches.any() || i.fs.truncations.pending(i.id) != nil {
 		return false
 	}
 	i.mu.Lock()

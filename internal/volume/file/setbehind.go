@@ -59,7 +59,7 @@ func (fs *FS) keepSize(cred *ashlar.Cred, i *inode, m *wire.SetAttr) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	privileged := i.known.attr.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0 || i.known.attr.Flags&ashlar.HasCapability != 0 // who writes may take that away
-	if fs.term.Load() != t || i.size() != m.Size || i.unsaved.torn || privileged || i.lateTruncation() != nil {
+	if fs.term.Load() != t || i.size() != m.Size || i.unsaved.torn || privileged || fs.truncations.pending(i.id) != nil {
 		return false
 	}
 	i.unsaved.wrote(0, i.stamp())

@@ -10,26 +10,32 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// guardLateTruncation returns the error of a request that sets a file's size. If the request may
+// lateTruncations tracks the abandoned truncations whose outcome is unknown.
+type lateTruncations struct {
+	fs    *FS
+	known sync.Map // a channel for each inode, open or not: see pending
+}
+
+// guard returns the error of a request that sets a file's size. If the request may
 // still take effect, later changes of the file wait until its outcome is known (I-7).
-func (fs *FS) guardLateTruncation(ctx context.Context, ino ashlar.Inode, err error) error {
+func (t *lateTruncations) guard(ctx context.Context, ino ashlar.Inode, err error) error {
 	if err == nil || !names.Unsure(ctx, err) {
 		return err
 	}
 	known := make(chan struct{})
-	fs.truncations.Store(ino, known)
-	fs.work.Go(func() {
-		fs.resolveTruncation(ino)
-		fs.truncations.CompareAndDelete(ino, known)
+	t.known.Store(ino, known)
+	t.fs.work.Go(func() {
+		t.resolve(ino)
+		t.known.CompareAndDelete(ino, known)
 		close(known)
 	})
 	return err
 }
 
-// resolveTruncation reads a file's attributes until no cut is pending. The leader evaluates this
+// resolve reads a file's attributes until no cut is pending. The leader evaluates this
 // request in order with all changes, and begins no abandoned truncation afterwards.
-func (fs *FS) resolveTruncation(ino ashlar.Inode) {
-	ctx := fs.work.Base
+func (t *lateTruncations) resolve(ino ashlar.Inode) {
+	fs, ctx := t.fs, t.fs.work.Base
 	for pause := background.NewBackoff(); ; {
 		var e wire.Entry
 		err := fs.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAttr{Inode: ino}, &e)
@@ -44,18 +50,18 @@ func (fs *FS) resolveTruncation(ino ashlar.Inode) {
 	}
 }
 
-// lateTruncation returns a channel that is closed when the outcome of the file's abandoned
+// pending returns a channel that is closed when the outcome of the file's abandoned
 // truncation is known, or nil if there is no such truncation.
-func (i *inode) lateTruncation() <-chan struct{} {
-	v, _ := i.fs.truncations.Load(i.id)
+func (t *lateTruncations) pending(ino ashlar.Inode) <-chan struct{} {
+	v, _ := t.known.Load(ino)
 	known, _ := v.(chan struct{})
 	return known
 }
 
-// awaitTruncation waits for the outcome of an abandoned truncation.
-func (i *inode) awaitTruncation(ctx context.Context) error {
-	for known := i.lateTruncation(); known != nil; known = i.lateTruncation() {
-		if err := i.fs.work.WaitAtMost(ctx, known, -1); err != nil {
+// await waits for the outcome of an abandoned truncation.
+func (t *lateTruncations) await(ctx context.Context, ino ashlar.Inode) error {
+	for known := t.pending(ino); known != nil; known = t.pending(ino) {
+		if err := t.fs.work.WaitAtMost(ctx, known, -1); err != nil {
 			return err
 		}
 	}
@@ -63,18 +69,22 @@ func (i *inode) awaitTruncation(ctx context.Context) error {
 }
 
 // lockIO locks io exclusively, at a time when no abandoned truncation can take effect.
-func (i *inode) lockIO(ctx context.Context) error { return i.lockAfterTruncation(ctx, &i.io) }
+func (i *inode) lockIO(ctx context.Context) error {
+	return i.fs.truncations.lockAfter(ctx, i.id, &i.io)
+}
 
 // shareIO is lockIO for a shared lock.
-func (i *inode) shareIO(ctx context.Context) error { return i.lockAfterTruncation(ctx, i.io.RLocker()) }
+func (i *inode) shareIO(ctx context.Context) error {
+	return i.fs.truncations.lockAfter(ctx, i.id, i.io.RLocker())
+}
 
-func (i *inode) lockAfterTruncation(ctx context.Context, l sync.Locker) error {
+func (t *lateTruncations) lockAfter(ctx context.Context, ino ashlar.Inode, l sync.Locker) error {
 	for {
-		if l.Lock(); i.lateTruncation() == nil {
+		if l.Lock(); t.pending(ino) == nil {
 			return nil
 		}
 		l.Unlock() // a caller with an earlier deadline must not wait for the lock meanwhile
-		if err := i.awaitTruncation(ctx); err != nil {
+		if err := t.await(ctx, ino); err != nil {
 			return err
 		}
 	}
