@@ -58,7 +58,8 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wir
 // makeFreezes is makeCut for freezes that begin and end together. After an error, continueCuts ends them.
 func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
-		if l.leasing.BeforeFreezes(o, needs) != nil { // a lease was granted after the evaluation
+		// Since the evaluation, a lease may have been granted, or the client may have abandoned o.
+		if l.leasing.BeforeFreezes(o, needs) != nil || l.superseded(o) {
 			return nil, "", ashlar.E("begin snapshots", ashlar.Busy, "", nil)
 		}
 		for _, n := range needs {

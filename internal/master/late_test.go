@@ -148,3 +148,34 @@ func TestTheCutOfAnAbandonedOperationDoesNotRemoveLaterWrites(t *testing.T) {
 		})
 	}
 }
+
+// I-7
+func TestAnAbandonedGroupSnapshotDoesNotBegin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		conn, l := c.dial("client"), c.leader().master.lead.Load()
+		var v wire.VolumeReply
+		c.do(conn, &wire.SetVolume{Name: ashlar.ImageVolume(namespace.DefaultPool), Mode: 0o755}, &v)
+		e := c.makeFile(conn, v.Root, "image")
+		c.do(conn, &wire.Commit{Inode: e.Attr.Inode, Layer: e.Object.Layer, Gen: e.Object.Gen, Size: 100}, e)
+		o := &wire.Operation{Session: conn.Session(), Generation: 1, Seq: 20, Lowest: 20, Cred: root}
+		o.Body = &wire.CloneTogether{List: []wire.Clone{{Source: e.Attr.Inode, Parent: v.Root, Name: "clone"}}}
+		_, err := l.do(c.ctx(), l.request(o))
+		need, ok := errors.AsType[*namespace.NeedFreezes](err)
+		if !ok {
+			t.Fatalf("the operation needs no freezes: %v", err)
+		}
+		lookup := &wire.Operation{Session: conn.Session(), Generation: 1, Lowest: 21, Cred: root, Body: &wire.Lookup{Parent: v.Root, Name: "clone"}}
+		if _, err := l.evaluated(c.ctx(), lookup); !errors.Is(err, ashlar.NotExist) {
+			t.Fatal(err)
+		}
+		if err := l.freezeTogether(c.ctx(), need.List, o); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.evaluated(c.ctx(), lookup); !errors.Is(err, ashlar.NotExist) {
+			t.Errorf("the lookup of the abandoned clone returned %v", err)
+		}
+	})
+}
