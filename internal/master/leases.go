@@ -93,6 +93,9 @@ func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, er
 func (l *lead) returnLeases(o *wire.Operation) (wire.Message, error) {
 	m := o.Body.(*wire.ReturnLeases)
 	err := l.admitted(o, func() {
+		s := l.sessions[o.Session]
+		s.lowest = max(s.lowest, o.Lowest) // no abandoned change may follow the next holder's writes (I-7)
+
 		for _, h := range m.Leases { // before the lease that stood for it is gone
 			if h.Open {
 				l.opens.add(o.Session, h.Inode)
