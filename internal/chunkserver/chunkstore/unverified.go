@@ -1,6 +1,9 @@
 package chunkstore
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
 
 // A disk is unclean when it is opened after a power loss, after a failed write, or as a
 // snapshot that was taken while it was open. Each of its groups may then lack acknowledged
@@ -27,5 +30,16 @@ func (d *Disk) Unverified(g ashlar.PGID) bool { return d.IsSuspect(unverifiedKey
 // SetVerified durably records that a group is no longer unverified, and which of its chunks were verified.
 func (d *Disk) SetVerified(g ashlar.PGID) error {
 	d.dropSuspects(unverifiedKey(g))
+	return d.marks.j.waitAll()
+}
+
+// MarkSuspect durably makes all data of some chunks suspect, but not torn. They need not exist.
+func (d *Disk) MarkSuspect(g ashlar.PGID, chunks []wire.ChunkKey) error {
+	for _, c := range chunks {
+		k := Key{g, c.Layer, c.Index}
+		if s, _ := d.marks.suspicion(k); s.data != allExtents {
+			d.marks.suspect(k, suspicion{data: allExtents})
+		}
+	}
 	return d.marks.j.waitAll()
 }
