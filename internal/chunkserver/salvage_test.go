@@ -65,6 +65,21 @@ func TestASalvageTakesAnOutdatedVersionOnlyWhenAllDisksHaveAnswered(t *testing.T
 	})
 }
 
+func TestASalvageReportsTheTotalOfSeparateRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := loseNewerVersion(t, 2)
+		c.mustWrite(1, 5, 0, 5*4096, pattern(4096, 3))
+		c.rejoin(1, 2)
+		got, highest := c.salvage(5), uint32(0)
+		for _, m := range c.health().ambiguous {
+			highest = max(highest, m.Blocks)
+		}
+		if got.Blocks != 15 || highest != 15 {
+			t.Errorf("%d blocks were salvaged and %d are listed, want 15", got.Blocks, highest)
+		}
+	})
+}
+
 func TestASalvageFindsTheBytesOfAReplacedReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, old := loseNewerVersion(t, 3)

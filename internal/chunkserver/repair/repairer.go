@@ -77,6 +77,8 @@ type Repairer struct {
 
 	Counts
 	silent map[ashlar.DiskID]error // replicas that are not asked again
+	// ambiguous counts the accepted blocks. A report has a chunk's total, because the masters keep only the highest.
+	ambiguous map[chunkstore.Key]int
 }
 
 // Counts are the blocks that a Repairer has dealt with. A header counts as one block.

@@ -249,7 +249,7 @@ func (s *search) store(ctx context.Context) error {
 		return err
 	}
 	if n := s.count(Ambiguous); n > 0 {
-		if err := r.Cluster.ReportAmbiguous(ctx, k, s.own.Origin, n); err != nil {
+		if err := r.Cluster.ReportAmbiguous(ctx, k, s.own.Origin, r.ambiguous[k]+n); err != nil {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), err)
 		}
 	}
@@ -277,6 +277,10 @@ func (s *search) store(ctx context.Context) error {
 	r.Damaged += uint64(len(s.choices))
 	r.Repaired += uint64(len(s.choices) - left)
 	r.Accepted += uint64(s.count(Torn) + s.count(Ambiguous))
+	if r.ambiguous == nil {
+		r.ambiguous = map[chunkstore.Key]int{}
+	}
+	r.ambiguous[k] += s.count(Ambiguous)
 	for i, e := range s.evidence {
 		for j, c := range e.Copies {
 			needed := unstored
