@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -33,9 +35,8 @@ type restart struct {
 // awaitPeers lets the registration of a restarted chunkserver wait until each
 // of those that are in-sync beside it is heard of under this leader, or is
 // lost, or waits here as well.
-func (l *lead) awaitPeers(ctx context.Context, q *wire.Register) (end func(), err error) {
+func (l *lead) awaitPeers(ctx context.Context, q *wire.Register, n *placement.Node) (end func(), err error) {
 	end = func() {}
-	n := l.restarted(q)
 	if n == nil {
 		return end, nil
 	}
@@ -73,6 +74,22 @@ func (l *lead) restarted(q *wire.Register) *placement.Node {
 		}
 	}
 	return nil
+}
+
+// confirmSender checks that a registration that would replace n comes from a running process. A delayed
+// registration of an earlier process does not prove that n has stopped serving (I-6).
+func (l *lead) confirmSender(ctx context.Context, sender *rpc.Peer, n *placement.Node) error {
+	if n == nil || sender.Local || sender.Incarnation == n.Process { // Predates orders the attempts of one process
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proveAsk)
+	defer cancel()
+	running, err := l.m.cfg.RPC.Identify(ctx, n.Addr)
+	if err == nil && running == sender.Incarnation {
+		return nil
+	}
+	return ashlar.E("register", ashlar.Busy, n.Name,
+		fmt.Errorf("the leader cannot reach this process at %s; the node joins when its previous registration expires", n.Addr))
 }
 
 // anyUnheard is unheard for all that wait: they go together.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -142,4 +143,29 @@ func TestTheLeaderReachesAChunkserverAsSoonAsItHasRegisteredAgain(t *testing.T) 
 			t.Fatal(err)
 		}
 	})
+}
+
+// The open counts of the disks do not show that these registrations are older. I-6
+func TestADelayedRegistrationOfAnEarlierProcessIsRefused(t *testing.T) {
+	for name, disk := range map[string]wire.DiskInfo{
+		"no common disk":    {UUID: wire.UUID{9}, Owner: 1},
+		"before a rollback": {UUID: wire.UUID{1}, Owner: 7},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, func(cfg *Config) { cfg.Dead = time.Hour })
+				c.startAll()
+				running := c.fakeServer("s1", 2, 1)
+				id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "s1", Incarnation: 7, Secret: testSecret}
+				earlier := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
+				defer earlier.Close()
+				q := &wire.Register{Name: "s1", UUID: wire.UUID{'s', '1'}, Addr: running.addr, Incarnation: 7, Process: 7, Disks: []wire.DiskInfo{disk}}
+				if err := earlier.Call(c.ctx(), c.addrs()[0], q, new(wire.RegisterReply)); ashlar.KindOf(err) != ashlar.Busy {
+					t.Fatalf("got %v, want a refusal", err)
+				}
+				running.stop()
+				c.fakeServerAt("s1", running.addr, 7, disk.UUID[0]) // a real restart does not wait
+			})
+		})
+	}
 }

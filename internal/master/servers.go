@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -102,7 +103,11 @@ func (l *lead) Chunkserver(id ashlar.SessionID) (ashlar.NodeID, error) {
 func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Register)
 	l.m.cfg.RPC.ResetBackoff(q.Addr) // otherwise a node that has just restarted would still seem to be down
-	registered, err := l.awaitPeers(ctx, q)
+	previous := l.restarted(q)
+	if err := l.confirmSender(ctx, r.Peer, previous); err != nil {
+		return nil, err
+	}
+	registered, err := l.awaitPeers(ctx, q, previous)
 	defer registered()
 	if err != nil {
 		return nil, err
@@ -120,6 +125,9 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		var err error
 		if over, err = l.loseRestarted(tx, env.Now); err == nil {
 			got, err = placement.Register(tx, env.Now, open, q)
+		}
+		if err == nil && got.Replaced != 0 && (previous == nil || got.Replaced != previous.Session) { // I-6
+			err = ashlar.E("register", ashlar.Busy, q.Name, errors.New("another registration of this node has overtaken this one"))
 		}
 		if err == nil && got.Replaced != 0 {
 			err = session.Close(tx, got.Replaced)

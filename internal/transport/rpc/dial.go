@@ -15,6 +15,16 @@ import (
 var errNoTLS = ashlar.E("handshake", ashlar.Unreachable, "",
 	errors.New("the server does not support TLS; either it is not an Ashlar node, or it runs an older release and must be upgraded"))
 
+// Identify returns the process that listens at addr now, by a new handshake.
+func (c *Client) Identify(ctx context.Context, addr string) (ashlar.Incarnation, error) {
+	conn, err := c.dial(ctx, addr, classControl)
+	if err != nil {
+		return 0, err
+	}
+	_ = conn.conn.Close() // it has carried no request
+	return conn.peer.Incarnation, nil
+}
+
 // dial makes a connection, which nobody reads or writes yet.
 func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, error) {
 	for {
