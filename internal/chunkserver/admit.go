@@ -184,7 +184,7 @@ func (l *incarnation) admit(ctx context.Context, r *rpc.Request, a *wire.Address
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitWait)
 	defer cancel()
-	return l.await(ctx, a.Group, a.Epoch)
+	return l.await(ctx, a.Group, a.Epoch, r.Msg)
 }
 
 // primary returns the replica here that is the primary of a group, or else any.
@@ -237,8 +237,8 @@ func (l *incarnation) left(g ashlar.PGID, e ashlar.Epoch) bool {
 	return e > firstEpoch || l.gone[g]
 }
 
-// await waits until a group is served here in an epoch.
-func (l *incarnation) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*replica, error) {
+// await waits until a group is served here in an epoch. A postponed recovery admits some requests earlier.
+func (l *incarnation) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, request wire.Message) (*replica, error) {
 	for {
 		l.mu.RLock()
 		news := l.news
@@ -251,11 +251,14 @@ func (l *incarnation) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) 
 		if t != nil {
 			t.mu.Lock()
 			var err error
-			err, own = t.readyLocked(e), t.news
+			err, own = t.postponed.admits(e, request), t.news
 			ahead := e > t.sm.Epoch()
 			t.mu.Unlock()
 			if err == nil {
 				return t, nil
+			}
+			if errors.Is(err, errPostponed) {
+				return nil, err
 			}
 			if !errors.Is(err, ashlar.NotReady) {
 				return nil, ashlar.E("request", ashlar.KindOf(err), fmt.Sprintf("pg %d", g), nil)

@@ -48,7 +48,7 @@ func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
 		defer cancel()
 		answer := make(chan error, 1)
 		if !l.spawn(func() {
-			_, err := l.await(ctx, 1, next)
+			_, err := l.await(ctx, 1, next, nil)
 			answer <- err
 		}) {
 			t.Fatal("the life is over")

@@ -31,6 +31,11 @@ type order struct {
 // follow has the member or the primary that an order is for carry it out, as long as the
 // incarnation goes on.
 func (s *Server) follow(ctx context.Context, o order, member func(*replica) error, primary func(context.Context, *replica) (wire.Message, error)) (wire.Message, error) {
+	return s.followRequest(ctx, nil, o, member, primary)
+}
+
+// followRequest is follow for a request that a postponed recovery may admit.
+func (s *Server) followRequest(ctx context.Context, request wire.Message, o order, member func(*replica) error, primary func(context.Context, *replica) (wire.Message, error)) (wire.Message, error) {
 	l, err := s.current()
 	if err != nil {
 		return nil, err
@@ -45,7 +50,7 @@ func (s *Server) follow(ctx context.Context, o order, member func(*replica) erro
 	}
 	ctx, cancel := l.within(ctx)
 	defer cancel()
-	t, err := l.ordered(ctx, o.group, o.epoch, o.term)
+	t, err := l.ordered(ctx, o.group, o.epoch, o.term, request)
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +222,7 @@ func deposed(term uint64) error {
 
 // ordered returns the replica that is the primary of a group in an epoch, for a
 // request of the masters of a term. They may be ahead of the watch.
-func (l *incarnation) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term uint64) (*replica, error) {
+func (l *incarnation) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term uint64, request wire.Message) (*replica, error) {
 	if !l.s.heardTerm(term) {
 		return nil, deposed(term)
 	}
@@ -226,7 +231,7 @@ func (l *incarnation) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitWait)
 	defer cancel()
-	return l.await(ctx, g, e)
+	return l.await(ctx, g, e, request)
 }
 
 // onAll runs a change here and on every member, with the writes and reads that spans

@@ -28,7 +28,7 @@ type deletedLayer struct {
 func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.DeleteLayers)
 	remove := func(t *replica) error { return t.deleteLayers(m.Layers) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *replica) (wire.Message, error) {
+	return s.followRequest(ctx, m, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *replica) (wire.Message, error) {
 		if err := t.roomForDeleted(m.Layers); err != nil {
 			return nil, err
 		}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // runOnFullDisks runs a script of scriptedFile's steps and of the following ones. It then frees space, and
@@ -37,6 +39,32 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 				setCapacity(1)
 			case "squeeze": // only a little of the reserve is left
 				setCapacity(testReserve / 4)
+			case "pinch": // the first of the chunk's two ranges fits
+				u, _ := n.fs.Usage("disk")
+				n.fs.SetCapacity(u.Total - u.Free + testReserve/4 + 256<<10)
+			case "extend":
+				more := pattern(512<<10, 7)
+				f.mustWrite(1, f.top, 0, uint32(len(f.want)), more)
+				f.mustSync(f.top)
+				f.want = append(f.want, more...)
+			case "free":
+				setCapacity(0)
+			case "writable":
+				f.eventually("a write succeeds", func() bool { return f.write(1, 7, 0, 0, pattern(4096, 1)) == nil })
+			case "readonly":
+				wantKind(t, f.write(1, f.top, 0, 0, pattern(4096, 1)), ashlar.NoSpace)
+			case "seek":
+				var runs wire.RunsReply
+				g := f.groupNow(1)
+				if err := f.once(1, &wire.Runs{Address: f.address(&g, f.top, 0), Len: 4096}, &runs); err != nil || len(runs.Starts) == 0 {
+					t.Fatalf("the data counts as a hole: %v", err)
+				}
+			case "other":
+				f.mustWrite(1, 8, 0, 0, pattern(4096, 1))
+				f.mustSync(8)
+			case "delete":
+				f.leader.locked(func() { f.leader.health.deleted = []ashlar.LayerID{8} })
+				f.remove(8)
 			case "age": // the catalog becomes durable
 				<-time.After(2 * time.Second)
 			case "outage":
@@ -67,6 +95,11 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 		}
 		setCapacity(0)
 		f.eventually("in sync again", func() bool { return f.inSync(1) == 2 })
+		for _, n := range f.nodes {
+			if n.cs.disks[0].store.Has(chunkstore.Key{Group: 1, Layer: 8}) {
+				t.Errorf("%s has the deleted layer", n.name)
+			}
+		}
 		f.readEverywhere()
 		f.wantStored(f.top, f.want, 0)
 	})
@@ -101,7 +134,22 @@ func TestAFullPrimaryReadsDamagedBlocksFromAnotherReplica(t *testing.T) {
 
 // The power fails before the catalog lists the chunk. I-11, I-15
 func TestAFullPrimaryDoesNotServeALostChunkAsZeros(t *testing.T) {
-	runOnFullDisks(t, 5, "outage file fill boot unreadable")
+	runOnFullDisksInEachLayer(t, "outage * boot check seek restart check", "file fill", "file squeeze")
+	runOnFullDisks(t, 5, "outage file fill boot check stop1 unreadable recovered free writable unreadable start1")
+}
+
+// I-15
+func TestARecoveryCompletesAChunkThatFilledTheDisk(t *testing.T) {
+	runOnFullDisks(t, 5, "extend outage file pinch boot check restart check")
+}
+
+// I-16, I-17
+func TestAFullPrimaryServesReadsAndDeletionsAfterAPowerLoss(t *testing.T) {
+	for _, start := range []string{"other", "other age"} {
+		runOnFullDisksInEachLayer(t, start+" outage * fill boot check delete outage boot check", "file")
+		runOnFullDisks(t, 5, start+" outage file fill boot check readonly delete")
+		runOnFullDisks(t, 8, start+" outage file fill boot check delete") // it deletes the lost chunk
+	}
 }
 
 // I-15

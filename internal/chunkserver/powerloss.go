@@ -61,7 +61,7 @@ func (p *powerLoss) missedNoSync(d ashlar.DiskID, lastInSync ashlar.Epoch) bool 
 //
 // An unverified primary keeps the epoch of its power loss as its last in-sync epoch until it has
 // recovered. If the recovery is interrupted, the next one needs that epoch to tell which replicas are
-// current (I-16). The group serves no request meanwhile.
+// current (I-16). The group accepts no write meanwhile.
 type epochRecorder struct {
 	mu    sync.Mutex
 	d     *disk

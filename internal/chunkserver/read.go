@@ -46,6 +46,12 @@ func (s *Server) handleRead(ctx context.Context, r *rpc.Request) (wire.Message, 
 // read reads under a shared span, so that it waits for writes in flight
 // (I-5), and repairs what it finds damaged.
 func (t *replica) read(ctx context.Context, m *wire.Read, buf []byte) (sums []uint32, zero bool, err error) {
+	if p := &t.postponed; p.active(m.Epoch) && p.affects(chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}) {
+		if sums, err = readUnrepaired(ctx, t, m, buf[:m.Len]); err != nil {
+			return nil, false, err
+		}
+		return sums, false, t.tells(&m.Address)
+	}
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, true)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
 		return nil, false, err
@@ -126,7 +132,9 @@ func readUnrepaired(ctx context.Context, t *replica, m *wire.Read, buf []byte) (
 		return nil, err
 	}
 	k := chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}
-	read := func() error { return t.repairer(m.Epoch).ReadUnrepaired(t.job(t.d.number(), m.Epoch), k, m.Off, buf) }
+	read := func() error {
+		return t.postponed.read(t.job(t.d.number(), m.Epoch), t.repairer(m.Epoch), k, m.Off, buf)
+	}
 	if err := t.guarded(m.Epoch, read); err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -51,10 +52,19 @@ func (v *recovery) run() {
 			break
 		}
 		t.l.health.noteFailure(t.group, err)
+		postponed := errors.Is(err, errPostponed)
+		if postponed && t.postponed.active(v.epoch) {
+			t.l.s.sleep(ctx, fullFor)
+			continue
+		}
+		if postponed {
+			t.postponed.begin(v.epoch)
+		}
 		t.l.s.log.Warn("cannot verify the chunks that may have lost unsynced writes; retrying", "group", t.group, "err", err)
 	}
 	t.mu.Lock()
 	t.recovered = true
+	t.postponed.epoch.Store(0)
 	t.mu.Unlock()
 	t.changed()
 	v.start()
@@ -78,9 +88,12 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	mustRetry := func(err error) bool { // a hole that a full disk could not fill would read as zeros (I-15)
 		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace))
 	}
+	var answered []ashlar.DiskID
 	for _, p := range r.Peers {
 		if err := v.fillHoles(ctx, r, p.Disk); mustRetry(err) {
 			return err
+		} else if err == nil {
+			answered = append(answered, p.Disk)
 		}
 	}
 	for _, p := range r.Peers {
@@ -88,18 +101,31 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 			return err
 		}
 	}
-	// A disk without space even for the records must wait. After a restart, no replica would count as current (I-16).
 	r.RecordIfFull = true
+	full := false
 	for _, k := range t.d.store.Suspect(t.group) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		// A chunk whose records cannot be read stays suspect.
-		if err := unlessDamage(t.guarded(e, func() error { return v.verify(ctx, r, t.key(k)) })); err != nil {
+		err := v.change(ctx, t.key(k), func() error { return v.verify(ctx, r, t.key(k), answered) })
+		if errors.Is(err, ashlar.NoSpace) {
+			full = true
+		} else if unlessDamage(err) != nil { // a chunk whose records cannot be read stays suspect
 			return err
 		}
 	}
+	if full {
+		return errPostponed
+	}
 	return t.guarded(e, func() error { return t.epochs.recovered(e) })
+}
+
+// change runs f, which changes a chunk. Requests can compete with it only in a postponed recovery.
+func (v *recovery) change(ctx context.Context, k chunkstore.Key, f func() error) error {
+	if v.t.postponed.active(v.epoch) {
+		return v.t.withChunk(ctx, k, v.epoch, f)
+	}
+	return v.t.guarded(v.epoch, f)
 }
 
 // fillHoles copies the blocks that only another replica has. The catalog may lack the last second, so a
@@ -116,20 +142,39 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 	if err != nil {
 		return err
 	}
-	for _, ck := range append(keys, store.Suspect(t.group)...) {
-		k := t.key(ck)
-		holes, err := store.Holes(k)
-		if store.Has(k) {
-			holes = intersect(holes, store.SuspectRanges(k))
-		}
-		if err == nil {
-			err = t.guarded(v.epoch, func() error { return r.FillHoles(ctx, k, m, holes) })
-		}
-		if unlessDamage(err) != nil { // damage is repaired when the chunk is verified
+	deleted := t.postponed.deletedLayers(ctx, r.Cluster, keys)
+	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] || t.gateHole(k.Layer) != nil })
+	// Otherwise the next attempt would take a partly copied chunk for complete (I-15).
+	if err := t.guarded(v.epoch, func() error { return store.MarkSuspect(t.group, keys) }); err != nil {
+		return err
+	}
+	for _, k := range store.Suspect(t.group) {
+		if deleted[k.Layer] {
+			t.postponed.removeSource(t.key(k), m)
+		} else if err := v.change(ctx, t.key(k), func() error { return v.fillChunk(ctx, r, t.key(k), m) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// fillChunk fills the suspect holes of one chunk, or postpones that if the disk is full.
+func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID) error {
+	t, store := v.t, v.t.d.store
+	holes, err := store.Holes(k)
+	if store.Has(k) {
+		holes = intersect(holes, store.SuspectRanges(k))
+	}
+	if err == nil && t.gateHole(k.Layer) == nil {
+		err = r.FillHoles(ctx, k, m, holes)
+	}
+	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
+		return nil
+	}
+	if err = unlessDamage(err); err == nil { // damage is repaired when the chunk is verified
+		t.postponed.removeSource(k, m)
+	}
+	return err
 }
 
 // rescue finds the chunks that a rebuilt catalog lacks, before a client takes them for holes.
@@ -141,7 +186,12 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
 		return err
 	}
-	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m) })
+	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (skip bool, err error) {
+		if t.postponed.sources(k) != nil {
+			return true, nil
+		}
+		return r.MissedTruncation(ctx, k, m)
+	})
 }
 
 // findUpToDate records the replicas that have missed no change. The masters forget them at the next one.
@@ -157,8 +207,14 @@ func (v *recovery) findUpToDate(ctx context.Context) error {
 	return t.guarded(v.epoch, func() error { return t.d.store.AddUpToDate(t.group, found.Disks, v.epoch) })
 }
 
-func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {
+func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key, answered []ashlar.DiskID) error {
 	store := v.t.d.store
+	if err := v.t.postponed.recordUnfilled(v.epoch, k, answered); err != nil {
+		return err
+	}
+	if v.t.postponed.affects(k) {
+		return errPostponed
+	}
 	var written []chunkstore.Region
 	if err := r.Do(ctx, func() (err error) { written, err = store.ChangedRegions(k, 0); return err }); err != nil {
 		return err

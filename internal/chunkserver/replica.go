@@ -25,6 +25,7 @@ type replica struct {
 	listed atomic.Bool // the masters list this member
 
 	epochs    epochRecorder
+	postponed postponedRecovery
 	powerLoss *powerLoss // as of the time when the replica was made
 	// orderMissed says that an offline member has missed a truncation or merge since the replica was made.
 	orderMissed atomic.Bool
@@ -108,6 +109,7 @@ func newReplica(l *incarnation, d *disk, k replicaKey) *replica {
 	t.merger.t = t
 	t.epochs.d, t.epochs.group = d, k.group
 	t.before, t.powerLoss = lastActiveEpoch(d.store, k), newPowerLoss(d.store, k)
+	t.postponed.init(t)
 	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
 	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
 	o.Horizons, o.Amnesia = d.slots.forgotten()

@@ -91,6 +91,11 @@ func rescueListed(ctx context.Context, t *replica, r *repair.Repairer, member as
 // withoutDeletedLayers leaves out the chunks of layers whose deletion the masters have recorded, unless a
 // layer still lies over them here.
 func withoutDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) ([]wire.ChunkKey, error) {
+	deleted, err := findDeletedLayers(ctx, t, cluster, keys)
+	return slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] }), err
+}
+
+func findDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) (map[ashlar.LayerID]bool, error) {
 	var layers []ashlar.LayerID
 	for _, k := range keys {
 		layers = append(layers, k.Layer)
@@ -105,5 +110,5 @@ func withoutDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluste
 			deleted[l] = !t.d.store.HasOver(t.group, l)
 		}
 	}
-	return slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] }), nil
+	return deleted, nil
 }

@@ -46,7 +46,9 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 	k := chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}
 	var regions []chunkstore.Region
 	var err error
-	if m.Than != 0 {
+	if p := &t.postponed; p.active(m.Epoch) && (p.affectsFrom(m.Layer, m.Chunk) || p.affectsFrom(m.Than, m.Chunk)) {
+		regions = []chunkstore.Region{{Off: m.Off, Len: m.Len}} // the client must not skip an unfilled hole (I-15)
+	} else if m.Than != 0 {
 		regions, err = t.d.store.Changed(k, m.Than, m.Off, m.Len)
 	} else {
 		regions, err = t.d.store.Runs(k, m.Off, m.Len)

@@ -1,0 +1,226 @@
+package chunkserver
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+var errPostponed = ashlar.E("restore lost writes", ashlar.NoSpace, "",
+	errors.New("the primary's disk is full, so the placement group serves only reads and deletions; free some space on that disk"))
+
+// postponedRecovery lets a primary serve reads and deletions while its disk has no space to restore lost
+// data (I-17). The replica stays unverified, and no chunk gets new content. The other replicas therefore
+// stay current, and a restart can repeat the recovery (I-16).
+type postponedRecovery struct {
+	t     *replica
+	epoch atomic.Uint64 // in which the primary serves in this way, or 0
+	// repeated says that a recovery of an earlier incarnation has not finished.
+	repeated bool
+
+	mu sync.Mutex
+	// unfilled has the chunks whose suspect holes have data on other replicas.
+	unfilled map[chunkstore.Key]holeSources
+}
+
+// holeSources are those replicas, with the headers of their chunks.
+type holeSources map[ashlar.DiskID]wire.LayerFile
+
+func (p *postponedRecovery) init(t *replica) {
+	p.t, p.unfilled = t, map[chunkstore.Key]holeSources{}
+	p.repeated = ashlar.Epoch(t.d.store.Generation(t.group, lossLayer)) > t.before
+}
+
+// begin starts to serve, unless the epoch is over.
+func (p *postponedRecovery) begin(e ashlar.Epoch) {
+	if p.t.enter(e) == nil {
+		p.epoch.Store(uint64(e))
+		p.t.exit()
+		p.t.changed()
+	}
+}
+
+func (p *postponedRecovery) active(e ashlar.Epoch) bool { return p.epoch.Load() == uint64(e) }
+
+// deletedLayers finds the layers of some chunks that a postponed recovery may have deleted only here. It
+// finds none if the leader does not answer. A scrub then frees the chunks that are copied back.
+func (p *postponedRecovery) deletedLayers(ctx context.Context, cluster repair.Cluster, keys []wire.ChunkKey) map[ashlar.LayerID]bool {
+	if !p.repeated && p.epoch.Load() == 0 {
+		return nil
+	}
+	deleted, _ := findDeletedLayers(ctx, p.t, cluster, keys)
+	return deleted
+}
+
+// admits is readyLocked for a request, which may be nil. t.mu must be held.
+func (p *postponedRecovery) admits(e ashlar.Epoch, request wire.Message) error {
+	err := p.t.readyLocked(e)
+	if err == nil || !p.active(e) || p.t.sm.Ready(e) != nil {
+		return err
+	}
+	switch m := request.(type) {
+	case *wire.Read, *wire.Runs, *wire.Sync, *wire.LastLoss, *wire.DeleteLayers:
+		return nil
+	case *wire.CopyRange:
+		return errPostponed
+	case *wire.Write:
+		if m.Flags&wire.WriteAllowed == 0 { // a write with a space reservation must not fail
+			return errPostponed
+		}
+	}
+	return err
+}
+
+// addSource records that a replica has data for the holes of a chunk.
+func (p *postponedRecovery) addSource(ctx context.Context, e ashlar.Epoch, k chunkstore.Key, m ashlar.DiskID) error {
+	theirs, err := p.fetch(ctx, e, k, m, 0, ashlar.BlockSize)
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.unfilled[k] == nil {
+		p.unfilled[k] = holeSources{}
+	}
+	p.unfilled[k][m] = wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}
+	return nil
+}
+
+func (p *postponedRecovery) removeSource(k chunkstore.Key, m ashlar.DiskID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if delete(p.unfilled[k], m); len(p.unfilled[k]) == 0 {
+		delete(p.unfilled, k)
+	}
+}
+
+func (p *postponedRecovery) sources(k chunkstore.Key) holeSources {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.unfilled[k])
+}
+
+// affects reports whether a chunk, or one below it, has unfilled holes.
+func (p *postponedRecovery) affects(k chunkstore.Key) bool {
+	if p.sources(k) != nil {
+		return true
+	}
+	below, layered := p.below(k)
+	return layered && p.affects(below)
+}
+
+// affectsFrom is affects for all chunks of a layer from an index on.
+func (p *postponedRecovery) affectsFrom(l ashlar.LayerID, index uint32) bool {
+	p.mu.Lock()
+	keys := slices.Collect(maps.Keys(p.unfilled))
+	p.mu.Unlock()
+	return slices.ContainsFunc(keys, func(k chunkstore.Key) bool {
+		k.Layer = l
+		return k.Index >= index && p.affects(k)
+	})
+}
+
+func (p *postponedRecovery) below(k chunkstore.Key) (chunkstore.Key, bool) {
+	s, _ := p.t.d.store.Stacked(k.Group, k.Layer)
+	k.Layer = s.Parent
+	return k, s.Parent != 0 && k.Index < s.Hidden
+}
+
+// fetch reads blocks of a chunk that another replica is known to have.
+func (p *postponedRecovery) fetch(ctx context.Context, e ashlar.Epoch, k chunkstore.Key, m ashlar.DiskID, off, n uint32) (*wire.Blocks, error) {
+	q := &wire.ReadBlocks{Disk: m, Group: k.Group, Epoch: e, Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Off: off, Len: n}
+	theirs := new(wire.Blocks)
+	if err := p.t.call(ctx, m, e, q, theirs); err != nil || theirs.ChunkSize == 0 {
+		return nil, ashlar.E("read from another replica", ashlar.NotReady, k.String(), err)
+	}
+	return theirs, chunkstore.CheckBlocks(k, theirs.List)
+}
+
+// read is Repairer.ReadUnrepaired that also returns the data of unfilled holes.
+func (p *postponedRecovery) read(ctx context.Context, r *repair.Repairer, k chunkstore.Key, off uint32, dst []byte) error {
+	if !p.active(r.Epoch) || !p.affects(k) {
+		return r.ReadUnrepaired(ctx, k, off, dst)
+	}
+	list, err := p.filled(ctx, r.Epoch, k, off, uint32(len(dst)))
+	below, layered := p.below(k)
+	clear(dst)
+	for i := 0; i < len(list) && err == nil; i++ {
+		switch at, b := i*ashlar.BlockSize, &list[i]; {
+		case b.State == chunkstore.Lost:
+			err = errPostponed
+		case b.State == chunkstore.Data:
+			copy(dst[at:], b.Data)
+		case b.State == chunkstore.Absent && layered:
+			err = p.read(ctx, r, below, off+uint32(at), dst[at:][:ashlar.BlockSize])
+		}
+	}
+	return err
+}
+
+// filled returns blocks as they will be once the holes are filled. It fails if the recovery could
+// still choose another version (I-8).
+func (p *postponedRecovery) filled(ctx context.Context, e ashlar.Epoch, k chunkstore.Key, off, n uint32) ([]wire.Block, error) {
+	sources := p.sources(k) // first, because the recovery may fill the holes meanwhile
+	own, err := p.t.d.store.Inspect(k, off, n)
+	if err != nil {
+		return nil, err
+	}
+	isHole := func(b wire.Block) bool { return b.State == chunkstore.Absent && b.Is(wire.BlockSuspect) }
+	if sources == nil || !slices.ContainsFunc(own.List, isHole) {
+		return own.List, nil
+	}
+	if len(p.t.others(e, ashlar.Offline)) > 0 {
+		return nil, errPostponed
+	}
+	list := slices.Clone(own.List)
+	for _, m := range slices.Sorted(maps.Keys(sources)) {
+		theirs, err := p.fetch(ctx, e, k, m, off, n)
+		if err != nil {
+			return nil, err
+		}
+		for i, b := range theirs.List[:min(len(theirs.List), len(list))] {
+			switch {
+			case !isHole(own.List[i]) || b.State == chunkstore.Absent:
+			case list[i].State == chunkstore.Absent:
+				list[i] = b
+			case list[i].State != b.State || !bytes.Equal(list[i].Data, b.Data):
+				return nil, errPostponed
+			}
+		}
+	}
+	return list, nil
+}
+
+// recordUnfilled records the holes of a chunk as unresolved if none of their sources has answered. They
+// would otherwise read as zeros after the recovery (I-15).
+func (p *postponedRecovery) recordUnfilled(e ashlar.Epoch, k chunkstore.Key, answered []ashlar.DiskID) error {
+	store, sources := p.t.d.store, p.sources(k)
+	disks := slices.Sorted(maps.Keys(sources))
+	if disks == nil || slices.ContainsFunc(disks, func(m ashlar.DiskID) bool { return slices.Contains(answered, m) }) {
+		return nil
+	}
+	holes, err := store.Holes(k)
+	if unlessDamage(err) != nil {
+		return err
+	}
+	file, lost := sources[disks[0]], []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockTorn, Since: p.t.before}}
+	for _, h := range chunkstore.Clip(intersect(holes, store.SuspectRanges(k)), 0, file.ChunkSize) {
+		in := &wire.Blocks{ChunkSize: file.ChunkSize, Origin: file.Origin, Off: h.Off, Awaited: disks, List: slices.Repeat(lost, int(h.Len/ashlar.BlockSize))}
+		if err := store.Repair(k, make([]wire.Block, len(in.List)), in, e); err != nil {
+			return err
+		}
+	}
+	for _, m := range disks {
+		p.removeSource(k, m)
+	}
+	return nil
+}
