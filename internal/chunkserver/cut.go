@@ -315,7 +315,9 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 	span.Owner = granted
 	ok := false
 	t.step(nil, func(g *replication.Group) {
-		if err = g.Yield(m.Epoch); err == nil {
+		if !s.heardTerm(m.Term) { // a later leader may have sent its Resume meanwhile
+			err = deposed(m.Term)
+		} else if err = g.Yield(m.Epoch); err == nil {
 			t.yielded = s.clk.Now()
 			ok = g.Line(span)
 		}

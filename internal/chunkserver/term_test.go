@@ -88,3 +88,20 @@ func TestTheIncarnationsOfAProcessRiseInSmallSteps(t *testing.T) {
 		}
 	})
 }
+
+func TestAWaitingYieldDoesNotStopAPrimaryUnderTheNextLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		n, e := c.nodes[0], c.groupNow(1).Epoch
+		r, done := n.cs.incarnation.Load().primary(1), make(chan error)
+		r.mu.Lock()
+		go func() { done <- n.cli.Call(t.Context(), n.addr, &wire.Yield{Group: 1, Epoch: e, Term: 6}, nil) }()
+		for n.cs.term.Load() != 6 { // synctest.Wait would wait for the mutex
+			runtime.Gosched()
+		}
+		n.cs.heardTerm(7)
+		r.mu.Unlock()
+		wantKind(t, <-done, ashlar.Stale)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}

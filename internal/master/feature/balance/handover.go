@@ -2,6 +2,7 @@ package balance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -64,16 +66,35 @@ func (f *balancer) handOver(ctx context.Context, q placement.Yield) {
 	}
 	if e, _ := f.handovers.unanswered.Load(q.Group); e == q.Epoch {
 		// That request may still arrive and revoke a consent. The planner asks again in the next epoch.
-		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
-			return fmt.Sprintf("pg %d: new epoch before a handover", q.Group), placement.EndEpoch(tx, env.Now, q.Group, q.Epoch)
-		})
-		f.term.LogFailure("cannot start a new epoch before the handover of a placement group", err)
+		f.endEpoch(ctx, q)
 		return
 	}
 	consent := leader.CallNode(ctx, f.l, v.Nodes[q.Node].Addr, &wire.Yield{Group: q.Group, Epoch: q.Epoch, Term: f.term.Number}, &wire.Empty{})
 	f.term.LogFailure("cannot ask a primary to hand over its placement group", consent)
 	if stays, err := f.rotate(ctx, q, consent == nil); err == nil && stays {
 		f.resume(ctx, q.Group, q.Epoch)
+		if mayStillArrive(consent) { // it would stop the primary again
+			f.endEpoch(ctx, q)
+		}
+	}
+}
+
+// mayStillArrive reports whether a request that has failed with err can take effect later.
+func mayStillArrive(err error) bool {
+	k := ashlar.KindOf(err)
+	return (k == ashlar.Timeout || k == ashlar.Unreachable || k == ashlar.Canceled) && !errors.Is(err, rpc.ErrNotSent)
+}
+
+// endEpoch starts a new epoch, in which the primary ignores the unanswered requests of a handover.
+func (f *balancer) endEpoch(ctx context.Context, q placement.Yield) {
+	for {
+		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+			return fmt.Sprintf("pg %d: new epoch after an unanswered request", q.Group), placement.EndEpoch(tx, env.Now, q.Group, q.Epoch)
+		})
+		if err == nil || !ashlar.KindOf(err).Retryable() || f.l.Wait(ctx, nil, leader.RetryPause) != nil {
+			f.term.LogFailure("cannot start a new epoch for the handover of a placement group", err)
+			return
+		}
 	}
 }
 
@@ -92,7 +113,7 @@ func (f *balancer) resume(ctx context.Context, id ashlar.PGID, e ashlar.Epoch) {
 				return // it comes back as another incarnation, which has not yielded
 			}
 			err = leader.CallNode(ctx, f.l, n.Addr, &wire.Yield{Group: id, Epoch: e, Resume: true, Term: f.term.Number}, &wire.Empty{})
-			if k := ashlar.KindOf(err); k == ashlar.Timeout || k == ashlar.Unreachable || k == ashlar.Canceled {
+			if mayStillArrive(err) {
 				f.handovers.unanswered.Store(id, e)
 			}
 			if err == nil || !ashlar.KindOf(err).Retryable() {
