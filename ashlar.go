@@ -91,7 +91,8 @@ type (
 	VolumeID uint32
 	// SessionID identifies a session with the masters.
 	SessionID uint64
-	// Incarnation identifies one run of a process. It is random and never zero.
+	// Incarnation identifies one run of a process, or one registration of a chunkserver. It is never zero.
+	// The registrations of one process have rising numbers.
 	Incarnation uint64
 )
 
