@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -49,13 +50,36 @@ func (r *Ring) Grant(to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
 	return wire.Grant(append(b[8:], mac[:grantSize-grantTerms]...))
 }
 
+// grantCache has recently computed grants, because a chunkserver checks one for each request.
+type grantCache [256]atomic.Pointer[cachedGrant]
+
+type cachedGrant struct {
+	grantInputs
+	grant wire.Grant
+}
+
+// grantInputs is everything that a grant depends on.
+type grantInputs struct {
+	trust *wire.Trust
+	to    wire.KeyID
+	layer ashlar.LayerID
+	terms Terms
+}
+
 // Granted returns the terms of a grant, and whether it is one for this key and layer.
 func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, bool) {
 	if len(g) != grantSize {
 		return Terms{}, false
 	}
 	t := Terms{Gen: ashlar.Generation(binary.LittleEndian.Uint64([]byte(g))), Write: g[8] == 1}
-	return t, hmac.Equal([]byte(g), []byte(r.Grant(to, layer, t)))
+	in := grantInputs{r.Trust(), to, layer, t}
+	slot := &r.grants[(uint64(to)+uint64(layer))%uint64(len(r.grants))]
+	want := slot.Load()
+	if want == nil || want.grantInputs != in {
+		want = &cachedGrant{in, r.Grant(to, layer, t)}
+		slot.Store(want)
+	}
+	return t, hmac.Equal([]byte(g), []byte(want.grant))
 }
 
 // TicketSecret returns what the tickets of a key's sessions are signed with, in place of the

@@ -29,6 +29,7 @@ type Ring struct {
 	credential atomic.Pointer[Credential]
 	trust      atomic.Pointer[wire.Trust]
 	find       func() // sets the two anew; may be nil
+	grants     grantCache
 
 	findSuccessorKey atomic.Pointer[func(wire.KeyID) ([]byte, error)] // see AcceptPredecessors
 
