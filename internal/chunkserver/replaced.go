@@ -96,11 +96,11 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	}
 	r.Peers = append(r.Peers, repair.Peer{Member: ashlar.Member{Disk: m.Disk, Addr: m.Addr}, Replaced: true})
 	r.Needed, r.Patient = m.Disk, false
-	unlisted, err := r.Unlisted(ctx, t.group, m.Disk)
-	if err == nil {
-		err = rescueListed(ctx, t, r, m.Disk, unlisted, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) })
-	}
-	if err != nil {
+	// A release before 0.14.0 cannot list a replaced replica, but can still supply blocks.
+	lister := t.repairer(e)
+	lister.Peers = r.Peers
+	unlisted, listErr := lister.Unlisted(ctx, t.group, m.Disk)
+	if err := rescueListed(ctx, t, r, m.Disk, unlisted, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) }); err != nil {
 		return nil, err
 	}
 	for _, c := range t.d.store.Unresolved().In(t.group) {
@@ -110,6 +110,8 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 		}
 	}
 	switch {
+	case listErr != nil:
+		return nil, listErr
 	case r.Unproven > 0:
 		return refuse("the replica has a version of blocks that are lost on the other replicas")
 	case len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0:
