@@ -89,6 +89,11 @@ func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, kn
 	}
 	keys = slices.Concat(keys, unborn, t.d.store.Suspect(t.group), t.d.store.Incomplete(t.group))
 	keys = slices.AppendSeq(slices.AppendSeq(keys, maps.Keys(need.whole)), maps.Keys(need.ranges))
+	for _, k := range keys { // a merged chunk must be copied before the member removes the lower one (I-16)
+		if over := t.d.store.NearestOver(t.group, k.Layer, 2); len(over) == 2 && !c.has(k) {
+			keys = append(keys, wire.ChunkKey{Layer: over[1], Index: k.Index})
+		}
+	}
 	for _, l := range slices.Sorted(maps.Keys(need.cut)) {
 		err := t.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, func(page []wire.ChunkKey) error {
 			keys = append(keys, page...)
