@@ -135,7 +135,7 @@ func (p *importer) begin(c *chunk) (*edit, error) {
 			c.inspect(d, now)
 		}
 		same := func(a, b wire.Block) bool {
-			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep
+			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep && a.Since == b.Since
 		}
 		if !slices.EqualFunc(p.was, now.List, same) {
 			return nil, ashlar.E("repair chunk", ashlar.NotReady, p.key.String(), ErrChanged)

@@ -124,11 +124,12 @@ func addLeftovers(f io.ReaderAt, chunkSize uint32, out *wire.Blocks) {
 // the leftovers of a crash.
 func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
 	k := Key{q.Group, q.Chunk.Layer, q.Chunk.Index}
+	gen := d.Generation(k.Group, k.Layer) // a truncation raises it last, so the blocks are at least as new
 	out, err := d.Inspect(k, q.Off, q.Len)
 	if err != nil {
 		return nil, err
 	}
-	out.Gen = d.Generation(k.Group, k.Layer)
+	out.Gen = gen
 	size := out.ChunkSize
 	if size == 0 && LostIn(out) != nil {
 		size = q.ChunkSize

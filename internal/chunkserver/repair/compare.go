@@ -238,7 +238,11 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	}
 	whole := !r.Store.Has(k)
 	var missing []chunkstore.Region
-	for _, d := range c.ranges(diverged, damaged) {
+	kinds := []difference{diverged}
+	if !r.releasedHere(k) { // otherwise the damage would cover the merged blocks (I-16)
+		kinds = append(kinds, damaged)
+	}
+	for _, d := range c.ranges(kinds...) {
 		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
 	}
 	before := r.Damaged
@@ -260,6 +264,9 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)
+			for i := range in.List { // otherwise the original would confirm the copied bytes (I-15)
+				in.List[i].Flags &^= wire.BlockBadRecord
+			}
 			if err := r.Store.Repair(k, make([]wire.Block, len(in.List)), in, r.Epoch); err != nil {
 				return err
 			}

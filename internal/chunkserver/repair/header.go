@@ -82,12 +82,25 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 		offered = offered || p.Replaced && theirs.List[0].State == chunkstore.Lost
 		if c := r.copyOn(p, theirs, theirs.List[0]); e.current(&c) {
-			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent
+			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent || r.hiddenOnlyOn(ctx, p, k)
 		}
 	}
 	merged := r.Store.WasWritten(k) && r.Store.HasOver(k.Group, k.Layer) // the others may have it in another layer
 	rebuilt := r.Store.InventoryRebuilt(k.Group)                         // they may have been copied from this replica since
 	return file, deleted && !known && !merged && !rebuilt && chunkstore.FileGone(cause), offered
+}
+
+// hiddenOnlyOn reports whether a replica may have removed a chunk in a truncation that was not made here yet.
+// Without the chunk, this replica would show the lower layer (I-15).
+func (r *Repairer) hiddenOnlyOn(ctx context.Context, p Peer, k chunkstore.Key) bool {
+	if _, layered := r.below(k); !layered || !p.inSync() {
+		return false
+	}
+	var page wire.LayerPage
+	if err := r.ask(ctx, p, &wire.ReadStack{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &page); err != nil {
+		return ashlar.KindOf(err) != ashlar.Unsupported
+	}
+	return len(page.Stacks) > 0 && k.Index >= page.Stacks[0].Hidden
 }
 
 // headerOfFile returns a header by the write in progress or by the masters, or nil.

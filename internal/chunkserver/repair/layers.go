@@ -69,6 +69,12 @@ func (r *Repairer) above(k chunkstore.Key) (upper chunkstore.Key, ok bool) {
 	return upper, shows
 }
 
+// mergedDown returns the result of above, and whether its downward merge into k has begun.
+func (r *Repairer) mergedDown(k chunkstore.Key) (upper chunkstore.Key, ok bool) {
+	upper, ok = r.above(k)
+	return upper, ok && r.Store.Generation(k.Group, upper.Layer) == wire.GenerationMerged
+}
+
 // mayHaveMovedUp reports whether unfinished upward merges can explain that a chunk is missing here.
 func (r *Repairer) mayHaveMovedUp(k chunkstore.Key) bool {
 	upper, ok := r.above(k)
@@ -80,6 +86,12 @@ func (r *Repairer) mayHaveMovedUp(k chunkstore.Key) bool {
 func (r *Repairer) released(k chunkstore.Key, theirs *wire.Blocks) bool {
 	lower, ok := r.below(k)
 	return ok && theirs.Gen == wire.GenerationMerged && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower)
+}
+
+// releasedHere reports whether a downward merge has removed a chunk from this replica.
+func (r *Repairer) releasedHere(k chunkstore.Key) bool {
+	lower, ok := r.below(k)
+	return ok && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower) && !r.Store.Has(k) && !r.Store.InventoryRebuilt(k.Group)
 }
 
 // readAbove adds the blocks that another replica has already merged upwards. Its upper chunk has them
@@ -122,8 +134,11 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	if err != nil {
 		return nil
 	}
+	var holes []chunkstore.Region
 	if !merging {
-		return upper
+		if holes = r.lowerHoles(k, at); len(holes) == 0 || own == nil || upper.ChunkSize == 0 {
+			return upper
+		}
 	}
 	lower := r.read(ctx, p, below, at, since)
 	if lower != nil && lower.ChunkSize == 0 { // the replica may have made the step between the two reads
@@ -132,8 +147,33 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	if lower == nil || upper == nil || len(upper.List) == 0 {
 		return nil
 	}
-	underlay(upper, lower, own)
+	if merging || keepWritten(lower, holes) {
+		underlay(upper, lower, own)
+	}
 	return upper
+}
+
+// lowerHoles returns the holes of the chunk that an upward merge may have moved into k. An interrupted scrub
+// can have copied only a part of that chunk back from another replica.
+func (r *Repairer) lowerHoles(k chunkstore.Key, at chunkstore.Region) []chunkstore.Region {
+	lower, _ := r.below(k)
+	if upper, ok := r.above(lower); !ok || upper != k {
+		return nil
+	}
+	holes, _ := r.Store.Holes(lower) // an unreadable chunk shows no zeros
+	return chunkstore.Clip(holes, at.Off, at.Off+at.Len)
+}
+
+// keepWritten makes all blocks absent, except the written ones in some ranges. It reports whether any are left.
+func keepWritten(in *wire.Blocks, ranges []chunkstore.Region) (left bool) {
+	for i, b := range in.List {
+		if off := in.Off + uint32(i)*block; b.State == chunkstore.Absent || unknown(b) || len(chunkstore.Clip(ranges, off, off+block)) == 0 {
+			in.List[i] = wire.Block{}
+		} else {
+			left = true
+		}
+	}
+	return left
 }
 
 // unmergedOn returns a replica's lower chunk if a merge may have moved it into k here. A replica that is

@@ -22,8 +22,10 @@ type search struct {
 	// below and merged are the results of halfMerged at the start.
 	below  chunkstore.Key
 	merged bool
-	// upper has the block states of the chunk that is being merged down into this one, or is nil.
-	upper []byte
+	// above and mergingDown are the results of mergedDown at the start. upper are that chunk's blocks during the merge.
+	above       chunkstore.Key
+	mergingDown bool
+	upper       *wire.Blocks
 }
 
 type source struct {
@@ -35,9 +37,7 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 	s := &search{r: r, key: k, own: own, choices: make([]Choice, len(own.List))}
 	s.below, s.merged = r.halfMerged(k)
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
-	if above, ok := r.above(k); ok && r.Store.Generation(k.Group, above.Layer) == wire.GenerationMerged {
-		s.upper, _, _ = r.Store.Sums(above) // a chunk with unreadable records is not released
-	}
+	s.above, s.mergingDown = r.mergedDown(k)
 	content := r.contentEpoch(k)
 	for _, b := range own.List {
 		if !r.Settling {
@@ -64,18 +64,16 @@ func (s *search) region() chunkstore.Region {
 // choose decides by the copies so far, and reports whether every block has a content.
 func (s *search) choose() bool {
 	for i := range s.evidence {
-		if s.choices[i] = Choose(&s.evidence[i]); s.copiedDown(i) {
-			s.choices[i] = Choice{Source: -1}
-		}
+		s.choices[i] = Choose(&s.evidence[i])
 	}
 	return s.count(Unresolved) == 0
 }
 
-// copiedDown reports whether an unfinished downward merge may have made a block unresolved. A replica that
-// has not made that step still has the snapshot's version in its place (I-15).
+// copiedDown reports whether a downward merge may have overwritten a block in this epoch. A copy of an
+// earlier epoch is repeated before any replica releases the upper block.
 func (s *search) copiedDown(i int) bool {
-	b := int(s.own.Off/block) + i
-	return s.own.List[i].Is(wire.BlockRecorded) && b < len(s.upper) && s.upper[b] == chunkstore.Lost
+	since := s.evidence[i].Own.Since
+	return s.upper != nil && i < len(s.upper.List) && s.upper.List[i].State != chunkstore.Absent && (since == 0 || since >= s.r.Epoch)
 }
 
 func (s *search) count(v Verdict) (n int) {
@@ -93,8 +91,13 @@ func (s *search) lacks(f wire.BlockFlags) bool {
 }
 
 // run asks the in-sync replicas, then the others, and then looks in other layers.
-func (s *search) run(ctx context.Context) error {
+func (s *search) run(ctx context.Context) (err error) {
 	r := s.r
+	if s.mergingDown {
+		if s.upper, err = r.Store.Inspect(s.above, s.own.Off, s.region().Len); err != nil {
+			return err
+		}
+	}
 	for _, inSync := range []bool{true, false} {
 		for _, p := range r.Peers {
 			if p.inSync() == inSync {
@@ -149,6 +152,8 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	}
 	frozen := s.r.Store.HasOver(s.key.Group, s.key.Layer)
 	released := frozen && s.r.released(s.key, theirs)
+	// A truncation that was made here may still be on its way to the replica (I-10).
+	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Store.Generation(s.key.Group, s.key.Layer)
 	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
@@ -157,6 +162,17 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
+		}
+		if untruncated {
+			c.Flags |= wire.BlockInFlight
+		}
+		// A replica that has not made the copy yet has the snapshot's version (I-15).
+		switch from := &s.sources[len(s.sources)-1]; {
+		case p.Disk == 0 || !p.inSync() || place != SameLayer || !s.copiedDown(i):
+		case s.upper.List[i].State == chunkstore.Lost:
+			c.Place = OtherLayer // only a fingerprint can select it
+		default:
+			c.Block, from.end = s.upper.List[i], max(from.end, s.upper.End)
 		}
 		e.Copies = append(e.Copies, c)
 	}
@@ -313,6 +329,9 @@ func (s *search) write() error {
 	defer r.MergeStep.Unlock()
 	if below, merged := r.halfMerged(s.key); below != s.below || merged != s.merged {
 		return chunkstore.ErrChanged
+	}
+	if above, merging := r.mergedDown(s.key); above != s.above || merging != s.mergingDown {
+		return chunkstore.ErrChanged // a copied block without a fingerprint looks like the block that it has replaced
 	}
 	return r.Store.Repair(s.key, s.own.List, s.result(), r.Epoch)
 }

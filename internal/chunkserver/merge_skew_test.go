@@ -1,0 +1,298 @@
+package chunkserver
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// These tests run a repair while the in-sync replicas are at different steps of an operation.
+
+// repairLocally repairs the first chunk of a layer as the background queue does. Damage may remain.
+func (n *node) repairLocally(l ashlar.LayerID) {
+	n.c.tb.Helper()
+	member := n.cs.incarnation.Load().all()[0]
+	r := member.repairer(member.epoch())
+	r.Ordered, r.Patient = false, false
+	if err := unlessDamage(r.Chunk(n.c.tb.Context(), chunkstore.Key{Group: 1, Layer: l})); err != nil {
+		n.c.tb.Fatal(err)
+	}
+}
+
+func (n *node) scrubLayer(l ashlar.LayerID) error {
+	primary := n.cs.incarnation.Load().all()[0]
+	_, err := primary.scrubChunk(chunkstore.Key{Group: 1, Layer: l}, primary.epoch())
+	return err
+}
+
+// watchedPair returns two replicas with 16 blocks in layer 5. Node 1 calls f before it serves a ReadBlocks.
+func watchedPair(t *testing.T, f func(*testbed, *wire.ReadBlocks) error) (*testbed, []byte) {
+	c := newTestbedWith(t, 2, func(n *node) {
+		n.patience = time.Millisecond
+		n.intercept = func(m wire.Message) error {
+			if q, ok := m.(*wire.ReadBlocks); ok && n.name == "n2" {
+				return f(n.c, q)
+			}
+			return nil
+		}
+	})
+	c.makeGroup(1, 0, 1)
+	want := pattern(64<<10, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	return c, want
+}
+
+func (c *testbed) mergeStepOnBoth(step wire.MergeStep) {
+	c.mergeStepOn(0, step)
+	c.mergeStepOn(1, step)
+}
+
+// I-15
+func TestARepairDoesNotUndoTheCopyOfADownwardMerge(t *testing.T) {
+	for _, lower := range []string{"blocks", "record", "file"} {
+		for _, upper := range []string{"intact", "header", "file"} {
+			runInBubble(t, lower+" "+upper, func(t *testing.T) {
+				c, want := overwrittenStack(t)
+				c.leader.describesLayers.Store(true)
+				c.mergeStepOnBoth(wire.StepTrim)
+				c.mergeStepOn(0, wire.StepCopy)
+				c.mustSync(20)
+				c.nodes[0].damageChunk(t, 5, lower)
+				c.nodes[0].damageChunk(t, 10, upper)
+				c.nodes[0].repairLocally(5)
+				c.mergeStepOn(1, wire.StepCopy)
+				c.mergeStepOn(1, wire.StepRelease)
+				if err := c.nodes[0].scrubLayer(5); err != nil {
+					t.Fatal(err)
+				}
+				c.mergeDown(5, 10)
+				for i := range c.nodes {
+					c.lead(i)
+					c.mustRead(1, 20, 0, 0, want)
+				}
+			})
+		}
+	}
+}
+
+// I-15
+func TestADownwardMergeRepeatsACopyThatAScrubHasUndone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := overwrittenStack(t)
+		for _, n := range c.nodes {
+			n.damageChunk(t, 10, "blocks")
+		}
+		c.mergeStepOnBoth(wire.StepTrim)
+		c.mergeStepOn(1, wire.StepCopy)
+		if err := c.nodes[0].scrubLayer(5); err != nil {
+			t.Fatal(err)
+		}
+		c.mergeDown(5, 10)
+		for i := range c.nodes {
+			c.lead(i)
+			c.wantUnreadable(20, 1)
+		}
+	})
+}
+
+// Node 0 makes the copy while it waits for node 1's lower blocks. I-15
+func TestARepairThatADownwardMergeOvertakesStoresNoSnapshotData(t *testing.T) {
+	for _, begun := range []bool{false, true} {
+		runInBubble(t, fmt.Sprint("begun in an earlier epoch ", begun), func(t *testing.T) {
+			var armed atomic.Bool
+			c, _ := watchedPair(t, func(c *testbed, q *wire.ReadBlocks) error {
+				if q.Chunk.Layer == 5 && q.Len > 4096 && armed.Swap(false) {
+					c.mergeStepOn(0, wire.StepTrim)
+					c.mergeStepOn(0, wire.StepCopy)
+				}
+				return nil
+			})
+			c.freeze(5, 10)
+			c.mustWrite(1, 10, 0, 0, pattern(8192, 2))
+			c.freeze(10, 20)
+			c.awaitCommits()
+			c.leader.describesLayers.Store(true)
+			if begun {
+				c.mergeStepOnBoth(wire.StepTrim)
+				c.lead(0)
+			}
+			for _, n := range c.nodes {
+				n.damageChunk(t, 10, "file")
+			}
+			c.wantUnreadable(20, 1)
+			<-time.After(2 * unresolvedRetryMin)
+			c.nodes[0].damageChunk(t, 5, "file")
+			armed.Store(true)
+			c.nodes[0].repairLocally(5)
+			c.mergeStepOn(1, wire.StepTrim)
+			c.mergeStepOn(1, wire.StepCopy)
+			c.mergeStepOnBoth(wire.StepRelease)
+			c.wantUnreadable(20, 1)
+		})
+	}
+}
+
+// I-16
+func TestAReplacedReplicaRepairsBothLayersOfADownwardMerge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := overwrittenStack(t)
+		c.leader.describesLayers.Store(true)
+		c.mergeStepOnBoth(wire.StepTrim)
+		c.leave(1)
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.nodes[0].spoil(14)
+		c.wantUnreadable(20, 14)
+		c.nodes[0].damageChunk(t, 10, "file")
+		c.wantUnreadable(20, 0)
+		c.nodes[1].start()
+		c.eventually("deleted", func() bool {
+			return c.nodes[1].cs.incarnation.Load() != nil && c.nodes[1].cs.disks[0].store.Chunks() == 0
+		})
+		c.mustRead(1, 20, 0, 0, want)
+	})
+}
+
+// Node 0 has merged a chunk upwards, and an interrupted scrub copies a part of the lower chunk back. I-15
+func TestAPartlyRestoredLowerChunkIsNoReasonForHoles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const far = 32
+		var failed atomic.Bool
+		c, want := watchedPair(t, func(_ *testbed, q *wire.ReadBlocks) error {
+			if q.Off == far*4096 && !failed.Swap(true) {
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		c.mustWrite(1, 5, 0, far*4096, want)
+		c.freeze(5, 10)
+		c.mustWrite(1, 10, 0, 0, want[:4096])
+		c.awaitCommits()
+		c.takeOn(0)
+		wantKind(t, c.nodes[0].scrubLayer(5), ashlar.NotReady)
+		c.nodes[0].spoil(far)
+		c.mustRead(1, 10, 0, far*4096, want)
+	})
+}
+
+// I-15
+func TestALostChunkThatOnlyAnotherReplicaHasTruncatedDoesNotShowTheSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := unmergedStack(t, 0, 1)
+		c.leader.describesLayers.Store(true)
+		c.mustWrite(1, 10, 0, 0, pattern(4096, 2))
+		c.mustSync(10)
+		c.awaitCommits()
+		g := c.groupNow(1)
+		c.toMember(0, 1, &wire.Cut{Disk: g.Members[1].Disk, Group: 1, Epoch: g.Epoch, Layer: 10, Gen: 2, Truncate: true})
+		c.nodes[0].damageChunk(t, 10, "file")
+		c.wantUnreadable(10, 0)
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 2, Truncate: true, Term: 1})
+		c.wantStored(10, make([]byte, 4096), 0, 1)
+	})
+}
+
+// I-10
+func TestARepairDoesNotUndoATruncation(t *testing.T) {
+	for _, damage := range []string{"blocks", "record", "file"} {
+		runInBubble(t, damage, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.awaitCommits()
+			g := c.groupNow(1)
+			truncateOn := func(i int) {
+				c.toMember(0, i, &wire.Cut{Disk: g.Members[i].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Gen: 2, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: 6000}}})
+			}
+			truncateOn(1)
+			c.nodes[1].damageChunk(t, 5, damage)
+			c.nodes[1].repairLocally(5)
+			truncateOn(0)
+			clear(want[6000:])
+			c.wantStored(5, want, 0, 1)
+		})
+	}
+}
+
+// I-16
+func TestAReplacedReplicaThatCannotListItsChunksStillRepairsBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.leave(1)
+		c.nodes[0].stop()
+		c.nodes[0].remove(t, "disk/catalog.log")
+		c.nodes[0].start()
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.nodes[0].spoil(3)
+		c.wantUnreadable(5, 3)
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if isMessage[*wire.ChunkKeys](m) { // as in 0.12.0 and 0.13.0
+				return ashlar.NotReady
+			}
+			return nil
+		}
+		c.nodes[1].start()
+		<-time.After(2 * offerEvery)
+		if c.mustRead(1, 5, 0, 0, want); c.nodes[1].cs.disks[0].store.Chunks() == 0 {
+			t.Error("the replica was deleted without a search for missing chunks")
+		}
+	})
+}
+
+// I-15, I-16
+func TestAScrubDoesNotCoverAReleasedChunkWithAnotherReplicasDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := overwrittenStack(t)
+		c.mergeStepOnBoth(wire.StepTrim)
+		c.mergeStepOnBoth(wire.StepCopy)
+		c.mustSync(20)
+		c.mergeStepOn(0, wire.StepRelease)
+		c.nodes[1].damageChunk(t, 10, "record")
+		c.nodes[1].damageChunk(t, 10, "blocks")
+		if err := c.nodes[0].scrubLayer(10); err != nil {
+			t.Fatal(err)
+		}
+		c.mustRead(1, 20, 0, 0, want)
+		c.mergeDown(5, 10)
+		c.wantStored(20, want, 0, 1)
+	})
+}
+
+// I-15
+func TestDamagedBytesThatAScrubHasCopiedDoNotConfirmThemselves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := unmergedStack(t, 0, 1)
+		c.leader.describesLayers.Store(true)
+		c.takeOn(1)
+		c.nodes[0].damageChunk(t, 5, "file")
+		c.nodes[1].damageChunk(t, 10, "record")
+		c.nodes[1].damageChunk(t, 10, "blocks")
+		if err := c.nodes[0].scrubLayer(10); err != nil {
+			t.Fatal(err)
+		}
+		c.wantUnreadable(10, 0)
+	})
+}
+
+// Node 0 has missed the merge of a chunk in an earlier epoch, and asks only for its lower chunk. I-15, I-16
+func TestAResyncCopiesAMergedChunkBeforeItRemovesTheLowerOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := unmergedStack(t, 0, 1)
+		c.mustWrite(1, 10, 0, 4096, want[4096:8192])
+		c.mustSync(10)
+		c.awaitCommits()
+		c.takeOn(1)
+		c.lead(1)
+		c.mustRead(1, 10, 0, 0, want)
+		c.nodes[0].damageChunk(t, 5, "file")
+		c.nodes[1].damageChunk(t, 10, "record")
+		c.nodes[1].damageChunk(t, 10, "blocks")
+		c.leave(0)
+		c.mustWrite(1, 99, 0, 0, want)
+		c.rejoin(0, 2)
+		c.wantUnreadable(10, 0)
+	})
+}
