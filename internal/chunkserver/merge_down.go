@@ -73,10 +73,9 @@ func (m *downwardMerge) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The generation proves to a returning replica that the chunks were removed on purpose. It takes a
-	// difference of one for a freeze.
+	// The generation proves to a returning replica that the chunks were removed on purpose.
 	if m.Gen = m.t.d.store.Generation(m.Group, m.Lower); upper.HidesChunks && m.Gen != wire.GenerationMerged {
-		m.Gen += 2
+		m.Gen += chunkstore.TrimGenerations
 	}
 	if err := m.onAll(ctx, wire.StepTrim, 0, 0); err != nil || m.Prune {
 		return err

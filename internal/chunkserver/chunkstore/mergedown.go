@@ -41,6 +41,10 @@ func (m *Merger) Begin() error {
 	return d.SetGeneration(m.Group, m.Upper, merged)
 }
 
+// TrimGenerations is the rise of the generation in a Trim that removes chunks. Half of it comes before the
+// removal. A rise of only one would look like a freeze.
+const TrimGenerations = 4
+
 // Trim truncates the lower layer where the upper layer hides it, and raises its generation to gen. It
 // does nothing after Unhide. After about the given time it stops with ErrUnfinished.
 func (m *Merger) Trim(gen ashlar.Generation, limit time.Duration) error {
@@ -48,10 +52,14 @@ func (m *Merger) Trim(gen ashlar.Generation, limit time.Duration) error {
 	if e.Parent != m.Lower || e.Hidden == wire.HiddenNone {
 		return nil
 	}
-	if err := m.Disk.SetGeneration(m.Group, m.Lower, gen); err != nil {
+	// After a crash, the generation must show both that chunks may be gone, and that some may be left (I-15).
+	if err := m.Disk.SetGeneration(m.Group, m.Lower, gen-min(gen, TrimGenerations/2)); err != nil {
 		return err
 	}
-	return m.Disk.Cut(m.Group, m.Lower, e.Hidden, nil, m.Epoch, limit)
+	if err := m.Disk.Cut(m.Group, m.Lower, e.Hidden, nil, m.Epoch, limit); err != nil {
+		return err
+	}
+	return m.Disk.SetGeneration(m.Group, m.Lower, gen)
 }
 
 // Unhide lets all of the trimmed lower layer show.
