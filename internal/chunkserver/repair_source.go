@@ -93,9 +93,24 @@ func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Mes
 
 func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadBlocks)
+	if m.ChunkSize != 0 && m.Epoch != 0 { // the sender has the header that is damaged here
+		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *replica) (wire.Message, error) {
+			repairSourceHeader(t, t.key(m.Chunk), m.Epoch)
+			return chunkstore.InspectAsSource(t.d.store, m)
+		})
+	}
 	return s.asSource(m, func(store *chunkstore.Disk) (wire.Message, error) {
 		return chunkstore.InspectAsSource(store, m)
 	})
+}
+
+// repairSourceHeader repairs a header that hides readable records. They may be the only proof of the last copy (I-16).
+func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) {
+	if _, _, cause := t.d.store.Sums(k); chunkstore.FileGone(cause) || chunkstore.HeaderUnreadable(cause) {
+		return
+	}
+	// After a failure, the reply still has the bytes.
+	_ = t.guarded(e, func() error { return t.repairer(e).Header(t.job(t.d.number(), e), k) })
 }
 
 func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
