@@ -111,11 +111,8 @@ func (t *replica) cut(m *wire.Cut) error {
 			}
 		}
 		t.noteOrder(m.Epoch)
-		err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime)
-		if errors.Is(err, chunkstore.ErrUnfinished) {
-			t.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
-		}
-		if err != nil {
+		t.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
+		if err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime); err != nil {
 			return err
 		}
 	}
@@ -147,8 +144,8 @@ func repairEdge(t *replica, m *wire.Cut, c wire.ChunkCut) error {
 	return nil // the truncation meets any other error again
 }
 
-// partialRemoval is a truncation or deletion between two of its steps. Some of the chunks from an index
-// on are gone, so requests for all of these need the generation that follows it.
+// partialRemoval is a truncation or deletion that has begun. Some of the chunks from an index
+// on may be gone, so requests for all of these need the generation that follows it.
 type partialRemoval struct {
 	gen  ashlar.Generation
 	from uint32

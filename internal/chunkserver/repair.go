@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"math"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -132,3 +133,7 @@ func (c repairCluster) WaitedForReads(k chunkstore.Key) bool {
 }
 
 func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }
+
+func (c repairCluster) Generation(l ashlar.LayerID) ashlar.Generation {
+	return c.t.generation(l, math.MaxUint32)
+}

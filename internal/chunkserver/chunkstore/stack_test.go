@@ -243,3 +243,5 @@ type alone struct{ repair.Cluster }
 func (alone) ReportAmbiguous(context.Context, chunkstore.Key, wire.Origin, int) error { return nil }
 
 func (alone) MissedNoSync(ashlar.DiskID, ashlar.Epoch) bool { return false }
+
+func (alone) Generation(ashlar.LayerID) ashlar.Generation { return 1 }

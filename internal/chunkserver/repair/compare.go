@@ -154,7 +154,7 @@ func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
 // overwrite durably gives a replica the valid blocks that it lacks.
 func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) error {
 	c, err := r.Compare(ctx, k, disk)
-	if err == nil && c.header && r.mayHaveMovedUp(k) { // the replica needs its chunk until it makes that step too (I-11)
+	if err == nil && c.header && r.absentFromStack(k) && !r.onlyBelow(k) { // the replica may need its chunk until it makes the same step (I-11)
 		return nil
 	}
 	if err == nil && c.header { // any copy rewrites it
@@ -239,7 +239,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	whole := !r.Store.Has(k)
 	var missing []chunkstore.Region
 	kinds := []difference{diverged}
-	if !r.releasedHere(k) { // otherwise the damage would cover the merged blocks (I-16)
+	if !r.onlyBelow(k) { // otherwise the damage would cover the lower blocks (I-16)
 		kinds = append(kinds, damaged)
 	}
 	for _, d := range c.ranges(kinds...) {

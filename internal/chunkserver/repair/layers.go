@@ -88,10 +88,20 @@ func (r *Repairer) released(k chunkstore.Key, theirs *wire.Blocks) bool {
 	return ok && theirs.Gen == wire.GenerationMerged && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower)
 }
 
-// releasedHere reports whether a downward merge has removed a chunk from this replica.
-func (r *Repairer) releasedHere(k chunkstore.Key) bool {
+// absentFromStack reports whether a chunk is missing here, and its layer lies over or under another.
+// A step of a merge or truncation can explain that.
+func (r *Repairer) absentFromStack(k chunkstore.Key) bool {
+	s, _ := r.Store.Stacked(k.Group, k.Layer)
+	return !r.Store.Has(k) && (s.Parent != 0 || r.Store.HasOver(k.Group, k.Layer))
+}
+
+// onlyBelow reports whether the catalog proves that the lower chunk has all of a chunk's content here.
+func (r *Repairer) onlyBelow(k chunkstore.Key) bool {
 	lower, ok := r.below(k)
-	return ok && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower) && !r.Store.Has(k) && !r.Store.InventoryRebuilt(k.Group)
+	if !ok || !r.Store.Has(lower) || r.Store.Has(k) || r.Store.InventoryRebuilt(k.Group) {
+		return false
+	}
+	return r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged || !r.Store.Unverified(k.Group) && !r.mayHaveMovedUp(k)
 }
 
 // readAbove adds the blocks that another replica has already merged upwards. Its upper chunk has them

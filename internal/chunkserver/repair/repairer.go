@@ -36,6 +36,8 @@ type Cluster interface {
 	WaitedForReads(k chunkstore.Key) bool
 	// Schedule has all of a chunk repaired in the background.
 	Schedule(k chunkstore.Key)
+	// Generation returns a layer's generation on this replica, as it will be after a truncation that has begun.
+	Generation(l ashlar.LayerID) ashlar.Generation
 }
 
 // Peer is another replica of the group.

@@ -116,8 +116,10 @@ func (s *search) run(ctx context.Context) (err error) {
 	if s.lacks(wire.BlockKnown) {
 		s.searchLayers(ctx)
 	}
-	if r.Primary && slices.ContainsFunc(s.own.List, unknown) {
-		s.readAbove(ctx)
+	if before := len(s.sources); r.Primary && slices.ContainsFunc(s.own.List, unknown) {
+		if s.readAbove(ctx); len(s.sources) > before && !s.choose() {
+			s.proveByDigests(ctx) // it has skipped the blocks that had no copy
+		}
 	}
 	if slices.ContainsFunc(s.own.List, chunkstore.Unidentified) {
 		s.addNewer(ctx)
@@ -153,7 +155,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	frozen := s.r.Store.HasOver(s.key.Group, s.key.Layer)
 	released := frozen && s.r.released(s.key, theirs)
 	// A truncation that was made here may still be on its way to the replica (I-10).
-	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Store.Generation(s.key.Group, s.key.Layer)
+	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
 	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]

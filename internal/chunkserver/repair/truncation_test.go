@@ -85,6 +85,8 @@ func (r *testReplica) damage(m *vfs.Mem, wholeFile bool) {
 
 func (*testReplica) MissedNoSync(ashlar.DiskID, ashlar.Epoch) bool { return false }
 
+func (*testReplica) Generation(ashlar.LayerID) ashlar.Generation { return 1 }
+
 func (r *testReplica) Ask(_ context.Context, _ Peer, req, reply wire.Message) error {
 	switch q := req.(type) {
 	case *wire.ReadBlocks:
