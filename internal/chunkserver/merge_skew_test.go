@@ -1,7 +1,9 @@
 package chunkserver
 
 import (
+	"bytes"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -295,4 +300,92 @@ func TestAResyncCopiesAMergedChunkBeforeItRemovesTheLowerOne(t *testing.T) {
 		c.rejoin(0, 2)
 		c.wantUnreadable(10, 0)
 	})
+}
+
+// Node 0 has cut chunk 0, and repairs it while the truncation waits for the header of chunk 1. I-10
+func TestARepairDoesNotUndoATruncationInProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		c, want := watchedPair(t, func(c *testbed, q *wire.ReadBlocks) error {
+			if n := c.nodes[0]; q.Chunk.Index == 1 && armed.Swap(false) {
+				if err := n.fs.Overwrite("disk/chunks/00000001/00/0000000000000005.00000000", []byte("rot"), testDataOff+4096); err != nil {
+					t.Error(err)
+				}
+				n.repairLocally(5)
+				got, err := chunkstoretest.Read(n.cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 5}, 0, 8192)
+				if err == nil && len(bytes.TrimRight(got, "\x00")) > 6000 {
+					t.Error("the repair has restored the truncated bytes")
+				}
+			}
+			return nil
+		})
+		c.mustWrite(1, 5, 1, 0, want)
+		c.awaitCommits()
+		c.nodes[0].close(t)
+		c.nodes[0].remove(t, "disk/chunks/00000001/00/0000000000000005.00000001")
+		armed.Store(true)
+		g := c.groupNow(1)
+		for i := range c.nodes {
+			c.toMember(0, i, &wire.Cut{Disk: g.Members[i].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Gen: 2, Truncate: true, From: 2, Cuts: []wire.ChunkCut{{Len: 6000}, {Chunk: 1, Len: 4096}}})
+		}
+		if clear(want[6000:]); armed.Load() {
+			t.Fatal("the repair did not run")
+		}
+		c.wantStored(5, want, 0, 1)
+	})
+}
+
+// Node 1 fails in the step trim, and still has the chunk when node 0 has rebuilt its catalog. I-15
+func TestAReplicaThatFailedDuringATrimRestoresNoTrimmedChunk(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		runInBubble(t, fmt.Sprint("replaced ", replaced), func(t *testing.T) {
+			c, _ := unmergedStack(t, 0, 1)
+			c.mustWrite(1, 99, 0, 0, []byte{1})
+			c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 2, Truncate: true, Term: 1})
+			c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 3, Heads: []ashlar.LayerID{20}, Term: 1})
+			n := c.nodes[1]
+			c.leave(1)
+			var crashed atomic.Pointer[vfs.Mem]
+			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+				if op.Kind == errfs.Remove && strings.HasSuffix(op.Path, "5.00000000") {
+					crashed.CompareAndSwap(nil, n.fs.CrashClone(nil))
+					c.dead(1)
+				}
+				return nil
+			})
+			c.rejoin(1, 2)
+			c.mergeDown(5, 10)
+			n.losePower()
+			n.fs, n.shown = crashed.Load(), nil
+			if replaced {
+				c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+			}
+			c.nodes[0].stop()
+			c.nodes[0].remove(t, "disk/catalog.log")
+			c.rejoin(0, 1)
+			n.start()
+			<-time.After(2 * offerEvery)
+			c.mustRead(1, 20, 0, 0, make([]byte, 4096))
+		})
+	}
+}
+
+// I-15
+func TestAScrubDoesNotEmptyAChunkThatOnlyThePrimaryHasTruncated(t *testing.T) {
+	runSkewScenarios(t, "empty 10 header:1:10 scrub:10 lead:1 read")
+}
+
+// I-16
+func TestAScrubDoesNotCoverAnUnmergedChunkWithAnotherReplicasDamage(t *testing.T) {
+	runSkewScenarios(t, "rename 10 lead:1 both:0:10 scrub:10")
+}
+
+// I-16
+func TestAReplicaThatLostPowerRepairsAChunkThatOnlyItHasMerged(t *testing.T) {
+	runSkewScenarios(t, "rename 10 file:1:5 power:0")
+}
+
+// The primary would otherwise accept its own bytes as torn. I-16
+func TestADamagedHeaderDoesNotHideTheLastCopyFromARepair(t *testing.T) {
+	runSkewScenarios(t, "shrink 01 both:1:5 header:0:5 blackout:1")
 }
