@@ -496,3 +496,25 @@ func TestAReturningReplicaAsksForAnUnsyncedChunkWithAZeroedRecord(t *testing.T) 
 		c.wantStored(5, want, n)
 	})
 }
+
+// Simulation seed 920803 at 67a0b96b. I-15, I-16
+func TestAKilledPrimaryDoesNotTakeTheZeroedRecordOfANewChunkForAHole(t *testing.T) {
+	for name, age := range map[string]time.Duration{"at once": 0, "after the catalog lists it": 2 * time.Second} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 2, 0, 1)
+			want, n := pattern(4096, 1), c.nodes[0]
+			c.mustWrite(1, 6, 0, 0, want)
+			<-time.After(age)
+			c.leave(1)
+			n.kill()
+			n.damageChunk(t, 6, "zeros")
+			c.rejoin(0, 1)
+			// If the node saw the new epoch, a content digest proves its bytes.
+			if got, err := c.read(1, 6, 0, 0, 4096); ashlar.KindOf(err) != ashlar.Corrupt && !bytes.Equal(got, want) {
+				t.Fatalf("got %.4x, %v; want the data or damage", got, err)
+			}
+			c.rejoin(1, 2)
+			c.wantStored(6, want, 0, 1)
+		})
+	}
+}

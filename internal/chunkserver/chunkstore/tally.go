@@ -160,6 +160,9 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
+	// One write stores a new header and the records in its page, so a kill cannot separate them (I-15).
+	suspected, _ := d.marks.suspicion(c.key)
+	onlyHeader := suspected.torn == 0 && isZero(raw[recordsOff:])
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -173,7 +176,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 			case !partial || at >= size || p.regions[i].version != 0 || !hasDataAt(c.f, at):
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
-			case rebuilt && !d.wasInterrupted(c.key, first+i): // only the bounds could show that the data was never synced
+			case (rebuilt || onlyHeader && page == 0) && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
 				if pages[page].written |= 1 << i; c.loseRecord(d, first+i) == nil { // otherwise the whole page counts as damaged
 					pages[page].versions++
 				}
