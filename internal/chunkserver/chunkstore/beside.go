@@ -137,7 +137,7 @@ func (r *Reader) records(opening uint64, first, last int, out []region, read fun
 		}
 		_, n, _ := pageRegions(page)
 		n = min(n-slot, last-at+1)
-		out = append(out, seen.regions[slot:slot+n]...)
+		out = seen.regions.appendTo(out, slot, n)
 		at += n
 	}
 	return out, true

@@ -250,7 +250,7 @@ func (d *Disk) syncDigests(g ashlar.PGID) error {
 func (v *catalog) updateDigests(c *chunk) {
 	for ; c.undigested != 0 && v.digesting.Load(); c.undigested &= c.undigested - 1 {
 		page := bits.TrailingZeros64(c.undigested)
-		sum, t := digestOf(c.pages[page].regions[:], v.fastDigests.Load()), c.pages[page].tally()
+		sum, t := c.pages[page].regions.digest(v.fastDigests.Load()), c.pages[page].tally()
 		v.mu.Lock()
 		// If c is being closed, another handle may have changed the page.
 		if e := c.entry; sum != 0 && e.isLive() && boundOf(e.bounds(), page) == t {

@@ -42,7 +42,7 @@ func (v *catalog) describeTruncation(e *edit) *wire.Truncation {
 	_, n, _ := pageRegions(page)
 	before := make([]region, n)
 	if c.state.Load() == opened { // the edit has loaded the page
-		copy(before, c.pages[page].regions[:])
+		before = c.pages[page].regions.appendTo(before[:0], 0, n)
 	}
 	after, edge := slices.Clone(before), e.b0%perRegion
 	copy(after[slot:], e.regs)

@@ -293,7 +293,7 @@ func (c *chunk) cache(first int, regs []region) {
 	for i := range regs {
 		page, slot := metaPageOf(first + i)
 		if p := c.pages[page]; p != nil {
-			p.regions[slot] = regs[i]
+			p.regions.set(slot, regs[i])
 		}
 	}
 }

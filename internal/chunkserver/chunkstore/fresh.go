@@ -103,10 +103,10 @@ func (d *Disk) hardenable(c *chunk) (out []hardened) {
 		if p == nil {
 			continue
 		}
-		first, n, _ := pageRegions(page)
-		for i := range min(n, c.regions()-first) {
-			if p.regions[i].fresh != 0 {
-				out = append(out, hardened{first + i, p.regions[i]})
+		first, _, _ := pageRegions(page)
+		for i, r := range p.regions.written() {
+			if r.fresh != 0 {
+				out = append(out, hardened{first + i, *r})
 			}
 		}
 	}

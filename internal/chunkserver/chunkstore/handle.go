@@ -424,9 +424,9 @@ func (c *chunk) correctEpoch(known knowledge) {
 			epoch = max(epoch, bound)
 			continue
 		}
-		for i := range p.regions {
-			if e := p.regions[i].epoch; e != ^ashlar.Epoch(0) {
-				epoch = max(epoch, e)
+		for _, r := range p.regions.written() {
+			if r.epoch != unknownEpoch {
+				epoch = max(epoch, r.epoch)
 			}
 		}
 	}

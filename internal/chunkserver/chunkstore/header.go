@@ -105,7 +105,7 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	// more doubtful than under an intact header, unless they have data.
 	var first metaPage
 	first.decode(pages, 0, int(size/ashlar.RegionSize), c.salt)
-	pageKept := slices.ContainsFunc(first.regions[:], func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
+	pageKept := slices.ContainsFunc(first.regions.stored, func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
 	for i := range len(b) / recordSize {
 		record := b[i*recordSize:][:recordSize]
 		if isZero(record) && known.mayHave(i) && (!pageKept || known.lists(i) || hasDataAt(f, dataOff(size)+int64(i)*ashlar.RegionSize)) {

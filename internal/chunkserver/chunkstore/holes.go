@@ -83,7 +83,7 @@ func (c *chunk) knownHoles() holeMap {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, len(m)-first) {
-			m[first+i] = p.regions[i].absentBlocks()
+			m[first+i] = p.regions.at(i).absentBlocks()
 		}
 	}
 	return m
@@ -111,7 +111,7 @@ func (c *chunk) lacks(b0, b1 int) bool {
 	}
 	for b := b0; b < b1; b++ {
 		page, slot := metaPageOf(b / perRegion)
-		if p := c.pages[page]; p == nil || p.damaged || p.regions[slot].state(b%perRegion) != Absent {
+		if p := c.pages[page]; p == nil || p.damaged || p.regions.at(slot).state(b%perRegion) != Absent {
 			return false
 		}
 	}

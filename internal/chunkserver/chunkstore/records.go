@@ -12,7 +12,7 @@ import (
 
 // metaPage is a page of region records.
 type metaPage struct {
-	regions [perPage]region
+	regions pageRecords
 	// damaged says that records were unusable when the page was read. stale says that the
 	// file still has records that look valid, and are Lost here. chunk.wmu guards stale.
 	damaged, stale bool
@@ -27,8 +27,8 @@ func (c *chunk) pageCount() int {
 
 // hasLost reports whether a cached page has unresolved blocks. c.wmu must be held.
 func (c *chunk) hasLost(page int) bool {
-	for i := range c.pages[page].regions {
-		if c.pages[page].regions[i].hasLost() {
+	for _, r := range c.pages[page].regions.written() {
+		if r.hasLost() {
 			return true
 		}
 	}
@@ -63,10 +63,8 @@ func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	first, _, _ := pageRegions(page)
 	for ; blank != 0; blank &= blank - 1 {
 		if hasDataAt(c.f, c.at((first+bits.TrailingZeros32(blank))*perRegion)) {
-			for i, r := range p.regions {
-				if r.version != 0 {
-					p.regions[i] = lostRegion(r.version, badRecord)
-				}
+			for _, r := range p.regions.written() {
+				*r = lostRegion(r.version, badRecord)
 			}
 			break
 		}
@@ -86,7 +84,7 @@ func (d *Disk) noteDamage(c *chunk, p *metaPage) {
 func (p *metaPage) encode(b []byte, salt uint32, first int) {
 	clear(b)
 	for i := range len(b) / recordSize {
-		if r := &p.regions[i]; r.version != 0 {
+		if r := p.regions.at(i); r.version != 0 {
 			r.encode(b[i*recordSize:], salt, first+i)
 		}
 	}
@@ -96,11 +94,7 @@ func (p *metaPage) encode(b []byte, salt uint32, first int) {
 // all are sound.
 func (p *metaPage) decode(b []byte, page, regions int, salt uint32) (sound bool) {
 	first, n, at := pageRegions(page)
-	sound = true
-	for i := range min(n, regions-first) {
-		sound = p.regions[i].decode(b[at+i*recordSize:], salt, first+i) && sound
-	}
-	return sound
+	return p.regions.decode(b[at:][:max(0, min(n, regions-first))*recordSize], salt, first)
 }
 
 // page returns a page of records, reading it if it is not cached.
@@ -152,8 +146,8 @@ func LostRecords(d *Disk, k Key, off, n uint32) (lost []Region) {
 		}
 		first, _, _ := pageRegions(page)
 		c.mu.RLock()
-		for i := range p.regions {
-			if p.regions[i].epoch == unknownEpoch {
+		for i, r := range p.regions.written() {
+			if r.epoch == unknownEpoch {
 				lost = addRegion(lost, uint32(first+i)*ashlar.RegionSize, ashlar.RegionSize)
 			}
 		}
@@ -190,7 +184,7 @@ func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error
 		}
 		n = min(n-slot, last-r+1)
 		c.mu.RLock()
-		out = append(out, p.regions[slot:slot+n]...)
+		out = p.regions.appendTo(out, slot, n)
 		c.mu.RUnlock()
 		r += n
 	}
@@ -219,7 +213,9 @@ func (d *Disk) everyRecord(c *chunk) ([]region, error) {
 			}
 		}
 		if first, n, _ := pageRegions(page); p != nil {
-			copy(out[first:], p.regions[:n])
+			for i := range min(n, len(out)-first) {
+				out[first+i] = *p.regions.at(i)
+			}
 		}
 	}
 	return out, nil
@@ -285,8 +281,8 @@ func (d *Disk) matchesFile(c *chunk) bool {
 		}
 		var stored metaPage
 		stored.decode(b, page, c.regions(), c.salt)
-		for i, r := range cached.regions {
-			if r.states != allLost && r != stored.regions[i] {
+		for i := range perPage {
+			if r := cached.regions.at(i); r.states != allLost && *r != *stored.regions.at(i) {
 				return false
 			}
 		}
@@ -306,7 +302,7 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 		p := &metaPage{damaged: true, stale: true}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
-			p.regions[i] = lostRegion(1, badRecord)
+			p.regions.set(i, lostRegion(1, badRecord))
 		}
 		p.enforce(boundOf(d.catalog.about(c.key).bounds, page), false)
 		c.mu.Lock()

@@ -67,11 +67,11 @@ func boundOf(bounds []tally, page int) tally {
 const dataBits = 0x55555555
 
 func (p *metaPage) tally() (t tally) {
-	for i := range p.regions {
-		if v := p.regions[i].version; v != 0 {
+	for i, r := range p.regions.written() {
+		if v := r.version; v != 0 {
 			t.written |= 1 << i
 			t.versions += v
-			t.blocks += uint16(bits.OnesCount32(p.regions[i].states & dataBits))
+			t.blocks += uint16(bits.OnesCount32(r.states & dataBits))
 		}
 	}
 	return t
@@ -86,15 +86,15 @@ func (p *metaPage) enforce(bound tally, sound bool) bool {
 	found := p.tally()
 	if bound.written&^found.written != 0 || sound && found.shortfall(bound) > 0 {
 		p.stale = true
-		for i := range p.regions {
-			if r := &p.regions[i]; (bound.written|found.written)>>i&1 != 0 {
-				*r = lostRegion(max(1, r.version), noData)
+		for i := range perPage {
+			if (bound.written|found.written)>>i&1 != 0 {
+				p.regions.set(i, lostRegion(max(1, p.regions.at(i).version), noData))
 			}
 		}
 	}
 	// The page must meet its bound once the lost records are written again.
-	for i := range p.regions {
-		if r := &p.regions[i]; r.states == allLost {
+	for _, r := range p.regions.written() {
+		if r.states == allLost {
 			r.version += p.tally().shortfall(bound)
 			break
 		}
@@ -168,12 +168,12 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		var p metaPage
 		p.decode(raw[page*pageSize:], page, c.regions(), c.salt)
 		if pages[page] = p.tally(); pages[page].written != 0 && partial && !d.IsSuspect(c.key) {
-			digests[page] = digestOf(p.regions[:], d.catalog.fastDigests.Load())
+			digests[page] = p.regions.digest(d.catalog.fastDigests.Load())
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			switch at := c.at((first + i) * perRegion); {
-			case !partial || at >= size || p.regions[i].version != 0 || !hasDataAt(c.f, at):
+			case !partial || at >= size || p.regions.at(i).version != 0 || !hasDataAt(c.f, at):
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
 			case (rebuilt || onlyHeader && page == 0) && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
