@@ -103,7 +103,7 @@ type Device struct {
 	dirty dirty
 	// syncing is full during a sync. Other syncs wait, because that one may have taken their groups.
 	syncing chan struct{}
-	// syncsBegun numbers the syncs. lastSynced, which syncing guards, is the last one that succeeded.
+	// syncsBegun numbers the syncs. lastSynced, which syncing guards, is the number of the last successful sync.
 	syncsBegun atomic.Uint64
 	lastSynced uint64
 	pattern    flushPattern
