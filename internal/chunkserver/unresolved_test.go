@@ -481,7 +481,7 @@ func TestOnlyAWriteThatHasReachedTheFileExplainsAWrongChecksum(t *testing.T) {
 	}
 }
 
-// The catalog of a killed process has no bounds for a chunk that was never synced there. I-15
+// The chunk was never synced on the killed replica. I-15
 func TestAReturningReplicaAsksForAnUnsyncedChunkWithAZeroedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, want, n := newTestbed(t, 2), pattern(4096, 1), 1

@@ -7,10 +7,11 @@ import (
 )
 
 // The table has a ring of the digests that were cleared since the last append to the catalog's log. The
-// ring survives a kill as the log does, and saves each durable write an append.
+// ring survives a kill as the log does, and saves each durable write an append. It also holds first
+// writes (catalogfirst.go). Their values exceed every page number, so older releases ignore them.
 //
 //	256  the numbers of the first and of the next element, u32 each
-//	264  128 elements: group u32, layer u64, chunk u32, page u32
+//	264  128 elements: group u32, layer u64, chunk u32, value u32
 const (
 	clearedFirstOff = 256
 	clearedNextOff  = clearedFirstOff + 4
@@ -25,7 +26,9 @@ func (t *table) clearedElement(number uint32) []byte {
 }
 
 // addCleared adds a page to the ring, and reports whether there was space. Its entry must be queued for the log.
-func (t *table) addCleared(k Key, page int) bool {
+func (t *table) addCleared(k Key, page int) bool { return t.addToRing(k, uint32(page)) }
+
+func (t *table) addToRing(k Key, value uint32) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.b == nil {
@@ -40,7 +43,7 @@ func (t *table) addCleared(k Key, page int) bool {
 	le.PutUint32(b, uint32(k.Group))
 	le.PutUint64(b[4:], uint64(k.Layer))
 	le.PutUint32(b[12:], k.Index)
-	le.PutUint32(b[16:], uint32(page))
+	le.PutUint32(b[16:], value)
 	le.PutUint32(t.b[clearedNextOff:], next+1)
 	return true
 }
@@ -64,14 +67,23 @@ func (t *table) dropCleared(next uint32) {
 	}
 }
 
-// replayCleared clears the digests that the last process has left in the ring. The disk is not shared yet.
-func (v *catalog) replayCleared() error {
-	t, le := v.d.table, binary.LittleEndian
+// ring yields the chunk of each element, and the bytes of its value. The disk is not shared yet.
+func (t *table) ring(yield func(Key, []byte) bool) {
+	le := binary.LittleEndian
 	first := le.Uint32(t.b[clearedFirstOff:])
 	for i := range min(t.nextCleared()-first, clearedMax) {
 		b := t.clearedElement(first + i)
-		e, err := v.lock(Key{ashlar.PGID(le.Uint32(b)), ashlar.LayerID(le.Uint64(b[4:])), le.Uint32(b[12:])})
-		if page := le.Uint32(b[16:]); e.isLive() && page < pagesMost {
+		if !yield(Key{ashlar.PGID(le.Uint32(b)), ashlar.LayerID(le.Uint64(b[4:])), le.Uint32(b[12:])}, b[16:]) {
+			return
+		}
+	}
+}
+
+// replayCleared clears the digests that the last process has left in the ring. The disk is not shared yet.
+func (v *catalog) replayCleared() error {
+	for k, value := range v.d.table.ring {
+		e, err := v.lock(k)
+		if page := binary.LittleEndian.Uint32(value); e.isLive() && page < pagesMost {
 			v.setDigest(e, int(page), 0)
 		}
 		if v.unlock(e); err != nil {

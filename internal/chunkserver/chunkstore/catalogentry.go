@@ -231,15 +231,22 @@ func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {
 	return v.flush()
 }
 
-// wrote notes that pages of a chunk were written, with a change of its content in epoch unless
+// wrote notes that an edit has written pages of a chunk, with a change of its content in epoch unless
 // that is 0. same says that the blocks were only repaired or relabeled. othersSame says that the unresolved
 // blocks still stand for the same content. It reports whether the log must be flushed. c.wmu must be held.
-func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, same, othersSame bool) (flush bool) {
+func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epoch, same, othersSame bool) (flush bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	e := c.entry
+	c, e := change.c, change.c.entry
 	if !e.isLive() {
 		return false
+	}
+	for i, t := range pages {
+		if t.written&^boundOf(e.bounds(), first+i).written != 0 {
+			v.enqueue(e)
+			flush = !v.d.table.addFirstWrite(c.key, change.r0, len(change.regs))
+			break
+		}
 	}
 	v.raise(e, first, pages)
 	for page := first; page < first+len(pages); page++ {
@@ -247,7 +254,7 @@ func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch, 
 			v.outdateDigest(e, page, othersSame && c.hasLost(page))
 		}
 	}
-	flush = c.hdr.changed > e.header
+	flush = flush || c.hdr.changed > e.header
 	v.raiseHeader(e, c.hdr.changed)
 	if epoch != 0 {
 		e.opening = v.d.id.owner

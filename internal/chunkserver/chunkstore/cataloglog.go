@@ -31,6 +31,8 @@ const (
 	inventoryName  = "inventory"
 	catalogVersion = 1
 	catalogStart   = 72
+	// frameRecords is the number of records at which an append begins another frame.
+	frameRecords = 1 << 13
 )
 
 var (
@@ -101,7 +103,13 @@ func (w *logFile) append(bodies [][]byte) error {
 	b := s.bytes(pageSize)[:0]
 	for len(bodies) > 0 {
 		w.number++
-		b, bodies = appendFrame(b, bodies, w.nonce, w.number, frameTarget)
+		n := min(len(bodies), frameRecords)
+		if n < len(bodies) && bodies[n-1][0] == recordFirstWrites { // a torn append must not separate it from its row
+			n++
+		}
+		var rest [][]byte
+		b, rest = appendFrame(b, bodies[:n], w.nonce, w.number, frameMax)
+		bodies = bodies[n-len(rest):]
 	}
 	_, err := w.f.WriteAt(b, w.off)
 	w.off += int64(len(b))
@@ -122,7 +130,7 @@ func (v *catalog) takeQueue() (bodies [][]byte) {
 	}
 	for _, e := range q.entries {
 		e.queued = false
-		bodies = append(bodies, e.record())
+		bodies = e.appendRecords(bodies)
 	}
 	for _, g := range q.groups {
 		v.groups[g].queued = false
@@ -148,11 +156,15 @@ func (v *catalog) flush() error {
 		l.recent = append(l.recent, bodies)
 	}
 	if len(bodies) == 0 || l.absent {
+		if v.started { // an element must not outlive its chunk
+			l.d.table.dropCleared(cleared)
+		}
 		return nil
 	}
 	l.records += len(bodies)
 	switch err := l.file.append(bodies); {
 	case isNoSpace(err): // deleting must work on a full disk
+		defer l.d.table.dropCleared(cleared)
 		return l.remove()
 	case err != nil:
 		return l.d.lose(err)
@@ -291,8 +303,8 @@ func (v *catalog) snapshot() (bodies [][]byte) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.recent.Scan(func(item keyed) bool {
-		if !item.stored {
-			bodies = append(bodies, item.record())
+		if !item.stored || item.firstWrites() != nil {
+			bodies = item.appendRecords(bodies)
 		}
 		return true
 	})

@@ -35,6 +35,10 @@ const (
 	recordDeletion = 8
 	recordGroup    = 9
 
+	// recordFirstWrites directly precedes the row of its chunk, and lists the region records that only
+	// unsynced writes have filled. For older releases, that row replaces it.
+	recordFirstWrites = inventoryChunk
+
 	// pagesMost is how many pages of records the largest chunk has.
 	pagesMost = 1 + (regionsMost-firstPage+perPage-1)/perPage
 )

@@ -26,6 +26,10 @@ type replayed struct {
 	// tail has the durable chunks that exist according to the frames after the last gap. end is the last of these frames.
 	tail map[Key]bool
 	end  uint32
+	// firstWrites has the record of that kind which precedes a chunk's last row.
+	firstWrites map[Key][]tally
+	// previous is the record that was applied last.
+	previous catalogRecord
 }
 
 // replayLog reads a log up to its first bad frame.
@@ -36,7 +40,7 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 	if len(b) < catalogStart || checksum.Of(b[64:68]) != binary.LittleEndian.Uint32(b[68:]) {
 		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file has a truncated or damaged header"))
 	}
-	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}, later: map[Key]ashlar.Epoch{}}
+	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}, later: map[Key]ashlar.Epoch{}, firstWrites: map[Key][]tally{}}
 	r.nonce, r.size = binary.LittleEndian.Uint32(b[64:]), int64(len(b)+7)&^7
 	for at := catalogStart; at < len(b); {
 		records, number, n := decodeFrame(b[at:], r.nonce)
@@ -69,6 +73,7 @@ func (r *replayed) apply(body []byte) error {
 	if err := decodeFields(body, rec.fields); err != nil {
 		return err
 	}
+	r.noteFirstWrites(&rec)
 	switch k := rec.key; {
 	case rec.kind == recordInDoubt, r.torn && rec.kind == recordRemoved:
 		r.entries[k] = &entry{key: k, state: vacant}
@@ -93,6 +98,17 @@ func (r *replayed) apply(body []byte) error {
 		r.groups[k.Group] = rec.group
 	}
 	return nil
+}
+
+// noteFirstWrites keeps the first writes that belong to the latest state of each chunk.
+func (r *replayed) noteFirstWrites(rec *catalogRecord) {
+	switch p := &r.previous; {
+	case rec.kind == recordChunk && !r.torn && p.kind == recordFirstWrites && p.key == rec.key:
+		r.firstWrites[rec.key] = p.row.synced
+	case rec.kind == recordChunk, rec.kind == recordInDoubt, rec.kind == recordRemoved:
+		delete(r.firstWrites, rec.key)
+	}
+	r.previous = *rec
 }
 
 // precedes compares the numbers of two frames, which wrap around.

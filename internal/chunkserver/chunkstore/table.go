@@ -45,6 +45,7 @@ const (
 	tableFrameOff     = tableNameEnd
 	tableOldDigestOff = tableFrameOff + 4 // used by releases without the ring of cleared digests
 	tableDigestOff    = tableOldDigestOff + 8
+	tableRingFrameOff = tableDigestOff + 8 // repeats the frame, unless an older release has written the log
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -148,6 +149,7 @@ func (t *table) setCatalogFrame(number uint32) {
 	defer t.mu.Unlock()
 	if t.b != nil {
 		binary.LittleEndian.PutUint32(t.b[tableFrameOff:], number)
+		binary.LittleEndian.PutUint32(t.b[tableRingFrameOff:], number)
 	}
 }
 

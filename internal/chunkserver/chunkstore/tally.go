@@ -139,7 +139,7 @@ func (d *Disk) noteWritten(e *edit) error {
 	if e.repair {
 		epoch = 0
 	}
-	if d.catalog.wrote(e.c, lo, pages, epoch, !e.marked, e.sameLost || (e.repair || e.how != imported) && !e.hasLost()) {
+	if d.catalog.wrote(e, lo, pages, epoch, !e.marked, e.sameLost || (e.repair || e.how != imported) && !e.hasLost()) {
 		return d.catalog.flush()
 	}
 	return nil
@@ -160,9 +160,6 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		return err
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
-	// One write stores a new header and the records in its page, so a kill cannot separate them (I-15).
-	suspected, _ := d.marks.suspicion(c.key)
-	onlyHeader := suspected.torn == 0 && isZero(raw[recordsOff:])
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	for page := range pages {
 		var p metaPage
@@ -176,7 +173,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 			case !partial || at >= size || p.regions.at(i).version != 0 || !hasDataAt(c.f, at):
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
-			case (rebuilt || onlyHeader && page == 0) && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
+			case rebuilt && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
 				if pages[page].written |= 1 << i; c.loseRecord(d, first+i) == nil { // otherwise the whole page counts as damaged
 					pages[page].versions++
 				}
@@ -194,12 +191,15 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	}
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
-	return nil
+	if clean {
+		return nil
+	}
+	return d.catalog.flush() // a write to the records that were found does not count as a first write
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
-// Its last write may have been interrupted. But the record may also have been zeroed, because the catalog
-// has no bounds of unsynced writes.
+// Its last write may have been interrupted. But the record may also have been zeroed, because older
+// releases do not record first writes.
 func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
 	for _, k := range d.unsynced.in(g) {
 		if !d.catalog.about(k).exact {
