@@ -38,6 +38,9 @@ func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, er
 	if ctx.Err() != nil || ashlar.KindOf(err).Retryable() {
 		return result, cmp.Or(ctx.Err(), err)
 	}
+	if found.Damaged > 0 { // the simulation reads this message
+		t.l.s.log.Debug("a scrub has found damaged blocks", "chunk", k.String(), "blocks", found.Damaged, "repaired", found.Repaired)
+	}
 	result.Damaged, result.Repaired = found.Damaged, found.Repaired
 	return result, nil
 }

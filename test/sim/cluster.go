@@ -115,6 +115,7 @@ type Cluster struct {
 	disksFailed bool      // some disk has returned errors, or had no free space
 	clockJumped bool      // some wall clock was set ahead
 
+	findings        scrubFindings
 	survival        *survival.Tracker
 	recoveredLayers []ashlar.LayerID             // of the files that an inexact restore has put into lost+found
 	epochs          map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned

@@ -83,7 +83,7 @@ func (m *Machine) start() {
 
 func (p *process) start() error {
 	m, c := p.m, p.m.c
-	log := c.logger(m.name)
+	log := slog.New(scrubLog{c.logger(m.name).Handler(), &c.findings})
 	id := rpc.Identity{
 		Features: wire.FeatureSnapshots,
 		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,

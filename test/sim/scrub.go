@@ -70,13 +70,15 @@ func (r *run) repairByScrub() error {
 	return errors.Join(err, r.awaitRedundancy("the last scrub"))
 }
 
-// scrub fails if a scrub finds damage, or replicas that differ.
+// scrub fails if a scrub finds damage, or replicas that differ, in a chunk without destroyed blocks.
 func (r *run) scrub() error {
+	r.c.findings = scrubFindings{active: true}
 	damaged, err := r.runScrub()
-	if err == nil && damaged > 0 && !exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
-		return fmt.Errorf("a scrub finds %d damaged blocks", damaged)
+	r.c.findings.active = false
+	if err != nil || damaged == 0 {
+		return err
 	}
-	return err
+	return r.c.findings.check(damaged, r.c.survival.DestroyedInChunk)
 }
 
 // runScrub runs one pass on all chunkservers at once, as "ashlar scrub" does. It must skip no chunk.

@@ -101,6 +101,16 @@ func (t *Tracker) Damaged(b Block) bool { return t.damaged.has(b) }
 // Destroyed reports whether faults have destroyed the last copy of a block, or the last record of it.
 func (t *Tracker) Destroyed(b Block) bool { return t.destroyed.has(b) }
 
+// DestroyedInChunk reports whether Destroyed is true for any block of a chunk.
+func (t *Tracker) DestroyedInChunk(g ashlar.PGID, index uint32) bool {
+	for b := range t.destroyed {
+		if b.place == (place{g, index}) {
+			return true
+		}
+	}
+	return false
+}
+
 // AnyDamaged reports whether a chunk file was damaged.
 func (t *Tracker) AnyDamaged() bool { return len(t.watched) > 0 }
 

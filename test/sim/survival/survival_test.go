@@ -180,6 +180,9 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 					t.Errorf("block %d: destroyed is %v", i, !want)
 				}
 			}
+			if tracker.DestroyedInChunk(7, 2) != (c.destroyed != [2]bool{}) || tracker.DestroyedInChunk(7, 3) {
+				t.Error("the verdicts for the chunks contradict those for the blocks")
+			}
 			if err := tracker.CheckRepaired(disks[0], map[ashlar.PGID]bool{7: true}); (err == nil) != c.repaired {
 				t.Errorf("the check of the first disk returns %v", err)
 			}
