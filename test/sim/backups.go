@@ -174,7 +174,9 @@ func (r *run) checkInferred(before map[*item][][]byte) error {
 		return err
 	}
 	return r.eachItem(func(_ context.Context, w *worker, it *item) error {
-		it.dir, it.size = 0, 0
+		if it.dir = 0; !it.writtenOnce {
+			it.size = 0
+		}
 		same, err := w.hasBlocks(it.inode, it.offsets, before[it])
 		// A file that is newer than the backup gives its inode to its first layer, which may be an old version.
 		oldVersion := err == nil && !same && slices.Contains(recovered, it.inode)

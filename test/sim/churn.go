@@ -26,6 +26,7 @@ type churnedFile struct {
 	name   string
 	h      *file.Handle
 	blocks [][]byte
+	size   uint64
 	err    error // the first; the content is unknown then
 }
 
@@ -62,7 +63,8 @@ func (w *worker) churn() {
 		}
 		if action > 1 && f.err == nil {
 			keep := w.rng.IntN(len(f.blocks))
-			f.blocks, f.err = f.blocks[:keep], f.h.Truncate(ctx, churnOffset(keep))
+			f.blocks, f.size = f.blocks[:keep], churnOffset(keep)
+			f.err = f.h.Truncate(ctx, f.size)
 		}
 		f.write(ctx, w.rng.IntN(2*churnChunks), blockOf(w.value()))
 		err := errors.Join(f.err, f.h.Close(ctx))
@@ -70,7 +72,7 @@ func (w *worker) churn() {
 		if tolerate(err) || exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 			continue
 		}
-		it := &item{name: f.name, dir: w.c.archive, inode: f.h.Inode(), blocks: f.blocks, frozen: true}
+		it := &item{name: f.name, dir: w.c.archive, inode: f.h.Inode(), blocks: f.blocks, size: f.size, frozen: true}
 		for i := range f.blocks {
 			it.offsets = append(it.offsets, churnOffset(i))
 		}
@@ -91,6 +93,6 @@ func (f *churnedFile) write(ctx context.Context, i int, block []byte) {
 	for len(f.blocks) <= i {
 		f.blocks = append(f.blocks, make([]byte, history.BlockSize))
 	}
-	f.blocks[i] = block
+	f.blocks[i], f.size = block, max(f.size, churnOffset(i)+history.BlockSize)
 	f.err = errors.Join(f.h.WriteAt(ctx, block, churnOffset(i)), f.h.Sync(ctx, false))
 }

@@ -253,6 +253,6 @@ var (
 		"A file that an accepted loss lists may be unreadable or outdated.",
 		"You lose all file and image data in that group.")
 	exRestoreWithoutArchive = permitted("restore-without-archive",
-		"After a metadata restore without a log archive, only the data of files is checked, and it may have another name.",
+		"After a metadata restore without a log archive, data may have another name, and only files that were written once must keep their size.",
 		"File contents survive, and newer files go to `lost+found`.")
 )

@@ -131,6 +131,7 @@ func (r *run) storeFiles(n int) error {
 		if err != nil {
 			return fmt.Errorf("store files: %w", err)
 		}
+		it.size, it.writtenOnce = it.offsets[len(it.offsets)-1]+history.BlockSize, true
 		r.c.expect(it)
 	}
 	return nil

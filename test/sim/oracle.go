@@ -42,6 +42,8 @@ type item struct {
 	frozen bool
 	blocks [][]byte
 	size   uint64 // of a frozen item; the first read sets it unless it is known
+	// writtenOnce says that the item ends with data and was never larger. Every restore must keep its size.
+	writtenOnce bool
 	// A snapshot's first read counts as a read of its source between these two times.
 	call, taken int64
 
