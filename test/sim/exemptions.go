@@ -71,6 +71,9 @@ var (
 	exRestartAfterDamage = knownFault("restart-after-damage",
 		"A node is restarted after damage of its master's directory, or of a disk's identity and journals.",
 		"A running node does not verify all of these files, so the damage would meet the next fault.")
+	exDigestUnknown = knownFault("digest-unknown",
+		"Lost records need a repair by digest only if the catalog's log has it, one file of that name matches it, and no crash or further damage intervenes.",
+		unproven)
 	exDamagedDiskReplaced = knownFault("damaged-disk-replaced",
 		"A disk that does not serve after damage of its identity or journals is replaced by an empty disk.",
 		"Its intact chunks are no source for a repair.")

@@ -26,8 +26,9 @@ const (
 	// metadataSize covers the header and the records for the first 31 MiB. No workload writes more of a chunk.
 	metadataSize = 64 << 10
 
-	stateData = 1
-	stateLost = 3
+	stateAbsent = 0
+	stateData   = 1
+	stateLost   = 3
 )
 
 var (
@@ -50,8 +51,15 @@ type content struct {
 // record is the part of a region record that replicas have in common.
 type record struct {
 	sums   [regionBlocks]uint32
+	hashes [regionBlocks]uint16
 	states uint32
 	epoch  uint64
+}
+
+func (r record) state(block int) uint32 { return r.states >> (2 * block) & 3 }
+
+func (r record) sameContent(other record) bool {
+	return r.sums == other.sums && r.hashes == other.hashes && r.states == other.states
 }
 
 // chunkFile is the decoded content of a file.
@@ -125,7 +133,7 @@ func (c *chunkFile) decodeMetadata(b []byte, p place) {
 		}
 		r := record{states: le.Uint32(raw[64:]), epoch: le.Uint64(raw[72:])}
 		for i := range r.sums {
-			r.sums[i] = le.Uint32(raw[4*i:])
+			r.sums[i], r.hashes[i] = le.Uint32(raw[4*i:]), le.Uint16(raw[92+2*i:])
 		}
 		c.records[int64(region)] = r
 	}
@@ -141,6 +149,29 @@ func (c *chunkFile) hasRecordsOf(other *chunkFile) bool {
 	return !c.invalid
 }
 
+func (c *chunkFile) intact() bool { return !c.invalid && c.unreadable() == nil }
+
+// hasContentOf reports whether c is an intact copy of the other file, from any epoch.
+func (c *chunkFile) hasContentOf(other *chunkFile) bool {
+	return c.intact() && maps.EqualFunc(c.records, other.records, record.sameContent) && maps.Equal(c.blocks, other.blocks)
+}
+
+// bytesImplyStates reports whether exactly the blocks of zeros are absent, and all others have data.
+func (c *chunkFile) bytesImplyStates() bool {
+	data := 0
+	for region, r := range c.records {
+		for i := range regionBlocks {
+			_, stored := c.blocks[dataStart(c.chunkSize)+region*regionSize+int64(i)*blockSize]
+			if stored && r.state(i) == stateData {
+				data++
+			} else if r.state(i) != stateAbsent {
+				return false
+			}
+		}
+	}
+	return data == len(c.blocks)
+}
+
 // unreadable returns the file offsets of the blocks that are marked lost or do not match their checksums.
 func (c *chunkFile) unreadable() (offsets []int64) {
 	for _, region := range slices.Sorted(maps.Keys(c.records)) {
@@ -151,7 +182,7 @@ func (c *chunkFile) unreadable() (offsets []int64) {
 			if !ok {
 				got.crc = crcOfZeros
 			}
-			if state := r.states >> (2 * i) & 3; state == stateLost || state == stateData && got.crc != sum {
+			if state := r.state(i); state == stateLost || state == stateData && got.crc != sum {
 				offsets = append(offsets, off)
 			}
 		}

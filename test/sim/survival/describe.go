@@ -40,7 +40,7 @@ func (c *chunkFile) String() string {
 	for _, off := range offsets[:min(len(offsets), describedMax)] {
 		part, at := fmt.Sprintf("%d:%x", off, c.blocks[off].crc), off-dataStart(c.chunkSize)
 		r, i := c.records[at/regionSize], max(at, 0)%regionSize/blockSize
-		if state := r.states >> (2 * i) & 3; c.chunkSize != 0 && (state != stateData || slices.Contains(unreadable, off)) {
+		if state := r.state(int(i)); c.chunkSize != 0 && (state != stateData || slices.Contains(unreadable, off)) {
 			part += fmt.Sprintf("(%s %x)", [...]string{"absent", "data", "zero", "lost"}[state], r.sums[i])
 		}
 		parts = append(parts, part)

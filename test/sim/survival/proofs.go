@@ -54,7 +54,9 @@ func (t *Tracker) SetInSync(g ashlar.PGID, previous ashlar.Epoch, disks []Disk) 
 }
 
 // Crash records that the process of a disk has ended without a sync.
-func (t *Tracker) Crash(d Disk) error { return errors.Join(t.noteAlone(d), t.checkProofs()) }
+func (t *Tracker) Crash(d Disk) error {
+	return errors.Join(t.doubtDigests(d), t.noteAlone(d), t.checkProofs())
+}
 
 // noteAlone adds the files of a disk that is crashing to alone.
 func (t *Tracker) noteAlone(d Disk) error {
@@ -108,7 +110,7 @@ func (t *Tracker) FinishUpgrade() (err error) {
 // LoseCatalog records damage of a disk's catalog.
 func (t *Tracker) LoseCatalog(d Disk) error {
 	t.noCatalog = append(t.noCatalog, d)
-	return errors.Join(t.noteOneSided(d), t.noteVanished(d), t.checkProofs())
+	return errors.Join(t.doubtDigests(d), t.noteOneSided(d), t.noteVanished(d), t.checkProofs())
 }
 
 // inSyncFiles lists the files of a disk's in-sync replicas.
@@ -168,7 +170,7 @@ func (t *Tracker) noteOneSided(d Disk) error {
 
 // Resynchronized says that all replicas are in sync, and that all catalogs are complete.
 func (t *Tracker) Resynchronized() {
-	t.failed, t.noCatalog, t.vanished = nil, nil, nil
+	t.failed, t.noCatalog, t.vanished, t.digestsInDoubt = nil, nil, nil, nil
 	clear(t.alone)
 }
 

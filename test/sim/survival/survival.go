@@ -2,14 +2,15 @@
 //
 // A Tracker compares the chunk files of a disk immediately before and after each fault. The fault has
 // destroyed a block if it has changed bytes that no disk has any more. It has destroyed a whole chunk if
-// it has changed records that no other replica has. The product does not run during the comparison, so a
-// copy that the product deletes or overwrites never counts as destroyed.
+// it has changed records that no other replica has and no content digest replaces. The product does not run
+// during the comparison, so a copy that the product deletes or overwrites never counts as destroyed.
 //
 // Merges move blocks between layers, so a Block names no layer. The verdict for a block therefore also
 // applies to the blocks of other files at the same position in the same placement group.
 package survival
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -71,6 +72,8 @@ func (s blockSet) has(b Block) bool { return s[b] || s[Block{b.place, wholeChunk
 
 // Tracker records the blocks that faults have damaged or destroyed. It is not safe for concurrent use.
 type Tracker struct {
+	// OnUnknownDigest, unless it is nil, is called for a chunk that counts as destroyed although all its bytes remain.
+	OnUnknownDigest func()
 	// Trace, unless it is nil, receives the state of each file before and after a fault has changed it.
 	Trace func(format string, args ...any)
 	// OnCrashLoss, unless it is nil, is called for a chunk that counts as destroyed after a crash took its digest.
@@ -85,6 +88,10 @@ type Tracker struct {
 	garbage   map[content]bool // the bytes that damage has left in blocks
 	proofs
 	decoder decoder
+
+	needDigest     []replica    // files before a fault that only a content digest can repair
+	digestsInDoubt []Disk       // whose next start may drop digests
+	catalogLog     bytes.Buffer // reused like the decoder's buffer
 }
 
 // NewTracker returns a tracker for the disks of a cluster. It calls report for each destroyed block.
@@ -124,7 +131,10 @@ func (t *Tracker) Counts() (damaged, destroyed int) { return len(t.damaged), len
 func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 	p, ok := placeOf(name)
 	if !ok {
-		return fault()
+		return errors.Join(t.doubtDigests(d), fault())
+	}
+	if err := t.endDigestRepairs(func(r replica) bool { return r.place == p }); err != nil {
+		return err
 	}
 	if !slices.Contains(t.watched, p) {
 		t.watched = append(t.watched, p)
@@ -143,7 +153,7 @@ func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
 // for blocks that were damaged before. On its own it must not make any block unreadable.
 func (t *Tracker) Fail(d Disk, fault func() error) error {
 	t.failed = append(t.failed, d)
-	return errors.Join(t.noteAlone(d), t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) }), t.checkProofs())
+	return errors.Join(t.doubtDigests(d), t.noteAlone(d), t.compare(d, t.watched, fault, func(b Block, _ replica) bool { return t.Damaged(b) }), t.checkProofs())
 }
 
 // LoseWrite records a write to an open file that a fault has removed. No directory leads to the
@@ -210,7 +220,11 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 			return err
 		}
 		for _, b := range changed {
-			if !slices.ContainsFunc(remaining, func(r replica) bool { return r.preserves(old, b) }) {
+			switch {
+			case slices.ContainsFunc(remaining, func(r replica) bool { return r.preserves(old, b) }):
+			case b.offset == wholeChunk:
+				t.loseRecords(old, remaining)
+			default:
 				t.destroy(b)
 			}
 		}

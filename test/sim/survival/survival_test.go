@@ -31,11 +31,14 @@ func must(t *testing.T, errs ...error) {
 }
 
 // newDisk has the product write a chunk with one block for each letter. All blocks have the same CRC-32C.
-func newDisk(t *testing.T, letters string, epoch ashlar.Epoch) memDisk {
+func newDisk(t *testing.T, letters string, epoch ashlar.Epoch, options ...func(*chunkstore.Disk)) memDisk {
 	mem, cluster := vfs.NewMem(), ashlar.ClusterID{1}
 	must(t, mem.MkdirAll("/disk"), chunkstore.Format(mem, "/disk", cluster))
 	d, err := chunkstore.Open(chunkstore.Config{FS: mem, Dir: "/disk", Cluster: cluster, BootID: "boot", Engine: pebbleenv.NewEngine(1 << 20)})
 	must(t, err)
+	for _, option := range options {
+		option(d)
+	}
 	for i, letter := range []byte(letters) {
 		b := bytes.Repeat([]byte{letter}, blockSize-crc32.Size)
 		b = le.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -187,6 +190,49 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 				t.Errorf("the check of the first disk returns %v", err)
 			}
 		})
+	}
+}
+
+func TestLostRecordsDestroyNoChunkThatADigestOrANewerReplicaRepairs(t *testing.T) {
+	vanish := func(t *Tracker, disks []Disk) error {
+		return t.Damage(disks[0], chunkName, func() error { return productDeletes(0)(t, disks) })
+	}
+	crash := func(t *Tracker, disks []Disk) error { return t.Crash(disks[0]) }
+	for name, c := range map[string]struct {
+		second              string // from an older epoch; the first disk has "ab"
+		steps               []step
+		withDigest, without bool // the first block is destroyed
+	}{
+		"a file with an equal copy":    {"ab", []step{vanish}, false, true},
+		"a file with another version":  {"ax", []step{vanish}, true, true},
+		"a file with a longer copy":    {"abc", []step{vanish}, true, true},
+		"a record over intact bytes":   {"ax", []step{rot(0, recordsStart)}, false, true},
+		"a header over intact bytes":   {"ax", []step{zeroHeader}, false, true},
+		"a record, and then its bytes": {"ax", []step{rot(0, recordsStart), rot(0, firstBlock+blockSize)}, true, true},
+		"bytes, and then their record": {"ax", []step{rot(0, firstBlock+blockSize), rot(0, recordsStart)}, true, true},
+		"a file, and then its copy":    {"ab", []step{vanish, lose(1)}, true, true},
+		"a file, and then its catalog": {"ab", []step{vanish, loseCatalog(0)}, true, true},
+		"a file, and then a crash":     {"ab", []step{vanish, crash}, true, true},
+		"a file after a crash":         {"ab", []step{crash, vanish}, true, true},
+		"a file after a recovery":      {"ab", []step{crash, resynchronized, vanish}, false, true},
+		"an outdated record":           {"a", []step{rot(1, recordsStart)}, false, false},
+	} {
+		enable, fast := (*chunkstore.Disk).EnableDigests, (*chunkstore.Disk).UseFastDigests
+		for hash, options := range map[string][]func(*chunkstore.Disk){"no digest": nil, "SHA-256": {enable}, "XXH64": {enable, fast}} {
+			disks := []Disk{newDisk(t, "ab", 2, options...), newDisk(t, c.second, 1)}
+			tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
+			must(t, tracker.SetInSync(7, 0, disks), secondLeaves(tracker, disks))
+			for _, s := range c.steps {
+				must(t, s(tracker, disks))
+			}
+			want := c.withDigest
+			if options == nil {
+				want = c.without
+			}
+			if tracker.Destroyed(Block{place{7, 2}, firstBlock}) != want {
+				t.Errorf("%s, %s: destroyed is %v", name, hash, !want)
+			}
+		}
 	}
 }
 
