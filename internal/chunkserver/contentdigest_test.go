@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -263,6 +264,33 @@ func TestAFileThatWasWrittenAloneReturnsIfItsDigestSurvivesTheCrash(t *testing.T
 				c.salvage(5)
 			}
 			c.wantStored(5, want, 0, 1)
+		})
+	}
+}
+
+// I-15, I-16
+func TestALostFileComesFromTheBytesUnderAnotherReplicasLostRecord(t *testing.T) {
+	for name, rotted := range map[string]bool{"intact": false, "rotted": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+			c.makeGroup(1, 0, 1)
+			want := append(pattern(4096, 9), make([]byte, 4096)...) // a block and a hole
+			c.mustWrite(1, 5, 0, 0, want[:4096])
+			c.mustSync(5)
+			n, other := c.nodes[0], c.nodes[1]
+			if c.leave(1); rotted {
+				other.overwrite(t, testDataOff, []byte("rot"))
+			}
+			other.overwrite(t, 1152, []byte("rot")) // the first record
+			n.stop()
+			n.remove(t, chunkFiles(t, n.fs, "disk/chunks")...)
+			n.start()
+			if c.rejoin(1, 2); rotted {
+				c.wantUnreadable(5, 0)
+			} else {
+				c.mustRead(1, 5, 0, 0, want)
+				c.wantStored(5, want, 0)
+			}
 		})
 	}
 }

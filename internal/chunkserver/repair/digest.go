@@ -44,17 +44,18 @@ func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 // hasNoRemains reports whether a block has neither bytes nor a copy.
 func (s *search) hasNoRemains(i int) bool {
 	e := &s.evidence[i]
-	return len(e.Own.Data) == 0 && !slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) })
+	return len(e.Own.Data) == 0 && !slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) || len(c.Data) > 0 })
 }
 
 // findContent returns blocks that match a digest, or nil. For the blocks
 // without a fingerprint, it tries those of each other replica, and then the
-// bytes that are stored here, and then the layers that another replica has not merged.
+// bytes under any replica's lost records, and then the layers that another replica has not merged.
 func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
 	own := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks {
 		blocks, _ := r.Store.Inspect(k, at.Off, at.Len) // storing the result reports a failed disk
 		return blocks
 	})
+	candidates := []*wire.Blocks{own}
 	for _, p := range r.Peers {
 		theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
 		if d.Matches(theirs.List) { // blocks may have been written here since
@@ -68,30 +69,38 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 		if d.Matches(theirs.List) {
 			return theirs
 		}
+		candidates = append(candidates, theirs)
 	}
-	stored := slices.Clone(own.List)
+	for _, blocks := range candidates {
+		if rebuildRecords(blocks, d) {
+			return blocks
+		}
+	}
+	return r.findUnmerged(ctx, k, d)
+}
+
+// rebuildRecords derives the lost records of blocks from their bytes, and reports whether the result matches a digest.
+func rebuildRecords(blocks *wire.Blocks, d chunkstore.ContentDigest) bool {
+	stored := slices.Clone(blocks.List)
 	for i, b := range stored {
 		switch {
 		case !unknown(b):
 		case len(b.Data) == 0 || isZeros(b.Data):
-			own.List[i] = wire.Block{State: chunkstore.Absent}
+			blocks.List[i] = wire.Block{State: chunkstore.Absent}
 		default:
-			own.List[i], own.End = wire.Block{State: chunkstore.Data, Data: b.Data}, max(own.End, d.Off+uint32(i+1)*block)
+			blocks.List[i], blocks.End = wire.Block{State: chunkstore.Data, Data: b.Data}, max(blocks.End, d.Off+uint32(i+1)*block)
 		}
 	}
-	if d.Matches(own.List) {
-		return own
+	if d.Matches(blocks.List) {
+		return true
 	}
 	// A truncation over another layer leaves zero blocks behind the data.
-	for i := len(stored) - 1; i >= 0 && (!unknown(stored[i]) || own.List[i].State == chunkstore.Absent); i-- {
+	for i := len(stored) - 1; i >= 0 && (!unknown(stored[i]) || blocks.List[i].State == chunkstore.Absent); i-- {
 		if unknown(stored[i]) {
-			own.List[i].State = chunkstore.Zero
+			blocks.List[i].State = chunkstore.Zero
 		}
 	}
-	if d.Matches(own.List) {
-		return own
-	}
-	return r.findUnmerged(ctx, k, d)
+	return d.Matches(blocks.List)
 }
 
 // unknown reports whether a block is damaged and has no fingerprint.
