@@ -91,12 +91,15 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			l.info.LogFailure("cannot look up a pending truncation or snapshot of a file", err)
 			return
 		}
+		if need.Op != nil { // the record lacks the precondition, so a clone must not replace a file
+			need.Op.If = &wire.Precondition{}
+		}
 	} else {
 		need.Op = o
 		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
-			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) {
+			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
 			return fmt.Sprintf("cut of layer %d begins", need.Layer), namespace.BeginCut(tx, need)
@@ -144,7 +147,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			return nil, "", err
 		}
 		note := fmt.Sprintf("cut of layer %d is done", need.Layer)
-		if o := need.Op; o != nil && !l.replacesLate(o) {
+		if o := need.Op; o != nil && !l.replacesLate(tx, need) {
 			done := *env
 			done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 				return layer == need.Layer && gen == need.Gen
@@ -167,11 +170,11 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 	return err
 }
 
-// replacesLate reports whether o is a superseded clone over another file. The freeze stops only the
-// writes to the source, so the target may have newer data (I-7).
-func (l *lead) replacesLate(o *wire.Operation) bool {
-	m, ok := o.Body.(*wire.Clone)
-	return ok && m.Replace && l.superseded(o)
+// replacesLate reports whether a freeze is for a superseded or outdated clone over another file. It stops
+// only the writes to the source, so the target may have newer data (I-7).
+func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedCut) bool {
+	_, discards := wire.Discards(need.Op.Body)
+	return need.Freeze && discards && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
 }
 
 // pendingCut returns the cut of a layer that is logged and not done, nil if

@@ -45,8 +45,6 @@ type request struct {
 	then func(answer)
 	// watch is set by eval if it is to be answered when that lock is in the way.
 	watch *watched
-	// confirmed says that confirmTruncation has succeeded for the operation.
-	confirmed bool
 }
 
 type answer struct {

@@ -69,6 +69,8 @@ type lead struct {
 	leases    *lease.Table
 	leasing   leasing.Tables // the two of them
 
+	preconditions leasing.Preconditions
+
 	totals     totals
 	views      viewCache
 	promotions promotions
@@ -103,6 +105,7 @@ func newLead(m *Master, term, previous uint64) *lead {
 	l.opens.init()
 	l.locks.init()
 	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
+	l.preconditions = leasing.Preconditions{Tables: &l.leasing, Clock: m.clk, Timeout: m.cfg.Dead}
 	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
 

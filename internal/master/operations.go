@@ -118,10 +118,8 @@ func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, 
 // evaluatedAs is evaluated with the requests that as makes.
 func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
 	l.prefetch(o)
-	for begun, confirmed := false, false; ; begun = true {
-		r := as(o)
-		r.confirmed = confirmed
-		reply, err := l.do(ctx, r)
+	for begun := false; ; begun = true {
+		reply, err := l.do(ctx, as(o))
 		if h := meta.AsLapsedHolder(err); h != nil {
 			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err
@@ -134,12 +132,6 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 				return nil, err
 			}
 			defer end() // until then nobody gets them back
-			if n.Confirm {
-				if err := l.confirmTruncation(ctx, o, n.Inodes[0]); err != nil {
-					return nil, err
-				}
-				confirmed = true
-			}
 			continue
 		}
 		if n := (*namespace.NeedFreezes)(nil); errors.As(err, &n) {
@@ -170,8 +162,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 // request makes an operation one for the evaluator.
 func (l *lead) request(o *wire.Operation) *request {
 	fresh := false // not answered from what is kept of an earlier try
-	var r *request
-	r = newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		if err := l.hear(o); err != nil {
 			return nil, "", err
 		}
@@ -179,12 +170,8 @@ func (l *lead) request(o *wire.Operation) *request {
 			return nil, "", err
 		}
 		env.Together = l.together(o)
-		reply, note, err := l.leasing.Evaluate(tx, env, o)
+		reply, note, err := l.preconditions.Evaluate(tx, env, o)
 		fresh = !wire.Changes(o.Body) || len(tx.Touched()) > 0
-		if recall := l.unconfirmedTruncation(tx, o, err); recall != nil && !r.confirmed {
-			tx.Rollback()
-			return nil, "", recall
-		}
 		return reply, note, err
 	})
 	r.settled = func(reply wire.Message) {

@@ -1,78 +1,214 @@
 package master
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leader"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// I-7: the network delays a truncation and the later renewals of its session.
-func TestAnAbandonedTruncationDoesNotRemoveAnotherClientsWrites(t *testing.T) {
-	for _, how := range []string{"empty", "cut", "O_TRUNC"} {
-		for _, hasLease := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/lease=%v", how, hasLease), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					c, writer, _, _, file := leased(t)
-					late, l, ino := c.holder("late"), c.leader().master.lead.Load(), file.Attr.Inode
-					// The client has abandoned change 20.
-					returnLease := func() {
-						body := &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino}}}
-						if _, err := l.returnLeases(&wire.Operation{Session: late.Session(), Generation: 1, Lowest: 21, Body: body}); err != nil {
-							t.Fatal(err)
-						}
-					}
-					c.do(writer.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino}}}, nil)
-					if hasLease {
-						late.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: ino})
-						returnLease()
-					}
-					writer.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive})
-					c.do(writer.Conn, &wire.Commit{Inode: ino, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 200}, file)
-					c.do(writer.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino}}}, nil)
-					if hasLease { // a delayed lookup arrives first
-						late.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: ino})
-					}
+// discard is an operation that would shorten a file of 100 bytes. The test delivers its attempts.
+type discard struct {
+	*cluster
+	client *holder
+	writer *masterconn.Conn
+	file   *wire.Entry
+	op     wire.Operation
+}
 
-					o := &wire.Operation{Session: late.Session(), Generation: 1, Seq: 20, Lowest: 20, Cred: root, Leases: true}
-					o.Body = map[string]wire.Message{
-						"empty":   &wire.SetAttr{Inode: ino, Valid: wire.SetSize},
-						"cut":     &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 10},
-						"O_TRUNC": &wire.Open{Inode: ino, Write: true, Truncate: true},
-					}[how]
-					done := make(chan error, 1)
-					go func(ctx context.Context) { _, err := l.evaluated(ctx, o); done <- err }(c.ctx())
-					eventually(t, "the truncation ends or waits", func() bool { return len(done)+len(late.asked()) > 0 })
-					returnLease()
-					err := <-done
-					if c.do(writer.Conn, &wire.GetAttr{Inode: ino}, file); !errors.Is(err, ashlar.OutcomeUnknown) || file.Attr.Size != 200 {
-						t.Errorf("the truncation returned %v, and the file has %d bytes", err, file.Attr.Size)
-					}
-				})
+var allDiscards = []string{"empty", "O_TRUNC", "cut", "Clone", "CloneInto"}
+
+func testDiscards(t *testing.T, kinds []string, test func(*testing.T, *discard)) {
+	for _, kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, nil)
+				c.startAll()
+				c.fakeServer("s1", 1, 1)
+				d := &discard{cluster: c, client: c.holder("client"), writer: c.dial("writer")}
+				dir := c.makeVolume(d.writer)
+				d.file = c.makeFile(d.writer, dir, "source")
+				d.write(10)
+				source := d.file.Attr.Inode
+				d.file = c.makeFile(d.writer, dir, "f")
+				d.write(100)
+				ino := d.file.Attr.Inode
+				c.do(d.writer, &wire.Release{Inodes: []ashlar.Inode{ino}}, nil)
+				d.op = wire.Operation{Session: d.client.Session(), Generation: 1, Seq: 20, Lowest: 20, Cred: root}
+				d.op.If = &wire.Precondition{Inode: ino, Version: d.file.Attr.Version}
+				d.op.Body = map[string]wire.Message{
+					"empty":     &wire.SetAttr{Inode: ino, Valid: wire.SetSize},
+					"O_TRUNC":   &wire.Open{Inode: ino, Write: true, Truncate: true},
+					"cut":       &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 10},
+					"Clone":     &wire.Clone{Source: source, Parent: dir, Name: "f", Replace: true},
+					"CloneInto": &wire.CloneInto{Source: source, Target: ino},
+				}[kind]
+				test(t, d)
 			})
-		}
+		})
 	}
 }
 
-func TestOnlyATruncationWithoutALeaseNeedsAConfirmation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, writer, _, _, file := leased(t)
-		h, ino := c.holder("second"), file.Attr.Inode
-		truncate := &wire.SetAttr{Inode: ino, Valid: wire.SetSize}
-		c.do(writer.Conn, truncate, file)
-		truncating := c.begin(h.Conn, truncate, file)
-		writer.give(ino, ashlar.LeaseNone, true)
-		eventually(t, "the leader asks the client", func() bool { return len(h.asked()) > 0 })
-		if got := c.leader().master.lead.Load().leases.Grant(writer.Session(), ino, ashlar.LeaseShared); got != ashlar.LeaseNone {
-			t.Errorf("another client got a lease meanwhile: %v", got)
+func (d *discard) lead() *lead { return d.leader().master.lead.Load() }
+
+func (d *discard) write(size uint64) {
+	d.do(d.writer, &wire.Commit{Inode: d.file.Attr.Inode, Layer: d.file.Object.Layer, Gen: d.file.Object.Gen, Size: size}, d.file)
+}
+
+func (d *discard) size() uint64 {
+	d.do(d.writer, &wire.GetAttr{Inode: d.file.Attr.Inode}, d.file)
+	return d.file.Attr.Size
+}
+
+func (d *discard) deliver() error {
+	_, err := d.lead().evaluated(d.ctx(), new(d.op))
+	return err
+}
+
+// refused delivers an attempt, and returns the version that the refusal reports.
+func (d *discard) refused() *wire.Precondition {
+	d.t.Helper()
+	err := d.deliver()
+	current, ok := wire.AsPreconditionFailed(err)
+	if !ok {
+		d.t.Fatalf("the outdated attempt returned %v", err)
+	}
+	return &current
+}
+
+func (d *discard) wantSize(want uint64) {
+	d.t.Helper()
+	if got := d.size(); got != want {
+		d.t.Errorf("the file has %d bytes, want %d", got, want)
+	}
+}
+
+func (d *discard) needCut() *meta.NeedCut {
+	_, err := d.lead().do(d.ctx(), d.lead().request(&d.op))
+	need := meta.AsNeedCut(err)
+	if need == nil {
+		d.t.Fatalf("the operation needs no cut: %v", err)
+	}
+	need.Op = &d.op
+	return need
+}
+
+// I-7
+func TestAnAbandonedTruncationDoesNotRemoveAnotherClientsWrites(t *testing.T) {
+	testDiscards(t, allDiscards, func(t *testing.T, d *discard) {
+		d.write(200)
+		d.refused() // without leases
+		d.op.Leases = true
+		d.client.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: d.file.Attr.Inode}) // a second delayed request
+		d.refused()
+		d.kill(d.lead().m.cfg.Name)
+		d.wantSize(200)
+		d.op.Generation = 100 // so that only the precondition excludes it
+		d.refused()
+		d.wantSize(200)
+	})
+}
+
+// I-7: older clients send no precondition.
+func TestAnAbandonedTruncationIsRefusedAfterTheReturnOfALease(t *testing.T) {
+	testDiscards(t, allDiscards, func(t *testing.T, d *discard) {
+		if _, err := d.lead().returnLeases(&wire.Operation{Session: d.op.Session, Generation: 1, Lowest: 21, Body: &wire.ReturnLeases{}}); err != nil {
+			t.Fatal(err)
 		}
-		h.give(ino, ashlar.LeaseNone, false)
-		ended(t, "the truncation", truncating)
-		h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: ino})
-		c.do(h.Conn, truncate, file)
+		d.op.If = nil
+		if err := d.deliver(); !errors.Is(err, ashlar.OutcomeUnknown) {
+			t.Errorf("the abandoned operation returned %v", err)
+		}
+		d.wantSize(100)
+		d.op.Seq = 21
+		if err := d.deliver(); err != nil || d.size() > 10 {
+			t.Errorf("the next operation returned %v, and left %d bytes", err, d.size())
+		}
+	})
+}
+
+// I-7
+func TestACutDoesNotBeginAfterAnotherClientsWrite(t *testing.T) {
+	testDiscards(t, []string{"cut"}, func(t *testing.T, d *discard) {
+		need := d.needCut()
+		d.write(200)
+		d.lead().makeCut(need, &d.op)
+		d.wantSize(200)
+	})
+}
+
+// I-7
+func TestACloneDoesNotReplaceWritesMadeDuringItsFreeze(t *testing.T) {
+	for name, finish := range map[string]func(*discard, *meta.NeedCut) error{
+		"from memory": func(d *discard, need *meta.NeedCut) error { return d.lead().finishCut(need) },
+		"from its record": func(d *discard, need *meta.NeedCut) error {
+			stored, err := leader.Query(d.lead(), func(tx meta.Tx) (*meta.NeedCut, error) { return pendingCut(tx, need.Layer) })
+			if err != nil || stored.Op.If != nil {
+				d.t.Fatalf("an older master cannot read the record: %v", err)
+			}
+			d.lead().makeCut(stored, nil)
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testDiscards(t, []string{"Clone", "CloneInto"}, func(t *testing.T, d *discard) {
+				need := d.needCut()
+				d.lead().cuts.join(need.Layer, func() {}) // the test drives the freeze
+				d.change(func(tx meta.Tx, _ *meta.Env) error { return namespace.BeginCut(tx, need) })
+				d.write(200)
+				if err := finish(d, need); err != nil {
+					t.Fatal(err)
+				}
+				d.wantSize(200)
+			})
+		})
+	}
+}
+
+func TestWritersCannotStarveATruncation(t *testing.T) {
+	testDiscards(t, allDiscards, func(t *testing.T, d *discard) {
+		d.write(200)
+		d.op.If = d.refused()
+		ino, start := d.file.Attr.Inode, time.Now()
+		d.holder("reader").ask(ashlar.LeaseNone, &wire.GetAttr{Inode: ino})
+		touching := d.begin(d.writer, &wire.SetAttr{Inode: ino, Valid: wire.SetMtimeNow}, &wire.Entry{})
+		extending := d.begin(d.writer, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 300}, &wire.Entry{})
+		pending(t, "the change of the time", touching)
+		pending(t, "the change of the size", extending)
+		if err := d.deliver(); err != nil {
+			t.Fatalf("the second attempt returned %v", err)
+		}
+		ended(t, "the change of the time", touching)
+		ended(t, "the change of the size", extending)
+		if time.Since(start) >= d.lead().m.cfg.Dead {
+			t.Error("the reservation outlasted its operation")
+		}
+		if err := d.deliver(); err != nil { // I-3
+			t.Errorf("a duplicate returned %v", err)
+		}
+		d.wantSize(300)
+	})
+}
+
+// I-7
+func TestTheReservationOfAnAbandonedTruncationEnds(t *testing.T) {
+	testDiscards(t, []string{"cut"}, func(t *testing.T, d *discard) {
+		d.write(200)
+		d.op.If = d.refused()
+		d.write(300) // waits for the timeout
+		d.op.If = d.refused()
+		d.wantSize(300)
+		start := time.Now()
+		d.op.Seq, d.op.Lowest = 21, 21
+		if err := d.deliver(); err != nil || time.Since(start) >= d.lead().m.cfg.Dead/2 {
+			t.Errorf("the client's next truncation returned %v after %v", err, time.Since(start))
+		}
 	})
 }

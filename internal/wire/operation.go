@@ -103,7 +103,9 @@ type Operation struct {
 	For Tenancy
 	// S3Client is nil unless an S3 gateway changes a bucket for a client.
 	S3Client *S3Client
-	Body     Message
+	// If is the precondition of a body that Discards data (I-7). Older clients send none.
+	If   *Precondition
+	Body Message
 	// By is not sent. The leader notes here the key that has asked, unless that administers.
 	By *Holder
 	// SplitsJournals is not sent. The leader notes here that the client splits a journal that is too large.
@@ -132,6 +134,7 @@ func (m *Operation) Fields(c *Codec) {
 	Bool(c, &m.Leases)
 	codeTenancy(c, &m.For)
 	codeS3Client(c, &m.S3Client)
+	codePrecondition(c, &m.If)
 	if _, nested := m.Body.(*Operation); nested {
 		c.Fail("an operation cannot contain another operation")
 		return

@@ -86,22 +86,6 @@ func (t *Table) Sweep(inos []ashlar.Inode, keep ashlar.LeaseMode) *Sweep {
 	return s
 }
 
-// Probe recalls a session's shared lease on an inode, even if the session has none. It leaves an
-// exclusive lease alone, whose return can wait for the session's own operations.
-func (t *Table) Probe(s ashlar.SessionID, ino ashlar.Inode) *Sweep {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.hold(s, ino, ashlar.LeaseShared)
-	h := t.held(Locks{Inode: ino, Session: s})
-	if h.mode == ashlar.LeaseExclusive {
-		return &Sweep{t: t}
-	}
-	if h.recall == 0 || h.keep != ashlar.LeaseNone {
-		t.ask(h, ino, ashlar.LeaseNone)
-	}
-	return &Sweep{t: t, pending: []numbered{{s, h.recall}}}
-}
-
 // Done reports whether every recall has been answered or replaced, and every session has reported its
 // leases. Otherwise it returns a channel that is closed when that may have changed.
 func (s *Sweep) Done() (bool, <-chan struct{}) {

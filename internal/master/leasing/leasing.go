@@ -47,13 +47,11 @@ type Recall struct {
 	Locks []lease.Locks
 	// Own says that the leases of the operation's own session are recalled too.
 	Own bool
-	// Confirm says that the operation's client must then confirm that it still waits for the operation.
-	Confirm bool
 	// Delegated is the files whose NFS delegations are waited for, instead of any lease.
 	Delegated []ashlar.Inode
 	// Optional says that the operation is refused if the recall takes long.
 	Optional bool
-	// Paused, unless nil, is waited for instead of any lease. It is closed when a Pause ends.
+	// Paused, unless nil, is waited for instead of any lease. It is closed when a Pause or a reservation ends.
 	Paused <-chan struct{}
 }
 

@@ -99,7 +99,7 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 		c.mu.Lock()
 		m.Session, m.Generation, m.Lowest, m.Seq = s.id, s.generation, s.operations.Lowest(), o.seq
 		c.mu.Unlock()
-		err = c.leader.attempt(ctx, v, m, reply)
+		err = c.send(ctx, v, m, reply)
 		if err == nil {
 			return nil
 		}

@@ -57,6 +57,7 @@ type fakeMaster struct {
 	gone   atomic.Bool // was removed from the masters, and runs on as another kind of node
 	quit   chan struct{}
 	ops    atomic.Int64
+	serve  atomic.Pointer[func(wire.Message) (wire.Message, error)] // replaces operation
 }
 
 func newFakes(t testing.TB, n int) *fakeMasters {
@@ -200,6 +201,9 @@ func (m *fakeMaster) closeSession(msg wire.Message) (wire.Message, error) {
 }
 
 func (m *fakeMaster) operation(msg wire.Message) (wire.Message, error) {
+	if h := m.serve.Load(); h != nil {
+		return (*h)(msg)
+	}
 	f, o := m.all, msg.(*wire.Operation)
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -48,6 +48,8 @@ type view struct {
 	end    context.CancelFunc
 	doubts bool       // somebody is asking; guarded by Leader.mu
 	holds  clock.Time // until then nobody asks again; likewise
+
+	noPreconditions atomic.Bool // the leader's release lacks wire.Precondition
 }
 
 // NewLeader returns a Leader that asks the given masters first.

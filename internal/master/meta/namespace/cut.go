@@ -213,7 +213,9 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 	i.Cutting = true
 	o.put(i)
 	if n.Op != nil {
-		if b, err := wire.Encode(nil, n.Op); err == nil && len(b) <= cutOpMax {
+		stored := *n.Op
+		stored.If = nil // an older master could not decode it
+		if b, err := wire.Encode(nil, &stored); err == nil && len(b) <= cutOpMax {
 			r.Op = b
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -16,7 +17,7 @@ type ordered struct {
 
 // Do implements Meta.
 func (m *ordered) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
-	return m.after(ctx, body, reply, func() error { return m.Meta.Do(ctx, cred, body, reply) })
+	return m.after(ctx, body, reply, func() error { return m.Meta.Do(m.withVersion(ctx, body), cred, body, reply) })
 }
 
 // DoIn implements Meta.
@@ -30,7 +31,18 @@ func (m *ordered) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cre
 			return err
 		}
 	}
-	return m.after(ctx, body, reply, func() error { return m.Meta.DoIn(ctx, in, cred, body, reply) })
+	return m.after(ctx, body, reply, func() error { return m.Meta.DoIn(m.withVersion(ctx, body), in, cred, body, reply) })
+}
+
+// withVersion adds the cached version of the file whose data an operation discards. The leader
+// must already have the file's buffered changes, which that version includes.
+func (m *ordered) withVersion(ctx context.Context, body wire.Message) context.Context {
+	if ino, ok := wire.Discards(body); ok {
+		if a, _, ok := m.t.cachedAttr(ino); ok {
+			return masterconn.WithVersion(ctx, wire.Precondition{Inode: ino, Version: a.Version})
+		}
+	}
+	return ctx
 }
 
 func (m *ordered) after(ctx context.Context, body, reply wire.Message, ask func() error) error {

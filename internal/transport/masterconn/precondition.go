@@ -1,0 +1,38 @@
+package masterconn
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+type versionKey struct{}
+
+// WithVersion saves a round trip for an operation that discards a file's data. The caller must know
+// the version under a lease.
+func WithVersion(ctx context.Context, known wire.Precondition) context.Context {
+	return context.WithValue(ctx, versionKey{}, known)
+}
+
+// send makes an attempt at an operation. An operation that discards data names the file's version,
+// and is resent if the leader reports another one. An abandoned operation is not resent, so it
+// cannot discard later writes (I-7).
+func (c *Conn) send(ctx context.Context, v *view, m *wire.Operation, reply wire.Message) error {
+	if _, ok := wire.Discards(m.Body); !ok {
+		return c.leader.attempt(ctx, v, m, reply)
+	}
+	version, _ := ctx.Value(versionKey{}).(wire.Precondition)
+	for !v.noPreconditions.Load() {
+		conditional := *m
+		conditional.If = new(version)
+		err := c.leader.attempt(ctx, v, &conditional, reply)
+		if current, ok := wire.AsPreconditionFailed(err); ok && ctx.Err() == nil {
+			version = current
+		} else if OldLeader(err) {
+			v.noPreconditions.Store(true)
+		} else {
+			return err
+		}
+	}
+	return c.leader.attempt(ctx, v, m, reply)
+}
