@@ -85,17 +85,6 @@ func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Mess
 	}
 }
 
-// handleReplicaSync makes an object's data durable.
-func (s *Server) handleReplicaSync(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ReplicaSync)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	return nil, t.d.store.SyncLayer(m.Group, m.Layer)
-}
-
 // handleReplicaCommit learns what is committed; with Committed 0 it only
 // shows that this member is alive.
 func (s *Server) handleReplicaCommit(_ context.Context, r *rpc.Request) (wire.Message, error) {
