@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -366,6 +367,7 @@ type node struct {
 	local *rpc.Local // who calls it without a socket, nil for nobody
 
 	checkDir func(string) error
+	meter    *meter.Node // counts its requests, nil for none
 
 	budget   uint64        // for resyncs, 0 for the default
 	patience time.Duration // with damaged blocks, 0 for the default
@@ -457,7 +459,7 @@ func (n *node) logger() *slog.Logger {
 
 func (n *node) start() {
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: ashlar.Incarnation(rand.Uint64() | 1), Secret: testSecret}
-	n.srv = rpc.NewServer(id, rpc.ServerOptions{Local: n.local, Clock: n.c.clk, Logger: n.logger()})
+	n.srv = rpc.NewServer(id, rpc.ServerOptions{Local: n.local, Meter: n.meter, Clock: n.c.clk, Logger: n.logger()})
 	n.cli = rpc.NewClient(id, rpc.ClientOptions{Dial: n.out.dialer(n.c.dial), Clock: n.c.clk})
 	ln, err := n.c.listen()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 var clientRequests = []wire.Message{
-	&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.Write{}, &wire.CopyRange{}, &wire.LastLoss{},
+	&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.SyncBatch{}, &wire.Write{}, &wire.CopyRange{}, &wire.LastLoss{},
 }
 
 // allowKeys opens the requests of clients to keys that do not administer.
@@ -33,6 +33,8 @@ func (s *Server) granted(r *rpc.Request) error {
 	case *wire.ReadBeside:
 		return s.takeGrant(h, &m.Address, read)
 	case *wire.Sync:
+		return s.takeGrant(h, &m.Address, read)
+	case *wire.SyncBatch:
 		return s.takeGrant(h, &m.Address, read)
 	case *wire.Runs:
 		if err := s.takeGrant(h, &m.Address, read); err != nil || m.Than == 0 {

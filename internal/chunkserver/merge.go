@@ -180,7 +180,7 @@ func (g *merger) syncLayer(e ashlar.Epoch, l ashlar.LayerID) error {
 	t.mu.Lock()
 	members := t.sm.Members()
 	t.mu.Unlock()
-	if err := t.syncOnce(e, members, &wire.Address{Group: t.group, Epoch: e, Layer: l}); err != nil {
+	if err := t.syncOnce(e, members, &wire.Address{Group: t.group, Epoch: e, Layer: l}, nil); err != nil {
 		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
 	}
 	return nil

@@ -68,7 +68,7 @@ func (p *postponedRecovery) admits(e ashlar.Epoch, request wire.Message) error {
 		return err
 	}
 	switch m := request.(type) {
-	case *wire.Read, *wire.Runs, *wire.Sync, *wire.LastLoss, *wire.DeleteLayers:
+	case *wire.Read, *wire.Runs, *wire.Sync, *wire.SyncBatch, *wire.LastLoss, *wire.DeleteLayers:
 		return nil
 	case *wire.CopyRange:
 		return errPostponed

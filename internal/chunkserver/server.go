@@ -173,6 +173,8 @@ type Server struct {
 
 	scrub  scrub.Manual
 	events atomic.Uint64 // sent to the event log
+
+	batchedSyncs atomic.Int64 // groups of the wire.SyncBatch requests in progress
 }
 
 // Start opens the identity and the disks, sets the handlers on the server and

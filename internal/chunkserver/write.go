@@ -111,9 +111,7 @@ func (t *replica) order(ctx context.Context, op *replication.Op) (mine []replica
 		return nil, false, err
 	case replication.Already:
 		if w.Flags&wire.WriteSync != 0 { // perhaps made equal since, and so not synced everywhere
-			if err := t.sync(ctx, &w.Address); err != nil {
-				return nil, false, err
-			}
+			return nil, false, t.sync(ctx, &w.Address, nil)
 		}
 		return nil, false, t.answerable()
 	case replication.Joined:

@@ -21,6 +21,8 @@ func eachGrant(m Message, f func(*Grant)) {
 		f(&m.Grant)
 	case *Sync:
 		f(&m.Grant)
+	case *SyncBatch:
+		f(&m.Grant)
 	case *ReadBeside:
 		f(&m.Grant)
 	case *Runs:

@@ -32,7 +32,7 @@ func TestGrantsFollowAMessageThatIsTheSameWithout(t *testing.T) {
 			t.Errorf("%T has its grants in a record", m)
 		}
 	}
-	if granted != 11 {
+	if granted != 12 {
 		t.Errorf("%d kinds have grants", granted)
 	}
 }

@@ -51,7 +51,7 @@ func (c *Client) direct(addr string, req, reply wire.Message) (answered bool, er
 	r.arrived()
 	m, err, what := q(r, false)
 	if answered = what == Answered; answered {
-		r.count(err)
+		r.count(m, err)
 	}
 	if answered && err == nil && reply != nil {
 		answered = m.Kind() == reply.Kind() && adopt(reply, m)

@@ -241,7 +241,7 @@ func (r *Request) frameGoneUncounted() {
 }
 
 func (r *Request) answerLocal(m wire.Message, err error) {
-	r.count(err)
+	r.count(m, err)
 	r.local <- localReply{msg: m, err: err, release: r.frameGone}
 }
 

@@ -18,7 +18,7 @@ func (r *Request) arrived() {
 }
 
 // count counts a request that is being answered.
-func (r *Request) count(err error) {
+func (r *Request) count(reply wire.Message, err error) {
 	if r.began == 0 {
 		return
 	}
@@ -31,6 +31,12 @@ func (r *Request) count(err error) {
 		q.Op, q.Bytes = meter.Write, len(m.Data)
 	case *wire.Sync:
 		q.Op = meter.Sync
+	case *wire.SyncBatch:
+		q.Op = meter.Sync
+		for range syncedIn(reply) {
+			r.Conn.tab.Add(n, r.who(), q)
+		}
+		return
 	case *wire.Runs, *wire.CopyRange:
 		q.Op = meter.Other
 	case *wire.Operation:
@@ -42,24 +48,40 @@ func (r *Request) count(err error) {
 			q.Op = meter.Write
 		}
 	default:
-		r.countOfNode(n, q.Failed)
+		r.countOfNode(n, reply, q.Failed)
 		return
 	}
 	r.Conn.tab.Add(n, r.who(), q)
 }
 
 // countOfNode counts what chunkservers ask of each other.
-func (r *Request) countOfNode(n *meter.Node, failed bool) {
+func (r *Request) countOfNode(n *meter.Node, reply wire.Message, failed bool) {
 	switch m := r.Msg.(type) {
 	case *wire.Replicate:
 		n.Services[meter.Replica][meter.Write].Add(len(m.Payload()), meter.Since(r.began), failed)
 	case *wire.ReplicaSync:
 		n.Services[meter.Replica][meter.Sync].Add(0, meter.Since(r.began), failed)
+	case *wire.ReplicaSyncBatch:
+		for range syncedIn(reply) {
+			n.Services[meter.Replica][meter.Sync].Add(0, meter.Since(r.began), failed)
+		}
 	case *wire.Copy, *wire.CopyBatch:
 		if !failed {
 			n.Repaired.Add(uint64(len(m.(wire.Payloader).Payload())))
 		}
 	}
+}
+
+// syncedIn returns the number of successful syncs in a batch. The others are counted when they are repeated.
+func syncedIn(reply wire.Message) (n int) {
+	if m, ok := reply.(*wire.SyncBatchReply); ok {
+		for _, synced := range m.Synced {
+			if synced {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // waits tells whether an operation is answered when something happens: how long that takes says nothing of the server.

@@ -146,7 +146,7 @@ func (r *Request) answer(m wire.Message, err error) {
 
 // reply returns the frame that answers the request, nil if none does.
 func (r *Request) reply(m wire.Message, err error) *frame {
-	r.count(err)
+	r.count(m, err)
 	if r.id == 0 { // one-way
 		r.frameGone()
 		return nil

@@ -175,8 +175,10 @@ func (k class) bulk() bool { return k == classData || k == classReplica || k == 
 
 func classOf(m wire.Message) class {
 	switch m.(type) {
-	case *wire.ReadBeside, *wire.LastLoss:
+	case *wire.ReadBeside, *wire.LastLoss, *wire.SyncBatch:
 		return classData
+	case *wire.ReplicaSyncBatch:
+		return classReplica
 	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog:
 		return classTransfer
 	}

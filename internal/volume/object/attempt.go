@@ -56,7 +56,7 @@ func (s *Store) run(ctx context.Context, ref *Ref, id ashlar.PGID, r request) er
 			if ref.Expired(s.clock.Now()) {
 				return errExpired
 			}
-			if err = s.attempt(ctx, p, k, req, reply); err == nil {
+			if err = s.attempt(ctx, p, k, r, req, reply); err == nil {
 				err = r.done()
 			}
 		}
@@ -109,7 +109,7 @@ func (s *Store) wait(ctx context.Context, p *place, k *known, t *try) bool {
 
 // attempt sends a request to the primary and waits for the answer, for as
 // long as the group has this primary.
-func (s *Store) attempt(ctx context.Context, p *place, k *known, req, reply wire.Message) error {
+func (s *Store) attempt(ctx context.Context, p *place, k *known, r request, req, reply wire.Message) error {
 	if w, ok := req.(*wire.Write); ok && s.rpc.HasLocal() {
 		if done, err := s.rpc.DirectChange(k.addr, w); done {
 			return err
@@ -119,7 +119,12 @@ func (s *Store) attempt(ctx context.Context, p *place, k *known, req, reply wire
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
 	late := s.clock.AfterFunc(doubtAfter, func() { s.doubt(actx, p) })
-	err := s.rpc.Call(actx, k.addr, req, reply)
+	var err error
+	if q, ok := r.(*syncRequest); ok {
+		err = q.call(actx, k.addr, req.(*wire.Sync))
+	} else {
+		err = s.rpc.Call(actx, k.addr, req, reply)
+	}
 	if !late() && k.ctx.Err() != nil {
 		s.shun(k.addr)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -52,7 +53,7 @@ func (u *Unsynced) wrote(id ashlar.PGID, epoch ashlar.Epoch) {
 // before returns the state of a group before it is synced.
 func (u *Unsynced) before(id ashlar.PGID) unsyncedGroup {
 	if u == nil {
-		return unsyncedGroup{}
+		return unsyncedGroup{id: id}
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -73,9 +74,9 @@ func (u *Unsynced) synced(was unsyncedGroup, epoch ashlar.Epoch) {
 
 // syncGroup syncs an object in one group. If the group has changed since the oldest unsynced
 // write, it asks whether that write can have been lost.
-func (s *Store) syncGroup(ctx context.Context, ref *Ref, id ashlar.PGID) error {
-	was := ref.Unsynced.before(id)
-	r := &syncRequest{store: s, ref: ref}
+func (s *Store) syncGroup(ctx context.Context, ref *Ref, was unsyncedGroup, sent rpc.SyncBatches[wire.Address]) error {
+	id := was.id
+	r := &syncRequest{store: s, ref: ref, sent: sent}
 	if err := s.run(ctx, ref, id, r); err != nil || was.epoch == 0 {
 		return err
 	}

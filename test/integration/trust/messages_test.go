@@ -150,7 +150,7 @@ func (o office) chunkservers() {
 	bare, moved, later := theirs, theirs, ours
 	bare.Grant, moved.Grant = "", ours.Grant
 	later.Gen++
-	const reads, writes, block = "read beside runs sync ", "write copy", ashlar.BlockSize
+	const reads, writes, block = "read beside runs sync batch ", "write copy", ashlar.BlockSize
 	seq, size := uint64(0), ours.Layout.ChunkSize
 	copying := func(to, from wire.Address) (m, reply wire.Message) {
 		seq++
@@ -165,6 +165,9 @@ func (o office) chunkservers() {
 			return &wire.Runs{Address: a, Len: block}, &wire.RunsReply{}
 		},
 		"sync": func(a wire.Address) (m, reply wire.Message) { return &wire.Sync{Address: a}, nil },
+		"batch": func(a wire.Address) (m, reply wire.Message) {
+			return &wire.SyncBatch{Address: a, Groups: []wire.GroupEpoch{{Group: a.Group, Epoch: a.Epoch}}}, &wire.SyncBatchReply{}
+		},
 		"copy": func(a wire.Address) (m, reply wire.Message) { return copying(a, a) },
 		"write": func(a wire.Address) (m, reply wire.Message) {
 			seq++
