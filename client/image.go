@@ -40,6 +40,8 @@ type OpenImage struct {
 	// Wait and Resume. The call fails with [ashlar.Fenced] if a newer client has written to the image. On success it
 	// sets Ticket.Used, and all older tickets are invalid. An unused ticket waits 30 seconds for the owner.
 	Ticket *ImageTicket
+	// WriteThrough makes every WriteAt, CompareAndWrite and Zero wait until its change is on stable storage.
+	WriteThrough bool
 }
 
 // Image is an open block device image. Offsets and lengths must be multiples of its block size.
@@ -53,6 +55,8 @@ type Image struct {
 	inode  ashlar.Inode
 	owner  *Lock       // nil if it is read-only
 	intent *intent.Log // likewise
+
+	writeThrough bool
 
 	limiter atomic.Pointer[imageLimiter] // nil without limits
 
@@ -94,6 +98,7 @@ func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Imag
 	if err != nil {
 		return nil, err
 	}
+	i.writeThrough = o.WriteThrough
 	if !o.ReadOnly {
 		if err := i.openIntent(ctx, name, o); err != nil {
 			_ = i.Close(ctx) // it continues in the background

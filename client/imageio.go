@@ -17,6 +17,7 @@ func (i *Image) ReadAt(ctx context.Context, p []byte, off uint64) error {
 // data is on stable storage. Canceling ctx does not abort a write that has started. WriteAt does
 // not use p after it returns.
 func (i *Image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
+	sync = sync || i.writeThrough
 	return i.write(sync, func() error { return i.d.WriteAt(ctx, p, off, sync) })
 }
 
@@ -28,13 +29,20 @@ func (i *Image) CompareAndWrite(ctx context.Context, old, new []byte, off uint64
 		equal, err = i.d.CompareAndWrite(ctx, old, new, off)
 		return err
 	})
+	if err == nil && equal && i.writeThrough {
+		err = i.Sync(ctx)
+	}
 	return equal, err
 }
 
 // Zero sets the range [off, off+n) to zeros. It frees the space of every whole 4 KiB block in the
 // range, like a discard (TRIM).
 func (i *Image) Zero(ctx context.Context, off, n uint64) error {
-	return i.write(false, func() error { return i.d.Zero(ctx, off, n) })
+	err := i.write(false, func() error { return i.d.Zero(ctx, off, n) })
+	if err == nil && i.writeThrough {
+		err = i.Sync(ctx)
+	}
+	return err
 }
 
 // Sync waits until all written data is on stable storage.

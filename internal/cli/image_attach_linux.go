@@ -96,6 +96,7 @@ systemd it is a background process: run "ashlar image reattach" after a crash.
 	}
 	c.Flags().StringVar(&o.Socket, "socket", "", "path of the socket (default "+attach.DefaultDir+"/POOL/NAME.sock)")
 	c.Flags().BoolVar(&o.ReadOnly, "read-only", false, "reject writes")
+	c.Flags().BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is acknowledged")
 	c.Flags().StringVar(&owner, "user", "", "name or ID of the user who can connect, besides root (default: you)")
 	return c
 }

@@ -33,6 +33,7 @@ QEMU, nbd-client, nbdcopy and nbdkit.`,
 type nbdOptions struct {
 	listen, socket     string
 	readOnly           bool
+	writeThrough       bool
 	cert, key, clients string
 	tlsOptional        bool
 }
@@ -79,6 +80,7 @@ you add --tls-optional. To authenticate clients, add --tls-clients.
 	f.StringVar(&o.listen, "listen", "", "TCP address to listen on (default 127.0.0.1:"+nbdPort+", unless you give --socket)")
 	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path")
 	f.BoolVar(&o.readOnly, "read-only", false, "reject writes, and allow another process to write to the images")
+	f.BoolVar(&o.writeThrough, "write-through", false, "make each write durable before it is acknowledged")
 	f.StringVar(&o.cert, "tls-cert", "", "PEM file with the server's certificate")
 	f.StringVar(&o.key, "tls-key", "", "PEM file with the server's private key (default: the --tls-cert file)")
 	f.StringVar(&o.clients, "tls-clients", "", "PEM file with a CA certificate; clients must present a certificate from this CA")
@@ -182,6 +184,7 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 		if cancel(); err != nil {
 			return imageHint(err)
 		}
+		e.WriteThrough = o.writeThrough
 		conf.Exports = append(conf.Exports, e)
 	}
 	s, err := nbd.New(conf)

@@ -95,7 +95,7 @@ func (c *conn) carryOut(t *task) {
 // do carries out a request that was checked. It returns how many bytes of data
 // the reply has.
 func (c *conn) do(t *task) (int, error) {
-	n, fua := uint64(t.n), t.flags&cmdFlagFUA != 0
+	n, fua := uint64(t.n), t.flags&cmdFlagFUA != 0 || c.share.WriteThrough
 	switch t.cmd {
 	case cmdRead:
 		if n == 0 {

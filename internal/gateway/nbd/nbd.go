@@ -60,6 +60,8 @@ type Export struct {
 	Name        string // at most stringMax bytes
 	Description string // for people; may be empty
 	ReadOnly    bool
+	// WriteThrough treats every request as if it had the FUA flag.
+	WriteThrough bool
 	// Open returns the device, and how to give it up. It is called when a
 	// client comes and no other has the export open; the device is given up
 	// when its last client is gone.

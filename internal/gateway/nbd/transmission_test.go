@@ -64,6 +64,21 @@ func TestFUAAndFlushReachTheDisk(t *testing.T) {
 	}
 }
 
+func TestWriteThroughSyncsEveryChange(t *testing.T) {
+	d := newFile(t, 1<<20)
+	e := d.export("disk", nil, nil)
+	e.WriteThrough = true
+	path, _ := start(t, Config{Exports: []Export{e}})
+	p := open(t, path, "disk")
+	p.must(cmdWrite, 0, 0, 512, filled(512, 1))
+	p.must(cmdWriteZeroes, cmdFlagNoHole, 0, 4096)
+	p.must(cmdWriteZeroes, 0, 0, 4096)
+	p.must(cmdTrim, 0, 0, 4096)
+	if fua, syncs := d.fua.Load(), d.syncs.Load(); fua != 2 || syncs != 2 {
+		t.Fatalf("%d synced writes and %d syncs, want 2 of each", fua, syncs)
+	}
+}
+
 // NBD_CMD_TRIM, NBD_CMD_WRITE_ZEROES with NO_HOLE and FAST_ZERO,
 // NBD_CMD_BLOCK_STATUS.
 func TestZeroesAndHoles(t *testing.T) {

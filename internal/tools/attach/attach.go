@@ -32,6 +32,8 @@ type Attachment struct {
 	Cluster string `json:"cluster"`
 	// OldKey says that Attach has left the server running with another key.
 	OldKey bool `json:"old_key,omitempty"`
+	// WriteThrough makes each write durable before it is acknowledged.
+	WriteThrough bool `json:"write_through,omitempty"`
 }
 
 // Client is a process that is connected to an attachment, or that may reconnect.
@@ -178,7 +180,10 @@ func (s slot) describe(have *spec) (*Attachment, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Attachment{Image: have.Image, UUID: have.UUID, Socket: have.Socket, ReadOnly: have.ReadOnly, PID: pid, Clients: []Client{}, Cluster: have.Cluster}
+	a := &Attachment{
+		Image: have.Image, UUID: have.UUID, Socket: have.Socket, ReadOnly: have.ReadOnly, WriteThrough: have.WriteThrough,
+		PID: pid, Clients: []Client{}, Cluster: have.Cluster,
+	}
 	if s.systemd {
 		a.Unit = s.unit()
 	} else {

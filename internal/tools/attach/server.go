@@ -66,7 +66,8 @@ func (s slot) serve(ctx context.Context, have *spec, log *slog.Logger) error {
 		return err
 	}
 	defer clients.close()
-	server, err := nbd.New(nbd.Config{Logger: log, Exports: []nbd.Export{{Name: have.Image, ReadOnly: have.ReadOnly, Join: clients.join}}})
+	export := nbd.Export{Name: have.Image, ReadOnly: have.ReadOnly, WriteThrough: have.WriteThrough, Join: clients.join}
+	server, err := nbd.New(nbd.Config{Logger: log, Exports: []nbd.Export{export}})
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type Options struct {
 	ReadOnly bool   `json:"read_only"`
 	UID      int    `json:"uid"`     // the owner of the socket
 	Cluster  string `json:"cluster"` // as for --cluster
+	// WriteThrough makes each write durable before it is acknowledged.
+	WriteThrough bool `json:"write_through,omitempty"`
 }
 
 // spec is all that a server needs to start. It does not depend on the environment or working directory.
@@ -128,7 +130,7 @@ func (s *spec) checkCluster(ctx context.Context) error {
 
 // sameExport reports whether clients would see no difference between the servers of two specs.
 func (s *spec) sameExport(t *spec) bool {
-	return s.UUID == t.UUID && s.Image == t.Image && s.ReadOnly == t.ReadOnly && s.UID == t.UID
+	return s.UUID == t.UUID && s.Image == t.Image && s.ReadOnly == t.ReadOnly && s.WriteThrough == t.WriteThrough && s.UID == t.UID
 }
 
 // spec returns nil if the slot has no attachment.
