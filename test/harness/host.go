@@ -129,6 +129,26 @@ func (c *Cluster) StartNode(h *Host, flags ...string) error {
 	return err
 }
 
+// StartNodes starts the nodes of all hosts, and waits until CheckRecovered succeeds.
+func (c *Cluster) StartNodes(ctx context.Context) error {
+	for _, h := range c.Hosts {
+		if err := c.StartNode(h); err != nil {
+			return err
+		}
+	}
+	err := Poll(ctx, HangTimeout, func() error {
+		status, err := c.Status(ctx)
+		if err != nil {
+			return err
+		}
+		return c.CheckRecovered(&status)
+	})
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, c.Logs())
+	}
+	return nil
+}
+
 // CheckRecovered returns an error unless the status shows every host as a live master and a live
 // chunkserver, and every replica as in sync.
 func (c *Cluster) CheckRecovered(s *ashlar.Status) error {

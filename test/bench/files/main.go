@@ -119,8 +119,8 @@ func benchmark() error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if inside, err := harness.Isolated(); inside {
-		if err := cmp.Or(err, mountPrivateDirectories()); err != nil {
+	if inside, err := network.Entered(); inside {
+		if err != nil {
 			return err
 		}
 		return run(ctx, o)
@@ -147,7 +147,10 @@ func benchmark() error {
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
-	return enter(ctx, o)
+	if err := harness.Missing(harness.FUSE); err != nil {
+		return err
+	}
+	return network.Enter(ctx, "-dir", o.dir, "-before", o.before)
 }
 
 // session is one run of the benchmark.
@@ -163,7 +166,7 @@ func run(ctx context.Context, o *options) (err error) {
 	// Without spare processors, the Go runtime would spend CPU time on each blocking call of the load.
 	runtime.GOMAXPROCS(2 * threadsMax)
 	// The data file passes through the page caches of the client and of two servers.
-	if err := keepMemoryResident(int(min(10*o.size, residentMax))); err != nil {
+	if err := harness.KeepMemoryResident(10 * o.size); err != nil {
 		return err
 	}
 	s := &session{options: o, origin: map[string]string{}}

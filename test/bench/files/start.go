@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/ashlarfs/ashlar/test/bench/network"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -16,28 +15,6 @@ import (
 const serverCount = 3
 
 var targetNames = []string{"local", passthroughWord, self, encrypted, snapshots, before, "moosefs", "gluster"}
-
-// enter runs this program again in private network, mount and PID namespaces. When that process
-// exits, the kernel ends all servers and removes all mounts.
-func enter(ctx context.Context, o *options) error {
-	if err := harness.Missing(harness.Root, harness.FUSE, "/dev/net/tun", "ip", "unshare"); err != nil {
-		return err
-	}
-	cmd := harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir, "-before", o.before)...)
-	cmd.SysProcAttr.Cloneflags |= syscall.CLONE_NEWPID
-	return cmd.Run()
-}
-
-// mountPrivateDirectories gives the process that enter started a /proc for its PID namespace, and
-// an empty /run for the names of its network namespaces.
-func mountPrivateDirectories() error {
-	for dir, kind := range map[string]string{"/proc": "proc", "/run": "tmpfs"} {
-		if err := syscall.Mount(kind, dir, kind, 0, ""); err != nil {
-			return fmt.Errorf("cannot mount a private %s: %w", dir, err)
-		}
-	}
-	return nil
-}
 
 // newTarget prepares a target and its servers. It returns nil for a peer that is not installed.
 func newTarget(ctx context.Context, o *options, name string, subnet int) (target, error) {

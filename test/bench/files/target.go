@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -113,22 +112,10 @@ func (a *ashlarTarget) startOnServers(ctx context.Context) error {
 	if err := a.up.Configure(nil); err != nil {
 		return err
 	}
-	for _, h := range a.servers {
-		if err := a.up.StartNode(h); err != nil {
-			return err
-		}
+	if err := a.up.StartNodes(ctx); err != nil {
+		return err
 	}
-	err := harness.Poll(ctx, harness.HangTimeout, func() error {
-		status, err := a.up.Status(ctx)
-		if err != nil {
-			return err
-		}
-		return a.up.CheckRecovered(&status)
-	})
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, a.up.Logs())
-	}
-	_, err = a.up.Run(ctx, "volume", "create", volume)
+	_, err := a.up.Run(ctx, "volume", "create", volume)
 	return err
 }
 

@@ -2,7 +2,7 @@
 // benchmark on one machine pays for each round trip. It works on kernels without netem.
 //
 // The calling process is the client host. It must be root, and must run in its own network
-// namespace (harness.Isolate). Its main function must begin with RunSwitch.
+// namespace (Enter). Its main function must begin with RunSwitch.
 package network
 
 import (
