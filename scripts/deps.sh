@@ -17,6 +17,7 @@
 #                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha, restic); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
 #                            its own
+#   scripts/deps.sh ceph     also Ceph, which bench-images compares with. No stage installs it.
 #   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
 #                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
 #                            it installs Debian's versions, which lack OpenTofu and DuckDB.
@@ -92,6 +93,11 @@ peers)
 	command -v tgtd >/dev/null || need+=(tgt)
 	command -v cc >/dev/null || need+=(gcc libc6-dev)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
+	[ -e /usr/include/libnbd.h ] || need+=(libnbd-dev)
+	;;
+ceph)
+	command -v ceph-mon >/dev/null || need+=(ceph-mon)
+	command -v ceph-osd >/dev/null || need+=(ceph-osd)
 	;;
 s3)
 	if ! conda s3-clients 'awscli>=2' boto3 rclone s3cmd restic 'opentofu>=1.10' duckdb-cli duckdb-extension-httpfs; then
@@ -114,7 +120,7 @@ kubernetes)
 	[ -d /usr/share/ca-certificates/mozilla ] || need+=(ca-certificates)
 	;;
 *)
-	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, kubernetes, packages, peers, s3 or s3-peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, kubernetes, packages, peers, ceph, s3 or s3-peers" >&2
 	exit 2
 	;;
 esac

@@ -310,6 +310,12 @@ var benchmarkStages = []stage{
 		short: "-before=none -reps=1 -size=33554432 -files=200 -small=200 -tree=50 -time=200ms",
 	},
 	{
+		// The setup leaves Ceph out, so that no workflow depends on it. `scripts/deps.sh ceph` installs it.
+		name: "bench-images", subject: "images, compared with Ceph if it is installed, and during a scrub and a rebuild", budget: 5 * time.Minute,
+		program: "go run ./test/bench/images -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -mib=16 -wide-gib=1 -snapshots=2 -time=200ms",
+	},
+	{
 		name: "bench-iscsi", subject: "iSCSI, compared with tgt", budget: 3 * time.Minute,
 		program: "go run ./test/bench/iscsi -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
 		short: "-before=none -reps=1 -size=67108864 -time=200ms -takeovers=1",

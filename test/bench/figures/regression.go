@@ -18,8 +18,8 @@ const (
 	regressionChance = 0.0015
 	// roundsMin is the least number of rounds in which a figure can become suspect.
 	roundsMin = 3
-	// extraRoundsMax limits the rounds that confirm or clear suspect figures.
-	extraRoundsMax = 5
+	// ExtraRoundsMax limits the rounds that confirm or clear suspect figures.
+	ExtraRoundsMax = 5
 )
 
 // CheckRegressions returns an error that lists the figures in which the subject of a pair is worse
@@ -34,7 +34,7 @@ func (r *Results) CheckRegressions(w io.Writer, pairs []Pair, again func(figures
 		fmt.Fprintf(w, "Regressions were not checked, because that needs at least %d rounds.\n", roundsMin)
 		return nil
 	}
-	for range extraRoundsMax {
+	for range ExtraRoundsMax {
 		var undecided []string
 		for _, l := range r.losses(pairs, suspectChance) {
 			if l.chance > regressionChance && !slices.Contains(undecided, l.figure) {

@@ -3,7 +3,8 @@
 // docs/internals/benchmarks.md says what the figures mean. It fails on a regression from the previous
 // commit. With -bars it also fails if a target is missed.
 //
-// tgt serves files on the local disk (bs-type rdwr), without a second copy.
+// tgt serves files on the local disk (bs-type rdwr), without a second copy, so only Ashlar with one
+// replica is compared with it. test/bench/images has the targets for two replicas.
 // Ashlar is a cluster of three nodes on this machine, each with a gateway; those that
 // have an image are on a node that has one of its copies.
 package main
@@ -27,7 +28,6 @@ import (
 // Subjects of the measurement: the columns of the tables.
 const (
 	tgtCached = "tgt"
-	tgtSync   = "tgt-sync" // bsoflags sync:direct
 	one       = "ashlar-1" // one copy
 	two       = "ashlar-2" // two
 
@@ -65,17 +65,16 @@ type table struct {
 }
 
 var (
-	all     = []string{tgtCached, one, two}
-	durable = []string{tgtSync, two}
-	shared  = []string{tgtTwo, oneGateway, twoGateways}
-	ways    = []string{optimized, other}
+	all    = []string{tgtCached, one, two}
+	shared = []string{tgtTwo, oneGateway, twoGateways}
+	ways   = []string{optimized, other}
 )
 
 func tables() []*table {
 	return []*table{
 		{
-			subjects: []string{tgtCached, tgtSync, one, two},
-			pairs:    []figures.Pair{{Subject: one, Other: tgtCached}, {Subject: two, Other: tgtCached}, {Subject: two, Other: tgtSync}},
+			subjects: []string{tgtCached, one, two},
+			pairs:    []figures.Pair{{Subject: one, Other: tgtCached}},
 			loads: []load{
 				{"read_4k_1", []string{"-q", "1"}, all},
 				{"read_4k_32", []string{"-q", "32"}, all},
@@ -85,14 +84,12 @@ func tables() []*table {
 				{"write_4k_1", []string{"-w", "-q", "1"}, all},
 				{"write_4k_32", []string{"-w", "-q", "32"}, all},
 				{"write_1m", []string{"-w", "-q", "4", "-b", "1048576", "-s"}, all},
-				{"write_4k_1_fua", []string{"-w", "-f", "-q", "1"}, durable},
+				{"write_4k_1_fua", []string{"-w", "-f", "-q", "1"}, []string{two}},
 			},
 			bars: []figures.Bar{
 				bar("read_4k_1", one, tgtCached, 1.3), bar("read_4k_32", one, tgtCached, 1.3), bar("read_4k_4x8", one, tgtCached, 1.5),
 				bar("read_64k", one, tgtCached, 1), bar("read_1m", one, tgtCached, 1),
 				bar("write_4k_1", one, tgtCached, 1.2), bar("write_4k_32", one, tgtCached, 1.2), bar("write_1m", one, tgtCached, 1),
-				bar("write_4k_1", two, tgtCached, 0.6), bar("write_4k_32", two, tgtCached, 0.6), bar("write_1m", two, tgtCached, 0.6),
-				bar("write_4k_1_fua", two, tgtSync, 0.8),
 				bar("read_4k_1_cpu", one, tgtCached, 1), bar("read_4k_32_cpu", one, tgtCached, 1),
 			},
 		},

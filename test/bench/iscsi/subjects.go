@@ -23,8 +23,7 @@ const (
 // tgt is a tgtd of this run's own.
 type tgt struct{ daemon *harness.Process }
 
-// startTgt serves files on the local disk: LUN 1 and 3 as tgt does by itself, and LUN 2
-// with every write durable.
+// startTgt serves two files on the local disk, with tgt's default settings.
 func startTgt(ctx context.Context, o *options, luns map[string][]lun) (*tgt, error) {
 	portal := fmt.Sprintf("127.0.0.1:%d", tgtPort)
 	daemon, err := harness.StartProcess(exec.Command("tgtd", "-f", "-C", tgtControl, "--iscsi", "portal="+portal), filepath.Join(o.dir, "tgtd.log"))
@@ -46,8 +45,8 @@ func (t *tgt) configure(ctx context.Context, o *options, portal string, luns map
 	if err := tgtadm(ctx, "target", "new", "--tid", "1", "--targetname", iqn); err != nil {
 		return err
 	}
-	for i, s := range []struct{ name, flags string }{{tgtCached, ""}, {tgtSync, "sync:direct"}, {tgtTwo, ""}} {
-		file := filepath.Join(o.dir, s.name+".img")
+	for i, name := range []string{tgtCached, tgtTwo} {
+		file := filepath.Join(o.dir, name+".img")
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			return err
 		}
@@ -56,13 +55,10 @@ func (t *tgt) configure(ctx context.Context, o *options, portal string, luns map
 		}
 		n := strconv.Itoa(i + 1)
 		args := []string{"--tid", "1", "--lun", n, "--backing-store", file, "--bstype", "rdwr"}
-		if s.flags != "" {
-			args = append(args, "--bsoflags", s.flags)
-		}
 		if err := tgtadm(ctx, "logicalunit", "new", args...); err != nil {
 			return err
 		}
-		luns[s.name] = []lun{{fmt.Sprintf("iscsi://%s/%s/%s", portal, iqn, n), t.daemon.PID, &disk{}}}
+		luns[name] = []lun{{fmt.Sprintf("iscsi://%s/%s/%s", portal, iqn, n), t.daemon.PID, &disk{}}}
 	}
 	luns[tgtTwo] = append(luns[tgtTwo], luns[tgtCached]...)
 	return tgtadm(ctx, "target", "bind", "--tid", "1", "--initiator-address", "ALL")

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/test/bench/network"
+	"github.com/ashlarfs/ashlar/test/harness"
+)
+
+// ashlarCluster is three nodes, and an NBD server on the client.
+type ashlarCluster struct {
+	harness.Cluster
+	devices
+	lan        *network.Network
+	diskDirs   []string
+	nbd        *harness.Process
+	socket     string
+	fuaLibrary string
+}
+
+// startAshlar starts a new cluster of one version, and serves empty images with the given sizes in MiB.
+func (s *session) startAshlar(ctx context.Context, column string, sizes map[string]int) (*ashlarCluster, error) {
+	lan, err := s.newNetwork(ctx, column)
+	if err != nil {
+		return nil, err
+	}
+	a := &ashlarCluster{
+		Cluster: harness.Cluster{Binary: s.bin, Dir: filepath.Join(s.dir, column), Hosts: lan.Servers},
+		devices: s.disks, lan: lan, socket: fmt.Sprintf("/run/nbd%d.sock", s.subnets), fuaLibrary: s.fuaLibrary(),
+	}
+	if column == previous {
+		a.Binary = s.before
+	}
+	for _, d := range s.disks {
+		dir := filepath.Join(d.dir, column)
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			return nil, err
+		}
+		a.diskDirs = append(a.diskDirs, dir)
+	}
+	err = a.Configure(func(h *harness.Host, c *config.Serve) { c.Disks[0].Path = a.diskDirs[slices.Index(a.Hosts, h)] })
+	if err != nil {
+		return nil, err
+	}
+	if err := a.StartNodes(ctx); err != nil {
+		return nil, err
+	}
+	serve := []string{"nbd", "serve", "--socket", a.socket}
+	for image, mib := range sizes {
+		if err := a.create(ctx, image, mib); err != nil {
+			return nil, err
+		}
+		serve = append(serve, image)
+	}
+	if a.nbd, err = harness.StartProcess(a.Command(ctx, serve...), filepath.Join(a.Dir, "nbd.log")); err != nil {
+		return nil, err
+	}
+	err = harness.Await(ctx, "the NBD server's socket", func() bool {
+		_, err := os.Stat(a.socket)
+		return err == nil || a.nbd.Exited()
+	})
+	return a, errors.Join(err, a.nbd.Failure())
+}
+
+func (a *ashlarCluster) exec(ctx context.Context, args ...string) error {
+	_, err := a.Run(ctx, args...)
+	return err
+}
+
+func (a *ashlarCluster) create(ctx context.Context, image string, mib int) error {
+	return a.exec(ctx, "image", "create", image, "--size", fmt.Sprint(mib, "MiB"))
+}
+
+func (a *ashlarCluster) snapshot(ctx context.Context, image, name string) error {
+	return a.exec(ctx, "image", "snapshot", "create", image+"@"+name)
+}
+
+// dropCaches evicts only this cluster's files, so that the other systems keep their caches.
+func (a *ashlarCluster) dropCaches(context.Context) (err error) {
+	for _, dir := range a.diskDirs {
+		err = errors.Join(err, filepath.WalkDir(filepath.Join(dir, "chunks"), evict))
+	}
+	return err
+}
+
+func evict(path string, entry fs.DirEntry, err error) error {
+	if err != nil || entry.IsDir() {
+		return err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+}
+
+func (a *ashlarCluster) connect(image string, fua bool) (args, env []string) {
+	if fua {
+		env = []string{"LD_PRELOAD=" + a.fuaLibrary}
+	}
+	return []string{"--ioengine=nbd", "--uri=nbd+unix:///" + image + "?socket=" + a.socket}, env
+}
+
+// stop also deletes the cluster, so that the next one finds empty disks.
+func (a *ashlarCluster) stop() (err error) {
+	a.nbd.Stop(syscall.SIGKILL)
+	a.lan.Remove()
+	for _, dir := range a.diskDirs {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	return errors.Join(err, os.RemoveAll(a.Dir))
+}
