@@ -7,7 +7,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -126,10 +125,8 @@ func (c repairCluster) MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch)
 	return c.t.powerLoss.missedNoSync(disk, lastInSync)
 }
 
-func (c repairCluster) WaitedForReads(k chunkstore.Key) bool {
-	now := c.t.l.s.clk.Now()
-	first, _ := c.t.repairs.readErrors.LoadOrStore(k, now)
-	return now.Sub(first.(clock.Time)) >= chunkstore.ReadErrorPatience
+func (c repairCluster) AwaitsRead(k chunkstore.Key, off uint32, failing bool) bool {
+	return c.t.repairs.readErrors.awaits(blockKey{k, off}, failing, c.t.l.s.clk.Now())
 }
 
 func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }

@@ -24,9 +24,8 @@ const (
 
 // repairQueue repairs the known damage of an in-sync replica in the background, one chunk at a time.
 type repairQueue struct {
-	t *replica
-	// readErrors has the time at which a copy of a torn chunk was first unreadable. Only a power loss adds chunks.
-	readErrors sync.Map
+	t          *replica
+	readErrors readErrors
 
 	mu      sync.Mutex
 	pending map[wire.ChunkKey]bool // chunks with more damage than a request has met
@@ -45,6 +44,7 @@ func (q *repairQueue) add(k chunkstore.Key) {
 // poll starts a run if there may be work.
 func (q *repairQueue) poll() {
 	t := q.t
+	q.readErrors.dropResolved(t.d.store.Unresolved())
 	t.mu.Lock()
 	cfg, phase := t.sm.Config(), t.sm.Phase()
 	e, at := cfg.Epoch, cfg.Index(t.d.number())

@@ -355,3 +355,29 @@ func TestATornBlockWaitsForAReadErrorOfAnotherReplica(t *testing.T) {
 		})
 	}
 }
+
+// I-16
+func TestATornBlockWaitsAgainForALaterReadError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.awaitCommits()
+		c.loseAllPower()
+		c.nodes[0].overwrite(t, testDataOff, []byte("torn"))
+		end := c.nodes[1].failChunkReads(testDataOff)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		c.wantUnreadable(5, 0)
+		c.leave(1)
+		<-time.After(time.Minute)
+		c.rejoin(1, 2)
+		c.wantUnreadable(5, 0)
+		end()
+		c.mustRead(1, 5, 0, 0, want)
+		timers := &c.nodes[0].cs.incarnation.Load().primary(1).repairs.readErrors
+		c.eventually("no timer is left", func() bool {
+			timers.mu.Lock()
+			defer timers.mu.Unlock()
+			return len(timers.since) == 0
+		})
+	})
+}

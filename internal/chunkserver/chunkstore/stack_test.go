@@ -242,6 +242,8 @@ type alone struct{ repair.Cluster }
 
 func (alone) ReportAmbiguous(context.Context, chunkstore.Key, wire.Origin, int) error { return nil }
 
+func (alone) AwaitsRead(chunkstore.Key, uint32, bool) bool { return false }
+
 func (alone) MissedNoSync(ashlar.DiskID, ashlar.Epoch) bool { return false }
 
 func (alone) Generation(ashlar.LayerID) ashlar.Generation { return 1 }

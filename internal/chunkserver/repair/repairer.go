@@ -32,8 +32,8 @@ type Cluster interface {
 	ReportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error
 	// MissedNoSync returns that field of a Copy.
 	MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool
-	// WaitedForReads reports whether the read errors of a torn chunk's copies have had time to pass since the first call.
-	WaitedForReads(k chunkstore.Key) bool
+	// AwaitsRead notes whether a copy of a torn block is failing with a read error, and reports whether that error may still pass.
+	AwaitsRead(k chunkstore.Key, off uint32, failing bool) bool
 	// Schedule has all of a chunk repaired in the background.
 	Schedule(k chunkstore.Key)
 	// Generation returns a layer's generation on this replica, as it will be after a truncation that has begun.

@@ -134,17 +134,17 @@ func (s *search) run(ctx context.Context) (err error) {
 	torn := s.lacks(wire.BlockTorn) || slices.ContainsFunc(s.evidence, func(e Evidence) bool { return e.tornCopy() >= 0 })
 	complete := final && r.Primary && (r.Salvage || torn) && s.noDiskMissing(ctx)
 	for i := range s.evidence {
-		s.evidence[i].Final, s.evidence[i].Complete = final, complete && !s.awaitsRead(&s.evidence[i])
+		e := &s.evidence[i]
+		waits := r.Cluster.AwaitsRead(s.key, s.own.Off+uint32(i)*block, complete && e.hasUnreadableCopy())
+		e.Final, e.Complete = final, complete && (r.Salvage || !waits)
 	}
 	s.choose()
 	return nil
 }
 
-// awaitsRead reports whether a block must not be accepted as torn yet, because an unreadable copy may be intact (I-16).
-// The wait is limited, because a power loss can also leave a bad sector.
-func (s *search) awaitsRead(e *Evidence) bool {
-	unreadable := func(c Copy) bool { return c.State == chunkstore.Lost && c.ReadFailed() && e.mayBeCurrent(&c) }
-	return !e.Salvage && slices.ContainsFunc(e.Copies, unreadable) && !s.r.Cluster.WaitedForReads(s.key)
+// hasUnreadableCopy reports whether a read error hides a copy that may be intact (I-16).
+func (e *Evidence) hasUnreadableCopy() bool {
+	return slices.ContainsFunc(e.Copies, func(c Copy) bool { return c.State == chunkstore.Lost && c.ReadFailed() && e.mayBeCurrent(&c) })
 }
 
 // add adds a replica's blocks, unless they are nil.

@@ -83,6 +83,8 @@ func (r *testReplica) damage(m *vfs.Mem, wholeFile bool) {
 	r.check(r.store.RestoreHeader(truncatedChunk, 4<<20, wire.Origin{}, 2))
 }
 
+func (*testReplica) AwaitsRead(chunkstore.Key, uint32, bool) bool { return false }
+
 func (*testReplica) MissedNoSync(ashlar.DiskID, ashlar.Epoch) bool { return false }
 
 func (*testReplica) Generation(ashlar.LayerID) ashlar.Generation { return 1 }
