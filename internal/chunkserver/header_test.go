@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -267,5 +268,26 @@ func TestADamagedHeaderAloneCostsNoHoles(t *testing.T) {
 		n.overwrite(t, 0, make([]byte, 512))
 		n.start()
 		c.mustRead(1, 5, 0, 0, append(want, make([]byte, 64<<10)...))
+	})
+}
+
+func TestTwoDamagedHeadersDoNotRepairEachOtherInALoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int32
+		c, want := watchedPair(t, func(*testbed, *wire.ReadBlocks) error {
+			if requests.Add(1) > 20 {
+				t.Error("too many requests")
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		c.awaitCommits()
+		for _, n := range c.nodes {
+			n.damageChunk(t, 5, "header")
+		}
+		c.nodes[0].damageChunk(t, 5, "blocks")
+		c.wantUnreadable(5, 0)
+		c.leader.describesLayers.Store(true)
+		c.mustRead(1, 5, 0, 0, want)
 	})
 }
