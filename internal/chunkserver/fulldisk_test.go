@@ -184,3 +184,18 @@ func TestAFullPrimaryRepairsAHeaderInPlace(t *testing.T) {
 		c.wantStored(6, want, 0)
 	})
 }
+
+// I-17
+func TestManyMissingChunksDoNotFailAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 1, 0)
+		missing := make([]wire.ChunkKey, 20000)
+		for i := range missing {
+			missing[i] = wire.ChunkKey{Layer: 8, Index: uint32(i)}
+		}
+		c.nodes[0].fs.SetCapacity(1)
+		<-time.After(2 * time.Second) // the estimate of the free space expires
+		wantKind(t, c.nodes[0].cs.disks[0].store.MarkSuspect(1, missing), ashlar.NoSpace)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}

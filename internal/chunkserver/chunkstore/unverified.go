@@ -1,6 +1,8 @@
 package chunkstore
 
 import (
+	"errors"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -34,12 +36,21 @@ func (d *Disk) SetVerified(g ashlar.PGID) error {
 }
 
 // MarkSuspect durably makes all data of some chunks suspect, but not torn. They need not exist.
+// It fails with NoSpace if the journal cannot take the records, because a failed append would fail the whole disk (I-17).
 func (d *Disk) MarkSuspect(g ashlar.PGID, chunks []wire.ChunkKey) error {
+	var keys []Key
 	for _, c := range chunks {
 		k := Key{g, c.Layer, c.Index}
 		if s, _ := d.marks.suspicion(k); s.data != allExtents {
-			d.marks.suspect(k, suspicion{data: allExtents})
+			keys = append(keys, k)
 		}
 	}
-	return d.marks.j.waitAll()
+	j, need := d.marks.j, 2*int64(len(keys))*(4+markBytes)                            // a second record ends each suspicion
+	if need > 0 && !hasSize(j.fs, j.path, j.size()+need) && !d.Fits(2*uint64(need)) { // the mirror grows too
+		return ashlar.E("record missing chunks", ashlar.NoSpace, d.dir, errors.New("the disk is full; free some space on it"))
+	}
+	for _, k := range keys {
+		d.marks.suspect(k, suspicion{data: allExtents})
+	}
+	return j.waitAll()
 }
