@@ -130,6 +130,7 @@ func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
 		return nil, err
 	}
 	out.Gen = gen
+	trustFrozen(d, k, out)
 	size := out.ChunkSize
 	if size == 0 && LostIn(out) != nil {
 		size = q.ChunkSize

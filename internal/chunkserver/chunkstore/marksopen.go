@@ -100,8 +100,10 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 			m.chunks[k] = chunkMark{marked: x, written: x}
 		case survived || d.table.cleanStop:
 			m.addSuspect(k, suspicion{data: x, torn: x & interrupted[k]})
-		default:
+		case loaded.damaged || d.IsSuspect(k): // an earlier loss may precede a freeze
 			m.addSuspect(k, suspicion{data: x, torn: x})
+		default:
+			m.addSuspect(k, suspicionAfterPowerLoss(d, k, x))
 		}
 	}
 	// The table gets its new name last. A crash before that leaves the disk untrusted.

@@ -12,9 +12,13 @@ import (
 type suspicion struct {
 	data extents // may differ from the other replicas
 	torn extents // the part of data in which a write may have been interrupted
+	// frozen says that a freeze had synced all writes of clients (frozen.go). It is not stored, and plus drops it.
+	frozen bool
 }
 
-func (s suspicion) plus(o suspicion) suspicion { return suspicion{s.data | o.data, s.torn | o.torn} }
+func (s suspicion) plus(o suspicion) suspicion {
+	return suspicion{data: s.data | o.data, torn: s.torn | o.torn}
+}
 
 func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
 	if s.data != s.torn {
@@ -31,7 +35,10 @@ func (m *marks) addSuspect(k Key, s suspicion) {
 	if m.suspects[k.Group] == nil {
 		m.suspects[k.Group] = map[Key]suspicion{}
 	}
-	m.suspects[k.Group][k] = m.suspects[k.Group][k].plus(s)
+	if old, ok := m.suspects[k.Group][k]; ok {
+		s = old.plus(s)
+	}
+	m.suspects[k.Group][k] = s
 }
 
 // suspectRecords durably makes a chunk suspect, but none of its data.
