@@ -389,3 +389,9 @@ func TestAReplicaThatLostPowerRepairsAChunkThatOnlyItHasMerged(t *testing.T) {
 func TestADamagedHeaderDoesNotHideTheLastCopyFromARepair(t *testing.T) {
 	runSkewScenarios(t, "shrink 01 both:1:5 header:0:5 blackout:1")
 }
+
+// I-15
+func TestAPowerLossDoesNotMakeADamagedSnapshotReadAsZeros(t *testing.T) {
+	runSkewScenarios(t, "rename 01 record:1:10 file:0:5 blackout:1",
+		"copy 101 record:2:5 record:1:10 zeros:0:5 header:0:10 zeros:1:5 blackout:0 power:2")
+}

@@ -89,6 +89,7 @@ func runSkewScenarios(t *testing.T, scenarios ...string) {
 type skewedGroup struct {
 	*testbed
 	t        *testing.T
+	step     string
 	replicas int            // the first nodes are the members
 	spare    int            // the next unused node
 	top      ashlar.LayerID // the layer that clients read
@@ -101,7 +102,7 @@ type skewedGroup struct {
 func runSkewScenario(t *testing.T, scenario string) {
 	words := strings.Fields(scenario)
 	step, ahead, events := words[0], words[1], words[2:]
-	s := &skewedGroup{t: t, replicas: len(ahead), spare: len(ahead), top: 10, damaged: map[int]bool{}, overwritten: map[int]bool{}}
+	s := &skewedGroup{t: t, step: step, replicas: len(ahead), spare: len(ahead), top: 10, damaged: map[int]bool{}, overwritten: map[int]bool{}}
 	s.testbed, s.want = damagedTestbed(t, s.replicas+strings.Count(scenario, "replace"), []int{0, 1, 2}[:s.replicas]...)
 	s.leader.describesLayers.Store(true)
 	s.freeze(5, 10)
@@ -257,9 +258,9 @@ func (s *skewedGroup) damage(n int, l ashlar.LayerID, kind string) {
 }
 
 // awaitCatalogs precedes a power loss, which can take a catalog's last second. If no replica is intact,
-// the failure model lets such data look as if it had never been written.
+// a new chunk of a writable layer then looks like an unsynced write that the power loss has undone.
 func (s *skewedGroup) awaitCatalogs() {
-	if len(s.damaged) == s.replicas {
+	if len(s.damaged) == s.replicas && s.top == 10 && s.step != "rename" {
 		<-time.After(2 * time.Second)
 	}
 }
@@ -335,7 +336,7 @@ func (s *skewedGroup) awaitIdle() {
 func (s *skewedGroup) checkReads(mayFail bool) {
 	for off := uint32(0); off < 3*4096; off += 4096 {
 		switch got, err := s.read(1, s.top, 0, off, 4096); {
-		case len(s.overwritten) == s.replicas && len(s.health().ambiguous) > 0: // torn or rotted, and reported
+		case s.step != "unhide" && len(s.overwritten) == s.replicas && len(s.health().ambiguous) > 0: // torn or rotted, and reported
 		case err == nil && !bytes.Equal(got, s.want[off:][:4096]) && !bytes.Equal(got, s.old[off:][:4096]):
 			s.t.Fatalf("wrong data in block %d from %s: it begins with %x", off/4096, s.primaryNode().name, got[:4])
 		case err != nil && !mayFail:

@@ -62,6 +62,14 @@ type chunkMark struct {
 
 func grainOf(l ashlar.LayerID) ashlar.LayerID { return l &^ (markGrain - 1) }
 
+// mayHaveNewChunks reports whether a range mark covers a layer.
+func (m *marks) mayHaveNewChunks(l ashlar.LayerID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, ok := m.grains[grainOf(l)]
+	return ok
+}
+
 // markDirty must precede a change to a chunk's header or records that leaves its content as it is.
 // c.wmu must be held.
 func (d *Disk) markDirty(c *chunk) error { return d.markData(c, 0) }

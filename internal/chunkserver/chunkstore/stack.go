@@ -148,6 +148,12 @@ func (d *Disk) Freeze(g ashlar.PGID, l ashlar.LayerID, gen ashlar.Generation, he
 	if err := d.SyncLayer(g, l); err != nil {
 		return err
 	}
+	// Without the catalog's last second, damage could make new chunks of the snapshot read as zeros (I-15).
+	if d.marks.mayHaveNewChunks(l) {
+		if err := d.catalog.sync(); err != nil {
+			return err
+		}
+	}
 	entries := make([]groupEntry, 0, len(heads)+1)
 	for _, h := range heads {
 		e, ok := d.Stacked(g, h)
