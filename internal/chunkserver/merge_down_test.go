@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -207,6 +208,36 @@ func TestAnOutdatedReplicaRepeatsADownwardMerge(t *testing.T) {
 				}
 			}
 			c.wantStackEverywhere(want)
+		})
+	}
+}
+
+// Node 1 keeps the chunk, and stays absent until node 0 has finished the merge and rebuilt its catalog. I-15
+func TestTwoCrashesDuringATrimBringNoChunkBack(t *testing.T) {
+	for _, state := range []string{"node 0 has removed the chunk", "node 1 has begun twice"} {
+		runInBubble(t, state, func(t *testing.T) {
+			c, _ := unmergedStack(t, 0, 1)
+			c.mustWrite(1, 99, 0, 0, []byte{1})
+			c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 2, Truncate: true, Term: 1})
+			c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 3, Heads: []ashlar.LayerID{20}, Term: 1})
+			c.awaitCommits()
+			first, second := c.nodes[0].cs.disks[0].store, c.nodes[1].cs.disks[0].store
+			var err error
+			if state == "node 1 has begun twice" {
+				err = second.SetGeneration(1, 5, 6)
+			} else {
+				err = errors.Join(second.SetGeneration(1, 5, 4), first.SetGeneration(1, 5, 4), first.DeleteChunks(1, []wire.ChunkKey{{Layer: 5}}))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.leave(1)
+			c.mergeDown(5, 10)
+			c.nodes[0].stop()
+			c.nodes[0].remove(t, "disk/catalog.log")
+			c.rejoin(0, 1)
+			c.rejoin(1, 2)
+			c.mustRead(1, 20, 0, 0, make([]byte, 4096))
 		})
 	}
 }

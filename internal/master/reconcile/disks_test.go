@@ -173,7 +173,9 @@ func (g modelGroup) mergeDown(lowerID, upperID ashlar.LayerID, now int64) bool {
 		if upper.gen = wire.GenerationMerged; upper.stack.Parent == 0 {
 			upper.stack = wire.Stacked{Layer: upperID, Parent: lowerID, Hidden: wire.HiddenNone}
 		}
-		g.trim(lowerID, upperID)
+		if g.trim(lowerID, upperID); upper.stack.Hidden != wire.HiddenNone {
+			g.layer(lowerID).gen += 1 << 20
+		}
 		upper.stack.Hidden = wire.HiddenNone
 		return false
 	}
