@@ -191,3 +191,26 @@ func TestAReplacedReplicaKeepsAChunkThatWasMergedDownUnresolved(t *testing.T) {
 		c.mustRead(1, 20, 0, 0, kept)
 	})
 }
+
+// Layer 11 is a snapshot of layer 5. The replaced replica has missed the upward merge of its sibling.
+func TestASalvageGivesASnapshotNoBlocksThatWereMergedUpwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.freeze(5, 10, 11)
+		c.mustWrite(1, 10, 0, 0, pattern(4096, 2))
+		c.freeze(10, 20)
+		c.awaitCommits()
+		c.leave(1)
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.merge(10, 20)
+		c.leader.describesLayers.Store(true)
+		for _, n := range c.nodes {
+			n.damageChunk(t, 5, "file")
+		}
+		c.wantUnreadable(11, 0)
+		c.nodes[1].start()
+		<-time.After(2 * offerEvery)
+		c.salvage(5)
+		c.mustRead(1, 11, 0, 0, make([]byte, 4096))
+	})
+}

@@ -104,7 +104,7 @@ func (s *search) addNewer(ctx context.Context) {
 			continue
 		}
 		_, missed := r.missedOn(ctx, p, s.key)
-		if len(missed) == 0 {
+		if len(missed) == 0 || r.keepsChild(ctx, p, s.key) {
 			continue
 		}
 		shown := r.read(ctx, p, s.key, s.region(), 0)
@@ -125,6 +125,17 @@ func (s *search) addNewer(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// keepsChild reports whether a layer lies directly over k both here and on an outdated replica. A downward merge
+// removes the only child, so that replica has then missed none into k.
+func (r *Repairer) keepsChild(ctx context.Context, p Peer, k chunkstore.Key) bool {
+	return slices.ContainsFunc(r.Store.NearestOver(k.Group, k.Layer, 2)[1:], func(child ashlar.LayerID) bool {
+		var page wire.LayerPage
+		q := &wire.ReadStack{ReadBlocks: *r.request(p, inLayer(k, child), chunkstore.Region{})}
+		return r.Store.Generation(k.Group, child) != wire.GenerationMerged && r.ask(ctx, p, q, &page) == nil &&
+			len(page.Stacks) > 0 && page.Stacks[0].Parent == k.Layer
+	})
 }
 
 // overwrites reports whether an unresolved block has the bytes of a replica's lower block, and its upper block differs.
