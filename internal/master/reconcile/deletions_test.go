@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -83,5 +84,29 @@ func TestAThinImageIsListedOnlyIfAGroupHasLostItsLayer(t *testing.T) {
 		if got := h.restore(); (got[ashlar.ChangeIncomplete] > 0) != deleted {
 			t.Errorf("deleted %v: the changes are %v", deleted, got)
 		}
+	}
+}
+
+// I-16
+func TestARecoveredLayerNoLongerCountsAsDeleted(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 2, 4)
+	layers := []ashlar.LayerID{h.inode(f).Object.Layer}
+	h.remove(f)
+	h.ok(namespace.RecordDeleted(&h.meta, layers))
+	for g := range h.disks { // the disks keep the layer
+		for _, c := range h.disks[g].layer(layers[0]).chunks {
+			c.origin.Owner = 0 // the recovered file gets a new inode
+		}
+		h.ok(namespace.DeletionDone(&h.meta, g, layers))
+	}
+	h.takeBackup()
+	h.restore()
+	owners, err := namespace.SearchOwners(&h.meta, layers, t.Context().Err)
+	if h.ok(err); owners[layers[0]] == 0 {
+		t.Fatal("the restore has not recovered the layer")
+	}
+	if deleted, err := namespace.WasDeleted(&h.meta, layers[0]); deleted || err != nil {
+		t.Errorf("WasDeleted = %v, %v", deleted, err)
 	}
 }

@@ -368,6 +368,7 @@ func (r *Run) takenBy(id ashlar.LayerID) ashlar.Inode {
 
 func (r *Run) take(id ashlar.LayerID, by ashlar.Inode) {
 	key.StoreNumber(r.Scratch, takenTable.key(uint64(id)), by)
+	r.check(namespace.ForgetDeleted(r.Meta, id)) // chunkservers restore no chunks of a deleted layer (I-16)
 }
 
 // storeLayers replaces the metadata's records of layers and merges by the stacks on the disks.

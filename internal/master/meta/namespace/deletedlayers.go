@@ -60,9 +60,19 @@ func RecordDeleted(tx key.Tx, layers []ashlar.LayerID) error {
 	return nil
 }
 
+// ForgetDeleted removes the record of a layer's deletion, because a metadata restore has given the layer to a file.
+func ForgetDeleted(tx key.Tx, id ashlar.LayerID) error {
+	page, err := loadDeletedPage(tx, id)
+	if err == nil && page.has(id) {
+		page.bits[id%layersPerPage/8] &^= 1 << (id % 8)
+		key.Store(tx, page.key(), &page)
+	}
+	return err
+}
+
 // WasDeleted reports whether the deletion of a layer is recorded. It detects the layers
 // that a repeated merge or a replayed file creation uses again. Only [SearchOwners] detects those that
-// a metadata restore has given to a file.
+// an older release's metadata restore has given to a file.
 func WasDeleted(tx key.Tx, id ashlar.LayerID) (bool, error) {
 	if page, err := loadDeletedPage(tx, id); err != nil || !page.has(id) {
 		return false, err
