@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
@@ -107,21 +108,23 @@ func (h *Handle) changes(ctx context.Context, off, n uint64, keep bool) error {
 // io must be held.
 func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error) {
 	defer i.changingInPlace()()
+	var late lateWrite
+	var abandoned []names.Span // a retry must not skip these ranges as holes
 	err = i.withObject(ctx, off, n, false, func(ref *Ref) error {
 		overwrite := func(start, stop uint64) error {
 			if err := i.announce(ctx, ref, start); err != nil {
 				return err
 			}
 			found = true
-			err := i.fs.o.Data.Zero(ctx, ref, start, stop-start)
-			if errors.Is(err, object.ErrAbandoned) { // I-7: a retry may skip the range as a hole
-				i.fs.KeepExclusive(i.id, names.Span{}, object.LateWriteMax)
+			err := late.note(i.fs.o.Data.Zero(ctx, ref, start, stop-start))
+			if w := (names.Span{Off: start, End: stop}); errors.Is(err, object.ErrAbandoned) && !slices.Contains(abandoned, w) {
+				abandoned = append(abandoned, w)
 			}
 			return err
 		}
 		// Only a later write keeps an abandoned one out of a hole (I-7). A range beyond the layout
 		// belongs to a layer that the file no longer has.
-		for _, w := range i.fs.LateWrites(i.id, off, off+n) {
+		for _, w := range append(i.fs.LateWrites(i.id, off, off+n), abandoned...) {
 			if err := overwrite(w.Off, w.End); err != nil && !errors.Is(err, ashlar.ErrBeyondLayout) {
 				return err
 			}
@@ -146,6 +149,7 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 		}
 		return nil
 	})
+	late.guard(i, err)
 	i.changedInPlace()
 	return found, err
 }
@@ -306,18 +310,20 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode
 // through here. io must be held.
 func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) (err error) {
 	defer i.changingInPlace()()
+	late := lateWrite{data: names.Span{Off: off, End: off + n}}
 	defer func() {
+		late.guard(i, err)
 		i.mu.Lock()
 		defer i.mu.Unlock()
 		i.stored.bounded = i.stored.bounded && err == nil // a failed copy may leave data beyond the end
 	}()
-	err = i.changeObject(ctx, off, n, true, func(to *Ref) error {
+	err = i.changeObject(ctx, off, n, func(to *Ref) error {
 		src.mu.Lock()
 		from := src.known.ref // as it is now: it may have grown with to
 		src.mu.Unlock()
-		err := i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n)
+		err := late.note(i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n))
 		if errors.Is(err, ashlar.OutcomeUnknown) && ctx.Err() == nil { // nothing is newer than this: again
-			err = i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n)
+			err = late.note(i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n))
 		}
 		return err
 	})
@@ -332,7 +338,7 @@ func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64
 		if err := src.readObject(ctx, p, srcOff); err != nil {
 			return err
 		}
-		err := i.changeObject(ctx, off, k, true, func(to *Ref) error { return i.fs.o.Data.WriteAt(ctx, to, p, off, 0) })
+		err := i.changeObject(ctx, off, k, func(to *Ref) error { return late.note(i.fs.o.Data.WriteAt(ctx, to, p, off, 0)) })
 		if err != nil {
 			return err
 		}

@@ -16,22 +16,34 @@ import (
 // raises the file's version and ctime beforehand. An unchanged version therefore proves that no
 // other client has changed the data. The recovery from a lost session relies on this (I-7).
 
-// changeObject is withObject for a change of the data. If a failed change may still be applied, the
-// client keeps its exclusive lease until that is no longer possible.
-func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f func(*Ref) error) error {
-	abandoned := false
-	err := i.withObject(ctx, off, n, grow, func(ref *Ref) error {
+// changeObject is withObject for a change of the data. The caller tracks the attempts of f in a lateWrite.
+func (i *inode) changeObject(ctx context.Context, off, n uint64, f func(*Ref) error) error {
+	return i.withObject(ctx, off, n, true, func(ref *Ref) error {
 		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
-		err := f(ref)
-		abandoned = abandoned || errors.Is(err, object.ErrAbandoned)
-		return err
+		return f(ref)
 	})
-	if abandoned && err != nil { // a successful retry makes the chunkservers reject the abandoned write (I-7)
-		i.fs.KeepExclusive(i.id, names.Span{Off: off, End: off + n}, object.LateWriteMax)
-	}
+}
+
+// lateWrite tracks all attempts at one change of the data, including retries and fallbacks.
+type lateWrite struct {
+	data      names.Span // the range in which the change writes anything but zeros
+	abandoned bool
+}
+
+// note records the result of an attempt, and returns it.
+func (w *lateWrite) note(err error) error {
+	w.abandoned = w.abandoned || errors.Is(err, object.ErrAbandoned)
 	return err
+}
+
+// guard takes the final result of the change. After a failure, it keeps the exclusive lease while an abandoned
+// attempt may still be applied. After a success, the chunkservers reject that attempt (I-7). i.mu must not be held.
+func (w *lateWrite) guard(i *inode, err error) {
+	if w.abandoned && err != nil {
+		i.fs.KeepExclusive(i.id, w.data, object.LateWriteMax)
+	}
 }
 
 // announced tells whether a change at an offset needs no announcement.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -155,42 +156,70 @@ func TestAnAbandonedWriteDoesNotFillAHoleThatWasZeroedLater(t *testing.T) {
 	}
 }
 
-// expiredInFlight abandons its first write because the reference has expired. Later writes fail with retry, unless that is nil.
-type expiredInFlight struct {
+// scriptedData applies every change, and returns the next of its results while there are any.
+type scriptedData struct {
 	*filetest.Client
-	expired atomic.Bool
-	retry   error
+	results []error
 }
 
-func (d *expiredInFlight) WriteAt(ctx context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
-	if !d.expired.Swap(true) {
-		return errors.Join(ashlar.WrongGeneration, object.ErrAbandoned)
+func (d *scriptedData) WriteAt(ctx context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
+	err := d.Client.WriteAt(ctx, ref, p, off, flags)
+	if err == nil && len(d.results) > 0 {
+		err, d.results = d.results[0], d.results[1:]
 	}
-	if d.retry != nil {
-		return d.retry
-	}
-	return d.Client.WriteAt(ctx, ref, p, off, flags)
+	return err
+}
+
+func (d *scriptedData) Zero(ctx context.Context, ref *file.Ref, off, n uint64) error {
+	return d.WriteAt(ctx, ref, make([]byte, n), off, 0)
+}
+
+func (d *scriptedData) Copy(ctx context.Context, _ *file.Ref, _ uint64, to *file.Ref, off, n uint64) error {
+	return d.WriteAt(ctx, to, bytes.Repeat([]byte("c"), int(n)), off, 0)
 }
 
 // I-7
-func TestOthersWaitForAnExpiredWriteOnlyIfItsRetryFails(t *testing.T) {
-	for _, retry := range []error{nil, ashlar.Timeout} {
-		synctest.Test(t, func(t *testing.T) {
-			c := filetest.New()
-			data := &expiredInFlight{Client: c.Client(), retry: retry}
-			fs := file.New(file.Options{Meta: data.Client, Data: data, Volume: c.Volume(), Clock: bubbleClock{clock.Real}, Lease: func() time.Duration { return time.Minute }})
-			data.Attach(fs)
-			defer fs.Close(ctx)
-			h, start := create(t, fs, "f"), time.Now()
-			ok(t, h.WriteAt(ctx, []byte("late"), 0))
-			if err := h.Sync(ctx, false); !errors.Is(err, retry) {
-				t.Fatalf("the sync returned %v, want %v", err, retry)
-			}
-			fs.Recall(h.Inode(), ashlar.LeaseShared)
-			if waited := time.Since(start); (waited >= object.LateWriteMax) != (retry != nil) {
-				t.Errorf("the retry returned %v, and the lease was kept for %v", retry, waited)
-			}
-			fs.Returned([]ashlar.Inode{h.Inode()})
-		})
+func TestOthersWaitForAnExpiredWriteOnlyIfItsLastRetryFails(t *testing.T) {
+	expired := errors.Join(ashlar.WrongGeneration, object.ErrAbandoned)
+	write := func(h *file.Handle) error {
+		return errors.Join(h.WriteAt(ctx, []byte("late"), 0), h.Sync(ctx, false))
+	}
+	punch := func(h *file.Handle) error { return h.Zero(ctx, 0, 4, true) }
+	copyRange := func(h *file.Handle) error {
+		_, err := h.CopyFrom(ctx, h, 0, 4, 4)
+		return err
+	}
+	for name, tc := range map[string]struct {
+		change   func(*file.Handle) error
+		failures []error
+	}{
+		"write":                         {write, []error{expired}},
+		"write with an unknown outcome": {write, []error{expired, ashlar.OutcomeUnknown}},
+		"punch":                         {punch, []error{expired}},
+		"copy through the client":       {copyRange, []error{expired, ashlar.Unsupported}},
+		"copy with one expired piece":   {copyRange, []error{errors.Join(ashlar.OutcomeUnknown, object.ErrAbandoned)}},
+	} {
+		for outcome, last := range map[string]error{"succeeds": nil, "fails": ashlar.Timeout} {
+			t.Run(name+" "+outcome, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := filetest.New()
+					data := &scriptedData{Client: c.Client()}
+					fs := file.New(file.Options{Meta: data.Client, Data: data, Volume: c.Volume(), Clock: bubbleClock{clock.Real}, Lease: func() time.Duration { return time.Minute }})
+					data.Attach(fs)
+					defer fs.Close(ctx)
+					h, start := create(t, fs, "f"), time.Now()
+					ok(t, write(h))
+					data.results = slices.Concat(tc.failures, []error{last})
+					if err := tc.change(h); !errors.Is(err, last) || len(data.results) > 0 {
+						t.Errorf("the change returned %v and omitted %d attempts, want %v", err, len(data.results), last)
+					}
+					fs.Recall(h.Inode(), ashlar.LeaseShared)
+					if waited := time.Since(start); (waited >= object.LateWriteMax) != (last != nil) {
+						t.Errorf("the lease was kept for %v", waited)
+					}
+					fs.Returned([]ashlar.Inode{h.Inode()})
+				})
+			})
+		}
 	}
 }

@@ -217,9 +217,10 @@ func (i *inode) send(session context.Context, r *run) {
 		flags = wire.WriteSync
 	}
 	var err error
+	late := lateWrite{data: names.Span{Off: r.off, End: r.end()}}
 	for try := 1; ; try++ {
-		err = i.changeObject(ctx, r.off, uint64(len(r.data)), true, func(ref *Ref) error {
-			return i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags)
+		err = i.changeObject(ctx, r.off, uint64(len(r.data)), func(ref *Ref) error {
+			return late.note(i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags))
 		})
 		i.mu.Lock()
 		if i.refused(err, r.off) && flags&wire.WriteAllowed == 0 {
@@ -228,6 +229,11 @@ func (i *inode) send(session context.Context, r *run) {
 			break
 		}
 		i.mu.Unlock()
+	}
+	if late.abandoned {
+		i.mu.Unlock()
+		late.guard(i, err)
+		i.mu.Lock()
 	}
 	if err != nil && r.n <= i.runs.lost {
 		err = names.ErrSessionLost
