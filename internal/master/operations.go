@@ -118,7 +118,8 @@ func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, 
 // evaluatedAs is evaluated with the requests that as makes.
 func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
 	l.prefetch(o)
-	for begun := false; ; begun = true {
+	mayBeApplied := false // a cut applies the change that began it, whereas a recall applies nothing
+	for {
 		reply, err := l.do(ctx, as(o))
 		if h := meta.AsLapsedHolder(err); h != nil {
 			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
@@ -138,11 +139,12 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 			if err := l.freezeTogether(ctx, n.List, o); err != nil {
 				return nil, err
 			}
+			mayBeApplied = true
 			continue
 		}
 		need := meta.AsNeedCut(err)
 		if need == nil {
-			if begun && errors.Is(err, ashlar.NoSession) && !wire.Outlives(o.Body) {
+			if mayBeApplied && errors.Is(err, ashlar.NoSession) && !wire.Outlives(o.Body) {
 				// The session was lost meanwhile. A plain refusal would say that
 				// nothing was done, and it would be done again under another.
 				err = ashlar.E("operation", ashlar.OutcomeUnknown, "", errors.New("the session expired while the request was in progress"))
@@ -156,6 +158,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 		if err := l.cut(ctx, need, o); err != nil {
 			return nil, err
 		}
+		mayBeApplied = wire.Changes(o.Body) // a lease request can need a freeze too
 	}
 }
 
