@@ -15,9 +15,6 @@ import (
 // mergeDownUnit is the most data that one step copies down. The file's clients wait meanwhile.
 const mergeDownUnit = 4 << 20
 
-// generationsPerEpoch puts the generation of a trim above those of all trims in earlier epochs.
-const generationsPerEpoch = 1 << 20
-
 // downwardMerge is one request to move a frozen layer into its parent, or to prune that parent.
 type downwardMerge struct {
 	*merger
@@ -77,12 +74,7 @@ func (m *downwardMerge) prepare(ctx context.Context) error {
 		return err
 	}
 	// The generation proves to a returning replica that the chunks were removed on purpose.
-	// That replica may be at any point of an earlier trim, and may have chunks that are already gone here (I-15).
-	stack, _ := m.t.d.store.Stacked(m.Group, m.Upper)
-	unhides := !m.Prune && stack.Parent == m.Lower && stack.Hidden != wire.HiddenNone
-	if m.Gen = m.t.d.store.Generation(m.Group, m.Lower); (upper.HidesChunks || unhides) && m.Gen != wire.GenerationMerged {
-		m.Gen = max(m.Gen, ashlar.Generation(m.Epoch)*generationsPerEpoch) + chunkstore.TrimGenerations
-	}
+	m.Gen = chunkstore.GenerationAfterTrim(m.t.d.store.Generation(m.Group, m.Lower), upper.HidesChunks)
 	if err := m.onAll(ctx, wire.StepTrim, 0, 0); err != nil || m.Prune {
 		return err
 	}

@@ -222,11 +222,14 @@ func TestTwoCrashesDuringATrimBringNoChunkBack(t *testing.T) {
 			c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 3, Heads: []ashlar.LayerID{20}, Term: 1})
 			c.awaitCommits()
 			first, second := c.nodes[0].cs.disks[0].store, c.nodes[1].cs.disks[0].store
-			var err error
+			begin := func(d *chunkstore.Disk) error {
+				return d.SetGeneration(1, 5, chunkstore.GenerationAfterTrim(d.Generation(1, 5), true)-chunkstore.TrimRemainder)
+			}
+			err := begin(second)
 			if state == "node 1 has begun twice" {
-				err = second.SetGeneration(1, 5, 6)
+				err = errors.Join(err, begin(second))
 			} else {
-				err = errors.Join(second.SetGeneration(1, 5, 4), first.SetGeneration(1, 5, 4), first.DeleteChunks(1, []wire.ChunkKey{{Layer: 5}}))
+				err = errors.Join(err, begin(first), first.DeleteChunks(1, []wire.ChunkKey{{Layer: 5}}))
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -240,4 +243,22 @@ func TestTwoCrashesDuringATrimBringNoChunkBack(t *testing.T) {
 			c.mustRead(1, 20, 0, 0, make([]byte, 4096))
 		})
 	}
+}
+
+// Enlarging an image is such a cut. A new generation would make an absent replica copy the whole image.
+func TestATrimThatRemovesNothingKeepsTheGeneration(t *testing.T) {
+	runInBubble(t, "cut behind the last chunk", func(t *testing.T) {
+		c, _ := unmergedStack(t, 0, 1)
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 2, Truncate: true, From: 100, Term: 1})
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 3, Heads: []ashlar.LayerID{20}, Term: 1})
+		store := c.nodes[0].cs.disks[0].store
+		if upper, _ := store.Stacked(1, 10); upper.Hidden == wire.HiddenNone {
+			t.Fatal("the cut has hidden nothing")
+		}
+		before := store.Generation(1, 5)
+		c.mergeDown(5, 10)
+		if got := store.Generation(1, 5); got != before {
+			t.Errorf("the generation rose from %d to %d", before, got)
+		}
+	})
 }

@@ -186,7 +186,7 @@ func (s *skewedGroup) beginMergeDown(last string) (stepOn func(node int)) {
 	done := slices.Index([]string{"trim", "unhide", "copy", "release"}, last)
 	send := func(n int, step wire.MergeStep) {
 		g := s.groupNow(1)
-		s.toMember(0, n, &wire.MergeDown{Disk: g.Members[n].Disk, Group: 1, Epoch: g.Epoch, Lower: 5, Upper: 10, Step: step, To: wire.LayerEnd, Gen: 2 + chunkstore.TrimGenerations})
+		s.toMember(0, n, &wire.MergeDown{Disk: g.Members[n].Disk, Group: 1, Epoch: g.Epoch, Lower: 5, Upper: 10, Step: step, To: wire.LayerEnd, Gen: chunkstore.GenerationAfterTrim(2, true)})
 	}
 	for _, step := range steps[:done] {
 		for n := range s.replicas {

@@ -41,9 +41,23 @@ func (m *Merger) Begin() error {
 	return d.SetGeneration(m.Group, m.Upper, merged)
 }
 
-// TrimGenerations is the rise of the generation in a Trim that removes chunks. Half of it comes before the
-// removal. A rise of only one would look like a freeze.
-const TrimGenerations = 4
+const (
+	// trimStep divides the generation after a Trim that removes chunks. Truncations and freezes stay far below it.
+	trimStep = 1 << 32
+	// TrimRemainder is the part of the rise that follows the removal. A rise of only one would look like a freeze.
+	TrimRemainder = 2
+)
+
+// GenerationAfterTrim returns the argument of Trim. It is the same before and during a trim, so an
+// unfinished trim never reaches the generation of a finished one, however often it begins (I-15).
+// A trim that removes nothing keeps the generation, because a rise makes absent replicas copy the whole layer.
+func GenerationAfterTrim(gen ashlar.Generation, hidesChunks bool) ashlar.Generation {
+	unfinished := gen%trimStep == trimStep-TrimRemainder
+	if gen == merged || !hidesChunks && !unfinished {
+		return gen
+	}
+	return (gen/trimStep + 1) * trimStep
+}
 
 // Trim truncates the lower layer where the upper layer hides it, and raises its generation to gen. It
 // does nothing after Unhide. After about the given time it stops with ErrUnfinished.
@@ -53,7 +67,7 @@ func (m *Merger) Trim(gen ashlar.Generation, limit time.Duration) error {
 		return nil
 	}
 	// After a crash, the generation must show both that chunks may be gone, and that some may be left (I-15).
-	if err := m.Disk.SetGeneration(m.Group, m.Lower, gen-min(gen, TrimGenerations/2)); err != nil {
+	if err := m.Disk.SetGeneration(m.Group, m.Lower, gen-min(gen, TrimRemainder)); err != nil {
 		return err
 	}
 	if err := m.Disk.Cut(m.Group, m.Lower, e.Hidden, nil, m.Epoch, limit); err != nil {

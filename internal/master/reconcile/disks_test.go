@@ -174,7 +174,7 @@ func (g modelGroup) mergeDown(lowerID, upperID ashlar.LayerID, now int64) bool {
 			upper.stack = wire.Stacked{Layer: upperID, Parent: lowerID, Hidden: wire.HiddenNone}
 		}
 		if g.trim(lowerID, upperID); upper.stack.Hidden != wire.HiddenNone {
-			g.layer(lowerID).gen += 1 << 20
+			g.layer(lowerID).gen += 1 << 32
 		}
 		upper.stack.Hidden = wire.HiddenNone
 		return false
