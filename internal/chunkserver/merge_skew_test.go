@@ -375,6 +375,11 @@ func TestAScrubDoesNotEmptyAChunkThatOnlyThePrimaryHasTruncated(t *testing.T) {
 	runSkewScenarios(t, "empty 10 header:1:10 scrub:10 lead:1 read")
 }
 
+// Without its catalog, node 1 cannot identify the copy later. I-16
+func TestAReplicaThatMissedAPruningRepairsThePrunedChunk(t *testing.T) {
+	runSkewScenarios(t, "prune 01 both:1:5 restart:0 catalog:1", "prune 01 file:1:5 restart:0 catalog:1")
+}
+
 // I-16
 func TestAScrubDoesNotCoverAnUnmergedChunkWithAnotherReplicasDamage(t *testing.T) {
 	runSkewScenarios(t, "rename 10 lead:1 both:0:10 scrub:10")

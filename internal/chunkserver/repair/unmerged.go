@@ -47,7 +47,11 @@ func (r *Repairer) replayOn(ctx context.Context, p Peer, k chunkstore.Key, d chu
 			into := *filled
 			into.List = slices.Clone(into.List)
 			for _, above := range chunks {
-				if merged := replayMerge(d, &into, read(above), true); merged != nil {
+				from := read(above)
+				if pruned := replayPruning(&into, from); d.Matches(pruned.List) {
+					return pruned
+				}
+				if merged := replayMerge(d, &into, from, true); merged != nil {
 					return merged
 				}
 			}
@@ -112,6 +116,18 @@ func replayMerge(d chunkstore.ContentDigest, into, from *wire.Blocks, downward b
 		}
 	}
 	return nil
+}
+
+// replayPruning returns the lower blocks, with holes where the upper ones cover their data.
+func replayPruning(lower, upper *wire.Blocks) *wire.Blocks {
+	pruned := *lower
+	pruned.List = slices.Clone(lower.List)
+	for i := range min(len(lower.List), len(upper.List)) {
+		if upper.List[i].State != chunkstore.Absent && lower.List[i].State != chunkstore.Zero {
+			pruned.List[i] = wire.Block{}
+		}
+	}
+	return &pruned
 }
 
 // withoutData returns a block with the same digest that is cheaper to compare.
