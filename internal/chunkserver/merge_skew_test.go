@@ -381,6 +381,11 @@ func TestAReplicaThatMissedAPruningRepairsThePrunedChunk(t *testing.T) {
 }
 
 // I-16
+func TestPowerLossRecoveryDoesNotCoverAnUnmergedChunkWithLostRecords(t *testing.T) {
+	runSkewScenarios(t, "rename 001 restart:0 record:2:10 blackout:0")
+}
+
+// I-16
 func TestAScrubDoesNotCoverAnUnmergedChunkWithAnotherReplicasDamage(t *testing.T) {
 	runSkewScenarios(t, "rename 10 lead:1 both:0:10 scrub:10")
 }

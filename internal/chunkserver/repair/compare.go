@@ -260,7 +260,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		written := func(i int) bool {
 			b := &theirs.List[i]
-			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown))
+			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)
@@ -279,6 +279,17 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	}
 	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", r.Damaged-before)
 	return r.Store.SyncLayer(k.Group, k.Layer)
+}
+
+// showsBytes reports whether a hole here already shows the bytes under another replica's lost record. An upward
+// merge there explains that. A copy of the damage would cover the intact lower block (I-16).
+func (r *Repairer) showsBytes(k chunkstore.Key, off uint32, b *wire.Block) bool {
+	if !b.Is(wire.BlockBadRecord) || b.Is(wire.BlockRecorded) || !hasBytes(b) {
+		return false
+	}
+	own := make([]byte, block)
+	_, _, err := r.Store.Read(k, off, block, own)
+	return err == nil && bytes.Equal(own, b.Data)
 }
 
 // useLeftovers replaces another replica's damaged blocks by the bytes under the holes here, if these have
