@@ -116,7 +116,11 @@ func runSkewScenario(t *testing.T, scenario string) {
 		}
 	}
 	for _, event := range events {
-		s.apply(event)
+		if event == "finish" {
+			finish()
+		} else {
+			s.apply(event)
+		}
 		s.awaitIdle()
 	}
 	finish()

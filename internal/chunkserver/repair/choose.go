@@ -27,6 +27,8 @@ type Copy struct {
 	OtherFile bool
 	// Newer says that the copy is in an upper layer, where it replaces the bytes that the damaged block has.
 	Newer bool
+	// Truncated says that the copy is the result of a recorded truncation, which the damaged replica may still make.
+	Truncated bool
 }
 
 // Place is the layer of a Copy, as seen from the damaged block.
@@ -325,7 +327,7 @@ func (e *Evidence) salvaged() Choice {
 // A resynchronization records such a copy as unresolved too, but leaves its bytes.
 func (e *Evidence) mayBeCurrent(c *Copy) bool {
 	switch {
-	case c.Newer:
+	case c.Newer, c.Truncated:
 		return true
 	case c.ReadFailed(): // the error may pass
 		return c.Place == SameLayer || e.Own.Is(wire.BlockKnown)

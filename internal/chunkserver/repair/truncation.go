@@ -17,7 +17,8 @@ func (s *search) proveByTruncations(ctx context.Context) {
 		return
 	}
 	digests := slices.DeleteFunc(s.r.Store.ContentDigests(s.key), func(d chunkstore.ContentDigest) bool { return s.describedBy(d) == nil })
-	if len(digests) == 0 && !slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return b.Keep != 0 }) {
+	offered := slices.ContainsFunc(s.r.Peers, func(p Peer) bool { return p.Replaced })
+	if len(digests) == 0 && !offered && !slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return b.Keep != 0 }) {
 		return
 	}
 	for _, t := range s.r.truncations(ctx, s.key) {
@@ -29,11 +30,27 @@ func (s *search) proveByTruncations(ctx context.Context) {
 			}
 		}
 		if i := int(t.Len/block) - int(s.own.Off/block); i >= 0 && i < len(s.evidence) {
+			s.evidence[i].markTruncated(t)
 			if p := s.evidence[i].truncatedBy(t); p != nil {
 				s.addProven([]int{i}, &wire.Blocks{Off: t.Len / block * block, List: []wire.Block{{State: chunkstore.Data, Data: p}}})
 			}
 		}
 	}
+}
+
+// keepFingerprints gives the unresolved blocks their proven fingerprints, and reports whether there were any.
+// A resynchronization copies a fingerprint, but not the digest that has proved it (I-16).
+func (s *search) keepFingerprints() (found bool) {
+	for i := range s.evidence {
+		e := &s.evidence[i]
+		if s.choices[i].Verdict != Unresolved || !unknown(e.Own) || e.Own.Keep != 0 || e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) {
+			continue
+		}
+		if j := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Proven && c.Is(wire.BlockKnown) }); j >= 0 {
+			e.Own.Fingerprint, e.Own.Flags, found = e.Copies[j].Fingerprint, e.Own.Flags&^wire.BlockBadRecord|wire.BlockKnown, true
+		}
+	}
+	return found
 }
 
 // truncations returns the different truncations of a chunk that the replicas have recorded.
@@ -105,6 +122,19 @@ func (s *search) lowerBlock(off uint32) []byte {
 		return nil
 	}
 	return p
+}
+
+// markTruncated marks the copies that a truncation has made from this block's content. A block without a
+// fingerprint may have had any content.
+func (e *Evidence) markTruncated(t wire.Truncation) {
+	if !unknown(e.Own) && e.Own.Sum != t.Before.Sum {
+		return
+	}
+	for i := range e.Copies {
+		if c := &e.Copies[i]; chunkstore.Matches(t.After, c.Data) {
+			c.Truncated = true
+		}
+	}
 }
 
 // truncatedBy returns the result of a truncation that ended in this block, or nil. The lost content must be
