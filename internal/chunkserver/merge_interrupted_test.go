@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -130,7 +131,10 @@ func (n *node) damageChunk(t *testing.T, l ashlar.LayerID, damage string) {
 	case "record":
 		err = n.fs.Overwrite(path, pattern(128, 9), 1152)
 	case "zeros":
-		err = n.fs.Overwrite(path, make([]byte, 512), 1152)
+		var st fs.FileInfo
+		if st, err = n.fs.Stat(path); err == nil { // a file without data can end inside this range
+			err = n.fs.Overwrite(path, make([]byte, min(512, st.Size()-1152)), 1152)
+		}
 	case "file":
 		err = errors.Join(n.fs.Remove(path), n.fs.SyncDir(dir))
 	}

@@ -415,3 +415,8 @@ func TestAPowerLossDoesNotMakeADamagedSnapshotReadAsZeros(t *testing.T) {
 	runSkewScenarios(t, "rename 01 record:1:10 file:0:5 blackout:1",
 		"copy 101 record:2:5 record:1:10 zeros:0:5 header:0:10 zeros:1:5 blackout:0 power:2")
 }
+
+// I-15
+func TestZeroedRecordsInAChunkWithoutDataCauseNoWrongRead(t *testing.T) {
+	runSkewScenarios(t, "release 010 file:2:10 zeros:0:5 record:0:10 resync:1 lead:0 zeros:1:10 both:2:5")
+}
