@@ -38,21 +38,6 @@ func (s *search) proveByTruncations(ctx context.Context) {
 	}
 }
 
-// keepFingerprints gives the unresolved blocks their proven fingerprints, and reports whether there were any.
-// A resynchronization copies a fingerprint, but not the digest that has proved it (I-16).
-func (s *search) keepFingerprints() (found bool) {
-	for i := range s.evidence {
-		e := &s.evidence[i]
-		if s.choices[i].Verdict != Unresolved || !unknown(e.Own) || e.Own.Keep != 0 || e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) {
-			continue
-		}
-		if j := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Proven && c.Is(wire.BlockKnown) }); j >= 0 {
-			e.Own.Fingerprint, e.Own.Flags, found = e.Copies[j].Fingerprint, e.Own.Flags&^wire.BlockBadRecord|wire.BlockKnown, true
-		}
-	}
-	return found
-}
-
 // truncations returns the different truncations of a chunk that the replicas have recorded.
 func (r *Repairer) truncations(ctx context.Context, k chunkstore.Key) []wire.Truncation {
 	all := []wire.Truncation{r.Store.LastTruncation(k)}
