@@ -215,7 +215,7 @@ func (c *cephCluster) connect(image string, _ bool) (args, env []string) {
 	return []string{"--ioengine=rbd", "--pool=rbd", "--rbdname=" + image}, c.env()
 }
 
-// stop fails if a daemon has crashed, because the figures are then not those of a healthy cluster.
+// stop fails if a daemon has crashed, because the figures then describe a degraded cluster.
 func (c *cephCluster) stop() error {
 	defer c.lan.Remove()
 	return c.failure()
