@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -31,7 +33,7 @@ func Isolated() (bool, error) {
 	return true, ExecLines("ip link set lo up")
 }
 
-// IsolateTest runs a top-level test again with Isolate. It returns true in the new process. In
+// IsolateTest runs a test or subtest again with Isolate. It returns true in the new process. In
 // the original process it reports the result and returns false, and the test must then return.
 func IsolateTest(t *testing.T) bool {
 	t.Helper()
@@ -43,12 +45,16 @@ func IsolateTest(t *testing.T) bool {
 	if inside {
 		return true
 	}
-	cmd := Isolate(t.Context(), "-test.run", "^"+t.Name()+"$", "-test.v")
+	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+	cmd := Isolate(t.Context(), "-test.run", pattern, "-test.v")
 	cmd.Stdout, cmd.Stderr = nil, nil
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if !strings.Contains(string(out), "=== RUN   "+t.Name()+"\n") {
+		t.Fatalf("the isolated process found no test that matches %s", pattern)
 	}
 	return false
 }

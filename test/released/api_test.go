@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/tools/go/packages"
@@ -30,7 +31,8 @@ func TestProgramsStillCompile(t *testing.T) {
 	for _, p := range publicPackages {
 		paths = append(paths, path.Join(module, p))
 	}
-	all := load(t, ".", paths)
+	declarations := &declarationParser{positions: token.NewFileSet()}
+	all := load(t, declarations, ".", paths)
 	eachStored(t, func(t *testing.T, commit string) {
 		dir := t.TempDir()
 		if err := Source(t.Context(), commit, dir); err != nil {
@@ -43,25 +45,42 @@ func TestProgramsStillCompile(t *testing.T) {
 				released, present = append(released, paths[i]), append(present, all[i])
 			}
 		}
-		for _, b := range apiBreaks(load(t, dir, released), present) {
+		for _, b := range apiBreaks(load(t, declarations, dir, released), present) {
 			t.Error(b)
 		}
 	})
 }
 
-// load returns the types of the given packages in the module that contains dir.
-func load(t *testing.T, dir string, paths []string) []*types.Package {
-	t.Helper()
-	conf := &packages.Config{Context: t.Context(), Dir: dir, Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps}
-	// The API does not depend on function bodies, and checking them takes most of the time.
-	conf.ParseFile = func(fset *token.FileSet, name string, src []byte) (*ast.File, error) {
-		file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
-		for _, d := range file.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok {
-				f.Body = nil
-			}
-		}
+// declarationParser parses each file once, because the commits share most of their dependencies.
+type declarationParser struct {
+	positions *token.FileSet
+	files     sync.Map // from the name to its *ast.File
+}
+
+// parse omits function bodies. The API does not depend on them, and checking them is slow.
+func (p *declarationParser) parse(fset *token.FileSet, name string, src []byte) (*ast.File, error) {
+	if file, ok := p.files.Load(name); ok {
+		return file.(*ast.File), nil
+	}
+	file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
+	if err != nil {
 		return file, err
+	}
+	for _, d := range file.Decls {
+		if f, ok := d.(*ast.FuncDecl); ok {
+			f.Body = nil
+		}
+	}
+	p.files.Store(name, file)
+	return file, nil
+}
+
+// load returns the types of the given packages in the module that contains dir.
+func load(t *testing.T, declarations *declarationParser, dir string, paths []string) []*types.Package {
+	t.Helper()
+	conf := &packages.Config{
+		Context: t.Context(), Dir: dir, Fset: declarations.positions, ParseFile: declarations.parse,
+		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps,
 	}
 	found, err := packages.Load(conf, paths...)
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -121,8 +120,8 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 	return lines, nil
 }
 
-// emptyContents has the contents of files without data, by size. Hashing their zeros takes seconds.
-var emptyContents sync.Map
+// emptyGiBHash is the output of `head -c 1G /dev/zero | sha256sum`, which takes seconds to compute.
+const emptyGiBHash = "49bc20df15e412a64472421e13fe86ff1c5165e18b2afccf160d4dc19fe68a14"
 
 // exportedContents is contents for a file on the local file system, whose holes are known to read as zeros.
 func exportedContents(name string) (string, error) {
@@ -138,14 +137,10 @@ func exportedContents(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if text, ok := emptyContents.Load(size); ok {
-		return text.(string), nil
+	if size == 1<<30 {
+		return " sha256=" + emptyGiBHash, nil
 	}
-	text, err := contents(name)
-	if err == nil {
-		emptyContents.Store(size, text)
-	}
-	return text, err
+	return contents(name)
 }
 
 // answers has a line for each value in the JSON of commands, or for its kind.

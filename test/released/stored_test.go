@@ -22,10 +22,12 @@ import (
 func TestWhatWasStoredOpensWhole(t *testing.T) {
 	t.Parallel()
 	harness.Require(t, harness.FUSE)
-	if !harness.IsolateTest(t) {
-		return
-	}
-	eachStored(t, func(t *testing.T, commit string) { opens(t, filepath.Join("testdata", commit, "cluster.tar.xz")) })
+	eachStored(t, func(t *testing.T, commit string) {
+		t.Parallel()
+		if harness.IsolateTest(t) { // The clusters may use the same ports.
+			opens(t, filepath.Join("testdata", commit, "cluster.tar.xz"))
+		}
+	})
 }
 
 // eachStored runs a test for each commit that has testdata.

@@ -73,10 +73,7 @@ func (s stage) hangTimeout() time.Duration {
 	if s.fullSize {
 		return 330 * time.Minute // GitHub ends a job after six hours.
 	}
-	if s.tier == tierFull { // These stages often run beside other work.
-		return max(15*time.Minute, 5*s.budget)
-	}
-	return 15 * time.Minute
+	return max(15*time.Minute, 5*s.budget)
 }
 
 // commandLine returns the command of a stage. Unless it is a program, it prints the events of go test -json.
