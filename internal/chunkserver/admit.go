@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -19,6 +19,7 @@ func (s *Server) handlers() {
 			return m, again(err)
 		})
 	}
+	batches := &syncBatcher{s: s}
 	h((*wire.Attach)(nil).Kind(), s.handleAttach)
 	h((*wire.Write)(nil).Kind(), s.handleWrite)
 	h((*wire.Read)(nil).Kind(), s.handleRead)
@@ -29,7 +30,7 @@ func (s *Server) handlers() {
 	h((*wire.ReadBeside)(nil).Kind(), s.handleReadBeside)
 	h((*wire.ReportReads)(nil).Kind(), rpc.CountReads)
 	h((*wire.Sync)(nil).Kind(), s.handleSync)
-	h((*wire.SyncBatch)(nil).Kind(), s.handleSyncBatch)
+	h((*wire.SyncBatch)(nil).Kind(), batches.handleSyncBatch)
 	h((*wire.LastLoss)(nil).Kind(), s.handleLastLoss)
 	h((*wire.Runs)(nil).Kind(), s.handleRuns)
 	h((*wire.CopyRange)(nil).Kind(), s.handleCopyRange)
@@ -48,7 +49,7 @@ func (s *Server) handlers() {
 	node((*wire.Replicate)(nil).Kind(), s.handleReplicate)
 	s.cfg.Server.HandleHere((*wire.Replicate)(nil).Kind(), func(m wire.Message) bool { return small(&m.(*wire.Replicate).Write) })
 	node((*wire.ReplicaSync)(nil).Kind(), s.handleReplicaSync)
-	node((*wire.ReplicaSyncBatch)(nil).Kind(), s.handleReplicaSyncBatch)
+	node((*wire.ReplicaSyncBatch)(nil).Kind(), batches.handleReplicaSyncBatch)
 	node((*wire.ReplicaCommit)(nil).Kind(), s.handleReplicaCommit)
 	node((*wire.MemberProgress)(nil).Kind(), s.handleMemberProgress)
 	node((*wire.MemberRoom)(nil).Kind(), s.handleMemberRoom)
@@ -288,22 +289,73 @@ func (l *incarnation) member(d ashlar.DiskID, g ashlar.PGID) (*replica, error) {
 	return nil, ashlar.E("request", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", g, d), errors.New("this disk has no replica of the placement group"))
 }
 
-// enter counts a change of the disk that a primary ordered (I-4); the caller
-// calls exit.
-func (t *replica) enter(e ashlar.Epoch) error {
-	var err error
-	t.step(nil, func(g *replication.Group) { err = g.Enter(e) })
-	return err
-}
-
-// of checks that a primary's request carries this member's epoch (I-4), for
-// requests that change nothing here.
-func (t *replica) of(e ashlar.Epoch) error {
-	err := t.enter(e)
-	if err == nil {
-		t.exit()
+// leased refuses an answer once the lease is over, or the disk was given up: the masters
+// may have another primary (I-6).
+func (t *replica) leased() error {
+	switch {
+	case !t.l.lease.valid():
+		return ashlar.NoLease
+	case t.d.store.Failed() != nil, t.d.catalogDropped():
+		return ashlar.NotReady
 	}
-	return err
+	return nil
 }
 
-func (t *replica) exit() { t.step(nil, func(g *replication.Group) { g.Leave() }) }
+// still tells whether an answer read in an epoch may be sent (I-6): the lease
+// is checked after the data was read.
+func (t *replica) still(e ashlar.Epoch) error {
+	if err := t.leased(); err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.sm.Answers(e) {
+		return ashlar.WrongEpoch
+	}
+	return nil
+}
+
+// stillAt is still at a time that was now just before.
+func (t *replica) stillAt(now clock.Time, e ashlar.Epoch) bool {
+	if !t.l.lease.holds(now) || t.d.store.Failed() != nil || t.d.catalogDropped() {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.sm.Answers(e)
+}
+
+// tells returns nil when a client may be told what was read. Once its session is fenced
+// others may have changed the file (I-7).
+func (t *replica) tells(a *wire.Address) error {
+	if t.l.fenced(a.Session) {
+		return ashlar.NoSession
+	}
+	return t.still(a.Epoch)
+}
+
+// answerable is leased for what acknowledges a write.
+func (t *replica) answerable() error {
+	if err := t.leased(); err != nil {
+		return err
+	}
+	return t.enough()
+}
+
+// enough refuses to acknowledge writes while fewer members are in-sync than
+// the pool's write-min asks for; the client tries again.
+func (t *replica) enough() error {
+	rules := *t.l.rules.Load()
+	if len(rules) == 0 {
+		return nil
+	}
+	t.mu.Lock()
+	cfg := t.sm.Config()
+	have, want := cfg.Count(ashlar.InSync), int(rules[cfg.Pool].Copies)
+	t.mu.Unlock()
+	if have < want {
+		return ashlar.E("write", ashlar.NotReady, fmt.Sprintf("pg %d", t.group),
+			fmt.Errorf("the placement group has too few in-sync replicas for writing (%d, but the pool's write-min is %d)", have, want))
+	}
+	return nil
+}

@@ -23,42 +23,47 @@ type commitPoint struct {
 
 // commitNotices is a primary's state of commit notices. replica.mu guards it.
 type commitNotices struct {
+	t       *replica
 	seen    commitPoint // at the last tick
-	told    commitPoint // to all members
+	sent    commitPoint // to all members
 	sending bool
 }
 
 // owed returns the commit point and whether members lack it. t.mu must be held.
-func (t *replica) owed() (commitPoint, bool) {
+func (n *commitNotices) owed() (commitPoint, bool) {
+	t := n.t
 	now := commitPoint{t.sm.Epoch(), t.sm.Committed()}
-	return now, t.sm.Phase() == replication.Serving && now.num > 0 && now != t.notices.told
+	return now, t.sm.Phase() == replication.Serving && now.num > 0 && now != n.sent
 }
 
-// commitIdle sends a commit notice if nothing was written since the last call.
-func (t *replica) commitIdle() {
+// poll sends a commit notice if nothing was written since the last call.
+func (n *commitNotices) poll() {
+	t := n.t
 	t.mu.Lock()
-	at, due := t.owed()
-	due = due && t.sm.Idle() && at == t.notices.seen && !t.notices.sending
-	t.notices.seen = at
+	at, due := n.owed()
+	due = due && t.sm.Idle() && at == n.seen && !n.sending
+	n.seen = at
 	var members []ashlar.DiskID
 	if due {
-		t.notices.sending, members = true, t.sm.Members()
+		n.sending, members = true, t.sm.Members()
 	}
 	t.mu.Unlock()
 	if due {
-		t.l.spawn(func() { t.sendCommit(at, members) })
+		t.l.spawn(func() { n.send(at, members) })
 	}
 }
 
-func (t *replica) sendCommit(at commitPoint, members []ashlar.DiskID) {
+func (n *commitNotices) send(at commitPoint, members []ashlar.DiskID) {
+	t := n.t
 	var failed atomic.Bool
 	var wg sync.WaitGroup
 	for _, d := range members {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(t.job(d, at.epoch), memberTimeout)
+			p := t.peer(d, at.epoch)
+			ctx, cancel := context.WithTimeout(p.job(), memberTimeout)
 			defer cancel()
 			m := &wire.ReplicaCommit{Disk: d, Group: t.group, Epoch: at.epoch, Committed: at.num}
-			if t.l.s.cfg.RPC.Call(ctx, t.addr(d), m, nil) != nil {
+			if t.l.s.cfg.RPC.Call(ctx, p.addr(), m, nil) != nil {
 				failed.Store(true)
 			}
 		})
@@ -69,8 +74,8 @@ func (t *replica) sendCommit(at commitPoint, members []ashlar.DiskID) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.notices.sending = false; !failed.Load() {
-		t.notices.told = at
+	if n.sending = false; !failed.Load() {
+		n.sent = at
 	}
 }
 
@@ -78,7 +83,7 @@ func (t *replica) sendCommit(at commitPoint, members []ashlar.DiskID) {
 func (t *replica) awaitsCommit() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, owed := t.owed()
+	_, owed := t.notices.owed()
 	return owed || t.sm.Phase() == replication.Following && !t.sm.AllCommitted()
 }
 

@@ -52,7 +52,7 @@ func (s *Server) handleCopyRange(ctx context.Context, r *rpc.Request) (wire.Mess
 	if h := &r.Peer.Holder; !h.Administers() {
 		w.By = h
 	}
-	if err := t.askPermit(ctx, w); err != nil {
+	if err := t.permits.request(ctx, w); err != nil {
 		return nil, err
 	}
 	return nil, t.write(ctx, w)
@@ -100,7 +100,7 @@ func (l *incarnation) readSource(ctx context.Context, r *rpc.Request, q *wire.Re
 		if t, err = l.admit(ctx, r, &q.Address); err != nil {
 			return false, err
 		}
-		_, zero, err = t.read(ctx, q, buf)
+		_, zero, err = clientRead{t, q, buf}.run(ctx)
 		return zero, err
 	}
 	if !l.knows(addr) {

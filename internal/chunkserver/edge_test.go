@@ -47,7 +47,7 @@ func TestAFullMemberRefusesOnlyWhatTakesRoom(t *testing.T) {
 		c.makeGroup(1, 0, 1)
 		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
 		t0 := c.nodes[0].cs.incarnation.Load().primary(1)
-		t0.setFull() // as a member's refusal does
+		t0.space.setFull() // as a member's refusal does
 		g := c.groupNow(1)
 		wantKind(t, c.once(1, c.makeWrite(&g, 5, 0, 64<<10, pattern(4096, 2), c.nextSeq()), nil), ashlar.NoSpace)
 		wantKind(t, c.once(1, c.makeWrite(&g, 5, 0, 60<<10, pattern(8192, 2), c.nextSeq()), nil), ashlar.NoSpace)

@@ -550,8 +550,8 @@ func (l *incarnation) commitLoop() {
 		case <-tick.C():
 		}
 		for _, t := range l.all() {
-			t.commitIdle()
-			t.renewIfDue()
+			t.notices.poll()
+			t.renewal.poll()
 			t.repairs.poll()
 		}
 	}

@@ -73,10 +73,10 @@ func TestACutIsRememberedAmongManyOthers(t *testing.T) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, o := range gens {
-			s.noteCut(o.Layer, o.Gen)
+			s.layers.noteRaised(o.Layer, o.Gen)
 		}
 		for _, o := range gens {
-			if !s.cutDone(o.Layer, o.Gen) {
+			if !s.layers.isRaised(o.Layer, o.Gen) {
 				t.Fatalf("the cut of layer %d was forgotten", o.Layer)
 			}
 		}

@@ -18,15 +18,6 @@ import (
 // never decrease, and reach every member with its resync, also a member of an older release.
 const lossLayer ashlar.LayerID = 0
 
-// recordLoss runs before an unverified replica serves as the primary of epoch e.
-func (t *replica) recordLoss(e ashlar.Epoch) error {
-	// The retries of a recovery must not use up the journal of a full disk.
-	if !t.d.store.Unverified(t.group) || t.d.store.Generation(t.group, lossLayer) == ashlar.Generation(e) {
-		return nil
-	}
-	return t.guarded(e, func() error { return t.d.store.SetGeneration(t.group, lossLayer, ashlar.Generation(e)) })
-}
-
 // handleLastLoss returns the recorded epoch.
 func (s *Server) handleLastLoss(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.LastLoss)

@@ -128,7 +128,3 @@ func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message,
 	defer t.mu.Unlock()
 	return t.sm.Handover(), nil
 }
-
-func keyLess(a, b wire.ChunkKey) bool {
-	return a.Layer < b.Layer || a.Layer == b.Layer && a.Index < b.Index
-}

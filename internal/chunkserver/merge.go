@@ -36,7 +36,7 @@ type merger struct {
 
 func (s *Server) handleMeasureLayer(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.MeasureLayer)
-	return s.follow(ctx, order{0, m.Group, m.Epoch, m.Term}, nil, func(_ context.Context, t *replica) (wire.Message, error) {
+	return s.runCommand(ctx, command{m, 0, m.Group, m.Epoch, m.Term}, nil, func(_ context.Context, t *replica) (wire.Message, error) {
 		return chunkstore.MeasureLayer(t.d.store, m.Group, m.Layer, m.Limit)
 	})
 }
@@ -100,7 +100,7 @@ func (g *merger) exclusively(ctx context.Context, e ashlar.Epoch, lower, upper a
 // one chunk, which the next attempt moves with the others (I-17).
 func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 	t := g.t
-	ctx, unresolved := t.job(t.d.number(), e), t.d.store.Unresolved()
+	ctx, unresolved := t.localJob(e), t.d.store.Unresolved()
 	for range 2*takeMax + 1 {
 		var delay *chunkstore.MoveDelayed
 		if err = t.withRepair(ctx, e, step); errors.As(err, &delay) && len(delay.Awaited) > 0 {
@@ -129,7 +129,7 @@ func (g *merger) collectRemains(e ashlar.Epoch, upper ashlar.LayerID, from, to w
 		}
 		r := t.repairer(e)
 		r.Patient = false
-		return r.CollectRemains(t.job(t.d.number(), e), k, part)
+		return r.CollectRemains(t.localJob(e), k, part)
 	})
 }
 
@@ -141,7 +141,7 @@ func (g *merger) mayDiffer(l ashlar.LayerID) bool {
 
 // checkExists fails if a layer was deleted in this epoch. A late request must not recreate it.
 func (g *merger) checkExists(l ashlar.LayerID) error {
-	if g.t.gateHole(l) != nil {
+	if g.t.layers.checkNotDeleted(l) != nil {
 		return ashlar.E("merge", ashlar.Stale, g.t.subject(), errors.New("cannot merge snapshot data, because one of the layers was deleted or is part of a later merge"))
 	}
 	return nil
@@ -167,7 +167,7 @@ func (g *merger) commitWrites(ctx context.Context, e ashlar.Epoch) error {
 	t.unlock(all)
 	for _, d := range members {
 		m := &wire.ReplicaCommit{Disk: d, Group: t.group, Epoch: e, Committed: n}
-		if err := t.call(t.job(d, e), d, e, m, nil); err != nil {
+		if err := t.peer(d, e).request(m, nil); err != nil {
 			return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
 		}
 	}
@@ -177,10 +177,8 @@ func (g *merger) commitWrites(ctx context.Context, e ashlar.Epoch) error {
 // syncLayer syncs a layer on all replicas.
 func (g *merger) syncLayer(e ashlar.Epoch, l ashlar.LayerID) error {
 	t := g.t
-	t.mu.Lock()
-	members := t.sm.Members()
-	t.mu.Unlock()
-	if err := t.syncOnce(e, members, &wire.Address{Group: t.group, Epoch: e, Layer: l}, nil); err != nil {
+	s := layerSync{t: t, address: &wire.Address{Group: t.group, Epoch: e, Layer: l}}
+	if err := s.attempt(e, t.followers()); err != nil {
 		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
 	}
 	return nil
@@ -199,10 +197,4 @@ func (s *takeSize) adapt(took time.Duration) {
 	case took < takeTime/2 && n > 0:
 		s.halvings.Store(n - 1)
 	}
-}
-
-func (t *replica) pool() uint32 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.sm.Config().Pool
 }

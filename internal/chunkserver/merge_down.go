@@ -30,7 +30,7 @@ func (s *Server) handleMergeDown(ctx context.Context, r *rpc.Request) (wire.Mess
 	}
 	on := func(t *replica) *downwardMerge { return &downwardMerge{merger: &t.merger, MergeDown: *m} }
 	apply := func(t *replica) error { return on(t).apply(m.Step, m.From, m.To) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
+	return s.runCommand(ctx, command{m, m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return on(t).run(ctx)
 	})
 }
@@ -41,7 +41,7 @@ func (m *downwardMerge) run(ctx context.Context) (wire.Message, error) {
 	removed, advance := m.Upper, m.move
 	if m.Prune {
 		removed, advance = 0, m.prune
-		defer m.t.merging(m.Epoch, at)() // its labels need a new epoch
+		defer m.t.renewal.merging(m.Epoch, at)() // its labels need a new epoch
 	}
 	err := m.admit(m.Epoch, removed)
 	if err == nil && m.From == 0 {

@@ -24,7 +24,7 @@ func (s *Server) handleMerge(ctx context.Context, r *rpc.Request) (wire.Message,
 	apply := func(t *replica) error {
 		return t.merger.despiteDamage(m.Epoch, func() error { return upwardMerge{&t.merger}.apply(m) })
 	}
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
+	return s.runCommand(ctx, command{m, m.Disk, m.Group, m.Epoch, m.Term}, apply, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return upwardMerge{&t.merger}.run(ctx, m)
 	})
 }
@@ -38,7 +38,7 @@ func (u upwardMerge) run(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		return nil, err
 	}
 	at := &wire.MergeReply{Chunk: m.Chunk, Off: m.Off}
-	defer u.t.merging(m.Epoch, at)()
+	defer u.t.renewal.merging(m.Epoch, at)()
 	return u.repeat(ctx, at, func() (uint64, error) {
 		if err := u.repairAhead(ctx, m, at); err != nil {
 			return 0, err
@@ -149,7 +149,7 @@ func (u upwardMerge) advance(ctx context.Context, m *wire.Merge, at *wire.MergeR
 // layer.
 func (u upwardMerge) closeLower(ctx context.Context, m *wire.Merge) error {
 	t := u.t
-	if t.gateHole(m.Layer) != nil {
+	if t.layers.checkNotDeleted(m.Layer) != nil {
 		return nil
 	}
 	if err := u.commitWrites(ctx, m.Epoch); err != nil {
@@ -160,7 +160,7 @@ func (u upwardMerge) closeLower(ctx context.Context, m *wire.Merge) error {
 		return err
 	}
 	defer t.unlockAll(spans)
-	t.noteDeleted([]ashlar.LayerID{m.Layer})
+	t.layers.noteDeleted([]ashlar.LayerID{m.Layer})
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (u upwardMerge) repairAhead(ctx context.Context, m *wire.Merge, at *wire.Me
 	for _, d := range t.peers(m.Epoch) {
 		var rep wire.ChunkDigestsReply
 		// The step itself reports a member that does not answer. An older release has no digests.
-		if t.call(ctx, d, m.Epoch, &wire.ChunkDigests{Disk: d, Group: t.group, Epoch: m.Epoch, Chunks: keys}, &rep) != nil {
+		if t.peer(d, m.Epoch).call(ctx, &wire.ChunkDigests{Disk: d, Group: t.group, Epoch: m.Epoch, Chunks: keys}, &rep) != nil {
 			continue
 		}
 		for i := range min(len(keys), len(rep.Digests)) {
@@ -192,7 +192,7 @@ func (u upwardMerge) repairAhead(ctx context.Context, m *wire.Merge, at *wire.Me
 	for i, ck := range keys {
 		k := t.key(ck)
 		if info, _, _ := t.d.store.Info(k); info.Damaged || damaged[i] {
-			_, _ = t.repairChunk(t.job(t.d.number(), m.Epoch), k, m.Epoch) // the next lines check the result
+			_, _ = t.repairChunk(t.localJob(m.Epoch), k, m.Epoch) // the next lines check the result
 		}
 		if info, _, err := t.d.store.Info(k); err != nil || info.Damaged {
 			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errors.New("no replica has an intact header")))

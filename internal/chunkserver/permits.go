@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -24,6 +23,7 @@ type permitKey struct {
 
 // permits are the leader's answers since the last seal, in one epoch. replica.mu guards them.
 type permits struct {
+	t       *replica
 	epoch   ashlar.Epoch
 	seals   uint64
 	answers map[permitKey]error
@@ -32,14 +32,13 @@ type permits struct {
 
 var errNoPermit = ashlar.E("write", ashlar.NotReady, "", errors.New("the masters must first confirm that no snapshot shares the data"))
 
-// permitted returns nil if a write may start. t.mu must be held.
-func (t *replica) permitted(w *wire.Write) error {
+// check returns nil if a write may start. t.mu must be held.
+func (p *permits) check(w *wire.Write) error {
 	if w.By == nil {
 		return nil
 	}
-	p := &t.permits
-	if e := t.sm.Epoch(); p.epoch != e { // another primary may have been sealed meanwhile
-		*p = permits{epoch: e, seals: p.seals + 1}
+	if e := p.t.sm.Epoch(); p.epoch != e { // another primary may have been sealed meanwhile
+		p.epoch, p.seals, p.answers = e, p.seals+1, nil
 	}
 	p.used = true
 	for _, layer := range [...]ashlar.LayerID{0, w.Layer} {
@@ -50,15 +49,15 @@ func (t *replica) permitted(w *wire.Write) error {
 	return errNoPermit
 }
 
-// askPermit asks the leader about a write unless it is permitted. A refusal takes effect in gate, so
+// request asks the leader about a write unless it is permitted. A refusal takes effect in gate, so
 // that the retry of a write that was applied is still acknowledged.
-func (t *replica) askPermit(ctx context.Context, w *wire.Write) error {
+func (p *permits) request(ctx context.Context, w *wire.Write) error {
 	if w.By == nil {
 		return nil
 	}
-	t.mu.Lock()
-	refused, seals := t.permitted(w), t.permits.seals
-	t.mu.Unlock()
+	p.t.mu.Lock()
+	refused, seals := p.check(w), p.seals
+	p.t.mu.Unlock()
 	if refused == nil {
 		return nil
 	}
@@ -66,7 +65,7 @@ func (t *replica) askPermit(ctx context.Context, w *wire.Write) error {
 	defer cancel()
 	var reply wire.CheckWriteReply
 	k := permitKey{w.By.ID, w.Layer}
-	err := t.l.s.cfg.Leader.Call(ctx, &wire.CheckWrite{Volumes: w.By.Volumes, Inode: w.Owner, Layer: w.Layer}, &reply)
+	err := p.t.l.s.cfg.Leader.Call(ctx, &wire.CheckWrite{Volumes: w.By.Volumes, Inode: w.Owner, Layer: w.Layer}, &reply)
 	switch {
 	case errors.Is(err, ashlar.Unsupported), err == nil && reply.NoSnapshots: // an older leader has no snapshots
 		k.layer, err = 0, nil
@@ -75,9 +74,9 @@ func (t *replica) askPermit(ctx context.Context, w *wire.Write) error {
 	case w.Layer == 0: // it must not pass for all layers
 		return ashlar.Invalid
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := &t.permits; p.seals == seals {
+	p.t.mu.Lock()
+	defer p.t.mu.Unlock()
+	if p.seals == seals {
 		if p.answers == nil || len(p.answers) >= permitsMax {
 			p.answers = map[permitKey]error{}
 		}
@@ -86,20 +85,15 @@ func (t *replica) askPermit(ctx context.Context, w *wire.Write) error {
 	return nil
 }
 
-// revokePermits forgets the leader's answers, and waits for the writes that they have permitted.
-func (t *replica) revokePermits(ctx context.Context, e ashlar.Epoch) error {
-	t.mu.Lock()
-	t.permits.seals++
-	t.permits.answers = nil
-	used := t.permits.used && t.permits.epoch == e
-	t.mu.Unlock()
+// revoke forgets the leader's answers, and waits for the writes that they have permitted.
+func (p *permits) revoke(ctx context.Context, e ashlar.Epoch) error {
+	p.t.mu.Lock()
+	p.seals++
+	p.answers = nil
+	used := p.used && p.epoch == e
+	p.t.mu.Unlock()
 	if !used {
 		return nil
 	}
-	all := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := t.lock(ctx, e, all); err != nil {
-		return err
-	}
-	t.unlock(all)
-	return nil
+	return p.t.quiesce(ctx, e, nil)
 }

@@ -42,7 +42,7 @@ func (v *recovery) start() {
 
 func (v *recovery) run() {
 	t, clk := v.t, v.t.l.s.clk
-	ctx, began := t.job(t.d.number(), v.epoch), clk.Now()
+	ctx, began := t.localJob(v.epoch), clk.Now()
 	for pause := newBackoff(); ; pause.Wait(ctx, clk) {
 		err := v.attempt(ctx, clk.Now().Sub(began) < startPatience)
 		if ctx.Err() != nil || t.d.failed() != nil {
@@ -80,7 +80,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	if err := t.announce(ctx, e); err != nil {
 		return err
 	}
-	if err := t.recordLoss(e); err != nil {
+	if err := v.recordLoss(); err != nil {
 		return err
 	}
 	r := t.repairer(e)
@@ -138,12 +138,12 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 	if current, err := r.WasInSync(ctx, t.group, m, t.before); !current {
 		return err
 	}
-	keys, err := t.onlyOn(m, v.epoch)
+	keys, err := t.peer(m, v.epoch).extraChunks()
 	if err != nil {
 		return err
 	}
 	deleted := t.postponed.deletedLayers(ctx, r.Cluster, keys)
-	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] || t.gateHole(k.Layer) != nil })
+	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil })
 	// Otherwise the next attempt would take a partly copied chunk for complete (I-15).
 	if err := t.guarded(v.epoch, func() error { return store.MarkSuspect(t.group, keys) }); err != nil {
 		return err
@@ -165,7 +165,7 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 	if store.Has(k) {
 		holes = intersect(holes, store.SuspectRanges(k))
 	}
-	if err == nil && t.gateHole(k.Layer) == nil {
+	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil {
 		err = r.FillHoles(ctx, k, m, holes)
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
@@ -233,4 +233,14 @@ func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.
 		}
 	}
 	return store.ClearSuspect(k)
+}
+
+// recordLoss stores the epoch in lossLayer, before an unverified replica serves.
+func (v *recovery) recordLoss() error {
+	t, e := v.t, v.epoch
+	// The retries of a recovery must not use up the journal of a full disk.
+	if !t.d.store.Unverified(t.group) || t.d.store.Generation(t.group, lossLayer) == ashlar.Generation(e) {
+		return nil
+	}
+	return t.guarded(e, func() error { return t.d.store.SetGeneration(t.group, lossLayer, ashlar.Generation(e)) })
 }

@@ -139,7 +139,7 @@ func (p *postponedRecovery) below(k chunkstore.Key) (chunkstore.Key, bool) {
 func (p *postponedRecovery) fetch(ctx context.Context, e ashlar.Epoch, k chunkstore.Key, m ashlar.DiskID, off, n uint32) (*wire.Blocks, error) {
 	q := &wire.ReadBlocks{Disk: m, Group: k.Group, Epoch: e, Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Off: off, Len: n}
 	theirs := new(wire.Blocks)
-	if err := p.t.call(ctx, m, e, q, theirs); err != nil || theirs.ChunkSize == 0 {
+	if err := p.t.peer(m, e).call(ctx, q, theirs); err != nil || theirs.ChunkSize == 0 {
 		return nil, ashlar.E("read from another replica", ashlar.NotReady, k.String(), err)
 	}
 	return theirs, chunkstore.CheckBlocks(k, theirs.List)

@@ -28,6 +28,8 @@ const (
 
 // renewal is what a primary knows of the changes of its epoch. replica.mu guards it.
 type renewal struct {
+	t *replica
+
 	ordered ashlar.Epoch // the last with a change that is not a write
 	changed ashlar.Epoch // the last with any change
 	first   clock.Time   // when that was noticed
@@ -40,14 +42,15 @@ type renewal struct {
 }
 
 // merging notes that a merge is running until done is called. at is how far it came by then.
-func (t *replica) merging(e ashlar.Epoch, at *wire.MergeReply) (done func()) {
+func (r *renewal) merging(e ashlar.Epoch, at *wire.MergeReply) (done func()) {
+	t := r.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.renewal.merges++
+	r.merges++
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		r, wait := &t.renewal, renewPause
+		wait := renewPause
 		if at.Done {
 			wait = mergesOver
 		}
@@ -71,13 +74,13 @@ func (r *renewal) due(e ashlar.Epoch, written bool, now clock.Time) bool {
 	return true
 }
 
-// renewIfDue asks for a new epoch if that is due, and all members are in sync.
-func (t *replica) renewIfDue() {
-	l := t.l
+// poll asks for a new epoch if that is due, and all members are in sync.
+func (r *renewal) poll() {
+	t, l := r.t, r.t.l
 	t.mu.Lock()
 	cfg := t.sm.Config()
 	e := cfg.Epoch
-	due := t.sm.Phase() == replication.Serving && cfg.Count(ashlar.InSync) == len(cfg.Members) && t.renewal.due(e, t.sm.Committed() > 0, l.s.clk.Now())
+	due := t.sm.Phase() == replication.Serving && cfg.Count(ashlar.InSync) == len(cfg.Members) && r.due(e, t.sm.Committed() > 0, l.s.clk.Now())
 	t.mu.Unlock()
 	if !due {
 		return

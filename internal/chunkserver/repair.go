@@ -23,7 +23,7 @@ func (t *replica) withRepair(ctx context.Context, e ashlar.Epoch, op func() erro
 
 // execute runs this replica's part of a replicated operation.
 func (t *replica) execute(e ashlar.Epoch, op func() error) error {
-	return t.guarded(e, func() error { return t.withRepair(t.job(t.d.number(), e), e, op) })
+	return t.guarded(e, func() error { return t.withRepair(t.localJob(e), e, op) })
 }
 
 // repairer returns a Repairer for one operation in an epoch.
@@ -55,7 +55,7 @@ func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) 
 	}
 	r := t.repairer(e)
 	r.Patient = false
-	if err := unlessDamage(r.Blocks(t.job(t.d.number(), e), k, lost)); err != nil {
+	if err := unlessDamage(r.Blocks(t.localJob(e), k, lost)); err != nil {
 		r.Log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
 	}
 }
@@ -102,9 +102,9 @@ func (c repairCluster) Ask(ctx context.Context, p repair.Peer, req, reply wire.M
 
 func (c repairCluster) Call(ctx context.Context, disk ashlar.DiskID, req, reply wire.Message) error {
 	if reply == nil {
-		return c.t.surely(disk, c.epoch, req)
+		return c.t.peer(disk, c.epoch).change(req)
 	}
-	return c.t.call(ctx, disk, c.epoch, req, reply)
+	return c.t.peer(disk, c.epoch).call(ctx, req, reply)
 }
 
 func (c repairCluster) AskLeader(ctx context.Context, req, reply wire.Message) error {
@@ -132,5 +132,5 @@ func (c repairCluster) AwaitsRead(k chunkstore.Key, off uint32, failing bool) bo
 func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }
 
 func (c repairCluster) Generation(l ashlar.LayerID) ashlar.Generation {
-	return c.t.generation(l, math.MaxUint32)
+	return c.t.layers.minGeneration(l, math.MaxUint32)
 }

@@ -73,7 +73,7 @@ func (q *repairQueue) poll() {
 
 func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry bool) {
 	t, clk := q.t, q.t.l.s.clk
-	ctx, began := t.job(t.d.number(), e), clk.Now()
+	ctx, began := t.localJob(e), clk.Now()
 	keys := slices.Collect(maps.Keys(pending))
 	for _, c := range t.d.store.Unresolved().In(t.group) {
 		if retry && !pending[c.ChunkKey] {

@@ -111,7 +111,7 @@ func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) {
 		return
 	}
 	// After a failure, the reply still has the bytes.
-	_ = t.guarded(e, func() error { return t.repairer(e).Header(t.job(t.d.number(), e), k) })
+	_ = t.guarded(e, func() error { return t.repairer(e).Header(t.localJob(e), k) })
 }
 
 func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -90,7 +90,7 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 		return refuse("the node is not the serving primary of the placement group")
 	}
 	e := t.epoch()
-	ctx, r := t.job(t.d.number(), e), t.repairer(e)
+	ctx, r := t.localJob(e), t.repairer(e)
 	if slices.Contains(t.peers(e), m.Disk) { // the checks below would count it as a remaining replica
 		return refuse("the primary does not know yet that the replica was replaced")
 	}

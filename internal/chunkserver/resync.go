@@ -13,9 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// listPage is how many chunk names are handled at a time.
-const listPage = 4096
-
 // stepTime is how long a member works on one request of a resync. It then finishes the current
 // item and answers how far it came.
 const stepTime = 400 * time.Millisecond
@@ -195,7 +192,7 @@ func (c *resync) reportSynced() error {
 }
 
 func (c *resync) call(req, reply wire.Message) error {
-	return c.t.call(c.ctx, c.member, c.epoch, req, reply)
+	return c.t.peer(c.member, c.epoch).call(c.ctx, req, reply)
 }
 
 // attempt addresses the member in the present attempt.
@@ -276,12 +273,7 @@ func (c *resync) begin() (*wire.CatchupReply, error) {
 
 // awaitChanges waits until the writes and other changes in progress have ended on all replicas.
 func (c *resync) awaitChanges() error {
-	all := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	err := c.t.lock(c.ctx, c.epoch, all)
-	if err == nil {
-		c.t.unlock(all)
-	}
-	return err
+	return c.t.quiesce(c.ctx, c.epoch, nil)
 }
 
 // changedInEpoch lists the chunks that have changed in this epoch. The member may apply a write before
@@ -290,7 +282,7 @@ func (c *resync) changedInEpoch() (keys []wire.ChunkKey, known bool, err error) 
 	if err := c.awaitChanges(); err != nil {
 		return nil, false, err
 	}
-	return c.t.changedSince(c.epoch-1, false)
+	return c.t.inventory.changedSince(c.epoch-1, false)
 }
 
 // syncCopies waits until the member has synced nearly all that it was sent. No client waits meanwhile.

@@ -70,7 +70,7 @@ func (b *batch) add(ck wire.ChunkKey, need *lacks) (added bool, err error) {
 	if err != nil || len(used) != 1 || used[0].Len > copyUnit {
 		return false, nil
 	}
-	m, err := c.t.export(k.Layer, k.Index, used[0].Off, used[0].Len, c.epoch)
+	m, err := c.t.inventory.export(k.Layer, k.Index, used[0].Off, used[0].Len, c.epoch)
 	if err != nil {
 		return false, nil
 	}
@@ -120,7 +120,7 @@ func (b *batch) sendSome() (int, error) {
 	c, clk := b.c, b.c.t.l.s.clk
 	req, began := &wire.CopyBatch{Attempt: c.attempt()}, clk.Now()
 	for _, s := range b.chunks {
-		m, err := c.t.export(s.key.Layer, s.key.Index, s.Off, s.Len, c.epoch)
+		m, err := c.t.inventory.export(s.key.Layer, s.key.Index, s.Off, s.Len, c.epoch)
 		if err != nil || m.ChunkSize == 0 || len(m.States) == 0 || len(req.Data)+len(m.Data) > wire.PayloadMax {
 			break
 		}

@@ -5,40 +5,12 @@ import (
 	"math"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // This file is the incremental resync. It looks only at the chunks that the catalog lists as
 // changed or deleted, and at those that either replica has doubts about. The list only chooses
 // where to look. What is copied or removed is decided as in the full comparison.
-
-// changesMax is the number of changes above which all chunks are compared instead. It bounds memory.
-const changesMax = 1 << 20
-
-// changedSince returns, in order, the chunks that may have changed after an epoch, and optionally
-// those that were deleted. known is false if the catalog cannot tell, or if there are too many.
-func (t *replica) changedSince(since ashlar.Epoch, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
-	for from, more := (chunkstore.Change{}), true; more; {
-		page, known, err := t.d.store.Changes(t.group, since, from, listPage)
-		if err != nil || !known {
-			return nil, false, err
-		}
-		for _, change := range page {
-			if from = change.Next(); deleted || !change.Deleted {
-				keys = append(keys, change.ChunkKey)
-			}
-		}
-		if len(keys) > changesMax {
-			return nil, false, nil
-		}
-		more = len(page) == listPage
-	}
-	sortKeys(keys)
-	return slices.Compact(keys), true, nil
-}
 
 // sendChanges brings the member's chunks up to date by the list of changes. If that is not possible,
 // it returns the reason.
@@ -80,7 +52,7 @@ func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, kn
 	if need.unverified {
 		since--
 	}
-	if keys, known, err = t.changedSince(since, deleted); err != nil || !known {
+	if keys, known, err = t.inventory.changedSince(since, deleted); err != nil || !known {
 		return nil, false, err
 	}
 	unborn, err := t.d.store.Unborn(t.group)
@@ -95,7 +67,7 @@ func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, kn
 		}
 	}
 	for _, l := range slices.Sorted(maps.Keys(need.cut)) {
-		err := t.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, func(page []wire.ChunkKey) error {
+		err := t.inventory.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, func(page []wire.ChunkKey) error {
 			keys = append(keys, page...)
 			return nil
 		})
@@ -127,17 +99,13 @@ func (c *resync) findMissing(keys []wire.ChunkKey) (map[wire.ChunkKey]bool, erro
 }
 
 // sameNames reports whether the member has the same chunks as this replica, by a digest of their names.
-func (c *resync) sameNames() (bool, error) {
-	if same, err := c.sameTotals(); err != nil || same {
+func (c *resync) sameNames() (same bool, err error) {
+	if same, err = c.sameTotals(); err != nil || same {
 		return same, err
 	}
 	// A write or deletion may have been on one of the two only.
-	changes := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := c.t.lock(c.ctx, c.epoch, changes); err != nil {
-		return false, err
-	}
-	defer c.t.unlock(changes)
-	return c.sameTotals()
+	err = c.t.quiesce(c.ctx, c.epoch, func() (err error) { same, err = c.sameTotals(); return err })
+	return same, err
 }
 
 func (c *resync) sameTotals() (bool, error) {
@@ -145,24 +113,8 @@ func (c *resync) sameTotals() (bool, error) {
 	if err := c.call(&wire.GetChunkTotals{Attempt: c.attempt()}, &theirs); err != nil {
 		return false, err
 	}
-	own, err := c.t.totals()
+	own, err := c.t.inventory.totals()
 	return err == nil && own.Known && theirs.Known && own.Chunks == theirs.Chunks && own.Digest == theirs.Digest, err
-}
-
-// totals returns the totals of this replica. Files without a header do not count, because a resync
-// does not create them on the member.
-func (t *replica) totals() (*wire.ChunkTotals, error) {
-	unborn, err := t.d.store.Unborn(t.group)
-	if err != nil {
-		return nil, err
-	}
-	all, known := t.d.store.Totals(t.group)
-	for _, k := range unborn {
-		if t.d.store.Has(t.key(k)) {
-			all.Chunks, all.Digest = all.Chunks-1, all.Digest-chunkstore.NameDigest(k)
-		}
-	}
-	return &wire.ChunkTotals{Known: known, Chunks: all.Chunks, Digest: all.Digest, Bytes: all.Bytes}, nil
 }
 
 // checkRewritten compares the content of the chunks that clients have first written since the changes

@@ -89,7 +89,7 @@ func (c *resync) compareAll(need *needs) error {
 	for from, listed := c.from, false; ; {
 		own, err := t.d.store.Keys(t.group, from, listPage)
 		if err == nil && len(theirs) == 0 && !listed {
-			theirs, err = t.keysOn(c.member, c.epoch, from)
+			theirs, err = t.peer(c.member, c.epoch).chunks(from)
 			listed = len(theirs) == 0
 		}
 		if err != nil || len(own)+len(theirs) == 0 {
@@ -195,38 +195,4 @@ func (c *resync) passed(k wire.ChunkKey) {
 	if c.from, c.copied = keyAfter(k), 0; !c.full {
 		c.done[k] = true
 	}
-}
-
-// eachPage calls f with the chunks of this replica from first to last, a page at a time.
-func (t *replica) eachPage(first, last wire.ChunkKey, f func([]wire.ChunkKey) error) error {
-	for limit := 2; ; limit = min(8*limit, listPage) { // most layers have one chunk
-		keys, err := t.d.store.Keys(t.group, first, limit)
-		if keys = upTo(keys, last); err == nil {
-			err = f(keys)
-		}
-		if err != nil || len(keys) < limit {
-			return err
-		}
-		first = keyAfter(keys[limit-1])
-	}
-}
-
-// upTo returns the part of a sorted list that ends with last.
-func upTo(keys []wire.ChunkKey, last wire.ChunkKey) []wire.ChunkKey {
-	if i := slices.IndexFunc(keys, func(k wire.ChunkKey) bool { return keyLess(last, k) }); i >= 0 {
-		return keys[:i]
-	}
-	return keys
-}
-
-func keyAfter(k wire.ChunkKey) wire.ChunkKey {
-	return wire.ChunkKey{Layer: k.Layer, Index: k.Index + 1}
-}
-
-func setOf(keys []wire.ChunkKey) map[wire.ChunkKey]bool {
-	set := make(map[wire.ChunkKey]bool, len(keys))
-	for _, k := range keys {
-		set[k] = true
-	}
-	return set
 }

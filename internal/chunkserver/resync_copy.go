@@ -287,7 +287,7 @@ func (c *resync) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool,
 		return false, err
 	}
 	defer t.unlock(s)
-	m, err := t.export(k.Layer, k.Index, off, n, c.epoch)
+	m, err := t.inventory.export(k.Layer, k.Index, off, n, c.epoch)
 	if err != nil && n > copyUnit && c.unit > copyUnit {
 		c.unit = copyUnit
 		return false, errSmallerUnit

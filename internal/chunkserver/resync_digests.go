@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -34,10 +33,6 @@ func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Mes
 		rep.Digests = append(rep.Digests, wire.ChunkDigest{Sum: sum, Damaged: !whole || t.d.store.WrittenSinceRebuild(t.key(k))})
 	}
 	return rep, nil
-}
-
-func (t *replica) key(k wire.ChunkKey) chunkstore.Key {
-	return chunkstore.Key{Group: t.group, Layer: k.Layer, Index: k.Index}
 }
 
 func (c *resync) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error) {

@@ -55,7 +55,7 @@ func (s *Server) inSteps(a *wire.Attempt, n int, step func(t *replica, done int)
 }
 
 func (s *Server) handleGetChunkTotals(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	return s.asSyncing(&r.Msg.(*wire.GetChunkTotals).Attempt, func(t *replica) (wire.Message, error) { return t.totals() })
+	return s.asSyncing(&r.Msg.(*wire.GetChunkTotals).Attempt, func(t *replica) (wire.Message, error) { return t.inventory.totals() })
 }
 
 func (s *Server) handleFindChunks(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -147,7 +147,7 @@ func (s *Server) handleListLayersIn(_ context.Context, r *rpc.Request) (wire.Mes
 			ranges[0].First = max(ranges[0].First, m.After+1)
 		}
 		rep := new(wire.ListLayersInReply)
-		for rec := range t.layerRecords(ranges...) {
+		for rec := range t.inventory.layerRecords(ranges...) {
 			if rep.Layers = append(rep.Layers, rec.Layer); len(rep.Layers) == listPage {
 				break
 			}

@@ -63,17 +63,14 @@ func (s *Server) handleChunkList(_ context.Context, r *rpc.Request) (wire.Messag
 	}
 	defer l.leave()
 	rep := &wire.ChunkListReply{}
-	if err := t.target.inPass(m.Epoch, m.Pass, func() error { return t.compare(m, rep) }); err != nil {
+	if err := t.target.inPass(m.Epoch, m.Pass, func() error { return t.target.matchList(m, rep) }); err != nil {
 		return nil, err
 	}
 	return rep, nil
 }
 
-func (t *replica) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
-	want := make(map[wire.ChunkKey]bool, len(m.Chunks))
-	for _, k := range m.Chunks {
-		want[k] = true
-	}
+func (x *resyncTarget) matchList(m *wire.ChunkList, rep *wire.ChunkListReply) error {
+	t, want := x.t, setOf(m.Chunks)
 	from := m.From
 	for {
 		keys, err := t.d.store.Keys(m.Group, from, listPage)
@@ -92,14 +89,13 @@ func (t *replica) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
 			}
 			extra = append(extra, k)
 		}
-		if err := t.target.removeChunks(m.Epoch, extra); err != nil {
+		if err := x.removeChunks(m.Epoch, extra); err != nil {
 			return err
 		}
 		if len(keys) < listPage {
 			break
 		}
-		from = keys[len(keys)-1]
-		from.Index++
+		from = keyAfter(keys[len(keys)-1])
 	}
 	for k := range want {
 		rep.Missing = append(rep.Missing, k)
@@ -139,7 +135,7 @@ func (s *Server) handleListStacks(_ context.Context, r *rpc.Request) (wire.Messa
 	}
 	defer l.leave()
 	page := new(wire.LayerPage)
-	for rec := range t.layerRecords(wire.LayerRange{First: m.After, Last: allLayers.Last}) {
+	for rec := range t.inventory.layerRecords(wire.LayerRange{First: m.After, Last: allLayers.Last}) {
 		if rec.Stack.Layer > m.After {
 			page.Stacks = append(page.Stacks, rec.Stack)
 		}

@@ -101,7 +101,7 @@ func (c *resync) remove(keys []wire.ChunkKey) (n int, err error) {
 // here are verified and repaired first.
 func (c *resync) makeSpace(need *needs) error {
 	t := c.t
-	extra, err := t.onlyOn(c.member, c.epoch)
+	extra, err := t.peer(c.member, c.epoch).extraChunks()
 	if err != nil || len(extra) == 0 {
 		return err
 	}
@@ -109,7 +109,7 @@ func (c *resync) makeSpace(need *needs) error {
 		return err
 	}
 	r := c.repairer()
-	err = t.eachPage(wire.ChunkKey{}, lastChunk, func(keys []wire.ChunkKey) error {
+	err = t.inventory.eachPage(wire.ChunkKey{}, lastChunk, func(keys []wire.ChunkKey) error {
 		for _, ck := range keys {
 			k := t.key(ck)
 			if epoch, known := t.d.store.ChangedEpoch(k); known && epoch <= need.since {

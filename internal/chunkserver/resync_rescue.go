@@ -24,24 +24,6 @@ func (s *Server) handleChunkKeys(_ context.Context, r *rpc.Request) (wire.Messag
 	})
 }
 
-// onlyOn returns the chunks that a member has and the primary does not.
-func (t *replica) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, err error) {
-	for from := (wire.ChunkKey{}); ; from.Index++ {
-		keys, err := t.keysOn(m, e, from)
-		if err != nil {
-			return nil, err
-		}
-		if len(keys) == 0 {
-			return out, nil
-		}
-		for _, k := range keys {
-			if from = k; !t.d.store.Has(t.key(k)) {
-				out = append(out, k)
-			}
-		}
-	}
-}
-
 // rescue finds the chunks that only the returning member has, before the resync would delete them. It does
 // so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
 // A member that counts as new may have such chunks too, for example from before it was replaced (I-16).
@@ -57,7 +39,7 @@ func (c *resync) rescue(need *needs) error {
 
 // rescueChunks repairs the chunks that only a member has, unless it has missed their removal.
 func rescueChunks(ctx context.Context, t *replica, r *repair.Repairer, member ashlar.DiskID, truncated func(chunkstore.Key) (bool, error)) error {
-	keys, err := t.onlyOn(member, r.Epoch)
+	keys, err := t.peer(member, r.Epoch).extraChunks()
 	if err != nil {
 		return err
 	}
@@ -76,7 +58,7 @@ func rescueListed(ctx context.Context, t *replica, r *repair.Repairer, member as
 	for _, name := range keys {
 		k := t.key(name)
 		err := t.withChunk(ctx, k, r.Epoch, func() error {
-			if gone, err := truncated(k); err != nil || gone || t.gateHole(k.Layer) != nil || t.d.store.Has(k) {
+			if gone, err := truncated(k); err != nil || gone || t.layers.checkNotDeleted(k.Layer) != nil || t.d.store.Has(k) {
 				return err
 			}
 			return r.Rescue(ctx, k, member, t.d.store.WasUpToDate(t.group, member))

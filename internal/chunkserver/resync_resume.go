@@ -1,8 +1,6 @@
 package chunkserver
 
 import (
-	"math"
-
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -38,9 +36,6 @@ type resumePoint struct {
 	gens []wire.ObjectGen
 	knew map[ashlar.LayerID]ashlar.Generation
 }
-
-// lastChunk is behind every chunk.
-var lastChunk = wire.ChunkKey{Layer: math.MaxUint64, Index: math.MaxUint32}
 
 // remember makes knew, at the beginning of a pass.
 func (m *resumePoint) remember() {

@@ -95,7 +95,7 @@ func (c *testbed) fails(primary, member int) {
 	}
 	defer l.leave()
 	for _, t := range l.all() {
-		t.failed(c.nodes[member].cs.disks[0].number(), t.epoch(), ashlar.Timeout)
+		t.peer(c.nodes[member].cs.disks[0].number(), t.epoch()).fail(ashlar.Timeout)
 	}
 }
 

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
-	"math"
 	"slices"
 
 	"github.com/tidwall/btree"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -25,25 +22,6 @@ const (
 	// dropMax is the number of layers whose records one request removes.
 	dropMax = 256
 )
-
-var allLayers = wire.LayerRange{Last: math.MaxUint64}
-
-// layerRecords yields the records in ranges. It reads them a page at a time.
-func (t *replica) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.LayerRecord] {
-	return func(yield func(chunkstore.LayerRecord) bool) {
-		for _, r := range ranges {
-			for more := true; more; {
-				page := t.d.store.LayerRecords(t.group, r, listPage)
-				for _, rec := range page {
-					if r.First = rec.Layer + 1; !yield(rec) {
-						return
-					}
-				}
-				more = len(page) == listPage && r.First != 0
-			}
-		}
-	}
-}
 
 // differingLayers returns, in order, ranges outside of which the member has the same records.
 func (c *resync) differingLayers() (out []wire.LayerRange, err error) {
@@ -84,7 +62,7 @@ func (c *resync) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
 	}
 	var gens []wire.ObjectGen
 	var stacks []wire.Stacked
-	for rec := range c.t.layerRecords(ranges...) {
+	for rec := range c.t.inventory.layerRecords(ranges...) {
 		if rec.Gen > 1 {
 			gens = append(gens, rec.ObjectGen)
 		}
@@ -141,17 +119,12 @@ func (c *resync) sendStacks(stacks []wire.Stacked) error {
 func (c *resync) sendHidden(ranges []wire.LayerRange) error {
 	t := c.t
 	var stacks []wire.Stacked
-	for rec := range t.layerRecords(ranges...) {
+	for rec := range t.inventory.layerRecords(ranges...) {
 		if rec.Stack.Parent != 0 {
 			stacks = append(stacks, rec.Stack)
 		}
 	}
 	send := func(page []wire.Stacked) error {
-		truncations := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-		if err := t.lock(c.ctx, c.epoch, truncations); err != nil {
-			return err
-		}
-		defer t.unlock(truncations)
 		m := &wire.SetHidden{Attempt: c.attempt()}
 		for _, e := range page {
 			if now, ok := t.d.store.Stacked(t.group, e.Layer); ok {
@@ -161,8 +134,9 @@ func (c *resync) sendHidden(ranges []wire.LayerRange) error {
 		return c.call(m, nil)
 	}
 	for page := range slices.Chunk(stacks, wire.GensMax) {
+		err := t.quiesce(c.ctx, c.epoch, func() error { return send(page) }) // a truncation would change the records
 		// No layer is merged down while a node of an older release can answer.
-		if err := send(page); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		if err != nil && !errors.Is(err, ashlar.Unsupported) {
 			return err
 		}
 	}
@@ -207,47 +181,23 @@ func (c *resync) dropDeleted(ranges []wire.LayerRange) error {
 func (c *resync) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
 	t := c.t
 	drop := func(layers []ashlar.LayerID) error {
-		// A freeze may have reached the member and not yet this replica.
-		orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-		if err := t.lock(c.ctx, c.epoch, orders); err != nil {
-			return err
-		}
-		defer t.unlock(orders)
-		layers, err := t.unknownLayers(layers)
+		layers, err := t.inventory.unknownLayers(layers)
 		if err != nil || len(layers) == 0 {
 			return err
 		}
 		return c.call(request(layers), nil)
 	}
 	for some := range slices.Chunk(candidates, dropMax) {
-		unknown, err := t.unknownLayers(some) // reads the catalog while no client waits
+		unknown, err := t.inventory.unknownLayers(some) // reads the catalog while no client waits
 		if err == nil && len(unknown) > 0 {
-			err = drop(unknown)
+			// A freeze may have reached the member and not yet this replica.
+			err = t.quiesce(c.ctx, c.epoch, func() error { return drop(unknown) })
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// unknownLayers returns the layers of which this replica has nothing, or only a tombstone.
-func (t *replica) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err error) {
-	d := t.d.store
-	for _, l := range layers {
-		_, stacked := d.Stacked(t.group, l)
-		if gen := d.Generation(t.group, l); stacked || gen != 1 && gen != wire.GenerationMerged {
-			continue
-		}
-		chunks, err := d.ChunksOf(t.group, l, 0, 1)
-		if err != nil {
-			return nil, err
-		}
-		if len(chunks) == 0 {
-			out = append(out, l)
-		}
-	}
-	return out, nil
 }
 
 // completed sends again what was written in this epoch to layers over others.
@@ -276,7 +226,7 @@ func (c *resync) completed() error {
 	if known {
 		err = collect(keys)
 	} else {
-		err = t.eachPage(wire.ChunkKey{}, lastChunk, collect)
+		err = t.inventory.eachPage(wire.ChunkKey{}, lastChunk, collect)
 	}
 	if err != nil {
 		return err

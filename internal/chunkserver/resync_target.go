@@ -148,7 +148,7 @@ func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 			return err
 		}
 	}
-	err := x.t.withRepair(x.t.job(x.t.d.number(), m.Epoch), m.Epoch, store)
+	err := x.t.withRepair(x.t.localJob(m.Epoch), m.Epoch, store)
 	if err == nil && m.Pass != 0 {
 		x.reached(m.Epoch, at, m.Done)
 		x.received(len(m.Data))
@@ -227,7 +227,7 @@ func (x *resyncTarget) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error 
 // announceChange returns when a resync may modify this replica. An interrupted resync
 // can leave half a merge, so the replica must stop counting as up to date.
 func (x *resyncTarget) announceChange(e ashlar.Epoch) error {
-	return x.t.announce(x.t.job(x.t.d.number(), e), e)
+	return x.t.announce(x.t.localJob(e), e)
 }
 
 // reached moves the mark on. While a pass is at what an earlier epoch's had

@@ -40,7 +40,7 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 		return nil, err
 	}
 	defer t.unlockAll(spans)
-	if err := t.gateRead(&m.Address); err != nil {
+	if err := t.layers.checkRead(&m.Address); err != nil {
 		return nil, err
 	}
 	k := chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}
@@ -64,10 +64,10 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 		rep.Starts, rep.Ends = append(rep.Starts, x.Off), append(rep.Ends, x.Off+x.Len)
 	}
 	if len(regions) == 0 {
-		if err := t.gateHole(m.Layer); err != nil {
+		if err := t.layers.checkNotDeleted(m.Layer); err != nil {
 			return nil, err
 		}
-		next, ok, err := t.next(m)
+		next, ok, err := nextWithRuns(t.d.store, m)
 		if err != nil {
 			return nil, err
 		}
@@ -78,11 +78,10 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 	return rep, t.tells(&m.Address)
 }
 
-// next returns the first chunk after the one asked about that there is anything to
-// tell of.
-func (t *replica) next(m *wire.Runs) (index uint32, ok bool, err error) {
+// nextWithRuns returns the first chunk after the requested one that may have runs.
+func nextWithRuns(store *chunkstore.Disk, m *wire.Runs) (index uint32, ok bool, err error) {
 	if m.Than != 0 {
-		return t.d.store.NextChanged(t.group, m.Layer, m.Than, m.Chunk)
+		return store.NextChanged(m.Group, m.Layer, m.Than, m.Chunk)
 	}
-	return t.d.store.NextChunk(t.group, m.Layer, m.Chunk)
+	return store.NextChunk(m.Group, m.Layer, m.Chunk)
 }

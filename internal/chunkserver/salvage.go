@@ -57,7 +57,7 @@ func (v *salvage) group(t *replica) error {
 	if len(inSync) == 0 {
 		return ashlar.E("salvage", ashlar.NotReady, t.subject(), nil)
 	}
-	ctx, r := t.job(t.d.number(), e), t.repairer(e)
+	ctx, r := t.localJob(e), t.repairer(e)
 	r.Salvage, r.Patient = true, false
 	others := slices.DeleteFunc(slices.Clone(v.Disks), func(d wire.DiskAddr) bool { return t.memberOn(d.Disk).Disk != 0 })
 	members := len(r.Peers)

@@ -12,7 +12,7 @@ import (
 // scrubChunk verifies a chunk on all in-sync replicas and compares them. If it finds a fault, it
 // blocks writes, looks again and repairs the chunk. It fails if the chunk could not be compared.
 func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, error) {
-	ctx := t.job(t.d.number(), e)
+	ctx := t.localJob(e)
 	n, bad, err := t.d.store.Verify(k)
 	result := scrub.Result{Bytes: n, Origins: map[ashlar.DiskID]wire.Origin{}}
 	if err == nil && len(bad) == 0 {

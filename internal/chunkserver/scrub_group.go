@@ -18,14 +18,17 @@ func (g scrubGroup) Has(k wire.ChunkKey) bool                 { return g.t.d.sto
 func (g scrubGroup) YieldToClients(ctx context.Context)       { g.t.d.letClients(ctx) }
 
 func (g scrubGroup) Keys(d ashlar.DiskID, e ashlar.Epoch, from wire.ChunkKey) ([]wire.ChunkKey, error) {
-	return g.t.keysOn(d, e, from)
+	if d == g.t.d.number() {
+		return g.t.d.store.Keys(g.t.group, from, wire.ChunkListMax)
+	}
+	return g.t.peer(d, e).chunks(from)
 }
 
 // Layers returns only the stack records of other replicas.
 func (g scrubGroup) Layers(d ashlar.DiskID, e ashlar.Epoch) (layers []wire.Stacked, err error) {
 	t := g.t
 	if d == t.d.number() {
-		for r := range t.layerRecords(allLayers) {
+		for r := range t.inventory.layerRecords(allLayers) {
 			if r.Layer != lossLayer && (r.Gen != wire.GenerationMerged || r.Stack.Layer != 0) {
 				layers = append(layers, wire.Stacked{Layer: r.Layer, Parent: r.Stack.Parent})
 			}
@@ -34,7 +37,7 @@ func (g scrubGroup) Layers(d ashlar.DiskID, e ashlar.Epoch) (layers []wire.Stack
 	}
 	for m := (&wire.ListStacks{Disk: d, Group: t.group, Epoch: e}); ; m.After = layers[len(layers)-1].Layer {
 		var page wire.LayerPage
-		if err := t.call(t.job(d, e), d, e, m, &page); err != nil {
+		if err := t.peer(d, e).request(m, &page); err != nil {
 			return nil, err
 		}
 		if layers = append(layers, page.Stacks...); len(page.Stacks) < wire.LayerPageMax {
@@ -56,7 +59,7 @@ func (g scrubGroup) SetOrigin(d ashlar.DiskID, e ashlar.Epoch, k wire.ChunkKey, 
 	if d == t.d.number() {
 		return t.d.store.SetOrigin(t.key(k), origin)
 	}
-	return t.call(t.job(d, e), d, e, &wire.Copy{Disk: d, Group: t.group, Epoch: e, Layer: k.Layer, Chunk: k.Index, Origin: *origin}, nil)
+	return t.peer(d, e).request(&wire.Copy{Disk: d, Group: t.group, Epoch: e, Layer: k.Layer, Chunk: k.Index, Origin: *origin}, nil)
 }
 
 func (g scrubGroup) Owner(k wire.ChunkKey) ashlar.Inode {
@@ -67,7 +70,7 @@ func (g scrubGroup) Owner(k wire.ChunkKey) ashlar.Inode {
 }
 
 func (g scrubGroup) LastLayer() (last ashlar.LayerID, err error) {
-	for r := range g.t.layerRecords(allLayers) {
+	for r := range g.t.inventory.layerRecords(allLayers) {
 		last = r.Layer
 	}
 	// The catalog lists only forwards. The step doubles while it finds chunks.

@@ -31,7 +31,7 @@ func (s *Server) handleSealGroups(ctx context.Context, r *rpc.Request) (wire.Mes
 	defer cancel()
 	reply := new(wire.SealGroupsReply)
 	for _, g := range m.Groups {
-		if t, err := l.await(ctx, g.Group, g.Epoch, nil); err == nil && t.revokePermits(ctx, g.Epoch) == nil {
+		if t, err := l.await(ctx, g.Group, g.Epoch, nil); err == nil && t.permits.revoke(ctx, g.Epoch) == nil {
 			loss := ashlar.Epoch(t.d.store.Generation(g.Group, lossLayer))
 			reply.LastLoss = append(reply.LastLoss, wire.GroupEpoch{Group: g.Group, Epoch: loss})
 		}

@@ -54,7 +54,7 @@ func TestASealMakesAPrimaryAskAgainBeforeAKeyWrites(t *testing.T) {
 		keyWrites := func(seed byte, ask bool) error {
 			w := c.makeWrite(&g, 5, 0, 0, pattern(4096, seed), c.nextSeq())
 			if w.By = (&wire.Holder{Kind: wire.HolderKey, ID: 9}); ask {
-				if err := replica.askPermit(t.Context(), w); err != nil {
+				if err := replica.permits.request(t.Context(), w); err != nil {
 					return err
 				}
 			}

@@ -44,8 +44,6 @@ const (
 	commitIdle = 100 * time.Millisecond
 	// resyncParallel is how many groups a node with one disk catches up at a time; see mayStart.
 	resyncParallel = 4
-	// equaliseParallel is how many ranges of a group are made equal at a time.
-	equaliseParallel = 8
 	// budgetDefault is how many bytes a second resyncs may send.
 	budgetDefault = 200 << 20
 	// stopWait is how long a stopping server waits for its requests.
@@ -173,8 +171,6 @@ type Server struct {
 
 	scrub  scrub.Manual
 	events atomic.Uint64 // sent to the event log
-
-	batchedSyncs atomic.Int64 // groups of the wire.SyncBatch requests in progress
 }
 
 // Start opens the identity and the disks, sets the handlers on the server and

@@ -141,7 +141,7 @@ func TestADeletedLayerIsNotTakenForAnEmptyOne(t *testing.T) {
 		m := &wire.Read{Address: c.address(&g, 5, 0), Len: 4096}
 		wantKind(t, c.once(1, m, &wire.ReadReply{}), ashlar.WrongGeneration)
 		wantKind(t, c.once(1, &wire.Runs{Address: m.Address, Len: testChunk}, &wire.RunsReply{}), ashlar.WrongGeneration)
-		_, _, err := c.nodes[0].cs.incarnation.Load().all()[0].readRepaired(t.Context(), m, make([]byte, 4096))
+		_, _, err := clientRead{c.nodes[0].cs.incarnation.Load().all()[0], m, make([]byte, 4096)}.readRepaired(t.Context())
 		wantKind(t, err, ashlar.WrongGeneration)
 	})
 }

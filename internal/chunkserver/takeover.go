@@ -3,8 +3,6 @@ package chunkserver
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -13,25 +11,34 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// adopt has a member record the epoch and hand over what it noted (I-4). It
-// is repeated until the epoch is over; a member that does not answer is
-// reported.
-func (t *replica) adopt(a *replication.Action) {
-	ctx := t.job(a.Disk, a.Epoch)
+// reconcileParallel is the number of a group's interrupted writes that are reconciled at a time.
+const reconcileParallel = 8
+
+// takeover performs the steps with which a primary starts an epoch: adopt, reconcile and sendResults.
+// Package replication decides their order.
+type takeover struct {
+	t           *replica
+	reconciling chan struct{} // a semaphore of size reconcileParallel
+}
+
+// adopt has a member record the epoch and return its writes in flight (I-4). It retries until the epoch
+// is over, and reports a member that does not respond.
+func (o *takeover) adopt(p peer) {
+	t, ctx := o.t, p.job()
 	pause := newBackoff()
 	began := t.l.s.clk.Now()
 	for ctx.Err() == nil {
 		t.mu.Lock()
 		cfg := *t.sm.Config()
 		t.mu.Unlock()
-		if cfg.Epoch != a.Epoch {
+		if cfg.Epoch != p.epoch {
 			return
 		}
 		var h wire.Handover
-		err := t.call(ctx, a.Disk, a.Epoch, &wire.Adopt{Disk: a.Disk, Group: cfg}, &h)
+		err := p.call(ctx, &wire.Adopt{Disk: p.disk, Group: cfg}, &h)
 		if err == nil {
-			t.l.silences.answered(replicaKey{a.Disk, t.group}, t.memberOn(a.Disk).Incarnation)
-			t.step(nil, func(g *replication.Group) { g.HandedOver(a.Disk, a.Epoch, &h) })
+			t.l.silences.answered(replicaKey{p.disk, t.group}, t.memberOn(p.disk).Incarnation)
+			t.step(nil, func(g *replication.Group) { g.HandedOver(p.disk, p.epoch, &h) })
 			return
 		}
 		if errors.Is(err, ashlar.WrongEpoch) {
@@ -39,16 +46,16 @@ func (t *replica) adopt(a *replication.Action) {
 		}
 		t.l.health.noteFailure(t.group, err)
 		if ctx.Err() == nil && t.l.s.clk.Now().Sub(began) > memberTimeout {
-			t.failed(a.Disk, a.Epoch, err)
+			p.fail(err)
 		}
 		pause.Wait(ctx, t.l.s.clk)
 	}
 }
 
-// equalise gives one range the same content on every in-sync member: this
-// one's. It is written here again too, so that its regions carry the epoch.
-func (t *replica) equalise(a *replication.Action) {
-	ctx := t.job(t.d.number(), a.Epoch)
+// reconcile copies the range of an interrupted write to all in-sync members. It also rewrites the range
+// locally, so that its regions carry the epoch.
+func (o *takeover) reconcile(a *replication.Action) {
+	t, ctx := o.t, o.t.localJob(a.Epoch)
 	defer func() {
 		if ctx.Err() != nil { // the replicas may still differ, so the write stays in flight (I-4)
 			t.exit()
@@ -58,8 +65,8 @@ func (t *replica) equalise(a *replication.Action) {
 		t.step(nil, func(g *replication.Group) { g.Equalised(a.Epoch, &a.Range) })
 	}()
 	select {
-	case t.equalising <- struct{}{}:
-		defer func() { <-t.equalising }()
+	case o.reconciling <- struct{}{}:
+		defer func() { <-o.reconciling }()
 	case <-ctx.Done():
 		return
 	}
@@ -73,7 +80,7 @@ func (t *replica) equalise(a *replication.Action) {
 		n := min(end-off, ashlar.IOMax)
 		for pause := newBackoff(); ctx.Err() == nil; {
 			patient := t.l.s.clk.Now().Sub(began) < startPatience
-			if err := t.equaliseRange(ctx, a.Epoch, f, off, n, patient); err == nil {
+			if err := o.reconcileRange(ctx, a.Epoch, f, off, n, patient); err == nil {
 				break
 			} else if ctx.Err() == nil {
 				t.l.health.noteFailure(t.group, err)
@@ -84,7 +91,8 @@ func (t *replica) equalise(a *replication.Action) {
 	}
 }
 
-func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
+func (o *takeover) reconcileRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflight, off, n uint32, patient bool) error {
+	t := o.t
 	k := chunkstore.Key{Group: t.group, Layer: f.Layer, Index: f.Chunk}
 	r, peers := t.repairer(e), t.peers(e)
 	r.Settling, r.Patient = true, false
@@ -121,44 +129,19 @@ func (t *replica) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inf
 	return errors.Join(errs...)
 }
 
-// export reads blocks of the local disk as a Copy under an epoch.
-func (t *replica) export(layer ashlar.LayerID, chunk, off, n uint32, e ashlar.Epoch) (*wire.Copy, error) {
-	k := chunkstore.Key{Group: t.group, Layer: layer, Index: chunk}
-	c := &wire.Copy{Group: t.group, Epoch: e, Layer: layer, Chunk: chunk, Off: off}
-	info, ok, err := t.d.store.Info(k)
-	if err != nil {
-		return nil, err
-	}
-	if ok && info.Damaged {
-		return nil, ashlar.E("export", ashlar.Corrupt, k.String(), &chunkstore.Damage{Key: k, Regions: []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}, Header: true})
-	}
-	if ok {
-		c.ChunkSize, c.Origin = info.ChunkSize, info.Origin
-		n = min(n, info.ChunkSize-min(off, info.ChunkSize))
-	}
-	if n == 0 {
-		return c, nil
-	}
-	if c.States, c.Sums, c.Data, err = t.d.store.Export(k, off, n, make([]byte, n)); err != nil {
-		return nil, err
-	}
-	c.End, err = t.d.store.End(k, off, n)
-	return c, err
-}
-
-// resolve gives an in-sync member the results that this one has.
-func (t *replica) resolve(a *replication.Action) {
-	ctx := t.job(a.Disk, a.Epoch)
-	m := &wire.Catchup{Disk: a.Disk, Group: t.group, Epoch: a.Epoch}
+// sendResults gives an in-sync member this replica's results of recent writes.
+func (o *takeover) sendResults(p peer) {
+	t, ctx := o.t, p.job()
+	m := &wire.Catchup{Disk: p.disk, Group: t.group, Epoch: p.epoch}
 	t.mu.Lock()
 	m.Inflight, m.Horizons = t.sm.Results()
 	t.mu.Unlock()
 	m.Horizons = m.Horizons[:min(len(m.Horizons), wire.InflightMax)]
 	for pause := newBackoff(); ctx.Err() == nil; {
 		var rep wire.CatchupReply
-		err := t.call(ctx, a.Disk, a.Epoch, m, &rep)
+		err := p.call(ctx, m, &rep)
 		if err == nil {
-			t.step(nil, func(g *replication.Group) { g.Resolved(a.Disk, a.Epoch) })
+			t.step(nil, func(g *replication.Group) { g.Resolved(p.disk, p.epoch) })
 			return
 		}
 		if errors.Is(err, ashlar.WrongEpoch) {
@@ -167,24 +150,3 @@ func (t *replica) resolve(a *replication.Action) {
 		pause.Wait(ctx, t.l.s.clk)
 	}
 }
-
-func (t *replica) epoch() ashlar.Epoch {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.sm.Epoch()
-}
-
-// sortKeys orders chunk keys.
-func sortKeys(keys []wire.ChunkKey) {
-	slices.SortFunc(keys, func(a, b wire.ChunkKey) int {
-		switch {
-		case a.Layer != b.Layer && a.Layer < b.Layer, a.Layer == b.Layer && a.Index < b.Index:
-			return -1
-		case a == b:
-			return 0
-		}
-		return 1
-	})
-}
-
-func (t *replica) subject() string { return fmt.Sprintf("pg %d epoch %d", t.group, t.epoch()) }

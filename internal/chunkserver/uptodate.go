@@ -61,7 +61,7 @@ func (l *incarnation) promise(ctx context.Context, m *wire.TrackChanges) error {
 // reportChange tells the masters that the group is changed in an epoch, until they have
 // logged it or the epoch is over.
 func (t *replica) reportChange(e ashlar.Epoch) {
-	l, ctx := t.l, t.job(t.d.number(), e)
+	l, ctx := t.l, t.localJob(e)
 	for pause := newBackoff(); ctx.Err() == nil; {
 		err := l.s.cfg.Leader.Call(ctx, &wire.ReportChange{Session: l.session, Group: t.group, Epoch: e}, nil)
 		switch {

@@ -14,7 +14,7 @@ const measureTime = time.Second
 
 func (s *Server) handleMeasureSpace(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.MeasureSpace)
-	return s.follow(ctx, order{0, m.Group, m.Epoch, m.Term}, nil, func(ctx context.Context, t *replica) (wire.Message, error) {
+	return s.runCommand(ctx, command{m, 0, m.Group, m.Epoch, m.Term}, nil, func(ctx context.Context, t *replica) (wire.Message, error) {
 		return chunkstore.MeasureSpace(ctx, t.d.store, m.Group, m.Layers, measureTime)
 	})
 }

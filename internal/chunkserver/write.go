@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -43,11 +45,11 @@ func (l *incarnation) write(ctx context.Context, r *rpc.Request, w *wire.Write, 
 	if err != nil {
 		return err
 	}
-	if err := t.askPermit(ctx, w); err != nil {
+	if err := t.permits.request(ctx, w); err != nil {
 		return err
 	}
 	if _, limited := ctx.Deadline(); !limited && t.plain(w) {
-		return t.writeLater(ctx, r, w, served)
+		return newClientWrite(t, w).runAsync(ctx, r, served)
 	}
 	return t.write(ctx, w)
 }
@@ -69,38 +71,91 @@ func checkWrite(w *wire.Write) error {
 	return nil
 }
 
-// write orders a write and waits for its end. The payload must stay valid, so
-// it returns only when nobody reads it any more; a caller that gave up meets
-// its write withdrawn, or finished.
+// write performs a client's write, and waits for its result.
 func (t *replica) write(ctx context.Context, w *wire.Write) error {
-	if err := t.room(ctx, w); err != nil {
+	if err := t.space.check(ctx, w); err != nil {
 		return err
 	}
-	wait := &waiter{done: make(chan struct{})}
-	op := &replication.Op{Write: w, Wait: wait}
-	mine, begun, err := t.order(ctx, op)
+	return newClientWrite(t, w).run(ctx)
+}
+
+// clientWrite is one write on the primary, from its admission to its result.
+type clientWrite struct {
+	t  *replica
+	op *replication.Op
+
+	done   chan struct{} // closed when the write has finished
+	err    error
+	onDone func() // called then, if not nil; it must not block
+	// parked says that the write has waited for space. Its session may have been fenced meanwhile.
+	parked bool
+
+	// refs and refCount both count the actions that still read the payload.
+	refCount atomic.Int32
+	refs     sync.WaitGroup
+}
+
+func newClientWrite(t *replica, w *wire.Write) *clientWrite {
+	c := &clientWrite{t: t, done: make(chan struct{})}
+	c.op = &replication.Op{Write: w, Wait: c}
+	return c
+}
+
+func writeOf(op *replication.Op) *clientWrite { return op.Wait.(*clientWrite) }
+
+func (c *clientWrite) retain() {
+	c.refCount.Add(1)
+	c.refs.Add(1)
+}
+
+func (c *clientWrite) release() {
+	c.refCount.Add(-1)
+	c.refs.Done()
+}
+
+// run orders the write, and waits until it has finished or was withdrawn. It returns only when no action
+// reads the payload any more.
+func (c *clientWrite) run(ctx context.Context) error {
+	mine, begun, err := c.order(ctx)
 	if !begun {
 		return err
 	}
-	t.carryOut(mine)
+	c.replicate(mine)
 	select {
-	case <-wait.done:
+	case <-c.done:
 	case <-ctx.Done():
-		t.step(nil, func(g *replication.Group) { g.Withdraw(op, ctx.Err()) })
-		<-wait.done
+		c.withdraw(ctx.Err())
+		<-c.done
 	}
-	wait.users.Wait()
-	return t.outcome(wait)
+	c.refs.Wait()
+	return c.result()
 }
 
-// order puts a write that has room in line and returns what of it is the caller's to do. If there is
-// nothing to wait for, begun is false and err the answer.
-func (t *replica) order(ctx context.Context, op *replication.Op) (mine []replication.Action, begun bool, err error) {
-	w := op.Write
+// withdraw fails the write unless it has started.
+func (c *clientWrite) withdraw(cause error) {
+	c.t.step(nil, func(g *replication.Group) { g.Withdraw(c.op, cause) })
+}
+
+// finish receives the result from the state machine.
+func (c *clientWrite) finish(err error) {
+	c.err = err
+	if c.parked && err == nil && c.t.l.fenced(c.op.Write.Session) {
+		c.err = ashlar.OutcomeUnknown
+	}
+	close(c.done)
+	if c.onDone != nil {
+		c.onDone()
+	}
+}
+
+// order queues the write, and returns the actions that the caller must perform. If there is nothing to
+// wait for, begun is false and err is the result.
+func (c *clientWrite) order(ctx context.Context) (mine []replication.Action, begun bool, err error) {
+	t, op, w := c.t, c.op, c.op.Write
 	if err := t.enough(); err != nil {
 		return nil, false, err
 	}
-	if err := t.sound(ctx, w); err != nil {
+	if err := c.verifyEdges(ctx); err != nil {
 		return nil, false, err
 	}
 	var verdict replication.Verdict
@@ -110,30 +165,29 @@ func (t *replica) order(ctx context.Context, op *replication.Op) (mine []replica
 	case replication.Refused:
 		return nil, false, err
 	case replication.Already:
-		if w.Flags&wire.WriteSync != 0 { // perhaps made equal since, and so not synced everywhere
-			return nil, false, t.sync(ctx, &w.Address, nil)
+		if w.Flags&wire.WriteSync != 0 { // a takeover may have rewritten it without a sync
+			return nil, false, layerSync{t: t, address: &w.Address}.run(ctx)
 		}
 		return nil, false, t.answerable()
 	case replication.Joined:
-		return nil, false, t.join(ctx, other.Wait.(*waiter))
+		return nil, false, writeOf(other).join(ctx)
 	}
 	return mine, true, nil
 }
 
-// outcome is what is told of a write that is over.
-func (t *replica) outcome(w *waiter) error {
-	if w.err != nil {
-		return w.err
+// result returns the reply to a finished write.
+func (c *clientWrite) result() error {
+	if c.err != nil {
+		return c.err
 	}
-	return t.answerable()
+	return c.t.answerable()
 }
 
-// sound verifies the blocks of which a write changes only a part, and repairs
-// what is damaged. A block of which no member has a good copy can not be
-// changed in part; that is told before the write is ordered, because every
-// member would fail at it.
-func (t *replica) sound(ctx context.Context, w *wire.Write) error {
+// verifyEdges verifies and repairs the blocks that the write changes in part. If such a block has no
+// intact copy, the write must fail before it is ordered, because every member would fail to apply it.
+func (c *clientWrite) verifyEdges(ctx context.Context) error {
 	const b = ashlar.BlockSize
+	t, w := c.t, c.op.Write
 	first, last := w.Off/b*b, (w.Off+w.Len-1)/b*b
 	edges := [2]uint32{first, last}
 	partial := [2]bool{w.Off != first || w.Off+w.Len < first+b, last != first && w.Off+w.Len < last+b}
@@ -146,75 +200,65 @@ func (t *replica) sound(ctx context.Context, w *wire.Write) error {
 		_, _, err := t.d.store.Read(k, off, b, buf)
 		damaged := damage(err) != nil
 		if damaged {
-			_, _, err = t.readRepaired(ctx, &wire.Read{Address: w.Address, Off: off, Len: b}, buf)
+			_, _, err = clientRead{t, &wire.Read{Address: w.Address, Off: off, Len: b}, buf}.readRepaired(ctx)
 		}
 		rpc.PutBuffer(buf)
 		if damaged && err != nil {
-			return err // any other is found again where it is dealt with
+			return err // the write meets any other error again
 		}
 	}
 	return nil
 }
 
-// join waits for the same write that an earlier request ordered.
-func (t *replica) join(ctx context.Context, w *waiter) error {
+// join lets a retry of the write wait for its result.
+func (c *clientWrite) join(ctx context.Context) error {
 	select {
-	case <-w.done:
+	case <-c.done:
+		return c.result()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if w.err != nil {
-		return w.err
-	}
-	return t.answerable()
 }
 
-// leased refuses an answer once the lease is over, or the disk was given up: the masters
-// may have another primary (I-6).
-func (t *replica) leased() error {
-	switch {
-	case !t.l.lease.valid():
-		return ashlar.NoLease
-	case t.d.store.Failed() != nil, t.d.catalogDropped():
-		return ashlar.NotReady
+// replicate performs the write's actions in the caller's goroutine. It sends the write to the members,
+// applies it locally, and then waits for the replies.
+func (c *clientWrite) replicate(mine []replication.Action) {
+	sent := make([]*delivery, 0, 4)
+	for i := range mine {
+		if a := &mine[i]; a.Kind == replication.ActSend {
+			d := newDelivery(c.t, a)
+			d.begin()
+			sent = append(sent, d)
+		}
 	}
-	return nil
+	c.applyOwn(mine)
+	for i, d := range sent {
+		if i < len(sent)-1 && !d.answered() { // one member must not delay the detection of another's failure
+			go d.finish()
+			continue
+		}
+		d.finish()
+	}
 }
 
-// answerable is leased for what acknowledges a write.
-func (t *replica) answerable() error {
-	if err := t.leased(); err != nil {
-		return err
+// applyOwn performs the local action, if it is among mine.
+func (c *clientWrite) applyOwn(mine []replication.Action) {
+	for i := range mine {
+		if a := &mine[i]; a.Kind == replication.ActApply {
+			c.apply(a)
+			c.t.work.Done()
+		}
 	}
-	return t.enough()
 }
 
-// enough refuses to acknowledge writes while fewer members are in-sync than
-// the pool's write-min asks for; the client tries again.
-func (t *replica) enough() error {
-	rules := *t.l.rules.Load()
-	if len(rules) == 0 {
-		return nil
-	}
-	t.mu.Lock()
-	cfg := t.sm.Config()
-	have, want := cfg.Count(ashlar.InSync), int(rules[cfg.Pool].Copies)
-	t.mu.Unlock()
-	if have < want {
-		return ashlar.E("write", ashlar.NotReady, fmt.Sprintf("pg %d", t.group),
-			fmt.Errorf("the placement group has too few in-sync replicas for writing (%d, but the pool's write-min is %d)", have, want))
-	}
-	return nil
-}
-
-// apply writes to the local disk what the state machine ordered.
-func (t *replica) apply(a *replication.Action) {
-	w := a.Op.Write
+// apply stores the ordered write on the primary's disk.
+func (c *clientWrite) apply(a *replication.Action) {
+	t, w := c.t, c.op.Write
 	repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
 	err := t.store(w, a.Epoch, chunkstore.Fresh)
 	if errors.Is(err, ashlar.NoSpace) { // others may have it already
-		t.setFull()
-		err = t.awaitRoom(a, t.store(w, a.Epoch, chunkstore.Ordered))
+		t.space.setFull()
+		err = t.space.retryWrite(a, t.store(w, a.Epoch, chunkstore.Ordered))
 	}
 	if damage(err) != nil {
 		err = storeOverDamage(t, w, a.Epoch)
@@ -222,7 +266,7 @@ func (t *replica) apply(a *replication.Action) {
 	if err != nil {
 		t.l.s.log.Error("a write failed on the primary's disk", "group", t.group, "disk", t.d.path, "err", err)
 	}
-	a.Op.Wait.(*waiter).used()
+	c.release()
 	t.step(nil, func(g *replication.Group) { g.Applied(a.Op, a.Epoch, err) })
 }
 
@@ -232,7 +276,7 @@ func (t *replica) apply(a *replication.Action) {
 func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 	r := t.repairer(e)
 	r.Write, r.Patient = w, false
-	err := r.Do(t.job(t.d.number(), e), func() error { return t.store(w, e, chunkstore.Ordered) })
+	err := r.Do(t.localJob(e), func() error { return t.store(w, e, chunkstore.Ordered) })
 	if r.Primary && ashlar.KindOf(err) == ashlar.Corrupt {
 		return t.store(w, e, chunkstore.Forced)
 	}
@@ -249,143 +293,6 @@ func (t *replica) store(w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) e
 	err := t.d.store.Write(k, &cw)
 	if err == nil && w.Flags&wire.WriteSync != 0 {
 		err = t.d.store.SyncChunk(k)
-	}
-	return err
-}
-
-// carryOut does what a write asks for by the goroutine that waits for it: the
-// members are sent their copies, then the local one is made, and only then are
-// the answers looked at.
-func (t *replica) carryOut(mine []replication.Action) {
-	sent := make([]*delivery, 0, 4)
-	for i := range mine {
-		if a := &mine[i]; a.Kind == replication.ActSend {
-			d := t.deliver(a)
-			d.begin()
-			sent = append(sent, d)
-		}
-	}
-	t.applyMine(mine)
-	for i, d := range sent {
-		if i < len(sent)-1 && !d.answered() { // the members fail apart from each other
-			go d.finish()
-			continue
-		}
-		d.finish()
-	}
-}
-
-// applyMine makes the local copy.
-func (t *replica) applyMine(mine []replication.Action) {
-	for i := range mine {
-		if a := &mine[i]; a.Kind == replication.ActApply {
-			t.apply(a)
-			t.work.Done()
-		}
-	}
-}
-
-// delivery is a write on its way to a member.
-type delivery struct {
-	t       *replica
-	a       replication.Action
-	m       wire.Replicate
-	ctx     context.Context // of the member in this epoch
-	pending *rpc.Pending    // nil if nothing was sent yet
-}
-
-func (t *replica) deliver(a *replication.Action) *delivery {
-	d := &delivery{t: t, a: *a, ctx: t.job(a.Disk, a.Epoch)}
-	d.m = wire.Replicate{Disk: a.Disk, Op: a.Num, Committed: a.Committed, Write: *a.Op.Write}
-	d.m.Write.Epoch = a.Epoch
-	d.m.Write.Flags &^= wire.WriteAllowed // what is ordered is written anyway
-	return d
-}
-
-// begin sends it, if that can be done without waiting.
-func (d *delivery) begin() {
-	if d.ctx.Err() == nil {
-		d.pending = d.t.l.s.cfg.RPC.Begin(d.t.addr(d.a.Disk), &d.m, nil)
-	}
-}
-
-func (d *delivery) answered() bool { return d.pending != nil && d.pending.Answered() }
-
-// finish returns when the member has the write or the epoch is over.
-func (d *delivery) finish() {
-	t, a, m := d.t, &d.a, &d.m
-	defer t.work.Done()
-	defer a.Op.Wait.(*waiter).used()
-	pause := newBackoff()
-	for {
-		err := d.once()
-		if d.ctx.Err() != nil {
-			return
-		}
-		switch {
-		case err == nil:
-			t.step(nil, func(g *replication.Group) { g.Acked(a.Op, a.Disk, a.Epoch) })
-			return
-		case errors.Is(err, ashlar.WrongEpoch):
-			return // we shall hear of the newer one
-		case errors.Is(err, ashlar.NoSpace) && m.Write.Flags&replicaForce == 0:
-			t.setFull()
-			m.Write.Flags |= replicaForce
-			continue
-		case errors.Is(err, ashlar.Corrupt):
-			w := a.Op.Write
-			if err := t.supply(a.Disk, w, a.Epoch); err != nil && d.ctx.Err() == nil {
-				t.failed(a.Disk, a.Epoch, err)
-			}
-			t.repairs.add(chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk})
-		case errors.Is(err, ashlar.IO), errors.Is(err, ashlar.NoSpace): // not even in its reserve
-			t.failed(a.Disk, a.Epoch, err)
-		}
-		pause.Wait(d.ctx, t.l.s.clk)
-	}
-}
-
-// once waits for what was sent, or sends it.
-func (d *delivery) once() error {
-	p := d.pending
-	d.pending = nil
-	switch {
-	case p == nil:
-		return d.t.call(d.ctx, d.a.Disk, d.a.Epoch, &d.m, nil)
-	case p.Answered():
-		return p.Wait(d.ctx)
-	}
-	return d.t.patiently(d.ctx, d.a.Disk, d.a.Epoch, p.Wait)
-}
-
-// supply gives a member the blocks that a write changes in part. A member
-// before 0.12.0 does not fetch them itself.
-func (t *replica) supply(d ashlar.DiskID, w *wire.Write, e ashlar.Epoch) error {
-	const b = ashlar.BlockSize
-	for _, off := range []uint32{w.Off / b * b, (w.Off + w.Len - 1) / b * b} {
-		c, err := t.export(w.Layer, w.Chunk, off, b, e)
-		if err == nil && (len(c.States) == 0 || c.States[0] == chunkstore.Absent) {
-			err = t.showBlock(c, w) // it is the block below that is damaged there
-		}
-		if err == nil {
-			c.Disk = d
-			err = t.surely(d, e, c)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// showBlock makes a Copy of an absent block one of what shows there.
-func (t *replica) showBlock(c *wire.Copy, w *wire.Write) error {
-	k := chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}
-	buf := make([]byte, ashlar.BlockSize)
-	sums, zero, err := t.d.store.Read(k, c.Off, ashlar.BlockSize, buf)
-	c.ChunkSize, c.Origin = w.ChunkSize, w.Origin
-	if c.States = []byte{chunkstore.Zero}; !zero {
-		c.States, c.Sums, c.Data = []byte{chunkstore.Data}, sums, buf
 	}
 	return err
 }

@@ -28,87 +28,89 @@ func small(w *wire.Write) bool {
 // asking a member.
 func (t *replica) plain(w *wire.Write) bool {
 	return len(w.Data) <= rpc.StartMax && w.Off%ashlar.BlockSize == 0 && w.Len%ashlar.BlockSize == 0 &&
-		w.Flags&wire.WriteRetry == 0 && t.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len))
+		w.Flags&wire.WriteRetry == 0 && t.space.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len))
 }
 
-// writeLater is write for a request that is answered by whoever finishes it: then it returns
-// rpc.ErrLater.
-func (t *replica) writeLater(ctx context.Context, r *rpc.Request, w *wire.Write, served func()) error {
-	l := t.l
-	l.tasks.Add(1) // the caller is one
-	wait := &waiter{done: make(chan struct{})}
+// runAsync is run without the wait. If it returns rpc.ErrLater, the goroutine that finishes the write
+// calls served and replies to r.
+func (c *clientWrite) runAsync(ctx context.Context, r *rpc.Request, served func()) error {
+	l := c.t.l
+	l.tasks.Add(1) // safe, because the caller is counted too
 	answer := func() {
-		err := again(t.outcome(wait))
+		err := again(c.result())
 		served()
 		r.Answer(nil, err)
 		l.leave()
 	}
-	wait.then = func() {
-		if wait.reads.Load() == 0 {
+	c.onDone = func() {
+		if c.refCount.Load() == 0 {
 			answer()
 			return
 		}
-		go func() { // they are of an earlier epoch
-			wait.users.Wait()
+		go func() { // actions of an earlier epoch still read the payload
+			c.refs.Wait()
 			answer()
 		}()
 	}
-	op := &replication.Op{Write: w, Wait: wait}
 	gone := r.Conn.Closed()
-	mine, begun, err := t.order(ctx, op)
+	mine, begun, err := c.order(ctx)
 	if !begun {
 		l.leave()
 		return err
 	}
-	if len(mine) == 0 { // others are before it
+	if len(mine) == 0 { // it is queued behind other requests
 		go func() {
 			select {
-			case <-wait.done:
+			case <-c.done:
 			case <-gone:
-				t.step(nil, func(g *replication.Group) { g.Withdraw(op, context.Canceled) })
+				c.withdraw(context.Canceled)
 			}
 		}()
 	}
-	t.start(mine)
-	t.applyMine(mine)
+	c.sendAsync(mine)
+	c.applyOwn(mine)
 	return rpc.ErrLater
 }
 
 // errHeldUp is told of a write that was begun: who sends it again waits for that one.
 var errHeldUp = ashlar.E("write", ashlar.Timeout, "", errors.New("a replica has not acknowledged the write yet"))
 
-// writeBeside is write for a caller in this process. He must wait neither for a disk that
-// hangs nor for a member, since others may be asked then: the local copy is made by another
-// goroutine, and the payload is one of our own.
-func (t *replica) writeBeside(w *wire.Write) error {
+// cloneWrite copies a write, with its payload in a pooled buffer.
+func cloneWrite(w *wire.Write) *wire.Write {
 	own := *w
 	own.Data = append(rpc.GetBuffer(len(w.Data))[:0], w.Data...)
-	wait := &waiter{done: make(chan struct{})}
-	mine, begun, err := t.order(t.l.ctx, &replication.Op{Write: &own, Wait: wait})
+	return &own
+}
+
+// runInProcess is run for a caller in this process. The caller must be able to fail over, so it does not
+// wait for a hung disk or member. The write can outlive the call, and must come from cloneWrite.
+func (c *clientWrite) runInProcess() error {
+	t, own := c.t, c.op.Write
+	mine, begun, err := c.order(t.l.ctx)
 	if !begun {
 		rpc.PutBuffer(own.Data)
 		return err
 	}
-	t.start(mine)
-	go t.applyMine(mine)
+	c.sendAsync(mine)
+	go c.applyOwn(mine)
 	late := make(chan struct{})
 	defer t.l.s.clk.AfterFunc(soonMax, func() { close(late) })()
 	select {
-	case <-wait.done:
-		if wait.reads.Load() == 0 {
+	case <-c.done:
+		if c.refCount.Load() == 0 {
 			rpc.PutBuffer(own.Data)
 		}
-		return t.outcome(wait)
+		return c.result()
 	case <-late:
 		return errHeldUp
 	}
 }
 
-// start sends the members their copies.
-func (t *replica) start(mine []replication.Action) {
+// sendAsync starts the deliveries among mine.
+func (c *clientWrite) sendAsync(mine []replication.Action) {
 	for i := range mine {
 		if a := &mine[i]; a.Kind == replication.ActSend {
-			(&started{delivery: t.deliver(a)}).start()
+			(&started{delivery: newDelivery(c.t, a)}).start()
 		}
 	}
 }
@@ -127,7 +129,7 @@ func (d *started) start() {
 	d.mu.Lock() // until it is known what to stop
 	defer d.mu.Unlock()
 	if d.ctx.Err() == nil {
-		d.call = s.cfg.RPC.Start(d.t.addr(d.a.Disk), &d.m, nil, d.done)
+		d.call = s.cfg.RPC.Start(d.peer().addr(), &d.m, nil, d.done)
 	}
 	if d.call == nil {
 		go d.finish()
@@ -147,7 +149,7 @@ func (d *started) done(err error) {
 		return
 	}
 	a := &d.a
-	a.Op.Wait.(*waiter).used()
+	writeOf(a.Op).release()
 	d.t.step(nil, func(g *replication.Group) { g.Acked(a.Op, a.Disk, a.Epoch) })
 	d.t.work.Done()
 }

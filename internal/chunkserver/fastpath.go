@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -50,7 +48,7 @@ func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 		return nil, nil, rpc.Declined
 	}
 	began := time.Now()
-	rep := t.readNow(r, m)
+	rep := clientRead{t: t, Read: m}.readCached(r)
 	if rep == nil {
 		return nil, nil, rpc.Declined
 	}
@@ -63,9 +61,10 @@ func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 	return rep, nil, rpc.Answered
 }
 
-// readNow is read of what is in memory, under a span that is granted at once
-// (I-5); nil if it would take longer.
-func (t *replica) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
+// readCached reads from the page cache into a buffer of r, if the range can be locked at once (I-5).
+// It returns nil if it would have to wait.
+func (m clientRead) readCached(r *rpc.Request) *wire.ReadReply {
+	t := m.t
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, true)
 	t.mu.Lock()
 	ok := t.readyLocked(m.Epoch) == nil && t.sm.TryLine(s)
@@ -74,7 +73,7 @@ func (t *replica) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
 		return nil
 	}
 	defer t.unlock(s)
-	if t.gateRead(&m.Address) != nil {
+	if t.layers.checkRead(&m.Address) != nil {
 		return nil
 	}
 	rep := &wire.ReadReply{}
@@ -82,26 +81,15 @@ func (t *replica) readNow(r *rpc.Request, m *wire.Read) *wire.ReadReply {
 	if buf == nil {
 		return nil
 	}
-	k := chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}
-	if rep.Sums, rep.Zero, ok = t.d.store.ReadNow(k, m.Off, m.Len, buf); !ok {
+	if rep.Sums, rep.Zero, ok = t.d.store.ReadNow(m.key(), m.Off, m.Len, buf); !ok {
 		return nil
 	}
 	if !rep.Zero {
 		rep.Data = buf
-	} else if t.gateHole(m.Layer) != nil {
+	} else if t.layers.checkNotDeleted(m.Layer) != nil {
 		return nil
 	}
 	return rep
-}
-
-// stillAt is still at a time that was now just before.
-func (t *replica) stillAt(now clock.Time, e ashlar.Epoch) bool {
-	if !t.l.lease.holds(now) || t.d.store.Failed() != nil || t.d.catalogDropped() {
-		return false
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.sm.Answers(e)
 }
 
 // directWrite is handleWrite by the goroutine of a caller in this process, of a write that
@@ -123,7 +111,7 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	}
 	t.mu.Lock()
 	free, alone := t.sm.Free(span(w.Layer, w.Chunk, w.Off, w.Len, false))
-	ok := free && t.readyLocked(w.Epoch) == nil && t.permitted(w) == nil
+	ok := free && t.readyLocked(w.Epoch) == nil && t.permits.check(w) == nil
 	t.mu.Unlock()
 	if !ok || !alone && !t.plain(w) {
 		return nil, nil, rpc.Declined
@@ -132,5 +120,5 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	if alone { // if the disk hangs the caller does, who could go nowhere else
 		return nil, again(t.write(l.ctx, w)), rpc.Answered
 	}
-	return nil, again(t.writeBeside(w)), rpc.Answered
+	return nil, again(newClientWrite(t, cloneWrite(w)).runInProcess()), rpc.Answered
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,71 +17,77 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A write that was ordered is made on every member, on a full disk in its reserve. So
-// what has no room is refused before: as far as is known here, which is exact for the
-// primary's own disk, and for a member's after it was found full once.
-
 // fullFor is how long a group refuses writes after a member had no room, before that is
 // asked again.
 const fullFor = 2 * time.Second
 
+// spaceGate refuses writes for which a replica has no space. It runs before a write is ordered, because
+// every member must apply an ordered write, if necessary in its disk's reserve. It knows that another
+// member is full only after that member has refused a write.
+type spaceGate struct {
+	t       *replica
+	probing sync.Mutex // held by the one write that asks the members for their space
+	until   clock.Time // until when a replica counts as full, or 0; t.mu guards it
+}
+
 // room refuses a write that has no room, unless some was set aside for it.
-func (t *replica) room(ctx context.Context, w *wire.Write) error {
+func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
+	t := g.t
 	switch {
 	case w.Flags&wire.WriteAllowed != 0:
 		return nil
 	case w.Flags&wire.WriteZero != 0: // it frees space, unless it creates a chunk file
-		if t.d.store.Has(t.key(wire.ChunkKey{Layer: w.Layer, Index: w.Chunk})) || !t.full(ctx) && t.d.store.Fits(wire.SmallFileSpace) {
+		if t.d.store.Has(t.key(wire.ChunkKey{Layer: w.Layer, Index: w.Chunk})) || !g.isFull(ctx) && t.d.store.Fits(wire.SmallFileSpace) {
 			return nil
 		}
-	case !t.full(ctx) && t.d.store.Fits(uint64(w.Len)) || t.holds(w):
+	case !g.isFull(ctx) && t.d.store.Fits(uint64(w.Len)) || g.isAllocated(w):
 		return nil
 	}
 	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk that stores one of the replicas is full or out of inodes"))
 }
 
 // holds tells whether the blocks that a write changes have room already.
-func (t *replica) holds(w *wire.Write) bool {
-	held, err := t.d.store.Holds(chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len)
+func (g *spaceGate) isAllocated(w *wire.Write) bool {
+	held, err := g.t.d.store.Holds(chunkstore.Key{Group: g.t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len)
 	return err == nil && held
 }
 
 // full tells whether a member was found full, and has no room still.
-func (t *replica) full(ctx context.Context) bool {
-	now := t.l.s.clk.Now()
-	until := t.fullUntil()
+func (g *spaceGate) isFull(ctx context.Context) bool {
+	t, now := g.t, g.t.l.s.clk.Now()
+	until := g.fullUntil()
 	if until == 0 || now.Before(until) {
 		return until != 0
 	}
-	t.asking.Lock()
-	defer t.asking.Unlock()
-	if again := t.fullUntil(); again != until { // somebody has asked meanwhile
-		return again != 0
+	g.probing.Lock()
+	defer g.probing.Unlock()
+	if latest := g.fullUntil(); latest != until { // another write has probed meanwhile
+		return latest != 0
 	}
 	e := t.epoch()
 	for _, d := range t.peers(e) {
-		if err := t.call(ctx, d, e, &wire.MemberRoom{Disk: d}, nil); errors.Is(err, ashlar.NoSpace) {
-			t.setFull()
+		if err := t.peer(d, e).call(ctx, &wire.MemberRoom{Disk: d}, nil); errors.Is(err, ashlar.NoSpace) {
+			g.setFull()
 			return true
 		}
 	}
-	t.setFullUntil(0)
+	g.setFullUntil(0)
 	return false
 }
 
-func (t *replica) fullUntil() clock.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.noRoom
+func (g *spaceGate) fullUntil() clock.Time {
+	g.t.mu.Lock()
+	defer g.t.mu.Unlock()
+	return g.until
 }
 
-func (t *replica) setFullUntil(at clock.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.noRoom = at
+func (g *spaceGate) setFullUntil(at clock.Time) {
+	g.t.mu.Lock()
+	defer g.t.mu.Unlock()
+	g.until = at
 }
 
-func (t *replica) setFull() { t.setFullUntil(t.l.s.clk.Now().Add(fullFor)) }
+func (g *spaceGate) setFull() { g.setFullUntil(g.t.l.s.clk.Now().Add(fullFor)) }
 
 // handleMemberRoom tells a primary whether a member's disk has room for new data.
 func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -105,16 +112,16 @@ func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Messa
 // awaitRoom applies a write that was ordered before the disk was found full, as
 // soon as there is room, while no other member is in-sync. If one is, the
 // failure is for the masters to hear: the other is primary then.
-func (t *replica) awaitRoom(a *replication.Action, err error) error {
-	ctx := t.job(a.Disk, a.Epoch)
-	for told := false; errors.Is(err, ashlar.NoSpace) && ctx.Err() == nil && len(t.peers(a.Epoch)) == 0; told = true {
-		if !told {
+func (g *spaceGate) retryWrite(a *replication.Action, err error) error {
+	t, ctx := g.t, g.t.job(a.Disk, a.Epoch)
+	for parked := false; errors.Is(err, ashlar.NoSpace) && ctx.Err() == nil && len(t.peers(a.Epoch)) == 0; parked = true {
+		if !parked {
 			t.l.s.log.Error("a write is blocked because the last in-sync disk of its placement group is full; free some space on that disk", "group", t.group, "disk", t.d.path, "err", err)
-			t.step(nil, func(g *replication.Group) { g.Park(a.Op) })
-			a.Op.Wait.(*waiter).parked = true
+			t.step(nil, func(sm *replication.Group) { sm.Park(a.Op) })
+			writeOf(a.Op).parked = true
 		}
 		t.l.s.sleep(ctx, fullFor/2)
-		t.setFull()
+		g.setFull()
 		err = t.store(a.Op.Write, a.Epoch, chunkstore.Ordered)
 	}
 	return err

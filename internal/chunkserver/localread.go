@@ -116,7 +116,7 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 	}
 	fd, token := h.Page()
 	rep := &wire.FilesBeside{Process: uint32(os.Getpid()), Page: uint32(fd), Token: token, Fences: h.Fences()}
-	slot := t.besideSlot(h)
+	slot := t.localReads.open(h)
 	if slot == nil {
 		return rep, nil
 	}
@@ -127,12 +127,12 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 		}
 		defer t.unlock(writes)
 		var allowed bool
-		if t.step(nil, func(*replication.Group) { allowed = t.lowerReads.allow(m.Layer, s.clk.Now()) }); !allowed {
+		if t.step(nil, func(*replication.Group) { allowed = t.localReads.lower.allow(m.Layer, s.clk.Now()) }); !allowed {
 			return rep, nil
 		}
 	}
 	rep.Slot, rep.Files = slot.Index(), slot.Files() // before it is looked for: it may change meanwhile
-	if err := t.gateRead(&m.Address); err != nil {
+	if err := t.layers.checkRead(&m.Address); err != nil {
 		return nil, err
 	}
 	if !t.d.store.Beside(chunkstore.Key{Group: t.group, Layer: m.Layer, Index: m.Chunk}, rep) {
@@ -142,30 +142,37 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 	return rep, t.tells(&m.Address)
 }
 
-// besideSlot returns the group's slot, nil if it can have none.
-func (t *replica) besideSlot(h *localread.Host) *localread.Slot {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.beside == nil {
-		t.beside = t.d.beside.slot(h)
-		t.tellBeside()
-	}
-	return t.beside
+// localReads publishes whether the clients on this machine may read a replica's files. t.mu guards it.
+type localReads struct {
+	t       *replica
+	slot    *localread.Slot // nil until a client asks
+	changes uint64          // the number of changes to the files at the last publish
+	lower   lowerReads
 }
 
-// tellBeside tells whoever reads the group's files whether they may. t.mu must be held, and
-// nothing of what has changed been done.
-func (t *replica) tellBeside() {
-	if t.beside == nil {
+// open returns the group's slot, or nil if none is available.
+func (r *localReads) open(h *localread.Host) *localread.Slot {
+	r.t.mu.Lock()
+	defer r.t.mu.Unlock()
+	if r.slot == nil {
+		r.slot = r.t.d.beside.slot(h)
+		r.publish()
+	}
+	return r.slot
+}
+
+// publish updates the slot after a step of the state machine, before its actions run. t.mu must be held.
+func (r *localReads) publish() {
+	if r.slot == nil {
 		return
 	}
-	still, changes := t.sm.Still()
-	changes += t.lowerReads.revocations
-	t.beside.Set(still, changes != t.changes)
-	t.changes = changes
-	if t.sm.Phase() == replication.Closed {
-		t.d.beside.give(t.beside)
-		t.beside = nil
+	still, changes := r.t.sm.Still()
+	changes += r.lower.revocations
+	r.slot.Set(still, changes != r.changes)
+	r.changes = changes
+	if r.t.sm.Phase() == replication.Closed {
+		r.t.d.beside.give(r.slot)
+		r.slot = nil
 	}
 }
 

@@ -85,7 +85,7 @@ func TestOnTheLastFullDiskAnOrderedWriteWaitsForRoom(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- c.order(1, 1, data) }()
 		replica := n.cs.incarnation.Load().primary(1)
-		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.fullUntil()) })
+		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.space.fullUntil()) })
 		g := c.groupNow(1)
 		wantKind(t, c.once(1, c.makeWrite(&g, 5, 2, 0, pattern(4096, 3), c.nextSeq()), nil), ashlar.NoSpace)
 		c.mustRead(1, 5, 0, 0, pattern(64<<10, 1))
@@ -125,7 +125,7 @@ func TestAFenceDoesNotWaitForRoom(t *testing.T) {
 		}
 		first := write(lost, 8, pattern(64<<10, 2))
 		replica := n.cs.incarnation.Load().primary(1)
-		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.fullUntil()) })
+		c.eventually("found full", func() bool { return n.cs.clk.Now().Before(replica.space.fullUntil()) })
 		c.fence(8)
 		c.fence(10)
 		n.fs.SetCapacity(0)
@@ -168,7 +168,7 @@ func TestTheReserveIsForWhatRoomWasSetAsideFor(t *testing.T) {
 			before, _ := n.fs.Usage("disk")
 			replica := c.nodes[0].cs.incarnation.Load().primary(1)
 			for range 3 { // each time somebody looks whether there is room again
-				replica.setFullUntil(1)
+				replica.space.setFullUntil(1)
 				wantKind(t, try(100, 0), ashlar.NoSpace)
 			}
 			if after, _ := n.fs.Usage("disk"); after.Free < before.Free {
@@ -182,7 +182,7 @@ func TestTheReserveIsForWhatRoomWasSetAsideFor(t *testing.T) {
 				t.Errorf("a member was lost: %+v", g)
 			}
 			n.fs.SetCapacity(0)
-			replica.setFullUntil(1)
+			replica.space.setFullUntil(1)
 			c.eventually("there is room again", func() bool { return try(102, 0) == nil })
 		}
 	})

@@ -1,0 +1,137 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// command is a request of the masters that changes all replicas of a group. The primary receives it,
+// and forwards it to the other members.
+type command struct {
+	request wire.Message
+	member  ashlar.DiskID // the receiver of a forwarded command, or 0 for the primary
+	group   ashlar.PGID
+	epoch   ashlar.Epoch
+	term    uint64
+}
+
+// runCommand calls member or primary with the replica that a command addresses. The primary's context
+// ends with the incarnation.
+func (s *Server) runCommand(ctx context.Context, c command, member func(*replica) error, primary func(context.Context, *replica) (wire.Message, error)) (wire.Message, error) {
+	l, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	if c.member != 0 {
+		t, err := l.member(c.member, c.group)
+		if err != nil {
+			return nil, err
+		}
+		return nil, t.execute(c.epoch, func() error { return member(t) })
+	}
+	ctx, cancel := l.within(ctx)
+	defer cancel()
+	t, err := l.admitCommand(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return primary(ctx, t)
+}
+
+// admitCommand returns the primary for a command. It waits briefly, because the masters may be ahead of the watch.
+func (l *incarnation) admitCommand(ctx context.Context, c command) (*replica, error) {
+	if !l.s.heardTerm(c.term) {
+		return nil, deposed(c.term)
+	}
+	if !l.lease.valid() {
+		return nil, ashlar.NoLease
+	}
+	ctx, cancel := context.WithTimeout(ctx, admitWait)
+	defer cancel()
+	return l.await(ctx, c.group, c.epoch, c.request)
+}
+
+// heardTerm notes the term of a leader, and tells whether no later one has been
+// heard of.
+func (s *Server) heardTerm(term uint64) bool {
+	for {
+		known := s.term.Load()
+		if term < known {
+			return false
+		}
+		if term == known || s.term.CompareAndSwap(known, term) {
+			return true
+		}
+	}
+}
+
+// deposed is the answer to the request of a leader that was paused, or cut off,
+// while another was elected: that one may have asked for the same since, or for
+// the contrary.
+func deposed(term uint64) error {
+	return ashlar.E("request", ashlar.Stale, fmt.Sprintf("term %d", term), errors.New("the request comes from a master that is no longer the leader"))
+}
+
+// onAll runs a change here and on every member, with the writes and reads that spans
+// conflict with drained and kept out. If a
+// member fails it is reported, and the masters ask again in the next epoch:
+// all these changes may be repeated. It does nothing if done, asked once
+// everything is drained, says so.
+func (t *replica) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
+	if err := t.announce(ctx, e); err != nil {
+		return err
+	}
+	if err := t.lockAll(ctx, e, spans); err != nil {
+		return err
+	}
+	defer t.unlockAll(spans)
+	if done != nil && done() {
+		return t.still(e)
+	}
+	return t.onMembers(e, local, remote)
+}
+
+// onMembers is the part of onAll that runs while the spans are held.
+func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.DiskID) wire.Message) error {
+	members := t.followers()
+	errs := make([]error, len(members)+1)
+	var wg sync.WaitGroup
+	for i, d := range members {
+		wg.Go(func() {
+			p := t.peer(d, e)
+			err := p.change(remote(d))
+			if ashlar.KindOf(err) == ashlar.IO {
+				p.fail(err)
+			}
+			if err != nil && !p.attached() {
+				err = nil // the member's resync restarts, and includes the change
+			}
+			errs[i] = err
+		})
+	}
+	errs[len(members)] = t.execute(e, local)
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		kind := ashlar.Busy // every member has made a step
+		if slices.ContainsFunc(errs, func(err error) bool { return err != nil && ashlar.KindOf(err) != ashlar.Busy }) {
+			kind = ashlar.NotReady
+		}
+		return ashlar.E("change object", kind, t.subject(), err)
+	}
+	return t.still(e)
+}
+
+// noteOrder is called before a truncation or a step of a merge in epoch e.
+func (t *replica) noteOrder(e ashlar.Epoch) {
+	if len(t.others(e, ashlar.Offline)) > 0 {
+		t.orderMissed.Store(true)
+	}
+}

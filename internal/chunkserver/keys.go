@@ -1,0 +1,40 @@
+package chunkserver
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// lastChunk is behind every chunk.
+var lastChunk = wire.ChunkKey{Layer: math.MaxUint64, Index: math.MaxUint32}
+
+func compareKeys(a, b wire.ChunkKey) int {
+	return cmp.Or(cmp.Compare(a.Layer, b.Layer), cmp.Compare(a.Index, b.Index))
+}
+
+func keyLess(a, b wire.ChunkKey) bool { return compareKeys(a, b) < 0 }
+
+func sortKeys(keys []wire.ChunkKey) { slices.SortFunc(keys, compareKeys) }
+
+func keyAfter(k wire.ChunkKey) wire.ChunkKey {
+	return wire.ChunkKey{Layer: k.Layer, Index: k.Index + 1}
+}
+
+// upTo returns the part of a sorted list that ends with last.
+func upTo(keys []wire.ChunkKey, last wire.ChunkKey) []wire.ChunkKey {
+	if i := slices.IndexFunc(keys, func(k wire.ChunkKey) bool { return keyLess(last, k) }); i >= 0 {
+		return keys[:i]
+	}
+	return keys
+}
+
+func setOf(keys []wire.ChunkKey) map[wire.ChunkKey]bool {
+	set := make(map[wire.ChunkKey]bool, len(keys))
+	for _, k := range keys {
+		set[k] = true
+	}
+	return set
+}

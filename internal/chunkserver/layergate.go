@@ -1,0 +1,153 @@
+package chunkserver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// layerGate refuses requests that a truncation, a freeze or a deletion of their layer has outdated (I-10).
+//
+// A primary remembers the layers that were deleted in its epoch. A late write would otherwise
+// make a chunk that is never deleted, and a late step of a merge would move data into a layer
+// that is gone. Such a request carries the epoch (I-4), so the next epoch starts with no entries.
+type layerGate struct {
+	t          *replica
+	unfinished sync.Map // partialRemoval by layer
+
+	// t.mu guards the following fields.
+
+	raised      map[ashlar.LayerID]ashlar.Generation // generations that all members have, as of raisedEpoch
+	raisedEpoch ashlar.Epoch
+
+	deleted      map[ashlar.LayerID]struct{} // in deletedEpoch
+	deletedOrder []deletedLayer              // oldest first
+	deletedEpoch ashlar.Epoch
+}
+
+type deletedLayer struct {
+	layer ashlar.LayerID
+	at    clock.Time
+}
+
+// partialRemoval is a truncation or deletion that has begun. Some of the chunks from an index
+// on may be gone, so requests for all of these need the generation that follows it.
+type partialRemoval struct {
+	gen  ashlar.Generation
+	from uint32
+}
+
+// minGeneration returns the lowest generation that a request for a chunk may have (I-10).
+func (g *layerGate) minGeneration(l ashlar.LayerID, chunk uint32) ashlar.Generation {
+	gen := g.t.d.store.Generation(g.t.group, l)
+	if v, ok := g.unfinished.Load(l); ok && chunk >= v.(partialRemoval).from {
+		return max(gen, v.(partialRemoval).gen)
+	}
+	return gen
+}
+
+// checkWrite fails if a write is outdated. t.mu must be held.
+func (g *layerGate) checkWrite(w *wire.Write) error {
+	if w.Gen < g.minGeneration(w.Layer, w.Chunk) {
+		return ashlar.WrongGeneration // I-10
+	}
+	if g.isDeleted(w.Layer) {
+		return ashlar.Stale
+	}
+	g.noteRaised(w.Layer, w.Gen)
+	return nil
+}
+
+func (g *layerGate) checkRead(a *wire.Address) error {
+	if a.Gen < g.minGeneration(a.Layer, a.Chunk) {
+		return ashlar.WrongGeneration // I-10
+	}
+	if a.Gen > 1 {
+		g.t.mu.Lock()
+		g.noteRaised(a.Layer, a.Gen)
+		g.t.mu.Unlock()
+	}
+	return nil
+}
+
+// checkNotDeleted is gateRead of a layer that has nothing where it was looked at: if it was deleted
+// the file has another, or is gone itself.
+func (g *layerGate) checkNotDeleted(l ashlar.LayerID) error {
+	g.t.mu.Lock()
+	defer g.t.mu.Unlock()
+	if g.isDeleted(l) {
+		return ashlar.WrongGeneration
+	}
+	return nil
+}
+
+// isRaised tells whether the cut that raised an object to a generation is known
+// to be made on all members. A request for it that comes again, from a leader
+// that was cut off say, must not cut what was written since (I-10). t.mu must
+// be held.
+func (g *layerGate) isRaised(layer ashlar.LayerID, gen ashlar.Generation) bool {
+	return g.raisedEpoch == g.t.sm.Epoch() && g.raised[layer] >= gen
+}
+
+// noteRaised notes that a cut is made everywhere: here just now, or because a
+// client was told of the generation. Forgetting it would let a late request cut newer
+// data, so the entry stays until the layer is deleted. There is at most one for each
+// generation that the disk records. t.mu must be held.
+func (g *layerGate) noteRaised(layer ashlar.LayerID, gen ashlar.Generation) {
+	if gen <= 1 || g.isRaised(layer, gen) || g.t.d.store.Generation(g.t.group, layer) <= 1 {
+		return
+	}
+	if e := g.t.sm.Epoch(); g.raisedEpoch != e || g.raised == nil {
+		g.raisedEpoch, g.raised = e, map[ashlar.LayerID]ashlar.Generation{}
+	}
+	g.raised[layer] = gen
+}
+
+// isDeleted tells whether a layer is known to be deleted. t.mu must be held.
+func (g *layerGate) isDeleted(l ashlar.LayerID) bool {
+	_, ok := g.deleted[l]
+	return ok && g.deletedEpoch == g.t.sm.Epoch()
+}
+
+// noteDeleted remembers layers as deleted.
+func (g *layerGate) noteDeleted(layers []ashlar.LayerID) {
+	now := g.t.l.s.clk.Now()
+	g.t.mu.Lock()
+	defer g.t.mu.Unlock()
+	if e := g.t.sm.Epoch(); g.deletedEpoch != e || g.deleted == nil {
+		g.deletedEpoch, g.deleted, g.deletedOrder = e, map[ashlar.LayerID]struct{}{}, nil
+	}
+	for _, l := range layers {
+		if _, ok := g.deleted[l]; !ok {
+			g.deleted[l] = struct{}{}
+			g.deletedOrder = append(g.deletedOrder, deletedLayer{l, now})
+		}
+		delete(g.raised, l)
+	}
+}
+
+// reserveDeleted forgets the oldest entries of a full table if no request can name them any
+// more. It refuses while the table stays full. The masters repeat a refused deletion.
+func (g *layerGate) reserveDeleted(layers []ashlar.LayerID) error {
+	limits, now := &g.t.l.s.cfg.Limits, g.t.l.s.clk.Now()
+	g.t.mu.Lock()
+	defer g.t.mu.Unlock()
+	if !slices.ContainsFunc(layers, func(l ashlar.LayerID) bool { return !g.isDeleted(l) }) {
+		return nil // a further step needs no entry
+	}
+	for g.deletedEpoch == g.t.sm.Epoch() && len(g.deletedOrder) >= limits.DeletedMax {
+		oldest := g.deletedOrder[0]
+		if now.Sub(oldest.at) < limits.DeletedAge {
+			return ashlar.E("delete layers", ashlar.Overloaded, fmt.Sprintf("pg %d", g.t.group),
+				errors.New("the placement group is tracking too many recent deletions; the request will be retried later"))
+		}
+		delete(g.deleted, oldest.layer)
+		g.deletedOrder = g.deletedOrder[1:]
+	}
+	return nil
+}
