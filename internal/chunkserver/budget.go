@@ -85,26 +85,6 @@ func schedule(now, next clock.Time, n int, rate uint64) (time.Duration, clock.Ti
 	return next.Sub(now), next.Add(time.Duration(uint64(n) * uint64(time.Second) / max(rate, 1)))
 }
 
-// catchupsPerDisk is how many groups each disk of a node with several disks catches up at a time. More
-// streams would make a hard disk seek, and a single one could be blocked by an unreachable member.
-const catchupsPerDisk = 2
-
-// mayStart reports whether a waiting resync may begin. Catch-ups of groups with more replicas never
-// delay it, because a move can take hours. It waits while several groups with fewer replicas use the
-// node's bandwidth. q.mu must be held.
-func (q *resyncQueue) mayStart(c *resync) bool {
-	onDisk, moreUrgent := 0, 0
-	for r := range q.running {
-		if r.copies <= c.copies && r.t.d == c.t.d {
-			onDisk++
-		}
-		if r.copies < c.copies && r.t.d.failed() == nil { // a stalled disk uses no bandwidth
-			moreUrgent++
-		}
-	}
-	return onDisk < max(catchupsPerDisk, resyncParallel/max(1, len(q.l.disks))) && moreUrgent < resyncParallel
-}
-
 // letClients waits until the disk serves no client, or for clientsFirst.
 func (d *disk) letClients(ctx context.Context) {
 	for waited := time.Duration(0); waited < clientsFirst && d.serving.Load() > 0 && ctx.Err() == nil; waited += clientsLook {

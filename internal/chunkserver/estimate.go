@@ -159,7 +159,7 @@ func (c *resync) lackingBytes(ck wire.ChunkKey, need *needs) (n uint64) {
 	if c.unchanged(k, &lack) {
 		return 0
 	}
-	regions, err := c.regions(k, &lack)
+	regions, err := c.copier.regions(k, &lack)
 	if err != nil {
 		return 0
 	}

@@ -96,7 +96,7 @@ func TestEachDiskHasItsOwnCatchups(t *testing.T) {
 	}
 	q := newResyncQueue(l)
 	start := func(d ashlar.DiskID, copies int) bool {
-		c := &resync{t: &replica{d: l.disks[d]}, copies: copies}
+		c := &resync{resyncLink: &resyncLink{t: &replica{d: l.disks[d]}}, copies: copies}
 		if !q.mayStart(c) {
 			return false
 		}

@@ -186,12 +186,13 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
 		return err
 	}
-	return rescueChunks(ctx, t, r, m, func(k chunkstore.Key) (skip bool, err error) {
+	skip := func(k chunkstore.Key) (bool, error) {
 		if t.postponed.sources(k) != nil {
 			return true, nil
 		}
 		return r.MissedTruncation(ctx, k, m)
-	})
+	}
+	return chunkRescue{t, r, m, skip}.run(ctx)
 }
 
 // findUpToDate records the replicas that have missed no change. The masters forget them at the next one.

@@ -100,7 +100,8 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	lister := t.repairer(e)
 	lister.Peers = r.Peers
 	unlisted, listErr := lister.Unlisted(ctx, t.group, m.Disk)
-	if err := rescueListed(ctx, t, r, m.Disk, unlisted, func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) }); err != nil {
+	skip := func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) }
+	if err := (chunkRescue{t, r, m.Disk, skip}).restore(ctx, unlisted); err != nil {
 		return nil, err
 	}
 	for _, c := range t.d.store.Unresolved().In(t.group) {

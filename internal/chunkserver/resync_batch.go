@@ -6,44 +6,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The primary waits for the member to sync when it has sent this much. A client's sync waits for all
-// copies to its layer, so these limits keep that wait short on a hard disk. They also end a batch.
-const (
-	backlogBytes       = 96 << 20
-	backlogChunks      = 128 // at most wire.BatchedCopiesMax
-	backlogLayerChunks = 12
-)
-
-// backlog counts copies, which come in the order of their keys.
-type backlog struct {
-	bytes, chunks int
-	last          wire.ChunkKey
-	inLayer       int // chunks of the last one's layer
-	mostInLayer   int
-}
-
-func (b *backlog) add(k wire.ChunkKey, bytes int) {
-	if k.Layer != b.last.Layer {
-		b.inLayer = 0
-	}
-	if k != b.last {
-		b.chunks, b.inLayer = b.chunks+1, b.inLayer+1
-	}
-	b.bytes, b.last, b.mostInLayer = b.bytes+bytes, k, max(b.mostInLayer, b.inLayer)
-}
-
-func (b *backlog) full() bool {
-	return b.bytes >= backlogBytes || b.chunks >= backlogChunks || b.mostInLayer >= backlogLayerChunks
-}
-
-// limitBacklog waits for the member to sync if it has been sent much.
-func (c *resync) limitBacklog() error {
-	if !c.unsynced.full() {
-		return nil
-	}
-	return c.syncCopies()
-}
-
 // batch collects small chunks that the member does not have. They are sent in one request, and the
 // member syncs them together while the next batch is read.
 type batch struct {
@@ -74,7 +36,7 @@ func (b *batch) add(ck wire.ChunkKey, need *lacks) (added bool, err error) {
 	if err != nil {
 		return false, nil
 	}
-	if err := c.restamp(k, need, used); err != nil {
+	if err := c.copier.restamp(k, need, used); err != nil {
 		return false, err
 	}
 	b.chunks = append(b.chunks, smallChunk{ck, used[0]})
@@ -101,7 +63,7 @@ func (b *batch) send() error {
 		var n int
 		err := c.holding(keys, true, func() (err error) { n, err = b.sendSome(); return err })
 		if err == nil && n == 0 { // the first one was damaged or deleted since it was added
-			n, err = 1, c.chunk(keys[0], &lacks{missing: true}, nil)
+			n, err = 1, c.copier.chunk(keys[0], &lacks{missing: true}, nil)
 		}
 		if err != nil {
 			return err
@@ -142,7 +104,7 @@ func (b *batch) sendSome() (int, error) {
 		return 0, err
 	}
 	for _, m := range req.Copies[:rep.Done] {
-		c.sent(m.ChunkKey, len(m.Sums)*ashlar.BlockSize)
+		c.copier.sent(m.ChunkKey, len(m.Sums)*ashlar.BlockSize)
 	}
 	return int(rep.Done), nil
 }

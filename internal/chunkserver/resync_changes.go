@@ -34,7 +34,7 @@ func (c *resync) sendChanges(need *needs) (reason string, err error) {
 			return "", err
 		}
 	}
-	if err := c.removeAllExtra(); err != nil {
+	if err := c.remover.finish(); err != nil {
 		return "", err
 	}
 	if same, err = c.sameNames(); err != nil || !same {
@@ -131,8 +131,8 @@ func (c *resync) checkRewritten(keys []wire.ChunkKey) error {
 			return err
 		}
 		for _, k := range differing {
-			c.copied = 0
-			if err := c.chunk(k, &lacks{behind: lack{whole: true}}, nil); err != nil {
+			c.copier.copied = 0
+			if err := c.copier.chunk(k, &lacks{behind: lack{whole: true}}, nil); err != nil {
 				return err
 			}
 		}

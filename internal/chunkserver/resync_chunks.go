@@ -3,9 +3,7 @@ package chunkserver
 import (
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,7 +21,7 @@ func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
 		return err
 	}
 	if c.memberFull && !c.older {
-		if err := c.makeSpace(need); err != nil {
+		if err := c.remover.makeSpace(need); err != nil {
 			return err
 		}
 	}
@@ -35,7 +33,7 @@ func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
 		t.l.s.log.Info("comparing all chunks of a placement group with a returning replica", "group", t.group, "disk", c.member, "reason", reason)
 	}
 	if !c.full { // the position of an incremental attempt skips chunks
-		c.full, c.from, c.copied = true, wire.ChunkKey{}, 0
+		c.full, c.copier.from, c.copier.copied = true, wire.ChunkKey{}, 0
 	}
 	if err := c.estimateAll(need); err != nil {
 		return err
@@ -46,7 +44,7 @@ func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
 	if err := c.compareAll(need); err != nil {
 		return err
 	}
-	return c.removeAllExtra()
+	return c.remover.finish()
 }
 
 // unsettled returns the ranges of those writes in flight that may differ between the replicas.
@@ -68,7 +66,7 @@ func (c *resync) estimateAll(need *needs) error {
 	t := c.t
 	own, _ := t.d.store.Totals(t.group)
 	if need.since > 0 {
-		keys, err := t.d.store.Keys(t.group, c.from, listPage)
+		keys, err := t.d.store.Keys(t.group, c.copier.from, listPage)
 		c.estimate(keys, own.Chunks, need)
 		return err
 	}
@@ -86,10 +84,10 @@ func (c *resync) estimateAll(need *needs) error {
 func (c *resync) compareAll(need *needs) error {
 	t := c.t
 	var theirs []wire.ChunkKey // the member's next chunks
-	for from, listed := c.from, false; ; {
+	for from, listed := c.copier.from, false; ; {
 		own, err := t.d.store.Keys(t.group, from, listPage)
 		if err == nil && len(theirs) == 0 && !listed {
-			theirs, err = t.peer(c.member, c.epoch).chunks(from)
+			theirs, err = c.peer().chunks(from)
 			listed = len(theirs) == 0
 		}
 		if err != nil || len(own)+len(theirs) == 0 {
@@ -120,26 +118,10 @@ func (c *resync) compareAll(need *needs) error {
 // missing are the chunks that the member does not have.
 func (c *resync) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	extra := slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return missing[k] || c.has(k) })
-	if err := c.relabelOver(extra, need.latest()); err != nil {
+	if err := c.remover.add(extra, need.latest()); err != nil {
 		return err
 	}
-	c.extra = append(c.extra, extra...)
 	return c.sendChunks(slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return !c.has(k) }), missing, need)
-}
-
-func (c *resync) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
-
-// holding calls f while no chunk of keys can be written, or, unless shared, read.
-func (c *resync) holding(keys []wire.ChunkKey, shared bool, f func() error) error {
-	spans := make([]*replication.Span, len(keys))
-	for i, k := range keys {
-		spans[i] = span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, shared)
-	}
-	if err := c.t.lockAll(c.ctx, c.epoch, spans); err != nil {
-		return err
-	}
-	defer c.t.unlockAll(spans)
-	return f()
 }
 
 // sendChunks sends, in order, what the member lacks of chunks that this replica has.
@@ -168,7 +150,7 @@ func (c *resync) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool
 			if added {
 				continue
 			}
-			if err := c.chunk(k, &n, need.ranges[k]); err != nil {
+			if err := c.copier.chunk(k, &n, need.ranges[k]); err != nil {
 				return err
 			}
 		}
@@ -192,7 +174,21 @@ func (c *resync) unchanged(k chunkstore.Key, need *lacks) bool {
 
 // passed notes that the member needs nothing more of a chunk.
 func (c *resync) passed(k wire.ChunkKey) {
-	if c.from, c.copied = keyAfter(k), 0; !c.full {
+	if c.copier.from, c.copier.copied = keyAfter(k), 0; !c.full {
 		c.done[k] = true
 	}
+}
+
+// rescue finds the chunks that only the returning member has, before the resync would delete them. It does
+// so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
+// A member that counts as new may have such chunks too, for example from before it was replaced (I-16).
+func (c *resync) rescue(need *needs) error {
+	if !c.t.d.store.InventoryRebuilt(c.t.group) {
+		return nil
+	}
+	skip := func(k chunkstore.Key) (bool, error) {
+		_, cut := need.cut[k.Layer]
+		return cut, nil
+	}
+	return chunkRescue{c.t, c.repairer(), c.member, skip}.run(c.ctx)
 }

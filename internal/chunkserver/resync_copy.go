@@ -14,8 +14,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// This file copies what a member lacks of one chunk.
-
 const (
 	// copyUnit and copyUnitMax bound how much is read and sent at a time. Writes to that range wait
 	// meanwhile. A hard disk comes near its bandwidth only with large reads.
@@ -25,9 +23,24 @@ const (
 	copyTime = 100 * time.Millisecond
 )
 
+// chunkCopier sends a member the parts of a chunk that it lacks.
+type chunkCopier struct {
+	*resyncLink
+	// from is the first chunk that no attempt has finished, and copied is the offset up to which it is done.
+	// Earlier data stays current, because an attached member receives every write. After a new
+	// attachment, the member's resumePoint has the position.
+	from   wire.ChunkKey
+	copied uint32
+	// unit is how much of a chunk is read at a time.
+	unit uint32
+	// sentAsLost are the chunks that were sent as unreadable, because no replica has their header.
+	sentAsLost []chunkstore.Key
+	damage     damageWait
+}
+
 // chunk copies what the member lacks of one chunk, and what it had in flight
 // itself.
-func (c *resync) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
+func (c *chunkCopier) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
 	k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
 	info, ok, err := c.t.d.store.Info(k)
 	if err == nil && !ok {
@@ -90,7 +103,7 @@ func (c *resync) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region)
 // restamp labels a chunk that the member does not have as changed in this epoch, unless all of it
 // is to be sent anyway. Otherwise the member would keep a part of it if the copy were interrupted:
 // the next attempt would find the chunk neither missing nor changed.
-func (c *resync) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region) error {
+func (c *chunkCopier) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region) error {
 	since := max(need.before.since, need.behind.since)
 	if !need.missing || since == 0 {
 		return nil
@@ -100,7 +113,7 @@ func (c *resync) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region
 
 // copyRegion sends a region in units. used are the regions of the chunk that hold anything. inOrder
 // says that the chunk is done up to the end of each unit. refused is as in copyRange.
-func (c *resync) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
+func (c *chunkCopier) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
 	for off, end := r.Off, r.Off+r.Len; off < end; {
 		n := min(end-off, c.unit)
 		if hole := min(end-off, ashlar.IOMax); n < hole && overlap(used, off, hole) == 0 {
@@ -136,7 +149,7 @@ func (c *resync) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunks
 }
 
 // sendUnreadable makes reads of a chunk fail on the member, as they do here.
-func (c *resync) sendUnreadable(k chunkstore.Key) error {
+func (c *chunkCopier) sendUnreadable(k chunkstore.Key) error {
 	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
 	err := c.call(&wire.Copy{
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
@@ -150,7 +163,7 @@ func (c *resync) sendUnreadable(k chunkstore.Key) error {
 // unborn empties a chunk on the member of which there is a file here and no more: its
 // first write was lost with the power, and may have reached the disk there. Made says
 // that the chunk has been written since, and is to be copied.
-func (c *resync) unborn(k chunkstore.Key) (made bool, err error) {
+func (c *chunkCopier) unborn(k chunkstore.Key) (made bool, err error) {
 	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, true)
 	if err := c.t.lock(c.ctx, c.epoch, s); err != nil {
 		return false, err
@@ -166,7 +179,7 @@ func (c *resync) unborn(k chunkstore.Key) (made bool, err error) {
 }
 
 // regions decides what to copy.
-func (c *resync) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
+func (c *chunkCopier) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
 	if need.missing {
 		return c.t.d.store.ChangedRegions(k, 0)
 	}
@@ -192,7 +205,7 @@ func (c *resync) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region
 // older one: then all of it is copied, absent blocks too. It is not emptied
 // first: a resync that is cut short must leave what no other member would
 // send again.
-func (c *resync) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
+func (c *chunkCopier) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
 	t := c.t
 	all, err := t.d.store.ChangedRegions(k, 0)
 	if err != nil {
@@ -214,7 +227,7 @@ func (c *resync) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) 
 // whole returns the regions whose copy replaces all of the member's chunk. used are the regions that
 // were written here. A region that neither side has written is left out, because its copy would take
 // a request, and a record in the member's file.
-func (c *resync) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
+func (c *chunkCopier) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
 	if c.older || len(used) == 0 || chunkstore.Size(used) == uint64(chunkSize) {
 		return []chunkstore.Region{{Len: chunkSize}}, nil
 	}
@@ -223,13 +236,6 @@ func (c *resync) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Reg
 		return nil, err
 	}
 	return chunkstore.Clip(flagged(flagRegions(theirs.Written, used)), 0, chunkSize), nil
-}
-
-// repairer returns a Repairer that gives up on no block before the member has been asked for it.
-func (c *resync) repairer() *repair.Repairer {
-	r := c.t.repairer(c.epoch)
-	r.Needed, r.Patient = c.member, false
-	return r
 }
 
 // damageWait delays the copy of damaged blocks. A disk that fails all reads for a while then leaves
@@ -243,7 +249,7 @@ type damageWait struct {
 
 // waited reports whether the damage of a chunk has had time to pass. After one wait in vain, a further
 // one would only delay the redundancy, unless the disk returns nothing but read errors.
-func (c *resync) waited(k chunkstore.Key, readError bool) bool {
+func (c *chunkCopier) waited(k chunkstore.Key, readError bool) bool {
 	w, now := &c.damage, c.t.l.s.clk.Now()
 	if k != w.chunk {
 		if w.chunk, w.until = k, now; !w.expired || readError && !w.readable {
@@ -256,7 +262,7 @@ func (c *resync) waited(k chunkstore.Key, readError bool) bool {
 }
 
 // copyDamaged is the part of copyRange for a range with damage.
-func (c *resync) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
+func (c *chunkCopier) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
 	var own *wire.Blocks
 	err = c.t.guarded(c.epoch, func() (err error) { own, err = c.repairer().Read(c.ctx, k, at); return err })
 	if err != nil || own.ChunkSize == 0 {
@@ -280,7 +286,7 @@ var errSmallerUnit = errors.New("the range must be copied in smaller units")
 
 // copyRange sends one range as it is now, after which the chunk is complete up
 // to done. refused says that the member needs all of the chunk.
-func (c *resync) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
+func (c *chunkCopier) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
 	t := c.t
 	s := span(k.Layer, k.Index, off, n, true)
 	if err := t.lock(c.ctx, c.epoch, s); err != nil {
@@ -313,7 +319,7 @@ func (c *resync) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool,
 }
 
 // split divides a copy into as much as one message carries, and the rest, which may be nil.
-func (c *resync) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, err error) {
+func (c *chunkCopier) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, err error) {
 	const blocks = ashlar.IOMax / ashlar.BlockSize
 	if len(m.States) <= blocks {
 		return m, nil, nil
@@ -330,11 +336,28 @@ func (c *resync) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, 
 }
 
 // sent notes that the member has taken data of a chunk.
-func (c *resync) sent(chunk wire.ChunkKey, n int) {
+func (c *chunkCopier) sent(chunk wire.ChunkKey, n int) {
 	l, k := c.t.l, replicaKey{c.member, c.t.group}
 	c.unsynced.add(chunk, n)
 	c.damage.readable = c.damage.readable || n > 0
 	l.s.synced.Add(uint64(n))
 	l.silences.heard(k)
 	l.estimates.copied(k, uint64(n))
+}
+
+// touchUnlessNewer labels a chunk as changed in this epoch, unless all its used regions have changed after since.
+func (c *chunkCopier) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
+	changed, err := c.t.d.store.ChangedRegions(k, since)
+	if err != nil || chunkstore.Size(changed) == chunkstore.Size(used) {
+		return err
+	}
+	// Any in-sync replica may have to finish the resync, so each gets the label, by a copy. This replica is the last.
+	return c.holding([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
+		return c.t.guarded(c.epoch, func() error {
+			if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
+				return err
+			}
+			return c.t.d.store.Touch(k, c.epoch, nil)
+		})
+	})
 }

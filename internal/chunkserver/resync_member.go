@@ -7,7 +7,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -166,8 +165,6 @@ func (s *Server) handleRemoveLayerRecords(_ context.Context, r *rpc.Request) (wi
 	})
 }
 
-// handleCatchup takes the primary's results and generations and, for a
-// syncing member, answers what this one needs beyond chunks that changed.
 func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Catchup)
 	l, t, err := s.asMember(m.Disk, m.Group)
@@ -176,39 +173,7 @@ func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Messag
 	}
 	defer l.leave()
 	rep := &wire.CatchupReply{}
-	err = t.guarded(m.Epoch, func() (err error) {
-		if m.Pass != 0 {
-			if err := t.target.beginPass(ctx, m.Epoch, m.Pass); err != nil {
-				return err
-			}
-			// Writes that change a part of a block need it from now on. What lies
-			// below may be missing here still: a block completed by that is sent
-			// again, since layers are copied in the order they were made in.
-			if err := t.d.store.SetStacks(m.Group, m.Stacks); err != nil {
-				return err
-			}
-			rep.Layers, rep.Known, rep.Mark = t.target.lacks(m.Gens)
-			if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
-				return err
-			}
-			unexplained, err := t.d.store.Unexplained(m.Group)
-			if err != nil {
-				return err
-			}
-			rep.Whole = slices.Concat(rep.Whole, unexplained, t.d.store.Incomplete(m.Group))
-		}
-		t.step(nil, func(g *replication.Group) {
-			rep.Ranges = g.Flying()
-			err = g.Resolve(m.Epoch, m.Inflight, m.Horizons)
-		})
-		rec, _ := t.d.store.Group(m.Group)
-		rep.Since = rec.LastInSync
-		t.target.addSuspects(rep)
-		if len(rep.Whole) > wire.ChunkListMax { // too many to name: everything
-			rep.Since, rep.Whole = 0, nil
-		}
-		return err
-	})
+	err = t.guarded(m.Epoch, func() error { return t.target.catchup(ctx, m, rep) })
 	if err != nil {
 		return nil, err
 	}
@@ -248,32 +213,5 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 	if err := t.d.store.SyncGroup(m.Group); err != nil {
 		return nil, err
 	}
-	return nil, t.target.inPass(m.Epoch, m.Pass, func() error {
-		t.mu.Lock()
-		gens := t.target.lacking
-		t.mu.Unlock()
-		err := t.d.store.SetGenerations(m.Group, gens)
-		if err != nil {
-			return err
-		}
-		t.step(nil, func(g *replication.Group) { err = g.Caught(m.Epoch) })
-		if err != nil {
-			return err
-		}
-		for _, ck := range t.d.store.Suspect(m.Group) {
-			if err := unlessDamage(t.d.store.ClearSuspect(t.key(ck))); err != nil {
-				return err
-			}
-		}
-		if err := t.d.store.SetVerified(m.Group); err != nil {
-			return err
-		}
-		t.powerLoss.recovery.Store(0)
-		t.d.store.ConfirmInventory(m.Group)
-		t.target.reached(m.Epoch, lastChunk, 0)
-		t.mu.Lock()
-		t.recovered = true
-		t.mu.Unlock()
-		return nil
-	})
+	return nil, t.target.inPass(m.Epoch, m.Pass, func() error { return t.target.finish(m.Epoch) })
 }

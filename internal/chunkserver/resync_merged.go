@@ -18,7 +18,7 @@ import (
 const overlapsPage = 1024
 
 // relabelOver is called before the member removes chunks. It covers a merge that has not ended here.
-func (c *resync) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
+func (c *chunkRemover) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
 	for _, k := range lower {
 		// A layer is merged only if exactly one layer lies over it.
 		if layers := c.t.d.store.NearestOver(c.t.group, k.Layer, 2); len(layers) == 2 {
@@ -31,7 +31,7 @@ func (c *resync) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
 }
 
 // relabelUnstacked is called before the member stores stack records. It covers a merge that has ended here.
-func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
+func (c *chunkRemover) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
 	missed := false
 	for len(stacks) > 0 && since > 0 && !c.older {
 		req, rep := &wire.FindOverlaps{Attempt: c.attempt(), Stacks: stacks[:min(len(stacks), overlapsPage)]}, new(wire.FindOverlapsReply)
@@ -61,7 +61,7 @@ func (c *resync) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) err
 }
 
 // repairLost repairs a chunk's header, and its blocks that are unresolved or have damaged records. Damage may remain.
-func (c *resync) repairLost(k chunkstore.Key) error {
+func (c *chunkRemover) repairLost(k chunkstore.Key) error {
 	return unlessDamage(c.t.withChunk(c.ctx, k, c.epoch, func() error {
 		r := c.repairer()
 		if err := r.Header(c.ctx, k); err != nil {
@@ -72,7 +72,7 @@ func (c *resync) repairLost(k chunkstore.Key) error {
 }
 
 // relabel labels a chunk as changed in this epoch, unless all of it has changed after since.
-func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
+func (c *chunkRemover) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	k := c.t.key(ck)
 	// A damaged record hides its label, and the member's lower chunk may be the only source of its blocks (I-16).
 	if err := c.repairLost(k); err != nil {
@@ -80,30 +80,13 @@ func (c *resync) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
 	}
 	used, err := c.t.d.store.ChangedRegions(k, 0)
 	if err == nil {
-		err = c.touchUnlessNewer(k, used, since)
+		err = c.copier.touchUnlessNewer(k, used, since)
 	}
-	if errors.Is(err, ashlar.Corrupt) && c.waited(k, true) { // the member gets the chunk as damaged, or it would have holes
+	if errors.Is(err, ashlar.Corrupt) && c.copier.waited(k, true) { // the member gets the chunk as damaged, or it would have holes
 		c.extra = append(c.extra, ck)
 		return nil
 	}
 	return err
-}
-
-// touchUnlessNewer is relabel for a chunk whose written regions are known.
-func (c *resync) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
-	changed, err := c.t.d.store.ChangedRegions(k, since)
-	if err != nil || chunkstore.Size(changed) == chunkstore.Size(used) {
-		return err
-	}
-	// Any in-sync replica may have to finish the resync, so each gets the label, by a copy. This replica is the last.
-	return c.holding([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
-		return c.t.guarded(c.epoch, func() error {
-			if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
-				return err
-			}
-			return c.t.d.store.Touch(k, c.epoch, nil)
-		})
-	})
 }
 
 // handleFindOverlaps looks at the first chunks of each lower layer only. A step of a merge begins

@@ -15,7 +15,7 @@ import (
 // compareByLists goes through all chunks of the group, a page at a time.
 func (c *resync) compareByLists(need *needs) error {
 	for more := true; more; {
-		keys, missing, err := c.list(c.from)
+		keys, missing, err := c.list(c.copier.from)
 		if err == nil {
 			err = c.sendChunks(keys, missing, need)
 		}
@@ -105,7 +105,7 @@ func (x *resyncTarget) matchList(m *wire.ChunkList, rep *wire.ChunkListReply) er
 }
 
 // dropDeletedStacks is dropDeleted for a member that can list only its stack records.
-func (c *resync) dropDeletedStacks() error {
+func (c *layerSender) dropDeletedStacks() error {
 	for q := (&wire.ListStacks{Disk: c.member, Group: c.t.group, Epoch: c.epoch}); ; {
 		var page wire.LayerPage
 		if err := c.call(q, &page); ashlar.KindOf(err) == ashlar.Unsupported {

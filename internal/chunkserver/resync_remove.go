@@ -3,32 +3,52 @@ package chunkserver
 import (
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// A chunk that only the member has may hold the last intact copy of a block that a merge has moved
-// here. The member therefore removes chunks only after the data here was verified (I-16).
 
 // removeMax is the number of chunks that one RemoveChunks names.
 const removeMax = 64
 
+// chunkRemover removes the chunks that the primary does not have from the member.
+//
+// A chunk that only the member has may hold the last intact copy of a block that a merge has moved
+// here. The member therefore removes chunks only after the data here was verified (I-16).
+type chunkRemover struct {
+	*resyncLink
+	copier *chunkCopier
+	// extra are the chunks that the member is to remove when all copying is done.
+	extra []wire.ChunkKey
+	// removedBelow are the chunks that it was asked to remove from a layer under another.
+	removedBelow []wire.ChunkKey
+}
+
+// add schedules the removal of chunks. The member has no changes after the epoch since.
+func (c *chunkRemover) add(keys []wire.ChunkKey, since ashlar.Epoch) error {
+	if err := c.relabelOver(keys, since); err != nil {
+		return err
+	}
+	c.extra = append(c.extra, keys...)
+	return nil
+}
+
 // removeExtra removes the chunks in c.extra from the member. If a client has created one of them again, on
 // the member over the old chunk, it is copied instead. All earlier chunks must have been copied.
-func (c *resync) removeExtra() error {
+func (c *chunkRemover) removeExtra() error {
 	err := c.removeUnused()
 	for err == nil && len(c.extra) > 0 {
-		from := c.from
-		c.copied = 0
-		if err = c.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil); err == nil {
+		from := c.copier.from
+		c.copier.copied = 0
+		if err = c.copier.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil); err == nil {
 			c.extra = c.extra[1:]
 		}
-		c.from, c.copied = from, 0
+		c.copier.from, c.copier.copied = from, 0
 	}
 	return err
 }
 
 // removeUnused removes the chunks in c.extra from the member, and leaves those in the list that exist here.
-func (c *resync) removeUnused() error {
+func (c *chunkRemover) removeUnused() error {
 	if len(c.extra) == 0 {
 		return nil
 	}
@@ -51,9 +71,9 @@ func (c *resync) removeUnused() error {
 	return nil
 }
 
-// removeAllExtra is removeExtra at the end of a comparison. A truncation on the member may have built a chunk
+// finish is removeExtra at the end of a comparison. A truncation on the member may have built a chunk
 // from one that was not removed yet. So the chunks above are removed too, or copied if they have changed here.
-func (c *resync) removeAllExtra() error {
+func (c *chunkRemover) finish() error {
 	if err := c.removeExtra(); err != nil || len(c.removedBelow) == 0 {
 		return err
 	}
@@ -75,7 +95,7 @@ func (c *resync) removeAllExtra() error {
 
 // remove has the member remove some of the first chunks, and returns how many. It stops at a
 // chunk that a client has created again meanwhile.
-func (c *resync) remove(keys []wire.ChunkKey) (n int, err error) {
+func (c *chunkRemover) remove(keys []wire.ChunkKey) (n int, err error) {
 	err = c.holding(keys, false, func() error {
 		if n = slices.IndexFunc(keys, c.has); n == 0 {
 			return nil
@@ -99,9 +119,9 @@ func (c *resync) remove(keys []wire.ChunkKey) (n int, err error) {
 
 // makeSpace lets a full member remove chunks before it receives others. The chunks that have changed
 // here are verified and repaired first.
-func (c *resync) makeSpace(need *needs) error {
+func (c *chunkRemover) makeSpace(need *needs) error {
 	t := c.t
-	extra, err := t.peer(c.member, c.epoch).extraChunks()
+	extra, err := c.peer().extraChunks()
 	if err != nil || len(extra) == 0 {
 		return err
 	}

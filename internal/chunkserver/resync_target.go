@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,6 +26,73 @@ type resyncTarget struct {
 
 	// copies counts the received copies. syncedCopies is its value before the last sync that a removal has completed.
 	copies, syncedCopies atomic.Uint64
+}
+
+// catchup stores the primary's write results. In a resync it also takes layer records, and adds to rep the
+// data that this replica needs besides the changed chunks.
+func (x *resyncTarget) catchup(ctx context.Context, m *wire.Catchup, rep *wire.CatchupReply) (err error) {
+	t := x.t
+	if m.Pass != 0 {
+		if err := x.beginPass(ctx, m.Epoch, m.Pass); err != nil {
+			return err
+		}
+		// Partial block writes need the stack records from now on. The lower layer may still be
+		// incomplete, so the primary resends such blocks (resync_resend.go).
+		if err := t.d.store.SetStacks(m.Group, m.Stacks); err != nil {
+			return err
+		}
+		rep.Layers, rep.Known, rep.Mark = x.lacks(m.Gens)
+		if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
+			return err
+		}
+		unexplained, err := t.d.store.Unexplained(m.Group)
+		if err != nil {
+			return err
+		}
+		rep.Whole = slices.Concat(rep.Whole, unexplained, t.d.store.Incomplete(m.Group))
+	}
+	t.step(nil, func(g *replication.Group) {
+		rep.Ranges = g.Flying()
+		err = g.Resolve(m.Epoch, m.Inflight, m.Horizons)
+	})
+	rec, _ := t.d.store.Group(m.Group)
+	rep.Since = rec.LastInSync
+	x.addSuspects(rep)
+	if len(rep.Whole) > wire.ChunkListMax { // too many to name: everything
+		rep.Since, rep.Whole = 0, nil
+	}
+	return err
+}
+
+// finish records the end of a resync, after the received data was synced.
+func (x *resyncTarget) finish(e ashlar.Epoch) error {
+	t := x.t
+	t.mu.Lock()
+	gens := x.lacking
+	t.mu.Unlock()
+	err := t.d.store.SetGenerations(t.group, gens)
+	if err != nil {
+		return err
+	}
+	t.step(nil, func(g *replication.Group) { err = g.Caught(e) })
+	if err != nil {
+		return err
+	}
+	for _, ck := range t.d.store.Suspect(t.group) {
+		if err := unlessDamage(t.d.store.ClearSuspect(t.key(ck))); err != nil {
+			return err
+		}
+	}
+	if err := t.d.store.SetVerified(t.group); err != nil {
+		return err
+	}
+	t.powerLoss.recovery.Store(0)
+	t.d.store.ConfirmInventory(t.group)
+	x.reached(e, lastChunk, 0)
+	t.mu.Lock()
+	t.recovered = true
+	t.mu.Unlock()
+	return nil
 }
 
 // beginPass refuses earlier attempts from now on and returns when nothing of

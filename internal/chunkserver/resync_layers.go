@@ -6,15 +6,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// This file brings a member's layer records up to date: generations, and which layer lies under which.
 
 const (
 	// layerFanout is the number of parts into which a range of differing layer records is divided.
@@ -23,8 +18,16 @@ const (
 	dropMax = 256
 )
 
+// layerSender updates a member's layer records in one attempt of a resync. These records are the
+// generations, and the stack records that say which layer lies under which.
+type layerSender struct {
+	*resyncLink
+	remover *chunkRemover
+	ranges  []wire.LayerRange // in which the records may differ; sendLayers sets them
+}
+
 // differingLayers returns, in order, ranges outside of which the member has the same records.
-func (c *resync) differingLayers() (out []wire.LayerRange, err error) {
+func (c *layerSender) differingLayers() (out []wire.LayerRange, err error) {
 	open := []wire.LayerRange{allLayers}
 	if c.older {
 		return open, nil
@@ -53,16 +56,15 @@ func (c *resync) differingLayers() (out []wire.LayerRange, err error) {
 	return out, nil
 }
 
-// sendLayers sends the records that may differ, and returns their ranges. It adds to rep the layers
-// of which the member has missed a truncation.
-func (c *resync) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
-	ranges, err := c.differingLayers()
-	if err != nil {
-		return nil, err
+// sendLayers sends the records that may differ. It adds to rep the layers of which the member has missed
+// a truncation.
+func (c *layerSender) sendLayers(rep *wire.CatchupReply) (err error) {
+	if c.ranges, err = c.differingLayers(); err != nil {
+		return err
 	}
 	var gens []wire.ObjectGen
 	var stacks []wire.Stacked
-	for rec := range c.t.inventory.layerRecords(ranges...) {
+	for rec := range c.t.inventory.layerRecords(c.ranges...) {
 		if rec.Gen > 1 {
 			gens = append(gens, rec.ObjectGen)
 		}
@@ -70,41 +72,41 @@ func (c *resync) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
 			stacks = append(stacks, rec.Stack)
 		}
 	}
-	if err := c.relabelUnstacked(stacks, newNeeds(rep).latest()); err != nil {
-		return nil, err
+	if err := c.remover.relabelUnstacked(stacks, newNeeds(rep).latest()); err != nil {
+		return err
 	}
 	// The stacks go first: they tell the member which generations were raised by a freeze.
 	if err := c.sendStacks(stacks); err != nil {
-		return nil, err
+		return err
 	}
 	for page := range slices.Chunk(gens, wire.GensMax) {
 		var r wire.CatchupReply
 		if err := c.call(&wire.Catchup{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass, Gens: page}, &r); err != nil {
-			return nil, err
+			return err
 		}
 		rep.Layers, rep.Known = append(rep.Layers, r.Layers...), append(rep.Known, r.Known...)
 	}
-	// If a file was cut before the member knew the layer below it, the member could not hide that
+	// If a file was truncated before the member knew the layer below it, the member could not hide that
 	// layer. So records that have changed meanwhile are sent again.
 	if len(stacks) == 0 {
-		return ranges, nil
+		return nil
 	}
 	if err := c.awaitChanges(); err != nil {
-		return nil, err
+		return err
 	}
-	stacks = slices.DeleteFunc(stacks, func(told wire.Stacked) bool {
-		now, ok := c.t.d.store.Stacked(c.t.group, told.Layer)
-		return !ok || now == told
+	stacks = slices.DeleteFunc(stacks, func(sent wire.Stacked) bool {
+		now, ok := c.t.d.store.Stacked(c.t.group, sent.Layer)
+		return !ok || now == sent
 	})
 	for i := range stacks {
 		if now, ok := c.t.d.store.Stacked(c.t.group, stacks[i].Layer); ok {
 			stacks[i] = now
 		}
 	}
-	return ranges, c.sendStacks(stacks)
+	return c.sendStacks(stacks)
 }
 
-func (c *resync) sendStacks(stacks []wire.Stacked) error {
+func (c *layerSender) sendStacks(stacks []wire.Stacked) error {
 	for page := range slices.Chunk(stacks, wire.GensMax) {
 		m := &wire.Catchup{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass, Stacks: page}
 		if err := c.call(m, &wire.CatchupReply{}); err != nil {
@@ -116,10 +118,10 @@ func (c *resync) sendStacks(stacks []wire.Stacked) error {
 
 // sendHidden repeats the wire.StepUnhide that the member may have missed. It also undoes a truncation that an
 // accepted loss has discarded. The member must have removed the trimmed chunks by now.
-func (c *resync) sendHidden(ranges []wire.LayerRange) error {
+func (c *layerSender) sendHidden() error {
 	t := c.t
 	var stacks []wire.Stacked
-	for rec := range t.inventory.layerRecords(ranges...) {
+	for rec := range t.inventory.layerRecords(c.ranges...) {
 		if rec.Stack.Parent != 0 {
 			stacks = append(stacks, rec.Stack)
 		}
@@ -150,16 +152,16 @@ func (s *Server) handleSetHidden(_ context.Context, r *rpc.Request) (wire.Messag
 	})
 }
 
-// dropDeleted has the member delete its records of the layers in ranges that were deleted without it.
+// dropDeleted has the member delete its records of the layers that were deleted without it.
 // Comparing the chunks does not find these records, and the member would pass them on as a primary.
-func (c *resync) dropDeleted(ranges []wire.LayerRange) error {
+func (c *layerSender) dropDeleted() error {
 	if c.older {
 		return c.dropDeletedStacks()
 	}
 	remove := func(deleted []ashlar.LayerID) wire.Message {
 		return &wire.RemoveLayerRecords{Attempt: c.attempt(), Layers: deleted}
 	}
-	for some := range slices.Chunk(ranges, wire.LayerRangesMax) {
+	for some := range slices.Chunk(c.ranges, wire.LayerRangesMax) {
 		for q := (&wire.ListLayersIn{Attempt: c.attempt(), Ranges: some}); ; {
 			var rep wire.ListLayersInReply
 			if err := c.call(q, &rep); err != nil {
@@ -178,7 +180,7 @@ func (c *resync) dropDeleted(ranges []wire.LayerRange) error {
 }
 
 // dropLayers sends the member a request about those candidates for which this replica has no record and no chunk.
-func (c *resync) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
+func (c *layerSender) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
 	t := c.t
 	drop := func(layers []ashlar.LayerID) error {
 		layers, err := t.inventory.unknownLayers(layers)
@@ -194,104 +196,6 @@ func (c *resync) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.L
 			err = t.quiesce(c.ctx, c.epoch, func() error { return drop(unknown) })
 		}
 		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// completed sends again what was written in this epoch to layers over others.
-// While the member lacked those it could not complete a block that was written in
-// part. Now it has them: what is written from now on is right there.
-func (c *resync) completed() error {
-	t := c.t
-	if t.d.store.LayerDigest(t.group, allLayers).Layers == 0 {
-		return nil
-	}
-	keys, known, err := c.changedInEpoch()
-	if err != nil {
-		return err
-	}
-	// All chunks are listed first. Each page would otherwise resend all layers above it, and frequent
-	// snapshots could keep the resync from ending.
-	var layers chunksByLayer
-	collect := func(page []wire.ChunkKey) error {
-		for _, k := range page {
-			if e, _ := t.d.store.Stacked(t.group, k.Layer); e.Parent != 0 {
-				layers.add(k.Layer, k.Index)
-			}
-		}
-		return nil
-	}
-	if known {
-		err = collect(keys)
-	} else {
-		err = t.inventory.eachPage(wire.ChunkKey{}, lastChunk, collect)
-	}
-	if err != nil {
-		return err
-	}
-	return c.resendUpwards(&layers)
-}
-
-// chunksByLayer has the indexes of chunks, in the order of their layers.
-type chunksByLayer struct {
-	btree.Map[ashlar.LayerID, []uint32]
-}
-
-func (m *chunksByLayer) add(l ashlar.LayerID, indexes ...uint32) {
-	have, _ := m.Get(l)
-	m.Set(l, append(have, indexes...))
-}
-
-// resendUpwards resends some chunks and those above them, lowest layer first. Until a chunk is resent, the
-// member may complete further blocks from it.
-func (c *resync) resendUpwards(layers *chunksByLayer) error {
-	store, g := c.t.d.store, c.t.group
-	for layers.Len() > 0 {
-		l, indexes, _ := layers.PopMin()
-		slices.Sort(indexes)
-		indexes = slices.Compact(indexes)
-		for _, i := range indexes {
-			if err := c.resend(chunkstore.Key{Group: g, Layer: l, Index: i}); err != nil {
-				return err
-			}
-		}
-		above := store.NearestOver(g, l, 2)[1:]
-		if len(above) == 0 {
-			continue
-		}
-		if err := c.awaitChanges(); err != nil {
-			return err
-		}
-		for _, upper := range above {
-			layers.add(upper, indexes...)
-		}
-	}
-	return nil
-}
-
-// resend sends what changed of a chunk in this epoch.
-func (c *resync) resend(k chunkstore.Key) error {
-	if epoch, known := c.t.d.store.ChangedEpoch(k); known && epoch < c.epoch {
-		return nil
-	}
-	info, ok, err := c.t.d.store.Info(k)
-	switch {
-	case err != nil || !ok:
-		return err
-	case !info.Damaged && info.ChangedEpoch < c.epoch, info.Damaged && slices.Contains(c.sentAsLost, k):
-		return nil
-	case info.Damaged: // the next attempt repairs it or copies it as damaged
-		c.from, c.copied = wire.ChunkKey{Layer: k.Layer, Index: k.Index}, 0
-		delete(c.done, c.from)
-	}
-	regions, err := c.t.d.store.ChangedRegions(k, c.epoch-1)
-	if err != nil {
-		return err
-	}
-	for _, r := range regions {
-		if _, err := c.copyRegion(k, r, regions, false); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,87 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// chunkRescue restores the chunks that the primary lacks from one other replica. The absence of a file or a
+// record on the primary is never a reason to remove data elsewhere (I-11).
+type chunkRescue struct {
+	t        *replica
+	repairer *repair.Repairer
+	source   ashlar.DiskID // a member or a replaced replica
+	// skip reports whether to leave a chunk out, for example because the source has missed its truncation.
+	skip func(chunkstore.Key) (bool, error)
+}
+
+// run restores all chunks that only the source has. The source must be a member.
+func (c chunkRescue) run(ctx context.Context) error {
+	keys, err := c.t.peer(c.source, c.repairer.Epoch).extraChunks()
+	if err != nil {
+		return err
+	}
+	return c.restore(ctx, keys)
+}
+
+// restore restores the listed chunks, unless their layers were deleted.
+func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) error {
+	t, r := c.t, c.repairer
+	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
+	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] })
+	if err != nil || len(keys) == 0 {
+		return err
+	}
+	if err := t.announce(ctx, r.Epoch); err != nil {
+		return err
+	}
+	for _, name := range keys {
+		k := t.key(name)
+		err := t.withChunk(ctx, k, r.Epoch, func() error {
+			if skip, err := c.skip(k); err != nil || skip || t.layers.checkNotDeleted(k.Layer) != nil || t.d.store.Has(k) {
+				return err
+			}
+			return r.Rescue(ctx, k, c.source, t.d.store.WasUpToDate(t.group, c.source))
+		})
+		if unlessDamage(err) != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findDeletedLayers returns the layers of keys whose deletion the masters have recorded, unless a layer
+// still lies over them here.
+func findDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) (map[ashlar.LayerID]bool, error) {
+	var layers []ashlar.LayerID
+	for _, k := range keys {
+		layers = append(layers, k.Layer)
+	}
+	deleted := map[ashlar.LayerID]bool{}
+	for batch := range slices.Chunk(slices.Compact(layers), wire.DeletedLayersMax) {
+		var reply wire.DeletedLayers
+		if err := cluster.AskLeader(ctx, &wire.FindDeletedLayers{Layers: batch}, &reply); err != nil && !errors.Is(err, ashlar.Unsupported) {
+			return nil, err
+		}
+		for _, l := range reply.Layers {
+			deleted[l] = !t.d.store.HasOver(t.group, l)
+		}
+	}
+	return deleted, nil
+}
+
+// handleChunkKeys lists the chunks of a member or a replaced replica.
+func (s *Server) handleChunkKeys(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ChunkKeys)
+	return s.asSource(&wire.ReadBlocks{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(store *chunkstore.Disk) (wire.Message, error) {
+		keys, err := store.Keys(m.Group, m.From, wire.ChunkListMax)
+		return &wire.ChunkKeysReply{Chunks: keys}, err
+	})
+}
