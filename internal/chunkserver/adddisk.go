@@ -18,7 +18,7 @@ import (
 )
 
 // A disk that is added at run time is opened like any other, and joins with the next registration. The
-// node's list of disks (known.go) records it, because the node may be unable to write its configuration.
+// node's list of disks (disklist.go) records it, because the node may be unable to write its configuration.
 
 func refuseDisk(dir string, kind ashlar.Kind, format string, args ...any) error {
 	return ashlar.E("add disk", kind, dir, fmt.Errorf(format, args...))
@@ -177,7 +177,7 @@ func (s *Server) addDisk(m *wire.OpenDisk, found *wire.FoundDisk) error {
 // claim checks a new disk against the node's other disks, and returns those that it supersedes. It
 // sets found.Open if the disk is in use at that path. Until unclaim, no other attempt opens the directory.
 func (s *Server) claim(dir string, found *wire.FoundDisk) (previous []*disk, err error) {
-	if err := s.known.writable(dir); err != nil {
+	if err := s.diskList.writable(dir); err != nil {
 		return nil, refuseDisk(dir, ashlar.IO, "correct or remove the damaged list of disks, and restart the node (%s)", err.Error())
 	}
 	s.openMu.Lock()

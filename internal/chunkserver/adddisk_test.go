@@ -162,8 +162,8 @@ func TestOnlyAnEmptyDirectoryIsFormattedAtRunTime(t *testing.T) {
 }
 
 func TestADamagedLineDoesNotLoseTheAddedDisks(t *testing.T) {
-	disks, err := parseKnown("\x00\x00\nadded:5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a10 \"/b\"\nremoved:5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a11 \"/a\"\r\n")
-	got := (&known{disks: disks}).current([]DiskConfig{{Path: "/a"}, {Path: "/c"}})
+	disks, err := parseDiskList("\x00\x00\nadded:5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a10 \"/b\"\nremoved:5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a11 \"/a\"\r\n")
+	got := (&diskList{disks: disks}).current([]DiskConfig{{Path: "/a"}, {Path: "/c"}})
 	if err == nil || len(got) != 2 || got[0].Path != "/c" || got[1].Path != "/b" {
 		t.Errorf("%+v, %v", got, err)
 	}

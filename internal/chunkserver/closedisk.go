@@ -36,7 +36,7 @@ func (d *disk) uuid() (wire.UUID, bool) {
 	if w := cmp.Or(d.watch, d.opened); w != nil {
 		return w.store.UUID(), true
 	}
-	return d.s.known.uuidAt(d.path)
+	return d.s.diskList.uuidAt(d.path)
 }
 
 // noteReported marks the disks whose permanent failure a renewal has reported.
@@ -91,7 +91,7 @@ func (s *Server) listDisks() []*disk {
 
 // retire closes a disk, and records that the node must not open its directory again.
 func (s *Server) retire(d *disk) {
-	if err := s.known.retire(d.path); err != nil {
+	if err := s.diskList.retire(d.path); err != nil {
 		s.log.Warn("cannot record the removal of a disk; the node will open it briefly at its next start", "disk", d.path, "err", err)
 	}
 	s.detach(d, nil)

@@ -48,8 +48,8 @@ func (s *Server) runCommand(ctx context.Context, c command, member func(*replica
 
 // admitCommand returns the primary for a command. It waits briefly, because the masters may be ahead of the watch.
 func (l *incarnation) admitCommand(ctx context.Context, c command) (*replica, error) {
-	if !l.s.heardTerm(c.term) {
-		return nil, deposed(c.term)
+	if !l.s.observeTerm(c.term) {
+		return nil, staleTermError(c.term)
 	}
 	if !l.lease.valid() {
 		return nil, ashlar.NoLease
@@ -59,9 +59,8 @@ func (l *incarnation) admitCommand(ctx context.Context, c command) (*replica, er
 	return l.await(ctx, c.group, c.epoch, c.request)
 }
 
-// heardTerm notes the term of a leader, and tells whether no later one has been
-// heard of.
-func (s *Server) heardTerm(term uint64) bool {
+// observeTerm records a leader's term, and reports whether it is the latest known one.
+func (s *Server) observeTerm(term uint64) bool {
 	for {
 		known := s.term.Load()
 		if term < known {
@@ -73,18 +72,14 @@ func (s *Server) heardTerm(term uint64) bool {
 	}
 }
 
-// deposed is the answer to the request of a leader that was paused, or cut off,
-// while another was elected: that one may have asked for the same since, or for
-// the contrary.
-func deposed(term uint64) error {
+// staleTermError refuses the request of a former leader. Its successor may have repeated or reversed
+// that request.
+func staleTermError(term uint64) error {
 	return ashlar.E("request", ashlar.Stale, fmt.Sprintf("term %d", term), errors.New("the request comes from a master that is no longer the leader"))
 }
 
-// onAll runs a change here and on every member, with the writes and reads that spans
-// conflict with drained and kept out. If a
-// member fails it is reported, and the masters ask again in the next epoch:
-// all these changes may be repeated. It does nothing if done, asked once
-// everything is drained, says so.
+// onAll locks spans, and then makes a change on all replicas unless done returns true. The change must
+// be idempotent. If a member fails, it is reported, and the masters repeat the command in the next epoch.
 func (t *replica) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
 	if err := t.announce(ctx, e); err != nil {
 		return err
@@ -94,7 +89,7 @@ func (t *replica) onAll(ctx context.Context, e ashlar.Epoch, spans []*replicatio
 	}
 	defer t.unlockAll(spans)
 	if done != nil && done() {
-		return t.still(e)
+		return t.checkPrimary(e)
 	}
 	return t.onMembers(e, local, remote)
 }
@@ -126,7 +121,7 @@ func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashl
 		}
 		return ashlar.E("change object", kind, t.subject(), err)
 	}
-	return t.still(e)
+	return t.checkPrimary(e)
 }
 
 // noteOrder is called before a truncation or a step of a merge in epoch e.

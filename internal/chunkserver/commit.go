@@ -79,7 +79,7 @@ func (n *commitNotices) send(at commitPoint, members []ashlar.DiskID) {
 	}
 }
 
-// awaitsCommit tells whether a commit notice is still to be sent or received.
+// awaitsCommit reports whether a commit notice is still to be sent or received.
 func (t *replica) awaitsCommit() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -119,7 +119,7 @@ func (l *incarnation) readSource(ctx context.Context, r *rpc.Request, q *wire.Re
 	return false, nil
 }
 
-// knows tells whether the masters have named a node at an address: of a member
+// knows reports whether the masters have named a node at an address: of a member
 // of some group that has another here. What a client names is not dialled
 // otherwise.
 func (l *incarnation) knows(addr string) bool {

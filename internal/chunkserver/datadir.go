@@ -5,17 +5,17 @@ import "time"
 // DataDirName is the name of Config.DataDir in a node's data directory.
 const DataDirName = "chunkserver"
 
-// roomEvery is how often it is looked how much room is left beside the data directory.
-const roomEvery = 5 * time.Second
+// dataDirEvery is how often the free space of the data directory is measured.
+const dataDirEvery = 5 * time.Second
 
-// roomLoop looks how much room is left where the node keeps what is its own. If the node
-// is a master, too, its log and store are there, and it ends when there is none.
-func (s *Server) roomLoop() {
-	tick := s.clk.NewTicker(roomEvery)
+// dataDirLoop measures the free space of the data directory. A master on this node stores its log and
+// metadata there, and stops when it is full.
+func (s *Server) dataDirLoop() {
+	tick := s.clk.NewTicker(dataDirEvery)
 	defer tick.Stop()
 	for {
 		if u, err := s.cfg.FS.Usage(s.cfg.DataDir); err == nil {
-			s.room.Store(&u)
+			s.dataDirUsage.Store(&u)
 		}
 		select {
 		case <-s.ctx.Done():

@@ -30,7 +30,7 @@ func newDelivery(t *replica, a *replication.Action) *delivery {
 
 func (d *delivery) peer() peer { return d.t.peer(d.a.Disk, d.a.Epoch) }
 
-// begin sends it, if that can be done without waiting.
+// begin sends the write, if that needs no wait.
 func (d *delivery) begin() {
 	if d.ctx.Err() == nil {
 		d.pending = d.t.l.s.cfg.RPC.Begin(d.peer().addr(), &d.m, nil)
@@ -73,7 +73,7 @@ func (d *delivery) finish() {
 	}
 }
 
-// once waits for what was sent, or sends it.
+// once waits for the pending request, or makes a new one.
 func (d *delivery) once() error {
 	p := d.pending
 	d.pending = nil

@@ -32,13 +32,13 @@ type disk struct {
 	detached        atomic.Bool // it has left Server.disks
 	failureReported atomic.Bool // the masters know that it has failed
 
-	serving atomic.Int64  // client reads and writes in progress
-	pace    pace          // of the copies that are read from this disk
-	id      atomic.Uint32 // its number, 0 before the first registration
-	stalls  int           // in a row, before it was opened
-	slots   slots
-	size    atomic.Pointer[figures]
-	beside  lent
+	serving    atomic.Int64  // client reads and writes in progress
+	pace       pace          // of the copies that are read from this disk
+	id         atomic.Uint32 // its number, 0 before the first registration
+	stalls     int           // in a row, before it was opened
+	slots      slots
+	size       atomic.Pointer[figures]
+	localReads localReadSlots
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.
 	diverged atomic.Bool
@@ -201,8 +201,8 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	}
 	switch {
 	case err != nil || ok:
-	case !d.added && d.s.known.missing(c.Path) != nil:
-		err = d.s.known.missing(c.Path)
+	case !d.added && d.s.diskList.missing(c.Path) != nil:
+		err = d.s.diskList.missing(c.Path)
 	case fresh:
 		err = chunkstore.Format(fsys, c.Path, cfg.Cluster)
 	default:
@@ -223,7 +223,7 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := d.s.known.note(c.Path, store); err != nil {
+	if err := d.s.diskList.recordOpen(c.Path, store); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
 	return store, nil
@@ -394,7 +394,7 @@ func infos(disks []*disk) []wire.DiskInfo {
 func (d *disk) info() wire.DiskInfo {
 	i := wire.DiskInfo{Path: d.path, Labels: d.labels}
 	if err := d.failed(); err != nil {
-		d.beside.end() // whoever is told gives its groups other primaries
+		d.localReads.close() // the masters will choose other primaries
 		i.Error = why(err)
 	}
 	if d.store != nil {

@@ -8,38 +8,36 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// quickMax is the most that is read in the goroutine that reads a connection, in
-// bytes: more takes longer than handing it to another one.
+// quickMax is the largest read, in bytes, that runs in a connection's goroutine. A larger read takes
+// longer than a switch to another goroutine.
 const quickMax = 64 << 10
 
-// quickRead is readAtOnce of what does not hold up a connection.
+// quickRead is tryRead in a connection's goroutine.
 func (s *Server) quickRead(r *rpc.Request, _ bool) (wire.Message, error, rpc.Outcome) {
 	if r.Msg.(*wire.Read).Len > quickMax {
 		return nil, nil, rpc.Declined
 	}
-	return s.readAtOnce(r)
+	return s.tryRead(r)
 }
 
-// directRead is readAtOnce for a caller in this process, who holds up nobody but
-// himself.
+// directRead is tryRead in the goroutine of a caller in this process.
 func (s *Server) directRead(r *rpc.Request, _ bool) (wire.Message, error, rpc.Outcome) {
 	if r.Msg.(*wire.Read).Len > ashlar.IOMax {
 		return nil, nil, rpc.Declined
 	}
-	return s.readAtOnce(r)
+	return s.tryRead(r)
 }
 
-// readAtOnce answers a read that waits for nothing: this is the primary and serves,
-// no write is in the way, and the blocks are in memory and sound. Everything else
-// is for handleRead, refusals too.
-func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
+// tryRead serves a read of intact, cached blocks that conflicts with no write. It leaves all other
+// reads to handleRead, including those that fail.
+func (s *Server) tryRead(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 	m := r.Msg.(*wire.Read)
 	l := s.incarnation.Load()
 	if l == nil || !l.enter() {
 		return nil, nil, rpc.Declined
 	}
 	defer l.leave()
-	have, _ := r.Conn.Value().(*attached)
+	have, _ := r.Conn.Value().(*connSession)
 	if r.Peer.Role == wire.RoleNode || have == nil || have.session != m.Session {
 		return nil, nil, rpc.Declined
 	}
@@ -52,9 +50,9 @@ func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 	if rep == nil {
 		return nil, nil, rpc.Declined
 	}
-	// Asked once, and last: what holds now has held before (I-6, I-7).
+	// One check after the read suffices: these conditions also held before it (I-6, I-7).
 	now := s.clk.Now()
-	if have.expires <= l.lease.mastersTime(now) || l.fenced(m.Session) || !t.stillAt(now, m.Epoch) {
+	if have.expires <= l.lease.mastersTime(now) || l.fenced(m.Session) || !t.isPrimaryAt(now, m.Epoch) {
 		return nil, nil, rpc.Declined
 	}
 	t.d.pace.waited(now, time.Since(began))
@@ -92,8 +90,8 @@ func (m clientRead) readCached(r *rpc.Request) *wire.ReadReply {
 	return rep
 }
 
-// directWrite is handleWrite by the goroutine of a caller in this process, of a write that
-// begins at once. Everything else is for handleWrite, refusals too.
+// directWrite runs a write that can start at once in the goroutine of a caller in this process. It leaves
+// all other writes to handleWrite, including those that are refused.
 func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.Outcome) {
 	w := r.Msg.(*wire.Write)
 	l := s.incarnation.Load()
@@ -101,7 +99,7 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 		return nil, nil, rpc.Declined
 	}
 	defer l.leave()
-	have, _ := r.Conn.Value().(*attached)
+	have, _ := r.Conn.Value().(*connSession)
 	if r.Peer.Role == wire.RoleNode || w.Flags&wire.WriteRetry != 0 || l.check(have, w.Session) != nil || !l.lease.valid() {
 		return nil, nil, rpc.Declined
 	}
@@ -113,12 +111,12 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	free, alone := t.sm.Free(span(w.Layer, w.Chunk, w.Off, w.Len, false))
 	ok := free && t.readyLocked(w.Epoch) == nil && t.permits.check(w) == nil
 	t.mu.Unlock()
-	if !ok || !alone && !t.plain(w) {
+	if !ok || !alone && !t.canStartAsync(w) {
 		return nil, nil, rpc.Declined
 	}
 	defer t.d.serveClient()()
-	if alone { // if the disk hangs the caller does, who could go nowhere else
-		return nil, again(t.write(l.ctx, w)), rpc.Answered
+	if alone { // a hung disk may block the caller, because there is no other replica
+		return nil, retryIfCanceled(t.write(l.ctx, w)), rpc.Answered
 	}
-	return nil, again(newClientWrite(t, cloneWrite(w)).runInProcess()), rpc.Answered
+	return nil, retryIfCanceled(newClientWrite(t, cloneWrite(w)).runInProcess()), rpc.Answered
 }

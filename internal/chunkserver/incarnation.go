@@ -56,7 +56,7 @@ type incarnation struct {
 
 	rules atomic.Pointer[map[uint32]wire.PoolRule] // of the pools that have any
 
-	reserveTold   uint64      // the leader's term that knows the disks' reserves; renewLoop's
+	reserveTerm   uint64      // the leader's term that knows the disks' reserves; renewLoop's
 	spaceReported spaceReport // renewLoop's
 
 	catalogsReported catalogReport // renewLoop's
@@ -133,7 +133,7 @@ func (s *Server) register() (*incarnation, error) {
 		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("the masters returned invalid timing: a lease of %v with a renewal interval of %v (a"+
 			" bug or version mismatch in the sender)", l.long, l.every))
 	}
-	s.heardTerm(rep.Term)
+	s.observeTerm(rep.Term)
 	s.firstSession.CompareAndSwap(0, uint64(rep.Session))
 	for i, d := range l.present {
 		d.id.Store(uint32(rep.Disks[i]))
@@ -160,7 +160,7 @@ func (s *Server) register() (*incarnation, error) {
 
 func (l *incarnation) renewed(sent clock.Time, leaseMs uint32, mastersTime int64) {
 	l.lease.renew(sent, time.Duration(leaseMs)*time.Millisecond, mastersTime)
-	if h := l.s.beside.get(); h != nil {
+	if h := l.s.localReads.get(); h != nil {
 		h.Renew(clock.Time(l.lease.until.Load()))
 	}
 }
@@ -267,7 +267,7 @@ func (l *incarnation) finish() {
 	}
 }
 
-// heldUp tells whether a disk stalls, and no group is being deleted on another.
+// heldUp reports whether a disk stalls, and no group is being deleted on another.
 func (l *incarnation) heldUp() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -279,7 +279,7 @@ func (l *incarnation) heldUp() bool {
 	return slices.ContainsFunc(l.present, func(d *disk) bool { return d.watch.gaveUp() })
 }
 
-// lost tells whether an error of the masters ends the incarnation, and ends it.
+// lost reports whether an error of the masters ends the incarnation, and ends it.
 func (l *incarnation) lost(err error) bool {
 	if errors.Is(err, ashlar.NoSession) || errors.Is(err, ashlar.Fenced) {
 		l.cancel(err)
@@ -303,7 +303,7 @@ func (l *incarnation) renewLoop() {
 	}
 }
 
-// renew sends one heartbeat and tells whether the incarnation is over.
+// renew sends one heartbeat and reports whether the incarnation is over.
 func (l *incarnation) renew() bool {
 	ctx, cancel := context.WithTimeout(l.ctx, l.long)
 	defer cancel()
@@ -313,7 +313,7 @@ func (l *incarnation) renew() bool {
 		Session: l.session, Incarnation: l.inc, Disks: infos(l.present), Progress: l.estimates.list(), Sizes: l.sizes.next(l.groupSizes()), Synced: l.s.synced.Load(),
 		EndMs: uint32(l.estimates.end(sent).Milliseconds()), Wall: l.s.clk.Wall(), Silent: l.silences.list(sent),
 	}
-	if u := l.s.room.Load(); u != nil {
+	if u := l.s.dataDirUsage.Load(); u != nil {
 		req.Total, req.Free = u.Total, u.Free
 	}
 	if err := l.s.cfg.Leader.Call(ctx, req, &rep); err != nil {
@@ -323,7 +323,7 @@ func (l *incarnation) renew() bool {
 		l.s.log.Warn("cannot renew the chunkserver's lease with the masters", "err", err)
 		return false
 	}
-	l.s.heardTerm(rep.Term)
+	l.s.observeTerm(rep.Term)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
 	l.noteReported(req.Disks)
 	l.reportSpace(ctx, rep.Term) // first: space reservations depend on the free inodes
@@ -369,7 +369,7 @@ func (l *incarnation) learn(w *wire.WatchReply, sent clock.Time) {
 		grown = grown || !l.fenced(f.Session)
 	}
 	l.fences.Store(&fences)
-	if h := l.s.beside.get(); h != nil && grown {
+	if h := l.s.localReads.get(); h != nil && grown {
 		h.Fence()
 	}
 	rules := make(map[uint32]wire.PoolRule, len(w.Rules))
@@ -511,7 +511,7 @@ func (l *incarnation) all() []*replica {
 	return out
 }
 
-// fenced tells whether a session is lost.
+// fenced reports whether a session is lost.
 func (l *incarnation) fenced(id ashlar.SessionID) bool {
 	return (*l.fences.Load())[id]
 }

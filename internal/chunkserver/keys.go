@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// lastChunk is behind every chunk.
+// lastChunk sorts after every chunk.
 var lastChunk = wire.ChunkKey{Layer: math.MaxUint64, Index: math.MaxUint32}
 
 func compareKeys(a, b wire.ChunkKey) int {

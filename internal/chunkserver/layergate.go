@@ -63,6 +63,7 @@ func (g *layerGate) checkWrite(w *wire.Write) error {
 	return nil
 }
 
+// checkRead fails if a read or a sync has an outdated generation.
 func (g *layerGate) checkRead(a *wire.Address) error {
 	if a.Gen < g.minGeneration(a.Layer, a.Chunk) {
 		return ashlar.WrongGeneration // I-10
@@ -75,8 +76,8 @@ func (g *layerGate) checkRead(a *wire.Address) error {
 	return nil
 }
 
-// checkNotDeleted is gateRead of a layer that has nothing where it was looked at: if it was deleted
-// the file has another, or is gone itself.
+// checkNotDeleted fails if a layer was deleted in this epoch. A read that finds a hole must call it,
+// because the file's data may now be in another layer.
 func (g *layerGate) checkNotDeleted(l ashlar.LayerID) error {
 	g.t.mu.Lock()
 	defer g.t.mu.Unlock()
@@ -86,18 +87,15 @@ func (g *layerGate) checkNotDeleted(l ashlar.LayerID) error {
 	return nil
 }
 
-// isRaised tells whether the cut that raised an object to a generation is known
-// to be made on all members. A request for it that comes again, from a leader
-// that was cut off say, must not cut what was written since (I-10). t.mu must
-// be held.
+// isRaised reports whether all members are known to have raised a layer to a generation. A repeated
+// request, for example from a partitioned leader, must not truncate newer data (I-10). t.mu must be held.
 func (g *layerGate) isRaised(layer ashlar.LayerID, gen ashlar.Generation) bool {
 	return g.raisedEpoch == g.t.sm.Epoch() && g.raised[layer] >= gen
 }
 
-// noteRaised notes that a cut is made everywhere: here just now, or because a
-// client was told of the generation. Forgetting it would let a late request cut newer
-// data, so the entry stays until the layer is deleted. There is at most one for each
-// generation that the disk records. t.mu must be held.
+// noteRaised records that all members have a generation. Either its truncation has just finished, or
+// a client has used it. The entry stays until the layer is deleted, or a late request could truncate newer
+// data. There is at most one entry for each generation that the disk records. t.mu must be held.
 func (g *layerGate) noteRaised(layer ashlar.LayerID, gen ashlar.Generation) {
 	if gen <= 1 || g.isRaised(layer, gen) || g.t.d.store.Generation(g.t.group, layer) <= 1 {
 		return
@@ -108,7 +106,7 @@ func (g *layerGate) noteRaised(layer ashlar.LayerID, gen ashlar.Generation) {
 	g.raised[layer] = gen
 }
 
-// isDeleted tells whether a layer is known to be deleted. t.mu must be held.
+// isDeleted reports whether a layer is known to be deleted. t.mu must be held.
 func (g *layerGate) isDeleted(l ashlar.LayerID) bool {
 	_, ok := g.deleted[l]
 	return ok && g.deletedEpoch == g.t.sm.Epoch()

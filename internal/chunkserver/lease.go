@@ -28,10 +28,10 @@ func (l *lease) renew(sent clock.Time, d time.Duration, mastersTime int64) {
 	l.ahead.Store(mastersTime - int64(sent))
 }
 
-// valid tells whether the lease holds now.
+// valid reports whether the lease holds now.
 func (l *lease) valid() bool { return l.holds(l.clk.Now()) }
 
-// holds tells whether the lease held at a time that was now just before.
+// holds reports whether the lease held at a time that was now just before.
 func (l *lease) holds(now clock.Time) bool { return int64(now) < l.until.Load() }
 
 // mastersTime is the masters' clock, in nanoseconds since 1970, or a little

@@ -17,34 +17,34 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Clients of this machine read the files of chunks themselves, as long as what is here would be
-// answered (internal/sys/localread). They ask for each once.
+// Clients on this machine read chunk files directly while the primary could serve the read
+// (internal/sys/localread). They request each file once.
 
-// besideHost is what they look at, made when the first comes.
-type besideHost struct {
+// localReadHost holds the memory that local clients share with the server. The first request creates it.
+type localReadHost struct {
 	host atomic.Pointer[localread.Host]
 	once sync.Once
 }
 
-// get returns it, nil if nobody has come.
-func (b *besideHost) get() *localread.Host { return b.host.Load() }
+// get returns the host, or nil before the first request.
+func (b *localReadHost) get() *localread.Host { return b.host.Load() }
 
-func (b *besideHost) close() {
-	b.once.Do(func() {}) // nobody makes one any more
+func (b *localReadHost) close() {
+	b.once.Do(func() {}) // prevents a later creation
 	if h := b.get(); h != nil {
 		h.Close()
 	}
 }
 
-// lent is the slots of groups on one disk.
-type lent struct {
+// localReadSlots has the slots of the groups on one disk.
+type localReadSlots struct {
 	mu    sync.Mutex
 	ended bool
 	slots []*localread.Slot
 }
 
-// slot returns one more, nil if there is none.
-func (l *lent) slot(h *localread.Host) *localread.Slot {
+// acquire returns a new slot, or nil if none is available.
+func (l *localReadSlots) acquire(h *localread.Host) *localread.Slot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
@@ -57,16 +57,16 @@ func (l *lent) slot(h *localread.Host) *localread.Slot {
 	return s
 }
 
-// give gives one back.
-func (l *lent) give(s *localread.Slot) {
+// release frees a slot.
+func (l *localReadSlots) release(s *localread.Slot) {
 	s.End()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.slots = slices.DeleteFunc(l.slots, func(o *localread.Slot) bool { return o == s })
 }
 
-// end closes them all for ever: the disk is lost.
-func (l *lent) end() {
+// close permanently revokes all slots of a failed disk.
+func (l *localReadSlots) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
@@ -76,9 +76,9 @@ func (l *lent) end() {
 	l.slots = nil
 }
 
-// host returns what clients look at, nil if the machine has no way.
-func (s *Server) host(l *incarnation) *localread.Host {
-	b := &s.beside
+// openLocalReads returns the host, or nil if the machine does not support direct reads.
+func (s *Server) openLocalReads(l *incarnation) *localread.Host {
+	b := &s.localReads
 	b.once.Do(func() {
 		h, err := localread.NewHost()
 		if err != nil {
@@ -94,7 +94,7 @@ func (s *Server) host(l *incarnation) *localread.Host {
 	return h
 }
 
-// handleReadBeside tells a client which file a chunk is.
+// handleReadBeside returns a chunk's file to a local client.
 func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadBeside)
 	l, err := s.current()
@@ -106,11 +106,11 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 	if err != nil {
 		return nil, err
 	}
-	have, _ := r.Conn.Value().(*attached)
+	have, _ := r.Conn.Value().(*connSession)
 	if have == nil || s.clk != clock.Real {
 		return &wire.FilesBeside{}, nil
 	}
-	h := s.host(l)
+	h := s.openLocalReads(l)
 	if h == nil {
 		return &wire.FilesBeside{}, nil
 	}
@@ -121,7 +121,7 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 		return rep, nil
 	}
 	if e, _ := t.d.store.Stacked(t.group, m.Layer); e.Parent != 0 {
-		writes := span(m.Layer, m.Chunk, 0, ashlar.ChunkSizeMax, true) // those that have started do not revoke the file
+		writes := span(m.Layer, m.Chunk, 0, ashlar.ChunkSizeMax, true) // writes that have started do not revoke the file
 		if err := t.lock(ctx, m.Epoch, writes); err != nil {
 			return nil, err
 		}
@@ -131,7 +131,7 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 			return rep, nil
 		}
 	}
-	rep.Slot, rep.Files = slot.Index(), slot.Files() // before it is looked for: it may change meanwhile
+	rep.Slot, rep.Files = slot.Index(), slot.Files() // before the lookup, during which the file may change
 	if err := t.layers.checkRead(&m.Address); err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (s *Server) handleReadBeside(ctx context.Context, r *rpc.Request) (wire.Mes
 		return rep, nil
 	}
 	rep.Until = have.expires - l.lease.ahead.Load()
-	return rep, t.tells(&m.Address)
+	return rep, t.checkReadReply(&m.Address)
 }
 
 // localReads publishes whether the clients on this machine may read a replica's files. t.mu guards it.
@@ -155,7 +155,7 @@ func (r *localReads) open(h *localread.Host) *localread.Slot {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	if r.slot == nil {
-		r.slot = r.t.d.beside.slot(h)
+		r.slot = r.t.d.localReads.acquire(h)
 		r.publish()
 	}
 	return r.slot
@@ -171,7 +171,7 @@ func (r *localReads) publish() {
 	r.slot.Set(still, changes != r.changes)
 	r.changes = changes
 	if r.t.sm.Phase() == replication.Closed {
-		r.t.d.beside.give(r.slot)
+		r.t.d.localReads.release(r.slot)
 		r.slot = nil
 	}
 }

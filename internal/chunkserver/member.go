@@ -32,7 +32,7 @@ func (s *Server) asMemberIn(d ashlar.DiskID, g ashlar.PGID, e ashlar.Epoch) (*in
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := t.of(e); err != nil {
+	if err := t.checkEpoch(e); err != nil {
 		l.leave()
 		return nil, nil, err
 	}
@@ -95,7 +95,7 @@ func (s *Server) handleReplicaCommit(_ context.Context, r *rpc.Request) (wire.Me
 	}
 	defer l.leave()
 	t.step(nil, func(g *replication.Group) { g.Commit(m.Epoch, m.Committed) })
-	return nil, t.of(m.Epoch) // in another epoch it learned nothing
+	return nil, t.checkEpoch(m.Epoch) // in another epoch it learned nothing
 }
 
 // handleAdopt records a new epoch and hands over what is noted (I-4).
@@ -113,7 +113,7 @@ func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message,
 	if t == nil {
 		return nil, ashlar.E("adopt", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not in service on this node"))
 	}
-	t.adopted(m.Group.Epoch)
+	t.noteAdoption(m.Group.Epoch)
 	t.configure(m.Group)
 	err = t.until(ctx, func(g *replication.Group) (bool, error) {
 		if g.Epoch() != m.Group.Epoch {

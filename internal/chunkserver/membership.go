@@ -45,7 +45,7 @@ func (t *replica) leading() (e ashlar.Epoch, inSync []ashlar.DiskID) {
 	return t.sm.Epoch(), inSync
 }
 
-// memberOn is the member on a disk as the masters told of it, an empty one if there is none.
+// memberOn returns the member on a disk, or the zero value.
 func (t *replica) memberOn(d ashlar.DiskID) ashlar.Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()

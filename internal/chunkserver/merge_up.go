@@ -93,7 +93,7 @@ func (u upwardMerge) syncedOnAll(m *wire.Merge, local func() error, remote func(
 	if err := t.guarded(m.Epoch, local); err != nil {
 		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
 	}
-	return t.still(m.Epoch)
+	return t.checkPrimary(m.Epoch)
 }
 
 // mergeStep is one step of a merge.
@@ -279,7 +279,7 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 	return err
 }
 
-// apply makes one step here. Regions get the next epoch, as those of a cut.
+// apply makes one step here. Regions get the next epoch, as in a truncation.
 func (u upwardMerge) apply(m *wire.Merge) error {
 	u.step.Lock()
 	defer u.step.Unlock()

@@ -13,12 +13,12 @@ import (
 // openDisks opens the node's disks, and keeps their order. Disks that were open before are opened in
 // parallel. The others may need formatting and take turns, because two paths may lead to one directory.
 func (s *Server) openDisks() error {
-	current := s.known.current(s.cfg.Disks)
+	current := s.diskList.current(s.cfg.Disks)
 	disks, errs := make([]*disk, len(current)), make([]error, len(current))
 	var opening sync.WaitGroup
 	var fresh []int
 	for i, c := range current {
-		if s.known.missing(c.Path) == nil {
+		if s.diskList.missing(c.Path) == nil {
 			fresh = append(fresh, i)
 		} else {
 			opening.Go(func() { disks[i], errs[i] = s.openDisk(c) })
@@ -40,14 +40,14 @@ func (s *Server) openDisks() error {
 // A removal applies to one disk, and not to its directory.
 func (s *Server) openSuccessors() {
 	for _, c := range s.cfg.Disks {
-		if s.known.isRemoved(c.Path) {
+		if s.diskList.isRemoved(c.Path) {
 			go s.openSuccessor(c.Path) // The removed drive may hang, so nothing waits for it.
 		}
 	}
 }
 
 func (s *Server) openSuccessor(dir string) {
-	removed, _ := s.known.uuidAt(dir)
+	removed, _ := s.diskList.uuidAt(dir)
 	m := &wire.OpenDisk{Path: dir}
 	found, err := s.examine(m)
 	if err != nil || found.UUID == (wire.UUID{}) || found.UUID == removed {

@@ -151,7 +151,7 @@ func (p peer) reportFailure(cause error) {
 		return
 	}
 	l.s.sleep(ctx, 3*retryMax)
-	if t.ends() { // a hung disk may delay the close, and the reports would then repeat without a pause
+	if t.isClosing() { // a hung disk may delay the close, and the reports would then repeat without a pause
 		return
 	}
 	t.step(nil, func(g *replication.Group) { g.Reportable(p.disk, p.epoch) })

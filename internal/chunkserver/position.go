@@ -280,7 +280,7 @@ func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration)
 		return err
 	}
 	// A new leader does not know which position the requests of its predecessor require.
-	s.heardTerm(reply.Current.Term)
+	s.observeTerm(reply.Current.Term)
 	var writes []<-chan struct{}
 	for i, w := range open {
 		if w.gaveUp() || w.store.Failed() != nil {

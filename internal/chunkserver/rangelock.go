@@ -9,7 +9,7 @@ import (
 
 // This file has the primary's range locks. They wait in the same queue as writes (I-5).
 
-// span is a part of a chunk, widened to whole blocks.
+// span returns the lock for a part of a chunk, widened to whole blocks.
 func span(layer ashlar.LayerID, chunk, off, n uint32, shared bool) *replication.Span {
 	const b = ashlar.BlockSize
 	end := uint64(off) + uint64(n)
@@ -18,10 +18,10 @@ func span(layer ashlar.LayerID, chunk, off, n uint32, shared bool) *replication.
 	}
 }
 
-// spansMax is how many layers are held one by one: of more the whole group is.
+// spansMax is the most layers that are locked individually. For more, the whole group is locked.
 const spansMax = 64
 
-// layerSpans holds layers.
+// layerSpans returns exclusive locks for layers.
 func layerSpans(layers ...ashlar.LayerID) (out []*replication.Span) {
 	if len(layers) > spansMax {
 		return []*replication.Span{{Scope: replication.ScopeGroup}}
@@ -32,8 +32,7 @@ func layerSpans(layers ...ashlar.LayerID) (out []*replication.Span) {
 	return out
 }
 
-// lock puts a span in line and waits until it is granted. It fails when the
-// epoch is not e any more, or ctx ends.
+// lock queues a span and waits until it is granted. It fails when epoch e or ctx ends.
 func (t *replica) lock(ctx context.Context, e ashlar.Epoch, s *replication.Span) error {
 	granted := make(chan struct{})
 	s.Owner = granted
@@ -53,7 +52,7 @@ func (t *replica) lock(ctx context.Context, e ashlar.Epoch, s *replication.Span)
 	return err
 }
 
-// awaitGrant waits for a span that is in line.
+// awaitGrant waits for a queued span.
 func (t *replica) awaitGrant(ctx context.Context, e ashlar.Epoch, granted <-chan struct{}) error {
 	for {
 		t.mu.Lock()

@@ -59,7 +59,7 @@ func (m clientRead) run(ctx context.Context) (sums []uint32, zero bool, err erro
 		if sums, err = m.readUnrepaired(ctx); err != nil {
 			return nil, false, err
 		}
-		return sums, false, t.tells(&m.Address)
+		return sums, false, t.checkReadReply(&m.Address)
 	}
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, true)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
@@ -77,7 +77,7 @@ func (m clientRead) run(ctx context.Context) (sums []uint32, zero bool, err erro
 	if err != nil {
 		return nil, false, err
 	}
-	return sums, zero, t.tells(&m.Address)
+	return sums, zero, t.checkReadReply(&m.Address)
 }
 
 // readLocked reads the local disk. The caller has locked the range.

@@ -66,7 +66,7 @@ func (v *recovery) run() {
 	t.recovered = true
 	t.postponed.epoch.Store(0)
 	t.mu.Unlock()
-	t.changed()
+	t.notify()
 	v.start()
 }
 

@@ -45,7 +45,7 @@ func (p *postponedRecovery) begin(e ashlar.Epoch) {
 	if p.t.enter(e) == nil {
 		p.epoch.Store(uint64(e))
 		p.t.exit()
-		p.t.changed()
+		p.t.notify()
 	}
 }
 

@@ -118,7 +118,7 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	case len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0:
 		return refuse("the placement group has not regained its redundancy") // copying may still find damage
 	}
-	return nil, t.still(e)
+	return nil, t.checkPrimary(e)
 }
 
 // lastMembership returns the record with which a replica joins its group. A replaced replica counts as

@@ -58,8 +58,7 @@ type replica struct {
 	scrubs    scrub.Tracker
 }
 
-// job is what is being done for one member in one epoch; it ends when the
-// epoch does or when the member must begin anew.
+// job is the context of the work for one member. It ends with the epoch, or when the member's resync restarts.
 type job struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -88,7 +87,7 @@ func newReplica(l *incarnation, d *disk, k replicaKey) *replica {
 	return t
 }
 
-// gate is asked about a write before it is started. t.mu is held.
+// gate is the state machine's last check before it starts a write. t.mu is held.
 func (t *replica) gate(op *replication.Op) error {
 	if t.l.fenced(op.Write.Session) {
 		return ashlar.NoSession
@@ -100,15 +99,15 @@ func (t *replica) gate(op *replication.Op) error {
 	return t.permits.check(op.Write)
 }
 
-// step calls f on the state machine and carries out what follows. What is to
-// be sent and applied of mine is returned instead, for the caller to do itself.
+// step calls f on the state machine, and performs the resulting actions. It returns the actions that
+// send and apply the write mine, which the caller must perform.
 func (t *replica) step(mine *replication.Op, f func(g *replication.Group)) (own []replication.Action) {
 	t.mu.Lock()
 	phase, epoch := t.sm.Phase(), t.sm.Epoch()
 	f(t.sm)
 	acts := append([]replication.Action(nil), t.sm.Actions()...)
 	for i := range acts {
-		t.claim(&acts[i])
+		t.prepare(&acts[i])
 	}
 	if t.sm.Phase() != phase || t.sm.Epoch() != epoch {
 		close(t.news)
@@ -127,9 +126,9 @@ func (t *replica) step(mine *replication.Op, f func(g *replication.Group)) (own 
 	return own
 }
 
-// claim does the part of an action that must be done in order. t.mu must be
+// prepare does the part of an action that must be done in order. t.mu must be
 // held.
-func (t *replica) claim(a *replication.Action) {
+func (t *replica) prepare(a *replication.Action) {
 	switch a.Kind {
 	case replication.ActStop:
 		for d, j := range t.jobs {
@@ -147,7 +146,7 @@ func (t *replica) claim(a *replication.Action) {
 	}
 }
 
-// job returns the context of what is done for a member in an epoch.
+// job returns the context of the work for a member in an epoch.
 func (t *replica) job(d ashlar.DiskID, e ashlar.Epoch) context.Context {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,9 +208,9 @@ func (t *replica) perform(a *replication.Action) {
 	}
 }
 
-// adopted notes that a primary puts this replica into a newer epoch: an answer of
-// the masters that was asked for before may not list it.
-func (t *replica) adopted(e ashlar.Epoch) {
+// noteAdoption notes that a primary moves this replica to a newer epoch. The masters' reply to an
+// earlier watch may not list the replica.
+func (t *replica) noteAdoption(e ashlar.Epoch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e > t.sm.Epoch() {
@@ -220,15 +219,15 @@ func (t *replica) adopted(e ashlar.Epoch) {
 	}
 }
 
-// unlistedSince tells whether the masters, asked at a time, must know of this
-// replica if it is still to be.
+// unlistedSince reports whether the reply to a watch that was sent at a time must list this replica,
+// if it is still a member.
 func (t *replica) unlistedSince(sent clock.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.listed.Load() || t.made.Before(sent)
 }
 
-// configure tells of a configuration.
+// configure passes a configuration to the state machine.
 func (t *replica) configure(cfg ashlar.Group) {
 	t.step(nil, func(g *replication.Group) { g.Configure(cfg) })
 }
@@ -256,7 +255,7 @@ func (t *replica) record(e ashlar.Epoch) {
 	t.repairs.poll()
 }
 
-// close ends the replica: writes fail with err once the disk is quiet.
+// close ends the replica. Writes fail with err once their disk operations have ended.
 func (t *replica) close(err error) {
 	t.mu.Lock()
 	t.closing = true
@@ -264,14 +263,14 @@ func (t *replica) close(err error) {
 	t.step(nil, func(g *replication.Group) { g.Close(err) })
 }
 
-// ends tells whether the replica is being closed, or its incarnation is over.
-func (t *replica) ends() bool {
+// isClosing reports whether the replica is being closed, or its incarnation is over.
+func (t *replica) isClosing() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.closing || t.l.ctx.Err() != nil
 }
 
-// wait returns when nothing of the replica is being done any more.
+// wait returns when the replica is closed and all its actions have ended.
 func (t *replica) wait() {
 	_ = t.until(context.Background(), func(*replication.Group) (bool, error) { return false, nil })
 	t.work.Wait()
@@ -300,18 +299,17 @@ func (t *replica) until(ctx context.Context, ok func(g *replication.Group) (bool
 	}
 }
 
-// changed wakes those who wait for something that is not the phase.
-func (t *replica) changed() {
+// notify wakes the callers of until after a change other than that of the phase or epoch.
+func (t *replica) notify() {
 	t.mu.Lock()
 	close(t.news)
 	t.news = make(chan struct{})
 	t.mu.Unlock()
 }
 
-// fence finishes what a lost session has in line and waits for what is in
-// flight; false if the incarnation is over. Nothing is acknowledged any more where the disk was
-// given up, and what still lands does so before the group's next epoch: no later write can
-// be overtaken.
+// fence fails the queued writes of an expired session, and waits for its writes in flight. It returns
+// false if the incarnation is over. It does not wait for a failed disk. That disk acknowledges nothing,
+// and its pending writes end before its next epoch, so they cannot overwrite a later write.
 func (t *replica) fence(id ashlar.SessionID) bool {
 	for {
 		clean := false
@@ -326,7 +324,7 @@ func (t *replica) fence(id ashlar.SessionID) bool {
 	}
 }
 
-// damage returns the damaged ranges that an error tells of.
+// damage returns the damaged ranges that an error reports.
 func damage(err error) []chunkstore.Region {
 	var d *chunkstore.Damage
 	if errors.As(err, &d) {
@@ -345,9 +343,9 @@ func (t *replica) enter(e ashlar.Epoch) error {
 
 func (t *replica) exit() { t.step(nil, func(g *replication.Group) { g.Leave() }) }
 
-// of checks that a primary's request carries this member's epoch (I-4), for
+// checkEpoch checks that a primary's request carries this member's epoch (I-4), for
 // requests that change nothing here.
-func (t *replica) of(e ashlar.Epoch) error {
+func (t *replica) checkEpoch(e ashlar.Epoch) error {
 	err := t.enter(e)
 	if err == nil {
 		t.exit()

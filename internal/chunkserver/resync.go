@@ -44,8 +44,7 @@ func newResync(t *replica, a *replication.Action) *resync {
 	}
 }
 
-// run repeats the resync until it succeeds, or the epoch is over. If the repair of its
-// pool is paused it gives way to others, and says so.
+// run repeats the resync until it succeeds, the epoch ends, or its pool's repair is paused.
 func (c *resync) run() (paused bool) {
 	l := c.t.l
 	k := replicaKey{c.member, c.t.group}
@@ -55,7 +54,7 @@ func (c *resync) run() (paused bool) {
 		}
 	}()
 	for pause := newBackoff(); c.ctx.Err() == nil; {
-		err := c.all()
+		err := c.runAttempt()
 		c.memberFull = errors.Is(err, ashlar.NoSpace)
 		if err == nil {
 			l.s.log.Info("resynchronized a replica", "group", c.t.group, "disk", c.member, "incremental", !c.full)
@@ -82,7 +81,7 @@ func (c *resync) reportSynced() error {
 	ok := false
 	c.t.step(nil, func(g *replication.Group) { ok = g.Promise(c.member, c.epoch, c.attach) })
 	if !ok {
-		return nil // it began anew meanwhile; another resync follows
+		return nil // the member was reattached meanwhile; another resync follows
 	}
 	err := l.s.cfg.Leader.Call(c.ctx, &wire.ReportSynced{Session: l.session, Group: c.t.group, Epoch: c.epoch, Disk: c.member}, nil)
 	if err != nil && l.lost(err) {
@@ -94,10 +93,9 @@ func (c *resync) reportSynced() error {
 	return err
 }
 
-// all is one attempt. Every write since the barrier goes to the member too,
-// and each range is copied with writes to it kept out, so that a copy never
-// overwrites what is newer.
-func (c *resync) all() error {
+// runAttempt makes one attempt. The member receives every write since the barrier. Each range is locked
+// while it is copied, so a copy never overwrites newer data.
+func (c *resync) runAttempt() error {
 	t := c.t
 	rep, err := c.begin()
 	if err != nil {
@@ -107,7 +105,7 @@ func (c *resync) all() error {
 	if err := layers.sendLayers(rep); err != nil {
 		return err
 	}
-	if err := c.chunks(rep); err != nil {
+	if err := c.updateChunks(rep); err != nil {
 		return err
 	}
 	t.l.estimates.sentAll(replicaKey{c.member, t.group}, t.l.s.clk.Now())
@@ -117,7 +115,7 @@ func (c *resync) all() error {
 	if err := layers.dropDeleted(); err != nil {
 		return err
 	}
-	if err := c.completed(); err != nil {
+	if err := c.resendStacked(); err != nil {
 		return err
 	}
 	if err := c.syncCopies(); err != nil {
@@ -142,7 +140,7 @@ func (c *resync) begin() (*wire.CatchupReply, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	// A freeze or cut that began before the member was attached does not reach it. It must
+	// A freeze or truncation that began before the member was attached does not reach it. It must
 	// end first, so that its generation and layers are among those that are sent.
 	if err := c.awaitChanges(); err != nil {
 		return nil, err

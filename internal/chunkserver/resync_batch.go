@@ -61,15 +61,15 @@ func (b *batch) send() error {
 			keys[i] = s.key
 		}
 		var n int
-		err := c.holding(keys, true, func() (err error) { n, err = b.sendSome(); return err })
+		err := c.withChunks(keys, true, func() (err error) { n, err = b.sendSome(); return err })
 		if err == nil && n == 0 { // the first one was damaged or deleted since it was added
-			n, err = 1, c.copier.chunk(keys[0], &lacks{missing: true}, nil)
+			n, err = 1, c.copier.copyChunk(keys[0], &lacks{missing: true}, nil)
 		}
 		if err != nil {
 			return err
 		}
 		for _, k := range keys[:n] {
-			c.passed(k)
+			c.markDone(k)
 		}
 		b.chunks = b.chunks[n:]
 	}

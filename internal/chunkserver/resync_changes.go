@@ -66,7 +66,7 @@ func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, kn
 			keys = append(keys, wire.ChunkKey{Layer: over[1], Index: k.Index})
 		}
 	}
-	for _, l := range slices.Sorted(maps.Keys(need.cut)) {
+	for _, l := range slices.Sorted(maps.Keys(need.truncated)) {
 		err := t.inventory.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, func(page []wire.ChunkKey) error {
 			keys = append(keys, page...)
 			return nil
@@ -124,7 +124,7 @@ func (c *resync) checkRewritten(keys []wire.ChunkKey) error {
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return c.done[k] })
 	for batch := range slices.Chunk(keys, digestsPerStep) {
 		var differing []wire.ChunkKey
-		err := c.holding(batch, true, func() error {
+		err := c.withChunks(batch, true, func() error {
 			return c.eachDiffering(batch, func(k wire.ChunkKey, _ bool) { differing = append(differing, k) })
 		})
 		if err != nil {
@@ -132,7 +132,7 @@ func (c *resync) checkRewritten(keys []wire.ChunkKey) error {
 		}
 		for _, k := range differing {
 			c.copier.copied = 0
-			if err := c.copier.chunk(k, &lacks{behind: lack{whole: true}}, nil); err != nil {
+			if err := c.copier.copyChunk(k, &lacks{behind: lack{whole: true}}, nil); err != nil {
 				return err
 			}
 		}

@@ -10,8 +10,8 @@ import (
 // This file decides which chunks a resync copies and removes. It has the full comparison, and the
 // steps that this shares with the incremental resync (resync_changes.go).
 
-// chunks brings the member's chunks up to date.
-func (c *resync) chunks(rep *wire.CatchupReply) (err error) {
+// updateChunks brings the member's chunks up to date.
+func (c *resync) updateChunks(rep *wire.CatchupReply) (err error) {
 	t, need := c.t, newNeeds(rep)
 	need.ranges = c.unsettled(rep.Ranges)
 	if err := c.rescue(need); err != nil {
@@ -150,16 +150,16 @@ func (c *resync) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool
 			if added {
 				continue
 			}
-			if err := c.copier.chunk(k, &n, need.ranges[k]); err != nil {
+			if err := c.copier.copyChunk(k, &n, need.ranges[k]); err != nil {
 				return err
 			}
 		}
-		c.passed(k)
+		c.markDone(k)
 	}
 	if err := b.send(); err != nil || len(keys) == 0 {
 		return err
 	}
-	c.passed(keys[len(keys)-1])
+	c.markDone(keys[len(keys)-1])
 	return nil
 }
 
@@ -172,8 +172,8 @@ func (c *resync) unchanged(k chunkstore.Key, need *lacks) bool {
 	return known && need.nothing(epoch) && !c.t.d.store.IsSuspect(k)
 }
 
-// passed notes that the member needs nothing more of a chunk.
-func (c *resync) passed(k wire.ChunkKey) {
+// markDone notes that the member needs nothing more of a chunk.
+func (c *resync) markDone(k wire.ChunkKey) {
 	if c.copier.from, c.copier.copied = keyAfter(k), 0; !c.full {
 		c.done[k] = true
 	}
@@ -187,8 +187,8 @@ func (c *resync) rescue(need *needs) error {
 		return nil
 	}
 	skip := func(k chunkstore.Key) (bool, error) {
-		_, cut := need.cut[k.Layer]
-		return cut, nil
+		_, truncated := need.truncated[k.Layer]
+		return truncated, nil
 	}
 	return chunkRescue{c.t, c.repairer(), c.member, skip}.run(c.ctx)
 }

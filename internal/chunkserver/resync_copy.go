@@ -38,14 +38,13 @@ type chunkCopier struct {
 	damage     damageWait
 }
 
-// chunk copies what the member lacks of one chunk, and what it had in flight
-// itself.
-func (c *chunkCopier) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
+// copyChunk copies the regions that the member lacks, and the extra ranges that it had in flight.
+func (c *chunkCopier) copyChunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
 	k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
 	info, ok, err := c.t.d.store.Info(k)
 	if err == nil && !ok {
-		if ok, err = c.unborn(k); ok { // made since
-			return c.chunk(ck, &lacks{behind: lack{whole: true}}, extra)
+		if ok, err = c.copyHeaderless(k); ok { // made since
+			return c.copyChunk(ck, &lacks{behind: lack{whole: true}}, extra)
 		}
 	}
 	if err != nil || !ok {
@@ -63,7 +62,7 @@ func (c *chunkCopier) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Re
 			return err
 		}
 		if !c.t.d.store.Has(k) { // it had been removed
-			return c.chunk(ck, need, extra)
+			return c.copyChunk(ck, need, extra)
 		}
 	}
 	if !info.Damaged && need.nothing(info.ChangedEpoch) && len(extra) == 0 {
@@ -83,7 +82,7 @@ func (c *chunkCopier) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Re
 	if err := c.restamp(k, need, used); err != nil {
 		return err
 	}
-	for i, r := range merge(regions, extra) {
+	for i, r := range appendAligned(regions, extra) {
 		if i < len(regions) && r.Off < c.copied {
 			done := min(c.copied-r.Off, r.Len)
 			r.Off, r.Len = r.Off+done, r.Len-done
@@ -91,7 +90,7 @@ func (c *chunkCopier) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Re
 		refused, err := c.copyRegion(k, r, used, i < len(regions))
 		if refused && !need.repeated { // its header was damaged
 			c.copied = 0
-			return c.chunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
+			return c.copyChunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
 		}
 		if err != nil {
 			return err
@@ -160,10 +159,9 @@ func (c *chunkCopier) sendUnreadable(k chunkstore.Key) error {
 	return err
 }
 
-// unborn empties a chunk on the member of which there is a file here and no more: its
-// first write was lost with the power, and may have reached the disk there. Made says
-// that the chunk has been written since, and is to be copied.
-func (c *chunkCopier) unborn(k chunkstore.Key) (made bool, err error) {
+// copyHeaderless empties the member's chunk if the local file has no header. A power loss has undone the
+// first write here, but the member may have kept it. made says that the chunk was written since, and must be copied.
+func (c *chunkCopier) copyHeaderless(k chunkstore.Key) (made bool, err error) {
 	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, true)
 	if err := c.t.lock(c.ctx, c.epoch, s); err != nil {
 		return false, err
@@ -200,11 +198,9 @@ func (c *chunkCopier) regions(k chunkstore.Key, need *lacks) (out []chunkstore.R
 	return out, nil
 }
 
-// lacking returns the regions of a lack. If everything here is newer than what
-// the member has, the chunk was perhaps made since, and the member's is an
-// older one: then all of it is copied, absent blocks too. It is not emptied
-// first: a resync that is cut short must leave what no other member would
-// send again.
+// lacking returns the regions of a lack. If all local regions are newer than the member's, the chunk may
+// have been recreated. It is then copied completely, including absent blocks. The member does not empty
+// it first, because an interrupted resync must leave the data that another primary would not resend.
 func (c *chunkCopier) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
 	t := c.t
 	all, err := t.d.store.ChangedRegions(k, 0)
@@ -352,7 +348,7 @@ func (c *chunkCopier) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Regio
 		return err
 	}
 	// Any in-sync replica may have to finish the resync, so each gets the label, by a copy. This replica is the last.
-	return c.holding([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
+	return c.withChunks([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
 		return c.t.guarded(c.epoch, func() error {
 			if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
 				return err

@@ -47,8 +47,8 @@ func (c *resyncLink) checkProgress(done, asked int) error {
 
 func (c *resyncLink) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
 
-// holding calls f while no chunk of keys can be written, or, unless shared, read.
-func (c *resyncLink) holding(keys []wire.ChunkKey, shared bool, f func() error) error {
+// withChunks calls f while no chunk of keys can be written, or, unless shared, read.
+func (c *resyncLink) withChunks(keys []wire.ChunkKey, shared bool, f func() error) error {
 	spans := make([]*replication.Span, len(keys))
 	for i, k := range keys {
 		spans[i] = span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, shared)

@@ -30,7 +30,7 @@ type needs struct {
 	whole map[wire.ChunkKey]bool
 	// differs are chunks that may also lack changes of the epoch since itself.
 	differs     map[wire.ChunkKey]bool
-	cut         map[ashlar.LayerID]bool // and whether the cut came after the mark
+	truncated   map[ashlar.LayerID]bool // and whether the truncation came after the resume point
 	resumePoint wire.CatchupMark
 	// ranges are those that the member had in flight, and that may differ.
 	ranges map[wire.ChunkKey][]chunkstore.Region
@@ -39,15 +39,15 @@ type needs struct {
 }
 
 func newNeeds(rep *wire.CatchupReply) *needs {
-	n := &needs{since: rep.Since, resumePoint: rep.Mark, whole: map[wire.ChunkKey]bool{}, differs: map[wire.ChunkKey]bool{}, cut: map[ashlar.LayerID]bool{}}
+	n := &needs{since: rep.Since, resumePoint: rep.Mark, whole: map[wire.ChunkKey]bool{}, differs: map[wire.ChunkKey]bool{}, truncated: map[ashlar.LayerID]bool{}}
 	for _, k := range rep.Whole {
 		n.whole[k] = true
 	}
 	for _, l := range rep.Layers {
-		n.cut[l] = true
+		n.truncated[l] = true
 	}
 	for _, l := range rep.Known {
-		n.cut[l] = false
+		n.truncated[l] = false
 	}
 	return n
 }
@@ -58,8 +58,8 @@ func (n *needs) latest() ashlar.Epoch { return max(n.since, max(n.resumePoint.Ep
 // of says what the member lacks of a chunk, beside ranges that it had in
 // flight. See resumePoint for why that is all.
 func (n *needs) of(k wire.ChunkKey) (out lacks) {
-	missed, cut := n.cut[k.Layer]
-	out.behind = lack{n.since, n.whole[k] || cut}
+	missed, truncated := n.truncated[k.Layer]
+	out.behind = lack{n.since, n.whole[k] || truncated}
 	if n.differs[k] {
 		out.behind.since--
 	}
@@ -115,8 +115,8 @@ func flagged(flags []bool) (rs []chunkstore.Region) {
 	return rs
 }
 
-// merge adds ranges, widened to whole blocks, to regions in order.
-func merge(regions, extra []chunkstore.Region) []chunkstore.Region {
+// appendAligned appends ranges, widened to whole blocks, to a copy of regions.
+func appendAligned(regions, extra []chunkstore.Region) []chunkstore.Region {
 	const b = ashlar.BlockSize
 	out := append([]chunkstore.Region(nil), regions...)
 	for _, r := range extra {

@@ -21,7 +21,7 @@ func newResyncQueue(l *incarnation) *resyncQueue {
 	return &resyncQueue{l: l, running: map[*resync]struct{}{}, wake: make(chan struct{}, 1)}
 }
 
-// add puts a resync in line.
+// add queues a resync.
 func (q *resyncQueue) add(t *replica, a *replication.Action) {
 	c := newResync(t, a)
 	totals, _ := t.d.store.Totals(t.group)

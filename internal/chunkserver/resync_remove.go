@@ -39,7 +39,7 @@ func (c *chunkRemover) removeExtra() error {
 	for err == nil && len(c.extra) > 0 {
 		from := c.copier.from
 		c.copier.copied = 0
-		if err = c.copier.chunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil); err == nil {
+		if err = c.copier.copyChunk(c.extra[0], &lacks{behind: lack{whole: true}}, nil); err == nil {
 			c.extra = c.extra[1:]
 		}
 		c.copier.from, c.copier.copied = from, 0
@@ -96,7 +96,7 @@ func (c *chunkRemover) finish() error {
 // remove has the member remove some of the first chunks, and returns how many. It stops at a
 // chunk that a client has created again meanwhile.
 func (c *chunkRemover) remove(keys []wire.ChunkKey) (n int, err error) {
-	err = c.holding(keys, false, func() error {
+	err = c.withChunks(keys, false, func() error {
 		if n = slices.IndexFunc(keys, c.has); n == 0 {
 			return nil
 		} else if n > 0 {

@@ -10,10 +10,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// completed sends again what was written in this epoch to layers over others.
-// While the member lacked those it could not complete a block that was written in
-// part. Now it has them: what is written from now on is right there.
-func (c *resync) completed() error {
+// resendStacked resends this epoch's changes to stacked layers. While the member lacked the lower layers,
+// it could not complete partly written blocks. Later writes are correct there.
+func (c *resync) resendStacked() error {
 	t := c.t
 	if t.d.store.LayerDigest(t.group, allLayers).Layers == 0 {
 		return nil

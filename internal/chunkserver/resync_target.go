@@ -41,7 +41,7 @@ func (x *resyncTarget) catchup(ctx context.Context, m *wire.Catchup, rep *wire.C
 		if err := t.d.store.SetStacks(m.Group, m.Stacks); err != nil {
 			return err
 		}
-		rep.Layers, rep.Known, rep.Mark = x.lacks(m.Gens)
+		rep.Layers, rep.Known, rep.Mark = x.missedTruncations(m.Gens)
 		if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
 			return err
 		}
@@ -88,15 +88,14 @@ func (x *resyncTarget) finish(e ashlar.Epoch) error {
 	}
 	t.powerLoss.recovery.Store(0)
 	t.d.store.ConfirmInventory(t.group)
-	x.reached(e, lastChunk, 0)
+	x.advanceResumePoint(e, lastChunk, 0)
 	t.mu.Lock()
 	t.recovered = true
 	t.mu.Unlock()
 	return nil
 }
 
-// beginPass refuses earlier attempts from now on and returns when nothing of
-// them is being done.
+// beginPass refuses earlier attempts from now on, and waits for their changes to end.
 func (x *resyncTarget) beginPass(ctx context.Context, e ashlar.Epoch, pass uint64) error {
 	x.t.mu.Lock()
 	if x.passEpoch == e && pass < x.pass {
@@ -143,11 +142,10 @@ func (x *resyncTarget) inPass(e ashlar.Epoch, pass uint64, f func() error) error
 	})
 }
 
-// lacks returns the objects whose generation is lower here: their cuts were
-// missed, so that all that is left of them is to be copied. The generations
-// are recorded when that is done. Known are those that had that generation
-// when the mark was set.
-func (x *resyncTarget) lacks(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m wire.CatchupMark) {
+// missedTruncations returns the layers whose generation is lower here. They must be copied completely,
+// and finish then records their generations. known are the layers that already had the higher generation
+// when the resume point was set.
+func (x *resyncTarget) missedTruncations(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m wire.CatchupMark) {
 	x.t.mu.Lock()
 	defer x.t.mu.Unlock()
 	for _, o := range gens {
@@ -210,7 +208,7 @@ func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 	if m.Pass != 0 {
 		err := x.announceChange(m.Epoch)
 		if err == nil && !m.Replace && m.ChunkSize != 0 {
-			err = x.wantsAll(x.t.key(at), m)
+			err = x.checkHeader(x.t.key(at), m)
 		}
 		if err != nil {
 			return err
@@ -218,15 +216,15 @@ func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 	}
 	err := x.t.withRepair(x.t.localJob(m.Epoch), m.Epoch, store)
 	if err == nil && m.Pass != 0 {
-		x.reached(m.Epoch, at, m.Done)
+		x.advanceResumePoint(m.Epoch, at, m.Done)
 		x.received(len(m.Data))
 	}
 	return err
 }
 
-// wantsAll refuses, once, a part of a chunk whose header is damaged here: the
+// checkHeader refuses, once, a part of a chunk whose header is damaged here: the
 // resync then copies all of it, also what did not change.
-func (x *resyncTarget) wantsAll(k chunkstore.Key, m *wire.Copy) error {
+func (x *resyncTarget) checkHeader(k chunkstore.Key, m *wire.Copy) error {
 	info, ok, err := x.t.d.store.Info(k)
 	if err != nil || !ok || !info.Damaged {
 		return err
@@ -234,11 +232,11 @@ func (x *resyncTarget) wantsAll(k chunkstore.Key, m *wire.Copy) error {
 	if err := x.t.d.store.RestoreHeader(k, m.ChunkSize, m.Origin, m.Epoch); err != nil {
 		return err
 	}
-	x.unreached(wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+	x.rewindResumePoint(wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 	return ashlar.E("copy", ashlar.Corrupt, k.String(), errors.New("the chunk header on this replica was damaged, so the whole chunk must be copied"))
 }
 
-// received has what a resync brings be synced while more of it comes.
+// received counts a copy, and starts a background sync when one is due.
 func (x *resyncTarget) received(n int) {
 	x.copies.Add(1)
 	x.t.mu.Lock()
@@ -298,9 +296,9 @@ func (x *resyncTarget) announceChange(e ashlar.Epoch) error {
 	return x.t.announce(x.t.localJob(e), e)
 }
 
-// reached moves the mark on. While a pass is at what an earlier epoch's had
-// done already, sending only what changed since, the mark stays.
-func (x *resyncTarget) reached(e ashlar.Epoch, at wire.ChunkKey, off uint32) {
+// advanceResumePoint moves the resume point forwards. The point stays while an attempt updates chunks
+// that an earlier epoch has copied.
+func (x *resyncTarget) advanceResumePoint(e ashlar.Epoch, at wire.ChunkKey, off uint32) {
 	x.t.mu.Lock()
 	defer x.t.mu.Unlock()
 	m := &x.resumePoint
@@ -311,8 +309,8 @@ func (x *resyncTarget) reached(e ashlar.Epoch, at wire.ChunkKey, off uint32) {
 	m.gens = x.lacking
 }
 
-// unreached moves the mark back: a chunk is to be copied whole.
-func (x *resyncTarget) unreached(at wire.ChunkKey) {
+// rewindResumePoint moves the resume point back to the start of a chunk.
+func (x *resyncTarget) rewindResumePoint(at wire.ChunkKey) {
 	x.t.mu.Lock()
 	defer x.t.mu.Unlock()
 	if m := &x.resumePoint; m.Epoch != 0 && !keyLess(m.At, at) {

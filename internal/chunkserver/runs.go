@@ -29,8 +29,8 @@ func (s *Server) handleRuns(ctx context.Context, r *rpc.Request) (wire.Message, 
 	return t.runs(ctx, m)
 }
 
-// runs looks under shared spans, as a read does (I-5), up to the next chunk that there is:
-// a merge would take chunks from a layer that is looked at last to one that was first.
+// runs finds the data ranges of a chunk under shared locks (I-5). It holds them until it has found the
+// next chunk, because a merge could move chunks into a layer that was already searched.
 func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, error) {
 	spans := []*replication.Span{span(m.Layer, m.Chunk, m.Off, m.Len, true)}
 	if m.Than != 0 {
@@ -53,7 +53,7 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 	} else {
 		regions, err = t.d.store.Runs(k, m.Off, m.Len)
 	}
-	if damage(err) != nil { // it is repaired when it is read; zeros it is not
+	if damage(err) != nil { // a damaged range is not a hole, and a read repairs it
 		regions, err = []chunkstore.Region{{Off: m.Off, Len: m.Len}}, nil
 	}
 	if err != nil {
@@ -75,7 +75,7 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 			rep.Next = next
 		}
 	}
-	return rep, t.tells(&m.Address)
+	return rep, t.checkReadReply(&m.Address)
 }
 
 // nextWithRuns returns the first chunk after the requested one that may have runs.

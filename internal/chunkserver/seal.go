@@ -24,8 +24,8 @@ func (s *Server) handleSealGroups(ctx context.Context, r *rpc.Request) (wire.Mes
 		return nil, err
 	}
 	defer l.leave()
-	if !s.heardTerm(m.Term) {
-		return nil, deposed(m.Term)
+	if !s.observeTerm(m.Term) {
+		return nil, staleTermError(m.Term)
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitWait)
 	defer cancel()

@@ -134,17 +134,17 @@ type Config struct {
 type Server struct {
 	catalogs *pebbleenv.Engine
 
-	cfg     Config
-	clk     clock.Clock
-	log     *slog.Logger
-	id      *identity
-	known   *known
-	openMu  sync.Mutex // guards disk.opened, disk.broken, and disks once it runs
-	disks   []*disk
-	joins   chan struct{} // a disk has opened that no incarnation has yet
-	refused sync.Map      // wire.RefusedDisk by UUID
-	changes chan func()   // for changeLoop
-	claimed string        // the directory in which a disk is being added; guarded by openMu
+	cfg      Config
+	clk      clock.Clock
+	log      *slog.Logger
+	id       *identity
+	diskList *diskList
+	openMu   sync.Mutex // guards disk.opened, disk.broken, and disks once it runs
+	disks    []*disk
+	joins    chan struct{} // a disk has opened that no incarnation has yet
+	refused  sync.Map      // wire.RefusedDisk by UUID
+	changes  chan func()   // for changeLoop
+	claimed  string        // the directory in which a disk is being added; guarded by openMu
 	// failedDisks has the failed disks that this process has closed. openMu guards it.
 	failedDisks map[wire.UUID]bool
 	budget      *budget
@@ -153,8 +153,8 @@ type Server struct {
 	tasks       sync.WaitGroup
 	// keepers watch disks, and open those that are left out. They may have to wait for
 	// a disk that stalls.
-	keepers sync.WaitGroup
-	room    atomic.Pointer[vfs.Usage] // where the data directory is, nil until it is known
+	keepers      sync.WaitGroup
+	dataDirUsage atomic.Pointer[vfs.Usage] // nil until it is known
 
 	// incarnation is the one that serves, nil while there is none.
 	incarnation atomic.Pointer[incarnation]
@@ -166,7 +166,7 @@ type Server struct {
 	// term is the latest of a leader that this process has heard of.
 	term       atomic.Uint64
 	synced     atomic.Uint64 // bytes sent to syncing members
-	beside     besideHost
+	localReads localReadHost
 	restacking sync.Mutex // serializes wire.RestoreStacks
 
 	scrub  scrub.Manual
@@ -204,14 +204,14 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	known, err := openKnown(c.FS, c.DataDir, c.Disks)
+	list, err := openDiskList(c.FS, c.DataDir, c.Disks)
 	if err != nil {
 		return nil, errors.Join(err, id.lock.Close())
 	}
-	if known.damage != nil {
-		c.Logger.Warn("the node's list of disks is damaged and will be rewritten when all disks are open", "err", known.damage)
+	if list.damage != nil {
+		c.Logger.Warn("the node's list of disks is damaged and will be rewritten when all disks are open", "err", list.damage)
 	}
-	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, known: known, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
+	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, diskList: list, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
 	s.changes, s.failedDisks = make(chan func()), map[wire.UUID]bool{}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.catalogs = pebbleenv.NewEngine(catalogCache)
@@ -219,9 +219,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		s.cancel()
 		return nil, errors.Join(err, s.closeDisks(ctx), id.lock.Close())
 	}
-	s.handlers()
+	s.registerHandlers()
 	s.allowKeys()
-	s.keepers.Go(s.roomLoop)
+	s.keepers.Go(s.dataDirLoop)
 	s.keepers.Go(s.changeLoop)
 	s.openSuccessors()
 	s.tasks.Go(s.run)
@@ -236,11 +236,11 @@ func (s *Server) Stop(ctx context.Context) error {
 	if !within(ctx, &s.tasks) {
 		return ashlar.E("stop chunkserver", ashlar.Timeout, s.cfg.Name, ctx.Err())
 	}
-	s.beside.close()
+	s.localReads.close()
 	return errors.Join(s.closeDisks(ctx), s.id.lock.Close())
 }
 
-// within waits for a group of goroutines until ctx ends, and tells whether they did.
+// within waits for a group of goroutines until ctx ends, and reports whether they did.
 func within(ctx context.Context, g *sync.WaitGroup) bool {
 	done := make(chan struct{})
 	go func() {

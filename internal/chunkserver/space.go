@@ -17,8 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// fullFor is how long a group refuses writes after a member had no room, before that is
-// asked again.
+// fullFor is how long a group refuses writes before it asks a full member again.
 const fullFor = 2 * time.Second
 
 // spaceGate refuses writes for which a replica has no space. It runs before a write is ordered, because
@@ -30,7 +29,7 @@ type spaceGate struct {
 	until   clock.Time // until when a replica counts as full, or 0; t.mu guards it
 }
 
-// room refuses a write that has no room, unless some was set aside for it.
+// check refuses a write that does not fit, unless it has a space reservation.
 func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
 	t := g.t
 	switch {
@@ -46,13 +45,13 @@ func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
 	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk that stores one of the replicas is full or out of inodes"))
 }
 
-// holds tells whether the blocks that a write changes have room already.
+// isAllocated reports whether a write changes only allocated blocks.
 func (g *spaceGate) isAllocated(w *wire.Write) bool {
 	held, err := g.t.d.store.Holds(chunkstore.Key{Group: g.t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len)
 	return err == nil && held
 }
 
-// full tells whether a member was found full, and has no room still.
+// isFull reports whether a replica was found full, and still is.
 func (g *spaceGate) isFull(ctx context.Context) bool {
 	t, now := g.t, g.t.l.s.clk.Now()
 	until := g.fullUntil()
@@ -89,7 +88,7 @@ func (g *spaceGate) setFullUntil(at clock.Time) {
 
 func (g *spaceGate) setFull() { g.setFullUntil(g.t.l.s.clk.Now().Add(fullFor)) }
 
-// handleMemberRoom tells a primary whether a member's disk has room for new data.
+// handleMemberRoom fails unless a member's disk has space for new data.
 func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	l, err := s.current()
 	if err != nil {
@@ -109,9 +108,8 @@ func (s *Server) handleMemberRoom(_ context.Context, r *rpc.Request) (wire.Messa
 	return nil, nil
 }
 
-// awaitRoom applies a write that was ordered before the disk was found full, as
-// soon as there is room, while no other member is in-sync. If one is, the
-// failure is for the masters to hear: the other is primary then.
+// retryWrite repeats an ordered write until the last in-sync replica has space for it. If another
+// member is in sync, it returns the error, and the masters make that member the primary.
 func (g *spaceGate) retryWrite(a *replication.Action, err error) error {
 	t, ctx := g.t, g.t.job(a.Disk, a.Epoch)
 	for parked := false; errors.Is(err, ashlar.NoSpace) && ctx.Err() == nil && len(t.peers(a.Epoch)) == 0; parked = true {
@@ -127,10 +125,10 @@ func (g *spaceGate) retryWrite(a *replication.Action, err error) error {
 	return err
 }
 
-// reportReserve tells each leader once how much every disk keeps for what clients have
-// closed and not written. One that does not know the message lets them have nothing so.
+// reportReserve reports to each leader once how much space every disk keeps for reservations. A leader
+// that does not know the message grants no reservations.
 func (l *incarnation) reportReserve(ctx context.Context, term uint64) {
-	if term == l.reserveTold {
+	if term == l.reserveTerm {
 		return
 	}
 	m := &wire.ReportReserve{Session: l.session, Bytes: math.MaxUint64}
@@ -138,7 +136,7 @@ func (l *incarnation) reportReserve(ctx context.Context, term uint64) {
 		m.Bytes = min(m.Bytes, d.store.Kept())
 	}
 	if err := l.s.cfg.Leader.Call(ctx, m, nil); err == nil || errors.Is(err, ashlar.Unsupported) {
-		l.reserveTold = term
+		l.reserveTerm = term
 	}
 }
 

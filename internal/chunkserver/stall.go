@@ -40,10 +40,9 @@ const (
 	stallRest = 10 * time.Minute
 )
 
-// watch has a disk open and notices that it stalls. Then the disk is cut off and
-// given up as one that failed: the masters are told, and take its replicas out of the
-// epochs. What is under way in the kernel may still land; but nothing follows it, so
-// that when it is over the disk is as a killed process leaves it, and is opened anew.
+// watch holds an open disk, and detects that it stalls. The disk is then isolated and reported as failed,
+// and the masters remove its replicas from their groups. Pending operations may still complete, but no
+// new one follows. Afterwards the disk is in the state that a killed process leaves, and is reopened.
 //
 // mu is a leaf.
 type watch struct {
@@ -89,7 +88,7 @@ func (w *watch) isOpen() bool {
 	return w.store != nil
 }
 
-// gaveUp tells whether the disk stalled.
+// gaveUp reports whether the disk stalled.
 func (w *watch) gaveUp() bool {
 	select {
 	case <-w.stalled:
@@ -155,7 +154,7 @@ type silence struct {
 	periods int
 }
 
-// tooLong tells whether a disk stalls on which an operation has been under way for
+// tooLong reports whether a disk stalls on which an operation has been under way for
 // age periods.
 func (s *silence) tooLong(age int, finished func() uint64) bool {
 	if age == 0 {
@@ -189,8 +188,8 @@ func (w *watch) giveUp(cause error) bool {
 	return store != nil
 }
 
-// answers has a disk that stalled be opened anew: all that was under way on it is
-// over. One that lost a sync in it has failed (I-8).
+// answers has a stalled disk reopened after its pending operations have ended. If a sync among them
+// has failed, the disk has failed (I-8).
 func (w *watch) answers() {
 	d, s := w.d, w.d.s
 	if err := w.fs.SyncError(); err != nil {

@@ -62,7 +62,7 @@ func (s layerSync) run(ctx context.Context) error {
 		}
 		// A member that misses only a sync stays up to date. It syncs before it takes over.
 		if err = s.attempt(e, members); err == nil {
-			return t.answerable()
+			return t.checkWriteReply()
 		}
 		if t.d.failed() != nil {
 			return ashlar.E("sync", ashlar.NotReady, fmt.Sprintf("pg %d", t.group), err)

@@ -63,7 +63,7 @@ func TestAWaitingResumeDoesNotRevokeAConsentToTheNextLeader(t *testing.T) {
 		for n.cs.term.Load() != 6 { // synctest.Wait would wait for the mutex
 			runtime.Gosched()
 		}
-		n.cs.heardTerm(7)
+		n.cs.observeTerm(7)
 		err := r.sm.Yield(e)
 		r.mu.Unlock()
 		if resumed := <-done; err != nil || resumed != nil {
@@ -99,7 +99,7 @@ func TestAWaitingYieldDoesNotStopAPrimaryUnderTheNextLeader(t *testing.T) {
 		for n.cs.term.Load() != 6 { // synctest.Wait would wait for the mutex
 			runtime.Gosched()
 		}
-		n.cs.heardTerm(7)
+		n.cs.observeTerm(7)
 		r.mu.Unlock()
 		wantKind(t, <-done, ashlar.Stale)
 		c.mustRead(1, 5, 0, 0, want)

@@ -68,7 +68,7 @@ func (t *replica) reportChange(e ashlar.Epoch) {
 		case err == nil:
 			t.d.diverged.Store(true)
 			t.step(nil, func(g *replication.Group) { g.Announced(e) })
-			t.changed()
+			t.notify()
 			return
 		case errors.Is(err, ashlar.Unsupported):
 			// The promise cannot be kept with this leader. A new registration raises the

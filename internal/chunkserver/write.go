@@ -29,7 +29,7 @@ func (s *Server) handleWrite(ctx context.Context, r *rpc.Request) (wire.Message,
 	defer l.leave()
 	served := l.serveClient(w.Group)
 	err = l.write(ctx, r, w, served)
-	if err != rpc.ErrLater { //nolint:errorlint // it is this very one
+	if err != rpc.ErrLater { //nolint:errorlint // it is never wrapped
 		served()
 	}
 	return nil, err
@@ -48,13 +48,13 @@ func (l *incarnation) write(ctx context.Context, r *rpc.Request, w *wire.Write, 
 	if err := t.permits.request(ctx, w); err != nil {
 		return err
 	}
-	if _, limited := ctx.Deadline(); !limited && t.plain(w) {
+	if _, limited := ctx.Deadline(); !limited && t.canStartAsync(w) {
 		return newClientWrite(t, w).runAsync(ctx, r, served)
 	}
 	return t.write(ctx, w)
 }
 
-// checkWrite refuses what no member could store, before it is ordered.
+// checkWrite refuses an invalid write before it is ordered.
 func checkWrite(w *wire.Write) error {
 	subject := func() string { return fmt.Sprintf("pg %d layer %x chunk %d", w.Group, uint64(w.Layer), w.Chunk) }
 	zero := w.Flags&wire.WriteZero != 0
@@ -152,7 +152,7 @@ func (c *clientWrite) finish(err error) {
 // wait for, begun is false and err is the result.
 func (c *clientWrite) order(ctx context.Context) (mine []replication.Action, begun bool, err error) {
 	t, op, w := c.t, c.op, c.op.Write
-	if err := t.enough(); err != nil {
+	if err := t.checkWriteMin(); err != nil {
 		return nil, false, err
 	}
 	if err := c.verifyEdges(ctx); err != nil {
@@ -168,7 +168,7 @@ func (c *clientWrite) order(ctx context.Context) (mine []replication.Action, beg
 		if w.Flags&wire.WriteSync != 0 { // a takeover may have rewritten it without a sync
 			return nil, false, layerSync{t: t, address: &w.Address}.run(ctx)
 		}
-		return nil, false, t.answerable()
+		return nil, false, t.checkWriteReply()
 	case replication.Joined:
 		return nil, false, writeOf(other).join(ctx)
 	}
@@ -180,7 +180,7 @@ func (c *clientWrite) result() error {
 	if c.err != nil {
 		return c.err
 	}
-	return c.t.answerable()
+	return c.t.checkWriteReply()
 }
 
 // verifyEdges verifies and repairs the blocks that the write changes in part. If such a block has no
@@ -256,7 +256,7 @@ func (c *clientWrite) apply(a *replication.Action) {
 	t, w := c.t, c.op.Write
 	repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
 	err := t.store(w, a.Epoch, chunkstore.Fresh)
-	if errors.Is(err, ashlar.NoSpace) { // others may have it already
+	if errors.Is(err, ashlar.NoSpace) { // other members may have applied it
 		t.space.setFull()
 		err = t.space.retryWrite(a, t.store(w, a.Epoch, chunkstore.Ordered))
 	}

@@ -11,22 +11,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Waking a goroutine mostly wakes a thread, which takes longer than a small write. So of
-// one that nothing is in the way of the answers are taken by whoever reads the members'
-// connections, and who asked is answered by whoever finishes it.
+// Waking a goroutine usually wakes a thread, which takes longer than a small write. No goroutine therefore
+// waits for such a write. The readers of the members' connections handle the acknowledgements, and the
+// goroutine that finishes the write replies to the client.
 
-// soonMax is how long a member may take for a small write before it is asked again, and then
-// waited for as for any other.
-const soonMax = memberTimeout / 4
+// asyncTimeout is how long a member may take for a small write. The write is then resent synchronously.
+const asyncTimeout = memberTimeout / 4
 
-// small tells whether a write mostly takes no longer than waking a thread.
-func small(w *wire.Write) bool {
+// isSmallWrite reports whether a write usually takes less time than waking a thread.
+func isSmallWrite(w *wire.Write) bool {
 	return len(w.Data) <= rpc.StartMax && w.Flags&(wire.WriteSync|wire.WriteZero) == 0
 }
 
-// plain tells whether a write is small, has room and can be put in line without looking at a disk or
-// asking a member.
-func (t *replica) plain(w *wire.Write) bool {
+// canStartAsync reports whether a write is small, fits, and can be queued without a disk read or a
+// request to a member.
+func (t *replica) canStartAsync(w *wire.Write) bool {
 	return len(w.Data) <= rpc.StartMax && w.Off%ashlar.BlockSize == 0 && w.Len%ashlar.BlockSize == 0 &&
 		w.Flags&wire.WriteRetry == 0 && t.space.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len))
 }
@@ -37,7 +36,7 @@ func (c *clientWrite) runAsync(ctx context.Context, r *rpc.Request, served func(
 	l := c.t.l
 	l.tasks.Add(1) // safe, because the caller is counted too
 	answer := func() {
-		err := again(c.result())
+		err := retryIfCanceled(c.result())
 		served()
 		r.Answer(nil, err)
 		l.leave()
@@ -72,8 +71,8 @@ func (c *clientWrite) runAsync(ctx context.Context, r *rpc.Request, served func(
 	return rpc.ErrLater
 }
 
-// errHeldUp is told of a write that was begun: who sends it again waits for that one.
-var errHeldUp = ashlar.E("write", ashlar.Timeout, "", errors.New("a replica has not acknowledged the write yet"))
+// errWritePending is the result of a write that is still in flight. A retry joins that write.
+var errWritePending = ashlar.E("write", ashlar.Timeout, "", errors.New("a replica has not acknowledged the write yet"))
 
 // cloneWrite copies a write, with its payload in a pooled buffer.
 func cloneWrite(w *wire.Write) *wire.Write {
@@ -94,7 +93,7 @@ func (c *clientWrite) runInProcess() error {
 	c.sendAsync(mine)
 	go c.applyOwn(mine)
 	late := make(chan struct{})
-	defer t.l.s.clk.AfterFunc(soonMax, func() { close(late) })()
+	defer t.l.s.clk.AfterFunc(asyncTimeout, func() { close(late) })()
 	select {
 	case <-c.done:
 		if c.refCount.Load() == 0 {
@@ -102,7 +101,7 @@ func (c *clientWrite) runInProcess() error {
 		}
 		return c.result()
 	case <-late:
-		return errHeldUp
+		return errWritePending
 	}
 }
 
@@ -110,13 +109,13 @@ func (c *clientWrite) runInProcess() error {
 func (c *clientWrite) sendAsync(mine []replication.Action) {
 	for i := range mine {
 		if a := &mine[i]; a.Kind == replication.ActSend {
-			(&started{delivery: newDelivery(c.t, a)}).start()
+			(&asyncDelivery{delivery: newDelivery(c.t, a)}).start()
 		}
 	}
 }
 
-// started is a delivery whose answer nobody waits for.
-type started struct {
+// asyncDelivery is a delivery whose reply is handled by a callback.
+type asyncDelivery struct {
 	*delivery
 
 	mu   sync.Mutex
@@ -124,9 +123,9 @@ type started struct {
 	stop func() bool
 }
 
-func (d *started) start() {
+func (d *asyncDelivery) start() {
 	s := d.t.l.s
-	d.mu.Lock() // until it is known what to stop
+	d.mu.Lock() // the callbacks need call and stop
 	defer d.mu.Unlock()
 	if d.ctx.Err() == nil {
 		d.call = s.cfg.RPC.Start(d.peer().addr(), &d.m, nil, d.done)
@@ -135,17 +134,17 @@ func (d *started) start() {
 		go d.finish()
 		return
 	}
-	d.stop = s.clk.AfterFunc(soonMax, d.late)
+	d.stop = s.clk.AfterFunc(asyncTimeout, d.late)
 }
 
-// done takes the answer.
-func (d *started) done(err error) {
+// done handles the reply.
+func (d *asyncDelivery) done(err error) {
 	d.mu.Lock()
 	stop := d.stop
 	d.mu.Unlock()
 	stop()
 	if err != nil {
-		go d.finish() // it asks again, and sees to what is wrong
+		go d.finish() // it retries, and handles the error
 		return
 	}
 	a := &d.a
@@ -154,8 +153,8 @@ func (d *started) done(err error) {
 	d.t.work.Done()
 }
 
-// late asks again.
-func (d *started) late() {
+// late resends the write after asyncTimeout.
+func (d *asyncDelivery) late() {
 	d.mu.Lock()
 	call := d.call
 	d.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// handleYield consents to a change that takes the primary's replica away: it
-// stops admitting, finishes what it admitted, and answers.
+// handleYield agrees to hand over the primary's role. The primary stops admitting requests, and replies
+// when the admitted ones have finished.
 func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Yield)
 	l, err := s.current()
@@ -19,8 +19,8 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 		return nil, err
 	}
 	defer l.leave()
-	if !s.heardTerm(m.Term) {
-		return nil, deposed(m.Term)
+	if !s.observeTerm(m.Term) {
+		return nil, staleTermError(m.Term)
 	}
 	t := l.primary(m.Group)
 	if t == nil {
@@ -28,21 +28,21 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 	}
 	if m.Resume {
 		t.step(nil, func(g *replication.Group) {
-			if s.heardTerm(m.Term) { // a later leader may have obtained a consent meanwhile (I-6)
+			if s.observeTerm(m.Term) { // a later leader may have obtained a consent meanwhile (I-6)
 				g.Resume(m.Epoch)
 			}
 		})
-		t.changed()
+		t.notify()
 		return nil, nil
 	}
-	// The span goes in line first: once yielded, none is taken any more.
+	// The span is queued in the same step, because lock fails after the yield.
 	span := &replication.Span{Scope: replication.ScopeGroup}
 	granted := make(chan struct{})
 	span.Owner = granted
 	ok := false
 	t.step(nil, func(g *replication.Group) {
-		if !s.heardTerm(m.Term) { // a later leader may have sent its Resume meanwhile
-			err = deposed(m.Term)
+		if !s.observeTerm(m.Term) { // a later leader may have sent its Resume meanwhile
+			err = staleTermError(m.Term)
 		} else if err = g.Yield(m.Epoch); err == nil {
 			t.yielded = s.clk.Now()
 			ok = g.Line(span)

@@ -117,7 +117,7 @@ func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
 	if err := vfs.MakeDir(fs, "node"); err != nil {
 		t.Fatal(err)
 	}
-	k, err := openKnown(fs, "node", nil)
+	k, err := openDiskList(fs, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,11 +125,11 @@ func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
 	d := place.Format(t)
 	defer d.Close()
 	for _, p := range []string{"/srv/a b", `/srv/"q"\n`, "/srv/z"} {
-		if err := k.note(p, d); err != nil {
+		if err := k.recordOpen(p, d); err != nil {
 			t.Fatal(err)
 		}
 	}
-	again, err := openKnown(fs, "node", nil)
+	again, err := openDiskList(fs, "node", nil)
 	if err != nil || !maps.Equal(again.disks, k.disks) || len(again.disks) != 3 {
 		t.Errorf("read %v (%v), wrote %v", again.disks, err, k.disks)
 	}
@@ -140,17 +140,17 @@ func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
 
 func TestALineThatIsNoDiskIsNamed(t *testing.T) {
 	for _, text := range []string{"# ok\nuuid", "\nuuid /srv/a", "# x\n uuid \"\"", "# x\n\"/srv\""} {
-		if _, err := parseKnown(text); err == nil || !strings.Contains(err.Error(), "line 2") {
+		if _, err := parseDiskList(text); err == nil || !strings.Contains(err.Error(), "line 2") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 }
 
 func FuzzKnownDisks(f *testing.F) {
-	f.Add(knownIntro + "5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a10 \"/srv/ashlar\"\n")
+	f.Add(diskListIntro + "5c1f0a9e-8d40-4f6e-9d7b-0c9d2b1f4a10 \"/srv/ashlar\"\n")
 	f.Add("a \"\\x00\"")
 	f.Fuzz(func(t *testing.T, text string) {
-		disks, err := parseKnown(text)
+		disks, err := parseDiskList(text)
 		for p, uuid := range disks {
 			if p == "" || uuid == "" {
 				t.Errorf("%q: %q (%v)", p, uuid, err)
@@ -193,7 +193,7 @@ func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
 			if err := n.cs.disks[0].failed(); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			if k, err := openKnown(n.fs, "node", nil); err != nil || k.damage != nil || len(k.disks) != 1 {
+			if k, err := openDiskList(n.fs, "node", nil); err != nil || k.damage != nil || len(k.disks) != 1 {
 				t.Errorf("%s: the list of disks is %+v, %v", name, k, err)
 			}
 		}

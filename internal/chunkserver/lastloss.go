@@ -30,7 +30,7 @@ func (s *Server) handleLastLoss(ctx context.Context, r *rpc.Request) (wire.Messa
 	if err != nil {
 		return nil, err
 	}
-	return &wire.LastLossReply{Epoch: ashlar.Epoch(t.d.store.Generation(t.group, lossLayer))}, t.still(m.Epoch)
+	return &wire.LastLossReply{Epoch: ashlar.Epoch(t.d.store.Generation(t.group, lossLayer))}, t.checkPrimary(m.Epoch)
 }
 
 // handleDescribeReplica tells the masters what a disk has of a group that lost its in-sync replicas.

@@ -37,16 +37,16 @@ const (
 	addedPrefix   = "added:"   // the disk is opened although it is not configured
 	removedPrefix = "removed:" // the disk is not opened although it may be configured
 
-	knownName  = "disks"
-	knownMax   = 1 << 20 // bytes
-	knownIntro = `# Directories in which a disk of this node was open, written by the node.
+	diskListName  = "disks"
+	diskListMax   = 1 << 20 // bytes
+	diskListIntro = `# Directories in which a disk of this node was open, written by the node.
 # An empty one counts as not mounted. To put a new disk there, run
 # "ashlar disk replace" or "ashlar disk add".
 `
 )
 
-// known is what that file says.
-type known struct {
+// diskList is the content of that file.
+type diskList struct {
 	fs         vfs.FS
 	name       string
 	configured map[string]bool // by path
@@ -59,8 +59,8 @@ type known struct {
 	awaited map[string]bool
 }
 
-func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
-	k := &known{fs: fsys, name: path.Join(dir, knownName), disks: map[string]string{}, configured: map[string]bool{}}
+func openDiskList(fsys vfs.FS, dir string, disks []DiskConfig) (*diskList, error) {
+	k := &diskList{fs: fsys, name: path.Join(dir, diskListName), disks: map[string]string{}, configured: map[string]bool{}}
 	for _, d := range disks {
 		k.configured[d.Path] = true
 	}
@@ -71,11 +71,11 @@ func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(io.NewSectionReader(f, 0, knownMax))
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, diskListMax))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	listed, err := parseKnown(string(b))
+	listed, err := parseDiskList(string(b))
 	if k.disks = listed; err == nil {
 		return k, nil
 	}
@@ -86,8 +86,8 @@ func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
 	return k, nil
 }
 
-// parseKnown returns the valid lines of the file, and an error for the first invalid one.
-func parseKnown(text string) (out map[string]string, invalid error) {
+// parseDiskList returns the valid lines of the file, and an error for the first invalid one.
+func parseDiskList(text string) (out map[string]string, invalid error) {
 	out = map[string]string{}
 	n := 0
 	for line := range strings.Lines(text) {
@@ -108,7 +108,7 @@ func parseKnown(text string) (out map[string]string, invalid error) {
 }
 
 // current applies the additions and removals to the configured disks.
-func (k *known) current(configured []DiskConfig) []DiskConfig {
+func (k *diskList) current(configured []DiskConfig) []DiskConfig {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	disks := slices.DeleteFunc(slices.Clone(configured), func(c DiskConfig) bool { return strings.HasPrefix(k.disks[c.Path], removedPrefix) })
@@ -130,7 +130,7 @@ func CurrentDisks(c *config.Serve) ([]config.Disk, error) {
 	for _, d := range c.Disks {
 		configured = append(configured, DiskConfig{Path: d.Path})
 	}
-	k, err := openKnown(vfs.ReadOnly, path.Join(c.Data, DataDirName), configured)
+	k, err := openDiskList(vfs.ReadOnly, path.Join(c.Data, DataDirName), configured)
 	if err != nil {
 		return c.Disks, err
 	}
@@ -150,14 +150,14 @@ func withoutPrefix(uuid string) string {
 }
 
 // isRemoved reports whether the disk that was last open in a directory was removed.
-func (k *known) isRemoved(dir string) bool {
+func (k *diskList) isRemoved(dir string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return strings.HasPrefix(k.disks[dir], removedPrefix)
 }
 
 // uuidAt returns the UUID of the disk that was last open in a directory.
-func (k *known) uuidAt(dir string) (uuid wire.UUID, ok bool) {
+func (k *diskList) uuidAt(dir string) (uuid wire.UUID, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	b, err := hex.DecodeString(strings.ReplaceAll(withoutPrefix(k.disks[dir]), "-", ""))
@@ -165,7 +165,7 @@ func (k *known) uuidAt(dir string) (uuid wire.UUID, ok bool) {
 }
 
 // writable fails if the file is damaged, and a disk in dir would therefore not be recorded.
-func (k *known) writable(dir string) error {
+func (k *diskList) writable(dir string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.awaited) == 1 && k.awaited[dir] || len(k.awaited) == 0 {
@@ -174,8 +174,8 @@ func (k *known) writable(dir string) error {
 	return k.damage
 }
 
-// note has the file say that a disk is open in a directory.
-func (k *known) note(dir string, d *chunkstore.Disk) error {
+// recordOpen records that a disk is open in a directory.
+func (k *diskList) recordOpen(dir string, d *chunkstore.Disk) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.configured[dir] {
@@ -185,21 +185,21 @@ func (k *known) note(dir string, d *chunkstore.Disk) error {
 }
 
 // retire records that the disk in a directory was removed.
-func (k *known) retire(dir string) error {
+func (k *diskList) retire(dir string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.set(dir, removedPrefix+withoutPrefix(k.disks[dir]))
 }
 
 // set changes the line of a directory. k.mu must be held.
-func (k *known) set(dir, uuid string) error {
+func (k *diskList) set(dir, uuid string) error {
 	if k.disks[dir] == uuid && k.damage == nil {
 		return nil
 	}
 	next := maps.Clone(k.disks)
 	next[dir] = uuid
 	if delete(k.awaited, dir); len(k.awaited) == 0 {
-		text := knownIntro
+		text := diskListIntro
 		for _, p := range slices.Sorted(maps.Keys(next)) {
 			text += fmt.Sprintf("%s %q\n", next[p], p)
 		}
@@ -212,9 +212,8 @@ func (k *known) set(dir, uuid string) error {
 	return nil
 }
 
-// missing is why an empty directory with a line is not formatted, nil if it
-// has none.
-func (k *known) missing(dir string) error {
+// missing returns why an empty directory must not be formatted, or nil if it is not listed.
+func (k *diskList) missing(dir string) error {
 	k.mu.Lock()
 	uuid, damage := k.disks[dir], k.damage
 	k.mu.Unlock()
