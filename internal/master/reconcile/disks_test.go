@@ -158,10 +158,12 @@ func (g modelGroup) mergeUp(lowerID, upperID ashlar.LayerID, origin wire.Origin,
 	return false
 }
 
+// trim changes the generation as chunkstore.GenerationAfterTrim does.
 func (g modelGroup) trim(lowerID, upperID ashlar.LayerID) {
+	const trimStep = 1 << 32
 	lower, hidden := g.layer(lowerID), g.layer(upperID).stack.Hidden
 	if slices.ContainsFunc(lower.indexes(), func(index uint32) bool { return index >= hidden }) {
-		lower.gen += 2
+		lower.gen = (lower.gen/trimStep + 1) * trimStep
 	}
 	g.hide(lowerID, hidden)
 }
@@ -173,9 +175,7 @@ func (g modelGroup) mergeDown(lowerID, upperID ashlar.LayerID, now int64) bool {
 		if upper.gen = wire.GenerationMerged; upper.stack.Parent == 0 {
 			upper.stack = wire.Stacked{Layer: upperID, Parent: lowerID, Hidden: wire.HiddenNone}
 		}
-		if g.trim(lowerID, upperID); upper.stack.Hidden != wire.HiddenNone {
-			g.layer(lowerID).gen += 1 << 32
-		}
+		g.trim(lowerID, upperID)
 		upper.stack.Hidden = wire.HiddenNone
 		return false
 	}
