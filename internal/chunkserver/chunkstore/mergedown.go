@@ -42,7 +42,8 @@ func (m *Merger) Begin() error {
 }
 
 const (
-	// trimStep divides the generation after a Trim that removes chunks. Truncations and freezes stay far below it.
+	// A Trim that removes chunks raises the generation to the next multiple of trimStep.
+	// A truncation or freeze adds only one, so it does not reach such a multiple in practice.
 	trimStep = 1 << 32
 	// TrimRemainder is the part of the rise that follows the removal. A rise of only one would look like a freeze.
 	TrimRemainder = 2
