@@ -107,6 +107,15 @@ func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
 	return err
 }
 
+// barrier waits until all changes that were evaluated so far are applied. It adds nothing to the log.
+func (l *lead) barrier(ctx context.Context) error {
+	_, err := l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+		tx.depends = tx.index
+		return nil, "", nil
+	}))
+	return err
+}
+
 // Confirm implements leader.Leader.
 func (l *lead) Confirm(ctx context.Context) error {
 	n := l.m.node.Load()

@@ -3,12 +3,16 @@ package master
 import (
 	"context"
 	"errors"
+	"reflect"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -177,5 +181,130 @@ func TestAnAbandonedGroupSnapshotDoesNotBegin(t *testing.T) {
 		if _, err := l.evaluated(c.ctx(), lookup); !errors.Is(err, ashlar.NotExist) {
 			t.Errorf("the lookup of the abandoned clone returned %v", err)
 		}
+	})
+}
+
+// stallEvaluator queues a request that blocks the evaluator until resume is called.
+func stallEvaluator(t *testing.T, l *lead) (resume func()) {
+	resumed := make(chan struct{})
+	l.queue <- newRequest(func(*layered, *meta.Env) (wire.Message, string, error) {
+		<-resumed
+		return nil, "", nil
+	})
+	synctest.Wait()
+	resume = sync.OnceFunc(func() { close(resumed) })
+	t.Cleanup(resume)
+	return resume
+}
+
+// abandonChange cancels a change that the leader has queued, or has evaluated but not committed.
+// The leader continues when resume is called.
+func (c *cluster) abandonChange(t *testing.T, conn *masterconn.Conn, change wire.Message, evaluated bool) (resume func()) {
+	l := c.leader().master.lead.Load()
+	resume = stallEvaluator(t, l)
+	ctx, cancel := context.WithCancel(c.ctx())
+	done := make(chan error, 1)
+	go func() { done <- conn.Do(ctx, root, change, nil) }()
+	synctest.Wait()
+	if evaluated {
+		evaluate := resume
+		resume = stallEvaluator(t, l) // in the same batch
+		evaluate()
+		synctest.Wait()
+	}
+	cancel()
+	if err := <-done; !errors.Is(err, ashlar.Canceled) {
+		t.Fatalf("the canceled change returned %v", err)
+	}
+	synctest.Wait()
+	return resume
+}
+
+// I-7: a caller that still finds its file, object or image may write to it, also through another session.
+func TestTheNextReadShowsTheFinalOutcomeOfAnAbandonedChange(t *testing.T) {
+	for _, name := range []string{"unlink", "unlink with leases", "replacing rename", "S3 delete", "S3 overwrite", "image record"} {
+		for stage, evaluated := range map[string]bool{"queued": false, "evaluated": true} {
+			t.Run(name+"/"+stage, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					g := newS3Gateway(t, 1, nil)
+					c, conn := g.c, g.Conn
+					g.put("object", wire.ObjectLock{})
+					c.makeFile(conn, g.root, "f")
+					c.makeFile(conn, g.root, "new")
+					var change wire.Message = &wire.Remove{Parent: g.root, Name: "f"}
+					var read wire.Message = &wire.Lookup{Parent: g.root, Name: "f"}
+					var first, final wire.Message = &wire.Entry{}, &wire.Entry{}
+					switch name {
+					case "unlink with leases":
+						conn = c.holder("mount").Conn
+					case "replacing rename":
+						change = &wire.Rename{OldParent: g.root, OldName: "new", NewParent: g.root, NewName: "f"}
+					case "S3 delete":
+						change = &wire.DeleteObject{BucketRef: testBucket, Key: "object"}
+						read, first, final = &wire.GetObject{BucketRef: testBucket, Key: "object"}, &wire.BucketObject{}, &wire.BucketObject{}
+					case "S3 overwrite":
+						change = &wire.PutObject{BucketRef: testBucket, Key: "object", Inode: g.stage(), Size: 9}
+						read, first, final = &wire.GetObject{BucketRef: testBucket, Key: "object"}, &wire.BucketObject{}, &wire.BucketObject{}
+					case "image record": // commits a resize, removal or rollback
+						record := ashlar.ImageDocument(namespace.DefaultPool, "disk")
+						change = put(record, 0)
+						read, first, final = &wire.ListDocuments{Prefix: record}, &wire.DocumentsPage{}, &wire.DocumentsPage{}
+					}
+					resume := c.abandonChange(t, conn, change, evaluated)
+					reading := c.begin(conn, read, first)
+					synctest.Wait()
+					resume()
+					firstErr := <-reading
+					c.do(conn, &wire.SetVolume{Name: "later"}, nil) // is committed after the abandoned change
+					finalErr := <-c.begin(conn, read, final)
+					if finalErr != nil && !errors.Is(finalErr, ashlar.NotExist) {
+						t.Fatal(finalErr)
+					}
+					if (firstErr == nil) != (finalErr == nil) || !reflect.DeepEqual(first, final) {
+						t.Errorf("the first read returned %+v, %v\nthe final read returned %+v, %v", first, firstErr, final, finalErr)
+					}
+				})
+			})
+		}
+	}
+}
+
+// I-7: the first client sends no further operation.
+func TestAnAbandonedUnlinkDoesNotRemoveAnotherClientsWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, writer, idle, dir, file := leased(t)
+		l, unlink := c.leader().master.lead.Load(), &wire.Remove{Parent: dir, Name: "f"}
+		ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
+		defer cancel()
+		if err := idle.Do(ctx, root, unlink, nil); !errors.Is(err, ashlar.Timeout) {
+			t.Fatalf("the unlink did not wait for the lease: %v", err)
+		}
+		synctest.Wait()
+		c.do(writer.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, nil)
+		writer.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		writer.give(dir, ashlar.LeaseNone, false)
+		_, late := l.evaluated(c.ctx(), &wire.Operation{Session: idle.Session(), Generation: 1, Seq: 2, Lowest: 2, Cred: root, Body: unlink})
+		if err := writer.Do(c.ctx(), root, &wire.Lookup{Parent: dir, Name: "f"}, nil); err != nil {
+			t.Errorf("the late unlink returned %v, and the lookup %v", late, err)
+		}
+	})
+}
+
+func TestASlowAbandonedChangeDelaysOnlyTheReadsOfItsSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newS3Gateway(t, 1, nil)
+		c, other, read := g.c, g.c.dial("other"), &wire.GetAttr{Inode: g.root}
+		resume := c.abandonChange(t, g.Conn, put("record", 0), true)
+		ctx, cancel := context.WithTimeout(c.ctx(), 2*g.lead().m.cfg.Dead)
+		defer cancel()
+		if err := g.Do(ctx, root, read, nil); !errors.Is(err, ashlar.Timeout) || !g.LeaseValid() {
+			t.Errorf("the read returned %v, and the session lease has %v left", err, g.LeaseLeft())
+		}
+		c.do(other, read, nil)
+		resume()
+		c.do(g.Conn, read, nil)
+
+		defer stallEvaluator(t, g.lead())()
+		c.do(g.Conn, read, nil) // only the first read waits
 	})
 }

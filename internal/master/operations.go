@@ -25,7 +25,11 @@ const groupsWait = 500 * time.Millisecond
 // from committed state beside it.
 func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	o := r.Msg.(*wire.Operation)
-	if err := l.admit(o); err != nil {
+	err := l.admit(o)
+	if errors.Is(err, errUndecided) {
+		err = l.awaitOlderChanges(ctx, o.Session)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := l.features.nfs.RemoveConflicting(ctx, o); err != nil {
@@ -94,6 +98,8 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 		return noSession(o.Session)
 	case !s.hello:
 		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has not reconnected to the current leader yet"))
+	case s.undecided && o.Seq == 0: // the evaluator already orders a change after the older ones
+		return errUndecided
 	}
 	f()
 	return nil

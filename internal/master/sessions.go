@@ -29,6 +29,7 @@ type clientSession struct {
 	renewed     clock.Time
 	hello       bool // it has told this leader what it holds
 	generation  uint64
+	undecided   bool         // a change of an older generation may be evaluated, but not yet applied
 	lowest      uint64       // sequence it waits for, as it last said
 	small       int          // files that it has written since one that was not
 	written     ashlar.Inode // the last of those
@@ -103,6 +104,32 @@ func (l *lead) hear(o *wire.Operation) error {
 	}
 	s.lowest = max(s.lowest, o.Lowest)
 	o.Lowest = s.lowest
+	return nil
+}
+
+// errUndecided refuses an operation that needs awaitOlderChanges first.
+var errUndecided error = ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has reconnected, and its earlier changes may not be committed yet"))
+
+// awaitOlderChanges waits until each change of a session's older generations is applied or will be refused.
+// A read then shows the final outcome of an abandoned change (I-7). The hello itself must not wait,
+// because a slow commit would let the session expire.
+func (l *lead) awaitOlderChanges(ctx context.Context, id ashlar.SessionID) error {
+	l.sessMu.Lock()
+	s, err := l.live(id)
+	if err != nil {
+		l.sessMu.Unlock()
+		return err
+	}
+	generation := s.generation
+	l.sessMu.Unlock()
+	if err := l.barrier(ctx); err != nil {
+		return err
+	}
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	if s.generation == generation {
+		s.undecided = false
+	}
 	return nil
 }
 
@@ -241,6 +268,7 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 	if err := l.mayRenew(); err != nil {
 		return nil, err
 	}
+	s.undecided = s.generation != 0 // the first hello to a leader precedes all changes
 	s.generation, s.hello, s.lowest = q.Generation, true, max(s.lowest, q.Lowest)
 	s.release = r.Peer.Build.String()
 	l.opens.told(s.id, q.Opens)

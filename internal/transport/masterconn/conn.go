@@ -62,15 +62,14 @@ type session struct {
 	asked      clock.Time // when it last was for that reason
 
 	accepted    uint64 // generation of the last hello that a leader accepted
-	abandoned   uint64 // highest number of a change that was abandoned after it was sent
-	abandonedIn uint64 // highest generation in which such a change was sent
+	abandonedIn uint64 // highest generation in which an abandoned change was sent
 }
 
-// mayArriveLate reports whether the leader would accept an abandoned change even after the next
-// operation, because an older change keeps Lowest down. A hello prevents that (I-7). Waiting for the
-// older change could deadlock, because it may wait for a recall.
-func (s *session) mayArriveLate() bool {
-	return s.abandonedIn >= s.accepted && s.abandoned >= s.operations.Lowest()
+// owesHello reports whether a hello must precede the next operation or renewal. After a hello, the
+// leader refuses the changes of older generations, so an abandoned change cannot arrive late (I-7).
+// Lowest is not enough: an older change can keep it down, and most reads and all renewals ignore it.
+func (s *session) owesHello(v *view) bool {
+	return s.needHello || s.helloAt != v.number || s.abandonedIn >= s.accepted
 }
 
 func newSession(id ashlar.SessionID, inc ashlar.Incarnation) *session {

@@ -67,11 +67,12 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 	o := operation{c: c, changes: wire.Changes(body)}
 	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, S3Client: s3ClientOf(ctx), Body: body}
 	defer func() {
-		s, seq := o.s, o.seq
+		s := o.s
 		if o.settle(); err != nil && ctx.Err() != nil && o.maybe && s != nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			s.abandoned, s.abandonedIn = max(s.abandoned, seq), max(s.abandonedIn, m.Generation)
+			s.abandonedIn = max(s.abandonedIn, m.Generation)
+			c.kick()
 		}
 	}()
 	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
@@ -126,10 +127,7 @@ func (c *Conn) ready(ctx context.Context) (*session, *view, error) {
 		c.mu.Lock()
 		v := c.leader.view()
 		s, closed, refused, changed := c.now, c.closed, c.refused, c.changed
-		if s != nil && s.mayArriveLate() {
-			s.needHello = true
-		}
-		said := s != nil && v != nil && s.helloAt == v.number && !s.needHello
+		said := s != nil && v != nil && !s.owesHello(v)
 		c.mu.Unlock()
 		switch {
 		case closed:

@@ -66,7 +66,7 @@ func (c *Conn) step(ctx context.Context, renew bool) (*view, error) {
 	c.mu.Lock()
 	s := c.now
 	closed := c.closed
-	hello := s != nil && (s.needHello || s.helloAt != v.number)
+	hello := s != nil && s.owesHello(v)
 	doubted := s != nil && s.doubted
 	c.mu.Unlock()
 	switch {
