@@ -42,6 +42,7 @@ func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 	err := t.d.store.DeleteLayers(t.group, layers, removalTime)
 	if err == nil {
 		t.target.forgetLayers(layers)
+		t.postponed.forgetLayers(layers)
 	}
 	for _, l := range layers {
 		t.merger.taken.Delete(l)

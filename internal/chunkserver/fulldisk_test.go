@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -37,6 +38,8 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 				}
 			case "fill":
 				setCapacity(1)
+			case "fill0":
+				n.fs.SetCapacity(1)
 			case "squeeze": // only a little of the reserve is left
 				setCapacity(testReserve / 4)
 			case "pinch": // the first of the chunk's two ranges fits
@@ -61,6 +64,15 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 				}
 			case "other":
 				f.mustWrite(1, 8, 0, 0, pattern(4096, 1))
+				f.mustSync(8)
+			case "many": // only node 1 keeps these chunks, and their marks exceed a journal of the minimum size
+				data := pattern(4096, 1)
+				for i := range uint32(4000) {
+					w := &chunkstore.Write{Len: 4096, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: testChunk, Epoch: 1}
+					if err := f.nodes[1].cs.disks[0].store.Write(chunkstore.Key{Group: 1, Layer: 8, Index: i}, w); err != nil {
+						t.Fatal(err)
+					}
+				}
 				f.mustSync(8)
 			case "delete":
 				f.leader.locked(func() { f.leader.health.deleted = []ashlar.LayerID{8} })
@@ -198,4 +210,14 @@ func TestManyMissingChunksDoNotFailAFullDisk(t *testing.T) {
 		wantKind(t, c.nodes[0].cs.disks[0].store.MarkSuspect(1, missing), ashlar.NoSpace)
 		c.mustRead(1, 5, 0, 0, want)
 	})
+}
+
+// I-15, I-17
+func TestAPrimaryWithoutSpaceForSuspectMarksServesReadsAndDeletions(t *testing.T) {
+	for _, steps := range []string{
+		"check seek readonly restart check delete check",
+		"check stop1 age age age age unreadable readonly delete free writable unreadable start1",
+	} {
+		runOnFullDisks(t, 5, "many outage file fill0 boot "+steps)
+	}
 }

@@ -102,7 +102,11 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 		}
 	}
 	r.RecordIfFull = true
-	full := false
+	err := v.markMissing(t.postponed.unmarked()) // their sources may have stopped answering
+	full := errors.Is(err, ashlar.NoSpace)
+	if err != nil && !full {
+		return err
+	}
 	for _, k := range t.d.store.Suspect(t.group) {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -144,14 +148,43 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 	}
 	deleted := t.postponed.deletedLayers(ctx, r.Cluster, keys)
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil })
-	// Otherwise the next attempt would take a partly copied chunk for complete (I-15).
-	if err := t.guarded(v.epoch, func() error { return store.MarkSuspect(t.group, keys) }); err != nil {
-		return err
+	if err := v.markMissing(keys); err != nil {
+		if !errors.Is(err, ashlar.NoSpace) || v.postponeMissing(ctx, keys, m) != nil {
+			return err
+		}
 	}
 	for _, k := range store.Suspect(t.group) {
 		if deleted[k.Layer] {
 			t.postponed.removeSource(t.key(k), m)
 		} else if err := v.change(ctx, t.key(k), func() error { return v.fillChunk(ctx, r, t.key(k), m) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markMissing makes missing chunks suspect. It must precede their copy, or the next attempt would take a
+// partly copied chunk for complete (I-15).
+func (v *recovery) markMissing(keys []wire.ChunkKey) error {
+	t := v.t
+	return t.guarded(v.epoch, func() error { return t.d.store.MarkSuspect(t.group, keys) })
+}
+
+// postponeMissing directs the reads of missing chunks to a replica, while the disk has no space to mark them (I-17).
+func (v *recovery) postponeMissing(ctx context.Context, keys []wire.ChunkKey, m ashlar.DiskID) error {
+	t := v.t
+	for _, name := range keys {
+		k := t.key(name)
+		if _, known := t.postponed.sources(k)[m]; known {
+			continue
+		}
+		err := v.change(ctx, k, func() error {
+			if t.layers.checkNotDeleted(k.Layer) != nil {
+				return nil
+			}
+			return t.postponed.addSource(ctx, v.epoch, k, m)
+		})
+		if err != nil && !errors.Is(err, errNoHeader) { // fillChunk copies nothing from such a file either
 			return err
 		}
 	}

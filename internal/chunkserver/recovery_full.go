@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -17,6 +18,8 @@ import (
 
 var errPostponed = ashlar.E("restore lost writes", ashlar.NoSpace, "",
 	errors.New("the primary's disk is full, so the placement group serves only reads and deletions; free some space on that disk"))
+
+var errNoHeader = errors.New("the replica has no valid header for the chunk")
 
 // postponedRecovery lets a primary serve reads and deletions while its disk has no space to restore lost
 // data (I-17). The replica stays unverified, and no chunk gets new content. The other replicas therefore
@@ -109,6 +112,26 @@ func (p *postponedRecovery) sources(k chunkstore.Key) holeSources {
 	return maps.Clone(p.unfilled[k])
 }
 
+// unmarked returns the unfilled chunks that are not suspect yet.
+func (p *postponedRecovery) unmarked() (keys []wire.ChunkKey) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for k := range p.unfilled {
+		if !p.t.d.store.IsSuspect(k) {
+			keys = append(keys, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+		}
+	}
+	sortKeys(keys)
+	return keys
+}
+
+// forgetLayers keeps the recovery from recreating the chunks of deleted layers.
+func (p *postponedRecovery) forgetLayers(layers []ashlar.LayerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.unfilled, func(k chunkstore.Key, _ holeSources) bool { return slices.Contains(layers, k.Layer) })
+}
+
 // affects reports whether a chunk, or one below it, has unfilled holes.
 func (p *postponedRecovery) affects(k chunkstore.Key) bool {
 	if p.sources(k) != nil {
@@ -140,7 +163,7 @@ func (p *postponedRecovery) fetch(ctx context.Context, e ashlar.Epoch, k chunkst
 	q := &wire.ReadBlocks{Disk: m, Group: k.Group, Epoch: e, Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Off: off, Len: n}
 	theirs := new(wire.Blocks)
 	if err := p.t.peer(m, e).call(ctx, q, theirs); err != nil || theirs.ChunkSize == 0 {
-		return nil, ashlar.E("read from another replica", ashlar.NotReady, k.String(), err)
+		return nil, ashlar.E("read from another replica", ashlar.NotReady, k.String(), cmp.Or(err, errNoHeader))
 	}
 	return theirs, chunkstore.CheckBlocks(k, theirs.List)
 }
