@@ -385,6 +385,11 @@ func TestPowerLossRecoveryDoesNotCoverAnUnmergedChunkWithLostRecords(t *testing.
 	runSkewScenarios(t, "rename 001 restart:0 record:2:10 blackout:0")
 }
 
+// Only the digest of node 0 proves that node 1 has truncated the current content. I-16
+func TestAProvenFingerprintSurvivesTheLossOfTheCatalog(t *testing.T) {
+	runSkewScenarios(t, "shrink 01 file:0:10 power:1 catalog:0")
+}
+
 // I-16
 func TestAReplacedReplicaKeepsABlockThatOnlyItHasTruncated(t *testing.T) {
 	runSkewScenarios(t, "shrink 01 blocks:0:10 replace:1 finish wait wait", "shrink 01 file:0:10 power:1 replace:1 finish wait wait")

@@ -30,6 +30,29 @@ func (s *search) addProven(blocks []int, content *wire.Blocks) {
 	}
 }
 
+// keepFingerprints gives the unresolved blocks their proven fingerprints, and reports whether there were any.
+// A resynchronization copies a fingerprint, but not the digest that has proved it (I-16).
+func (s *search) keepFingerprints() (found bool) {
+	for i := range s.evidence {
+		e := &s.evidence[i]
+		if f, ok := e.unstoredFingerprint(); ok && s.choices[i].Verdict == Unresolved {
+			e.Own.Fingerprint, e.Own.Flags, found = f, e.Own.Flags&^wire.BlockBadRecord|wire.BlockKnown, true
+		}
+	}
+	return found
+}
+
+// unstoredFingerprint returns the block's proven fingerprint if no in-sync replica has it in a record.
+// A digest does not describe an unfinished write, so a block with such a write gets none.
+func (e *Evidence) unstoredFingerprint() (f wire.Fingerprint, ok bool) {
+	i := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Proven && c.Is(wire.BlockKnown) })
+	if i < 0 || !unknown(e.Own) || e.Own.Keep != 0 || e.Own.Is(wire.BlockTorn|wire.BlockInFlight) {
+		return f, false
+	}
+	f = e.Copies[i].Fingerprint
+	return f, !slices.ContainsFunc(e.Copies, func(c Copy) bool { return c.InSync && c.Place == SameLayer && c.Fingerprint == f })
+}
+
 // describedBy returns the unresolved blocks of a digest that have no fingerprint.
 func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 	for i, e := range s.evidence {

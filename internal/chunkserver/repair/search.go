@@ -285,7 +285,7 @@ func (s *search) store(ctx context.Context) error {
 		r.Store.Inflight().Undo(k, at)
 	}
 	unstored := false
-	if left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
+	if identified := s.keepFingerprints(); identified || left < len(s.choices) || slices.ContainsFunc(s.own.List, func(b wire.Block) bool { return !b.Is(wire.BlockRecorded) }) {
 		if err := s.write(); errors.Is(err, ashlar.Corrupt) {
 			left, unstored = len(s.choices), true // the records cannot be read
 		} else if err != nil {
