@@ -12,6 +12,11 @@ func TestAReplicaThatLostPowerRepairsAChunkThatOnlyItHasPruned(t *testing.T) {
 	runSkewScenarios(t, "prune 10 file:1:5 power:0", "prune 10 both:1:5 power:0")
 }
 
+// I-16
+func TestTheProofOfAFreezeSurvivesASecondRestart(t *testing.T) {
+	runSkewScenarios(t, "prune 10 file:1:5 power-restart:0", "prune 10 file:1:5 power-twice:0")
+}
+
 // I-15
 func TestRotInALayerThatIsMergedAwayIsNotAcceptedAsTorn(t *testing.T) {
 	runSkewScenarios(t, "unhide 01 both:0:10 blocks:1:10 blackout:1 repair:1:10 wait")

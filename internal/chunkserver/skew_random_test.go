@@ -223,7 +223,7 @@ func (s *skewedGroup) apply(event string) {
 		}
 	case "repair":
 		s.nodes[n].repairLocally(layer)
-	case "restart", "resync", "kill", "power", "catalog":
+	case "restart", "resync", "kill", "power", "power-restart", "power-twice", "catalog":
 		s.restart(n, name)
 	case "blackout":
 		s.awaitCatalogs()
@@ -276,7 +276,7 @@ func (s *skewedGroup) restart(n int, how string) {
 	switch how {
 	case "kill":
 		s.nodes[n].kill()
-	case "power":
+	case "power", "power-restart", "power-twice":
 		s.awaitCatalogs()
 		s.nodes[n].losePower()
 	default:
@@ -286,10 +286,24 @@ func (s *skewedGroup) restart(n int, how string) {
 	case "resync": // the node misses a write to another file
 		s.mustWrite(1, 99, 0, 0, []byte{1})
 		s.mustSync(99)
+	case "power-restart":
+		s.nodes[n].startWithoutResync((*node).stop)
+	case "power-twice":
+		s.nodes[n].startWithoutResync((*node).losePower)
 	case "catalog":
 		s.nodes[n].remove(s.t, "disk/catalog.log")
 	}
 	s.rejoin(n, s.replicas)
+}
+
+// startWithoutResync runs a node that refuses all requests, and stops it again.
+func (n *node) startWithoutResync(stop func(*node)) {
+	n.intercept = func(wire.Message) error { return ashlar.NotReady }
+	n.start()
+	n.c.eventually("registered", func() bool { return n.cs.incarnation.Load() != nil })
+	stop(n)
+	n.c.dead(slices.Index(n.c.nodes, n))
+	n.intercept = nil
 }
 
 // restartAll stops all members at once. Only the node last stays in sync.

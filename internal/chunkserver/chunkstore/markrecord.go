@@ -46,6 +46,8 @@ const (
 	flagExpired
 	// flagNotTorn says that no write to the suspect extents was interrupted.
 	flagNotTorn
+	// flagFrozen says that the suspect extents lack no write of a client (frozen.go).
+	flagFrozen
 )
 
 var marksMagic = header.Magic([]byte("ASHLMARK"))
@@ -168,7 +170,7 @@ func (l *loadedMarks) apply(m *mark) {
 		}
 		l.blanket = l.blanket || m.flags&flagNarrow == 0
 	case markSuspect:
-		s := suspicion{data: m.extents()}
+		s := suspicion{data: m.extents(), frozen: m.flags&flagFrozen != 0}
 		if m.flags&flagNotTorn == 0 {
 			s.torn = s.data
 		}

@@ -12,22 +12,30 @@ import (
 type suspicion struct {
 	data extents // may differ from the other replicas
 	torn extents // the part of data in which a write may have been interrupted
-	// frozen says that a freeze had synced all writes of clients (frozen.go). It is not stored, and plus drops it.
+	// frozen says that a freeze had synced all writes of clients (frozen.go).
 	frozen bool
 }
 
 func (s suspicion) plus(o suspicion) suspicion {
-	return suspicion{data: s.data | o.data, torn: s.torn | o.torn}
+	sum := suspicion{data: s.data | o.data, torn: s.torn | o.torn}
+	sum.frozen = sum.data != 0 && !s.mayLackWrites() && !o.mayLackWrites()
+	return sum
 }
 
+func (s suspicion) mayLackWrites() bool { return s.data != 0 && !s.frozen }
+
 func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
+	var flags byte
+	if s.frozen {
+		flags = flagFrozen
+	}
 	if s.data != s.torn {
-		bodies = append(bodies, encodeChunkMark(markSuspect, flagNotTorn, k, s.data))
+		bodies = append(bodies, encodeChunkMark(markSuspect, flags|flagNotTorn, k, s.data))
 		if s.torn == 0 {
 			return bodies
 		}
 	}
-	return append(bodies, encodeChunkMark(markSuspect, 0, k, s.torn))
+	return append(bodies, encodeChunkMark(markSuspect, flags, k, s.torn))
 }
 
 // addSuspect needs m.mu and m.suspectMu, unless the disk is being opened.
@@ -35,10 +43,7 @@ func (m *marks) addSuspect(k Key, s suspicion) {
 	if m.suspects[k.Group] == nil {
 		m.suspects[k.Group] = map[Key]suspicion{}
 	}
-	if old, ok := m.suspects[k.Group][k]; ok {
-		s = old.plus(s)
-	}
-	m.suspects[k.Group][k] = s
+	m.suspects[k.Group][k] = m.suspects[k.Group][k].plus(s)
 }
 
 // suspectRecords durably makes a chunk suspect, but none of its data.
