@@ -70,6 +70,7 @@ func (s *Server) registerHandlers() {
 	node((*wire.ReadBlocks)(nil).Kind(), s.handleReadBlocks)
 	node((*wire.FindMovedBlocks)(nil).Kind(), s.handleFindMovedBlocks)
 	node((*wire.ReadTruncation)(nil).Kind(), s.handleReadTruncation)
+	node((*wire.ReadContentDigests)(nil).Kind(), s.handleReadContentDigests)
 	node((*wire.ReadStack)(nil).Kind(), s.handleReadStack)
 	node((*wire.StoreBlocks)(nil).Kind(), s.handleStoreBlocks)
 	node((*wire.OfferReplica)(nil).Kind(), s.handleOfferReplica)

@@ -140,6 +140,14 @@ func (s *Server) handleReadTruncation(_ context.Context, r *rpc.Request) (wire.M
 	})
 }
 
+func (s *Server) handleReadContentDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ReadContentDigests)
+	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {
+		k := chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index}
+		return &wire.ContentDigests{Pages: chunkstore.StoredDigests(store, k)}, store.Failed()
+	})
+}
+
 // handleChunkSums tells the stored checksums of a chunk, for scrubbing, after
 // verifying its data against them: a block that is damaged is told as lost.
 func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {

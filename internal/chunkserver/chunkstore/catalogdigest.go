@@ -99,13 +99,21 @@ func (d *Disk) EnableDigests() { d.catalog.digesting.Store(true) }
 func (d *Disk) UseFastDigests() { d.catalog.fastDigests.Store(true) }
 
 // ContentDigests returns the digests that the catalog has for a chunk.
-func (d *Disk) ContentDigests(k Key) (out []ContentDigest) {
+func (d *Disk) ContentDigests(k Key) []ContentDigest { return DecodeDigests(StoredDigests(d, k)) }
+
+// StoredDigests returns the digests of a chunk by page.
+func StoredDigests(d *Disk, k Key) []uint64 {
 	e, _ := d.catalog.lock(k) // the caller's next step reports a failed disk
 	defer d.catalog.unlock(e)
 	if !e.isLive() {
 		return nil
 	}
-	for page, sum := range e.digests {
+	return slices.Clone(e.digests)
+}
+
+// DecodeDigests decodes the result of StoredDigests, which may come from another replica.
+func DecodeDigests(sums []uint64) (out []ContentDigest) {
+	for page, sum := range sums[:min(len(sums), pagesMost)] {
 		if sum != 0 {
 			out = append(out, ContentDigest{pageData(page), sum})
 		}
