@@ -385,6 +385,12 @@ func TestPowerLossRecoveryDoesNotCoverAnUnmergedChunkWithLostRecords(t *testing.
 	runSkewScenarios(t, "rename 001 restart:0 record:2:10 blackout:0")
 }
 
+// Only the digest of node 2 proves that its upper chunk had no write of a client. I-16
+func TestPowerLossRecoveryIdentifiesAMergedChunkByAnotherReplicasDigest(t *testing.T) {
+	runSkewScenarios(t, "rename 101 file:0:10 restart:0 both:2:10 scrub:5 power:0 blackout:0",
+		"rename 001 restart:0 both:2:10 blackout:0")
+}
+
 // Only the digest of node 0 proves that node 1 has truncated the current content. I-16
 func TestAProvenFingerprintSurvivesTheLossOfTheCatalog(t *testing.T) {
 	runSkewScenarios(t, "shrink 01 file:0:10 power:1 catalog:0")

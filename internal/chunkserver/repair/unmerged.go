@@ -137,3 +137,38 @@ func withoutData(b wire.Block) wire.Block {
 	}
 	return wire.Block{State: chunkstore.Lost, Flags: wire.BlockKnown, Fingerprint: chunkstore.FingerprintOf(b.Data)}
 }
+
+// useLowerBlocks restores another replica's blocks without a fingerprint, if its digest proves that an upward
+// merge has taken them from the lower chunk. A copy of the damage would cover that chunk here (I-16).
+func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key, theirs *wire.Blocks) {
+	below, layered := r.below(k)
+	if !layered || !slices.ContainsFunc(theirs.List, unknown) {
+		return
+	}
+	var digests wire.ContentDigests
+	if r.ask(ctx, p, &wire.ReadContentDigests{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &digests) != nil {
+		return // the blocks stay damaged, because a hole could show outdated data (I-15)
+	}
+	for _, d := range chunkstore.DecodeDigests(digests.Pages) {
+		described := func(i int) bool { return unknown(theirs.List[i]) && d.Describes(&theirs.List[i]) }
+		runs := chunkstore.Clip(where(theirs.Off, len(theirs.List), described), d.Off, d.Off+d.Len)
+		if len(runs) == 0 {
+			continue
+		}
+		lower := r.findContent(ctx, below, d)
+		if lower == nil {
+			continue
+		}
+		for _, run := range chunkstore.Clip(runs, d.Off, d.Off+uint32(len(lower.List))*block) {
+			for i, b := range part(lower, run).List {
+				if b.State == chunkstore.Data {
+					b.Fingerprint = chunkstore.FingerprintOf(b.Data)
+				}
+				// The other flags and the epoch describe the lower layer.
+				b.Flags, b.Since = b.Flags&wire.BlockKnown, 0
+				part(theirs, run).List[i] = b
+			}
+			theirs.End = max(theirs.End, min(lower.End, run.Off+run.Len))
+		}
+	}
+}
