@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -160,15 +161,26 @@ func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key,
 			continue
 		}
 		for _, run := range chunkstore.Clip(runs, d.Off, d.Off+uint32(len(lower.List))*block) {
-			for i, b := range part(lower, run).List {
-				if b.State == chunkstore.Data {
-					b.Fingerprint = chunkstore.FingerprintOf(b.Data)
-				}
-				// The other flags and the epoch describe the lower layer.
-				b.Flags, b.Since = b.Flags&wire.BlockKnown, 0
-				part(theirs, run).List[i] = b
-			}
-			theirs.End = max(theirs.End, min(lower.End, run.Off+run.Len))
+			replaceBlocks(theirs, lower, run)
 		}
+	}
+}
+
+// replaceBlocks gives a range of damaged blocks the content of the lower chunk. It repeats the
+// truncations that these blocks have had since their damage (I-15).
+func replaceBlocks(upper, lower *wire.Blocks, at chunkstore.Region) {
+	damaged := part(upper, at).List
+	for i, b := range part(lower, at).List {
+		keep := damaged[i].Keep
+		if b.State == chunkstore.Data {
+			b.Data = truncated(b.Data, keep)
+			b.Fingerprint = chunkstore.FingerprintOf(b.Data)
+		} else if keep != 0 {
+			continue
+		}
+		// The other flags and the epoch describe the lower layer.
+		b.Flags, b.Since = b.Flags&wire.BlockKnown, 0
+		damaged[i] = b
+		upper.End = max(upper.End, min(lower.End, at.Off+uint32(i)*block+cmp.Or(uint32(keep), block)))
 	}
 }
