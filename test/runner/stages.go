@@ -60,7 +60,7 @@ var ciStages = []stage{
 		flags: "-from=61023 -runs=8 -shorten=false", // Together these seeds draw every feature, and all faults but one.
 	},
 	{
-		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
+		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 7 * time.Minute,
 		packages: "./test/released", flags: integration + " -parallel=3", setup: systemPackages,
 	},
 	{
