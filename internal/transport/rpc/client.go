@@ -99,7 +99,7 @@ func (c *Client) Call(ctx context.Context, addr string, req, reply wire.Message)
 		return err
 	}
 	for {
-		conn, err := t.get(ctx, classOf(req))
+		conn, err := t.get(ctx, req)
 		if err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (c *Client) Send(ctx context.Context, addr string, msg wire.Message) error 
 	if err != nil {
 		return err
 	}
-	conn, err := t.get(ctx, classOf(msg))
+	conn, err := t.get(ctx, msg)
 	if err != nil {
 		return err
 	}

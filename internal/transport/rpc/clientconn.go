@@ -30,7 +30,8 @@ type clientConn struct {
 	w       *writer
 	slots   chan struct{} // one for every call waiting
 	waiting atomic.Int32
-	heard   uint64 // bytes, at the last tick of Client.watch
+	small   atomic.Bool // the latest request was a small read or write
+	heard   uint64      // bytes, at the last tick of Client.watch
 	silence time.Duration
 	owes    socket.Debt // of Client.watch
 

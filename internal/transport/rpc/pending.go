@@ -21,7 +21,7 @@ type Pending struct {
 // used instead, because there is no connection yet or the server is in this
 // process.
 func (c *Client) Begin(addr string, req, reply wire.Message) *Pending {
-	conn := c.open(addr, classOf(req), (*target).idlest)
+	conn := c.open(addr, func(t *target) *clientConn { return t.existing(req) })
 	if conn == nil {
 		return nil
 	}
@@ -30,34 +30,6 @@ func (c *Client) Begin(addr string, req, reply wire.Message) *Pending {
 		return nil
 	}
 	return &p
-}
-
-// idlest returns the connection of a class with the fewest calls waiting, nil
-// if there is none. While it has some, one more is made in the background.
-func (t *target) idlest(k class) *clientConn {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	best, _ := t.pick(k)
-	return best
-}
-
-// pick is idlest, and tells of a free slot, -1 for none. mu must be held.
-func (t *target) pick(k class) (best *clientConn, empty int) {
-	empty = -1
-	for i := range classWidth[k] {
-		c := t.conns[k][i]
-		if c == nil {
-			empty = i
-			continue
-		}
-		if best == nil || c.waiting.Load() < best.waiting.Load() {
-			best = c
-		}
-	}
-	if best != nil && empty >= 0 && best.waiting.Load() > 0 && !t.client.o.Clock.Now().Before(t.trouble[k].until) {
-		t.dial(k, empty)
-	}
-	return best, empty
 }
 
 // Answered tells whether Wait would not block.
@@ -90,6 +62,7 @@ func (c *clientConn) begin(h header, req, reply wire.Message, then func(error)) 
 	c.mu.Unlock()
 	f.number(id)
 	c.waiting.Add(1)
+	c.small.Store(isSmall(req))
 	p := Pending{conn: c, id: id, call: k, f: f, lent: f.lent}
 	_ = c.w.send(f, alone || then != nil, 0) // if it fails, close fails the call
 	return p, nil

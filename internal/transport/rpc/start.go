@@ -20,7 +20,7 @@ type Started struct {
 // returned true, neither req nor reply may be touched. Nil means that nothing was
 // begun and then is not called. A payload of req is at most StartMax.
 func (c *Client) Start(addr string, req, reply wire.Message, then func(error)) *Started {
-	conn := c.open(addr, classOf(req), (*target).first)
+	conn := c.open(addr, func(t *target) *clientConn { return t.first(classOf(req)) })
 	if conn == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (s *Started) Cancel() bool {
 
 // open takes a slot on one of the connections to addr; nil if there is none, or the
 // server is in this process.
-func (c *Client) open(addr string, k class, choose func(*target, class) *clientConn) *clientConn {
+func (c *Client) open(addr string, choose func(*target) *clientConn) *clientConn {
 	if c.o.Local.find(addr) != nil {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (c *Client) open(addr string, k class, choose func(*target, class) *clientC
 	if t == nil {
 		return nil
 	}
-	conn := choose(t, k)
+	conn := choose(t)
 	if conn == nil {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // target is one address with the connections to it.
@@ -65,11 +66,11 @@ func (t *target) first(k class) *clientConn {
 	return nil
 }
 
-// get returns a connection of a class, made if there is none. While all there
-// are have work, one more is made in the background.
-func (t *target) get(ctx context.Context, k class) (*clientConn, error) {
+// get returns a connection for a message. It waits for a new one if there is none.
+func (t *target) get(ctx context.Context, m wire.Message) (*clientConn, error) {
+	k := classOf(m)
 	t.mu.Lock()
-	best, empty := t.pick(k)
+	best, empty := t.pick(k, isSmall(m))
 	if best != nil {
 		t.mu.Unlock()
 		return best, nil
