@@ -267,6 +267,9 @@ func (c *chunkCopier) copyDamaged(k chunkstore.Key, at chunkstore.Region, done u
 	if chunkstore.LostIn(own) != nil && !c.waited(k, slices.ContainsFunc(own.List, func(b wire.Block) bool { return b.ReadFailed() })) {
 		return false, ashlar.E("resynchronize", ashlar.Corrupt, k.String(), errors.New("no reachable replica has an intact copy of some blocks"))
 	}
+	if err := c.t.guarded(c.epoch, func() error { return c.repairer().KeepMergedBytes(c.ctx, k, c.member, own) }); err != nil {
+		return false, err
+	}
 	m := &wire.StoreBlocks{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}, Done: done, Blocks: *own}
 	if err := repair.Send(m, func(m wire.Message) error { return c.call(m, nil) }); err != nil {
 		return errors.Is(err, ashlar.Corrupt), err

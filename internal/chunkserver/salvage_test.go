@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -213,4 +214,22 @@ func TestASalvageGivesASnapshotNoBlocksThatWereMergedUpwards(t *testing.T) {
 		c.salvage(5)
 		c.mustRead(1, 11, 0, 0, make([]byte, 4096))
 	})
+}
+
+// Only node 1 has merged the chunk upwards. After its restart, nothing proves that its blocks are the lower ones. I-16
+func TestAResyncKeepsUnprovenMergedBlocksForASalvage(t *testing.T) {
+	for _, events := range []string{"file:0:5 power:1", "file:0:5 catalog:1", "both:0:5 power:1 lead:1", "both:0:5 catalog:1 lead:1 repair:1:10 file:0:10 scrub:5"} {
+		for _, merged := range []bool{false, true} {
+			runInBubble(t, fmt.Sprint(events, " merged ", merged), func(t *testing.T) {
+				s, finish := interruptOperation(t, "take 01 "+events)
+				if merged {
+					finish()
+				}
+				s.wantUnreadable(10, 0)
+				s.salvage(5)
+				s.salvage(10)
+				s.mustRead(1, 10, 0, 0, s.want)
+			})
+		}
+	}
 }

@@ -99,7 +99,8 @@ type skewedGroup struct {
 	damaged, overwritten map[int]bool
 }
 
-func runSkewScenario(t *testing.T, scenario string) {
+// interruptOperation runs the events of a scenario. It returns the function that finishes the operation.
+func interruptOperation(t *testing.T, scenario string) (*skewedGroup, func()) {
 	words := strings.Fields(scenario)
 	step, ahead, events := words[0], words[1], words[2:]
 	s := &skewedGroup{t: t, step: step, replicas: len(ahead), spare: len(ahead), top: 10, damaged: map[int]bool{}, overwritten: map[int]bool{}}
@@ -123,6 +124,11 @@ func runSkewScenario(t *testing.T, scenario string) {
 		}
 		s.awaitIdle()
 	}
+	return s, finish
+}
+
+func runSkewScenario(t *testing.T, scenario string) {
+	s, finish := interruptOperation(t, scenario)
 	finish()
 	s.old = s.want
 	// Only a primary may use some of the copies, so each replica gets that role before errors count.

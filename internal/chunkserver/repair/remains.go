@@ -71,6 +71,36 @@ func (r *Repairer) upperBlocks(ctx context.Context, p Peer, k chunkstore.Key, at
 	return upper.List
 }
 
+// KeepMergedBytes changes the unresolved blocks that a resynchronization is about to send. The replica may have
+// merged them upwards, and will get holes there. So its lower chunk gets those bytes back, for a salvage.
+func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, sent *wire.Blocks) error {
+	above, ok := r.above(k)
+	if !ok || !slices.ContainsFunc(sent.List, unknown) {
+		return nil
+	}
+	at := chunkstore.Region{Off: sent.Off, Len: uint32(len(sent.List)) * block}
+	lower, err := r.mustRead(ctx, disk, k, at, 0)
+	if err != nil {
+		return err
+	}
+	upper, err := r.mustRead(ctx, disk, above, at, 0)
+	if err != nil {
+		return err
+	}
+	own, err := r.Store.Inspect(above, at.Off, at.Len)
+	if err != nil {
+		return err
+	}
+	for i := range min(len(sent.List), len(lower.List), len(upper.List), len(own.List)) {
+		b, theirs := &sent.List[i], &upper.List[i]
+		merged := own.List[i].State == chunkstore.Absent && lower.List[i].State == chunkstore.Absent && theirs.State != chunkstore.Absent
+		if merged && unknown(*b) && hasBytes(theirs) && !bytes.Equal(b.Data, theirs.Data) {
+			b.Data, b.Flags = theirs.Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn) // these flags describe the bytes here (I-15)
+		}
+	}
+	return nil
+}
+
 // findOverwritten sets Evidence.Overwritten by the replaced replicas that have missed an upward merge.
 func (s *search) findOverwritten(ctx context.Context) {
 	r := s.r
