@@ -426,3 +426,27 @@ func TestAPowerLossDoesNotMakeADamagedSnapshotReadAsZeros(t *testing.T) {
 func TestZeroedRecordsInAChunkWithoutDataCauseNoWrongRead(t *testing.T) {
 	runSkewScenarios(t, "release 010 file:2:10 zeros:0:5 record:0:10 resync:1 lead:0 zeros:1:10 both:2:5")
 }
+
+// Node 1 has released its upper chunk, but after its restart that absence proves nothing. I-16
+func TestARepeatedCopyDoesNotOverwriteTheFirstWithDamage(t *testing.T) {
+	runSkewScenarios(t, "release 01 both:0:10 power:1", "release 01 file:0:10 power:1",
+		"release 01 both:0:10 catalog:1", "release 01 file:0:10 catalog:1",
+		"release 01 file:0:10 file:0:5 power:1", "release 01 both:0:10 both:0:5 catalog:1")
+}
+
+// I-16
+func TestACopiedChunkIsRepairedFromTheLowerLayer(t *testing.T) {
+	for _, scenario := range []string{"copy 1 file:0:10", "release 00 both:0:10 both:1:10", "release 00 blackout:0 file:0:10 file:1:10",
+		"release 00 file:0:10 file:1:10 blackout:0", "release 00 both:0:10 both:1:10 blackout:0"} {
+		runInBubble(t, scenario, func(t *testing.T) {
+			s, finish := interruptOperation(t, scenario)
+			finish()
+			s.mustRead(1, 20, 0, 0, s.want)
+		})
+	}
+}
+
+// Node 0 has a block map, but the lower chunks have the snapshot's version again. I-15
+func TestABlockMapDoesNotProveACopyThatAScrubHasUndone(t *testing.T) {
+	runSkewScenarios(t, "copy 10 lead:1 scrub:5 file:0:10 file:1:10 lead:0 read")
+}

@@ -57,9 +57,11 @@ const (
 	CapabilityProvisioning
 	// CapabilityTruncationRecords lets disks store truncations in their catalogs.
 	CapabilityTruncationRecords
+	// CapabilityBlockMaps lets disks store the block maps of downward merges in their catalogs.
+	CapabilityBlockMaps
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityTruncationRecords
+	LatestCapability = CapabilityBlockMaps
 )
 
 // Since returns the first release that has the capability.

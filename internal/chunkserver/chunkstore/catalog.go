@@ -41,6 +41,7 @@ type catalog struct {
 	digesting   atomic.Bool // see EnableDigests
 	fastDigests atomic.Bool // see UseFastDigests
 	truncations atomic.Bool // see RecordTruncations
+	blockMaps   atomic.Bool // see RecordBlockMaps
 
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time

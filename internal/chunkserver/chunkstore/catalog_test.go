@@ -447,7 +447,7 @@ func FuzzCatalogLog(f *testing.F) {
 		f.Fatal(err)
 	}
 	seed, _ := readPart(file, 0, 1<<16)
-	f.Add(seed, (&entry{key: Key{1, 2, 3}, row: row{epoch: 4, synced: []tally{{1, 1, 1}}, digests: []uint64{5}, truncation: &wire.Truncation{Len: 6}}}).record())
+	f.Add(seed, (&entry{key: Key{1, 2, 3}, row: row{epoch: 4, synced: []tally{{1, 1, 1}}, digests: []uint64{5}, truncation: &wire.Truncation{Len: 6}, blockMap: "\x07"}}).record())
 	f.Fuzz(func(t *testing.T, log, record []byte) {
 		if r, err := ReadCatalogLogFile(log, catalogMagic, "log"); err == nil && len(r.Chunks) > r.Records {
 			t.Errorf("%d chunks from %d records", len(r.Chunks), r.Records)

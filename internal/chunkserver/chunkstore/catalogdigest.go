@@ -28,7 +28,8 @@ import (
 // then describes only the blocks that are recorded as unresolved. A further loss of records clears it.
 type ContentDigest struct {
 	Region
-	sum uint64
+	sum  uint64
+	only blockMap // see DigestsOfCopy
 }
 
 // superseded is the bit of a stored digest which says that other blocks of the page have changed since.
@@ -43,6 +44,9 @@ func (d ContentDigest) Describes(b *wire.Block) bool {
 func (d ContentDigest) Matches(blocks []wire.Block) bool {
 	regions := make([]region, (len(blocks)+perRegion-1)/perRegion)
 	for i, b := range blocks {
+		if d.Ignores(i) {
+			continue
+		}
 		if b.State == Data { // an older release sends no hash
 			b.Fingerprint = FingerprintOf(b.Data)
 		} else if b.State == Lost && b.Is(wire.BlockKnown) && b.Keep == 0 {
@@ -115,7 +119,7 @@ func StoredDigests(d *Disk, k Key) []uint64 {
 func DecodeDigests(sums []uint64) (out []ContentDigest) {
 	for page, sum := range sums[:min(len(sums), pagesMost)] {
 		if sum != 0 {
-			out = append(out, ContentDigest{pageData(page), sum})
+			out = append(out, ContentDigest{Region: pageData(page), sum: sum})
 		}
 	}
 	return out

@@ -21,6 +21,7 @@ type row struct {
 	digests  []uint64 // by page, 0 if unknown; see ContentDigest
 	// truncation is the last one, or nil. Copies of the row share it.
 	truncation *wire.Truncation
+	blockMap   blockMap // empty until a downward merge copies the chunk
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed

@@ -366,6 +366,7 @@ func (v *catalog) adjust(k Key, o *catalogOpening, survived bool) error {
 	case survived && e.missing: // the digests describe the last sync, and the later writes are lost
 	case survived && d.table.digestOpening() == d.id.owner-1:
 	case !survived && suspect && d.id.epochSyncs && e.epoch != 0 && e.epoch < next-1: // see ContentDigest
+	case s.frozen && e.blockMap != "": // the row was synced after the freeze
 	case !survived && d.id.epochSyncs && o.adjusted: // the other suspect extents are unchanged since then
 		v.clearDigests(e, marked)
 	default:

@@ -128,7 +128,7 @@ func (r *row) fields(c *wire.Codec) {
 		wire.U32(c, &t.versions)
 		wire.U16(c, &t.blocks)
 	})
-	if c.More() || len(r.digests) > 0 || r.truncation != nil {
+	if c.More() || len(r.digests) > 0 || r.truncation != nil || r.blockMap != "" {
 		wire.U64s(c, &r.digests, pagesMost)
 	}
 	if c.More() {
@@ -136,6 +136,11 @@ func (r *row) fields(c *wire.Codec) {
 	}
 	if r.truncation != nil {
 		r.truncation.Fields(c)
+	} else if r.blockMap != "" {
+		new(wire.Truncation).Fields(c)
+	}
+	if c.More() || r.blockMap != "" {
+		wire.Text(c, (*string)(&r.blockMap), blockMapMax)
 	}
 }
 

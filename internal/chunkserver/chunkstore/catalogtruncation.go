@@ -25,7 +25,7 @@ func (d ContentDigest) KeptBy(t wire.Truncation) (kept ContentDigest, ok bool) {
 	if !d.IsCutBy(t) || t.Page != d.sum&^superseded || t.Prefix <= superseded {
 		return ContentDigest{}, false
 	}
-	return ContentDigest{Region{d.Off, t.Len/block*block - d.Off}, t.Prefix}, true
+	return ContentDigest{Region: Region{d.Off, t.Len/block*block - d.Off}, sum: t.Prefix}, true
 }
 
 // IsCutBy reports whether a truncation keeps a part of the digest's range, and removes the rest.

@@ -127,7 +127,12 @@ func (m *Merger) Plan(from wire.LayerOffset, chunks int, bytesMax uint64) (to wi
 
 // Copy writes the upper blocks in [from, to) into the lower layer, including zero blocks. It also
 // rewrites blocks that it has copied before, so that a replica that has left since is sent them.
-func (m *Merger) Copy(from, to wire.LayerOffset) error { return m.EachChunk(from, to, m.copyChunk) }
+func (m *Merger) Copy(from, to wire.LayerOffset) error {
+	if err := m.EachChunk(from, to, m.copyChunk); err != nil {
+		return err
+	}
+	return m.recordBlockMaps(from, to)
+}
 
 func (m *Merger) copyChunk(index uint32, part Region) error {
 	d, source, target := m.Disk, m.upper(index), m.lower(index)
@@ -260,10 +265,13 @@ func (m *Merger) Release(from, to wire.LayerOffset) error {
 		}
 		return m.free(m.upper(index), copied)
 	})
-	if err != nil || len(whole) == 0 {
+	if err == nil && len(whole) > 0 {
+		err = m.Disk.DeleteChunks(m.Group, whole)
+	}
+	if err != nil {
 		return err
 	}
-	return m.Disk.DeleteChunks(m.Group, whole)
+	return m.recordBlockMaps(from, to) // a partly released chunk has fewer blocks now
 }
 
 // checkCopied fails if the lower chunk has lost its file or its records since Copy.

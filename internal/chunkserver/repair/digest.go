@@ -17,6 +17,28 @@ func (s *search) proveByDigests(ctx context.Context) {
 	}
 }
 
+// proveByLowerCopy adds a Proven copy for the blocks that a downward merge has copied to the lower chunk of any
+// replica. The merge would otherwise repeat that copy with the damaged blocks (I-16).
+func (s *search) proveByLowerCopy(ctx context.Context) {
+	below, layered := s.r.below(s.key)
+	if !layered || s.choose() {
+		return
+	}
+	for _, d := range chunkstore.DigestsOfCopy(s.r.Store, s.key) {
+		waiting := s.describedBy(d)
+		if len(waiting) == 0 {
+			continue
+		}
+		content := s.r.findContent(ctx, below, d)
+		for i := 0; content != nil && i < len(content.List); i++ {
+			if d.Ignores(i) {
+				content.List[i] = wire.Block{State: chunkstore.Absent}
+			}
+		}
+		s.addProven(waiting, content)
+	}
+}
+
 // addProven adds a Proven copy for some blocks, unless content is nil.
 func (s *search) addProven(blocks []int, content *wire.Blocks) {
 	if content == nil {

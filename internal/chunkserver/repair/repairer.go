@@ -270,8 +270,17 @@ func (r *Repairer) Retry(ctx context.Context, k chunkstore.Key) error {
 
 // LostBlocks repairs the blocks that are unresolved or have damaged records. It reads no other data.
 func (r *Repairer) LostBlocks(ctx context.Context, k chunkstore.Key) error {
+	return r.everyBlock(ctx, k, r.lostRanges(k))
+}
+
+// LostBlocksIn is LostBlocks for a part of a chunk.
+func (r *Repairer) LostBlocksIn(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
+	return r.Blocks(ctx, k, chunkstore.Clip(r.lostRanges(k), at.Off, at.Off+at.Len))
+}
+
+func (r *Repairer) lostRanges(k chunkstore.Key) []chunkstore.Region {
 	states, _, _ := r.Store.Sums(k) // the caller's next step meets any error again
-	return r.everyBlock(ctx, k, where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost }))
+	return where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost })
 }
 
 // findAwaited adds to the peers those awaited disks that have left the group and are online. A chunk

@@ -110,6 +110,7 @@ func (s *search) run(ctx context.Context) (err error) {
 	}
 	s.proveByDigests(ctx)
 	s.proveByTruncations(ctx)
+	s.proveByLowerCopy(ctx)
 	if r.Primary && where(0, len(s.choices), s.needsLower) != nil {
 		s.readBelow(ctx)
 	}

@@ -1,0 +1,52 @@
+package chunkstore
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// I-16
+func TestABlockMapIsRecordedOnlyAfterTheUpgradeAndIdentifiesTheCopy(t *testing.T) {
+	x := newCataloged(t)
+	lower, upper := Key{1, 7, 0}, Key{1, 10, 0}
+	const last = ashlar.ChunkSizeMax - block
+	store := func(k Key, off uint32) {
+		p := make([]byte, block)
+		p[0] = byte(k.Layer)
+		list := []wire.Block{{State: Data, Data: p, Fingerprint: FingerprintOf(p)}}
+		must(t, x.d.Store(k, &wire.Blocks{ChunkSize: ashlar.ChunkSizeMax, Off: off, List: list}, false, 2))
+		must(t, x.d.SyncLayer(1, k.Layer))
+	}
+	wantMatch := func(when string) {
+		t.Helper()
+		digests := DigestsOfCopy(x.d, upper)
+		if len(digests) != 1 {
+			t.Fatalf("%s: got %d digests, want 1", when, len(digests))
+		}
+		in, err := x.d.Inspect(lower, digests[0].Off, digests[0].Len)
+		if must(t, err); !digests[0].Matches(in.List) {
+			t.Errorf("%s: the digest does not match the lower chunk", when)
+		}
+	}
+	x.d.EnableDigests()
+	store(lower, last-block)
+	store(upper, last-ashlar.RegionSize)
+	store(upper, last)
+	m := &Merger{Disk: x.d, Group: 1, Lower: 7, Upper: 10, Epoch: 2}
+	must(t, m.Begin())
+	if must(t, m.Copy(0, wire.LayerEnd)); DigestsOfCopy(x.d, upper) != nil {
+		t.Fatal("the catalog has a record that an older release cannot read")
+	}
+	x.d.RecordBlockMaps()
+	must(t, m.Copy(0, wire.LayerEnd))
+	wantMatch("after the copy")
+	must(t, m.Release(0, wire.OffsetIn(0, ashlar.ChunkSizeMax-ashlar.RegionSize)))
+	must(t, x.d.SyncLayer(1, 10))
+	wantMatch("after a partial release")
+	x.checkpoint()
+	must(t, x.d.Close())
+	x.open()
+	wantMatch("after a checkpoint")
+}
