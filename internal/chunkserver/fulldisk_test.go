@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -74,6 +75,25 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 					}
 				}
 				f.mustSync(8)
+			case "several": // too many for one attempt each
+				for i := range uint32(200) {
+					f.mustWrite(1, 8, i, 0, pattern(4096, 1))
+				}
+				f.mustSync(8)
+			case "unlist": // the catalog is rebuilt without those chunks
+				n.stop()
+				n.remove(t, "disk/catalog.log")
+				for i := range 200 {
+					n.remove(t, fmt.Sprintf("disk/chunks/00000001/00/%016x.%08x", 8, i))
+				}
+			case "allocate": // unlike fallocate, vfs.Mem reserves no space
+				for _, name := range []string{"disk/marks", "disk/marks.mirror"} {
+					if err := vfs.ReplaceFile(n.fs, name, wholeFile(t, n.fs, name)); err != nil {
+						t.Fatal(err)
+					}
+				}
+			case "last":
+				f.mustRead(1, 8, 199, 0, pattern(4096, 1))
 			case "delete":
 				f.leader.locked(func() { f.leader.health.deleted = []ashlar.LayerID{8} })
 				f.remove(8)
@@ -219,5 +239,12 @@ func TestAPrimaryWithoutSpaceForSuspectMarksServesReadsAndDeletions(t *testing.T
 		"check stop1 age age age age unreadable readonly delete free writable unreadable start1",
 	} {
 		runOnFullDisks(t, 5, "many outage file fill0 boot "+steps)
+	}
+}
+
+// I-15, I-17
+func TestAFullPrimaryWithARebuiltCatalogServesReadsAndDeletions(t *testing.T) {
+	for _, steps := range []string{"check last seek readonly delete", "check free writable last delete"} {
+		runOnFullDisks(t, 5, "several stop1 unlist file allocate fill0 boot "+steps)
 	}
 }

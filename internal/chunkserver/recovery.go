@@ -103,6 +103,9 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	}
 	r.RecordIfFull = true
 	err := v.markMissing(t.postponed.unmarked()) // their sources may have stopped answering
+	if err == nil {
+		err = v.finishRescue(ctx, r)
+	}
 	full := errors.Is(err, ashlar.NoSpace)
 	if err != nil && !full {
 		return err
@@ -219,13 +222,54 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
 		return err
 	}
-	skip := func(k chunkstore.Key) (bool, error) {
-		if t.postponed.sources(k) != nil {
-			return true, nil
-		}
-		return r.MissedTruncation(ctx, k, m)
+	keys, err := t.peer(m, v.epoch).extraChunks()
+	if err != nil {
+		return err
 	}
-	return chunkRescue{t, r, m, skip}.run(ctx)
+	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] }) {
+		k := t.key(name)
+		err := t.withChunk(ctx, k, v.epoch, func() error { return v.rescueChunk(ctx, r, k, m) })
+		if errors.Is(err, ashlar.NoSpace) && t.d.store.Has(k) { // reads now treat it as damaged
+			t.postponed.unrescued.Store(name, nil)
+		} else if unlessDamage(err) != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *recovery) rescueChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID) error {
+	t, store := v.t, v.t.d.store
+	if t.postponed.sources(k) != nil {
+		return nil
+	}
+	if missed, err := r.MissedTruncation(ctx, k, m); err != nil || missed || t.layers.checkNotDeleted(k.Layer) != nil || store.Has(k) {
+		return err
+	}
+	return r.Rescue(ctx, k, m, store.WasUpToDate(t.group, m))
+}
+
+// finishRescue repairs the chunks that rescue could only list.
+func (v *recovery) finishRescue(ctx context.Context, r *repair.Repairer) error {
+	t := v.t
+	for _, name := range t.postponed.listUnrescued() {
+		k := t.key(name)
+		err := v.change(ctx, k, func() error {
+			if t.layers.checkNotDeleted(k.Layer) != nil || !t.d.store.Has(k) {
+				return nil
+			}
+			return r.AllReplicas(ctx, k)
+		})
+		if unlessDamage(err) != nil {
+			return err
+		}
+		t.postponed.unrescued.Delete(name)
+	}
+	return nil
 }
 
 // findUpToDate records the replicas that have missed no change. The masters forget them at the next one.

@@ -29,6 +29,8 @@ type postponedRecovery struct {
 	epoch atomic.Uint64 // in which the primary serves in this way, or 0
 	// repeated says that a recovery of an earlier incarnation has not finished.
 	repeated bool
+	// unrescued has the wire.ChunkKey of each chunk that a rebuilt catalog lacked, and whose data did not fit.
+	unrescued sync.Map
 
 	mu sync.Mutex
 	// unfilled has the chunks whose suspect holes have data on other replicas.
@@ -120,6 +122,15 @@ func (p *postponedRecovery) unmarked() (keys []wire.ChunkKey) {
 		if !p.t.d.store.IsSuspect(k) {
 			keys = append(keys, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 		}
+	}
+	sortKeys(keys)
+	return keys
+}
+
+// listUnrescued returns the unrescued chunks in a fixed order, which the simulation needs.
+func (p *postponedRecovery) listUnrescued() (keys []wire.ChunkKey) {
+	for k := range p.unrescued.Range {
+		keys = append(keys, k.(wire.ChunkKey))
 	}
 	sortKeys(keys)
 	return keys
