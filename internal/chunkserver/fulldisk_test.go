@@ -19,6 +19,7 @@ import (
 // reads through every replica. The damage is on node 0.
 func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 	runInBubble(t, fmt.Sprint(script, " in layer ", damaged), func(t *testing.T) {
+		const farOffset = 8 << 20
 		f := newScriptedFile(t, 2, 1)
 		setCapacity := func(bytes uint64) {
 			for _, n := range f.nodes {
@@ -94,6 +95,27 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 				}
 			case "last":
 				f.mustRead(1, 8, 199, 0, pattern(4096, 1))
+			case "near", "far": // two extents of a large chunk
+				g, off, size := f.groupNow(1), uint32(0), 4096
+				if step == "far" {
+					off, size = farOffset, 512<<10
+				}
+				w := f.makeWrite(&g, 4, 0, off, pattern(size, 3), f.nextSeq())
+				w.ChunkSize = ashlar.ChunkSizeMax
+				if err := f.once(1, w, nil); err != nil {
+					t.Fatal(err)
+				}
+				f.mustSync(4)
+			case "readfar":
+				f.mustRead(1, 4, 0, farOffset, pattern(512<<10, 3))
+			case "nofar":
+				if _, err := f.read(1, 4, 0, farOffset, 4096); err == nil {
+					t.Fatal("the read succeeded")
+				}
+			case "idle": // the dirty marks expire
+				<-time.After(3 * time.Minute)
+			case "uncatalog":
+				n.remove(t, "disk/catalog.log")
 			case "delete":
 				f.leader.locked(func() { f.leader.health.deleted = []ashlar.LayerID{8} })
 				f.remove(8)
@@ -246,5 +268,16 @@ func TestAPrimaryWithoutSpaceForSuspectMarksServesReadsAndDeletions(t *testing.T
 func TestAFullPrimaryWithARebuiltCatalogServesReadsAndDeletions(t *testing.T) {
 	for _, steps := range []string{"check last seek readonly delete", "check free writable last delete"} {
 		runOnFullDisks(t, 5, "several stop1 unlist file allocate fill0 boot "+steps)
+	}
+}
+
+// Only the first extent of the lost chunk has a dirty mark. I-15
+func TestAPartlyMarkedMissingChunkIsRestoredCompletely(t *testing.T) {
+	for _, steps := range []string{
+		"readfar delete free writable",
+		"restart check delete free writable",
+		"stop1 age age age age nofar delete free writable nofar start1",
+	} {
+		runOnFullDisks(t, 4, "far idle many near outage file uncatalog pinch boot check "+steps+" readfar")
 	}
 }

@@ -197,12 +197,12 @@ func (v *recovery) postponeMissing(ctx context.Context, keys []wire.ChunkKey, m 
 // fillChunk fills the suspect holes of one chunk, or postpones that if the disk is full.
 func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID) error {
 	t, store := v.t, v.t.d.store
-	holes, err := store.Holes(k)
-	if store.Has(k) {
-		holes = intersect(holes, store.SuspectRanges(k))
+	if t.postponed.lacksMark(k) { // the replica lacks it too, or postponeMissing has recorded the source
+		return nil
 	}
+	holes, err := store.Holes(k)
 	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil {
-		err = r.FillHoles(ctx, k, m, holes)
+		err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k)))
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
 		return nil

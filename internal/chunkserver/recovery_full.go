@@ -114,12 +114,20 @@ func (p *postponedRecovery) sources(k chunkstore.Key) holeSources {
 	return maps.Clone(p.unfilled[k])
 }
 
-// unmarked returns the unfilled chunks that are not suspect yet.
+// lacksMark reports whether a chunk is missing, and some of its extents are not suspect. The recovery must
+// not create it, because the holes in those extents would read as zeros (I-15).
+func (p *postponedRecovery) lacksMark(k chunkstore.Key) bool {
+	store := p.t.d.store
+	return chunkstore.Size(store.SuspectRanges(k)) < ashlar.ChunkSizeMax && !store.Has(k)
+}
+
+// unmarked returns the unfilled chunks that still need markMissing.
 func (p *postponedRecovery) unmarked() (keys []wire.ChunkKey) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	for k := range p.unfilled {
-		if !p.t.d.store.IsSuspect(k) {
+	unfilled := slices.Collect(maps.Keys(p.unfilled))
+	p.mu.Unlock()
+	for _, k := range unfilled {
+		if !p.t.d.store.IsSuspect(k) || p.lacksMark(k) {
 			keys = append(keys, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 		}
 	}
@@ -239,7 +247,7 @@ func (p *postponedRecovery) filled(ctx context.Context, e ashlar.Epoch, k chunks
 func (p *postponedRecovery) recordUnfilled(e ashlar.Epoch, k chunkstore.Key, answered []ashlar.DiskID) error {
 	store, sources := p.t.d.store, p.sources(k)
 	disks := slices.Sorted(maps.Keys(sources))
-	if disks == nil || slices.ContainsFunc(disks, func(m ashlar.DiskID) bool { return slices.Contains(answered, m) }) {
+	if disks == nil || p.lacksMark(k) || slices.ContainsFunc(disks, func(m ashlar.DiskID) bool { return slices.Contains(answered, m) }) {
 		return nil
 	}
 	holes, err := store.Holes(k)
