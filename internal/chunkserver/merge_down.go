@@ -159,7 +159,7 @@ func (m *downwardMerge) onAll(ctx context.Context, step wire.MergeStep, from, to
 }
 
 func (m *downwardMerge) local() *chunkstore.Merger {
-	return &chunkstore.Merger{Disk: m.t.d.store, Group: m.Group, Lower: m.Lower, Upper: m.Upper, Epoch: m.Epoch}
+	return &chunkstore.Merger{Disk: m.t.d.store, Group: m.Group, Lower: m.Lower, Upper: m.Upper, Epoch: m.Epoch, SplitPages: m.diskFull}
 }
 
 // repairLost precedes the copy of an upper range, which overwrites any earlier copy. The repair of a header
@@ -167,7 +167,12 @@ func (m *downwardMerge) local() *chunkstore.Merger {
 func (m *downwardMerge) repairLost(index uint32, part chunkstore.Region) error {
 	t, r := m.t, m.t.repairer(m.Epoch)
 	r.Patient = false
-	return unlessDamage(r.LostBlocksIn(t.localJob(m.Epoch), t.key(wire.ChunkKey{Layer: m.Upper, Index: index}), part))
+	k := t.key(wire.ChunkKey{Layer: m.Upper, Index: index})
+	err := r.LostBlocksIn(t.localJob(m.Epoch), k, part)
+	if errors.Is(err, ashlar.NoSpace) { // the merge of later chunks may free space
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &chunkstore.MoveDelayed{Key: k, DiskFull: true})
+	}
+	return unlessDamage(err)
 }
 
 // apply makes one step on this replica.

@@ -152,6 +152,7 @@ func repeatMergeDown(ctx context.Context, m *chunkstore.Merger) error {
 }
 
 func moveAllDown(ctx context.Context, m *chunkstore.Merger) error {
+	m.SplitPages = true // the disk may be full
 	for from := wire.LayerOffset(0); from < wire.LayerEnd && ctx.Err() == nil; {
 		to, _, err := m.Plan(from, takeMax, mergeUnit)
 		if err == nil {

@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -19,12 +20,16 @@ const blockMapMax = ashlar.ChunkSizeMax / block / 8
 
 func (m blockMap) has(b int) bool { return b/8 < len(m) && m[b/8]>>(b%8)&1 != 0 }
 
-// updated returns the map of a chunk's records. A block whose record is lost keeps its bit.
+// updated returns the map of a chunk's records. A page with a lost block keeps its digest, so it also keeps its bits.
 func (m blockMap) updated(regs []region) blockMap {
 	bitmap := make([]byte, len(regs)*perRegion/8)
+	keep := false
 	for b := range len(regs) * perRegion {
 		r, i := &regs[b/perRegion], b%perRegion
-		if s := r.state(i); s != Absent && (s != Lost || r.sums[i] > noData || m.has(b)) {
+		if page, slot := metaPageOf(b / perRegion); slot == 0 && i == 0 {
+			keep = slices.ContainsFunc(regionsOf(regs, page), func(r region) bool { return r.hasLost() })
+		}
+		if s := r.state(i); keep && m.has(b) || s != Absent && (s != Lost || r.sums[i] > noData) {
 			bitmap[b/8] |= 1 << (b % 8)
 		}
 	}

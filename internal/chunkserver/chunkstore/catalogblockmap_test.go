@@ -43,10 +43,34 @@ func TestABlockMapIsRecordedOnlyAfterTheUpgradeAndIdentifiesTheCopy(t *testing.T
 	must(t, m.Copy(0, wire.LayerEnd))
 	wantMatch("after the copy")
 	must(t, m.Release(0, wire.OffsetIn(0, ashlar.ChunkSizeMax-ashlar.RegionSize)))
-	must(t, x.d.SyncLayer(1, 10))
 	wantMatch("after a partial release")
 	x.checkpoint()
 	must(t, x.d.Close())
 	x.open()
 	wantMatch("after a checkpoint")
+}
+
+// I-16
+func TestAPageWithALostBlockKeepsTheBitsOfReleasedBlocks(t *testing.T) {
+	regs := make([]region, firstPage+1)
+	for _, i := range []int{0, 1, firstPage} {
+		regs[i].set(0, Data, 100)
+	}
+	copied := blockMap("").updated(regs)
+	clear(regs)
+	regs[1].set(0, Lost, 0)
+	if got := copied.updated(regs); !got.has(0) || !got.has(perRegion) || got.has(firstPage*perRegion) {
+		t.Errorf("the map is %x, want the bits of the first page of %x", got, copied)
+	}
+}
+
+// I-16
+func TestAPlannedRangeEndsBetweenPagesUnlessSpaceIsShort(t *testing.T) {
+	x := newCataloged(t)
+	for split, want := range map[bool]uint32{false: pageData(1).Off, true: ashlar.RegionSize} {
+		m := &Merger{Disk: x.d, Group: 1, Upper: x.key.Layer, SplitPages: split}
+		if to, _, err := m.Plan(0, 1, 1); err != nil || to != wire.OffsetIn(0, want) {
+			t.Errorf("with SplitPages %v, the range ends at %d, want %d: %v", split, to, want, err)
+		}
+	}
 }

@@ -21,6 +21,8 @@ type Merger struct {
 	Epoch ashlar.Epoch
 	// LastReplica says that no repair is possible, so damaged blocks wait only for read errors.
 	LastReplica bool
+	// SplitPages lets Plan end a range at any region, to save space. The caller releases each range at once.
+	SplitPages bool
 }
 
 func (m *Merger) lower(index uint32) Key { return Key{m.Group, m.Lower, index} }
@@ -104,6 +106,7 @@ func (m *Merger) EachChunk(from, to wire.LayerOffset, f func(index uint32, part 
 }
 
 // Plan returns the end of a range that has a limited number of upper chunks and about bytesMax of data.
+// The range ends between two pages of records, because a digest identifies only the copy of a whole page (I-16).
 func (m *Merger) Plan(from wire.LayerOffset, chunks int, bytesMax uint64) (to wire.LayerOffset, bytes uint64, err error) {
 	list, err := m.Disk.ChunksOf(m.Group, m.Upper, from.Chunk(), chunks+1)
 	for n, index := range list {
@@ -113,10 +116,10 @@ func (m *Merger) Plan(from wire.LayerOffset, chunks int, bytesMax uint64) (to wi
 		regs, _ := m.Disk.allRecords(m.upper(index)) // the step itself handles damage
 		for i := range regs {
 			at, size := wire.OffsetIn(index, uint32(i)*ashlar.RegionSize), dataBytes(regs[i:i+1])
-			if at < from || size == 0 {
+			if at < from {
 				continue
 			}
-			if bytes >= bytesMax {
+			if _, slot := metaPageOf(i); bytes >= bytesMax && (slot == 0 || m.SplitPages && size > 0) && dataBytes(regs[i:]) > 0 {
 				return at, bytes, nil
 			}
 			bytes += size
@@ -395,6 +398,7 @@ func (m *Merger) free(k Key, ranges []Region) error {
 	if err := c.f.Sync(); err != nil {
 		return d.lose(err)
 	}
+	d.catalog.updateDigests(c)
 	if err := d.punch(c, ranges); err != nil {
 		return err
 	}
