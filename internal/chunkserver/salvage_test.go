@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -232,4 +234,37 @@ func TestAResyncKeepsUnprovenMergedBlocksForASalvage(t *testing.T) {
 			})
 		}
 	}
+}
+
+// flaggedReplies adds flags to the blocks that other replicas send.
+type flaggedReplies struct {
+	repair.Cluster
+	flags wire.BlockFlags
+}
+
+func (c flaggedReplies) Ask(ctx context.Context, p repair.Peer, req, reply wire.Message) error {
+	err := c.Cluster.Ask(ctx, p, req, reply)
+	if blocks, ok := reply.(*wire.Blocks); ok {
+		for i := range blocks.List {
+			blocks.List[i].Flags |= c.flags
+		}
+	}
+	return err
+}
+
+// I-15
+func TestAResyncDoesNotTakeAWriteInFlightForMergedBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := interruptOperation(t, "take 01")
+		g := s.groupNow(1)
+		for flags, want := range map[wire.BlockFlags]int{0: 4096, wire.BlockInFlight: 0} {
+			r := s.nodes[0].cs.incarnation.Load().primary(1).repairer(g.Epoch)
+			r.Cluster = flaggedReplies{r.Cluster, flags}
+			sent := &wire.Blocks{List: []wire.Block{{State: chunkstore.Lost}}}
+			err := r.KeepMergedBytes(t.Context(), chunkstore.Key{Group: 1, Layer: 5}, g.Members[1].Disk, sent)
+			if got := len(sent.List[0].Data); err != nil || got != want {
+				t.Errorf("with flags %v, the block got %d bytes, want %d: %v", flags, got, want, err)
+			}
+		}
+	})
 }

@@ -94,7 +94,7 @@ func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk a
 	for i := range min(len(sent.List), len(lower.List), len(upper.List), len(own.List)) {
 		b, theirs := &sent.List[i], &upper.List[i]
 		merged := own.List[i].State == chunkstore.Absent && lower.List[i].State == chunkstore.Absent && theirs.State != chunkstore.Absent
-		if merged && unknown(*b) && hasBytes(theirs) && !bytes.Equal(b.Data, theirs.Data) {
+		if merged && !theirs.Is(wire.BlockInFlight) && unknown(*b) && hasBytes(theirs) && !bytes.Equal(b.Data, theirs.Data) {
 			b.Data, b.Flags = theirs.Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn) // these flags describe the bytes here (I-15)
 		}
 	}
