@@ -222,35 +222,14 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
 		return err
 	}
-	keys, err := t.peer(m, v.epoch).extraChunks()
-	if err != nil {
-		return err
-	}
-	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
-	if err != nil {
-		return err
-	}
-	for _, name := range slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] }) {
-		k := t.key(name)
-		err := t.withChunk(ctx, k, v.epoch, func() error { return v.rescueChunk(ctx, r, k, m) })
-		if errors.Is(err, ashlar.NoSpace) && t.d.store.Has(k) { // reads now treat it as damaged
-			t.postponed.unrescued.Store(name, nil)
-		} else if unlessDamage(err) != nil {
-			return err
+	skip := func(k chunkstore.Key) (bool, error) {
+		if t.postponed.sources(k) != nil {
+			return true, nil
 		}
+		return r.MissedTruncation(ctx, k, m)
 	}
-	return nil
-}
-
-func (v *recovery) rescueChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID) error {
-	t, store := v.t, v.t.d.store
-	if t.postponed.sources(k) != nil {
-		return nil
-	}
-	if missed, err := r.MissedTruncation(ctx, k, m); err != nil || missed || t.layers.checkNotDeleted(k.Layer) != nil || store.Has(k) {
-		return err
-	}
-	return r.Rescue(ctx, k, m, store.WasUpToDate(t.group, m))
+	postpone := func(k wire.ChunkKey) { t.postponed.unrescued.Store(k, nil) }
+	return chunkRescue{t: t, repairer: r, source: m, skip: skip, postpone: postpone}.run(ctx)
 }
 
 // finishRescue repairs the chunks that rescue could only list.

@@ -20,6 +20,8 @@ type chunkRescue struct {
 	source   ashlar.DiskID // a member or a replaced replica
 	// skip reports whether to leave a chunk out, for example because the source has missed its truncation.
 	skip func(chunkstore.Key) (bool, error)
+	// postpone, if set, receives the chunks whose data does not fit. Reads treat them as damaged.
+	postpone func(wire.ChunkKey)
 }
 
 // run restores all chunks that only the source has. The source must be a member.
@@ -50,7 +52,9 @@ func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) error {
 			}
 			return r.Rescue(ctx, k, c.source, t.d.store.WasUpToDate(t.group, c.source))
 		})
-		if unlessDamage(err) != nil {
+		if c.postpone != nil && errors.Is(err, ashlar.NoSpace) && t.d.store.Has(k) {
+			c.postpone(name)
+		} else if unlessDamage(err) != nil {
 			return err
 		}
 	}

@@ -190,5 +190,5 @@ func (c *resync) rescue(need *needs) error {
 		_, truncated := need.truncated[k.Layer]
 		return truncated, nil
 	}
-	return chunkRescue{c.t, c.repairer(), c.member, skip}.run(c.ctx)
+	return chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx)
 }
