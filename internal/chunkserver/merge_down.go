@@ -168,11 +168,7 @@ func (m *downwardMerge) repairLost(index uint32, part chunkstore.Region) error {
 	t, r := m.t, m.t.repairer(m.Epoch)
 	r.Patient = false
 	k := t.key(wire.ChunkKey{Layer: m.Upper, Index: index})
-	err := r.LostBlocksIn(t.localJob(m.Epoch), k, part)
-	if errors.Is(err, ashlar.NoSpace) { // the merge of later chunks may free space
-		return ashlar.E("merge", ashlar.Corrupt, k.String(), &chunkstore.MoveDelayed{Key: k, DiskFull: true})
-	}
-	return unlessDamage(err)
+	return unlessDamage(r.LostBlocksIn(t.localJob(m.Epoch), k, part))
 }
 
 // apply makes one step on this replica.

@@ -262,27 +262,3 @@ func TestATrimThatRemovesNothingKeepsTheGeneration(t *testing.T) {
 		}
 	})
 }
-
-// I-17
-func TestADownwardMergeSkipsAChunkWhoseRepairLacksSpace(t *testing.T) {
-	for full := range 2 {
-		runInBubble(t, fmt.Sprint("replica ", full), func(t *testing.T) {
-			c, _ := damagedTestbed(t, 2, 0, 1)
-			c.mustWrite(1, 5, 0, 0, pattern(testChunk, 1))
-			c.mustWrite(1, 5, 1, 0, pattern(testChunk, 1))
-			c.freeze(5, 10)
-			want := pattern(testChunk/2, 2)
-			c.mustWrite(1, 10, 0, 0, want)
-			c.mustWrite(1, 10, 1, 0, pattern(testChunk, 3))
-			c.freeze(10, 20)
-			c.awaitCommits()
-			n := c.nodes[full]
-			n.damageChunk(t, 10, "file")
-			u, _ := n.fs.Usage("disk")
-			n.fs.SetCapacity(u.Total - u.Free + testReserve/4 + 64<<10)
-			c.mergeDown(5, 10)
-			c.wantEqual(t)
-			c.mustRead(1, 20, 0, 0, want)
-		})
-	}
-}

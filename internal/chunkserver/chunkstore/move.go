@@ -27,15 +27,10 @@ type MoveDelayed struct {
 	Key Key
 	// Awaited are the absent disks that can repair the chunk only under this name. It is empty after a read error.
 	Awaited []ashlar.DiskID
-	// DiskFull says that the chunk waits for the space that its repair needs.
-	DiskFull bool
 }
 
 // Error implements error.
 func (e *MoveDelayed) Error() string {
-	if e.DiskFull {
-		return "the chunk is damaged, and the disk has no space for its repair"
-	}
 	if len(e.Awaited) == 0 {
 		return "the disk cannot read a block, and no other replica has it; the merge can continue in a minute"
 	}
@@ -59,7 +54,7 @@ func checkMovable(d *Disk, k Key) error {
 	}
 	// Without a reliable fingerprint, even the state of the block is unknown.
 	if awaited := d.unresolved.Awaited(k); awaited != nil && lost(func(b wire.Block) bool { return !b.Is(wire.BlockKnown) || b.Is(wire.BlockTorn) }) != nil {
-		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k, Awaited: awaited})
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, awaited})
 	}
 	return nil
 }
@@ -80,7 +75,7 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 		return err
 	}
 	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
-		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{Key: k, Awaited: in.Awaited})
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
 	}
 	return checkMovable(d, k)
 }
