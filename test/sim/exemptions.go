@@ -218,7 +218,7 @@ var (
 		"applications get `ENOSPC`")
 	exKilledClient = permitted("killed-client",
 		"The unsynced changes of a killed client may be lost.",
-		"You lose the changes in the mount's buffers")
+		"The mount's buffered changes")
 	exUnacknowledgedWrite = permitted("unacknowledged-write",
 		"An append that was not synced may leave a hole. A mount's view of its own unconfirmed writes binds no other client.",
 		"a successful `write(2)` alone is not an acknowledgement")
@@ -242,19 +242,19 @@ var (
 		"The masters keep the mounts coherent with")
 	exNFSWriteResent = permitted("nfs-write-resent",
 		"A resent NFS write may appear, vanish and reappear until it is acknowledged.",
-		"Whether an unacknowledged change survives a failure depends on how far the change has travelled")
+		"Whether an unacknowledged change survives depends on where it is")
 	exS3RequestFailed = permitted("s3-request-failed",
 		"An S3 request may get no response, a server error or a transient error.",
 		"The request is applied either completely or not at all")
 	exS3ClockSkew = permitted("s3-clock-skew",
 		"An S3 request may be refused because of its timestamp, or of a retention date in the past.",
-		"the clocks of S3 clients and gateways must roughly agree")
+		"a gateway refuses a signed S3 request whose timestamp differs from its clock by more than 15 minutes")
 	exReplicaMoved = permitted("replica-moved",
 		"A replica is not read if its disk dropped it while the cluster stopped.",
 		"the node's replicas are rebuilt on other disks")
 	exAcceptedLoss = permitted("accepted-loss",
 		"A file that an accepted loss lists may be unreadable or outdated.",
-		"You lose all file and image data in that group.")
+		"All file and image data in that group.")
 	exRestoreWithoutArchive = permitted("restore-without-archive",
 		"After a metadata restore without a log archive, data may have another name, and only files that were written once must keep their size.",
 		"File contents survive, and newer files go to `lost+found`.")
