@@ -69,6 +69,7 @@ func (fs *FS) lengthen(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (
 	if err != nil {
 		return nil, err
 	}
+	h.uncount() // no program gets this handle
 	err = h.retrying(ctx, func() error {
 		t, end, err := h.change(ctx)
 		if err != nil {

@@ -138,7 +138,15 @@ func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags 
 func (fs *FS) handle(i *inode, flags Flags) *Handle {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	i.handles++
 	return &Handle{i: i, flags: flags, opened: i.failed.n, gen: i.known.attr.Gen, errs: i.failed.told()}
+}
+
+// uncount removes the handle from inode.handles.
+func (h *Handle) uncount() {
+	h.i.mu.Lock()
+	defer h.i.mu.Unlock()
+	h.i.handles--
 }
 
 // Inode returns the number of the open file.
@@ -484,6 +492,7 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 	if lerr := h.releaseAll(ctx); err == nil {
 		err = lerr
 	}
+	h.uncount()
 	if h.flags&Write != 0 && h.i.pending() {
 		h.i.letGoLater(h.flags, h.Told())
 	} else {

@@ -44,6 +44,7 @@ type inode struct {
 	failed   failed
 	recovery recovery
 	lockers  lockers
+	handles  int // open handles; unlike opens, it does not count background work
 }
 
 // known is what the leader has told of a file. inode.mu guards it.

@@ -66,7 +66,9 @@ func (fs *FS) syncNamed(ctx context.Context, cred ashlar.Cred, parent ashlar.Ino
 		err = i.refresh(ctx)
 	}
 	if err == nil {
-		err = fs.handle(i, Direct).syncData(ctx, false)
+		h := fs.handle(i, Direct)
+		h.uncount() // no program gets this handle
+		err = h.syncData(ctx, false)
 	}
 	if errors.Is(err, ashlar.Stale) { // the rename reports what became of the name
 		return nil

@@ -166,7 +166,8 @@ func TestSyncOfADeletedFileFails(t *testing.T) {
 }
 
 func TestLostWritesOfAClosedFileAreReportedUnlessItWasDeleted(t *testing.T) {
-	for _, deleted := range []bool{false, true} {
+	for n := range 8 {
+		deleted, closed, held := n&1 != 0, n&2 != 0, n&4 != 0
 		c := filetest.New()
 		a, cl := newFS(c)
 		b, _ := newFS(c)
@@ -177,9 +178,14 @@ func TestLostWritesOfAClosedFileAreReportedUnlessItWasDeleted(t *testing.T) {
 			_, err := a.Remove(ctx, root, a.Root(), "f", false)
 			ok(t, err)
 		}
-		_ = h.Release(ctx) // the kernel ignores the result
-		if err := a.Sync(ctx); (err == nil) != deleted {
-			t.Errorf("deleted %v: the sync of the file system returns %v", deleted, err)
+		if held {
+			t.Cleanup(h.HoldInBackground())
+		}
+		if closed {
+			_ = h.Release(ctx) // the kernel ignores the result
+		}
+		if err := a.Sync(ctx); (err == nil) != (deleted && closed) {
+			t.Errorf("deleted %v, closed %v, held %v: the sync of the file system returns %v", deleted, closed, held, err)
 		}
 	}
 }

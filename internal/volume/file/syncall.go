@@ -67,6 +67,9 @@ func (fs *FS) Sync(ctx context.Context) error {
 			err := i.syncOwnWrites(ctx)
 			i.mu.Lock()
 			defer i.mu.Unlock()
+			if i.deletedAndClosed() {
+				return nil
+			}
 			if lost := i.failed.takeUnreported(); lost != nil {
 				return fmt.Errorf("cannot write inode %d: %w", i.id, lost)
 			}
@@ -74,6 +77,12 @@ func (fs *FS) Sync(ctx context.Context) error {
 		})
 	}
 	return cmp.Or(err, g.Wait(), fs.unsynced.sync(ctx, fs.unsynced.oldestFirst(), syncsAtOnce), fs.unsynced.takeError())
+}
+
+// deletedAndClosed reports whether no program here can read the file again. Its lost writes are then
+// not an error. mu must be held.
+func (i *inode) deletedAndClosed() bool {
+	return i.handles == 0 && i.known.valid && i.known.attr.Nlink == 0
 }
 
 // syncOwnWrites syncs the object if it has unsynced writes of this client.
@@ -133,7 +142,7 @@ func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
 // inode.mu must be held.
 func (u *unsyncedFiles) keep(i *inode) {
 	lost := i.failed.takeUnreported()
-	if i.known.valid && i.known.attr.Nlink == 0 { // nobody can read the file again, so nothing is missing
+	if i.deletedAndClosed() {
 		return
 	}
 	if lost == nil && i.stored.synced == i.stored.plain {
