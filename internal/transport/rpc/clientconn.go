@@ -30,8 +30,8 @@ type clientConn struct {
 	w       *writer
 	slots   chan struct{} // one for every call waiting
 	waiting atomic.Int32
-	small   atomic.Bool // the latest request was a small read or write
-	heard   uint64      // bytes, at the last tick of Client.watch
+	large   atomic.Int32 // waiting calls other than small reads and writes
+	heard   uint64       // bytes, at the last tick of Client.watch
 	silence time.Duration
 	owes    socket.Debt // of Client.watch
 
@@ -54,6 +54,7 @@ type call struct {
 	done      chan error  // buffered 1
 	then      func(error) // instead of done, if not nil
 	abandoned atomic.Bool
+	small     bool
 }
 
 func newClientConn(c *Client, addr string, p *Peer, l *link) *clientConn {

@@ -47,7 +47,7 @@ func (c *clientConn) begin(h header, req, reply wire.Message, then func(error)) 
 		return Pending{}, err
 	}
 	k := c.client.callPool.Get().(*call)
-	k.reply, k.then = reply, then
+	k.reply, k.then, k.small = reply, then, isSmall(req)
 	c.mu.Lock()
 	if c.err != nil {
 		c.mu.Unlock()
@@ -58,11 +58,10 @@ func (c *clientConn) begin(h header, req, reply wire.Message, then func(error)) 
 	c.nextID++
 	id := c.nextID
 	c.calls[id] = k
+	c.countWaiting(k.small, 1)
 	alone := len(c.calls) == 1
 	c.mu.Unlock()
 	f.number(id)
-	c.waiting.Add(1)
-	c.small.Store(isSmall(req))
 	p := Pending{conn: c, id: id, call: k, f: f, lent: f.lent}
 	_ = c.w.send(f, alone || then != nil, 0) // if it fails, close fails the call
 	return p, nil
@@ -70,8 +69,9 @@ func (c *clientConn) begin(h header, req, reply wire.Message, then func(error)) 
 
 func (p *Pending) wait(ctx context.Context) error {
 	c, k := p.conn, p.call
+	small := k.small // k returns to the pool
 	defer func() {
-		c.waiting.Add(-1)
+		c.countWaiting(small, -1)
 		<-c.slots
 	}()
 	select {

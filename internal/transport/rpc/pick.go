@@ -23,6 +23,13 @@ func isSmall(m wire.Message) bool {
 	return false
 }
 
+func (c *clientConn) countWaiting(small bool, n int32) {
+	c.waiting.Add(n)
+	if !small {
+		c.large.Add(n)
+	}
+}
+
 // existing returns a connection for a message, or nil if there is none.
 func (t *target) existing(m wire.Message) *clientConn {
 	t.mu.Lock()
@@ -43,7 +50,7 @@ func (t *target) pick(k class, small bool) (best *clientConn, empty int) {
 			continue
 		}
 		waiting := c.waiting.Load()
-		if small && c.small.Load() && waiting > 0 && waiting < sharedMax {
+		if small && c.large.Load() == 0 && waiting > 0 && waiting < sharedMax {
 			return c, -1
 		}
 		if best == nil || waiting < best.waiting.Load() {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -39,6 +40,13 @@ func TestSmallRequestsShareAConnectionWithoutLargeOnes(t *testing.T) {
 		t.Errorf("more than %d small reads share a connection, although the other has only one call", sharedMax)
 	}
 	close(release)
+	if err := calls[1].Wait(t.Context()); err != nil {
+		t.Error(err)
+	}
+	calls = slices.Delete(calls, 1, 2)
+	if read(4096) == large {
+		t.Error("a small read joins the large one, although the other connection has room again")
+	}
 	for _, p := range calls {
 		if err := p.Wait(t.Context()); err != nil {
 			t.Error(err)

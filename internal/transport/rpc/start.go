@@ -81,8 +81,8 @@ func (c *clientConn) end(k *call, err error) {
 // release gives back what a call took for which nobody waits.
 func (c *clientConn) release(k *call) {
 	k.reply, k.then = nil, nil
+	c.countWaiting(k.small, -1)
 	c.client.callPool.Put(k)
-	c.waiting.Add(-1)
 	<-c.slots
 }
 
