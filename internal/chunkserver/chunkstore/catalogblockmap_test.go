@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -72,5 +73,28 @@ func TestAPlannedRangeEndsBetweenPagesUnlessSpaceIsShort(t *testing.T) {
 		if to, _, err := m.Plan(0, 1, 1); err != nil || to != wire.OffsetIn(0, want) {
 			t.Errorf("with SplitPages %v, the range ends at %d, want %d: %v", split, to, want, err)
 		}
+	}
+}
+
+// I-16
+func TestAnInterruptedCopyHasItsBlockMap(t *testing.T) {
+	x := newCataloged(t)
+	x.d.EnableDigests()
+	x.d.RecordBlockMaps()
+	p := bytes.Repeat([]byte{1}, block)
+	b := wire.Block{State: Data, Data: p, Fingerprint: FingerprintOf(p)}
+	for index := range 2 {
+		must(t, x.d.Store(Key{1, 10, uint32(index)}, &wire.Blocks{ChunkSize: ashlar.ChunkSizeMax, List: []wire.Block{b}}, false, 2))
+	}
+	must(t, x.d.SyncLayer(1, 10))
+	second := x.d.chunkPath(Key{1, 10, 1})
+	x.patch(second, int64(bytes.Index(x.file(second), p)), []byte("damage"))
+	m := &Merger{Disk: x.d, Group: 1, Lower: 7, Upper: 10, Epoch: 2}
+	must(t, m.Begin())
+	if err := m.Copy(0, wire.LayerEnd); err == nil || !x.d.Has(m.lower(0)) {
+		t.Fatalf("the copy did not stop at the second chunk: %v", err)
+	}
+	if len(DigestsOfCopy(x.d, m.upper(0))) == 0 {
+		t.Error("no digest identifies the copy of the first chunk")
 	}
 }

@@ -131,21 +131,25 @@ func (m *Merger) Plan(from wire.LayerOffset, chunks int, bytesMax uint64) (to wi
 // Copy writes the upper blocks in [from, to) into the lower layer, including zero blocks. It also
 // rewrites blocks that it has copied before, so that a replica that has left since is sent them.
 func (m *Merger) Copy(from, to wire.LayerOffset) error {
-	if err := m.EachChunk(from, to, m.copyChunk); err != nil {
+	if err := m.EachChunk(from, to, m.prepareCopy); err != nil {
 		return err
 	}
-	return m.recordBlockMaps(from, to)
+	if err := m.recordBlockMaps(from, to); err != nil { // first, so that an interrupted copy has its map (I-16)
+		return err
+	}
+	return m.EachChunk(from, to, m.copyChunk)
+}
+
+// prepareCopy fails if a lower chunk needs a repair. The last replica restores both headers instead.
+func (m *Merger) prepareCopy(index uint32, _ Region) error {
+	if m.LastReplica {
+		return cmp.Or(m.restoreHeader(m.upper(index)), m.restoreHeader(m.lower(index)))
+	}
+	return m.checkLower(index)
 }
 
 func (m *Merger) copyChunk(index uint32, part Region) error {
 	d, source, target := m.Disk, m.upper(index), m.lower(index)
-	if m.LastReplica {
-		if err := cmp.Or(m.restoreHeader(source), m.restoreHeader(target)); err != nil {
-			return err
-		}
-	} else if err := m.checkLower(index); err != nil {
-		return err
-	}
 	upper, err := d.allRecords(source)
 	if err != nil {
 		return err
