@@ -264,7 +264,9 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)
-			r.useLowerBlocks(ctx, r.peer(disk), k, in)
+			if err := r.useLowerBlocks(ctx, r.peer(disk), k, in); err != nil {
+				return err
+			}
 			for i := range in.List { // otherwise the original would confirm the copied bytes (I-15)
 				in.List[i].Flags &^= wire.BlockBadRecord
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -141,14 +142,18 @@ func withoutData(b wire.Block) wire.Block {
 
 // useLowerBlocks restores another replica's blocks without a fingerprint, if its digest proves that an upward
 // merge has taken them from the lower chunk. A copy of the damage would cover that chunk here (I-16).
-func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key, theirs *wire.Blocks) {
+func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key, theirs *wire.Blocks) error {
 	below, layered := r.below(k)
 	if !layered || !slices.ContainsFunc(theirs.List, unknown) {
-		return
+		return nil
 	}
 	var digests wire.ContentDigests
-	if r.ask(ctx, p, &wire.ReadContentDigests{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &digests) != nil {
-		return // the blocks stay damaged, because a hole could show outdated data (I-15)
+	err := r.ask(ctx, p, &wire.ReadContentDigests{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &digests)
+	if ashlar.KindOf(err) == ashlar.Unsupported {
+		return nil // the blocks stay damaged, because a hole could show outdated data (I-15)
+	}
+	if err != nil {
+		return ashlar.E("repair", ashlar.NotReady, k.String(), err)
 	}
 	for _, d := range chunkstore.DecodeDigests(digests.Pages) {
 		described := func(i int) bool { return unknown(theirs.List[i]) && d.Describes(&theirs.List[i]) }
@@ -164,6 +169,7 @@ func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key,
 			replaceBlocks(theirs, lower, run)
 		}
 	}
+	return nil
 }
 
 // replaceBlocks gives a range of damaged blocks the content of the lower chunk. It repeats the

@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -33,7 +34,7 @@ func TestTheLowerChunkDoesNotUndoTheTruncationOfADamagedBlock(t *testing.T) {
 		{State: chunkstore.Lost, Flags: wire.BlockRecorded},
 		{State: chunkstore.Lost, Flags: wire.BlockRecorded, Keep: truncatedTo % block},
 	}}
-	repairer.useLowerBlocks(t.Context(), peer, upper, theirs)
+	r.check(repairer.useLowerBlocks(t.Context(), peer, upper, theirs))
 	clear(r.want[truncatedTo:])
 	for i, b := range theirs.List {
 		want := r.want[i*block:][:block]
@@ -43,5 +44,28 @@ func TestTheLowerChunkDoesNotUndoTheTruncationOfADamagedBlock(t *testing.T) {
 	}
 	if theirs.End != writtenAt+truncatedTo {
 		t.Errorf("the chunk ends at %d, want %d", theirs.End, writtenAt+truncatedTo)
+	}
+}
+
+// failingReplica fails every request.
+type failingReplica struct {
+	*testReplica
+	err error
+}
+
+func (r failingReplica) Ask(context.Context, Peer, wire.Message, wire.Message) error { return r.err }
+
+// I-16
+func TestDamageIsCopiedWithoutItsDigestsOnlyFromAnOlderRelease(t *testing.T) {
+	r := newTestReplica(t, vfs.NewMem())
+	upper := inLayer(truncatedChunk, 6)
+	r.check(r.store.SetStacks(1, []wire.Stacked{{Layer: upper.Layer, Parent: truncatedChunk.Layer, Hidden: 1}}))
+	peer := Peer{Member: ashlar.Member{Disk: 2, State: ashlar.Syncing}}
+	for answer, want := range map[error]error{ashlar.Timeout: ashlar.NotReady, ashlar.Unsupported: nil} {
+		repairer := Repairer{Store: r.store, Cluster: failingReplica{r, answer}, Epoch: 2, Peers: []Peer{peer}}
+		theirs := &wire.Blocks{Off: writtenAt, List: []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockRecorded}}}
+		if err := repairer.useLowerBlocks(t.Context(), peer, upper, theirs); !errors.Is(err, want) {
+			t.Errorf("after the answer %q: got %v, want %v", answer, err, want)
+		}
 	}
 }
