@@ -15,8 +15,8 @@ import (
 const (
 	// progressWindow is how recently a member must have synced a chunk for its sync to count as progressing.
 	progressWindow = 10 * time.Second
-	// memberPatience is the longest wait for a member that makes progress. The progress may be that of
-	// other requests.
+	// memberPatience limits the wait for one request to a replica, even if that replica
+	// keeps making progress on other requests.
 	memberPatience = 10 * time.Minute
 )
 

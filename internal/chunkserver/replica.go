@@ -299,7 +299,8 @@ func (t *replica) until(ctx context.Context, ok func(g *replication.Group) (bool
 	}
 }
 
-// notify wakes the callers of until after a change other than that of the phase or epoch.
+// notify makes the goroutines that wait in replica.until check their conditions again.
+// A change of the phase or epoch does not need it.
 func (t *replica) notify() {
 	t.mu.Lock()
 	close(t.news)

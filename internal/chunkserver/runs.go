@@ -78,7 +78,7 @@ func (t *replica) runs(ctx context.Context, m *wire.Runs) (*wire.RunsReply, erro
 	return rep, t.checkReadReply(&m.Address)
 }
 
-// nextWithRuns returns the first chunk after the requested one that may have runs.
+// nextWithRuns returns the first chunk after m.Chunk that may have data, or changes if m.Than is set.
 func nextWithRuns(store *chunkstore.Disk, m *wire.Runs) (index uint32, ok bool, err error) {
 	if m.Than != 0 {
 		return store.NextChanged(m.Group, m.Layer, m.Than, m.Chunk)

@@ -154,8 +154,8 @@ type silence struct {
 	periods int
 }
 
-// tooLong reports whether a disk stalls on which an operation has been under way for
-// age periods.
+// tooLong reports whether the disk is stalled. age is the number of periods for which an
+// operation has been running.
 func (s *silence) tooLong(age int, finished func() uint64) bool {
 	if age == 0 {
 		s.periods = 0
