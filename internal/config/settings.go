@@ -79,7 +79,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "disk.reserve", Type: "size", Default: "1 GiB or 2 % of the disk, whichever is larger",
-		Doc: "The space to keep free on the disk. New data cannot use it, but repairs can. `0` selects the default. Ashlar also keeps a reserve of inodes.",
+		Doc: "The space to keep free on the disk. New data cannot use it, but repairs can use three quarters. `0` selects the default. Ashlar also keeps a reserve of inodes.",
 	},
 	{
 		Key: "disk.catalog", Type: "path", Default: "the disk itself",
@@ -90,7 +90,7 @@ var NodeSettings = []Setting{
 		Doc: "The addresses on which the gateway listens for iSCSI initiators. `ashlar target portal add` adds an address without a restart.",
 	},
 	{
-		Key: "gateway.announce", Type: "list of host:port", Default: "the address to which the initiator connected, and for initiators on the nodes' network the host in `advertise`",
+		Key: "gateway.announce", Type: "list of host:port", Default: "the address to which the initiator connected, each specific address in `portals`, and for initiators on the nodes' network the host in `advertise`",
 		Doc: "The portal addresses that the gateway reports to iSCSI initiators. Set it if initiators reach the gateway at a different address than it listens on, for example through NAT. Also set it if initiators use a different network than the nodes.",
 	},
 	{
@@ -182,7 +182,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "timing.election", Type: "duration", Default: quoted(DefaultElection),
-		Doc: "The election timeout: how long a master waits without hearing from the leader before it starts an election.",
+		Doc: "A master starts an election after it has not heard from the leader for 1 to 1.5 times this timeout.",
 	},
 	{
 		Key: "timing.witness", Type: "boolean", Default: "`true`",
