@@ -17,7 +17,7 @@ type helpEntry struct{ term, doc string }
 // mountOptions documents the options of `mount -o`.
 var mountOptions = []helpEntry{
 	{"ro, rw", "Mount the volume read-only, or read-write (default)."},
-	{"hard, soft", "With `hard` (default), requests wait indefinitely while the cluster is unreachable. With `soft`, they fail after `timeout`."},
+	{"hard, soft", "With `hard` (default), requests wait indefinitely while the cluster is unreachable. With `soft`, they fail after `timeout`, unless they wait for a lock."},
 	{"timeout=SECONDS", fmt.Sprintf("The time after which a request fails on a soft mount. The default is %v seconds.", mount.DefaultTimeout.Seconds())},
 	{"attr_timeout=SECONDS, entry_timeout=SECONDS", fmt.Sprintf("The longest time for which the kernel caches file attributes and directory entries. The default is %v seconds. ", fusefs.DefaultTimeout.Seconds()) +
 		"Leases keep these caches consistent between clients, so you do not need to change the values."},

@@ -10,7 +10,7 @@ var (
 	ofClients catalogue
 
 	clientRequests = ofClients.counter("ashlar_client_requests_total", "Number of requests that the client sent to this node.", "protocol", "client", "uses")
-	clientErrors   = ofClients.counter("ashlar_client_errors_total", "Number of the client's requests that returned an error.", "protocol", "client", "uses")
+	clientErrors   = ofClients.counter("ashlar_client_errors_total", "Number of the client's failed requests. For S3, only server errors count.", "protocol", "client", "uses")
 	clientTime     = ofClients.counter("ashlar_client_request_seconds_total", "Total time spent on the client's requests.", "protocol", "client", "uses")
 	clientBytes    = ofClients.counter("ashlar_client_bytes_total", "Amount of data that the client read and wrote.", "protocol", "client", "uses", "operation")
 )

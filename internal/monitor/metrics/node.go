@@ -16,7 +16,7 @@ var (
 
 	buildInfo        = ofNode.gauge("ashlar_build_info", "Always 1. The labels give the node's name and version.", "node", "version")
 	requestDuration  = ofNode.histogram("ashlar_request_duration_seconds", "Time to process a request. For S3, it includes the transfer.", "service", "operation")
-	requestErrors    = ofNode.counter("ashlar_request_errors_total", "Number of requests that returned an error. This includes routine errors, such as a missing file or a redirect to another node.", "service", "operation")
+	requestErrors    = ofNode.counter("ashlar_request_errors_total", "Number of failed requests, including routine errors such as a missing file or a redirect. For S3, only server errors count.", "service", "operation")
 	requestBytes     = ofNode.counter("ashlar_request_bytes_total", "Amount of data that requests read and wrote.", "service", "operation")
 	operations       = ofNode.counter("ashlar_master_operations_total", "Number of metadata requests, by message type.", "operation")
 	s3Requests       = ofNode.counter("ashlar_s3_requests_total", "Number of S3 requests, by operation of the S3 API and HTTP status of the reply.", "operation", "status")
