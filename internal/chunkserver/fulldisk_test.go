@@ -11,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
-	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -86,12 +85,6 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 				n.remove(t, "disk/catalog.log")
 				for i := range 200 {
 					n.remove(t, fmt.Sprintf("disk/chunks/00000001/00/%016x.%08x", 8, i))
-				}
-			case "allocate": // unlike fallocate, vfs.Mem reserves no space
-				for _, name := range []string{"disk/marks", "disk/marks.mirror"} {
-					if err := vfs.ReplaceFile(n.fs, name, wholeFile(t, n.fs, name)); err != nil {
-						t.Fatal(err)
-					}
 				}
 			case "last":
 				f.mustRead(1, 8, 199, 0, pattern(4096, 1))
@@ -260,14 +253,14 @@ func TestAPrimaryWithoutSpaceForSuspectMarksServesReadsAndDeletions(t *testing.T
 		"check seek readonly restart check delete check",
 		"check stop1 age age age age unreadable readonly delete free writable unreadable start1",
 	} {
-		runOnFullDisks(t, 5, "many outage file fill0 boot "+steps)
+		runOnFullDisks(t, 5, "many outage file fill boot "+steps)
 	}
 }
 
 // I-15, I-17
 func TestAFullPrimaryWithARebuiltCatalogServesReadsAndDeletions(t *testing.T) {
 	for _, steps := range []string{"check last seek readonly delete", "check free writable last delete"} {
-		runOnFullDisks(t, 5, "several stop1 unlist file allocate fill0 boot "+steps)
+		runOnFullDisks(t, 5, "several stop1 unlist file fill0 boot "+steps)
 	}
 }
 

@@ -44,8 +44,11 @@ type memNode struct {
 	mtime   time.Time
 
 	size, syncedSize int64
-	pages            map[int64][]byte // current; an absent page is zeros
-	old              map[int64][]byte // synced contents of pages changed since
+	// reserved is the end of the preallocated range. A write there always finds space. Its pages count
+	// as used only once they are written.
+	reserved int64
+	pages    map[int64][]byte // current; an absent page is zeros
+	old      map[int64][]byte // synced contents of pages changed since
 	// unwritten are pages whose first writing power cut short: what is synced of them is
 	// still a hole to the disk, whatever it shows.
 	unwritten map[int64]bool
@@ -157,7 +160,7 @@ func (c *crashCloner) clone(n *memNode, used *uint64) *memNode {
 	if n.size != n.syncedSize && c.keep() {
 		out.size = n.size
 	}
-	out.syncedSize = out.size
+	out.syncedSize, out.reserved = out.size, min(n.reserved, out.size)
 	out.pages, out.unwritten = map[int64][]byte{}, map[int64]bool{}
 	for _, i := range slices.Sorted(maps.Keys(unionKeys(n.pages, n.old, n.stale))) {
 		page, unwritten := n.pages[i], n.unwritten[i]

@@ -91,6 +91,7 @@ func (f *memFile) Preallocate(size int64) error {
 	if f.n.size < size {
 		f.m.resize(f.n, size)
 	}
+	f.n.reserved = size
 	return nil
 }
 
@@ -164,7 +165,7 @@ func (m *Mem) write(n *memNode, p []byte, off int64) (int, error) {
 	for done < len(p) {
 		i, at := off/memPage, int(off%memPage)
 		c := min(memPage-at, len(p)-done)
-		if n.pages[i] == nil && m.used+memPage > m.total() {
+		if n.pages[i] == nil && i*memPage >= n.reserved && m.used+memPage > m.total() {
 			return done, syscall.ENOSPC
 		}
 		copy(m.touch(n, i)[at:], p[done:done+c])
@@ -226,6 +227,7 @@ func newPage(contents []byte) []byte {
 
 // punch zeroes [off, end). m.mu must be held.
 func (m *Mem) punch(n *memNode, off, end int64) {
+	n.reserved = min(n.reserved, off)
 	for off < end {
 		i, at := off/memPage, off%memPage
 		c := min(memPage-at, end-off)
