@@ -428,6 +428,7 @@ func (d *Disk) maintain(tick bool) {
 	if tick {
 		_ = d.marks.expire()
 		_ = d.restoreMirrors()
+		d.marks.restoreSpares()
 	}
 	_ = d.marks.compact()
 }

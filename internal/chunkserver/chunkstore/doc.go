@@ -40,6 +40,7 @@
 //	  marks.expireMu
 //	  marks.mu, groups.order: held while their log is written anew
 //	    unsynced.mu
+//	    marks.spareMu
 //	    journal.mu
 //	    marks.suspectMu, groups.mu   never held while the disk is waited for
 //	  catalog.listMu

@@ -52,9 +52,18 @@ func hasSize(fsys vfs.FS, name string, n int64) bool {
 	return err == nil && info.Size() >= n
 }
 
+// fileSize returns the size of a file, or 0 if it is unknown.
+func fileSize(fsys vfs.FS, name string) int64 {
+	info, err := fsys.Stat(name)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
 // fitsInPlace reports whether the journal and its mirror can both be overwritten with n bytes.
 func (j *journal) fitsInPlace(n int64) bool {
-	return j.mirror != nil && hasSize(j.fs, j.path, n) && hasSize(j.fs, j.mirror.path, n)
+	return j.mirror != nil && canOverwrite(j.fs, j.path, n) && canOverwrite(j.fs, j.mirror.path, n)
 }
 
 // overwriteFiles rewrites the journal and its mirror in place. The file that read has not chosen goes first,
@@ -66,11 +75,11 @@ func (j *journal) overwriteFiles(b []byte) (intact bool, err error) {
 	if j.f == nil && m.ahead {
 		first, second = second, first
 	}
-	if err := overwrite(j.fs, first, b); err != nil {
+	if err := overwriteOrSwap(j.fs, first, b); err != nil {
 		// A copy-on-write file system needs space for this too.
 		return first == m.path && isNoSpace(err) && m.remove(j.fs) == nil, err
 	}
-	if err := overwrite(j.fs, second, b); err != nil {
+	if err := overwriteOrSwap(j.fs, second, b); err != nil {
 		return false, err
 	}
 	f, err := j.fs.Open(j.path)
@@ -78,6 +87,7 @@ func (j *journal) overwriteFiles(b []byte) (intact bool, err error) {
 		return false, err
 	}
 	j.use(f)
+	j.allocated = min(fileSize(j.fs, j.path), fileSize(j.fs, m.path))
 	_ = m.close() // it is synced
 	m.f, err = j.fs.Open(m.path)
 	return false, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,6 +21,9 @@ func allocates(m *vfs.Mem, op errfs.Op) bool {
 	case errfs.Create, errfs.Mkdir:
 		return err != nil
 	case errfs.Write:
+		if err != nil { // the open file was renamed
+			info, err = m.Stat(strings.TrimSuffix(op.Path, ".tmp"))
+		}
 		return err != nil || op.Off+int64(op.Len) > (info.Size()+block-1)/block*block
 	}
 	return op.Kind == errfs.Preallocate

@@ -56,15 +56,23 @@ type journal struct {
 	head   header.Header
 	fail   func(error) error
 	mirror *mirror // nil for none
-	mu     sync.Mutex
-	idle   *sync.Cond // signalled when flushing ends
-	f      vfs.File
+	// compact, if set, calls rewrite. It runs before an append that would extend the files.
+	compact func() error
+	// worstSize is marks.worstSize, or 0 for a journal without spare files. The caller of rewrite sets it.
+	worstSize int64
+
+	mu   sync.Mutex
+	idle *sync.Cond // signalled when flushing ends
+	f    vfs.File
 	journalEnd
 	pending [][]byte
 	durable uint64 // ticket up to which all is durable
 	ticket  uint64 // of what is pending
 	busy    bool   // a flush is running
 	err     error
+
+	allocated  int64 // the size of the smaller file, or 0 if appends may extend the files
+	compacting bool  // wait is calling compact
 }
 
 // journalEnd is the position at which a journal continues.
@@ -239,13 +247,30 @@ func (j *journal) wait(ticket uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for j.durable < ticket && j.err == nil {
-		if j.busy {
+		switch {
+		case j.busy || j.compacting:
 			j.idle.Wait()
-			continue
+		case j.compact != nil && j.overflows():
+			j.allocated, j.compacting = 0, true
+			j.mu.Unlock()
+			_ = j.compact() // if there is no space, the append is still tried
+			j.mu.Lock()
+			j.compacting = false
+			j.idle.Broadcast()
+		default:
+			j.flush()
 		}
-		j.flush()
 	}
 	return j.err
+}
+
+// overflows reports whether the pending records exceed the allocation. j.mu must be held.
+func (j *journal) overflows() bool {
+	end := j.off + frameHead
+	for _, b := range j.pending {
+		end += 4 + int64(len(b))
+	}
+	return j.allocated != 0 && (end+7)&^7 > j.allocated
 }
 
 // flush writes what is pending. j.mu must be held and is given up meanwhile.
@@ -342,7 +367,8 @@ func (j *journal) rewrite(bodies [][]byte) error {
 // replaceFiles gives the journal and its mirror new content. intact says that there was no space, and that
 // the journal is unchanged. j.mu must be held.
 func (j *journal) replaceFiles(b []byte) (intact bool, err error) {
-	f, err := vfs.Replace(j.fs, j.path, b, journalSize(b))
+	size := j.allocation(b)
+	f, err := vfs.Replace(j.fs, j.path, b, size)
 	switch {
 	case isNoSpace(err) && j.fitsInPlace(int64(len(b))):
 		return j.overwriteFiles(b)
@@ -350,7 +376,8 @@ func (j *journal) replaceFiles(b []byte) (intact bool, err error) {
 		return isNoSpace(err), err
 	}
 	j.use(f)
-	return false, j.mirror.replace(j.fs, b)
+	j.allocated, err = j.mirror.replace(j.fs, b, size)
+	return false, err
 }
 
 // use makes f the file that frames are appended to.

@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -32,6 +33,9 @@ type marks struct {
 	memory string // Disk.memory
 
 	expireMu sync.Mutex // one call of expire at a time
+
+	spareMu     sync.Mutex   // held while the spare files grow or may be used
+	unusedMarks atomic.Int64 // how many chunks may be created before growSpares runs again
 
 	mu     sync.Mutex
 	chunks map[Key]chunkMark
@@ -81,6 +85,11 @@ func (d *Disk) markData(c *chunk, x extents) error { return d.marks.cover(c, x, 
 // next. c.wmu must be held.
 func (m *marks) cover(c *chunk, x extents, creating bool) error {
 	c.bulk = nil
+	if creating {
+		if err := m.reserveMark(c.key); err != nil {
+			return err
+		}
+	}
 	// The power loss has not torn later writes.
 	if staysSuspect(m.d, c.key) {
 		if err := m.clearTorn(c.key, x); err != nil {
@@ -272,6 +281,9 @@ func (m *marks) compact() error {
 func (m *marks) rewrite() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.spareMu.Lock()
+	defer m.spareMu.Unlock()
+	m.j.worstSize = m.worstSize()
 	if err := m.j.rewrite(m.records()); err != nil {
 		return err
 	}

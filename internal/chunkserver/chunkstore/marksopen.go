@@ -18,6 +18,7 @@ func (d *Disk) loadMarks() (*loadedMarks, error) {
 	m := &marks{d: d, chunks: map[Key]chunkMark{}, grains: map[ashlar.LayerID]uint64{}, tokens: growthBurst, suspects: map[ashlar.PGID]map[Key]suspicion{}}
 	d.marks = m
 	m.j = d.mirroredJournal(marksName, header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, mirrorUnsynced)
+	m.j.compact = m.rewrite
 	var loaded *loadedMarks
 	bodies, damaged, err := m.j.read()
 	switch {

@@ -152,17 +152,24 @@ func (m *mirror) append(frame []byte, off int64) error {
 	return m.f.Sync()
 }
 
-// replace rewrites the mirror after the main file was rewritten. Without free space it removes
-// the mirror, which would become out of date.
-func (m *mirror) replace(fsys vfs.FS, b []byte) (err error) {
+// replace rewrites the mirror after the main file was rewritten with the given size. It returns the size of the
+// smaller file. If b does not fit, it removes the mirror, which would become out of date.
+func (m *mirror) replace(fsys vfs.FS, b []byte, size int64) (smaller int64, err error) {
 	if m == nil {
-		return nil
+		return size, nil
 	}
 	_ = m.close() // the file is replaced or removed: nothing in it matters
-	if m.f, err = vfs.Replace(fsys, m.path, b, journalSize(b)); !isNoSpace(err) {
-		return err
+	m.f, err = vfs.Replace(fsys, m.path, b, size)
+	if isNoSpace(err) && canOverwrite(fsys, m.path, int64(len(b))) {
+		if err = overwriteOrSwap(fsys, m.path, b); err == nil {
+			m.f, err = fsys.Open(m.path)
+			size = min(size, fileSize(fsys, m.path))
+		}
 	}
-	return removeMirror(fsys, m.path)
+	if isNoSpace(err) {
+		err = removeMirror(fsys, m.path)
+	}
+	return size, err
 }
 
 // remove durably removes the mirror until the next rewrite.

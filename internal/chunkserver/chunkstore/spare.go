@@ -1,0 +1,119 @@
+package chunkstore
+
+import (
+	"errors"
+	"path"
+
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// Opening a disk can give every chunk its own mark, also on a full disk (I-17). The space for these marks is
+// therefore allocated before the chunks are created. The journal and its mirror each have a spare file for
+// that, so that an ordinary rewrite stays small. A spare file is never read.
+const (
+	spareSuffix = ".spare"
+	// markSpace is the size of a mark in the journal.
+	markSpace = 4 + markBytes
+	// spareStep is the growth of the spare files that a writer waits for.
+	spareStep = 256 << 10
+	// sparePerTick limits their growth in the background, after an upgrade or after they were used.
+	sparePerTick = 4 << 20
+)
+
+// worstSize returns the journal size that the next opening may need. The margin covers the marks of groups
+// and ranges, and the writes in flight. m.mu must be held.
+func (m *marks) worstSize() int64 {
+	n := len(m.chunks) + len(m.upToDate)
+	for _, keys := range m.suspects {
+		n += 2 * len(keys)
+	}
+	v := m.d.catalog
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return min((int64(v.total.chunks)+int64(n))*markSpace+journalPrealloc/4, journalMax-spareStep)
+}
+
+// reserveMark must precede the creation of a chunk.
+func (m *marks) reserveMark(k Key) error {
+	if m.unusedMarks.Add(-1) >= 0 {
+		return nil
+	}
+	if err := m.growSpares(spareStep); err != nil {
+		return m.d.ioErr("allocate a dirty mark for", k, err)
+	}
+	return nil
+}
+
+// restoreSpares runs at every tick. It leaves the disk's reserve alone.
+func (m *marks) restoreSpares() {
+	m.mu.Lock()
+	needed := m.worstSize() >= journalPrealloc
+	m.mu.Unlock()
+	if needed && m.d.Fits(2*sparePerTick) {
+		_ = m.growSpares(sparePerTick) // the next tick tries again
+	}
+}
+
+// growSpares extends each spare file towards worstSize, by at most limit bytes.
+func (m *marks) growSpares(limit int64) error {
+	m.mu.Lock()
+	need := m.worstSize()
+	m.mu.Unlock()
+	size := (need/spareStep + 1) * spareStep
+	if size > journalPrealloc {
+		j := m.j
+		m.spareMu.Lock()
+		defer m.spareMu.Unlock()
+		for _, name := range []string{j.path, j.mirror.path} {
+			if err := appendZeros(j.fs, name+spareSuffix, size, limit); err != nil {
+				return err
+			}
+		}
+	}
+	m.unusedMarks.Store((size - need) / markSpace)
+	return nil
+}
+
+// appendZeros durably extends a spare file towards a size. Beyond journalPrealloc, it adds at most limit bytes.
+func appendZeros(fsys vfs.FS, name string, size, limit int64) error {
+	have := fileSize(fsys, name)
+	if have >= size {
+		return nil
+	}
+	f, _, err := fsys.OpenOrCreate(name)
+	if err != nil {
+		return err
+	}
+	size = min(size, max(have, journalPrealloc)+limit)
+	return errors.Join(writeAndSync(f, make([]byte, size-have), have), f.Close(), fsys.SyncDir(path.Dir(name)))
+}
+
+// allocation returns the size of the files that replace a journal's. They keep the space that they have taken
+// from spare files until those are complete again.
+func (j *journal) allocation(b []byte) int64 {
+	size := journalSize(b)
+	if size >= j.worstSize || hasSize(j.fs, j.path+spareSuffix, j.worstSize) && hasSize(j.fs, j.mirror.path+spareSuffix, j.worstSize) {
+		return size
+	}
+	return max(size, min(j.worstSize, fileSize(j.fs, j.path)))
+}
+
+// canOverwrite reports whether overwriteOrSwap has the space for n bytes.
+func canOverwrite(fsys vfs.FS, name string, n int64) bool {
+	return hasSize(fsys, name, n) || hasSize(fsys, name+spareSuffix, n)
+}
+
+// overwriteOrSwap overwrites a file of a journal. If the file is too small, its spare file replaces it.
+func overwriteOrSwap(fsys vfs.FS, name string, b []byte) error {
+	spare := name + spareSuffix
+	if fileSize(fsys, name) >= min(journalSize(b), fileSize(fsys, spare)) {
+		return overwrite(fsys, name, b)
+	}
+	if err := overwrite(fsys, spare, b); err != nil {
+		return err
+	}
+	if err := fsys.Rename(spare, name); err != nil {
+		return err
+	}
+	return fsys.SyncDir(path.Dir(name))
+}
