@@ -264,6 +264,13 @@ func TestAFullPrimaryWithARebuiltCatalogServesReadsAndDeletions(t *testing.T) {
 	}
 }
 
+// A full disk rebuilds its catalog at every start. I-16
+func TestASecondRebuildOnAFullPrimaryKeepsTheUpToDateReplicas(t *testing.T) {
+	for _, steps := range []string{"restart age age", "outage boot check last restart check last"} {
+		runOnFullDisks(t, 5, "several stop1 unlist file fill0 boot age age age "+steps+" free writable last delete")
+	}
+}
+
 // Only the first extent of the lost chunk has a dirty mark. I-15
 func TestAPartlyMarkedMissingChunkIsRestoredCompletely(t *testing.T) {
 	for _, steps := range []string{

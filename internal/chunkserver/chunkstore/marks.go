@@ -306,7 +306,7 @@ func (m *marks) records() [][]byte {
 		}
 	}
 	for k, rebuiltIn := range m.upToDate {
-		if m.wasUpToDate(k) {
+		if m.wasUpToDate(k) || m.unchangedSinceRecord(k) {
 			bodies = append(bodies, encodeUpToDate(k, rebuiltIn))
 		}
 	}

@@ -1,6 +1,10 @@
 package chunkstore
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // The masters forget a group's up-to-date replicas at its next change. A rebuilt catalog needs them until
 // they return (I-16), so the journal of marks records them with the epoch of that rebuild.
@@ -22,13 +26,20 @@ func (v *catalog) rebuildEpoch(g ashlar.PGID) ashlar.Epoch {
 	return 0
 }
 
-// AddUpToDate durably records replicas that have missed no change of a group before an epoch.
+// AddUpToDate durably records replicas that have missed no change of a group before an epoch. It also
+// renews the records of an unfinished recovery, because a full disk rebuilds its catalog at every start.
+// The caller must be the primary of that epoch.
 func (d *Disk) AddUpToDate(g ashlar.PGID, disks []ashlar.DiskID, epoch ashlar.Epoch) error {
 	m, rebuiltIn := d.marks, d.catalog.rebuildEpoch(g)
 	if rebuiltIn >= epoch { // a change and a second rebuild could follow in the same epoch
 		return nil
 	}
 	m.mu.Lock()
+	for k, earlier := range m.upToDate {
+		if k.Group == g && earlier != rebuiltIn && m.unchangedSinceRecord(k) {
+			disks = append(slices.Clip(disks), ashlar.DiskID(k.Index))
+		}
+	}
 	for _, disk := range disks {
 		k := upToDateKey(g, disk)
 		m.upToDate[k] = rebuiltIn
@@ -48,6 +59,13 @@ func (d *Disk) WasUpToDate(g ashlar.PGID, disk ashlar.DiskID) bool {
 // wasUpToDate needs m.mu.
 func (m *marks) wasUpToDate(k Key) bool {
 	return m.upToDate[k] != 0 && m.upToDate[k] == m.d.catalog.rebuildEpoch(k.Group)
+}
+
+// unchangedSinceRecord reports whether this replica has completed no recovery or resynchronization since
+// the rebuild that a record names. If it is the primary, the group has then accepted no write. It needs m.mu.
+func (m *marks) unchangedSinceRecord(k Key) bool {
+	rec, _ := m.d.Group(k.Group)
+	return rec.LastInSync != 0 && rec.LastInSync <= m.upToDate[k]
 }
 
 // forgetUpToDate durably cancels all records, because restored masters can issue the numbers of groups

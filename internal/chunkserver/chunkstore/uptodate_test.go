@@ -21,3 +21,23 @@ func TestAnUpToDateReplicaCountsOnlyForAnEarlierRebuildAndUntilARestore(t *testi
 		}
 	})
 }
+
+// I-15, I-16
+func TestASecondRebuildKeepsAnUpToDateReplicaOnlyUntilTheRecoveryEnds(t *testing.T) {
+	for lastInSync, want := range map[ashlar.Epoch]bool{0: false, 5: true, 6: false} {
+		withMarkedDisk(t, func(t *testing.T, x *markedDisk) {
+			rebuild := func() {
+				must(t, errors.Join(x.Close(), x.mem.Remove(x.catalog.log.path())))
+				x = openMarked(t, x.mem, "a")
+			}
+			rebuild()
+			must(t, x.AddUpToDate(1, []ashlar.DiskID{8}, 6))
+			must(t, x.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 6}, Adopted: 6, LastInSync: lastInSync}))
+			rebuild()
+			rebuild() // before the primary has renewed the record
+			if must(t, x.AddUpToDate(1, nil, 7)); x.WasUpToDate(1, 8) != want {
+				t.Errorf("last in sync in epoch %d: up to date is %v", lastInSync, !want)
+			}
+		})
+	}
+}
