@@ -79,8 +79,8 @@ type Gateway struct {
 	SMB              *bool // whether it serves SMB; nil: as `ashlar smb enable` says
 	// NFSCertificate and NFSKey are files that clients of NFS over TLS are shown; "" for the node's own.
 	NFSCertificate, NFSKey string
-	// Connections and Recovery are the most that is agreed to: TCP connections of
-	// an iSCSI session, and the error recovery level.
+	// Connections and Recovery are the defaults for an iSCSI target's MaxConnections and
+	// ErrorRecoveryLevel.
 	Connections int
 	Recovery    int
 	S3          S3

@@ -95,11 +95,11 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "gateway.connections", Type: "integer", Default: "`1`",
-		Doc: fmt.Sprintf("The maximum number of TCP connections in one iSCSI session (MC/S), from 1 to %d.", ConnectionsMax),
+		Doc: fmt.Sprintf("The default for a target's `MaxConnections` (connections per iSCSI session), from 1 to %d.", ConnectionsMax),
 	},
 	{
 		Key: "gateway.recovery", Type: "integer", Default: "`0`",
-		Doc: "The highest iSCSI error recovery level that the gateway negotiates: 0, 1 or 2.",
+		Doc: "The default for an iSCSI target's `ErrorRecoveryLevel`: 0, 1 or 2.",
 	},
 	{
 		Key: "gateway.nfs", Type: "host:port", Default: "port " + DefaultNFSPort + " on the host of the first portal",

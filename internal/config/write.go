@@ -74,10 +74,10 @@ func ServeText(s *Serve, secretFile string) []byte {
 		}
 		g.S3.write(line)
 		if g.Connections > 1 {
-			line("connections = %d # maximum TCP connections per iSCSI session", g.Connections)
+			line("connections = %d # default MaxConnections (per iSCSI session)", g.Connections)
 		}
 		if g.Recovery > 0 {
-			line("recovery = %d # highest iSCSI error recovery level", g.Recovery)
+			line("recovery = %d # default ErrorRecoveryLevel (0 to 2)", g.Recovery)
 		}
 		if g.SMB != nil {
 			line("\n[smb]\nenabled = %t # overrides `ashlar smb enable` and `ashlar smb disable`", *g.SMB)
