@@ -153,7 +153,8 @@ func openFlags(flag int) file.Flags {
 // Name returns the name with which the file was opened.
 func (f *File) Name() string { return f.name }
 
-func (f *File) size() uint64 {
+// cachedSize returns the last known size. Another client may have changed the file since.
+func (f *File) cachedSize() uint64 {
 	if f.h == nil {
 		return 0
 	}
@@ -278,7 +279,13 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 	case io.SeekCurrent:
 		off += f.off
 	case io.SeekEnd:
-		off += int64(f.size())
+		if f.h != nil {
+			a, err := f.v.fs.GetAttr(f.v.ctx, f.v.cred, f.inode)
+			if err != nil {
+				return 0, pathError("seek", f.name, err)
+			}
+			off += int64(a.Size)
+		}
 	}
 	if off < 0 || f.h == nil && off != 0 {
 		return 0, pathError("seek", f.name, refuse(ashlar.Invalid))

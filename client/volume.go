@@ -190,7 +190,7 @@ func (v *Volume) ReadFile(name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	b := make([]byte, f.size()+1) // one more, to see the end at once
+	b := make([]byte, f.cachedSize()+1) // one more, to see the end at once
 	n := 0
 	for {
 		k, err := f.Read(b[n:])
