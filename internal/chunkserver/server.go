@@ -119,6 +119,8 @@ type Config struct {
 	CheckNewDisk func(path string, systemDisk bool) error
 	// CheckDir returns why no data may be stored in a directory; nil if all are allowed.
 	CheckDir func(dir string) error
+	// Registering, unless nil, is called before each attempt to register.
+	Registering func()
 
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.
@@ -273,6 +275,9 @@ func (s *Server) closeDisks(ctx context.Context) error {
 func (s *Server) run() {
 	pause := newBackoff()
 	for s.ctx.Err() == nil {
+		if s.cfg.Registering != nil {
+			s.cfg.Registering()
+		}
 		l, err := s.register()
 		if err != nil {
 			if s.ctx.Err() == nil && !s.explainRefusal(err) {

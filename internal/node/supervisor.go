@@ -76,6 +76,12 @@ func (s *supervisor) ready() {
 	}
 }
 
+// supervise makes a chunkserver reset the watchdog at each attempt to register or to renew its lease.
+func (s *supervisor) supervise(c *chunkserver.Config) {
+	c.Leader = supervised{c.Leader, s}
+	c.Registering = s.alive // an attempt can fail before it sends wire.Register
+}
+
 // supervised is a connection to the leader that notifies the supervisor at each registration and lease
 // renewal.
 type supervised struct {

@@ -7,9 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -54,4 +58,66 @@ func TestServiceManagerHearsOfANode(t *testing.T) {
 	hears("WATCHDOG=1")
 	renew()
 	hears("WATCHDOG=1")
+}
+
+// refusingLeader refuses every disk.
+type refusingLeader struct{}
+
+func (refusingLeader) Call(_ context.Context, req, reply wire.Message) error {
+	check, ok := req.(*wire.CheckDisks)
+	if !ok {
+		return ashlar.Fenced
+	}
+	reply.(*wire.RefusedDisks).Disks = []wire.RefusedDisk{{UUID: check.Disks[0].UUID}}
+	return nil
+}
+
+// notifications is a connection to a service manager. It drops a message while an earlier one is unread.
+type notifications struct {
+	net.Conn
+	sent chan string
+}
+
+func (n notifications) Write(p []byte) (int, error) {
+	select {
+	case n.sent <- string(p):
+	default:
+	}
+	return len(p), nil
+}
+
+func TestAChunkserverThatCannotRegisterResetsTheWatchdog(t *testing.T) {
+	for name, leader := range map[string]chunkserver.Leader{"no leader": &answers{ashlar.NotReady}, "refused disks": refusingLeader{}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const timeout = 30 * time.Second
+				manager := notifications{sent: make(chan string, 1)}
+				id := rpc.Identity{Cluster: ashlar.ClusterID{1}, Role: wire.RoleNode, Name: "n1", Incarnation: 1, Secret: []byte("the secret of the test cluster")}
+				server := rpc.NewServer(id, rpc.ServerOptions{})
+				defer server.Close()
+				conf := chunkserver.Config{
+					Name: id.Name, Cluster: id.Cluster, Secret: id.Secret, Server: server, Leader: leader,
+					FS: vfs.OS, DataDir: t.TempDir(), Disks: []chunkserver.DiskConfig{{Path: t.TempDir()}}, Reserve: 1 << 20,
+				}
+				(&supervisor{conn: manager, every: timeout / 2}).supervise(&conf)
+				s, err := chunkserver.Start(t.Context(), conf)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for range 3 {
+					select {
+					case got := <-manager.sent:
+						if got != "WATCHDOG=1" {
+							t.Errorf("the service manager received %q", got)
+						}
+					case <-time.After(timeout):
+						t.Error("the watchdog has expired")
+					}
+				}
+				if err := s.Stop(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
 }
