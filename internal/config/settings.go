@@ -178,7 +178,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "timing.dead", Type: "duration", Default: quoted(DefaultDead),
-		Doc: "How long a node or client can be unresponsive before the masters declare it dead and start a failover. It must be longer than `lease`.",
+		Doc: "How long a node or client can be unresponsive before the masters start a failover. It must exceed `lease`. The masters raise it to at least 10/9 of `lease`.",
 	},
 	{
 		Key: "timing.election", Type: "duration", Default: quoted(DefaultElection),

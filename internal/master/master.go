@@ -190,6 +190,8 @@ func (c *Config) setDefaults() error {
 	case c.Replicas > ashlar.ReplicasMax:
 		return bad("the default number of replicas exceeds the maximum")
 	}
+	// I-6: a lease must end before its holder is declared dead, even on a clock that is 10 % slower.
+	c.Dead = max(c.Dead, c.Lease*10/9)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -489,6 +490,23 @@ func TestASessionThatWasNeverMadeIsNotTakenForTheNext(t *testing.T) {
 		l.sessMu.Unlock()
 		if got := c.dial("next").Session(); got != next {
 			t.Errorf("session %d is kept, want %d", got, next)
+		}
+	})
+}
+
+// I-6: the failure model allows the holder's clock to be 10 % slower than the leader's.
+func TestASessionOutlastsItsLeaseOnASlowClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Lease, cfg.Dead = 30*time.Second, 31*time.Second })
+		c.startAll()
+		var lease time.Duration
+		id := c.abandoned("slow", func(conn *masterconn.Conn) { lease = conn.LeaseLeft() })
+		time.Sleep(lease * 10 / 9)
+		l := c.leader().master.lead.Load()
+		l.sessMu.Lock()
+		defer l.sessMu.Unlock()
+		if s := l.sessions[id]; s == nil || s.losing {
+			t.Errorf("the session expired before its lease of %v ended on a slow clock", lease)
 		}
 	})
 }
