@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io/fs"
 	"path"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -107,5 +109,59 @@ func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *t
 		a.Follow(problem.Next)
 		c.ok(work())
 		a.Healthy()
+	})
+}
+
+func TestDeletingASiteBackupDeletesTheMemberBackupsThatOnlyItNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
+		conn, backups := c.adminConn(), &store.Memory{}
+		public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
+		c.ok(err)
+		settings := backupjob.Settings{Name: "j", Nodes: []string{c.names()[0]}, PublicKeys: []string{public}, Every: 86400, Keep: 86400}
+		settings.Location, settings.Site = t.TempDir(), true
+		c.ok(c.withClient(func(cl *client.Client) error {
+			_, err := backupjob.Add(c.ctx(), cl, settings, "")
+			return err
+		}))
+		work := func(j *backupjob.Job, err error) *backupjob.Job {
+			c.ok(err)
+			c.ok(c.withClient(func(cl *client.Client) error {
+				return backupjob.Worker{
+					Client: cl, Node: settings.Nodes[0], Now: time.Now,
+					OpenStore: func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil },
+					Export: func(context.Context, *client.Client, backupjob.Contents, func(string)) ([]byte, error) {
+						return []byte("configuration"), nil
+					},
+				}.Backup(c.ctx(), "j")
+			}))
+			return j
+		}
+		for _, r := range []backupjob.Requests{{}, {Backup: 1}, {Backup: 1, Full: 1}, {Backup: 1, Full: 1}} {
+			time.Sleep(time.Second) // of virtual time, which orders the backups
+			work(backupjob.Request(c.ctx(), conn, "j", r))
+		}
+		repo := repository.Open(backups, "j")
+		sites, err := repo.List(c.ctx())
+		c.ok(err)
+		for _, step := range []struct {
+			site int
+			left []int
+		}{
+			{0, []int{0, 1, 2, 3}}, // backup 1 is an increment of backup 0
+			{2, []int{0, 1, 3}},
+			{1, []int{3}},
+		} {
+			j := work(backupjob.RequestEdit(c.ctx(), conn, "j", backupjob.Edit{Action: backupjob.Delete, Backup: sites[step.site].ID}))
+			c.ok(backupjob.AwaitEdit(c.ctx(), conn, j, func(*backupjob.State) {}))
+			left, err := repo.Member(sites[0].Members[0].Key).List(c.ctx())
+			c.ok(err)
+			if !slices.EqualFunc(left, step.left, func(b repository.Backup, i int) bool { return b.ID == sites[i].Members[0].Backup }) {
+				t.Errorf("after the deletion of site backup %d, the volume has %d backups, want those of %v", step.site, len(left), step.left)
+			}
+		}
+		if damage, err := repo.VerifyWithMembers(c.ctx(), repository.VerifyOptions{}); len(damage) > 0 || err != nil {
+			t.Errorf("verification: %v, %v", damage, err)
+		}
 	})
 }

@@ -99,7 +99,7 @@ func (r *run) applyEdit(ctx context.Context) error {
 	case Unprotect:
 		err = r.repo.Unprotect(ctx, outcome.Backup)
 	case Delete:
-		err = r.repo.Of(s.SourceID).Delete(ctx, outcome.Backup, repository.DeleteOptions{Deletions: r.deletions(ctx, &s), Dependents: outcome.Dependents})
+		err = r.deleteBackup(ctx, &s, outcome.Edit)
 	default:
 		err = fmt.Errorf("unknown action %q", outcome.Action)
 	}
@@ -111,4 +111,26 @@ func (r *run) applyEdit(ctx context.Context) error {
 		return err
 	}
 	return r.update(ctx, func(s *State) { s.Edited = outcome })
+}
+
+// deleteBackup deletes one backup. For a site job, it then prunes the members, which hold the data.
+// The caller must hold the verification lock.
+func (r *run) deleteBackup(ctx context.Context, s *State, e Edit) error {
+	if r.job.Site {
+		backups, err := r.repo.List(ctx)
+		if err != nil {
+			return err
+		}
+		if err := r.adoptMembers(ctx, backups); err != nil {
+			return err
+		}
+	}
+	err := r.repo.Of(s.SourceID).Delete(ctx, e.Backup, repository.DeleteOptions{Deletions: r.deletions(ctx, s), Dependents: e.Dependents})
+	if err != nil || !r.job.Site {
+		return err
+	}
+	if err := r.pruneMembers(ctx); err != nil { // not wrapped: ashlar.NotExist would mean that the site backup was not found
+		return fmt.Errorf("backup %s is deleted, but the deletion of its volume and image data failed, and the next backup retries it: %s", e.Backup, errorText(err))
+	}
+	return nil
 }
