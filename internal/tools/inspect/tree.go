@@ -60,9 +60,10 @@ func (w *Walker) report(r *Report, bytes int64) {
 	}
 }
 
-// names that mean nothing: locks, and what a crash left of a replacement.
+// ignored reports whether a file has no content to check: a lock, an unfinished replacement, or spare space.
 func ignored(name string) bool {
-	return name == "lock" || name == "LOCK" || name == "chunkserver.lock" || strings.HasSuffix(name, ".tmp") || name == "chunkserver.new"
+	return name == "lock" || name == "LOCK" || name == "chunkserver.lock" || name == "chunkserver.new" ||
+		strings.HasSuffix(name, ".tmp") || name == "marks.spare" || name == "marks.mirror.spare"
 }
 
 func (w *Walker) dir(ctx context.Context, dir string, at place, depth int) error {
