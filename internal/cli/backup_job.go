@@ -226,7 +226,8 @@ func newBackupSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set JOB", Short: "change the schedule, retention, keys or credentials of a backup job",
 		Long: `Changes the settings that you give. A running backup continues with the new
-settings. A shorter --keep also applies to the existing backups.
+settings. New keys or patterns restart it. A shorter --keep also applies to the
+existing backups.
 
 --key-file and --public-key replace all keys of the job, and --exclude replaces
 all patterns. Changed keys or patterns cause a full backup. Keep the old private

@@ -42,7 +42,7 @@ it reserves only 64 MiB.`,
 			"was killed", (*devcluster.Cluster).Kill),
 		newDevNodeCmd(g, &dir, "pause", "pause a node with SIGSTOP, to simulate a hang",
 			`Pauses one node of a local cluster with SIGSTOP, as if its machine had hung. The
-other nodes fail over after a timeout. "ashlar dev resume" resumes the node.`,
+other nodes fail over after a timeout.`,
 			"is paused", (*devcluster.Cluster).Pause),
 		newDevNodeCmd(g, &dir, "resume", "resume a paused node with SIGCONT",
 			`Resumes a paused node with SIGCONT. The node rejoins the cluster and catches up.`,

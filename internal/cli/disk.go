@@ -276,11 +276,11 @@ func newDiskAcceptCmd(g *global) *cobra.Command {
 		Long: `Admits a disk that the masters refuse, because it is older or newer than they
 expect. This loses data, so use it only as a last resort.
 
-A disk that was restored from a backup or snapshot lacks the data that was
+A disk that was restored from a backup or snapshot lacks the data
 written later. If other disks have that data, the restored disk is
 resynchronized automatically.
 
-If no other disk has the newer data, the masters refuse the restored disk.
+If the masters detect that no disk has the newer data, they refuse the disk.
 "ashlar status" and the node's log give the reason. If the up-to-date disk
 still exists, put it back. Otherwise run this command. The writes that the disk
 lacks are then lost permanently, even though they were acknowledged as durable.

@@ -384,7 +384,7 @@ func newFSRmCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "rm VOLUME:/PATH...", Short: "remove files and directories",
 		Long: `Removes files and empty directories from a volume. They go to the trash, unless
-it is off.
+it is off. Scheduled clones are deleted permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs rm main:/old.txt

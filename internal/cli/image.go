@@ -261,8 +261,8 @@ func newImageResizeCmd(g *global) *cobra.Command {
 		Long: `Changes the size of an image, even while it is in use. iSCSI initiators see the
 new size after a rescan (on Linux, "iscsiadm -m session --rescan").
 
-To make an image smaller, you must add --shrink. All data beyond the new size is
-lost, so shrink the file system on the image first.
+--shrink discards all data beyond the new size, so shrink the file system first.
+Shrinking fails while Kubernetes has the image attached.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image resize disk1 20GiB
@@ -294,7 +294,8 @@ lost, so shrink the file system on the image first.
 func newImageRenameCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "rename IMAGE NEW", Short: "rename an image",
-		Long: `Renames an image within its pool, even while it is in use.
+		Long: `Renames an image within its pool, even while it is in use, unless Kubernetes has
+it attached.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image rename disk1 mail

@@ -115,7 +115,7 @@ disk was stolen or disposed of. If the node is still a member of the cluster,
 you must add --force. The other nodes then treat it as failed. You cannot revoke
 a master that is needed for quorum, or the key that the command uses.
 
-A metadata restore loses the S3 keys that are newer than its backup. Other newer
+A metadata restore loses the S3 keys newer than the restored state. Other newer
 keys are missing from "ashlar key list" until they are next used. Give
 --unlisted instead of a name to revoke all client keys that are still missing.
 This also applies after restoring a later backup.

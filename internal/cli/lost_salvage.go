@@ -20,7 +20,7 @@ and also affects the snapshots and clones that share the blocks. Without --yes,
 the command only shows what it would do.
 
 Give the names that "ashlar lost blocks" prints. It then lists the blocks as
-ambiguous. A salvage is refused while an absent disk may have an intact copy.
+ambiguous. A salvage is refused while any disk is out of service.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lost salvage main:/db/table

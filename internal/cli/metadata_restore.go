@@ -26,8 +26,8 @@ func newMetadataRestoreCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore [BACKUP|FILE]", Short: "restore the metadata after all masters have lost it",
 		Long: `Restores the metadata from a backup, and replays the log archive on it. All
-nodes must be running, unless you add --without-missing. Every master must have
-an empty directory, or the command refuses.
+masters and data disks must respond, unless you add --without-missing. Every
+master must have an empty directory.
 
 The default is the newest intact backup on the data disks. The command names
 each damaged copy that it skips. A FILE is first copied to a data disk.
@@ -53,7 +53,7 @@ that had changed.
 	f := c.Flags()
 	f.BoolVar(&o.Apply, "accept-data-loss", false, "restore the backup, and give up the changes that the log archive lacks")
 	f.BoolVar(&o.WithoutMissing, "without-missing", false, "continue although masters or data disks do not respond, and give up the changes that only they hold")
-	f.BoolVar(&o.ResetKeys, "reset-keys", false, "discard the certificate authority and all keys; required if the cluster secret was lost")
+	f.BoolVar(&o.ResetKeys, "reset-keys", false, "discard the certificate authority and all non-S3 keys; required if the cluster secret was lost")
 	addIdentityFlag(c, &identity)
 	return c
 }

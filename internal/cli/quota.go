@@ -25,7 +25,8 @@ symbolic links) of a directory tree, or of a user or group in a volume.
 An operation that would exceed a quota fails with "Disk quota exceeded", even
 for root. A buffered write may report this only at fsync or close. A chown or
 clone by root ignores user and group quotas. A trash restore or rollback ignores
-all quotas. Inside a directory, df shows its quota and the remaining space.
+all quotas. Moving a large tree over SMB can exceed a quota. Inside a directory,
+df shows its quota and the remaining space.
 
 A quota counts file sizes as ls shows them, without replicas.`,
 		`  ashlar quota set main:/users/anna --bytes 100GiB
@@ -119,8 +120,8 @@ func newQuotaRemoveCmd(g *global) *cobra.Command {
 	var o ownerOptions
 	c := &cobra.Command{
 		Use: "remove PATH", Short: "remove the quota of a directory, volume, user or group",
-		Long: `Removes the quota of a directory. Use VOLUME:/ to remove the quota of a whole
-volume. Quotas on parent directories and subdirectories remain.
+		Long: `Removes the quota of a directory. Quotas on parent directories and
+subdirectories remain.
 With --user or --group, that owner returns to the default.
 
 ` +

@@ -179,7 +179,7 @@ schedule, backup or receive that took the snapshot. A snapshot that an
 administrator has taken stays until you delete it.
 
 With --space, the command also estimates how much space deleting each snapshot
-alone would free, not counting replicas. The estimate is an upper bound: it
+alone would free, not counting replicas. The estimate omits old S3 versions. It
 counts a partly changed file with its full size.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),

@@ -260,7 +260,8 @@ func (r *reconciliation) keepTrust(now int64) error {
 	}
 	if r.resetKeys {
 		authority.Reset(r.tx)
-		r.note("all keys are invalid: create new ones with `ashlar key create`, and set the stored passwords and secrets again if the cluster secret has changed")
+		r.note("all keys are invalid, except S3 keys: create new ones with `ashlar key create`. " +
+			"If the cluster secret has changed, also replace the S3 keys and the stored passwords and secrets")
 		return nil
 	}
 	if _, err := trust.OpenAuthority(s.Authority, s.Sealed, r.c.Secret); err != nil {

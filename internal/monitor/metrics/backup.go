@@ -15,7 +15,7 @@ var (
 	backupJobRunning  = ofCluster.gauge("ashlar_backup_running", "1 while a backup of the job runs.", "name")
 	backupJobFailed   = ofCluster.gauge("ashlar_backup_failed", "1 if the job's last backup or verification failed.", "name")
 	backupJobOverdue  = ofCluster.gauge("ashlar_backup_overdue", "1 if a backup of the job is overdue.", "name")
-	backupJobDamaged  = ofCluster.gauge("ashlar_backup_damaged", "1 from the discovery of a damaged backup until the job's next full backup is complete, and while its newest backup needs archived objects.", "name")
+	backupJobDamaged  = ofCluster.gauge("ashlar_backup_damaged", "1 from the discovery of a damaged backup until the next full backup completes or no damage remains, and while the newest backup needs archived objects.", "name")
 	backupJobVerified = ofCluster.gauge("ashlar_backup_verified_timestamp_seconds", "End of the job's last verification. Absent if there is none.", "name")
 )
 
