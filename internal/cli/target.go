@@ -349,7 +349,8 @@ func newTargetSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set TARGET", Short: "change the settings of a target",
 		Long: `Changes the settings of an iSCSI target. Settings that you do not give stay
-unchanged. The change applies immediately on all gateways.
+unchanged. The change applies immediately on all gateways, but closes no
+session.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target set iqn.2026-01.com.example:disk1 --offline

@@ -22,8 +22,8 @@ targets.conf. "ashlar target apply" reads this format.
 CHAP secrets are replaced by a placeholder. When you apply the dump, each
 account keeps its current secret.
 
-The lines naa and scsi_sn keep each LUN's WWID and serial number. Remove them
-if you copy targets to a second cluster that the same hosts use.
+The lines naa, scsi_id and scsi_sn keep each LUN's WWID and serial number.
+Remove them if you copy targets to a second cluster that the same hosts use.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target dump >targets.conf

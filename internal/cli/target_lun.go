@@ -17,9 +17,7 @@ import (
 
 func newTargetLUNCmd(g *global) *cobra.Command {
 	return newNoun("lun", "add, change and remove the logical units (LUNs) of a target",
-		`Manages the logical units (LUNs) of an iSCSI target. A LUN is backed by an image
-(POOL/IMAGE), a snapshot (POOL/IMAGE@NAME), or a file in a volume
-(VOLUME:/path).
+		`Manages the logical units (LUNs) of an iSCSI target.
 
 Initiators are notified when a LUN is added, changed or removed. They must log
 in again when the target gains its first or loses its last LUN with --allow.`,

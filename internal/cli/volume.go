@@ -234,9 +234,9 @@ func newVolumeSetCmd(g *global) *cobra.Command {
 		Use: "set VOLUME", Short: "rename a volume or change its settings",
 		Long: `Renames a volume, or changes the settings that you give. Others stay unchanged,
 but a stripe unit that equals the chunk size follows it. Existing data keeps its
-layout. A new chunk size applies to new files, and to files that are truncated
-to zero. A new stripe width or unit also applies when an existing file grows
-into further placement groups.
+layout. A new chunk size applies to new files, and to files truncated to zero
+while no other client has them open. A new stripe width or unit also applies
+when an existing file grows into further placement groups.
 
 "ashlar volume create --help" explains the layout policy.
 
@@ -304,9 +304,9 @@ func newVolumeDeleteCmd(g *global) *cobra.Command {
 first.
 
 "ashlar trash restore --volume" brings the volume back until the retention of
-its trash ends, or its pool needs the space. The deletion is permanent if its
-trash is off, or if the volume and its trash are both empty. The space is freed
-in the background.
+its trash ends, or its pool is deleted or needs the space. The deletion is
+permanent if its trash is off, or if the volume and its trash are both empty.
+The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume delete tmp
