@@ -149,11 +149,11 @@ func (r *Repairer) useLowerBlocks(ctx context.Context, p Peer, k chunkstore.Key,
 	}
 	var digests wire.ContentDigests
 	err := r.ask(ctx, p, &wire.ReadContentDigests{ReadBlocks: *r.request(p, k, chunkstore.Region{})}, &digests)
-	if ashlar.KindOf(err) == ashlar.Unsupported {
-		return nil // the blocks stay damaged, because a hole could show outdated data (I-15)
-	}
 	if err != nil {
-		return ashlar.E("repair", ashlar.NotReady, k.String(), err)
+		if r.Patient && ashlar.KindOf(err) != ashlar.Unsupported { // the caller retries
+			return ashlar.E("repair", ashlar.NotReady, k.String(), err)
+		}
+		return nil // the blocks stay damaged, because a hole could show outdated data (I-15)
 	}
 	for _, d := range chunkstore.DecodeDigests(digests.Pages) {
 		described := func(i int) bool { return unknown(theirs.List[i]) && d.Describes(&theirs.List[i]) }

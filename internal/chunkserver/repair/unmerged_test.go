@@ -55,17 +55,20 @@ type failingReplica struct {
 
 func (r failingReplica) Ask(context.Context, Peer, wire.Message, wire.Message) error { return r.err }
 
-// I-16
-func TestDamageIsCopiedWithoutItsDigestsOnlyFromAnOlderRelease(t *testing.T) {
+// I-15, I-16
+func TestDamageIsCopiedWithoutItsDigestsOnlyIfNoRetryCanGetThem(t *testing.T) {
 	r := newTestReplica(t, vfs.NewMem())
 	upper := inLayer(truncatedChunk, 6)
 	r.check(r.store.SetStacks(1, []wire.Stacked{{Layer: upper.Layer, Parent: truncatedChunk.Layer, Hidden: 1}}))
 	peer := Peer{Member: ashlar.Member{Disk: 2, State: ashlar.Syncing}}
-	for answer, want := range map[error]error{ashlar.Timeout: ashlar.NotReady, ashlar.Unsupported: nil} {
-		repairer := Repairer{Store: r.store, Cluster: failingReplica{r, answer}, Epoch: 2, Peers: []Peer{peer}}
+	for _, c := range []struct {
+		answer, want error
+		patient      bool
+	}{{ashlar.Timeout, ashlar.NotReady, true}, {ashlar.Timeout, nil, false}, {ashlar.Unsupported, nil, true}} {
+		repairer := Repairer{Store: r.store, Cluster: failingReplica{r, c.answer}, Patient: c.patient, Epoch: 2, Peers: []Peer{peer}}
 		theirs := &wire.Blocks{Off: writtenAt, List: []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockRecorded}}}
-		if err := repairer.useLowerBlocks(t.Context(), peer, upper, theirs); !errors.Is(err, want) {
-			t.Errorf("after the answer %q: got %v, want %v", answer, err, want)
+		if err := repairer.useLowerBlocks(t.Context(), peer, upper, theirs); !errors.Is(err, c.want) {
+			t.Errorf("answer %q, patient %v: got %v, want %v", c.answer, c.patient, err, c.want)
 		}
 	}
 }
