@@ -49,8 +49,11 @@ func (m *marks) restoreSpares() {
 	m.mu.Lock()
 	needed := m.worstSize() >= journalPrealloc
 	m.mu.Unlock()
-	if needed && m.d.Fits(2*sparePerTick) {
-		_ = m.growSpares(sparePerTick) // the next tick tries again
+	if !needed || !m.d.Fits(2*sparePerTick) {
+		return
+	}
+	if err := m.growSpares(sparePerTick); err != nil && !isNoSpace(err) { // without space, the next tick tries again
+		_ = m.d.lose(err) // later requests report it
 	}
 }
 
@@ -85,7 +88,10 @@ func appendZeros(fsys vfs.FS, name string, size, limit int64) error {
 		return err
 	}
 	size = min(size, max(have, journalPrealloc)+limit)
-	return errors.Join(writeAndSync(f, make([]byte, size-have), have), f.Close(), fsys.SyncDir(path.Dir(name)))
+	if err := writeAndSync(f, make([]byte, size-have), have); err != nil {
+		return errors.Join(err, f.Truncate(have), f.Close()) // the size must count only allocated space
+	}
+	return errors.Join(f.Close(), fsys.SyncDir(path.Dir(name)))
 }
 
 // allocation returns the size of the files that replace a journal's. They keep the space that they have taken

@@ -144,3 +144,29 @@ func TestAFullDiskCompactsItsMarksBeforeAnAppendOverflows(t *testing.T) {
 		t.Error("the journal has lost its mirror")
 	}
 }
+
+// I-8, I-17
+func TestASpareFileThatCannotGrowReturnsItsSpaceOrFailsTheDisk(t *testing.T) {
+	for _, fault := range []error{syscall.ENOSPC, syscall.EIO} {
+		x := newCataloged(t)
+		must(t, x.d.Close())
+		x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+			if strings.HasSuffix(op.Path, spareSuffix) && op.Kind == errfs.Sync {
+				return fault
+			}
+			return nil
+		}), "/disk")
+		for i := range uint32(journalPrealloc / markSpace) {
+			x.d.marks.suspect(Key{1, 10, i}, suspicion{})
+		}
+		x.d.marks.restoreSpares()
+		if err := x.d.Failed(); (err == nil) != isNoSpace(fault) {
+			t.Errorf("%v: the disk's error is %v", fault, err)
+		}
+		x.d.marks.spareMu.Lock()
+		if n := fileSize(x.fs, "/disk/marks.spare"); n != 0 {
+			t.Errorf("%v: the spare file keeps %d bytes", fault, n)
+		}
+		x.d.marks.spareMu.Unlock()
+	}
+}
