@@ -65,7 +65,7 @@ directory on the root file system.
 	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default 2, or 1 with a single master)")
 	f.BoolVar(&o.Gateway, "gateway", false, "make this node a gateway, which can serve iSCSI, NFS, SMB and S3")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI; implies --gateway (default "+config.DefaultPortal+")")
-	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml")
+	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml, unless that file exists")
 	return c
 }
 
