@@ -199,13 +199,24 @@ type knowledge struct {
 	changed       bool
 }
 
-// mayHave reports whether the record of a region may have been written.
-func (k knowledge) mayHave(region int) bool { return !k.exact || k.lists(region) }
+// mayHave reports whether the record of a region may have been written. A row without bounds proves nothing,
+// because older releases could lose them in a rebuild (I-15).
+func (k knowledge) mayHave(region int) bool { return !k.exact || len(k.bounds) == 0 || k.lists(region) }
 
 // lists reports whether the record of a region is known to have been written.
 func (k knowledge) lists(region int) bool {
 	page, slot := metaPageOf(region)
 	return boundOf(k.bounds, page).written>>slot&1 != 0
+}
+
+// listsAll reports whether all written records of some pages are known.
+func (k knowledge) listsAll(pages []tally) bool {
+	for page, t := range pages {
+		if t.written&^boundOf(k.bounds, page).written != 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // about returns the catalog's knowledge of a chunk.

@@ -86,7 +86,10 @@ func (v *catalog) restoreFirstWrites(k Key, pages []tally, synced bool) error {
 			pages[page] = boundOf(e.synced, page)
 			pages[page].written |= t.written
 		}
-		v.setBounds(e, raised(e.synced, 0, pages), nil)
+		if e.latest != nil {
+			v.raise(e, 0, pages)
+		}
+		v.setBounds(e, raised(e.synced, 0, pages), e.latest)
 	}
 	v.enqueue(e)
 	return nil

@@ -1,0 +1,50 @@
+package chunkstore
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A rebuild reads a suspect chunk, and the node restarts before the recovery syncs it. I-15
+func TestAChunkThatVanishesAfterItsSurveyIsNoHole(t *testing.T) {
+	for _, power := range []bool{false, true} {
+		x := newCataloged(t)
+		must(t, errors.Join(x.d.Close(), x.fs.Remove("/disk/catalog.log")))
+		x.open()
+		must(t, x.d.marks.suspectRecords(x.key))
+		must(t, x.readRegion(0))
+		must(t, errors.Join(x.d.catalog.sync(), x.d.Abandon()))
+		if power {
+			x.fs = x.fs.CrashClone(nil)
+		}
+		must(t, x.fs.Remove(x.name()))
+		x.open()
+		if !x.d.catalog.about(x.key).lists(0) {
+			t.Errorf("power loss %v: the row lacks a written record", power)
+		}
+		must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 3))
+		if _, zero, err := x.d.Read(x.key, 0, block, make([]byte, block)); !errors.Is(err, ashlar.Corrupt) {
+			t.Errorf("power loss %v: wrong data: the lost block is readable (hole %v, error %v)", power, zero, err)
+		}
+	}
+}
+
+// Older releases could store such a chunk's row without any bounds. I-15
+func TestARowWithoutBoundsProvesNoHoles(t *testing.T) {
+	x := newCataloged(t)
+	v := x.d.catalog
+	e, err := v.lock(x.key)
+	must(t, err)
+	v.setBounds(e, nil, nil)
+	v.enqueue(e)
+	v.unlock(e)
+	must(t, errors.Join(x.d.Close(), x.fs.Remove(x.name())))
+	x.open()
+	must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 3))
+	if _, zero, err := x.d.Read(x.key, 0, block, make([]byte, block)); !errors.Is(err, ashlar.Corrupt) {
+		t.Errorf("wrong data: the lost block is readable (hole %v, error %v)", zero, err)
+	}
+}
