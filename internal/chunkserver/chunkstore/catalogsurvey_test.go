@@ -47,4 +47,8 @@ func TestARowWithoutBoundsProvesNoHoles(t *testing.T) {
 	if _, zero, err := x.d.Read(x.key, 0, block, make([]byte, block)); !errors.Is(err, ashlar.Corrupt) {
 		t.Errorf("wrong data: the lost block is readable (hole %v, error %v)", zero, err)
 	}
+	// Otherwise the repair of one page would make the other pages holes at the next loss.
+	if known := x.d.catalog.about(x.key); !known.lists(0) || !known.lists(firstPage) {
+		t.Errorf("the row has not got the bounds of the file: %v", known.bounds)
+	}
 }

@@ -187,7 +187,7 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 	}
 	// The row becomes exact, so it must list every written record. Otherwise a lost file would read as
 	// holes after a restart (I-15). A row may list only durable records.
-	if !clean && partial && !d.catalog.about(c.key).listsAll(pages) {
+	if !clean && !d.catalog.about(c.key).listsAll(pages) {
 		if err := c.f.Sync(); err != nil {
 			return d.lose(err)
 		}
