@@ -138,7 +138,7 @@ func TestDeletingASiteBackupDeletesTheMemberBackupsThatOnlyItNeeds(t *testing.T)
 			return j
 		}
 		for _, r := range []backupjob.Requests{{}, {Backup: 1}, {Backup: 1, Full: 1}, {Backup: 1, Full: 1}} {
-			time.Sleep(time.Second) // of virtual time, which orders the backups
+			advance(time.Second) // orders the backups
 			work(backupjob.Request(c.ctx(), conn, "j", r))
 		}
 		repo := repository.Open(backups, "j")

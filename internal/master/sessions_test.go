@@ -501,7 +501,7 @@ func TestASessionOutlastsItsLeaseOnASlowClock(t *testing.T) {
 		c.startAll()
 		var lease time.Duration
 		id := c.abandoned("slow", func(conn *masterconn.Conn) { lease = conn.LeaseLeft() })
-		time.Sleep(lease * 10 / 9)
+		advance(lease*10/9 - time.Millisecond)
 		l := c.leader().master.lead.Load()
 		l.sessMu.Lock()
 		defer l.sessMu.Unlock()
