@@ -157,7 +157,7 @@ func TestDeletingASiteBackupDeletesTheMemberBackupsThatOnlyItNeeds(t *testing.T)
 			left, err := repo.Member(sites[0].Members[0].Key).List(c.ctx())
 			c.ok(err)
 			if !slices.EqualFunc(left, step.left, func(b repository.Backup, i int) bool { return b.ID == sites[i].Members[0].Backup }) {
-				t.Errorf("after the deletion of site backup %d, the volume has %d backups, want those of %v", step.site, len(left), step.left)
+				t.Errorf("after the deletion of site backup %d, the volume has %d backups, want one for each of the site backups %v", step.site, len(left), step.left)
 			}
 		}
 		if damage, err := repo.VerifyWithMembers(c.ctx(), repository.VerifyOptions{}); len(damage) > 0 || err != nil {

@@ -45,7 +45,7 @@ func TestSmallRequestsShareAConnectionWithoutLargeOnes(t *testing.T) {
 	}
 	calls = slices.Delete(calls, 1, 2)
 	if read(4096) == large {
-		t.Error("a small read joins the large one, although the other connection has room again")
+		t.Error("a small read shares the connection of the large read, although the other connection is below its limit")
 	}
 	for _, p := range calls {
 		if err := p.Wait(t.Context()); err != nil {
