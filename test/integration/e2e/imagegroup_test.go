@@ -14,7 +14,8 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 )
 
-// Two sessions own the images, and a third takes the snapshots. A counter is written to the images in turn.
+// The images are in two pools. Each has its own session, and another session takes the snapshots.
+// A counter is written to the images in turn.
 func TestImagesInUseAreSnapshottedAtOneInstant(t *testing.T) {
 	c := start(t)
 	defer func() {
@@ -22,7 +23,8 @@ func TestImagesInUseAreSnapshottedAtOneInstant(t *testing.T) {
 			f()
 		}
 	}()
-	job, names := c.sdk("job"), []string{"first", "second"}
+	c.Ashlar("pool", "create", "other")
+	job, names := c.sdk("job"), []string{"first", "other/second", "third"}
 	var disks []*client.Image
 	for _, name := range names {
 		_, err := job.CreateImage(c.Ctx, name, client.CreateImage{Size: 4 << 20})
@@ -48,15 +50,15 @@ func TestImagesInUseAreSnapshottedAtOneInstant(t *testing.T) {
 		c.Eventually("the images are written", func() bool { return written.Load() > before })
 		before = written.Load()
 		tag := fmt.Sprint("@", round)
-		c.Check(job.SnapshotImages(c.Ctx, names[0]+tag, names[1]+tag))
-		var counters [2]uint64
+		c.Check(job.SnapshotImages(c.Ctx, names[0]+tag, names[1]+tag, names[2]+tag))
+		var counters [3]uint64
 		for k, name := range names {
 			s, p := c.open(job, name+tag, client.OpenImage{ReadOnly: true}), make([]byte, 512)
 			c.Check(s.ReadAt(c.Ctx, p, 0))
 			c.Check(s.Close(c.Ctx))
 			counters[k] = le.LittleEndian.Uint64(p)
 		}
-		if counters[1] < before || counters[0]-counters[1] > 1 {
+		if counters[2] < before || counters[0] < counters[1] || counters[1] < counters[2] || counters[0]-counters[2] > 1 {
 			t.Errorf("the snapshots %s have the counters %d, which is no state since %d was written", tag, counters, before)
 		}
 	}

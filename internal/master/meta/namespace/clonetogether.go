@@ -50,9 +50,12 @@ func (o *op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
 		return nil, need
 	}
 	for n := range m.List {
-		if _, err := o.clone(&m.List[n]); err != nil {
+		// An op counts usage in one volume only, and each pool has its own volume for images.
+		_, note, _, err := Evaluate(o.tx, o.env, &Call{Session: o.session, Cred: o.cred, By: o.by, Body: &m.List[n]})
+		if err != nil {
 			return nil, ashlar.E(o.name, ashlar.IO, "", errors.New(err.Error())) // this kind takes the whole operation back
 		}
+		o.say(note)
 	}
 	return &wire.Empty{}, nil
 }
