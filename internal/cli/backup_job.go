@@ -332,9 +332,9 @@ func tryStoreKey(ctx context.Context, s *job.Settings, secret string) error {
 func newBackupRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove JOB", Short: "remove a backup job, and keep its backups",
-		Long: `Stops and removes a backup job, and deletes its snapshots. You can still restore
-its backups. To free their space, delete the directories or prefixes JOB and
-_JOB in the store.` + backupJobExits,
+		Long: `Stops and removes a backup job, and deletes its snapshots. A job for one volume
+or image leaves them after a rename. You can still restore its backups. To
+free their space, delete the directories or prefixes JOB and _JOB in the store.` + backupJobExits,
 		Example: "  ashlar backup remove nightly\n  ashlar --cluster site-b.toml backup remove db",
 		Args:    args(1, 1), ValidArgsFunction: g.completeBackupJobs,
 		RunE: func(c *cobra.Command, a []string) error {

@@ -24,10 +24,10 @@ func newBackupListCmd(g *global) *cobra.Command {
 	var so storeOptions
 	c := &cobra.Command{
 		Use: "list [STORE] [JOB]", Short: "list the backups in a store",
-		Long: `Lists complete backups of one or all jobs, by job, then oldest first. It does not
-need the private key. With STORE, it needs no cluster. A single argument is a
-store unless it is a valid job name. A backup with only damaged manifests causes
-a warning. STORE is as for restore.
+		Long: `Lists complete backups by job, then oldest first. Give STORE, JOB or both. It
+needs no private key, and with STORE no cluster. A single argument is a store
+unless it is a valid job name. A backup with only damaged manifests causes a
+warning. STORE is as for restore.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup list /mnt/backup

@@ -99,7 +99,7 @@ func newBackupRestoreCmd(g *global) *cobra.Command {
 	var local, resume, versions bool
 	c := &cobra.Command{
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
-		Long: `Restores the newest backup of a job, unless --backup names another. It keeps an
+		Long: `Restores a backup of a job, by default the newest. It keeps an
 index and up to about 4 GiB of data in the temporary directory. Without STORE,
 the default is the newest backup that this cluster's job has made, if any. The
 restore continues past damaged file data, names each lost file, and then fails.

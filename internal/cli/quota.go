@@ -80,7 +80,7 @@ The value default applies to all users or groups without their own limit. ID 0
 cannot be limited.
 
 Existing files are counted in the background. Files beyond the limit are kept.
-Once they are counted, nothing can be added.
+Once they are counted, usage above a limit cannot grow.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota set main:/users/anna --bytes 100GiB
@@ -110,8 +110,8 @@ Once they are counted, nothing can be added.
 			})
 		},
 	}
-	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB, or none")
-	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and symbolic links, or none")
+	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB; none or 0 is unlimited")
+	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and symbolic links; none or 0 is unlimited")
 	o.addFlags(g, c)
 	return c
 }

@@ -25,9 +25,9 @@ changes needs a target that is unchanged since the older snapshot. A volume must
 have received that snapshot. Repeat an interrupted transfer to resume it.
 Concatenated streams are applied in order.
 
-A full stream can also be unpacked into a new directory VOLUME:/PATH, or with
---local into a directory or a raw file on this Linux machine. Unpacking cannot
-resume, and the copy cannot receive changes later.
+A full stream can also be unpacked into a new or empty directory VOLUME:/PATH,
+or with --local into a directory or a raw file on this Linux machine. Unpacking
+cannot resume, and the copy cannot receive changes later.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar receive copy < main.stream

@@ -30,7 +30,8 @@ size. Each line begins with a mark:
   R  The path was renamed. The contents of a renamed directory are not listed.
 
 Directories end with a slash. A modified file with several hard links is listed
-under one of its names.
+under one of its names. A replaced file or S3 object is listed as removed and
+added. Unmapped S3 objects are not listed.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot diff main@monday
@@ -105,10 +106,11 @@ copied. Modes, modification times and hard links within one quota are kept. Run
 as root to keep all owners, ACLs and extended attributes.
 
 If PATH is a file and --to ends with a slash, the file is restored into that
-directory, which is created if necessary.
+directory, which is created if necessary. Otherwise the parent of --to must
+exist.
 
-The destination must not exist, unless you add --overwrite. Each file in the
-destination that differs is then replaced by its version in the snapshot. The
+The destination must not exist, unless you add --overwrite. Each file, except an
+unchanged original, is then replaced by its version in the snapshot. The
 replaced file goes to the trash, if any, or becomes an old S3 version. Files
 that the snapshot does not have are kept. If a replaced file has a hard link
 that is not restored, that link keeps the newer contents, and the command prints
