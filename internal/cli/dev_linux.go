@@ -131,7 +131,7 @@ restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
 	}
 	f := c.Flags()
 	f.IntVar(&o.Nodes, "nodes", 0, fmt.Sprintf("number of nodes in a new cluster (default %d)", devcluster.NodesDefault))
-	f.IntVar(&o.BasePort, "base-port", 0, "port of node n1; the other nodes use the following ports (default: free ports)")
+	f.IntVar(&o.BasePort, "base-port", 0, "port of n1 in a new cluster; the other initial nodes use the following ports (default: free ports)")
 	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("number of replicas in a new cluster (default %d, or 1 with one node)", config.DefaultReplicas))
 	f.IntVar(&o.Gateways, "gateways", 0, "minimum number of nodes that are gateways for iSCSI, NFS and SMB")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which one gateway serves iSCSI; may be repeated")

@@ -220,8 +220,8 @@ func newDiskDrainCmd(g *global) *cobra.Command {
 		Use: "drain DISK", Short: "move all data off a disk",
 		Long: `Moves a disk's data to other disks in the background. Each new replica is
 complete before the old one is dropped, so redundancy is never reduced and
-clients keep working. The command fails if too few failure domains remain for
-all replicas.
+clients keep working. For a disk in service, the command fails if too few
+failure domains remain for all replicas.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2

@@ -34,7 +34,7 @@ func newNodeListCmd(g *global) *cobra.Command {
 		Long: `Lists the nodes with their address, roles, state, rack, number of disks and
 release. A node that is only a gateway is omitted if it stopped cleanly, or is
 drained and down. If a chunkserver is not responding, the SILENT column shows
-how long ago the masters last heard from it.
+how long ago the masters last heard from it. Only administrators see gateways.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
@@ -165,7 +165,7 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 		Use: "remove NODE", Short: "remove a node from the cluster",
 		Long: `Removes (decommissions) a node with all its roles. A chunkserver must be empty
 and stopped: run "ashlar node drain", stop the node, and then remove it. Stop a
-gateway too. A node that is only a master can keep running.
+gateway too. A node that is only a master exits when you remove it.
 
 "--role master" takes the master role from a running node, which continues to
 store data.
@@ -233,8 +233,8 @@ func newNodeDrainCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "drain NODE", Short: "move all data and clients off a node",
 		Long: `Moves a node's data to other nodes in the background. Redundancy is never
-reduced, and the node keeps serving its data until it is empty. The command
-fails if too few failure domains remain for all replicas.
+reduced, and the node keeps serving its data until it is empty. For a running
+node, the command fails if too few failure domains remain for all replicas.
 
 If the node is a gateway, it is also drained as with "ashlar gateway drain". The
 command therefore fails for the last gateway in service.

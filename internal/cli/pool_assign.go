@@ -104,7 +104,8 @@ type poolAssignment struct {
 func newPoolDirectoriesCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "directories", Short: "list the directories that have a pool",
-		Long: `Lists the assignments of all volumes, including their root directories.
+		Long: `Lists the assignments of all volumes that your key may read, including their
+root directories.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool directories

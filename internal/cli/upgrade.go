@@ -26,8 +26,9 @@ run "ashlar upgrade finish" or use a feature that needs the new formats.`,
 func newUpgradeStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the releases of nodes and clients",
-		Long: `Shows the release of each node and each connected client, and whether the upgrade
-is finished. For a stopped node, it shows the last known release.
+		Long: `Shows the release of each node and each connected client, and whether the
+upgrade is finished. For a stopped node, it shows the last known release. Only
+administrators see all clients.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar upgrade status\n  ashlar upgrade status -json",
