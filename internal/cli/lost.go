@@ -21,8 +21,7 @@ func newLostCmd(g *global) *cobra.Command {
 unavailable, and programs that use it wait. These commands list the affected
 files and images, and let the cluster continue without the lost disks.
 
-Try to bring one of the disks back first. The manual describes the whole
-procedure in operations/lost-data.md.`,
+Try to bring one of the disks back first. See operations/lost-data.md.`,
 		`  ashlar lost list
   ashlar lost accept 3 5`,
 		newLostListCmd(g), newLostAcceptCmd(g), newLostHistoryCmd(g), newLostForgetCmd(g), newLostBlocksCmd(g), newLostSalvageCmd(g), newLostAcknowledgeCmd(g))

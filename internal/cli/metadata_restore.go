@@ -148,7 +148,7 @@ name.
   truncated    the file was resized or rewritten, and has its newest data
   deleted      the disks had no data for it: a file is now empty, and an image
                reads as zeros
-  snapshotted  a snapshot or clone was taken of the file
+  snapshotted  the file was snapshotted or cloned, or written after a snapshot
   recovered    the data belonged to no file, and is now in lost+found
   incomplete   the newest data may have been on a missing disk, the file is
                sparse or partly deleted, or a snapshot has files whose data is

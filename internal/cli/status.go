@@ -39,7 +39,8 @@ func newStatusCmd(g *global) *cobra.Command {
 		Long: `Shows the health of the cluster and lists its problems, each with advice. The
 worst problem comes first, after its causes. With -json, the order is strictly
 worst first. The command then lists the masters, nodes, disks, placement groups,
-pools, volumes, images, buckets, gateways and capacity.
+pools, volumes, images, buckets, gateways and capacity. The leader shows its
+problems only to administrators.
 
 The health state is one of:
 

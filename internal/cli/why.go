@@ -37,7 +37,8 @@ func newWhyCmd(g *global) *cobra.Command {
 		Long: `Shows where the data of a file, image, placement group (pg), disk or node is
 stored. For up to ten groups that need attention, it lists the replicas, their
 states and the primary. If data is being copied, it shows the amount left and
-the reason, such as a failed node, a drain or rebalancing.
+the reason, such as a failed node, a drain or rebalancing. It needs an
+administrator's key.
 
 PATH is a path on a mounted volume. If a local file has the name of an image,
 write "image POOL/IMAGE".
