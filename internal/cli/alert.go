@@ -27,10 +27,7 @@ receivers: mail addresses, webhooks and programs.
 
 An incident is reported when it outlasts its delay, and again when it is
 resolved. Related problems, such as a failed node and its missing replicas,
-count as one incident.
-
-The leader decides which alerts to send. If the cluster has no leader, a running
-node reports that.`,
+count as one incident.`,
 		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert test
   ashlar alert silence n2 2h`,

@@ -43,8 +43,8 @@ func newConsoleLoginCmd(g *global) *cobra.Command {
 expires after five minutes. Without NODE, the link opens the console of the
 first master that responds.
 
-You can also sign in while the masters have no leader. Node names cannot be
-looked up in that state, so omit NODE, or give the node's address as HOST:PORT.
+Without a leader, node names cannot be looked up. Omit NODE then, or give
+HOST:PORT with the node's cluster port.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console login

@@ -25,7 +25,7 @@ access key and the secret as shell commands. To see the secret again, run
 An S3 key may use the buckets that you list with --bucket. "--bucket
 BUCKET/PREFIX" allows only the objects whose names begin with PREFIX. "--bucket
 '*'" allows all present and future buckets. If you remove a bucket and reuse its
-name, list it again with "ashlar key set".
+name, list it again with "ashlar key set". A bucket policy can allow more.
 
 Give applications keys with --data-only. Otherwise a key for a whole bucket may
 also change its policy, lifecycle rules and versioning, and turn on object lock.

@@ -31,7 +31,8 @@ func newTopCmd(g *global) *cobra.Command {
 clients and disks over the last two seconds. The bar graphs cover the last five
 minutes. The view keeps running through node failures and leader elections. With
 -json, TERM=dumb, or redirected input or output, the command prints one sample
-and exits.
+and exits. -json ignores the section and --sort. The load and the events need
+administrator rights.
 
 Keys:
 
