@@ -18,8 +18,7 @@ func newExportClientsCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "clients", Short: "list the NFS clients",
 		Long: `Lists each NFS client with the server address that it has mounted, its gateway,
-and its numbers of open, locked and delegated files. The client may read a
-delegated file from its cache without asking. A client remains in the
+and its numbers of open, locked and delegated files. A client remains in the
 list for a few minutes after its last request, or longer if it holds locks or
 open files.
 

@@ -20,8 +20,7 @@ func newKeytabCmd(g *global) *cobra.Command {
 	return newNoun("keytab", "manage the Kerberos keytab for NFS",
 		`Manages the keytab with which gateways verify the Kerberos tickets of NFS
 clients. All gateways share one keytab, which the cluster stores encrypted. The
-keytab needs a principal nfs/HOST for each host name that clients use to mount.
-Gateways never contact the KDC.`,
+keytab needs a principal nfs/HOST for each host name that clients use to mount.`,
 		`  kadmin -q "addprinc -randkey nfs/nas.example.com"
   kadmin -q "ktadd -k nas.keytab nfs/nas.example.com"
   ashlar export keytab set nas.keytab`,

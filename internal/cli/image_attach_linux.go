@@ -59,8 +59,8 @@ func newImageAttachCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "attach IMAGE", Short: "serve an image to this host's virtual machines",
 		Long: `Starts an NBD server for an image or snapshot on a Unix socket, unless it is
-already running. The attachment lasts until you detach it, delete the image or
-reboot.
+already running. Different options replace a server that has no clients. The
+attachment lasts until you detach it, delete the image or reboot.
 
 For live migration, attach the image on both hosts. A process takes the image
 over with its first write. Processes that connected earlier can then no longer

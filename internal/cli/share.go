@@ -41,7 +41,7 @@ func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
 	f.StringSliceVar(&o.rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
 	f.StringVar((*string)(&o.rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
 	f.BoolVar(&o.rule.Encrypt, "encrypt", false, "require SMB encryption, and reject clients that do not support it")
-	f.BoolVar(&o.share.Guest, "guest", false, "allow guests without an account, as the user nobody")
+	f.BoolVar(&o.share.Guest, "guest", false, "allow guests without an account, as the user nobody, unless --users excludes that user")
 	f.BoolVar(&o.share.Hidden, "hidden", false, "hide the share from users who browse the server")
 	f.StringVar(&o.share.Comment, "comment", "", "description that users see when they browse the server")
 	f.StringVar((*string)(&o.share.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")

@@ -28,7 +28,8 @@ replace the whole list. To turn a setting off, write it as --read-only=false.
 
 Users who lose access are disconnected from the share, and their open files are
 closed. All users are disconnected if the share becomes read-only or stops
-allowing guests, or if its directory, mode or options change.
+allowing guests, or if its directory, mode or options change. --to, --squash,
+--encrypt and --time-machine count as options.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share set payroll --comment Salaries

@@ -29,8 +29,7 @@ gateway").
 authentication as well, use "ashlar target account". Changes to ACLs and LUNs
 also apply to initiators that are logged in.
 
-TARGET is the target's iSCSI name (IQN) or its number. You can also use "ashlar
-tgtadm", or a link to ashlar named tgtadm or tgt-admin.`,
+TARGET is the target's iSCSI name (IQN) or its number.`,
 		`  ashlar target create iqn.2026-01.com.example:disk1 --lun default/disk1 --allow 10.0.0.0/8
   ashlar target info iqn.2026-01.com.example:disk1`,
 		newTargetCreateCmd(g), newTargetListCmd(g), newTargetClientConfigCmd(g), newTargetInfoCmd(g), newTargetSetCmd(g), newTargetDeleteCmd(g),
@@ -183,7 +182,7 @@ func (o *targetOptions) addFlags(c *cobra.Command) {
 	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 leaves only the built-in limit of %d per gateway)", admin.TargetSessionsMax))
 	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
 	f.BoolVar(&o.spread, "spread", false, "redirect logins to balance iSCSI sessions across the gateways; do not use with multipath initiators")
-	f.StringVar(&o.redirect, "redirect", "", "redirect new logins to another portal, ADDR[:PORT]; none removes the redirection")
+	f.StringVar(&o.redirect, "redirect", "", "redirect new logins to a portal outside this cluster, ADDR[:PORT]; none removes the redirection")
 }
 
 // apply sets what was given.

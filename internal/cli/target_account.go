@@ -18,7 +18,7 @@ const secretEnv = "ASHLAR_TARGET_SECRET"
 
 func newTargetAccountCmd(g *global) *cobra.Command {
 	return newNoun("account", "manage CHAP accounts for iSCSI authentication",
-		`Manages CHAP accounts. An account is a name and a secret.
+		`Manages CHAP accounts.
 
 You cannot pass a secret as an argument, because other users of the machine
 could see it. The cluster stores it encrypted. "ashlar config export --secrets"

@@ -23,8 +23,9 @@ rule of each kind. This differs from tgt, which accepts an initiator that
 matches any rule.`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
-		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules.
-"ashlar target acl --help" explains the rules and how they combine.`,
+		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. The first name
+or address rule logs out initiators that do not match it.
+See "ashlar target acl --help".`,
 			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) }),
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each

@@ -39,7 +39,7 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.ReadOnly, "read-only", false, "make the LUN read-only")
 	f.BoolVar(&o.Offline, "offline", false, "report the LUN as not ready")
-	f.BoolVar(&o.Removable, "removable", false, "present a removable medium, which initiators can eject; change it with --param path=SOURCE")
+	f.BoolVar(&o.Removable, "removable", false, "present a removable medium, which initiators can eject; change it with --param path=SOURCE; switching this flag changes the default WWID and the reservations")
 	f.BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is acknowledged")
 	f.Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in bytes: 512 or 4096 (default and minimum: the image's block size)")
 	f.StringVar(&o.Vendor, "vendor", "", "SCSI vendor name, up to 8 characters")
