@@ -17,7 +17,7 @@ func newFSCpCmd(g *global) *cobra.Command {
 		Use: "cp FROM... TO", Short: "copy files into, out of or within volumes",
 		Long: `Copies files between this machine and a volume, or within the cluster. If TO is
 an existing directory, the files are copied into it. With more than one FROM, it
-must be one.
+must be one. A FIFO, socket or device stops the copy.
 
 A new file gets the permissions of its source, less the umask for a local copy.
 A new directory also gets u+rwx. With -a, the whole mode is preserved, and so is
@@ -25,10 +25,9 @@ the owner if you may set it. Hard links, ACLs and extended attributes are never
 preserved. When the command succeeds, the files that it wrote to a volume are on
 stable storage.
 
-If another program moves a file within FROM during the copy, and the file is
-missed as a result, the command fails. To copy a directory that is in use, take
-a snapshot with "ashlar fs snapshot" and copy the snapshot. You cannot copy a
-file onto itself, or a directory into itself.
+The command fails if it misses a file that another program moves within FROM. If
+a directory is in use, copy a snapshot of it ("ashlar fs snapshot"). You cannot
+copy a file onto itself, or a directory into itself.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/

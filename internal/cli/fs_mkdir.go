@@ -24,7 +24,7 @@ func newFSMkdirCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "mkdir VOLUME:/PATH...", Short: "create directories",
 		Long: `Creates directories. The mode and the owner apply only to a new PATH, and not to
-its parents. Symbolic links are refused.
+its parents. A symbolic mode starts from 777. Symbolic links are refused.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs mkdir -p main:/projects/2027

@@ -48,8 +48,8 @@ var mountOptions = []helpEntry{
 }
 
 // ignoredMountOptions follows the list of mount options.
-const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted. Except for SELinux contexts and the opposites of the options above, they have no effect. Examples are " +
-	"`defaults`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
+const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted. Except for SELinux contexts and the opposites of the options above, Ashlar ignores them. Examples are " +
+	"`defaults`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`. In mount(8), `user` still implies `noexec,nosuid,nodev`."
 
 var codeSpanRE = regexp.MustCompile("`[^`]*`")
 

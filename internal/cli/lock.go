@@ -34,13 +34,13 @@ that two clients can hold the two modes at the same time:
 
 A lock survives the failure of a minority of the masters. It is released when
 its holder exits, or cannot reach the masters for 3.5 seconds (the default of
-the setting timing.dead).
+timing.dead). A command that cannot connect within 15 seconds fails, regardless
+of --timeout.
 
 With a key without administrator rights, a lock's name must be VOLUME:NAME, for
 a volume that the key can access. A read-only key can use only NL, CR and PR.
 
-To lock files, use flock(2) or fcntl(2) on a mount. "ashlar lock list" also
-shows those locks.`,
+To lock files, use flock(2) or fcntl(2) on a mount.`,
 		`  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
   ashlar lock list`,
 		newLockRunCmd(g), newLockHoldCmd(g), newLockListCmd(g), newLockCTDBCmd(g))
@@ -169,15 +169,14 @@ func (g *global) completeLocks(names bool) func(*cobra.Command, []string, string
 
 func newLockListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME | VOLUME:PATH]...", Short: "list locks with their holders and waiters",
+		Use: "list [NAME | VOLUME:/PATH]...", Short: "list locks with their holders and waiters",
 		Long: `Lists named locks and file locks, with their holders and waiters. For a file
 lock, the list shows the kind (posix, ofd or flock), the mode and the byte
-range. Give lock names or paths to list only those locks.
+range. To select locks, give their names or paths exactly as listed.
 
-The kernel does not tell a mount whether a byte-range lock is a POSIX lock or an
-open file description (OFD) lock, so both appear as posix. Byte-range locks
-taken through the Go SDK appear as ofd. In JSON output, the value block of a
-named lock is encoded in base64.
+A mount cannot tell POSIX locks from open file description (OFD) locks, so both
+appear as posix. Byte-range locks taken through the Go SDK appear as ofd. In
+JSON output, the value block of a named lock is encoded in base64.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lock list

@@ -30,15 +30,16 @@ The error is ETIMEDOUT, also for buffered writes.
 
 A plain "umount DIR" can return before all written data is on stable storage.
 The background process finishes writing and then exits. If you kill it earlier,
-you can lose data that was not synced. To make umount wait for that process, do
-one of the following. Both need the link umount.fuse.ashlar (see below).
+you can lose data that was not synced. To make umount wait for that process, you
+need the link umount.fuse.ashlar and one of the following:
 
   - Unmount with "umount -c DIR", as systemd does.
   - Mount with the option _netdev. A plain "umount DIR" then waits too.
 
 If programs are blocked waiting for the cluster, umount reports that the mount
-is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR". The
-programs get an error, and data that they had not closed or synced may be lost.
+is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR",
+which can wait for the cluster. The programs get an error, and data that they
+had not closed or synced may be lost.
 
 Three links to ashlar in /sbin let you use the standard mount tools:
 
