@@ -223,19 +223,25 @@ func truncateCopy(out writableFile, in fs.File, src, dst Path) error {
 	return out.Truncate(0)
 }
 
-// attributes copies owner, mode and times if Archive is set. Only root must succeed in setting the owner.
+// attributes copies owner, mode and times if Archive is set. A failure to set the owner is an error
+// only for root, and only if the cause is not a lack of permission: the destination may squash root.
 func (c *Copier) attributes(dst Path, fi fs.FileInfo) error {
 	if !c.o.Archive {
 		return nil
 	}
 	st := statOf(fi)
-	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil && os.Geteuid() == 0 {
-		return err
+	bits := fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
+	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil {
+		if os.Geteuid() == 0 && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+		if !fi.IsDir() { // the copy must not run with the rights of its new owner
+			bits &^= fs.ModeSetuid | fs.ModeSetgid
+		}
 	}
 	if fi.Mode()&fs.ModeSymlink != 0 {
 		return nil
 	}
-	const bits = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 	if err := dst.tree.Chmod(dst.name, fi.Mode()&bits); err != nil {
 		return err
 	}
