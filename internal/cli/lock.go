@@ -248,8 +248,37 @@ func (g *global) locks(ctx context.Context) (all []ashlar.LockStatus, err error)
 	return all, err
 }
 
+// lockedInodes looks up the arguments that could be another path of a locked file, such as a hard
+// link. The masters report only one path for each file.
+func (g *global) lockedInodes(ctx context.Context, all []ashlar.LockStatus, args []string) (map[ashlar.Inode]bool, error) {
+	inodes := map[ashlar.Inode]bool{}
+	paths := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
+		r, ok := parseRemote(arg)
+		return !ok || !strings.HasPrefix(arg, r.volume+":/") || // VOLUME:NAME is a named lock
+			slices.ContainsFunc(all, func(s ashlar.LockStatus) bool { return s.Path == arg }) ||
+			!slices.ContainsFunc(all, func(s ashlar.LockStatus) bool { return strings.HasPrefix(s.Path, r.volume+":") })
+	})
+	if len(paths) == 0 || g.hidesFileNames() {
+		return inodes, nil
+	}
+	err := g.eachPath(ctx, paths, func(v *client.Volume, r remote) error {
+		fi, err := v.Stat(r.name)
+		if err == nil {
+			inodes[attrOf(fi).Inode] = true
+		} else if errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir) {
+			return nil
+		}
+		return err
+	})
+	return inodes, err
+}
+
 func runLockList(ctx context.Context, g *global, only []string) error {
 	all, err := g.locks(ctx)
+	if err != nil {
+		return err
+	}
+	inodes, err := g.lockedInodes(ctx, all, only)
 	if err != nil {
 		return err
 	}
@@ -258,7 +287,7 @@ func runLockList(ctx context.Context, g *global, only []string) error {
 		if g.hidesFileNames() && all[i].Name == "" {
 			all[i].Path = "(a file)"
 		}
-		if e := entryOfLock(&all[i]); len(only) == 0 || slices.Contains(only, string(e.Lock)) {
+		if e := entryOfLock(&all[i]); len(only) == 0 || slices.Contains(only, string(e.Lock)) || inodes[all[i].Lock.Inode] {
 			entries = append(entries, e)
 		}
 	}
