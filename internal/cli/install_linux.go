@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -96,9 +97,23 @@ func runInstall(ctx context.Context, g *global, o install.Config) error {
 	if _, err := os.Stat(unitFile); err == nil && r.ServeFile == config.DefaultServeFile {
 		start = "systemctl enable --now --no-block ashlar"
 	}
-	g.sayf("cluster %s\nwritten: %s, %s and %s\nnext: %s", r.Cluster, r.ServeFile, r.ClientFile, r.SecretFile, start)
+	written := slices.DeleteFunc([]string{r.ServeFile, r.ClientFile, r.SecretFile}, func(file string) bool { return slices.Contains(r.Kept, file) })
+	g.sayf("cluster %s\nwritten: %s", r.Cluster, listFiles(written))
+	if len(r.Kept) > 0 {
+		g.sayf("kept unchanged: %s", listFiles(r.Kept))
+	}
+	g.sayf("next: %s", start)
 	if o.Join == "" {
 		g.sayf("to add another machine: run `ashlar node token` here, then `ashlar install --join TOKEN` on that machine")
 	}
 	return nil
+}
+
+// listFiles joins one or more names as "a, b and c".
+func listFiles(names []string) string {
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }

@@ -48,6 +48,8 @@ type Config struct {
 type Result struct {
 	Cluster                           ashlar.ClusterID
 	ServeFile, ClientFile, SecretFile string
+	// Kept lists the files that already existed and were not changed.
+	Kept []string
 	// Warnings lists the faults of this machine that should be fixed before the node starts.
 	Warnings []hostcheck.Finding
 }
@@ -87,13 +89,13 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 			return nil, err
 		}
 	}
-	if err := writeNew(r.SecretFile, append(slices.Clone(secret), '\n'), 0o600, secret); err != nil {
+	if err := r.writeNew(r.SecretFile, append(slices.Clone(secret), '\n'), 0o600, secret); err != nil {
 		return nil, err
 	}
 	if err := removeStaleClient(r.ClientFile, s.Cluster, secret); err != nil {
 		return nil, err
 	}
-	if err := writeNew(r.ClientFile, config.ClientText(s.Cluster, s.Masters, "secret", o.Volume), 0o644, nil); err != nil {
+	if err := r.writeNew(r.ClientFile, config.ClientText(s.Cluster, s.Masters, "secret", o.Volume), 0o644, nil); err != nil {
 		return nil, err
 	}
 	if err := config.WriteFile(r.ServeFile, config.ServeText(s, "secret"), 0o644); err != nil {
@@ -143,10 +145,11 @@ func removeStaleClient(file string, cluster ashlar.ClusterID, secret []byte) err
 
 // writeNew writes a file unless it exists. If secret is not nil, an existing file must contain that
 // secret. A symbolic link is followed, so that the secret can be on an encrypted device from the start.
-func writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
+func (r *Result) writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return config.WriteFile(drive.Resolve(file), b, mode)
 	}
+	r.Kept = append(r.Kept, file)
 	if secret == nil {
 		return nil
 	}
