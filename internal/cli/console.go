@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 )
 
 func newConsoleCmd(g *global) *cobra.Command {
@@ -124,7 +125,14 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
   ashlar console status -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withAccess(c.Context(), func(s *access.State) error {
+			return g.admin(func(a *admin.Conn) error {
+				s, err := access.Read(c.Context(), a)
+				if err != nil {
+					return err
+				}
+				if err := s.OmitRevoked(c.Context(), plumbing.Wire(a).Call); err != nil {
+					return err
+				}
 				infos := []loginInfo{}
 				t := table.New("name", "role", "from", "until")
 				for _, l := range slices.SortedFunc(maps.Values(s.Logins), func(a, b access.Login) int { return a.Until.Compare(b.Until) }) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -74,10 +73,9 @@ func (n *Node) certificate(certificateFile, keyFile string) func() (*tls.Certifi
 	}
 }
 
-// revoked reports whether a key is revoked. Key 0 stands for the cluster secret.
+// revoked reports whether a key is revoked.
 func (n *Node) revoked(key wire.KeyID) bool {
-	t := n.ring.Trust()
-	return key == 0 && t.SecretRetired || slices.Contains(t.Revoked, key)
+	return access.Revoked(n.ring.Trust(), key)
 }
 
 // linkNameMax is the length to which the user name of a login link is truncated.

@@ -266,3 +266,22 @@ func (g *Gate) SignOut(ctx context.Context, token string) {
 		return nil
 	})
 }
+
+// Revoked reports whether the key that requested a sign-in link is revoked. Key 0 stands for the cluster secret.
+func Revoked(t *wire.Trust, key wire.KeyID) bool {
+	return key == 0 && t.SecretRetired || slices.Contains(t.Revoked, key)
+}
+
+// OmitRevoked removes from s each login whose sign-in link came from a key that is now revoked.
+// It changes no stored document. call sends a request to the leader.
+func (s *State) OmitRevoked(ctx context.Context, call func(ctx context.Context, req, reply wire.Message) error) error {
+	if len(s.Logins) == 0 {
+		return nil
+	}
+	var now wire.TrustNow
+	if err := call(ctx, &wire.WatchTrust{}, &now); err != nil && !errors.Is(err, ashlar.Unsupported) { // an older leader has no keys
+		return err
+	}
+	maps.DeleteFunc(s.Logins, func(_ string, l Login) bool { return l.Salt == "" && Revoked(&now.Trust, l.Key) })
+	return nil
+}
