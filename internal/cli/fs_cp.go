@@ -21,9 +21,11 @@ must be one. A FIFO, socket or device stops the copy.
 
 A new file gets the permissions of its source, less the umask for a local copy.
 A new directory also gets u+rwx. With -a, the whole mode is preserved, and so is
-the owner if you may set it. Hard links, ACLs and extended attributes are never
-preserved. When the command succeeds, the files that it wrote to a volume are on
-stable storage.
+the owner if you may set it. If you may not, a file loses its setuid and setgid
+bits.
+
+Hard links, ACLs and extended attributes are never preserved. When the command
+succeeds, the files that it wrote to a volume are on stable storage.
 
 The command fails if it misses a file that another program moves within FROM. If
 a directory is in use, copy a snapshot of it ("ashlar fs snapshot"). You cannot

@@ -274,9 +274,9 @@ func newImageImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "create an image from a file",
 		Long: `Creates an image from a file, a block device, or standard input (-). Holes in
-the file use no space. The command reads the image back and verifies its
-checksums. Until the import is complete, the image is named IMAGE.incoming. Do
-not modify FILE during the import.
+the file use no space. Except for a diff, the command reads the image back and
+verifies its checksums. Until the import is complete, the image is named
+IMAGE.incoming. Do not modify FILE during the import.
 
 The format is detected automatically. Files compressed with gzip, xz, zstd or
 bzip2 are decompressed. The formats qcow2, qcow, qed, vmdk, vhdx, vhd and vdi

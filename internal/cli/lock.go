@@ -172,7 +172,7 @@ func newLockListCmd(g *global) *cobra.Command {
 		Use: "list [NAME | VOLUME:/PATH]...", Short: "list locks with their holders and waiters",
 		Long: `Lists named locks and file locks, with their holders and waiters. For a file
 lock, the list shows the kind (posix, ofd or flock), the mode and the byte
-range. To select locks, give their names or paths exactly as listed.
+range. To select locks, give their names or paths.
 
 A mount cannot tell POSIX locks from open file description (OFD) locks, so both
 appear as posix. Byte-range locks taken through the Go SDK appear as ofd. In
