@@ -176,6 +176,8 @@ func (f *File) describe() {
 	f.Volume, f.Path, _ = strings.Cut(o.Hint, ":")
 	if !strings.HasPrefix(f.Path, "/") { // cut off at the front
 		f.Volume, f.Path = "", o.Hint
+	} else if strings.HasPrefix(f.Path, "//") { // older mounts doubled the slash of the root
+		f.Path = f.Path[1:]
 	}
 	last, found := f.Parts[len(f.Parts)-1].Index, map[uint32]bool{}
 	for _, p := range slices.Concat(f.Parts, f.skipped) {

@@ -105,6 +105,22 @@ func TestFilesComeBackUnderTheirNamesByteForByte(t *testing.T) {
 	}
 }
 
+func TestAPathWithADoubledRootSlashKeepsItsName(t *testing.T) {
+	dir := t.TempDir() + "/a"
+	d := openDisk(t, dir)
+	inSync(t, d, 1, 5)
+	for i, hint := range []string{"main://file", "main://dir/file", "main://../outside", "main://"} {
+		put(t, d, chunkstore.Key{Group: 1, Layer: ashlar.LayerID(i + 1)}, 0, []byte("data"), 5, origin(ashlar.Inode(i+1), hint))
+	}
+	must(t, d.Close())
+	_, files := rebuild(t, false, dir)
+	for _, place := range []string{"main/file", "main/dir/file", "lost+found/3.3", "lost+found/4.4"} {
+		if files[place] == nil {
+			t.Errorf("%s is missing from %v", place, files)
+		}
+	}
+}
+
 // I-5: what counts is who was in-sync longest, not who has the highest epoch.
 func TestAStaleDiskIsBelievedOnlyForWhatNobodyElseHas(t *testing.T) {
 	cur, old, filling := t.TempDir()+"/cur", t.TempDir()+"/old", t.TempDir()+"/filling"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -334,7 +335,7 @@ func (l *leases) hintOf(dir ashlar.Inode, name string) string {
 	if d == nil || d.hint == "" {
 		return ""
 	}
-	full := d.hint + "/" + name
+	full := strings.TrimSuffix(d.hint, "/") + "/" + name // the root's hint ends with a slash
 	return full[max(0, len(full)-wire.HintMax):]
 }
 

@@ -542,3 +542,13 @@ func TestANameThatIsBeingTakenAwayIsNotAnsweredFromHere(t *testing.T) {
 		}
 	}
 }
+
+func TestAHintHasOneSlashBeforeTheName(t *testing.T) {
+	for dir, want := range map[string]string{"main:/": "main:/file", "main:/dir": "main:/dir/file", "": ""} {
+		l := leases{m: map[ashlar.Inode]*Lease{1: {}}}
+		l.m[1].hint = dir
+		if got := l.hintOf(1, "file"); got != want {
+			t.Errorf("in %q: got %q, want %q", dir, got, want)
+		}
+	}
+}
