@@ -76,7 +76,7 @@ func runNodeAdd(ctx context.Context, g *global, a *admin.Conn, o nodeAddOptions,
 	case n != nil && n.Master != nil:
 		g.sayf("%s is already a master; `ashlar status` shows its state", name)
 	case n != nil && n.Addr == addr:
-		g.sayf("added master %s\nthe node starts the master role automatically; `ashlar status` shows when it votes", name)
+		g.sayf("added master %s\nthe node starts the master role automatically; `ashlar status` shows its state", name)
 	default:
 		g.sayf("added master %s\nnext: if the node is not running at %s yet, install and start it", name, addr)
 	}
