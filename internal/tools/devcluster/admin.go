@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -53,6 +54,12 @@ func (a connAdmin) ConfirmOneReplica(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// GatewayDrained implements Admin.
+func (a connAdmin) GatewayDrained(ctx context.Context, name string) bool {
+	all, err := admin.Gateways(ctx, a)
+	return err == nil && slices.ContainsFunc(all, func(g admin.Gateway) bool { return g.Name == name && g.Drained })
 }
 
 // AddMaster implements Admin.

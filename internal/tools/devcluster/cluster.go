@@ -21,6 +21,8 @@ type Admin interface {
 	EnsureVolume(ctx context.Context, name string) error
 	// ConfirmOneReplica tells the masters that a single replica in the default pool is intended.
 	ConfirmOneReplica(ctx context.Context) error
+	// GatewayDrained reports whether the masters confirm that a gateway is drained.
+	GatewayDrained(ctx context.Context, name string) bool
 	// EnsureS3 creates the S3 key unless it exists, and returns the cluster's CA certificate.
 	EnsureS3(ctx context.Context, volume string, cred S3Credentials) (authority []byte, err error)
 	AddMaster(ctx context.Context, name, addr string) error

@@ -40,14 +40,14 @@ func fakeNode(file string) int {
 		fmt.Fprintln(os.Stderr, "refused as the test asked")
 		return 1
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	defer l.Close()
-	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
-	defer stop()
 	<-ctx.Done()
 	fmt.Fprintln(os.Stderr, "stopped in order")
 	return 0
@@ -77,9 +77,10 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 	return st, nil
 }
 
-func (f *fakeAdmin) EnsureVolume(context.Context, string) error { return nil }
-func (f *fakeAdmin) ConfirmOneReplica(context.Context) error    { return nil }
-func (f *fakeAdmin) Close()                                     {}
+func (f *fakeAdmin) EnsureVolume(context.Context, string) error  { return nil }
+func (f *fakeAdmin) ConfirmOneReplica(context.Context) error     { return nil }
+func (f *fakeAdmin) GatewayDrained(context.Context, string) bool { return false }
+func (f *fakeAdmin) Close()                                      {}
 func (f *fakeAdmin) EnsureS3(context.Context, string, S3Credentials) ([]byte, error) {
 	return nil, ashlar.Unsupported
 }

@@ -332,9 +332,10 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ende
 			return "the default pool", err
 		}
 	}
-	for _, p := range s.Portals() {
-		if err := wait(ctx, func() bool { return answers(p) }); err != nil {
-			return "the iSCSI portal " + p, err
+	for _, n := range s.Nodes {
+		// A drained gateway keeps its portal closed. It still serves S3.
+		if err := wait(ctx, func() bool { return n.Portal == "" || answers(n.Portal) || a.GatewayDrained(ctx, n.Name) }); err != nil {
+			return "the iSCSI portal " + n.Portal, err
 		}
 	}
 	if o.S3 {
