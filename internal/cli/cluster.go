@@ -41,6 +41,16 @@ func (g *global) withStatus(ctx context.Context, fn func(*ashlar.Status) error) 
 	})
 }
 
+// missingStatus explains why st lacks a part that leaders report since 0.7.0, and only to administrators.
+func missingStatus(st *ashlar.Status, part string) error {
+	const next = "use the cluster secret, or a key from `ashlar key create NAME --admin`"
+	if st.Upgrade == nil { // the leader is older than 0.12.0, and does not report its release
+		err := failf(ashlar.Unsupported, "cannot show %s: your key is not an administrator key, or the leader is older than 0.7.0", part)
+		return hintf(err, next+"; if you already do, upgrade the masters")
+	}
+	return hintf(failf(ashlar.Permission, "cannot show %s: your key is not an administrator key", part), next)
+}
+
 // session runs fn with a client, for a command that needs images, volumes or locks.
 func (g *global) session(ctx context.Context, fn func(*client.Client) error) error {
 	c, err := g.dialClient(ctx)

@@ -67,14 +67,15 @@ if it did, the settings of automatic backups, and the state of the log archive.
 		Example: "  ashlar metadata status\n  ashlar metadata status -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *ashlar.Status) error { return printMetadataStatus(g, st.MetadataBackup) })
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error { return printMetadataStatus(g, st) })
 		},
 	}
 }
 
-func printMetadataStatus(g *global, s *ashlar.MetadataBackupStatus) error {
+func printMetadataStatus(g *global, st *ashlar.Status) error {
+	s := st.MetadataBackup
 	if s == nil {
-		return hintf(failf(ashlar.Unsupported, "the leader is older than 0.7.0 and takes no metadata backups"), "upgrade the masters")
+		return missingStatus(st, "the status of metadata backups")
 	}
 	if g.json {
 		return printJSON(g.Out, s)
@@ -248,7 +249,7 @@ func runMetadataSet(ctx context.Context, g *global, s admin.MetadataBackupSettin
 		}
 		st, err := a.Status(ctx)
 		if err == nil {
-			err = printMetadataStatus(g, st.MetadataBackup)
+			err = printMetadataStatus(g, st)
 		}
 		if err == nil && s.Directory != nil && *s.Directory != "" {
 			g.sayf("to test the directory, run `ashlar metadata backup`")

@@ -45,7 +45,7 @@ scrub is overdue. "ashlar disk list" shows the last complete scrub of each disk.
 func printScrubStatus(g *global, st *ashlar.Status) error {
 	s := st.Scrub
 	if s == nil {
-		return hintf(failf(ashlar.Unsupported, "the leading master has no automatic scrub"), "upgrade all masters to 0.7.0 or later first")
+		return missingStatus(st, "the scrub status")
 	}
 	overdue := 0
 	for _, d := range st.Disks {
