@@ -132,10 +132,10 @@ func (c *conn) zero(t *task, fua bool) error {
 			return c.dev.WriteAt(c.ctx, nothing[:n], off, fua)
 		})
 	}
-	if err := c.dev.Zero(c.ctx, t.off, uint64(t.n)); err != nil || !fua {
-		return err
+	if fua {
+		return c.zeroDurably(t.off, uint64(t.n))
 	}
-	return c.flush()
+	return c.dev.Zero(c.ctx, t.off, uint64(t.n))
 }
 
 // warm reads what the client will want soon, so that it is in the memory of the

@@ -61,3 +61,25 @@ func TestAResentWriteWaitsForItsFirstCopy(t *testing.T) {
 		}
 	})
 }
+
+// Guests ignore the error of a discard.
+func TestADiscardWithFUALeavesTheReportOfALossToTheNextFlush(t *testing.T) {
+	d := newFile(t, 1<<20)
+	var reported atomic.Bool
+	d.before = func(c command, _ uint64) error {
+		if c != cmdFlush || reported.Swap(true) {
+			return nil
+		}
+		return ashlar.E("sync", ashlar.IO, "", object.ErrUnsyncedLost)
+	}
+	path, _ := start(t, Config{Exports: []Export{d.export("disk", new(atomic.Int64), new(atomic.Int64))}})
+	p := open(t, path, "disk")
+	if code, _ := p.do(cmdTrim, cmdFlagFUA, 0, 4096); code != errIO {
+		t.Errorf("the discard that may have been lost returns %d, want EIO", code)
+	}
+	p.must(cmdTrim, cmdFlagFUA, 0, 4096)
+	if code, _ := p.do(cmdFlush, 0, 0, 0); code != errIO {
+		t.Errorf("the first flush returns %d, want EIO", code)
+	}
+	p.must(cmdFlush, 0, 0, 0)
+}
