@@ -17,12 +17,11 @@ const (
 	// 64 disks rebuild 16 TB in three hours.
 	paceLeastRotational = 24 << 20
 	paceEvery           = 100 * time.Millisecond
-	// paceQuiet without copying, what clients wait is taken for what they wait
-	// when nothing is copied.
+	// After paceQuiet without a copy, the clients' latency counts as the idle latency.
 	paceQuiet = time.Second
-	// paceSlower is how many times that they may wait on average while something
-	// is.
-	paceSlower = 1.5
+	// paceSlower limits the clients' mean latency during a copy, as a multiple of the idle latency.
+	// It keeps their 99th percentile below three times its idle value.
+	paceSlower = 1.75
 )
 
 // pace is the adaptive rate limit of the copies from one disk. It falls when the latency of the

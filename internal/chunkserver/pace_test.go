@@ -36,8 +36,8 @@ func TestCopyingIsSlowedDownWhenClientsWaitLonger(t *testing.T) {
 	got := run(10*time.Second, func(rate uint64) time.Duration {
 		return time.Millisecond + time.Duration(float64(rate)/(40<<20)*float64(time.Millisecond))
 	})
-	if got < 10<<20 || got > 30<<20 {
-		t.Errorf("it copies at %d, want about %d, at which they wait half as long again", got, 20<<20)
+	if got < 20<<20 || got > 35<<20 {
+		t.Errorf("it copies at %d, want about %d, at which the latency is 1.75 times as high", got, 30<<20)
 	}
 	// Whatever it does, they wait long: it goes on.
 	if got := run(10*time.Second, func(uint64) time.Duration { return time.Second }); got != paceLeast {
