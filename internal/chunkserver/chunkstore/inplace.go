@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -46,24 +47,19 @@ func replaceSector(fsys vfs.FS, name string, b []byte) error {
 	return err
 }
 
-// hasSize reports whether a file exists and has at least n bytes.
-func hasSize(fsys vfs.FS, name string, n int64) bool {
-	info, err := fsys.Stat(name)
-	return err == nil && info.Size() >= n
-}
-
-// fileSize returns the size of a file, or 0 if it is unknown.
-func fileSize(fsys vfs.FS, name string) int64 {
-	info, err := fsys.Stat(name)
-	if err != nil {
-		return 0
+// smallestSize returns the size of the smallest of some files. A missing file has size 0.
+func smallestSize(fsys vfs.FS, names ...string) (int64, error) {
+	size := int64(math.MaxInt64)
+	for _, name := range names {
+		info, err := fsys.Stat(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return 0, nil
+		} else if err != nil {
+			return 0, err
+		}
+		size = min(size, info.Size())
 	}
-	return info.Size()
-}
-
-// fitsInPlace reports whether the journal and its mirror can both be overwritten with n bytes.
-func (j *journal) fitsInPlace(n int64) bool {
-	return j.mirror != nil && canOverwrite(j.fs, j.path, n) && canOverwrite(j.fs, j.mirror.path, n)
+	return size, nil
 }
 
 // overwriteFiles rewrites the journal and its mirror in place. The file that read has not chosen goes first,
@@ -87,7 +83,9 @@ func (j *journal) overwriteFiles(b []byte) (intact bool, err error) {
 		return false, err
 	}
 	j.use(f)
-	j.allocated = min(fileSize(j.fs, j.path), fileSize(j.fs, m.path))
+	if j.allocated, err = smallestSize(j.fs, j.path, m.path); err != nil {
+		return false, err
+	}
 	_ = m.close() // it is synced
 	m.f, err = j.fs.Open(m.path)
 	return false, err

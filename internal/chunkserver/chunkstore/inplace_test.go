@@ -39,6 +39,13 @@ func fullFS(m *vfs.Mem, freed *atomic.Bool) vfs.FS {
 	})
 }
 
+func (x *cataloged) size(names ...string) int64 {
+	x.t.Helper()
+	size, err := smallestSize(x.fs, names...)
+	must(x.t, err)
+	return size
+}
+
 func TestAFullDiskOpensForReadsAndDeletions(t *testing.T) {
 	for name, stop := range map[string]func(*cataloged){
 		"stopped":    func(x *cataloged) { must(x.t, x.d.Close()) },
@@ -65,16 +72,16 @@ func TestAFullDiskOpensForReadsAndDeletions(t *testing.T) {
 					must(t, errors.Join(x.d.BeginLife(), x.d.LifeKnown(), x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: epoch + 1}})))
 				}
 				for _, name := range []string{identityName, marksName, groupsName} {
-					if mirrors && !hasSize(x.fs, "/disk/"+name+MirrorSuffix, 1) {
+					if mirrors && x.size("/disk/"+name+MirrorSuffix) == 0 {
 						t.Errorf("%s has lost its mirror", name)
 					}
 				}
-				if must(t, x.d.DeleteLayer(1, 5)); hasSize(x.fs, x.name(), 0) {
+				if must(t, x.d.DeleteLayer(1, 5)); !x.d.isGone(x.name()) {
 					t.Error("the deleted chunk has a file")
 				}
 				freed.Store(true)
 				x.write(0, block, 4)
-				if x.d.maintain(true); !x.d.marks.j.fitsInPlace(1) || !x.d.groups.j.fitsInPlace(1) {
+				if x.d.maintain(true); x.size("/disk/marks", "/disk/marks.mirror", "/disk/groups", "/disk/groups.mirror") == 0 {
 					t.Error("a mirror is missing although there is space")
 				}
 			})

@@ -302,7 +302,10 @@ func (j *journal) flush() {
 // writeFrame makes a frame durable. If the files cannot grow, it gives up the mirror and uses its space.
 func (j *journal) writeFrame(f vfs.File, b []byte, off int64) error {
 	_, err := f.WriteAt(b, off)
-	if isNoSpace(err) && j.mirror != nil && !hasSize(j.fs, j.path, off+int64(len(b))) {
+	if isNoSpace(err) && j.mirror != nil {
+		if size, sizeErr := f.Size(); sizeErr != nil || size >= off+int64(len(b)) {
+			return errors.Join(err, sizeErr)
+		}
 		if err = j.mirror.remove(j.fs); err == nil {
 			_, err = f.WriteAt(b, off)
 		}
@@ -367,12 +370,19 @@ func (j *journal) rewrite(bodies [][]byte) error {
 // replaceFiles gives the journal and its mirror new content. intact says that there was no space, and that
 // the journal is unchanged. j.mu must be held.
 func (j *journal) replaceFiles(b []byte) (intact bool, err error) {
-	size := j.allocation(b)
+	size, err := j.allocation(b)
+	if err != nil {
+		return false, err
+	}
 	f, err := vfs.Replace(j.fs, j.path, b, size)
-	switch {
-	case isNoSpace(err) && j.fitsInPlace(int64(len(b))):
-		return j.overwriteFiles(b)
-	case err != nil:
+	if isNoSpace(err) && j.mirror != nil {
+		if fits, err := canOverwrite(j.fs, len(b), j.path, j.mirror.path); err != nil {
+			return false, err
+		} else if fits {
+			return j.overwriteFiles(b)
+		}
+	}
+	if err != nil {
 		return isNoSpace(err), err
 	}
 	j.use(f)

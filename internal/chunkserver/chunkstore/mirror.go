@@ -160,16 +160,24 @@ func (m *mirror) replace(fsys vfs.FS, b []byte, size int64) (smaller int64, err 
 	}
 	_ = m.close() // the file is replaced or removed: nothing in it matters
 	m.f, err = vfs.Replace(fsys, m.path, b, size)
-	if isNoSpace(err) && canOverwrite(fsys, m.path, int64(len(b))) {
-		if err = overwriteOrSwap(fsys, m.path, b); err == nil {
-			m.f, err = fsys.Open(m.path)
-			size = min(size, fileSize(fsys, m.path))
-		}
+	if !isNoSpace(err) {
+		return size, err
 	}
-	if isNoSpace(err) {
-		err = removeMirror(fsys, m.path)
+	fits, err := canOverwrite(fsys, len(b), m.path)
+	if fits {
+		err = overwriteOrSwap(fsys, m.path, b)
 	}
-	return size, err
+	switch {
+	case err != nil && !isNoSpace(err):
+		return 0, err
+	case err != nil || !fits:
+		return size, removeMirror(fsys, m.path)
+	}
+	if m.f, err = fsys.Open(m.path); err != nil {
+		return 0, err
+	}
+	smaller, err = m.f.Size()
+	return min(size, smaller), err
 }
 
 // remove durably removes the mirror until the next rewrite.

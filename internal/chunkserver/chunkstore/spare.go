@@ -79,9 +79,9 @@ func (m *marks) growSpares(limit int64) error {
 
 // appendZeros durably extends a spare file towards a size. Beyond journalPrealloc, it adds at most limit bytes.
 func appendZeros(fsys vfs.FS, name string, size, limit int64) error {
-	have := fileSize(fsys, name)
-	if have >= size {
-		return nil
+	have, err := smallestSize(fsys, name)
+	if err != nil || have >= size {
+		return err
 	}
 	f, _, err := fsys.OpenOrCreate(name)
 	if err != nil {
@@ -96,23 +96,44 @@ func appendZeros(fsys vfs.FS, name string, size, limit int64) error {
 
 // allocation returns the size of the files that replace a journal's. They keep the space that they have taken
 // from spare files until those are complete again.
-func (j *journal) allocation(b []byte) int64 {
+func (j *journal) allocation(b []byte) (int64, error) {
 	size := journalSize(b)
-	if size >= j.worstSize || hasSize(j.fs, j.path+spareSuffix, j.worstSize) && hasSize(j.fs, j.mirror.path+spareSuffix, j.worstSize) {
-		return size
+	if size >= j.worstSize {
+		return size, nil
 	}
-	return max(size, min(j.worstSize, fileSize(j.fs, j.path)))
+	if spare, err := smallestSize(j.fs, j.path+spareSuffix, j.mirror.path+spareSuffix); err != nil || spare >= j.worstSize {
+		return size, err
+	}
+	have, err := smallestSize(j.fs, j.path)
+	return max(size, min(j.worstSize, have)), err
 }
 
-// canOverwrite reports whether overwriteOrSwap has the space for n bytes.
-func canOverwrite(fsys vfs.FS, name string, n int64) bool {
-	return hasSize(fsys, name, n) || hasSize(fsys, name+spareSuffix, n)
+// sizeWithSpare returns the sizes of a journal's file and of its spare file.
+func sizeWithSpare(fsys vfs.FS, name string) (size, spare int64, err error) {
+	if size, err = smallestSize(fsys, name); err == nil {
+		spare, err = smallestSize(fsys, name+spareSuffix)
+	}
+	return size, spare, err
+}
+
+// canOverwrite reports whether overwriteOrSwap has the space for n bytes in each of some files.
+func canOverwrite(fsys vfs.FS, n int, names ...string) (bool, error) {
+	for _, name := range names {
+		if size, spare, err := sizeWithSpare(fsys, name); err != nil || max(size, spare) < int64(n) {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // overwriteOrSwap overwrites a file of a journal. If the file is too small, its spare file replaces it.
 func overwriteOrSwap(fsys vfs.FS, name string, b []byte) error {
 	spare := name + spareSuffix
-	if fileSize(fsys, name) >= min(journalSize(b), fileSize(fsys, spare)) {
+	size, spareSize, err := sizeWithSpare(fsys, name)
+	if err != nil {
+		return err
+	}
+	if size >= min(journalSize(b), spareSize) {
 		return overwrite(fsys, name, b)
 	}
 	if err := overwrite(fsys, spare, b); err != nil {

@@ -164,9 +164,29 @@ func TestASpareFileThatCannotGrowReturnsItsSpaceOrFailsTheDisk(t *testing.T) {
 			t.Errorf("%v: the disk's error is %v", fault, err)
 		}
 		x.d.marks.spareMu.Lock()
-		if n := fileSize(x.fs, "/disk/marks.spare"); n != 0 {
+		if n := x.size("/disk/marks.spare"); n != 0 {
 			t.Errorf("%v: the spare file keeps %d bytes", fault, n)
 		}
 		x.d.marks.spareMu.Unlock()
+	}
+}
+
+// I-17
+func TestAFileOfUnknownSizeKeepsItsSpace(t *testing.T) {
+	const name, size = "/marks", 2 * journalPrealloc
+	for how, change := range map[string]func(vfs.FS) error{
+		"grow": func(fsys vfs.FS) error { return appendZeros(fsys, name, 2*size, size) },
+		"swap": func(fsys vfs.FS) error { return overwriteOrSwap(fsys, name, []byte{1}) },
+		"mirror": func(fsys vfs.FS) error {
+			_, err := (&mirror{path: name}).replace(fsys, make([]byte, size), size)
+			return err
+		},
+	} {
+		x := &cataloged{t: t, fs: vfs.NewMem()}
+		must(t, errors.Join(vfs.ReplaceFile(x.fs, name, make([]byte, size)), vfs.ReplaceFile(x.fs, name+spareSuffix, make([]byte, block))))
+		err := change(errfs.Wrap(fullFS(x.fs, new(atomic.Bool)), errfs.ErrnoAt(errfs.Stat, name, 1, syscall.EIO)))
+		if !errors.Is(err, syscall.EIO) || x.size(name) != size {
+			t.Errorf("%s: %d bytes remain, with the error %v", how, x.size(name), err)
+		}
 	}
 }

@@ -45,9 +45,13 @@ func (d *Disk) MarkSuspect(g ashlar.PGID, chunks []wire.ChunkKey) error {
 			keys = append(keys, k)
 		}
 	}
-	j, need := d.marks.j, 2*int64(len(keys))*markSpace                                // a second record ends each suspicion
-	if need > 0 && !hasSize(j.fs, j.path, j.size()+need) && !d.Fits(2*uint64(need)) { // the mirror grows too
-		return ashlar.E("record missing chunks", ashlar.NoSpace, d.dir, errors.New("the disk is full; free some space on it"))
+	j, need := d.marks.j, 2*int64(len(keys))*markSpace // a second record ends each suspicion
+	if need > 0 && !d.Fits(2*uint64(need)) {           // the mirror grows too
+		if size, err := smallestSize(j.fs, j.path); err != nil {
+			return d.lose(err)
+		} else if size < j.size()+need {
+			return ashlar.E("record missing chunks", ashlar.NoSpace, d.dir, errors.New("the disk is full; free some space on it"))
+		}
 	}
 	for _, k := range keys {
 		d.marks.suspect(k, suspicion{data: allExtents})
