@@ -43,6 +43,9 @@ type catalog struct {
 	truncations atomic.Bool // see RecordTruncations
 	blockMaps   atomic.Bool // see RecordBlockMaps
 
+	// retryAt is the time of the disk's clock before which tryCheckpoint does nothing.
+	retryAt atomic.Int64
+
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time
 

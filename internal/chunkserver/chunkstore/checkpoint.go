@@ -104,6 +104,22 @@ func (v *catalog) checkpoint(least int) (more bool, err error) {
 	return more, v.sync()
 }
 
+// tryCheckpoint is checkpoint with a backoff of one tick while the log or the tables cannot be written.
+// Each attempt copies all entries in memory, so an attempt at every step would make a rebuild quadratic.
+func (v *catalog) tryCheckpoint(least int) (more bool, err error) {
+	if int64(v.d.clk.Now()) < v.retryAt.Load() {
+		return false, v.d.Failed()
+	}
+	more, err = v.checkpoint(least)
+	v.mu.Lock()
+	unwritable := v.unwritable
+	v.mu.Unlock()
+	if !more && (unwritable || v.obsolete(catalogLogMax)) {
+		v.retryAt.Store(int64(v.d.clk.Now().Add(tickEvery)))
+	}
+	return more, err
+}
+
 // persist makes durable what a checkpoint says. The tables must not be ahead of the log, and a removed
 // file must not return unnoticed.
 func (v *catalog) persist(c *checkpoint) error {

@@ -11,9 +11,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
@@ -26,6 +29,7 @@ type modelDisk struct {
 	fs    *vfs.Mem
 	d     *Disk
 	ssd   string
+	clock clock.Clock
 	hook  atomic.Pointer[func(errfs.Op) error]
 	epoch ashlar.Epoch
 
@@ -54,6 +58,7 @@ func (m *modelDisk) open() {
 	var err error
 	m.d, err = Open(Config{
 		FS: fsys, Dir: "/disk", Cluster: testCluster, BootID: "b", Reserve: 1, Descriptors: NewDescriptorPool(4), Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.ssd,
+		Clock: m.clock,
 	})
 	must(m.t, err)
 }
@@ -514,4 +519,34 @@ func TestALogThatLostSyncedRecordsIsNotBelievedAfterAPowerLoss(t *testing.T) {
 	if m.open(); m.check(0) {
 		t.Error("the changes are known")
 	}
+}
+
+func TestARebuildOnAFullDiskTriesOneCheckpointPerTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModelDisk(t)
+		m.fill(10 * rebuildPage)
+		must(t, cmp.Or(m.d.Close(), m.fs.Remove("/disk/catalog.log")))
+		var attempts atomic.Int32
+		m.watch(func(op errfs.Op) error {
+			if !allocates(m.fs, op) {
+				return nil
+			}
+			if op.Path == "/disk/catalog.log.tmp" {
+				attempts.Add(1)
+			}
+			return syscall.ENOSPC
+		})
+		m.clock = clocktest.Bubble
+		m.open() // makes the first attempt
+		m.keys(scanPage)
+		synctest.Wait()
+		if left := m.d.CatalogRebuild(); attempts.Load() > 3 || left != (ashlar.CatalogRebuild{}) { // the listing can race with the background
+			t.Errorf("%d attempts to write the log, and %+v is left", attempts.Load(), left)
+		}
+		m.hook.Store(nil)
+		m.d.rest(tickEvery)
+		if synctest.Wait(); m.d.catalog.log.isAbsent() {
+			t.Error("the log is not recreated although the disk has space")
+		}
+	})
 }

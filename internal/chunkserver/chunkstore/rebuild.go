@@ -135,7 +135,7 @@ func (v *catalog) listLayers(g ashlar.PGID, r layerRange) error {
 // limitMemory makes checkpoints until the entries that a listing added have left memory.
 func (v *catalog) limitMemory() (err error) {
 	for more := v.started; more && err == nil; {
-		more, err = v.checkpoint(checkpointMax)
+		more, err = v.tryCheckpoint(checkpointMax)
 	}
 	return err
 }

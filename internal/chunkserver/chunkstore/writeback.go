@@ -67,7 +67,7 @@ func (d *Disk) maintainCatalog() {
 	var worked time.Duration
 	for least := d.checkpointMin; !d.closed(); {
 		began := d.clk.Now()
-		busy, err := d.catalog.checkpoint(least)
+		busy, err := d.catalog.tryCheckpoint(least)
 		if err == nil && !busy {
 			busy, err = d.catalog.rebuildStep(&at)
 		}
