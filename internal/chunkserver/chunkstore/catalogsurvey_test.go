@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -50,5 +51,25 @@ func TestARowWithoutBoundsProvesNoHoles(t *testing.T) {
 	// Otherwise the repair of one page would make the other pages holes at the next loss.
 	if known := x.d.catalog.about(x.key); !known.lists(0) || !known.lists(firstPage) {
 		t.Errorf("the row has not got the bounds of the file: %v", known.bounds)
+	}
+}
+
+// A bound that the disk does not meet would cost the synced blocks of the whole page. I-8
+func TestASurveyAfterAFailedWriteBackKeepsSyncedBlocksReadable(t *testing.T) {
+	for name, off := range map[string]uint32{"overwrite": 2<<20 - block, "first write": 2 << 20} {
+		x, data := newCataloged(t), []byte{9}
+		must(t, x.d.Write(x.key, &Write{Off: off, Len: 1, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: catalogedSize, Epoch: 2}))
+		must(t, errors.Join(x.d.catalog.sync(), x.d.Abandon()))
+		x.fs.FailWriteback()
+		x.open()
+		x.write(0, block, 2) // surveys the chunk, and stores all its bounds
+		must(t, x.d.Close())
+		x.fs.DropCaches()
+		x.open()
+		x.want = x.want[:off/ashlar.RegionSize*ashlar.RegionSize]
+		if n := x.damagedRegions(); n > 0 {
+			t.Errorf("%s: %d other regions are damaged", name, n)
+		}
+		must(t, x.d.Close())
 	}
 }

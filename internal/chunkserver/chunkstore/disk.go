@@ -102,6 +102,7 @@ type Disk struct {
 	failure       atomic.Pointer[error]
 
 	bootChanged bool
+	rebooted    bool // the machine is known to have restarted since the last opening
 	marks       *marks
 	groups      *groups
 	table       *table

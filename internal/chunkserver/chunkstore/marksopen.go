@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
@@ -76,6 +77,7 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	}
 	trusted := survived && !loaded.damaged && d.table.name() != "" // lost marks may have named suspects
 	d.bootChanged = !trusted && d.id.owner > 1
+	d.rebooted = boot != "" && loaded.memory != "" && !strings.HasPrefix(loaded.memory, boot+" ")
 	if m.upToDate = loaded.upToDate; m.upToDate == nil || loaded.damaged {
 		m.upToDate = map[Key]ashlar.Epoch{}
 	}

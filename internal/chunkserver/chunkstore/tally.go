@@ -185,19 +185,14 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 			}
 		}
 	}
-	// The row becomes exact, so it must list every written record. Otherwise a lost file would read as
-	// holes after a restart (I-15). A row may list only durable records.
-	if !clean && !d.catalog.about(c.key).listsAll(pages) {
-		if err := c.f.Sync(); err != nil {
-			return d.lose(err)
-		}
-		if err := d.catalog.restoreFirstWrites(c.key, slices.Clone(pages), true); err != nil {
-			return err
-		}
-	}
 	var modified time.Time
 	if info, err := d.fs.Stat(d.chunkPath(c.key)); err == nil {
 		modified = info.ModTime()
+	}
+	if !clean {
+		if err := c.persistRecords(d, raw, pages); err != nil {
+			return err
+		}
 	}
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
@@ -205,6 +200,42 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		return nil
 	}
 	return d.catalog.flush() // a write to the records that were found does not count as a first write
+}
+
+// persistRecords makes the records durable that a survey has found, and lists them in the row. Otherwise a
+// lost file would read as holes after a restart (I-15). raw has the pages of records. c.wmu must be held.
+//
+// After a failed write-back, the page cache can hold records that no sync writes (I-8). The valid records
+// of a suspect chunk are therefore written again if their page is ahead of its bound.
+func (c *chunk) persistRecords(d *Disk, raw []byte, pages []tally) error {
+	known := d.catalog.about(c.key)
+	var ahead []Region // one block stands for one record
+	if !d.rebooted && d.IsSuspect(c.key) {
+		ahead = blocksWhere(0, c.regions(), func(i int) bool {
+			page, _ := metaPageOf(i)
+			found, bound := pages[page], boundOf(known.bounds, page)
+			var r region
+			return (found.written&^bound.written != 0 || bound.shortfall(found) > 0) && r.decode(raw[recordOff(i):], c.salt, i) && r.version != 0
+		})
+	}
+	if len(ahead) == 0 && known.listsAll(pages) {
+		return nil
+	}
+	var writeErr error
+	for _, run := range ahead {
+		off := recordOff(int(run.Off / block))
+		if _, err := c.f.WriteAt(raw[off:][:run.Len/block*recordSize], off); err != nil {
+			writeErr = d.ioErr("write records of", c.key, err)
+			break
+		}
+	}
+	if err := c.f.Sync(); err != nil {
+		return d.lose(err)
+	}
+	if writeErr != nil {
+		return writeErr
+	}
+	return d.catalog.restoreFirstWrites(c.key, slices.Clone(pages), true)
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
