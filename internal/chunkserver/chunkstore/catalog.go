@@ -72,6 +72,8 @@ type catalog struct {
 	markers []string
 	// created are the entries whose age is newChunk.
 	created []*entry
+	// resurvey is nil unless a group is being surveyed again.
+	resurvey *resurvey
 
 	// memory is the Disk.memory of this opening.
 	memory string

@@ -199,9 +199,8 @@ type knowledge struct {
 	changed       bool
 }
 
-// mayHave reports whether the record of a region may have been written. A row without bounds proves nothing,
-// because older releases could lose them in a rebuild (I-15).
-func (k knowledge) mayHave(region int) bool { return !k.exact || len(k.bounds) == 0 || k.lists(region) }
+// mayHave reports whether the record of a region may have been written.
+func (k knowledge) mayHave(region int) bool { return !k.exact || k.lists(region) }
 
 // lists reports whether the record of a region is known to have been written.
 func (k knowledge) lists(region int) bool {
@@ -226,7 +225,8 @@ func (v *catalog) about(k Key) knowledge {
 	if !e.isLive() {
 		return knowledge{}
 	}
-	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, header: e.header, changed: e.opening == v.d.id.owner}
+	exact := !e.partial && len(e.bounds()) > 0 // older releases could lose the bounds (resurvey.go)
+	return knowledge{bounds: slices.Clone(e.bounds()), exact: exact, epoch: e.epoch, header: e.header, changed: e.opening == v.d.id.owner}
 }
 
 // changing logs that the header of a chunk is about to get an epoch. After a crash of the process,
@@ -486,4 +486,7 @@ func (v *catalog) renamed(from, to Key) {
 	}
 	e.header = max(e.header, v.d.nextEpoch(to.Group))
 	v.put(e)
+	if r := v.resurvey; r != nil && r.group == to.Group {
+		r.renamed = append(r.renamed, to.inGroup())
+	}
 }

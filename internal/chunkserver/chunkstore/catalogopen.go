@@ -323,6 +323,9 @@ func (d *Disk) startCatalog(o *catalogOpening) error {
 	} else if err := v.resume(o.log); err != nil {
 		return err
 	}
+	if d.id.catalog != v.id { // the rebuild reads every file
+		d.id.surveyedBelow = allSurveyed
+	}
 	if d.id.catalog != v.id || !d.id.epochSyncs {
 		// Without its flag, an older release rebuilds its inventory from the files.
 		d.id.catalog, d.id.inventory, d.id.epochSyncs = v.id, false, true

@@ -331,7 +331,7 @@ func (d *Disk) identify(next *identity) error {
 	if err != nil {
 		return d.lose(err)
 	}
-	d.id.history, d.id.life, d.id.known = next.history, next.life, next.known
+	d.id.history, d.id.life, d.id.known, d.id.surveyedBelow = next.history, next.life, next.known, next.surveyedBelow
 	return nil
 }
 

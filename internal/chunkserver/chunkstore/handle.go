@@ -384,7 +384,7 @@ func (d *Disk) open(c *chunk) error {
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
 	known := d.catalog.about(c.key)
 	c.correctEpoch(known)
-	if partial, unread := d.catalog.needsSurvey(entry); partial || unread || len(known.bounds) == 0 { // see mayHave
+	if partial, unread := d.catalog.needsSurvey(entry); !known.exact || unread {
 		holes = nil
 		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
 		known = d.catalog.about(c.key)

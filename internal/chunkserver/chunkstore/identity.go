@@ -29,7 +29,8 @@ import (
 //	104 known        u8, 1 if the masters answered that
 //	105 inventory    u8, 1 if the last opening maintained the inventory (0.6.0 to 0.8.0)
 //	106 epochSyncs   u8, 1 if the last opening synced the catalog before each new epoch (since 0.13.0)
-//	107 reserved     5 bytes, zero
+//	107 reserved     u8, zero
+//	108 surveyed     u32, the first group that the resurvey has not finished; older releases write 0
 //	112 catalog      u64, the ID of the catalog that the last opening maintained; older releases write 0
 //	120 crc          u32, CRC-32C of bytes 64-119
 //	124 reserved     u32, zero
@@ -55,6 +56,8 @@ type identity struct {
 	inventory  bool
 	epochSyncs bool
 	catalog    uint64
+
+	surveyedBelow ashlar.PGID
 }
 
 func (id *identity) encode() []byte {
@@ -74,6 +77,7 @@ func (id *identity) encode() []byte {
 	if id.epochSyncs {
 		b[106] = 1
 	}
+	binary.LittleEndian.PutUint32(b[108:], uint32(id.surveyedBelow))
 	binary.LittleEndian.PutUint64(b[112:], id.catalog)
 	binary.LittleEndian.PutUint32(b[120:], checksum.Of(b[64:120]))
 	return b
@@ -96,6 +100,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	id.owner = binary.LittleEndian.Uint64(b[88:])
 	id.life = wire.Life{N: binary.LittleEndian.Uint32(b[96:]), Nonce: binary.LittleEndian.Uint32(b[100:])}
 	id.known, id.inventory, id.epochSyncs = b[104] == 1, b[105] == 1, b[106] == 1
+	id.surveyedBelow = ashlar.PGID(binary.LittleEndian.Uint32(b[108:]))
 	id.catalog = binary.LittleEndian.Uint64(b[112:])
 	return id, nil
 }

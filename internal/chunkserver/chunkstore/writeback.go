@@ -27,6 +27,7 @@ func (d *Disk) background() {
 	defer catalog.Wait()
 	catalog.Go(d.syncCatalog)
 	catalog.Go(d.maintainCatalog)
+	catalog.Go((&resurvey{d: d}).run)
 	began, counted := d.clk.Now(), time.Duration(0)
 	ticks := d.clk.NewTicker(tickEvery)
 	defer ticks.Stop()

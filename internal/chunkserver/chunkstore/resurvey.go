@@ -1,0 +1,157 @@
+package chunkstore
+
+import (
+	"math"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// After a crash, older releases could store a row as exact although it lacked written records. A lost file
+// would then be recreated with holes (I-15). The resurvey therefore compares each row with its file once,
+// in the background. A row stays in force until then, and a complete row is not changed.
+//
+// The disk's identity records the progress. Older releases reset it, so a downgrade repeats the resurvey.
+const (
+	// allSurveyed is the progress of a finished resurvey.
+	allSurveyed ashlar.PGID = math.MaxUint32
+	// The resurvey rests resurveyRest times as long as it has worked, so it takes 4 % of the disk's time.
+	resurveyRest = 24
+	// resurveySpace is the free space that the resurvey waits for. A log that cannot grow would be removed.
+	resurveySpace = 1 << 20
+)
+
+// resurvey is the state of a running resurvey.
+type resurvey struct {
+	d      *Disk
+	worked time.Duration // since the last rest
+
+	// catalog.mu guards these fields. A merge may rename a chunk to a name that the scan misses.
+	group   ashlar.PGID
+	renamed []wire.ChunkKey
+}
+
+// run surveys the remaining groups. The next opening continues at the first group that was not read completely.
+func (r *resurvey) run() {
+	d, complete := r.d, true
+	d.idMu.Lock()
+	first := d.id.surveyedBelow
+	d.idMu.Unlock()
+	if first == allSurveyed {
+		return
+	}
+	for _, g := range d.catalog.groupIDs() {
+		if g >= first {
+			complete = r.surveyGroup(g) && complete && r.saveProgress(g+1) == nil
+		}
+	}
+	if complete && r.saveProgress(allSurveyed) == nil {
+		d.log.Info("finished comparing the chunk catalog of an older release with the chunk files")
+	}
+}
+
+// surveyGroup reports whether it has read all chunk files of a group.
+func (r *resurvey) surveyGroup(g ashlar.PGID) (complete bool) {
+	v := r.d.catalog
+	v.mu.Lock()
+	r.group, r.renamed, v.resurvey = g, nil, r
+	last := v.group(g).top // later layers need no survey, and writers may add them faster than the scan advances
+	v.recent.Descend(keyed{key: Key{g, math.MaxUint64, math.MaxUint32}}, func(e keyed) bool {
+		if e.key.Group == g {
+			last = max(last, e.key.Layer)
+		}
+		return false
+	})
+	v.mu.Unlock()
+	defer func() {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.resurvey = nil
+	}()
+	complete = true
+	for from := (wire.ChunkKey{}); !r.d.closed(); {
+		names, err := v.names(g, from, last, rebuildPage)
+		if err != nil { // the disk has failed
+			return false
+		}
+		if len(names) > 0 {
+			from = after(names[len(names)-1])
+		}
+		v.mu.Lock()
+		names, r.renamed = append(names, r.renamed...), nil
+		v.mu.Unlock()
+		if len(names) == 0 {
+			return complete
+		}
+		for _, name := range names {
+			if !r.throttle() {
+				return false
+			}
+			began := r.d.clk.Now()
+			complete = r.surveyChunk(Key{g, name.Layer, name.Index}) == nil && complete
+			r.worked += r.d.clk.Now().Sub(began)
+		}
+	}
+	return false
+}
+
+// throttle waits until the next chunk may be read. It returns false if the disk is closed or has failed.
+func (r *resurvey) throttle() bool {
+	d := r.d
+	if r.worked >= rebuildBurst {
+		d.rest(resurveyRest * r.worked)
+		r.worked = 0
+	}
+	for !d.closed() && d.Failed() == nil {
+		if u, err := d.fs.Usage(d.dir); err == nil && u.Free >= resurveySpace {
+			return true
+		}
+		d.rest(tickEvery)
+	}
+	return false
+}
+
+// surveyChunk completes the row of a chunk if the file has a valid record that the row lacks.
+func (r *resurvey) surveyChunk(k Key) error {
+	d := r.d
+	if gone := d.requireFiles([]Key{k}) != nil; gone { // an attempt to open it would hide the loss from the audit
+		return nil
+	}
+	c, err := d.lockForWrite(k)
+	if err != nil {
+		return err
+	}
+	defer d.unlock(c)
+	if !c.dirty { // it must not displace the chunks that are in use
+		defer d.handles.evictIfSole(c)
+	}
+	if c.state.Load() != opened {
+		return nil
+	}
+	regs, err := d.everyRecord(c)
+	known := d.catalog.about(k)
+	for i := range regs {
+		if known.mayHave(i) || regs[i].version == 0 || regs[i].epoch == unknownEpoch {
+			continue
+		}
+		if err := d.syncDir(k.Group, slotOf(k.Layer)); err != nil { // the survey marks the name as durable
+			return err
+		}
+		return d.survey(c, false, false)
+	}
+	return err
+}
+
+// saveProgress durably records that the rows of all groups below next are complete.
+func (r *resurvey) saveProgress(next ashlar.PGID) error {
+	d := r.d
+	if err := d.catalog.syncProofs(); err != nil {
+		return err
+	}
+	d.idMu.Lock()
+	defer d.idMu.Unlock()
+	id := d.id
+	id.surveyedBelow = next
+	return d.identify(&id)
+}
