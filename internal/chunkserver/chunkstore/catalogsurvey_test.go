@@ -2,10 +2,13 @@ package chunkstore
 
 import (
 	"errors"
+	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -71,5 +74,31 @@ func TestASurveyAfterAFailedWriteBackKeepsSyncedBlocksReadable(t *testing.T) {
 			t.Errorf("%s: %d other regions are damaged", name, n)
 		}
 		must(t, x.d.Close())
+	}
+}
+
+// A full copy-on-write file system refuses even overwrites. I-11
+func TestAZeroedRecordIsNoHoleIfTheSurveyCannotWrite(t *testing.T) {
+	for name, kind := range map[string]errfs.Kind{"write": errfs.Write, "sync": errfs.Sync | errfs.Write} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newCataloged(t)
+				must(t, errors.Join(x.d.marks.suspectRecords(x.key), x.d.Close(), x.fs.Remove("/disk/catalog.log")))
+				x.patch(x.name(), recordOff(0), make([]byte, recordSize))
+				x.d = openIn(t, errfs.Wrap(x.fs, errfs.ErrnoFrom(kind, x.name(), 1, syscall.ENOSPC)), "/disk")
+				if x.readRegion(0) == nil {
+					t.Fatal("wrong data: the region reads as a hole")
+				}
+				if kind != errfs.Write { // a failed sync fails the disk
+					return
+				}
+				must(t, x.readRegion(firstPage))
+				finishRebuild(t, x.d)
+				must(t, x.d.Close())
+				if x.open(); x.damagedRegions() == 0 {
+					t.Error("no region is damaged after a restart")
+				}
+			})
+		})
 	}
 }

@@ -387,6 +387,11 @@ func (d *Disk) open(c *chunk) error {
 	if partial, unread := d.catalog.needsSurvey(entry); !known.exact || unread {
 		holes = nil
 		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
+
+		if err := d.Failed(); err != nil { // the bounds may lack a zeroed record
+			c.f = nil
+			return errors.Join(err, f.Close())
+		}
 		known = d.catalog.about(c.key)
 	}
 	c.pages = make([]*metaPage, c.pageCount())

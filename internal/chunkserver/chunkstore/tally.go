@@ -232,10 +232,8 @@ func (c *chunk) persistRecords(d *Disk, raw []byte, pages []tally) error {
 	if err := c.f.Sync(); err != nil {
 		return d.lose(err)
 	}
-	if writeErr != nil {
-		return writeErr
-	}
-	return d.catalog.restoreFirstWrites(c.key, slices.Clone(pages), true)
+	// The records are listed even on a full disk. Only the row then keeps a zeroed record from reading as a hole.
+	return errors.Join(writeErr, d.catalog.restoreFirstWrites(c.key, slices.Clone(pages), true))
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
