@@ -331,7 +331,8 @@ func (d *Disk) identify(next *identity) error {
 	if err != nil {
 		return d.lose(err)
 	}
-	d.id.history, d.id.life, d.id.known, d.id.surveyedBelow = next.history, next.life, next.known, next.surveyedBelow
+	d.id.history, d.id.life, d.id.known = next.history, next.life, next.known
+	d.id.surveyedBelow, d.id.surveyRetry = next.surveyedBelow, next.surveyRetry
 	return nil
 }
 

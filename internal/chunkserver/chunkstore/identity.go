@@ -29,7 +29,7 @@ import (
 //	104 known        u8, 1 if the masters answered that
 //	105 inventory    u8, 1 if the last opening maintained the inventory (0.6.0 to 0.8.0)
 //	106 epochSyncs   u8, 1 if the last opening synced the catalog before each new epoch (since 0.13.0)
-//	107 reserved     u8, zero
+//	107 surveyRetry  u8, 1 once the first pass of the resurvey has ended with unreadable files
 //	108 surveyed     u32, the first group that the resurvey has not finished; older releases write 0
 //	112 catalog      u64, the ID of the catalog that the last opening maintained; older releases write 0
 //	120 crc          u32, CRC-32C of bytes 64-119
@@ -58,6 +58,7 @@ type identity struct {
 	catalog    uint64
 
 	surveyedBelow ashlar.PGID
+	surveyRetry   bool
 }
 
 func (id *identity) encode() []byte {
@@ -76,6 +77,9 @@ func (id *identity) encode() []byte {
 	}
 	if id.epochSyncs {
 		b[106] = 1
+	}
+	if id.surveyRetry {
+		b[107] = 1
 	}
 	binary.LittleEndian.PutUint32(b[108:], uint32(id.surveyedBelow))
 	binary.LittleEndian.PutUint64(b[112:], id.catalog)
@@ -100,7 +104,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	id.owner = binary.LittleEndian.Uint64(b[88:])
 	id.life = wire.Life{N: binary.LittleEndian.Uint32(b[96:]), Nonce: binary.LittleEndian.Uint32(b[100:])}
 	id.known, id.inventory, id.epochSyncs = b[104] == 1, b[105] == 1, b[106] == 1
-	id.surveyedBelow = ashlar.PGID(binary.LittleEndian.Uint32(b[108:]))
+	id.surveyRetry, id.surveyedBelow = b[107] == 1, ashlar.PGID(binary.LittleEndian.Uint32(b[108:]))
 	id.catalog = binary.LittleEndian.Uint64(b[112:])
 	return id, nil
 }

@@ -1,6 +1,8 @@
 package chunkstore
 
 import (
+	"errors"
+	"io/fs"
 	"math"
 	"time"
 
@@ -33,20 +35,27 @@ type resurvey struct {
 }
 
 // run surveys the remaining groups. The next opening continues at the first group that was not read completely.
+// That second pass is the last one: a file that is unreadable again keeps its row.
 func (r *resurvey) run() {
 	d, complete := r.d, true
 	d.idMu.Lock()
-	first := d.id.surveyedBelow
+	next, retry := d.id.surveyedBelow, d.id.surveyRetry
 	d.idMu.Unlock()
-	if first == allSurveyed {
+	if next == allSurveyed {
 		return
 	}
 	for _, g := range d.catalog.groupIDs() {
-		if g >= first {
-			complete = r.surveyGroup(g) && complete && r.saveProgress(g+1) == nil
+		if g < next {
+			continue
+		}
+		if complete = (r.surveyGroup(g) || retry) && complete; complete {
+			next = g + 1
+			r.saveProgress(next, retry)
 		}
 	}
-	if complete && r.saveProgress(allSurveyed) == nil {
+	if !complete {
+		r.saveProgress(next, true)
+	} else if r.saveProgress(allSurveyed, false) {
 		d.log.Info("finished comparing the chunk catalog of an older release with the chunk files")
 	}
 }
@@ -89,14 +98,18 @@ func (r *resurvey) surveyGroup(g ashlar.PGID) (complete bool) {
 				return false
 			}
 			began := r.d.clk.Now()
-			complete = r.surveyChunk(Key{g, name.Layer, name.Index}) == nil && complete
+			k := Key{g, name.Layer, name.Index}
+			if err := r.surveyChunk(k); err != nil && complete { // one warning per group
+				r.d.log.Warn("cannot compare a chunk file with the catalog of an older release; the file is skipped", "chunk", k, "err", err)
+				complete = false
+			}
 			r.worked += r.d.clk.Now().Sub(began)
 		}
 	}
 	return false
 }
 
-// throttle waits until the next chunk may be read. It returns false if the disk is closed or has failed.
+// throttle waits until the next step may run. It returns false if the disk is closed or has failed.
 func (r *resurvey) throttle() bool {
 	d := r.d
 	if r.worked >= rebuildBurst {
@@ -118,6 +131,13 @@ func (r *resurvey) surveyChunk(k Key) error {
 	if gone := d.requireFiles([]Key{k}) != nil; gone { // an attempt to open it would hide the loss from the audit
 		return nil
 	}
+	f, err := d.fs.Open(d.chunkPath(k)) // in lockForWrite, an error would fail the disk after every start
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	_ = f.Close() // nothing was written
 	c, err := d.lockForWrite(k)
 	if err != nil {
 		return err
@@ -143,15 +163,15 @@ func (r *resurvey) surveyChunk(k Key) error {
 	return err
 }
 
-// saveProgress durably records that the rows of all groups below next are complete.
-func (r *resurvey) saveProgress(next ashlar.PGID) error {
+// saveProgress durably records that all groups below next are finished, and reports whether it succeeded.
+func (r *resurvey) saveProgress(next ashlar.PGID, retry bool) bool {
 	d := r.d
-	if err := d.catalog.syncProofs(); err != nil {
-		return err
+	if !r.throttle() || d.catalog.syncProofs() != nil {
+		return false
 	}
 	d.idMu.Lock()
 	defer d.idMu.Unlock()
 	id := d.id
-	id.surveyedBelow = next
-	return d.identify(&id)
+	id.surveyedBelow, id.surveyRetry = next, retry
+	return d.identify(&id) == nil
 }

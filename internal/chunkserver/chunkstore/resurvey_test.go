@@ -108,6 +108,9 @@ func TestAnUpgradeCompletesTheRowsOfOlderReleases(t *testing.T) {
 				x.closeWithIncompleteRow()
 				upgrade(x)
 				synctest.Wait()
+				if known := x.d.catalog.about(x.key); !known.lists(firstPage) {
+					t.Fatalf("the resurvey has not completed the row: %v", known.bounds)
+				}
 				must(t, x.d.Abandon())
 				x.fs = x.fs.CrashClone(nil)
 				must(t, x.fs.Remove(x.name()))
@@ -154,4 +157,49 @@ func TestTheResurveyKeepsCompleteRowsAndRunsOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheResurveyRetriesAnUnreadableFileOnceAndKeepsTheDisk(t *testing.T) {
+	for name, kind := range map[string]errfs.Kind{"open": errfs.Open, "header": errfs.Read} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newCataloged(t)
+				x.closeUnsurveyed()
+				for start, want := range []bool{true, true, false} {
+					var tried atomic.Bool
+					x.openWatched(func(op errfs.Op) error {
+						if op.Kind != kind {
+							return nil
+						}
+						tried.Store(true)
+						return syscall.EIO
+					})
+					if err := x.d.Failed(); err != nil || tried.Load() != want {
+						t.Fatalf("start %d: file accessed %v, want %v; disk failure: %v", start, tried.Load(), want, err)
+					}
+					must(t, x.d.Close())
+				}
+			})
+		})
+	}
+}
+
+// I-17
+func TestTheResurveyOfAnEmptyGroupWaitsForFreeSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.closeUnsurveyed()
+		fsys := &noFreeSpace{FS: x.fs}
+		fsys.full.Store(true)
+		x.d = openIn(t, fsys, "/disk")
+		x.d.catalog.mu.Lock()
+		x.d.catalog.group(0)
+		x.d.catalog.enqueueGroup(0)
+		x.d.catalog.mu.Unlock()
+		must(t, x.d.Close())
+		x.d = openIn(t, fsys, "/disk")
+		if synctest.Wait(); x.d.id.surveyedBelow != 0 {
+			t.Error("the resurvey has written to a full disk")
+		}
+	})
 }
