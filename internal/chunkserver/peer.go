@@ -178,15 +178,12 @@ func (p peer) chunks(from wire.ChunkKey) ([]wire.ChunkKey, error) {
 	return rep.Chunks, err
 }
 
-// extraChunks returns the chunks that the member has and this replica does not.
+// extraChunks returns the chunks that the member has and this replica does not. After an error, the list is incomplete.
 func (p peer) extraChunks() (out []wire.ChunkKey, err error) {
 	for from := (wire.ChunkKey{}); ; from.Index++ {
 		keys, err := p.chunks(from)
-		if err != nil {
-			return nil, err
-		}
-		if len(keys) == 0 {
-			return out, nil
+		if err != nil || len(keys) == 0 {
+			return out, err
 		}
 		for _, k := range keys {
 			if from = k; !p.t.d.store.Has(p.t.key(k)) {

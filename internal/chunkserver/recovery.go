@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -85,14 +86,19 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	}
 	r := t.repairer(e)
 	r.Patient = patient
-	mustRetry := func(err error) bool { // a hole that a full disk could not fill would read as zeros (I-15)
+	// After any other error, the data that the replica has listed becomes unresolved (I-15).
+	mustRetry := func(err error) bool {
 		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace))
 	}
 	var answered []ashlar.DiskID
 	for _, p := range r.Peers {
-		if err := v.fillHoles(ctx, r, p.Disk); mustRetry(err) {
+		current, err := v.isCurrent(ctx, r, p.Disk)
+		if current {
+			err = v.fillHoles(ctx, r, p.Disk)
+		}
+		if mustRetry(err) {
 			return err
-		} else if err == nil {
+		} else if current && err == nil {
 			answered = append(answered, p.Disk)
 		}
 	}
@@ -100,6 +106,9 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 		if err := v.rescue(ctx, r, p.Disk); mustRetry(err) {
 			return err
 		}
+	}
+	if err := v.listUnexamined(ctx, r); err != nil {
+		return err
 	}
 	r.RecordIfFull = true
 	err := v.markMissing(t.postponed.unmarked()) // their sources may have stopped answering
@@ -135,35 +144,52 @@ func (v *recovery) change(ctx context.Context, k chunkstore.Key, f func() error)
 	return v.t.guarded(v.epoch, f)
 }
 
+// isCurrent reports whether this replica has lost power, and another one was in sync until then.
+func (v *recovery) isCurrent(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) (bool, error) {
+	t := v.t
+	if !t.d.store.Unverified(t.group) || !t.powerLoss.mayHaveBeenInSync(m) {
+		return false, nil
+	}
+	last, err := r.LastInSync(ctx, t.group, m, t.before)
+	return err == nil && last >= t.before, err
+}
+
 // fillHoles copies the blocks that only another replica has. The catalog may lack the last second, so a
 // hole in a marked extent, or a missing chunk, may be a loss of synced data (I-11).
 func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.DiskID) error {
 	t, store := v.t, v.t.d.store
-	if !store.Unverified(t.group) || !t.powerLoss.mayHaveBeenInSync(m) {
-		return nil
-	}
-	if current, err := r.WasInSync(ctx, t.group, m, t.before); !current {
-		return err
-	}
-	keys, err := t.peer(m, v.epoch).extraChunks()
-	if err != nil {
-		return err
-	}
+	keys, failure := t.peer(m, v.epoch).extraChunks()
 	deleted := t.postponed.deletedLayers(ctx, r.Cluster, keys)
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil })
+	uncopied := setOf(keys)
+	defer func() { // a later attempt may not reach the replica
+		for k := range uncopied {
+			if t.layers.checkNotDeleted(k.Layer) == nil {
+				t.postponed.noteSource(t.key(k), m, holeSource{})
+			}
+		}
+	}()
 	if err := v.markMissing(keys); err != nil {
 		if !errors.Is(err, ashlar.NoSpace) || v.postponeMissing(ctx, keys, m) != nil {
 			return err
 		}
+		maps.DeleteFunc(uncopied, func(k wire.ChunkKey, _ bool) bool { return t.postponed.lacksMark(t.key(k)) })
 	}
 	for _, k := range store.Suspect(t.group) {
 		if deleted[k.Layer] {
 			t.postponed.removeSource(t.key(k), m)
-		} else if err := v.change(ctx, t.key(k), func() error { return v.fillChunk(ctx, r, t.key(k), m) }); err != nil {
+			continue
+		}
+		switch err := v.change(ctx, t.key(k), func() error { return v.fillChunk(ctx, r, t.key(k), m) }); {
+		case err == nil:
+			delete(uncopied, k)
+		case isSilence(err) || errors.Is(err, ashlar.NoSpace) || ctx.Err() != nil:
 			return err
+		default: // the replica may still list the blocks of other chunks
+			failure = err
 		}
 	}
-	return nil
+	return failure
 }
 
 // markMissing makes missing chunks suspect. It must precede their copy, or the next attempt would take a
@@ -202,7 +228,9 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 	}
 	holes, err := store.Holes(k)
 	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil {
-		err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k)))
+		if holes, err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k))); err != nil && holes != nil {
+			t.postponed.noteSource(k, m, holeSource{written: holes})
+		}
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
 		return nil
@@ -219,7 +247,8 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 	if !t.d.store.InventoryRebuilt(t.group) {
 		return nil
 	}
-	if _, err := r.WasInSync(ctx, t.group, m, 0); err != nil { // any replica that answers may have the last copy
+	lastInSync, err := r.LastInSync(ctx, t.group, m, 0) // any replica that answers may have the last copy
+	if err != nil {
 		return err
 	}
 	skip := func(k chunkstore.Key) (bool, error) {
@@ -229,7 +258,56 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 		return r.MissedTruncation(ctx, k, m)
 	}
 	postpone := func(k wire.ChunkKey) { t.postponed.unrescued.Store(k, nil) }
-	return chunkRescue{t: t, repairer: r, source: m, skip: skip, postpone: postpone}.run(ctx)
+	left, err := chunkRescue{t: t, repairer: r, source: m, skip: skip, postpone: postpone}.run(ctx)
+	if err == nil {
+		t.postponed.unexamined.Delete(m)
+	} else if len(left) > 0 {
+		t.postponed.unexamined.Store(m, chunkListing{left, lastInSync})
+	}
+	return err
+}
+
+// chunkListing has chunks that only another replica has.
+type chunkListing struct {
+	keys       []wire.ChunkKey
+	lastInSync ashlar.Epoch // of that replica
+}
+
+// listUnexamined treats the chunks that a failed rescue has left as missing files. They would otherwise read as zeros (I-15).
+func (v *recovery) listUnexamined(ctx context.Context, r *repair.Repairer) error {
+	t, store := v.t, v.t.d.store
+	var disks []ashlar.DiskID
+	for m := range t.postponed.unexamined.Range {
+		disks = append(disks, m.(ashlar.DiskID))
+	}
+	slices.Sort(disks)
+	for _, m := range disks {
+		stored, _ := t.postponed.unexamined.Load(m)
+		listing, _ := stored.(chunkListing)
+		deleted, err := findDeletedLayers(ctx, t, r.Cluster, listing.keys)
+		if err != nil {
+			return err
+		}
+		changed, upToDate := ashlar.Epoch(0), store.WasUpToDate(t.group, m)
+		if upToDate {
+			changed = listing.lastInSync
+		}
+		for _, name := range listing.keys {
+			k := t.key(name)
+			err := v.change(ctx, k, func() error {
+				if deleted[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil || store.Has(k) || t.postponed.sources(k) != nil || r.MayHaveRemoved(k, upToDate) {
+					return nil
+				}
+				t.postponed.unrescued.Store(name, nil)
+				return store.AddMissing(k, changed)
+			})
+			if err != nil {
+				return err
+			}
+		}
+		t.postponed.unexamined.Delete(m)
+	}
+	return nil
 }
 
 // finishRescue repairs the chunks that rescue could only list.
@@ -266,7 +344,7 @@ func (v *recovery) findUpToDate(ctx context.Context) error {
 
 func (v *recovery) verify(ctx context.Context, r *repair.Repairer, k chunkstore.Key, answered []ashlar.DiskID) error {
 	store := v.t.d.store
-	if err := v.t.postponed.recordUnfilled(v.epoch, k, answered); err != nil {
+	if err := v.t.postponed.recordUnfilled(ctx, r, k, answered); err != nil {
 		return err
 	}
 	if v.t.postponed.affects(k) {

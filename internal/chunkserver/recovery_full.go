@@ -31,14 +31,22 @@ type postponedRecovery struct {
 	repeated bool
 	// unrescued has the wire.ChunkKey of each chunk that a rebuilt catalog lacked, and whose data did not fit.
 	unrescued sync.Map
+	// unexamined has the chunkListing of each ashlar.DiskID whose rescue has failed.
+	unexamined sync.Map
 
 	mu sync.Mutex
-	// unfilled has the chunks whose suspect holes have data on other replicas.
+	// unfilled has the chunks whose suspect holes have data on other replicas. This disk was full, or they have failed.
 	unfilled map[chunkstore.Key]holeSources
 }
 
-// holeSources are those replicas, with the headers of their chunks.
-type holeSources map[ashlar.DiskID]wire.LayerFile
+// holeSources are those replicas.
+type holeSources map[ashlar.DiskID]holeSource
+
+// holeSource is what a replica has reported about its chunk. Either field may be empty.
+type holeSource struct {
+	file    wire.LayerFile
+	written []chunkstore.Region
+}
 
 func (p *postponedRecovery) init(t *replica) {
 	p.t, p.unfilled = t, map[chunkstore.Key]holeSources{}
@@ -91,13 +99,24 @@ func (p *postponedRecovery) addSource(ctx context.Context, e ashlar.Epoch, k chu
 	if err != nil {
 		return err
 	}
+	p.noteSource(k, m, holeSource{file: wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}})
+	return nil
+}
+
+// noteSource adds to the facts that are known about a source.
+func (p *postponedRecovery) noteSource(k chunkstore.Key, m ashlar.DiskID, s holeSource) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.unfilled[k] == nil {
 		p.unfilled[k] = holeSources{}
 	}
-	p.unfilled[k][m] = wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}
-	return nil
+	if s.file.ChunkSize == 0 {
+		s.file = p.unfilled[k][m].file
+	}
+	if s.written == nil {
+		s.written = p.unfilled[k][m].written
+	}
+	p.unfilled[k][m] = s
 }
 
 func (p *postponedRecovery) removeSource(k chunkstore.Key, m ashlar.DiskID) {
@@ -244,24 +263,23 @@ func (p *postponedRecovery) filled(ctx context.Context, e ashlar.Epoch, k chunks
 
 // recordUnfilled records the holes of a chunk as unresolved if none of their sources has answered. They
 // would otherwise read as zeros after the recovery (I-15).
-func (p *postponedRecovery) recordUnfilled(e ashlar.Epoch, k chunkstore.Key, answered []ashlar.DiskID) error {
+func (p *postponedRecovery) recordUnfilled(ctx context.Context, r *repair.Repairer, k chunkstore.Key, answered []ashlar.DiskID) error {
 	store, sources := p.t.d.store, p.sources(k)
 	disks := slices.Sorted(maps.Keys(sources))
 	if disks == nil || p.lacksMark(k) || slices.ContainsFunc(disks, func(m ashlar.DiskID) bool { return slices.Contains(answered, m) }) {
 		return nil
 	}
-	holes, err := store.Holes(k)
-	if unlessDamage(err) != nil {
-		return err
-	}
-	file, lost := sources[disks[0]], []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockTorn, Since: p.t.before}}
-	for _, h := range chunkstore.Clip(intersect(holes, store.SuspectRanges(k)), 0, file.ChunkSize) {
-		in := &wire.Blocks{ChunkSize: file.ChunkSize, Origin: file.Origin, Off: h.Off, Awaited: disks, List: slices.Repeat(lost, int(h.Len/ashlar.BlockSize))}
-		if err := store.Repair(k, make([]wire.Block, len(in.List)), in, e); err != nil {
+	for _, m := range disks {
+		holes, err := store.Holes(k)
+		if unlessDamage(err) != nil {
 			return err
 		}
-	}
-	for _, m := range disks {
+		if holes = intersect(holes, store.SuspectRanges(k)); sources[m].written != nil {
+			holes = intersect(holes, sources[m].written)
+		}
+		if err := r.RecordUnfilled(ctx, k, disks, sources[m].file, holes); err != nil {
+			return err
+		}
 		p.removeSource(k, m)
 	}
 	return nil

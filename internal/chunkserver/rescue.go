@@ -25,26 +25,28 @@ type chunkRescue struct {
 }
 
 // run restores all chunks that only the source has. The source must be a member.
-func (c chunkRescue) run(ctx context.Context) error {
+func (c chunkRescue) run(ctx context.Context) (left []wire.ChunkKey, err error) {
 	keys, err := c.t.peer(c.source, c.repairer.Epoch).extraChunks()
 	if err != nil {
-		return err
+		return keys, err
 	}
 	return c.restore(ctx, keys)
 }
 
-// restore restores the listed chunks, unless their layers were deleted.
-func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) error {
+// restore restores the listed chunks, unless their layers were deleted. It returns the chunks that an error
+// has left. A full disk still lists all chunks, so that none of them reads as zeros (I-15).
+func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []wire.ChunkKey, err error) {
 	t, r := c.t, c.repairer
 	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] })
 	if err != nil || len(keys) == 0 {
-		return err
+		return keys, err
 	}
 	if err := t.announce(ctx, r.Epoch); err != nil {
-		return err
+		return keys, err
 	}
-	for _, name := range keys {
+	var full error
+	for i, name := range keys {
 		k := t.key(name)
 		err := t.withChunk(ctx, k, r.Epoch, func() error {
 			if skip, err := c.skip(k); err != nil || skip || t.layers.checkNotDeleted(k.Layer) != nil || t.d.store.Has(k) {
@@ -52,13 +54,17 @@ func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) error {
 			}
 			return r.Rescue(ctx, k, c.source, t.d.store.WasUpToDate(t.group, c.source))
 		})
-		if c.postpone != nil && errors.Is(err, ashlar.NoSpace) && t.d.store.Has(k) {
+		switch {
+		case unlessDamage(err) == nil:
+		case !errors.Is(err, ashlar.NoSpace) || !t.d.store.Has(k):
+			return keys[i:], err
+		case c.postpone != nil:
 			c.postpone(name)
-		} else if unlessDamage(err) != nil {
-			return err
+		default:
+			full = err
 		}
 	}
-	return nil
+	return nil, full
 }
 
 // findDeletedLayers returns the layers of keys whose deletion the masters have recorded, unless a layer

@@ -190,5 +190,6 @@ func (c *resync) rescue(need *needs) error {
 		_, truncated := need.truncated[k.Layer]
 		return truncated, nil
 	}
-	return chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx)
+	_, err := chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx)
+	return err
 }

@@ -44,10 +44,7 @@ func (c *Comparison) ranges(kinds ...difference) []chunkstore.Region {
 // Compare has a replica verify a chunk, and compares its records with those here. It ignores the
 // blocks that are unresolved here, unless the replica lacks the chunk.
 func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
-	states, sums, err := r.Store.Sums(k)
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	var rep wire.ChunkSumsReply
 	q := &wire.ChunkSums{Disk: disk, Group: k.Group, Layer: k.Layer, Chunk: k.Index}
 	if p := r.peer(disk); p.Replaced {
@@ -60,6 +57,34 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 	}
 	if err != nil || rep.Header {
 		return &Comparison{header: true}, err
+	}
+	return r.compareSums(ctx, k, disk, &rep)
+}
+
+// compareSource is Compare for a replica that may have the last copy. One unreadable page of records fails
+// its ChunkSums, so it is then asked for the blocks themselves (I-16).
+func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
+	if c, err := r.Compare(ctx, k, disk); c == nil || ashlar.KindOf(err) != ashlar.Corrupt {
+		return c, err
+	}
+	var rep wire.ChunkSumsReply
+	for off, size := uint32(0), uint32(ashlar.ChunkSizeMax); off < size; off += ashlar.IOMax {
+		theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Off: off, Len: ashlar.IOMax}, 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range theirs.List {
+			rep.States, rep.Sums = append(rep.States, b.State), append(rep.Sums, b.Sum)
+		}
+		size = min(size, theirs.ChunkSize)
+	}
+	return r.compareSums(ctx, k, disk, &rep)
+}
+
+func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, rep *wire.ChunkSumsReply) (*Comparison, error) {
+	states, sums, err := r.Store.Sums(k)
+	if err != nil {
+		return nil, err
 	}
 	at := func(states []byte, sums []uint32, i int) (state byte, sum uint32) {
 		if i < len(states) {
@@ -136,7 +161,7 @@ func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
 	peers := slices.DeleteFunc(slices.Clone(r.Peers), func(p Peer) bool { return !p.inSync() })
 	listed, before := r.Store.Has(k), r.Repaired
 	for _, p := range peers {
-		if err := r.FillHoles(ctx, k, p.Disk, blank); err != nil {
+		if _, err := r.FillHoles(ctx, k, p.Disk, blank); err != nil {
 			return err
 		}
 	}
@@ -219,25 +244,27 @@ func (r *Repairer) peer(disk ashlar.DiskID) Peer {
 	return Peer{Member: ashlar.Member{Disk: disk, State: ashlar.Offline}}
 }
 
-// WasInSync reports whether a replica was in sync in an epoch, or later.
-func (r *Repairer) WasInSync(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID, since ashlar.Epoch) (bool, error) {
+// LastInSync returns a replica's last in-sync epoch. A release before 0.12.0 only confirms the epoch since.
+func (r *Repairer) LastInSync(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID, since ashlar.Epoch) (ashlar.Epoch, error) {
 	k := chunkstore.Key{Group: g} // layer 0 has no chunks
 	theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Len: block}, since)
-	return err == nil && theirs.LastInSync >= since, err
+	if err != nil {
+		return 0, err
+	}
+	return theirs.LastInSync, nil
 }
 
 // FillHoles copies a replica's blocks into holes for which no record here vouches (I-11). It
-// overwrites no data. The caller keeps writes out.
-func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region) error {
+// overwrites no data. The caller keeps writes out. It returns the holes that the replica has listed as
+// written, even after an error.
+func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region) (missing []chunkstore.Region, err error) {
 	if len(holes) == 0 {
-		return nil
+		return nil, nil
 	}
-	c, err := r.Compare(ctx, k, disk)
-	if err != nil {
-		return err
+	c, err := r.compareSource(ctx, k, disk)
+	if c == nil {
+		return nil, err
 	}
-	whole := !r.Store.Has(k)
-	var missing []chunkstore.Region
 	kinds := []difference{diverged}
 	if !r.onlyBelow(k) { // otherwise the damage would cover the lower blocks (I-16)
 		kinds = append(kinds, damaged)
@@ -245,7 +272,14 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	for _, d := range c.ranges(kinds...) {
 		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
 	}
-	before := r.Damaged
+	if err != nil {
+		return missing, err
+	}
+	return missing, r.copyMissing(ctx, k, disk, missing)
+}
+
+func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {
+	whole, before := !r.Store.Has(k), r.Damaged
 	for at := range pieces(missing) {
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -41,9 +42,51 @@ func (r *Repairer) MissedTruncation(ctx context.Context, k chunkstore.Key, disk 
 	if err != nil {
 		return false, err
 	}
+	return r.truncatedSince(k, theirs.Gen), nil
+}
+
+func (r *Repairer) truncatedSince(k chunkstore.Key, gen ashlar.Generation) bool {
 	own := r.Store.Generation(k.Group, k.Layer)
-	frozenSince := own == theirs.Gen+1 && r.Store.HasOver(k.Group, k.Layer)
-	return own > theirs.Gen && !frozenSince, nil
+	frozenSince := own == gen+1 && r.Store.HasOver(k.Group, k.Layer)
+	return own > gen && !frozenSince
+}
+
+// MayHaveRemoved reports whether a truncation or a merge can explain that only another replica has a chunk.
+// It does not ask that replica. upToDate is as in Rescue.
+func (r *Repairer) MayHaveRemoved(k chunkstore.Key, upToDate bool) bool {
+	return !upToDate && (r.truncatedSince(k, 1) || r.mayHaveMovedUp(k))
+}
+
+// RecordUnfilled records holes as unresolved, because a replica has listed their data and then failed to send
+// it (I-15). They count as torn, so the replicas of the power loss stay current. file may be empty.
+func (r *Repairer) RecordUnfilled(ctx context.Context, k chunkstore.Key, awaited []ashlar.DiskID, file wire.LayerFile, holes []chunkstore.Region) error {
+	if len(holes) == 0 || r.onlyBelow(k) {
+		return nil
+	}
+	own, _, err := r.Store.Info(k)
+	if err != nil {
+		return err
+	}
+	header := &file
+	if own.ChunkSize != 0 {
+		header = &wire.LayerFile{ChunkSize: own.ChunkSize, Origin: own.Origin}
+	} else if file.ChunkSize == 0 {
+		header = r.headerOfFile(ctx, k)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if header == nil {
+		return cmp.Or(r.Store.Unresolved().Add(k, awaited), r.Store.MarkUnreadable(k, r.Before))
+	}
+	lost := []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockTorn, Since: r.Before}}
+	for _, h := range chunkstore.Clip(holes, 0, header.ChunkSize) {
+		in := &wire.Blocks{ChunkSize: header.ChunkSize, Origin: header.Origin, Off: h.Off, Awaited: awaited, List: slices.Repeat(lost, int(h.Len/block))}
+		if err := r.Store.Repair(k, make([]wire.Block, len(in.List)), in, r.Epoch); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Rescue treats a chunk that only another replica has as one whose file is missing, and repairs it.
@@ -70,7 +113,7 @@ func (r *Repairer) Rescue(ctx context.Context, k chunkstore.Key, disk ashlar.Dis
 // hasVisibleData reports whether a replica's chunk has blocks that a client could read if they were
 // here. A chunk that an unfinished merge has moved up has none.
 func (r *Repairer) hasVisibleData(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
-	c, err := r.Compare(ctx, k, disk)
+	c, err := r.compareSource(ctx, k, disk)
 	if err != nil || c.header {
 		return err == nil, err
 	}
