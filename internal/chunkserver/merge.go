@@ -114,6 +114,14 @@ func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 	return err
 }
 
+// repairLost precedes the merge of an upper range. The repair of a header records blocks as unresolved
+// without a search, and the merge can destroy their last copy or its proof (I-16).
+func (g *merger) repairLost(e ashlar.Epoch, upper wire.ChunkKey, part chunkstore.Region) error {
+	t, r := g.t, g.t.repairer(e)
+	r.Patient = false
+	return unlessDamage(r.LostBlocksIn(t.localJob(e), t.key(upper), part))
+}
+
 // collectRemains runs Repairer.CollectRemains for [from, to) of the upper layer.
 func (g *merger) collectRemains(e ashlar.Epoch, upper ashlar.LayerID, from, to wire.LayerOffset) error {
 	t := g.t

@@ -189,3 +189,30 @@ func (f *scriptedFile) mergeStep(step string) {
 		f.t.Fatal(err)
 	}
 }
+
+// The repair of a header records blocks as unresolved without a search. I-16
+func TestAnUpwardMergeSearchesForTheBlocksThatWereLostWithAHeader(t *testing.T) {
+	for _, replicas := range []int{1, 2} {
+		for _, upper := range []string{"overwrite", "shrink"} {
+			for _, l := range []uint64{5, 10} {
+				runInBubble(t, fmt.Sprint(replicas, " ", upper, " ", l), func(t *testing.T) {
+					f := newScriptedFile(t, replicas, 0)
+					for step := range strings.FieldsSeq("snapshot " + upper) {
+						f.step(step)
+					}
+					for _, n := range f.nodes {
+						n.close(t)
+						queue := &n.cs.incarnation.Load().primary(1).repairs
+						queue.mu.Lock()
+						queue.running = true // the background repair is busy with other chunks
+						queue.mu.Unlock()
+						if err := n.fs.Overwrite(fmt.Sprintf("disk/chunks/00000001/00/%016x.00000000", l), make([]byte, 4096), 0); err != nil {
+							t.Fatal(err)
+						}
+					}
+					f.mergeAndRead()
+				})
+			}
+		}
+	}
+}

@@ -162,15 +162,6 @@ func (m *downwardMerge) local() *chunkstore.Merger {
 	return &chunkstore.Merger{Disk: m.t.d.store, Group: m.Group, Lower: m.Lower, Upper: m.Upper, Epoch: m.Epoch, SplitPages: m.diskFull}
 }
 
-// repairLost precedes the copy of an upper range, which overwrites any earlier copy. The repair of a header
-// records blocks as unresolved without a search, and that earlier copy may be their last one (I-16).
-func (m *downwardMerge) repairLost(index uint32, part chunkstore.Region) error {
-	t, r := m.t, m.t.repairer(m.Epoch)
-	r.Patient = false
-	k := t.key(wire.ChunkKey{Layer: m.Upper, Index: index})
-	return unlessDamage(r.LostBlocksIn(t.localJob(m.Epoch), k, part))
-}
-
 // apply makes one step on this replica.
 func (m *downwardMerge) apply(step wire.MergeStep, from, to wire.LayerOffset) error {
 	switch disk := m.local(); step {
@@ -185,8 +176,11 @@ func (m *downwardMerge) apply(step wire.MergeStep, from, to wire.LayerOffset) er
 	case wire.StepUnhide:
 		return disk.Unhide()
 	case wire.StepCopy:
+		repairLost := func(index uint32, part chunkstore.Region) error {
+			return m.repairLost(m.Epoch, wire.ChunkKey{Layer: m.Upper, Index: index}, part)
+		}
 		return m.despiteDamage(m.Epoch, func() error {
-			if err := disk.EachChunk(from, to, m.repairLost); err != nil {
+			if err := disk.EachChunk(from, to, repairLost); err != nil {
 				return err
 			}
 			if err := m.collectRemains(m.Epoch, m.Upper, from, to); err != nil {

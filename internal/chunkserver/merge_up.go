@@ -279,8 +279,23 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 	return err
 }
 
+// repairUpper runs repairLost if a step merges two chunks.
+func (u upwardMerge) repairUpper(m *wire.Merge) error {
+	if !u.t.d.store.Has(chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}) {
+		return nil
+	}
+	locked := chunkstore.Region{Len: ashlar.ChunkSizeMax}
+	if m.Step == wire.MergeFill {
+		locked = chunkstore.Region{Off: m.Off, Len: m.Len}
+	}
+	return u.repairLost(m.Epoch, wire.ChunkKey{Layer: m.Into, Index: m.Chunk}, locked)
+}
+
 // apply makes one step here. Regions get the next epoch, as in a truncation.
 func (u upwardMerge) apply(m *wire.Merge) error {
+	if err := u.repairUpper(m); err != nil {
+		return err
+	}
 	u.step.Lock()
 	defer u.step.Unlock()
 	t := u.t

@@ -11,7 +11,7 @@ import (
 // proveByDigests adds a Proven copy for the blocks whose content matches a digest of this replica.
 func (s *search) proveByDigests(ctx context.Context) {
 	for _, d := range s.r.Store.ContentDigests(s.key) {
-		if waiting := slices.DeleteFunc(s.describedBy(d), s.hasNoRemains); len(waiting) > 0 {
+		if waiting := s.describedBy(d); slices.ContainsFunc(waiting, s.hasRemains) {
 			s.addProven(waiting, s.r.findContent(ctx, s.key, d))
 		}
 	}
@@ -86,10 +86,10 @@ func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 	return out
 }
 
-// hasNoRemains reports whether a block has neither bytes nor a copy.
-func (s *search) hasNoRemains(i int) bool {
+// hasRemains reports whether a block has bytes or a copy.
+func (s *search) hasRemains(i int) bool {
 	e := &s.evidence[i]
-	return len(e.Own.Data) == 0 && !slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) || len(c.Data) > 0 })
+	return len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) || len(c.Data) > 0 })
 }
 
 // findContent returns blocks that match a digest, or nil. For the blocks
