@@ -62,3 +62,18 @@ func TestATornBlockReplacesNoUnreadableBlockInAResync(t *testing.T) {
 		c.mustRead(1, 5, 0, 0, want)
 	})
 }
+
+// I-8
+func TestATornBlockOfAReplicaThatFailedDuringTheRecoveryNeedsNoSalvage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := loseTwoChunks(t, "power")
+		c.nodes[1].spoil(3)
+		c.recoverUntil(readsChunk)
+		c.wantUnreadable(5, 3)
+		c.rejoin(1, 2)
+		copy(want[3*4096+17:], []byte{0xee, 0xee})
+		if c.mustRead(1, 5, 0, 0, want); len(c.health().ambiguous) == 0 {
+			t.Error("the block was accepted without a report")
+		}
+	})
+}

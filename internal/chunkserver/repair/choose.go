@@ -88,7 +88,7 @@ type Choice struct {
 
 // Choose returns the content of a damaged block (I-15). The first rule that applies decides.
 func Choose(e *Evidence) Choice {
-	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted, e.tornElsewhere, e.salvaged} {
+	for _, rule := range []func() Choice{e.currentContent, e.byFingerprint, e.currentHole, e.withoutRecord, e.interrupted, e.tornElsewhere, e.onlyTornCopy, e.salvaged} {
 		if c := rule(); c.Verdict != Unresolved {
 			c.Data = truncated(c.Data, e.Own.Keep)
 			return c
@@ -287,6 +287,24 @@ func (e *Evidence) tornElsewhere() Choice {
 	theirs.Copies, theirs.Salvage = slices.Clone(e.Copies), false
 	theirs.Own, theirs.Copies[i].Block = e.Copies[i].Block, e.Own
 	return Choose(&theirs)
+}
+
+// onlyTornCopy accepts a current replica's torn block if a power loss has left neither a record nor other bytes here.
+func (e *Evidence) onlyTornCopy() Choice {
+	if !e.Own.Is(wire.BlockTorn) || e.Own.Is(wire.BlockKnown|wire.BlockBadRecord|wire.BlockReadError) || e.Own.Keep != 0 || !e.Complete {
+		return Choice{}
+	}
+	for i, c := range e.Copies {
+		if !e.current(&c) || !c.Is(wire.BlockTorn) || c.Keep != 0 || hasBytes(&e.Own) && !bytes.Equal(c.Data, e.Own.Data) {
+			continue
+		}
+		theirs := *e
+		theirs.Own = c.Block
+		if chosen := theirs.interrupted(); chosen.Verdict != Unresolved {
+			return Choice{Ambiguous, chosen.State, chosen.Data, i}
+		}
+	}
+	return Choice{}
 }
 
 // salvaged takes the newest remains of a block that is recorded as unresolved. Zeros under a lost
