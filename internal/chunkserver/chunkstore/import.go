@@ -241,7 +241,7 @@ func (p *importer) tornBlocks(e *edit) (replaced map[int]bool, stillTorn map[int
 		b := e.b0 + i
 		switch own := e.regs[b/perRegion-e.r0].damaged(b % perRegion); {
 		case x.State != Lost:
-		case x.Is(wire.BlockTorn) && len(x.Data) > 0 && e.c.readBlocks(b, stored) && supersedes(&x, stored):
+		case x.Is(wire.BlockTorn) && len(x.Data) > 0 && e.c.readBlocks(b, stored) && Supersedes(&x, stored):
 			replaced[b] = true
 		case own.Is(wire.BlockTorn) && own.Is(wire.BlockKnown|wire.BlockBadRecord) &&
 			own.Fingerprint == x.Fingerprint && own.Keep == x.Keep && x.Since != 0 && x.Since <= own.Since:
@@ -251,9 +251,9 @@ func (p *importer) tornBlocks(e *edit) (replaced map[int]bool, stillTorn map[int
 	return replaced, stillTorn
 }
 
-// supersedes reports whether a torn block may replace other bytes (I-16). It can contain acknowledged
+// Supersedes reports whether a torn block may replace other bytes (I-16). It can contain acknowledged
 // sectors, so it replaces a version that its fingerprint rules out. Zeros may be the result of damage.
-func supersedes(torn *wire.Block, other []byte) bool {
+func Supersedes(torn *wire.Block, other []byte) bool {
 	if isZero(other) || bytes.Equal(other, torn.Data) {
 		return true
 	}

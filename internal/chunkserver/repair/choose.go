@@ -290,12 +290,19 @@ func (e *Evidence) tornElsewhere() Choice {
 }
 
 // onlyTornCopy accepts a current replica's torn block if a power loss has left neither a record nor other bytes here.
+// The block must supersede the bytes of all other replicas, as in a resynchronization (I-16).
 func (e *Evidence) onlyTornCopy() Choice {
 	if !e.Own.Is(wire.BlockTorn) || e.Own.Is(wire.BlockKnown|wire.BlockBadRecord|wire.BlockReadError) || e.Own.Keep != 0 || !e.Complete {
 		return Choice{}
 	}
 	for i, c := range e.Copies {
 		if !e.current(&c) || !c.Is(wire.BlockTorn) || c.Keep != 0 || hasBytes(&e.Own) && !bytes.Equal(c.Data, e.Own.Data) {
+			continue
+		}
+		contradicts := func(o Copy) bool {
+			return o.Place == SameLayer && o.State != chunkstore.Absent && hasBytes(&o.Block) && !chunkstore.Supersedes(&c.Block, o.Data)
+		}
+		if slices.ContainsFunc(e.Copies, contradicts) {
 			continue
 		}
 		theirs := *e

@@ -168,7 +168,11 @@ func (m model) check(reachable int, failover bool, weaken func(*Evidence)) strin
 	weaken(e)
 	c := Choose(e)
 	got := uint8(slices.IndexFunc(contents[:], func(p []byte) bool { return bytes.Equal(p, c.Data) }))
+	differs := func(o Copy) bool { return hasBytes(&o.Block) && !bytes.Equal(o.Data, c.Data) }
+	fromCopy := c.Verdict == Ambiguous && own.record == gone && c.Source >= 0
 	switch {
+	case fromCopy && !failover && e.Copies[c.Source].Is(wire.BlockBadRecord) && slices.ContainsFunc(e.Copies, differs):
+		return "a copy without a record replaces different bytes"
 	case c.Verdict == Unresolved && identified && present:
 		return "an intact copy is not used"
 	case c.Verdict == Unresolved && m.faults == 0 && reachable == 1<<m.n-1:
@@ -290,6 +294,29 @@ func TestZerosOnTwoReplicasProveNoTornWrite(t *testing.T) {
 		e := &Evidence{Own: b, Copies: []Copy{{Block: b, LastInSync: 1}}, Primary: true, Final: true, Complete: complete}
 		if got := Choose(e).Verdict; got != want {
 			t.Errorf("with Complete %v, the verdict is %d, want %d", complete, got, want)
+		}
+	}
+}
+
+// I-8, I-16
+func TestATornCopyWithoutARecordReplacesOnlyZeros(t *testing.T) {
+	data := [][]byte{zeros[:], contents[0], contents[1]}
+	for pair := range 9 {
+		for _, layered := range []bool{false, true} {
+			b, c := pair/3, pair%3
+			e := &Evidence{Own: wire.Block{State: chunkstore.Lost, Flags: wire.BlockTorn, Since: 1}, Primary: true, Final: true, Complete: true, Layered: layered}
+			for _, i := range []int{b, c} {
+				e.Copies = append(e.Copies, Copy{Block: wire.Block{State: chunkstore.Lost, Flags: wire.BlockTorn | wire.BlockBadRecord, Data: data[i]}, LastInSync: 1})
+			}
+			verdict, want := Ambiguous, data[max(b, c)]
+			if b != c && min(b, c) > 0 {
+				verdict, want = Unresolved, nil
+			} else if layered && isZeros(want) {
+				want = nil
+			}
+			if got := Choose(e); got.Verdict != verdict || !bytes.Equal(got.Data, want) {
+				t.Errorf("contents %d and %d, layered %v: verdict %d from copy %d", b, c, layered, got.Verdict, got.Source)
+			}
 		}
 	}
 }
