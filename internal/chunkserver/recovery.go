@@ -164,7 +164,7 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 	uncopied := setOf(keys)
 	defer func() { // a later attempt may not reach the replica
 		for k := range uncopied {
-			if t.layers.checkNotDeleted(k.Layer) == nil {
+			if t.layers.checkNotDeleted(k.Layer) == nil && r.ReportsTorn(m) { // otherwise a torn write would need a salvage (I-8)
 				t.postponed.noteSource(t.key(k), m, holeSource{})
 			}
 		}

@@ -1,7 +1,9 @@
 package chunkserver
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -151,4 +153,83 @@ func TestAFailingReplicaDoesNotMakeATruncatedChunkUnreadable(t *testing.T) {
 			t.Error("the chunk is listed again")
 		}
 	})
+}
+
+// keepUpperOnReplica stops both nodes. Only node 1 keeps the chunk of layer 10, with one unsynced write to block 1.
+func keepUpperOnReplica(t *testing.T) (c *testbed, lower, upper []byte) {
+	c, lower = damagedTestbed(t, 2, 0, 1)
+	c.leader.describesLayers.Store(true)
+	c.freeze(5, 10, 11)
+	upper = slices.Concat(lower[:4096], pattern(4096, 9), lower[8192:])
+	c.mustWrite(1, 10, 0, 4096, upper[4096:8192])
+	if err := c.nodes[1].cs.disks[0].store.SyncLayer(1, 10); err != nil {
+		t.Fatal(err)
+	}
+	c.loseAllPower()
+	return c, lower, upper
+}
+
+// I-15, I-16
+func TestAnUpperChunkOfAFailedReplicaHidesTheLowerChunkUntilAReturnOrASalvage(t *testing.T) {
+	for _, then := range []string{"return", "salvage"} {
+		runInBubble(t, then, func(t *testing.T) {
+			c, lower, want := keepUpperOnReplica(t)
+			c.recoverUntil(isMessage[*wire.ChunkSums])
+			c.wantUnreadable(10, 0)
+			if then == "return" {
+				c.rejoin(1, 2)
+			} else {
+				disk := c.groupNow(1).Members[1].Disk
+				c.leader.locked(func() { c.leader.health.removed = []ashlar.DiskID{disk} })
+				if got := c.salvage(10); got.Blocks == 0 || got.Cause != "" {
+					t.Fatalf("salvage: %+v", got)
+				}
+				want = lower
+			}
+			c.mustRead(1, 10, 0, 0, slices.Concat(want, make([]byte, testChunk-len(want))))
+			c.mustRead(1, 11, 0, 0, lower)
+		})
+	}
+}
+
+// I-8
+func TestATornFirstWriteOnAReplicaThatFailsAndReturnsNeedsNoSalvage(t *testing.T) {
+	for name, torn := range map[string]struct{ off, n int64 }{
+		"block": {testDataOff + 4096, 512}, "header": {0, 512}, "end of header": {64, 960}, "first page": {0, 4096}, "record": {1024, 512}, "file": {},
+	} {
+		for _, release := range []string{"0.11.0", "current"} {
+			for _, failsAt := range []string{"sums", "blocks"} {
+				runInBubble(t, fmt.Sprint(name, " ", release, " ", failsAt), func(t *testing.T) {
+					c, lower, upper := keepUpperOnReplica(t)
+					n := c.nodes[1]
+					if name == "file" {
+						n.damageChunk(t, 10, name)
+					} else if err := n.fs.Overwrite("disk/chunks/00000001/00/000000000000000a.00000000", make([]byte, torn.n), torn.off); err != nil {
+						t.Fatal(err)
+					}
+					var returned atomic.Bool
+					n.intercept = func(m wire.Message) error {
+						if release == "0.11.0" && isMessage[*wire.ReadBlocks](m) {
+							return ashlar.Unsupported
+						}
+						q, fetches := m.(*wire.FetchIntact)
+						if !returned.Load() && (readsChunk(m) || fetches && q.Layer != 0 || failsAt == "sums" && isMessage[*wire.ChunkSums](m)) {
+							return ashlar.NotReady
+						}
+						return nil
+					}
+					n.start()
+					c.nodes[0].start()
+					c.mustRead(1, 11, 0, 0, lower) // it waits for the end of the recovery
+					c.leave(1)
+					returned.Store(true)
+					c.rejoin(1, 2)
+					got, err := c.read(1, 10, 0, 0, testChunk)
+					if err != nil || !bytes.HasPrefix(got, lower) && !bytes.HasPrefix(got, upper) {
+						t.Fatalf("the chunk has neither its old nor its new content: %v", err)
+					}
+				})
+			}
+		}
+	}
 }

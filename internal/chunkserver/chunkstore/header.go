@@ -101,6 +101,10 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 		c.adoptRenamedRecords(f, b, size)
 	}
 	lost, known := d.lostWithHeader(c.key, epoch), d.catalog.about(c.key)
+	// A power loss can tear the first page of a new file. Its records then count as torn records (I-8).
+	if lost.torn != 0 && !d.WasWritten(c.key) && isZero(pages[:fixedEnd]) {
+		lost.sums = lostRegion(1, badRecord).sums
+	}
 	// A valid record beside the header shows that the page was not zeroed. Blank records are then no
 	// more doubtful than under an intact header, unless they have data.
 	var first metaPage

@@ -269,13 +269,20 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	if !r.onlyBelow(k) { // otherwise the damage would cover the lower blocks (I-16)
 		kinds = append(kinds, damaged)
 	}
-	for _, d := range c.ranges(kinds...) {
-		missing = append(missing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
+	inHoles := func(kinds ...difference) (out []chunkstore.Region) {
+		for _, d := range c.ranges(kinds...) {
+			out = append(out, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
+		}
+		return out
 	}
-	if err != nil {
-		return missing, err
+	missing = inHoles(kinds...)
+	if err == nil {
+		err = r.copyMissing(ctx, k, disk, missing)
 	}
-	return missing, r.copyMissing(ctx, k, disk, missing)
+	if !r.ReportsTorn(disk) { // its damaged blocks may be torn, and would then need a salvage (I-8)
+		return inHoles(diverged), err
+	}
+	return missing, err
 }
 
 func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {

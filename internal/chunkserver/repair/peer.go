@@ -53,6 +53,9 @@ func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunks
 		}
 	}
 	if errors.Is(err, ashlar.Unsupported) {
+		if r.ReportsTorn(p.Disk) {
+			r.legacy = append(r.legacy, p.Disk)
+		}
 		out, err = r.fetch(ctx, p, q, since)
 	}
 	if err == nil {
@@ -162,3 +165,7 @@ func Send(m *wire.StoreBlocks, call func(wire.Message) error) error {
 	}
 	return call(c)
 }
+
+// ReportsTorn is false once a read has shown that a replica runs a release before 0.12.0.
+// Such a replica reports a torn block like any other damage, and does not send its bytes.
+func (r *Repairer) ReportsTorn(disk ashlar.DiskID) bool { return !slices.Contains(r.legacy, disk) }

@@ -79,6 +79,7 @@ type Repairer struct {
 
 	Counts
 	silent map[ashlar.DiskID]error // replicas that are not asked again
+	legacy []ashlar.DiskID         // replicas that do not support wire.ReadBlocks
 	// ambiguous counts the accepted blocks. A report has a chunk's total, because the masters keep only the highest.
 	ambiguous map[chunkstore.Key]int
 }
