@@ -216,3 +216,38 @@ func TestAnUpwardMergeSearchesForTheBlocksThatWereLostWithAHeader(t *testing.T) 
 		}
 	}
 }
+
+// I-16, I-17
+func TestAnUpwardMergeFreesTheSpaceToRepairLostBlocks(t *testing.T) {
+	for full := range 2 { // the primary, the other
+		runInBubble(t, fmt.Sprint(full), func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			want := c.snapshotAndChange(testChunk, 0, 900<<10) // the last lost region also shows lower blocks
+			c.mustSync(10)
+			c.awaitCommits()
+			queue := &c.nodes[0].cs.incarnation.Load().primary(1).repairs
+			queue.mu.Lock()
+			queue.running = true // the background repair is busy with other chunks
+			queue.mu.Unlock()
+			n := c.nodes[full]
+			n.damageChunk(t, 10, "file")
+			store, k := n.cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 10}
+			if err := store.Unresolved().Add(k, nil); err != nil {
+				t.Fatal(err)
+			}
+			if err := store.RestoreHeader(k, testChunk, wire.Origin{}, c.groupNow(1).Epoch); err != nil {
+				t.Fatal(err)
+			}
+			c.mustWrite(1, 10, 0, 0, want[:640<<10])
+			c.mustSync(10)
+			u, _ := n.fs.Usage("disk")
+			n.fs.SetCapacity(u.Total - u.Free + testReserve/4 - 128<<10)
+			if !store.Unresolved().Has(k) {
+				t.Fatal("the chunk was repaired before the merge")
+			}
+			c.merge(5, 10)
+			c.mustReadEverywhere(t, want)
+		})
+	}
+}

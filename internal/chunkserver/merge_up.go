@@ -293,7 +293,10 @@ func (u upwardMerge) repairUpper(m *wire.Merge) error {
 
 // apply makes one step here. Regions get the next epoch, as in a truncation.
 func (u upwardMerge) apply(m *wire.Merge) error {
-	if err := u.repairUpper(m); err != nil {
+	synced := m.Step == wire.MergeTake && m.Len == wire.MergeSynced
+	discards := synced && m.Until == m.Chunk
+	// A discard frees the space for the repair. It keeps the upper chunk, and the blocks below its unresolved blocks (I-16).
+	if err := u.repairUpper(m); err != nil && (!discards || !errors.Is(err, ashlar.NoSpace)) {
 		return err
 	}
 	u.step.Lock()
@@ -308,7 +311,7 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 	}
 	k := chunkstore.Key{Group: m.Group, Layer: m.Into, Index: m.Chunk}
 	e, _ := d.Stacked(m.Group, m.Into)
-	switch synced := m.Step == wire.MergeTake && m.Len == wire.MergeSynced; {
+	switch {
 	case e.Parent != m.Layer && m.Step != wire.MergeEnd:
 		return nil // done before
 	case m.Step == wire.MergeFill:
@@ -316,7 +319,7 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 			return err
 		}
 		return d.Fill(k, m.Off, m.Len, m.Epoch+1)
-	case synced && m.Until == m.Chunk:
+	case discards:
 		return d.DiscardCovered(k, m.Off, m.Epoch+1)
 	case synced:
 		if err := d.Fold(k, m.Epoch+1, origin); err != nil {
