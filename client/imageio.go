@@ -1,6 +1,12 @@
 package client
 
-import "context"
+import (
+	"context"
+	"errors"
+)
+
+// errMiscompare skips the sync of a CompareAndWrite that wrote nothing.
+var errMiscompare = errors.New("the data differs")
 
 // Size returns the size of the image in bytes. The size changes when any client resizes the image.
 func (i *Image) Size() uint64 { return i.d.Size() }
@@ -18,6 +24,11 @@ func (i *Image) ReadAt(ctx context.Context, p []byte, off uint64) error {
 // not use p after it returns.
 func (i *Image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
 	sync = sync || i.writeThrough
+	if f, isFile := i.d.(*fileDevice); isFile && sync { // it syncs the whole file, and so can find a loss
+		return f.answer(i.durably(f.ctx, func() error {
+			return i.write(true, func() error { return f.WriteAt(ctx, p, off, false) })
+		}))
+	}
 	return i.write(sync, func() error { return i.d.WriteAt(ctx, p, off, sync) })
 }
 
@@ -25,12 +36,24 @@ func (i *Image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) er
 // nothing and returns false. Both slices must have the same length. The operation is atomic with
 // respect to other writes through this Image.
 func (i *Image) CompareAndWrite(ctx context.Context, old, new []byte, off uint64) (equal bool, err error) {
-	err = i.write(false, func() (err error) {
-		equal, err = i.d.CompareAndWrite(ctx, old, new, off)
-		return err
+	swap := func() error {
+		return i.write(false, func() (err error) {
+			equal, err = i.d.CompareAndWrite(ctx, old, new, off)
+			return err
+		})
+	}
+	if !i.writeThrough {
+		err = swap()
+		return equal, err
+	}
+	err = i.durably(ctx, func() error {
+		if err := swap(); err != nil || equal {
+			return err
+		}
+		return errMiscompare
 	})
-	if err == nil && equal && i.writeThrough {
-		err = i.Sync(ctx)
+	if errors.Is(err, errMiscompare) {
+		return false, nil
 	}
 	return equal, err
 }
@@ -38,11 +61,27 @@ func (i *Image) CompareAndWrite(ctx context.Context, old, new []byte, off uint64
 // Zero sets the range [off, off+n) to zeros. It frees the space of every whole 4 KiB block in the
 // range, like a discard (TRIM).
 func (i *Image) Zero(ctx context.Context, off, n uint64) error {
-	err := i.write(false, func() error { return i.d.Zero(ctx, off, n) })
-	if err == nil && i.writeThrough {
-		err = i.Sync(ctx)
+	if i.writeThrough {
+		return i.ZeroSync(ctx, [2]uint64{off, off + n})
 	}
-	return err
+	return i.zero(ctx, off, n)
+}
+
+func (i *Image) zero(ctx context.Context, off, n uint64) error {
+	return i.write(false, func() error { return i.d.Zero(ctx, off, n) })
+}
+
+// ZeroSync is like [Image.Zero] for ranges that are pairs of start and end offset. It also waits until the
+// zeros are on stable storage. If it finds that earlier writes may be lost, the next [Image.Sync] still fails.
+func (i *Image) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	return i.durably(ctx, func() error {
+		for _, r := range ranges {
+			if err := i.zero(ctx, r[0], r[1]-r[0]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // Sync waits until all written data is on stable storage.

@@ -215,9 +215,7 @@ func (c *Client) FlattenImage(ctx context.Context, name string, progress func(do
 	if err != nil {
 		return err
 	}
-	if err = img.rewrite(ctx, progress); err == nil {
-		err = img.Sync(ctx)
-	}
+	err = img.durably(ctx, func() error { return img.rewrite(ctx, progress) })
 	if err = errors.Join(err, img.Close(context.WithoutCancel(ctx))); err != nil {
 		return err
 	}

@@ -68,6 +68,14 @@ func (i *Image) write(durable bool, change func() error) error {
 	return i.intent.Write(durable, change)
 }
 
+// durably calls change and syncs its writes. Unlike Sync, it does not consume the report of a loss.
+func (i *Image) durably(ctx context.Context, change func() error) error {
+	if i.intent == nil { // a read-only device refuses the change
+		return change()
+	}
+	return i.intent.Durably(ctx, change)
+}
+
 // imageData is the part of object.Store that images use.
 type imageData interface {
 	blockdev.Data

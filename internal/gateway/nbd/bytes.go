@@ -137,15 +137,32 @@ func (b *bytewise) mend(ctx context.Context, block, at uint64, p []byte, sync bo
 
 // Zero implements Device.
 func (b *bytewise) Zero(ctx context.Context, off, n uint64) error {
+	return b.zero(ctx, off, n, false)
+}
+
+// ZeroSync implements Device.
+func (b *bytewise) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	for _, r := range ranges {
+		if err := b.zero(ctx, r[0], r[1]-r[0], true); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *bytewise) zero(ctx context.Context, off, n uint64, sync bool) error {
 	g, err := b.occupy(ctx, off, n)
 	if err != nil {
 		return err
 	}
 	defer b.vacate(g)
 	return b.pieces(off, n, func(off, n uint64) error {
+		if sync {
+			return b.Device.ZeroSync(ctx, [2]uint64{off, off + n})
+		}
 		return b.Device.Zero(ctx, off, n)
 	}, func(block, at, n uint64) error {
-		return b.mend(ctx, block, at, nothing[:n], false)
+		return b.mend(ctx, block, at, nothing[:n], sync)
 	})
 }
 

@@ -133,7 +133,7 @@ func (c *conn) zero(t *task, fua bool) error {
 		})
 	}
 	if fua {
-		return c.zeroDurably(t.off, uint64(t.n))
+		return c.dev.ZeroSync(c.ctx, [2]uint64{t.off, t.off + uint64(t.n)})
 	}
 	return c.dev.Zero(c.ctx, t.off, uint64(t.n))
 }

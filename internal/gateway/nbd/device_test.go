@@ -83,6 +83,16 @@ func (d *fileDevice) Zero(ctx context.Context, off, n uint64) error {
 	return d.File.Zero(ctx, off, n)
 }
 
+func (d *fileDevice) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	for _, r := range ranges {
+		if err := d.Zero(ctx, r[0], r[1]-r[0]); err != nil {
+			return err
+		}
+	}
+	d.syncs.Add(1)
+	return d.File.Sync(ctx)
+}
+
 func (d *fileDevice) Sync(ctx context.Context) error {
 	if err := d.ask(cmdFlush, 0, 0); err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 type lossReport struct {
 	mu        sync.Mutex // held during a flush
 	last      error
-	losses    atomic.Uint64 // changed under mu
+	losses    uint64
 	confirmed atomic.Uint64 // the losses that a writer has received; changed under mu
 }
 
@@ -23,38 +23,16 @@ func (c *conn) flush() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c.confirmLosses()
-	err := c.syncSince(c.reported)
-	if errors.Is(err, object.ErrUnsyncedLost) {
-		c.reported = r.losses.Load()
-	}
-	return err
-}
-
-// zeroDurably zeroes a range and syncs the device. It fails if the zeros may be lost. The next flush
-// then fails too, because guests ignore the error of a discard.
-func (c *conn) zeroDurably(off, n uint64) error {
-	r := c.open.loss
-	known := r.losses.Load()
-	if err := c.dev.Zero(c.ctx, off, n); err != nil {
-		return err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return c.syncSince(known)
-}
-
-// syncSince syncs the device, and fails if it has had more than the known losses. open.loss.mu must be held.
-func (c *conn) syncSince(known uint64) error {
-	r := c.open.loss
 	if err := c.dev.Sync(c.ctx); errors.Is(err, object.ErrUnsyncedLost) {
 		r.last = err
-		r.losses.Add(1)
+		r.losses++
 	} else if err != nil {
 		return err
 	}
-	if r.losses.Load() == known {
+	if c.reported == r.losses {
 		return nil
 	}
+	c.reported = r.losses
 	return r.last
 }
 

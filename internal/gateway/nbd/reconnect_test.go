@@ -74,10 +74,9 @@ func TestADiscardWithFUALeavesTheReportOfALossToTheNextFlush(t *testing.T) {
 	}
 	path, _ := start(t, Config{Exports: []Export{d.export("disk", new(atomic.Int64), new(atomic.Int64))}})
 	p := open(t, path, "disk")
-	if code, _ := p.do(cmdTrim, cmdFlagFUA, 0, 4096); code != errIO {
-		t.Errorf("the discard that may have been lost returns %d, want EIO", code)
-	}
 	p.must(cmdTrim, cmdFlagFUA, 0, 4096)
+	path, _ = start(t, Config{Exports: []Export{d.export("disk", nil, nil)}}) // the server restarts
+	p = open(t, path, "disk")
 	if code, _ := p.do(cmdFlush, 0, 0, 0); code != errIO {
 		t.Errorf("the first flush returns %d, want EIO", code)
 	}

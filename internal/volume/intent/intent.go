@@ -14,6 +14,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -65,7 +66,8 @@ type Log struct {
 	record  wire.ImageWriter // as last stored; guarded by storing
 	refused bool             // the cluster does not store records yet; guarded by storing
 
-	syncing chan struct{} // full during a sync, so that no other sync succeeds before its loss is noted
+	syncing chan struct{}         // full during a sync, so that no other sync succeeds before its loss is noted
+	failure atomic.Pointer[error] // the last loss or I/O error of a sync, even if it was reported
 
 	mu        sync.Mutex
 	claimed   bool              // the record names this owner

@@ -109,6 +109,24 @@ func (o *owner) write(times int) *owner {
 	return o
 }
 
+func (o *owner) writeOnce() error {
+	o.write(1)
+	return nil
+}
+
+func TestADurableChangeFailsIfAConcurrentFlushReportsItsLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, epoch: 1}
+		o := c.open(1, false)
+		c.expect(o.log.Durably(o.ctx, func() error {
+			o.write(1)
+			c.losePower()
+			c.expect(o.log.Sync(o.ctx), object.ErrUnsyncedLost)
+			return nil
+		}), object.ErrUnsyncedLost)
+	})
+}
+
 func TestTheNextOwnerReportsExactlyTheLossesThatNobodyHasReceived(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -133,6 +151,14 @@ func TestTheNextOwnerReportsExactlyTheLossesThatNobodyHasReceived(t *testing.T) 
 			<-time.After(3 * checkEvery)
 			c.expect(next.log.Close(next.ctx), nil)
 			next.crash()
+		}, ErrInherited},
+		{"a durable change that finds the loss", func(c *cluster, o *owner) {
+			o.write(1)
+			c.losePower()
+			c.expect(o.log.Durably(o.ctx, o.writeOnce), object.ErrUnsyncedLost)
+			c.expect(o.log.Durably(o.ctx, o.writeOnce), nil)
+			o.write(20)
+			<-time.After(3 * checkEvery)
 		}, ErrInherited},
 		{"a busy owner that has reported the loss", func(c *cluster, o *owner) {
 			o.write(1)

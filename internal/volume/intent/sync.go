@@ -14,9 +14,9 @@ import (
 )
 
 // Sync syncs the device. It fails once with [object.ErrUnsyncedLost] if writes of this or an earlier
-// owner may be lost.
+// owner may be lost. Only an explicit flush by the image's user may call it: other syncs use [Log.Durably].
 func (l *Log) Sync(ctx context.Context) error {
-	if err := l.sync(ctx, foreground); err != nil {
+	if err := l.sync(ctx, explicit); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -26,17 +26,41 @@ func (l *Log) Sync(ctx context.Context) error {
 	return lost
 }
 
-// caller says who waits for a sync.
-type caller bool
+// Durably calls change, which makes its writes through [Log.Write], and syncs the device. It fails if those
+// writes may be lost. It leaves the report of every loss to the next Sync, which may be that of a later owner.
+func (l *Log) Durably(ctx context.Context, change func() error) error {
+	l.mu.Lock()
+	inherited := len(l.inherited) > 0
+	l.mu.Unlock()
+	if inherited { // an earlier owner's loss must not fail this change
+		if err := l.sync(ctx, implicit); err != nil {
+			return err
+		}
+	}
+	before := l.failure.Load()
+	if err := change(); err != nil {
+		return err
+	}
+	if err := l.sync(ctx, implicit); err != nil {
+		return err
+	}
+	if after := l.failure.Load(); after != before { // a concurrent sync may have found it
+		return *after
+	}
+	return nil
+}
+
+// syncKind says whether the image's user has requested a sync.
+type syncKind bool
 
 const (
-	foreground caller = false
-	background caller = true
+	explicit syncKind = false
+	implicit syncKind = true
 )
 
-// sync syncs the device, and notes a loss in l.lost instead of returning it. In the background it also
+// sync syncs the device, and notes a loss in l.lost instead of returning it. An implicit sync also
 // notes other I/O errors, because a file reports a failed write only once.
-func (l *Log) sync(ctx context.Context, by caller) error {
+func (l *Log) sync(ctx context.Context, kind syncKind) error {
 	select {
 	case l.syncing <- struct{}{}:
 		defer func() { <-l.syncing }()
@@ -52,8 +76,11 @@ func (l *Log) sync(ctx context.Context, by caller) error {
 			err = l.checkInherited(ctx, inherited)
 		}
 		lost := errors.Is(err, object.ErrUnsyncedLost)
+		if lost || errors.Is(err, ashlar.IO) {
+			l.failure.Store(new(err))
+		}
 		l.mu.Lock()
-		if lost || by == background && l.lost == nil && errors.Is(err, ashlar.IO) {
+		if lost || kind == implicit && l.lost == nil && errors.Is(err, ashlar.IO) {
 			l.lost = err
 		} else if err == nil {
 			l.synced, l.inherited = ended, nil
@@ -90,7 +117,7 @@ func (l *Log) Close(ctx context.Context) error {
 	unsynced := l.covered != 0 && l.synced != l.begun
 	l.mu.Unlock()
 	if unsynced {
-		if err := l.sync(ctx, foreground); err != nil {
+		if err := l.sync(ctx, explicit); err != nil {
 			return err
 		}
 	}
@@ -115,7 +142,7 @@ func (l *Log) maintain() {
 		l.mu.Unlock()
 		if covered && !idle {
 			_ = l.advance()
-		} else if needsSync := inherited || covered && unsynced; !needsSync || l.sync(l.ctx, background) == nil {
+		} else if needsSync := inherited || covered && unsynced; !needsSync || l.sync(l.ctx, implicit) == nil {
 			_ = l.clear()
 		}
 		l.storing.Lock()
@@ -158,7 +185,7 @@ func (l *Log) advance() error {
 	l.writes = new(sync.WaitGroup)
 	l.mu.Unlock()
 	earlier.Wait()
-	if err := l.sync(l.ctx, background); err != nil {
+	if err := l.sync(l.ctx, implicit); err != nil {
 		return err
 	}
 	l.storing.Lock()

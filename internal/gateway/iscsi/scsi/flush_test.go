@@ -33,3 +33,17 @@ func TestALossOfWritesFailsOneFlushOfEachHostThatKeptRunning(t *testing.T) {
 	loss = object.ErrUnsyncedLost
 	failsOnce(rebooted, a, b)
 }
+
+func TestAWriteThroughUnmapLeavesTheReportOfALossToTheNextFlush(t *testing.T) {
+	f := setup(t, Config{Thin: true, Mode: ModeWriteThrough}, 512)
+	loss := object.ErrUnsyncedLost
+	f.dev.Before = func(_ context.Context, op string) (err error) {
+		if op == "sync" {
+			err, loss = loss, nil
+		}
+		return err
+	}
+	n, list := f.nexus("a", 1), unmapList([2]uint64{0, 8})
+	want(t, do(n, unmapCDB(list), list...), "good")
+	want(t, do(n, cdb10(0x35, 0, 0, 0)), "0c/00")
+}

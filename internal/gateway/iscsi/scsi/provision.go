@@ -71,15 +71,19 @@ func (t *Task) zero(ranges ...extent) *fault {
 		return f
 	}
 	defer t.vacate()
+	if t.writeThrough() {
+		bounds := make([][2]uint64, len(ranges))
+		for i, e := range ranges {
+			bounds[i] = [2]uint64{e.off, e.off + e.size}
+		}
+		return failed(t.ctx, t.medium.dev.ZeroSync(t.ctx, bounds...), true)
+	}
 	for _, e := range ranges {
 		if f := failed(t.ctx, t.medium.dev.Zero(t.ctx, e.off, e.size), true); f != nil {
 			return f
 		}
 	}
-	if !t.writeThrough() {
-		return nil
-	}
-	return t.flush()
+	return nil
 }
 
 // joined makes one range of those that touch each other: every copy is told of each, and

@@ -39,6 +39,9 @@ type Device interface {
 	WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error
 	// Zero makes a range zeros and gives its room back where it can.
 	Zero(ctx context.Context, off, n uint64) error
+	// ZeroSync zeroes ranges, given as start and end, on stable storage. It leaves the report of
+	// lost writes to the next Sync.
+	ZeroSync(ctx context.Context, ranges ...[2]uint64) error
 	// Sync returns when everything that was written is on stable storage.
 	Sync(ctx context.Context) error
 	// Data returns the runs of [off, off+n) that hold data, in order, as start

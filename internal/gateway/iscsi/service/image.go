@@ -391,6 +391,15 @@ func (i *image) Zero(ctx context.Context, off, n uint64) error {
 	return i.moved(o, (*o).Zero(ctx, off, n))
 }
 
+// ZeroSync implements scsi.Device.
+func (i *image) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	o := i.own.Load()
+	if o == nil {
+		return scsi.ErrMoved
+	}
+	return i.moved(o, (*o).ZeroSync(ctx, ranges...))
+}
+
 // Sync implements scsi.Device.
 func (i *image) Sync(ctx context.Context) error {
 	o := i.own.Load()

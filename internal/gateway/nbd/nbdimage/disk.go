@@ -123,6 +123,11 @@ func (d *Disk) Zero(ctx context.Context, off, n uint64) error {
 	return d.use(ctx, owner, func(i *client.Image) error { return i.Zero(ctx, off, n) })
 }
 
+// ZeroSync implements nbd.Device.
+func (d *Disk) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	return d.use(ctx, owner, func(i *client.Image) error { return i.ZeroSync(ctx, ranges...) })
+}
+
 // Sync implements nbd.Device.
 func (d *Disk) Sync(ctx context.Context) error {
 	return d.use(ctx, reader, func(i *client.Image) error {

@@ -98,6 +98,17 @@ func (m *Memory) Zero(ctx context.Context, off, n uint64) error {
 	return nil
 }
 
+// ZeroSync implements scsi.Device.
+func (m *Memory) ZeroSync(ctx context.Context, ranges ...[2]uint64) error {
+	for _, r := range ranges {
+		if err := m.Zero(ctx, r[0], r[1]-r[0]); err != nil {
+			return err
+		}
+	}
+	m.Syncs.Add(1)
+	return nil
+}
+
 // Sync implements scsi.Device.
 func (m *Memory) Sync(ctx context.Context) error {
 	m.Syncs.Add(1)
