@@ -131,6 +131,11 @@ func (d through) WriteAt(ctx context.Context, p []byte, off uint64, _ bool) erro
 	return d.Device.WriteAt(ctx, p, off, true)
 }
 
+// Zero implements scsi.Device.
+func (d through) Zero(ctx context.Context, off, n uint64) error {
+	return d.ZeroSync(ctx, [2]uint64{off, off + n})
+}
+
 // idOf names a unit between gateways: by all that is said of it.
 func idOf(key string) uint64 {
 	h := sha256.Sum256([]byte(key))
