@@ -70,6 +70,10 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 		b := newBar(g, "copying", c.Size(), true)
 		err = c.Run(ctx, copytree.Progress{File: b.say, Bytes: b.add})
 		b.done(err)
+		if name := c.LostOwner(); name != "" {
+			fmt.Fprintf(g.Err, "ashlar: warning: cannot preserve owners, for example of %s: the destination does not permit root to set them\n"+
+				"  next: to preserve them, use a key without --squash, or a local file system that does not squash root\n", ashlar.Printable(name))
+		}
 		return err
 	})
 }

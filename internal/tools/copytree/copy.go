@@ -2,6 +2,7 @@
 package copytree
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,14 +34,15 @@ type Progress struct {
 
 // Copier is a copy that is ready to run.
 type Copier struct {
-	o        Options
-	from     []Path
-	to       Path
-	into     bool // to is an existing directory
-	progress Progress
-	total    uint64
-	left     map[fileID]bool // measured and not yet copied
-	lossy    string          // see Lossy
+	o         Options
+	from      []Path
+	to        Path
+	into      bool // to is an existing directory
+	progress  Progress
+	total     uint64
+	left      map[fileID]bool // measured and not yet copied
+	lossy     string          // see Lossy
+	lostOwner string          // see LostOwner
 }
 
 // New checks and measures the sources. If to is a directory, they will be copied into it.
@@ -91,6 +93,10 @@ func (c *Copier) Size() uint64 { return c.total }
 // Lossy returns the first source file with a hard link, an ACL or an extended attribute, which a
 // copy does not preserve. It returns "" if there is none, or if Archive is not set.
 func (c *Copier) Lossy() string { return c.lossy }
+
+// LostOwner returns the first copy whose owner Run was not permitted to set, or "". It is always ""
+// unless this process runs as root, because other users do not expect to preserve owners.
+func (c *Copier) LostOwner() string { return c.lostOwner }
 
 // Run copies the sources. It fails with ashlar.Busy if it missed a file that was moved within a source
 // during the copy. The caller must sync a destination volume.
@@ -232,8 +238,11 @@ func (c *Copier) attributes(dst Path, fi fs.FileInfo) error {
 	st := statOf(fi)
 	bits := fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil {
-		if os.Geteuid() == 0 && !errors.Is(err, fs.ErrPermission) {
-			return err
+		if os.Geteuid() == 0 {
+			if !errors.Is(err, fs.ErrPermission) {
+				return err
+			}
+			c.lostOwner = cmp.Or(c.lostOwner, dst.text)
 		}
 		if !fi.IsDir() { // the copy must not run with the rights of its new owner
 			bits &^= fs.ModeSetuid | fs.ModeSetgid
