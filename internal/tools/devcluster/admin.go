@@ -57,9 +57,9 @@ func (a connAdmin) ConfirmOneReplica(ctx context.Context) error {
 }
 
 // GatewayDrained implements Admin.
-func (a connAdmin) GatewayDrained(ctx context.Context, name string) bool {
+func (a connAdmin) GatewayDrained(ctx context.Context, name string) (bool, error) {
 	all, err := admin.Gateways(ctx, a)
-	return err == nil && slices.ContainsFunc(all, func(g admin.Gateway) bool { return g.Name == name && g.Drained })
+	return slices.ContainsFunc(all, func(g admin.Gateway) bool { return g.Name == name && g.Drained }), err
 }
 
 // AddMaster implements Admin.

@@ -22,7 +22,7 @@ type Admin interface {
 	// ConfirmOneReplica tells the masters that a single replica in the default pool is intended.
 	ConfirmOneReplica(ctx context.Context) error
 	// GatewayDrained reports whether the masters confirm that a gateway is drained.
-	GatewayDrained(ctx context.Context, name string) bool
+	GatewayDrained(ctx context.Context, name string) (bool, error)
 	// EnsureS3 creates the S3 key unless it exists, and returns the cluster's CA certificate.
 	EnsureS3(ctx context.Context, volume string, cred S3Credentials) (authority []byte, err error)
 	AddMaster(ctx context.Context, name, addr string) error

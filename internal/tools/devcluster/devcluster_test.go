@@ -77,10 +77,10 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 	return st, nil
 }
 
-func (f *fakeAdmin) EnsureVolume(context.Context, string) error  { return nil }
-func (f *fakeAdmin) ConfirmOneReplica(context.Context) error     { return nil }
-func (f *fakeAdmin) GatewayDrained(context.Context, string) bool { return false }
-func (f *fakeAdmin) Close()                                      {}
+func (f *fakeAdmin) EnsureVolume(context.Context, string) error           { return nil }
+func (f *fakeAdmin) ConfirmOneReplica(context.Context) error              { return nil }
+func (f *fakeAdmin) GatewayDrained(context.Context, string) (bool, error) { return false, nil }
+func (f *fakeAdmin) Close()                                               {}
 func (f *fakeAdmin) EnsureS3(context.Context, string, S3Credentials) ([]byte, error) {
 	return nil, ashlar.Unsupported
 }
@@ -393,5 +393,29 @@ func TestADrainedNodeIsReady(t *testing.T) {
 		if got := countReadyNodes(&wire.Status{Disks: []wire.DiskStatus{{Node: "n2", State: state}}}); got != want {
 			t.Errorf("%s: %d nodes are ready, want %d", state, got, want)
 		}
+	}
+}
+
+// unreadableGateways fails the first check of a gateway, and ends the wait during the second check.
+type unreadableGateways struct {
+	fakeAdmin
+	checks int
+	cancel context.CancelFunc
+}
+
+func (u *unreadableGateways) GatewayDrained(ctx context.Context, _ string) (bool, error) {
+	if u.checks++; u.checks == 1 {
+		return false, ashlar.Corrupt
+	}
+	u.cancel()
+	return false, ctx.Err()
+}
+
+func TestTheWaitForAPortalReportsWhyTheDrainCheckFailed(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	err := readyPortal(ctx, &unreadableGateways{cancel: cancel}, "n1", "not an address")
+	if !errors.Is(err, ashlar.Corrupt) || !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the cause and the end of the wait", err)
 	}
 }

@@ -333,8 +333,7 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ende
 		}
 	}
 	for _, n := range s.Nodes {
-		// A drained gateway keeps its portal closed. It still serves S3.
-		if err := wait(ctx, func() bool { return n.Portal == "" || answers(n.Portal) || a.GatewayDrained(ctx, n.Name) }); err != nil {
+		if err := readyPortal(ctx, a, n.Name, n.Portal); err != nil {
 			return "the iSCSI portal " + n.Portal, err
 		}
 	}
@@ -353,6 +352,26 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ende
 	}
 	o.MountFailed(err)
 	return at, c.forgetMount(s)
+}
+
+// readyPortal waits until a node's portal, if it has one, accepts connections. A drained gateway
+// keeps its portal closed, and counts as ready.
+func readyPortal(ctx context.Context, a Admin, name, portal string) error {
+	var cause error
+	err := wait(ctx, func() bool {
+		if portal == "" || answers(portal) {
+			return true
+		}
+		drained, err := a.GatewayDrained(ctx, name)
+		if cause == nil || ctx.Err() == nil { // the timeout must not replace an earlier cause
+			cause = err
+		}
+		return err == nil && drained
+	})
+	if err != nil && cause != nil {
+		return fmt.Errorf("cannot check whether gateway %s is drained: %w (%w)", name, cause, err)
+	}
+	return err
 }
 
 // diedEarly is the error of a process that ended before all was ready.
