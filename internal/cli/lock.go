@@ -153,7 +153,7 @@ func (g *global) completeLocks(names bool) func(*cobra.Command, []string, string
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 		defer cancel()
-		all, err := g.locks(ctx)
+		all, err := listLocks(ctx, g)
 		if err != nil { // without an answer there is nothing to offer
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -239,8 +239,10 @@ func (e *lockEntry) span() string {
 	return fmt.Sprintf("%d-%d", e.Start, *e.End)
 }
 
-// locks lists all locks.
-func (g *global) locks(ctx context.Context) (all []ashlar.LockStatus, err error) {
+// lockList has all locks of a cluster, and the requests that wait for them.
+type lockList []ashlar.LockStatus
+
+func listLocks(ctx context.Context, g *global) (all lockList, err error) {
 	err = g.admin(func(a *admin.Conn) error {
 		all, err = a.Locks(ctx)
 		return err
@@ -250,13 +252,13 @@ func (g *global) locks(ctx context.Context) (all []ashlar.LockStatus, err error)
 
 // lockedInodes looks up the arguments that could be another path of a locked file, such as a hard
 // link. The masters report only one path for each file.
-func (g *global) lockedInodes(ctx context.Context, all []ashlar.LockStatus, args []string) (map[ashlar.Inode]bool, error) {
+func (l lockList) lockedInodes(ctx context.Context, g *global, args []string) (map[ashlar.Inode]bool, error) {
 	inodes := map[ashlar.Inode]bool{}
 	paths := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
 		r, ok := parseRemote(arg)
 		return !ok || !strings.HasPrefix(arg, r.volume+":/") || // VOLUME:NAME is a named lock
-			slices.ContainsFunc(all, func(s ashlar.LockStatus) bool { return s.Path == arg }) ||
-			!slices.ContainsFunc(all, func(s ashlar.LockStatus) bool { return strings.HasPrefix(s.Path, r.volume+":") })
+			slices.ContainsFunc(l, func(s ashlar.LockStatus) bool { return s.Path == arg }) ||
+			!slices.ContainsFunc(l, func(s ashlar.LockStatus) bool { return strings.HasPrefix(s.Path, r.volume+":") })
 	})
 	if len(paths) == 0 || g.hidesFileNames() {
 		return inodes, nil
@@ -274,11 +276,11 @@ func (g *global) lockedInodes(ctx context.Context, all []ashlar.LockStatus, args
 }
 
 func runLockList(ctx context.Context, g *global, only []string) error {
-	all, err := g.locks(ctx)
+	all, err := listLocks(ctx, g)
 	if err != nil {
 		return err
 	}
-	inodes, err := g.lockedInodes(ctx, all, only)
+	inodes, err := all.lockedInodes(ctx, g, only)
 	if err != nil {
 		return err
 	}
