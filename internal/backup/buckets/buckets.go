@@ -181,6 +181,11 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 	if err := r.activate(ctx); err != nil {
 		return result, err
 	}
+	if begun == nil { // afterwards, a client may have stored an object with that name
+		if err := r.removeSnapshotsDir(ctx, b, record.Path); err != nil {
+			return result, err
+		}
+	}
 	if target == nil && !b.known { // root on a mount may have written these settings
 		if saved := record; saved.Owner+saved.Policy+saved.CORS+saved.Lifecycle != "" || saved.PublicRead || saved.ACLs || saved.PublicAccessBlock != nil {
 			result.Ignored = &saved

@@ -97,6 +97,8 @@ func TestOnACluster(t *testing.T) {
 		{"only an administrator's copy keeps locks beyond the maximum retention", (*world).lowerMaximum},
 		{"a copy with lost settings is served by name with its versions and locks", (*world).lostSettings},
 		{"an existing bucket gets the versions of a copy with lost settings", (*world).lostSettingsInABucket},
+		{"the snapshot directory of a bucket at the root becomes no object", (*world).atRoot},
+		{"a folder with the name of the snapshot directory is restored", (*world).snapshotsFolder},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}
@@ -392,4 +394,36 @@ func (w *world) oldSnapshots() {
 	if got, err := v.ReadFile("kept/file"); string(got) != dir+"2" {
 		w.t.Errorf("a snapshot that was moved out has %q: %v", got, err)
 	}
+}
+
+func (w *world) atRoot() {
+	info, err := w.Objects.Admin().CreateBucket(w.ctx, w.name, admin.BucketOptions{Volume: w.name, Path: "/", Versioning: true})
+	w.must(err)
+	w.Record = &info.Bucket
+	w.put("file", "monday")
+	restore := func(b repository.Backup, name, dir string) *client.Volume {
+		v := w.newVolume(name)
+		w.restoreFiles(b, "", name, dir)
+		w.expectRestore(name, dir, buckets.Options{All: true, Name: name}, "")
+		return v
+	}
+	b := w.backUp()
+	for name, dir := range map[string]string{w.name + "-root": "/", w.name + "-below": "/b"} {
+		restore(b, name, dir)
+		if diff := cmp.Diff(w.describe(w.name).Versions, w.describe(name).Versions); diff != "" {
+			w.t.Errorf("the copy in %s differs:\n%s", dir, diff)
+		}
+	}
+
+	const kept = wire.SnapshotsDir + "/kept"
+	w.must(w.Files.WriteFile(kept, nil, 0o644))
+	_, err = restore(w.backUp(), w.name+"-kept", "/b").Stat("b/" + kept)
+	w.must(err)
+}
+
+func (w *world) snapshotsFolder() {
+	w.createBucket(false)
+	w.put(wire.SnapshotsDir+"/", "folder")
+	w.restoreBackup(w.backUp())
+	w.checkCopy()
 }

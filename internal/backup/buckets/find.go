@@ -225,16 +225,34 @@ func (r *restorer) removeState(ctx context.Context, b *bucketCopy) (left int, er
 	if err != nil || left > 0 {
 		return left, err
 	}
-	root, err := r.fs.GetAttr(ctx, superuser, b.inode)
-	if err != nil {
-		return 0, err
-	}
 	if _, err := r.fs.Remove(ctx, superuser, b.stateDir, stream.BucketStateFile, false); err != nil && !errors.Is(err, ashlar.NotExist) {
 		return 0, err
 	}
-	if _, err := r.fs.Remove(ctx, superuser, b.inode, b.stateName, true); err != nil {
-		return 0, err
+	return 0, r.removeEmptyDir(ctx, b.inode, b.stateName)
+}
+
+// removeSnapshotsDir removes the empty /.snapshots from the copy of a bucket that was at the root of its volume.
+// Only such a bucket excludes that directory. In any other place, it would become an object.
+func (r *restorer) removeSnapshotsDir(ctx context.Context, b *bucketCopy, originalPath string) error {
+	if originalPath != "/" || b.inode == r.fs.Root() {
+		return nil
 	}
-	_, err = r.fs.SetAttr(ctx, superuser, &wire.SetAttr{Inode: b.inode, Valid: wire.SetMtime, Mtime: root.Mtime})
-	return 0, err
+	err := r.removeEmptyDir(ctx, b.inode, wire.SnapshotsDir)
+	if errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotEmpty) || errors.Is(err, ashlar.NotDir) {
+		return nil
+	}
+	return err
+}
+
+// removeEmptyDir removes an empty directory, and keeps the modification time of its parent.
+func (r *restorer) removeEmptyDir(ctx context.Context, parent ashlar.Inode, name string) error {
+	before, err := r.fs.GetAttr(ctx, superuser, parent)
+	if err != nil {
+		return err
+	}
+	if _, err := r.fs.Remove(ctx, superuser, parent, name, true); err != nil {
+		return err
+	}
+	_, err = r.fs.SetAttr(ctx, superuser, &wire.SetAttr{Inode: parent, Valid: wire.SetMtime, Mtime: before.Mtime})
+	return err
 }
