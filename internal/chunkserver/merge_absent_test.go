@@ -219,11 +219,17 @@ func TestAnUpwardMergeSearchesForTheBlocksThatWereLostWithAHeader(t *testing.T) 
 
 // I-16, I-17
 func TestAnUpwardMergeFreesTheSpaceToRepairLostBlocks(t *testing.T) {
-	for full := range 2 { // the primary, the other
-		runInBubble(t, fmt.Sprint(full), func(t *testing.T) {
+	for i := range 4 {
+		full, hidden := i%2, i >= 2 // node 0 is the primary
+		runInBubble(t, fmt.Sprint(full, " hidden ", hidden), func(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			want := c.snapshotAndChange(testChunk, 0, 900<<10) // the last lost region also shows lower blocks
+			if hidden {
+				c.cutBy(0, &wire.Cut{Group: 1, Layer: 10, Gen: 2, Truncate: true, Term: 1})
+				c.truncations = map[ashlar.LayerID]ashlar.Generation{10: 1}
+				c.mustWrite(1, 10, 0, 0, want)
+			}
 			c.mustSync(10)
 			c.awaitCommits()
 			queue := &c.nodes[0].cs.incarnation.Load().primary(1).repairs
@@ -243,6 +249,7 @@ func TestAnUpwardMergeFreesTheSpaceToRepairLostBlocks(t *testing.T) {
 			c.mustSync(10)
 			u, _ := n.fs.Usage("disk")
 			n.fs.SetCapacity(u.Total - u.Free + testReserve/4 - 128<<10)
+			store.Fits(u.Total) // replaces the cached estimate of the free space
 			if !store.Unresolved().Has(k) {
 				t.Fatal("the chunk was repaired before the merge")
 			}

@@ -279,9 +279,10 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 	return err
 }
 
-// repairUpper runs repairLost if a step merges two chunks.
+// repairUpper runs repairLost if a step merges two chunks. A hidden lower chunk is only removed, which frees space (I-17).
 func (u upwardMerge) repairUpper(m *wire.Merge) error {
-	if !u.t.d.store.Has(chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}) {
+	store := u.t.d.store
+	if upper, _ := store.Stacked(m.Group, m.Into); m.Chunk >= upper.Hidden || !store.Has(chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}) {
 		return nil
 	}
 	locked := chunkstore.Region{Len: ashlar.ChunkSizeMax}
