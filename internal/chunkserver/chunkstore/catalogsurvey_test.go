@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -101,4 +102,100 @@ func TestAZeroedRecordIsNoHoleIfTheSurveyCannotWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+func failReadsAt(name string, off int64, healed *atomic.Bool) errfs.Injector {
+	return func(op errfs.Op) error {
+		if op.Kind == errfs.Read && op.Path == name && op.Off <= off && off < op.Off+int64(op.Len) && !healed.Load() {
+			return syscall.EIO
+		}
+		return nil
+	}
+}
+
+// zeroAndRebuild zeroes a record and removes the catalog. Reads of one byte of the file then fail until the result is called.
+func (x *cataloged) zeroAndRebuild(region int, bad int64) (heal func()) {
+	must(x.t, errors.Join(x.d.Close(), x.fs.Remove("/disk/catalog.log")))
+	name := x.name()
+	x.patch(name, recordOff(region), make([]byte, recordSize))
+	var healed atomic.Bool
+	x.d = openIn(x.t, errfs.Wrap(x.fs, failReadsAt(name, bad, &healed)), "/disk")
+	finishRebuild(x.t, x.d)
+	return func() { healed.Store(true) }
+}
+
+// I-11, I-17
+func TestAZeroedRecordIsNoHoleIfTheSurveyCannotRead(t *testing.T) {
+	const intact, hole = 1, 40
+	for name, c := range map[string]struct {
+		zeroed int
+		bad    int64
+	}{
+		"another page": {0, 2 * pageSize},
+		"its own page": {firstPage, pageSize},
+		"its data":     {0, dataOff(catalogedSize)},
+	} {
+		for then, event := range map[string]func(*cataloged){
+			"nothing":           func(*cataloged) {},
+			"write to its page": func(x *cataloged) { x.writeUnsynced(c.zeroed + 2) },
+			"write elsewhere":   func(x *cataloged) { x.writeUnsynced(63) },
+		} {
+			t.Run(name+", "+then, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					x := newCataloged(t)
+					wantDamage := func(when string) {
+						if err := x.readRegion(c.zeroed); !errors.Is(err, ashlar.Corrupt) {
+							t.Fatalf("wrong data %s: got %v, want damage", when, err)
+						}
+					}
+					heal := x.zeroAndRebuild(c.zeroed, c.bad)
+					wantDamage("during the read error")
+					must(t, x.readRegion(intact))
+					heal()
+					wantDamage("after the read error")
+					must(t, x.readRegion(hole))
+					event(x)
+					open, err := x.d.lockForWrite(x.key)
+					must(t, err)
+					x.d.handles.evictIfSole(open)
+					x.d.unlock(open)
+					wantDamage("after the next survey")
+					if then != "nothing" { // the survey of a clean chunk gives up the whole page
+						must(t, x.readRegion(intact))
+					}
+					must(t, x.d.Close())
+					x.open()
+					wantDamage("after a restart")
+				})
+			})
+		}
+	}
+}
+
+// I-11
+func TestAZeroedPageIsListedAsDamageAfterAFailedSurvey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.writeUnsynced(63) // the only record of its page
+		heal := x.zeroAndRebuild(63, pageSize)
+		must(t, x.readRegion(0))
+		heal()
+		states, _, err := x.d.Sums(x.key)
+		if must(t, err); len(states) <= 63*perRegion || states[63*perRegion] != Lost {
+			t.Error("the block is listed as a hole")
+		}
+	})
+}
+
+// The resynchronization then copies the whole chunk. I-11
+func TestAChunkWhoseSurveyFailsAfterAKillIsUnexplained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.writeUnsynced(40)
+		must(t, x.d.Abandon())
+		x.d = openIn(t, errfs.Wrap(x.fs, failReadsAt(x.name(), pageSize, new(atomic.Bool))), "/disk")
+		if keys, err := x.d.Unexplained(1); len(keys) != 1 {
+			t.Errorf("got the chunks %v and the error %v, want one chunk", keys, err)
+		}
+	})
 }

@@ -49,6 +49,10 @@ type chunk struct {
 	stacked      bool    // wmu: it lay over another layer when it was opened
 	earlierHoles holeMap // wmu: its entry of the holeCache before it was opened
 
+	// unsurveyed says by region whether a blank record must be compared with its data. It is nil unless
+	// the survey has failed, and is set before state becomes opened.
+	unsurveyed []bool
+
 	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
 
 	mu    sync.RWMutex
@@ -386,8 +390,7 @@ func (d *Disk) open(c *chunk) error {
 	c.correctEpoch(known)
 	if partial, unread := d.catalog.needsSurvey(entry); !known.exact || unread {
 		holes = nil
-		_ = d.survey(c, partial, unread) // the next use of an unreadable page reports it
-
+		c.surveyOrDefer(d, partial, unread)
 		if err := d.Failed(); err != nil { // the bounds may lack a zeroed record
 			c.f = nil
 			return errors.Join(err, f.Close())

@@ -141,6 +141,7 @@ func (d *Disk) removeFile(k Key) error {
 	d.catalog.forget(k)
 	d.unborn.Delete(k)
 	d.unexplained.Delete(k)
+	d.unsurveyed.Delete(k)
 	return nil
 }
 

@@ -69,6 +69,7 @@ func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 			break
 		}
 	}
+	c.loseUnsurveyed(p, page)
 	return p
 }
 
@@ -207,7 +208,7 @@ func (d *Disk) everyRecord(c *chunk) ([]region, error) {
 	for page, p := range c.pages { // what was read may be torn by a writer, who keeps the page
 		if p == nil {
 			raw := b[page*pageSize : (page+1)*pageSize]
-			if boundOf(bounds, page).written != 0 || !bytes.Equal(raw, emptyPage[:]) {
+			if boundOf(bounds, page).written != 0 || c.unsurveyed != nil || !bytes.Equal(raw, emptyPage[:]) {
 				p = c.decodePage(page, raw, bounds)
 				d.noteDamage(c, p)
 			}

@@ -145,6 +145,43 @@ func (d *Disk) noteWritten(e *edit) error {
 	return nil
 }
 
+// surveyOrDefer surveys a chunk that is being opened. After a failure, the readable pages stay usable (I-17),
+// and each is searched for zeroed records when it is read (I-11). c.wmu must be held.
+func (c *chunk) surveyOrDefer(d *Disk, partial, rebuilt bool) {
+	_, failedBefore := d.unsurveyed.LoadAndDelete(c.key) // the writes since then explain no blank record
+	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
+	c.unsurveyed = nil
+	if err := d.survey(c, partial, rebuilt || failedBefore); err == nil || !partial {
+		return
+	}
+	if !clean && !d.IsSuspect(c.key) {
+		d.unexplained.Store(c.key, true)
+	}
+	if !clean && !rebuilt && !failedBefore { // a crash can leave data under a blank record
+		return
+	}
+	d.unsurveyed.Store(c.key, true)
+	size, err := c.f.Size()
+	c.unsurveyed = make([]bool, c.regions())
+	for i := range c.unsurveyed {
+		c.unsurveyed[i] = (err != nil || c.at(i*perRegion) < size) && (clean || !d.wasInterrupted(c.key, i))
+	}
+}
+
+// loseUnsurveyed makes the unsurveyed blank records of a page Lost, unless their regions read as zeros.
+func (c *chunk) loseUnsurveyed(p *metaPage, page int) {
+	first, n, _ := pageRegions(page)
+	for i := range min(n, len(c.unsurveyed)-first) {
+		if !c.unsurveyed[first+i] || p.regions.at(i).version != 0 {
+			continue
+		}
+		if found, err := findDataAt(c.f, c.at((first+i)*perRegion)); found || err != nil {
+			p.regions.set(i, lostRegion(1, badRecord))
+			p.damaged, p.stale = true, true
+		}
+	}
+}
+
 // survey takes the bounds of a chunk from its file. It is for chunks that were written by an
 // older release, or just before a crash. partial says that the catalog's bounds may be too low, and
 // rebuilt that the entry comes from a rebuild. c.wmu must be held.
@@ -169,8 +206,14 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
-			switch at := c.at((first + i) * perRegion); {
-			case !partial || at >= size || p.regions.at(i).version != 0 || !hasDataAt(c.f, at):
+			at := c.at((first + i) * perRegion)
+			if !partial || at >= size || p.regions.at(i).version != 0 {
+				continue
+			}
+			switch found, err := findDataAt(c.f, at); {
+			case err != nil && (clean || rebuilt):
+				return err
+			case err == nil && !found:
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
 			case rebuilt && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
@@ -273,13 +316,23 @@ func (c *chunk) loseRecord(d *Disk, region int) error {
 
 var emptyRegion [ashlar.RegionSize]byte
 
-// hasDataAt reports whether the region at an offset of the file holds anything but zeros.
+// hasDataAt is findDataAt for which an unreadable region is no evidence of data.
 func hasDataAt(f io.ReaderAt, at int64) bool {
+	found, _ := findDataAt(f, at)
+	return found
+}
+
+// findDataAt reports whether the region at an offset of the file holds anything but zeros.
+// It fails if a read error leaves that unknown.
+func findDataAt(f io.ReaderAt, at int64) (bool, error) {
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b := s.bytes(ashlar.RegionSize)
-	n, _ := f.ReadAt(b, at) // an unreadable region is no evidence of data
-	return !bytes.Equal(b[:n], emptyRegion[:n])
+	n, err := f.ReadAt(b, at)
+	if found := !bytes.Equal(b[:n], emptyRegion[:n]); found || errors.Is(err, io.EOF) {
+		return found, nil
+	}
+	return false, err
 }
 
 // readPages fills b from the start of a chunk's file, with zeros past its end.
