@@ -134,10 +134,13 @@ func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool
 	if err != nil {
 		return err
 	}
-	if !snapshots { // who has the turn breaks off when it sees this
-		if err := c.forgetSchedule(ctx, &s); err != nil {
-			return err
-		}
+	if snapshots {
+		err = c.deleteFromRenamed(ctx, s)
+	} else {
+		err = c.forgetSchedule(ctx, &s) // a run in progress stops when it sees this
+	}
+	if err != nil {
+		return err
 	}
 	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, _ *Lock) error {
 		of, have, err := c.takeOver(ctx, &s)

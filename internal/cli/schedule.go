@@ -237,7 +237,7 @@ the old snapshots.
 		Args: args(1, 1), ValidArgsFunction: g.completeSchedules,
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.session(c.Context(), func(cl *client.Client) error {
-				if err := schedule.Remove(c.Context(), cl, a[0], snapshots); err != nil {
+				if err := cl.RemoveSchedule(c.Context(), a[0], snapshots); err != nil {
 					return scheduleHint(err)
 				}
 				if snapshots {
