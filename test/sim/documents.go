@@ -117,6 +117,9 @@ func (w *worker) readDocument(ctx context.Context, d *document) error {
 	if (err != nil || v == 0) && slices.ContainsFunc(d.now, func(v uint64) bool { return slices.Contains(d.exposed, v) }) {
 		return nil
 	}
+	if err != nil && n == history.BlockSize && w.hasAmbiguousBlock(ctx, a.Inode) {
+		return nil
+	}
 	if err != nil || !slices.Contains(d.now, v) || v != 0 && n != history.BlockSize {
 		w.wrong("client %d reads %d bytes, value %d, of a document that may be %v: %v", w.id, n, v, d.now, err)
 	}
