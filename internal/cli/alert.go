@@ -243,8 +243,8 @@ s, m, h, d, w or y, and at most one year.
 
 A silence also suppresses alerts for problems that the silenced problem causes,
 such as the missing replicas of a silenced node. You still get an alert if data
-or a service becomes unavailable, unless you silence that problem or "all".
-When the silence ends, any remaining problems are reported.` + alertExits,
+or a floating address becomes unavailable, unless you silence that problem or
+"all". When the silence ends, any remaining problems are reported.` + alertExits,
 		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
 		Args:    args(2, 2), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -293,7 +293,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	to := alert.Defaults
 	c := &cobra.Command{
 		Use: "set", Short: "change alert delays and other settings",
-		Long:    "Changes the alert settings for all receivers. Settings that you do not specify keep their\nvalues. A time is a number followed by s, m, h, d, w or y." + alertExits,
+		Long:    "Changes only the given alert settings, for all receivers.\nA time is a number followed by s, m, h, d, w or y." + alertExits,
 		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

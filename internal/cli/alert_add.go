@@ -18,7 +18,7 @@ import (
 
 const alertURLHelp = `
 
-The URL is stored encrypted, and only its host is shown afterwards. To keep it
+The URL is stored encrypted, and "alert list" shows only its host. To keep it
 out of your shell history, give - as URL. It is then read from ASHLAR_ALERT_URL,
 the terminal or standard input.`
 
@@ -129,7 +129,7 @@ func newAlertMailCmd(g *global) *cobra.Command {
 		Long: `Adds a receiver that sends alerts to one or more mail addresses.
 
 With --user, the password is read from --password-file, ASHLAR_SMTP_PASSWORD, the terminal
-or standard input. It is stored encrypted and is never shown again.`,
+or standard input. It is stored encrypted.`,
 		Example: `  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert add mail root@localhost --smtp localhost --tls none --name local`,
 		Args: args(1, -1),

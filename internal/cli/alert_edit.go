@@ -29,7 +29,7 @@ give the credentials again.` + alertExits,
 	f.StringVar(&o.From, "from", "", "sender address")
 	f.StringVar(&o.Hello, "helo", "", "host name in the SMTP greeting")
 	f.StringVar(&o.User, "user", "", "SMTP user")
-	f.StringVar(&o.cred.URL, "url", "", "new URL, which is never shown again")
+	f.StringVar(&o.cred.URL, "url", "", "new URL")
 	f.StringVar(&o.Format, "format", "", "webhook format")
 	f.StringVar(&o.Program, "program", "", "file in alert.d")
 	f.Var(spanFlag{to: &o.Every}, "every", "heartbeat interval")

@@ -88,7 +88,7 @@ func (o *jobOptions) addFlags(c *cobra.Command) {
 	f.IntVar(&s.KeepMonthly, "keep-monthly", 0, "the same for months")
 	f.StringArrayVar(&s.Exclude, "exclude", nil, `omit a path (/scratch) or a name at any depth (*.tmp); repeatable, or "none"`)
 	seconds(&s.FullEvery, true, "full-every", `longest time between full backups; "never" means the longest retention, and at least 30d`)
-	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"; without --verify-parts, each reads all data`)
+	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications, or "never"; without --verify-parts, each reads all unarchived data`)
 	f.IntVar(&s.VerifyParts, "verify-parts", 0, "verify only the next of this many parts each time")
 	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")

@@ -93,8 +93,8 @@ writes the client file DIR/client.toml, and prints a login link for the web
 console on standard error.
 
 When the volume is usable, the command prints one line that begins with "ready".
-At that point a leader is elected, all disks are registered, all replicas are in
-place, and the volume exists. With --mount, the volume is also mounted.
+At that point a leader is elected, all disks are registered, and all replicas
+are in place. With --mount, the volume is also mounted.
 
 If the volume cannot be mounted, the command fails. With --mount-optional, it
 explains the cause, shows how to use "ashlar fs" instead, and runs without a

@@ -26,8 +26,8 @@ func newEventsCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "events", Short: "show the audit log of changes and cluster events",
 		Long: `Shows the event log (audit log) for up to 90 days of uptime, oldest first. The
-log records every configuration change with the key, host and command that made
-it. It also records failures, failovers and repairs with their causes. Reading
+log records cluster configuration changes with their key, host and command.
+It also records failures, failovers and repairs with their causes. Reading
 it needs administrator rights or a console login.
 
 With -json, the output is a JSON array. With --follow too, it is one JSON object

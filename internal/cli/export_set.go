@@ -20,8 +20,8 @@ func newExportSetCmd(g *global) *cobra.Command {
 export has several rules, select one or more with --to. To turn a setting off,
 write it as --read-only=false. "ashlar export add --help" explains the settings.
 
-To change which clients have access, add and remove rules with "ashlar export
-add" and "ashlar export remove".
+To change which clients have access, use "ashlar export add" and
+"ashlar export remove".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export set main:/projects --manage-gids

@@ -273,8 +273,8 @@ func newImageImportCmd(g *global) *cobra.Command {
 	var block uint32
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "create an image from a file",
-		Long: `Creates an image from a file, a block device, or standard input (-). Holes in
-the file use no space. Except for a diff, the command reads the image back and
+		Long: `Creates an image from a file, a block device, or standard input (-). Large
+holes use no space. Except for a diff, the command reads the image back and
 verifies its checksums. Until the import is complete, the image is named
 IMAGE.incoming. Do not modify FILE during the import.
 

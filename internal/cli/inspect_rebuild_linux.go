@@ -30,13 +30,13 @@ func newRebuildCmd(g *global) *cobra.Command {
 	var o rebuildOptions
 	c := &cobra.Command{
 		Use: "rebuild DISK...", Short: "recover files from the disks after all masters are lost",
-		Long: `Recovers files directly from the chunks on the disks. Use it when the metadata
-of all masters is lost. Stop the chunkservers first. The disks are only read.
+		Long: `Recovers files directly from the chunks on the disks. Use it when no master or
+backup has the metadata. Stop the chunkservers first. The disks are only read.
 Without --into-volume or --out, the command only lists the files that it finds.
 
-With --into-volume, one volume's files are written to a new, running cluster.
-Select that cluster with --cluster. The new cluster must not use the disks that
-you recover from. Files with unknown or reused names go to lost+found.
+With --into-volume, one volume's files are written to a new, running cluster
+(--cluster). That cluster must not use the disks that you recover
+from. Files with unknown or reused names go to lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. It keeps
 complete files and your own non-empty files, and fills in unfinished or damaged

@@ -23,14 +23,12 @@ func newKeySetCmd(g *global) *cobra.Command {
 	var o keySetFlags
 	c := &cobra.Command{
 		Use: "set NAME|ID", Short: "change some rights of an S3 key",
-		Long: `Changes the given rights of an S3 key, and keeps all others. The access key and
-the secret stay the same. --bucket and --from replace the whole list. To turn a
-setting off, write it as --read-only=false.
+		Long: `Changes the given rights of a key. Only S3 keys can be changed. The access key
+and the secret stay the same. --bucket and --from replace the whole list. To
+turn a setting off, write it as --read-only=false.
 
 A key owns only the buckets created under its name in its current --create-in
 directory. "ashlar key create --help" explains the settings.
-
-You cannot change a key for a client file.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key set restic --read-only

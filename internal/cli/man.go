@@ -13,8 +13,8 @@ func newManCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "generate the man pages",
-		Long: `Writes a man page for every command into the directory DIR. The pages have the
-same text as the built-in help.
+		Long: `Writes a man page for every public command into the directory DIR. The pages
+have the same text as the built-in help.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar man ./man

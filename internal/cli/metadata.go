@@ -235,7 +235,7 @@ Use a separate directory for each cluster.
 	}
 	c.Flags().DurationVar(&interval, "interval", 0, "time between two backups (1h in a new cluster); 0 turns automatic backups off")
 	c.Flags().IntVar(&keep, "keep", 0, "number of backups to keep (6 in a new cluster)")
-	c.Flags().StringVar(&directory, "directory", "", `extra directory on every master that receives each backup, or "" for none`)
+	c.Flags().StringVar(&directory, "directory", "", `extra directory where the leader writes each backup, or "" for none`)
 	return c
 }
 

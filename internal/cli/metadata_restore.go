@@ -34,7 +34,7 @@ each damaged copy that it skips. A FILE is first copied to a data disk.
 
 With a complete archive, you lose at most the last second of metadata changes.
 Otherwise you lose the changes after its end. If the command reports an inexact
-restore, no space is freed until you run "ashlar metadata release-cleanup".
+restore, cleanup is held until you run "ashlar metadata release-cleanup".
 Files keep their newest data, and data without a name goes to lost+found in its
 volume, or to a volume recovered-N. All client sessions and locks end, and
 unfinished S3 uploads are aborted.
@@ -202,10 +202,9 @@ func runMetadataChanges(ctx context.Context, g *global, a *admin.Conn, kinds []s
 func newMetadataReleaseCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "release-cleanup", Short: "free space again after an inexact metadata restore",
-		Long: `Ends the hold on cleanup. After an inexact restore, the cluster deletes no data
-from the disks, merges no snapshot layers, and lets nothing in the trash expire.
-The data of a file that the restore has matched wrongly therefore stays on the
-disks.
+		Long: `Ends the hold on cleanup. After an inexact restore, the cluster keeps deleted
+files' data, merges no snapshot layers, and lets nothing in the trash expire.
+The data of a wrongly matched file therefore stays on the disks.
 
 First check the files that "ashlar metadata changes" lists, and the trash. The
 command does nothing if cleanup is not held.

@@ -48,7 +48,7 @@ serve only one, clients can omit the name. Once ready, the server prints each
 export's URI for QEMU and libnbd.
 
 The server opens an image when the first client connects, and closes it when the
-last client disconnects. During that time, no other process can write to the
+last client disconnects. Meanwhile, no other process can write to the
 image, unless you give --read-only. Mounts can still write to a served file.
 Clients that reconnect automatically lose no data when you restart the server.
 

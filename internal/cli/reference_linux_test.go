@@ -386,7 +386,7 @@ var environmentVariables = []struct {
 		{"AWS_SESSION_TOKEN", "The token of temporary credentials for an S3 backup store. Jobs cannot use it."},
 		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
 		{"HTTPS_PROXY", "The proxy for an S3 backup store, and for alert webhooks and heartbeats. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
-		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. Restoring or searching a backup keeps an index and up to 4 GiB of data there, by default in ‹/tmp›."},
+		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›. Restoring or searching a backup keeps an index and up to about 4 GiB of data there, by default in ‹/tmp›."},
 		{"XDG_CACHE_HOME", "In ‹ashlar› below this directory, nodes record encrypted mounts, and clients with an unwritable client file store the masters. The default is ‹~/.cache›, or ‹/var/cache› for root."},
 		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},
 		{"TERM", "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},

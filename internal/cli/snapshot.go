@@ -132,9 +132,9 @@ func newVolumeSnapshotCreateCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "create VOLUME[@NAME]", Short: "take a snapshot of a volume",
 		Long: `Takes a snapshot of a whole volume. The snapshot has all earlier changes, except
-those that NFS and SMB clients still cache. All its files show the same instant.
-Writers pause briefly. The snapshot is on stable storage when the command
-returns.
+unsynced mmap changes and writes that NFS and SMB clients still cache. All its
+files show the same instant. Writers pause briefly. The snapshot is on stable
+storage when the command returns.
 
 The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
 /.snapshots/NAME is a symbolic link to that directory.

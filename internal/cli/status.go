@@ -50,7 +50,7 @@ The health state is one of:
   at risk      some data has one replica left, a master is damaged or diverged,
                or a master is missing and another failure would stop the cluster
   unavailable  a placement group cannot be read or written
-  unknown      no leader responded within --timeout (default 8s)
+  unknown      no leader responded within --timeout
 
 A healthy cluster with one master, or with a pool that you set to one replica,
 is "ok, but no redundancy". If the state is unknown, the command shows which

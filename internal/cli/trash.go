@@ -23,7 +23,7 @@ and volumes.
 A new volume keeps them for one day. The trash counts towards no quota. When a
 pool or disk runs short of space, or the trash reaches its entry limit, the
 oldest entries are deleted early. These commands, except status, need the
-cluster secret or an administrator key. A --provision key can also list images.`,
+cluster secret or an administrator key.`,
 		`  ashlar trash list main:/projects
   ashlar trash restore main:/projects --since 1h
   ashlar trash set main --keep 7d`,

@@ -17,8 +17,7 @@ import (
 
 // layoutHelp explains the layout flags that "volume create" and "volume set" share.
 const layoutHelp = `The default layout policy suits most workloads. A file is split into chunks of
---chunk-size bytes. Each chunk is stored in a placement group, a set of disks
-that hold replicas of the same data.
+--chunk-size bytes. Each chunk is stored in a placement group.
 
 The first chunk of a file uses one placement group. The rest of the file is
 striped over up to --stripe-width groups, as in RAID 0: each group in turn gets

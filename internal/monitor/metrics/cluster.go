@@ -63,7 +63,7 @@ var (
 	diskCatalogLeft = ofCluster.gauge("ashlar_disk_catalog_rebuild_chunks", "Number of chunks that the rebuild of the disk's catalog has found and not read yet. 0 if the catalog is complete.", "node", "disk", "path")
 	diskDamaged     = ofCluster.counter("ashlar_disk_damaged_blocks_total", "Number of damaged blocks found on the disk.", "node", "disk", "path")
 	diskRepaired    = ofCluster.counter("ashlar_disk_repaired_blocks_total", "Number of damaged blocks on the disk that were repaired, overwritten or deleted.", "node", "disk", "path")
-	diskScrubbed    = ofCluster.gauge("ashlar_disk_last_scrub_timestamp_seconds", "Time since which all data on the disk has been scrubbed. A copied replica has its placement group's time. Absent until all its groups have been scrubbed.", "node", "disk", "path")
+	diskScrubbed    = ofCluster.gauge("ashlar_disk_last_scrub_timestamp_seconds", "Time since which all data on the disk has been scrubbed. A copied replica has its placement group's time. Absent until the first complete scrub.", "node", "disk", "path")
 	diskOverdue     = ofCluster.gauge("ashlar_disk_scrub_overdue", "1 if the scrub of the disk is overdue.", "node", "disk", "path")
 	poolCapacity    = ofCluster.gauge("ashlar_pool_capacity_bytes", "Raw capacity of the disks that have the pool's labels and are in the state ok or full. Pools may share disks.", "pool")
 	poolFree        = ofCluster.gauge("ashlar_pool_free_bytes", "Raw free space on the pool's disks. For the usable space, see ashlar_pool_usable_free_bytes.", "pool")
