@@ -524,3 +524,16 @@ func FuzzConfig(f *testing.F) {
 		dumpedBack(t, k, all)
 	})
 }
+
+func TestNamesWithoutAValidAddressRangeCauseAWarning(t *testing.T) {
+	for address, want := range map[string]bool{"10.0.0.9/24": true, "10.0.0.9/24 10.1.0.0/16": false, "none": false} {
+		text := "<target iqn.2026-01.x:a>\ninitiator-name iqn.2026-01.x:host\ninitiator-address " + address + "\n</target>\n"
+		conf, err := readConfig(texts{"c": text}, "c")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(fmt.Sprint(conf.Warnings()), "from any address"); got != want {
+			t.Errorf("%s: the warnings are %v", address, conf.Warnings())
+		}
+	}
+}

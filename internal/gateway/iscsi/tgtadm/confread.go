@@ -48,6 +48,8 @@ type confTarget struct {
 	units  []confUnit
 	closed bool   // to everybody, unless a rule says otherwise
 	hostID uint32 // its number where tgt has this configuration alone
+
+	droppedRange bool // an address range has host bits set
 }
 
 // confAccount is an account and its secret, nil if it is the one it has.
@@ -253,6 +255,9 @@ func (r *reader) target(e *entry) {
 	if len(t.ACL.Addresses) == 0 && !t.closed {
 		t.ACL.Addresses = []string{admin.AllAddresses}
 	}
+	if t.droppedRange && len(t.ACL.Addresses) == 0 && len(t.ACL.Initiators) > 0 {
+		r.warnf(e.at, "target %s has no valid address rule, so its named initiators can log in from any address, as in tgt: correct initiator-address", name)
+	}
 	r.number(&t)
 	r.conf.targets = append(r.conf.targets, t)
 }
@@ -339,7 +344,7 @@ func (r *reader) addresses(t *confTarget, o *entry) {
 			return "", nil
 		}
 		if p, perr := netip.ParsePrefix(rule); perr == nil && p != p.Masked() {
-			t.closed = true
+			t.closed, t.droppedRange = true, true
 			r.warnf(o.at, "%s has host bits set, so it matches no initiator, as in tgt: write %v for the network, or %v for the host", s, p.Masked(), p.Addr())
 			return "", nil
 		}
