@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -26,8 +27,8 @@ func newTargetImportCmd(g *global) *cobra.Command {
 that server. It reads targets.conf and its included files, copies the backing
 devices and files into images, and creates the targets with their accounts and
 ACLs. Initiators see the same names, secrets, WWIDs and serial numbers as
-before. If the cluster already uses a disk's default WWID, that disk gets a new
-one, with a warning. FILE and the source disks are not modified.
+before. If the cluster already uses a disk's default WWID, that disk gets new
+identifiers, with a warning. FILE and the source disks are not modified.
 
 Stop tgtd first, because writes during the copy would be missed. The command
 rejects a disk that is mounted or open for writing, and checks the configuration
@@ -146,7 +147,7 @@ func checkUnused(disk string, by map[string]string) error {
 		return err
 	}
 	if who := by[real]; who != "" {
-		return hintf(failf(ashlar.Busy, "cannot import %s: %s has the disk open for writing", disk, who), "stop that process first; for tgtd, run `systemctl stop tgt`")
+		return hintf(failf(ashlar.Busy, "cannot import %s: %s has the disk open for writing", disk, who), "stop that process or detach that device first; for tgtd, run `systemctl stop tgt`")
 	}
 	st, err := os.Stat(real)
 	if err != nil || st.Mode().Type() != os.ModeDevice {
@@ -164,7 +165,7 @@ func checkUnused(disk string, by map[string]string) error {
 
 // writers returns who has which file open for writing, as far as this user may know.
 func writers() map[string]string {
-	out := map[string]string{}
+	out := loopWriters(os.DirFS("/sys/block"))
 	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is right
 	for _, fd := range fds {
 		name, err := os.Readlink(fd)
@@ -183,6 +184,19 @@ func writers() map[string]string {
 		}
 		comm, _ := os.ReadFile(filepath.Join(process, "comm")) // its number does
 		out[name] = fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(comm)), filepath.Base(process))
+	}
+	return out
+}
+
+// loopWriters returns the writable loop devices by backing file. No process has those files open.
+func loopWriters(sysBlock fs.FS) map[string]string {
+	out := map[string]string{}
+	devices, _ := fs.Glob(sysBlock, "loop*") // the pattern is right
+	for _, device := range devices {
+		file, err := fs.ReadFile(sysBlock, device+"/loop/backing_file")
+		if readOnly, _ := fs.ReadFile(sysBlock, device+"/ro"); err == nil && string(readOnly) != "1\n" {
+			out[strings.TrimSuffix(string(file), "\n")] = "/dev/" + device
+		}
 	}
 	return out
 }
