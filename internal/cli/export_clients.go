@@ -19,8 +19,8 @@ func newExportClientsCmd(g *global) *cobra.Command {
 		Use: "clients", Short: "list the NFS clients",
 		Long: `Lists each NFS client with the server address that it has mounted, its gateway,
 and its numbers of open, locked and delegated files. A client remains in the
-list for a few minutes after its last request, or longer if it holds locks or
-open files.
+list for up to three minutes after its last request, or longer if it holds locks
+or open files.
 
 ID is the client's session number, as in "ashlar lock list".
 

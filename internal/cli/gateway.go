@@ -181,8 +181,8 @@ an iSCSI target serves. The path through the owner is the shortest, because
 other gateways forward writes to it. While a target serves the image, GATEWAY
 owns it whenever possible. Initiators see no I/O errors during the move.
 
-With --auto, the gateways distribute images automatically, and move an image to
-a gateway that receives 90% of its commands.
+With --auto, the gateways distribute images automatically, and move a busy image
+to a gateway that receives 90% of its commands.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar image own disk1 n2\n  ashlar image own disk1 --auto",

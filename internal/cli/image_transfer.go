@@ -292,8 +292,8 @@ the directory that contains FILE. If FILE is a pipe, a device or in a read-only
 directory, the command uses $TMPDIR instead, or /var/tmp if TMPDIR is not set.
 
 To resume an interrupted import, repeat the command. For a pipe, a device that
-is not raw, or a read-only directory, delete IMAGE.incoming and start over. The
-progress is recorded in FILE` + transferState + `.
+is not raw, or a read-only directory, delete IMAGE.incoming and start over. A
+raw file's progress is recorded in FILE` + transferState + `.
 
 With "--format diff", FILE is an incremental export from "ashlar image export
 --since". IMAGE must have the older snapshot, be unchanged since then, and not

@@ -37,8 +37,8 @@ recursively. Its files are listed only if they have a problem or note, or with
 --all or -v.
 
 A crash can leave a partly written block in a chunk that had unsynced writes.
-This does not count as damage. The chunkserver compares such a chunk with its
-other replicas before serving it.
+A check of the whole disk does not count this as damage. The chunkserver
+compares such a chunk with its other replicas before serving it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitDamaged),
 		Example: `  ashlar inspect /srv/ashlar

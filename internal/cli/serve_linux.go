@@ -29,8 +29,8 @@ hands over leadership and syncs its disks.
 
 "ashlar install" creates the TOML configuration file. The node reads the file
 only at startup. Environment variables (ASHLAR_NAME, ASHLAR_LISTEN and so on)
-override the file, and flags override both. If a setting is invalid or unknown,
-the node names it and does not start.
+override the file, and flags override both. If a setting in the file is invalid
+or unknown, the node names it and does not start.
 
 ` + settingsHelp() + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar serve --config /etc/ashlar/ashlar.toml

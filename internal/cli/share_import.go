@@ -33,8 +33,8 @@ such a volume by its name, as in "--map staff:/=main:/staff".
 
 The import fails on an unknown parameter, and on an unsupported setting or
 module that may restrict access. It also fails if a share would newly contain
-another. The error explains what to do. "ashlar share add --help" lists the
-supported parameters.
+another imported share. The error explains what to do. "ashlar share add --help"
+lists the supported parameters.
 
 The [homes] section is imported only if its directories are in a volume. Without
 a path, it refers to /home, so give --map /home=VOLUME:/PATH.

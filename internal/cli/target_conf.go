@@ -51,8 +51,9 @@ func newTargetApplyCmd(g *global) *cobra.Command {
 		Use: "apply FILE", Short: "create or update targets from a targets.conf file",
 		Long: `Reads a file in the format of tgt's targets.conf, and creates or updates the
 targets in it. Use - as FILE to read standard input. Targets that are not in the
-file stay unchanged. A target without initiator-address or initiator-name lines
-allows all initiators. Commands in the file are never executed.
+file stay unchanged, except for shared CHAP secrets. A target without
+initiator-address or initiator-name lines allows all initiators. Commands in the
+file are never executed.
 
 If the file has an error, the command changes nothing. An unknown option counts
 as an error. To ignore unknown options, as tgt does, use "ashlar tgt-admin"

@@ -207,7 +207,7 @@ var NodeSettings = []Setting{
 var ClientSettings = []Setting{
 	{
 		Key: "cluster", Type: "string", Default: "any cluster that accepts the client's credentials",
-		Doc: "The UUID of the cluster. If it is set, the client refuses to use a different cluster at the same addresses.",
+		Doc: "The UUID of the cluster. If it is set, the client refuses to use a different cluster at the same addresses, unless its key was restored into that cluster.",
 	},
 	{
 		Key: "masters", Type: "list of strings",

@@ -16,7 +16,7 @@ var (
 	backupJobFailed   = ofCluster.gauge("ashlar_backup_failed", "1 if the job's last backup or verification failed.", "name")
 	backupJobOverdue  = ofCluster.gauge("ashlar_backup_overdue", "1 if a backup of the job is overdue.", "name")
 	backupJobDamaged  = ofCluster.gauge("ashlar_backup_damaged", "1 from the discovery of a damaged backup until the next full backup completes or no damage remains, and while the newest backup needs archived objects.", "name")
-	backupJobVerified = ofCluster.gauge("ashlar_backup_verified_timestamp_seconds", "End of the job's last verification. Absent if there is none.", "name")
+	backupJobVerified = ofCluster.gauge("ashlar_backup_verified_timestamp_seconds", "End of the job's last completed verification. Absent if there is none.", "name")
 )
 
 func (s *scrape) backupJobs(jobs []job.Status) {

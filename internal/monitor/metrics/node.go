@@ -31,7 +31,7 @@ var (
 	cacheReads       = ofNode.counter("ashlar_master_cache_reads_total", "Number of reads of metadata blocks, by result: hit, or miss if the block was not in the metadata cache.", "result")
 	diskDuration     = ofNode.histogram("ashlar_disk_operation_duration_seconds", "Latency of system calls on the disk's files. Excludes small reads from memory and direct reads by clients on this node.", "path", "operation")
 	diskBytes        = ofNode.counter("ashlar_disk_operation_bytes_total", "Bytes that this node's system calls read and wrote on the disk, including checksums.", "path", "operation")
-	diskErrors       = ofNode.counter("ashlar_disk_errors_total", "Number of system calls on the disk's files that failed with a disk error.", "path", "operation")
+	diskErrors       = ofNode.counter("ashlar_disk_errors_total", "Number of reads, writes and syncs of the disk's files that failed with a disk error.", "path", "operation")
 	repairCopied     = ofNode.counter("ashlar_repair_copied_bytes_total", "Amount of data that this node received to recreate, resynchronize or move replicas.")
 	clockSkew        = ofNode.gauge("ashlar_clock_skew_seconds", "How far this chunkserver's clock is ahead of the masters' clock. Negative if it is behind.")
 	certificateEnd   = ofNode.gauge("ashlar_certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate of the console and the metrics endpoint.")
