@@ -110,7 +110,8 @@ pause until you run "ashlar repair resume".`,
 
 func newRepairResumeCmd(g *global) *cobra.Command {
 	return repairVerb(g, "resume", "resume repair and rebalancing",
-		`Ends "ashlar repair pause" in one pool, or in all pools if you omit POOL.`,
+		`Resumes repair and rebalancing after "ashlar repair pause", in one pool, or in
+all pools if you omit POOL.`,
 		"running again", (*admin.Conn).ResumeRepair)
 }
 

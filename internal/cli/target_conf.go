@@ -17,7 +17,7 @@ func newTargetDumpCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "dump", Short: "print the configuration of all targets in targets.conf format",
 		Long: `Prints the configuration of iSCSI targets in the format of tgt's
-targets.conf. Published images are omitted.
+targets.conf, for "ashlar target apply". Published images are omitted.
 
 CHAP secrets are replaced by a placeholder. When you apply the dump, each
 account keeps its current secret.
