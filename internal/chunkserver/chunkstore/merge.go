@@ -241,7 +241,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 			err = d.Touch(into, epoch, nil)
 		}
 		if err == nil {
-			err = d.syncChunk(into)
+			err = d.SyncChunk(into)
 		}
 		if err == nil {
 			err = d.syncDir(into.Group, slotOf(into.Layer))

@@ -109,3 +109,15 @@ func TestASyncStartsAllWriteBacksBeforeItWaits(t *testing.T) {
 		}
 	})
 }
+
+// A second sync of all merged chunks would occupy a hard disk for seconds.
+func TestAMergeLeavesNothingForTheWriteBack(t *testing.T) {
+	x := newCataloged(t)
+	must(t, x.d.Freeze(1, 5, 2, []ashlar.LayerID{6}))
+	x.key.Layer = 6
+	x.write(block, block, 2)
+	must(t, x.d.Take(1, 5, 6, 0, 1, 3, nil))
+	if left := x.d.unsynced.in(1); len(left) > 0 {
+		t.Errorf("%v will be synced again", left)
+	}
+}
