@@ -69,6 +69,9 @@ type Log struct {
 	syncing chan struct{}         // full during a sync, so that no other sync succeeds before its loss is noted
 	failure atomic.Pointer[error] // the last loss or I/O error of a sync, even if it was reported
 
+	syncsStarted atomic.Uint64
+	lastGoodSync uint64 // the number of the last sync that succeeded; guarded by syncing
+
 	mu        sync.Mutex
 	claimed   bool              // the record names this owner
 	covered   uint64            // the image size for which the record covers unsynced writes, or 0

@@ -60,12 +60,16 @@ type owner struct {
 	ctx      context.Context
 	crash    context.CancelFunc
 	unsynced ashlar.Epoch
+	onSync   func()
 }
 
 func (*owner) Size() uint64             { return 1 << 20 }
 func (o *owner) Ended() <-chan struct{} { return o.ctx.Done() }
 
 func (o *owner) Sync(context.Context) (err error) {
+	if o.onSync != nil {
+		o.onSync()
+	}
 	o.c.change(func() {
 		if o.unsynced != 0 && o.unsynced < o.c.loss {
 			err = object.ErrUnsyncedLost
@@ -216,6 +220,28 @@ func TestABusyOwnerStoresItsRecordOnce(t *testing.T) {
 		}
 		if c.stores != 1 {
 			t.Errorf("%d changes of the record", c.stores)
+		}
+	})
+}
+
+func TestWaitingCallersShareTheNextSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, epoch: 1}
+		o := c.open(1, false)
+		syncs, proceed := 0, make(chan struct{})
+		o.onSync = func() {
+			syncs++
+			<-proceed
+		}
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() { c.expect(o.log.Durably(o.ctx, func() error { return nil }), nil) })
+			synctest.Wait()
+		}
+		close(proceed)
+		callers.Wait()
+		if syncs != 2 {
+			t.Errorf("%d syncs, want one for the first caller and one for all others", syncs)
 		}
 	})
 }

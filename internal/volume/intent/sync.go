@@ -61,12 +61,17 @@ const (
 // sync syncs the device, and notes a loss in l.lost instead of returning it. An implicit sync also
 // notes other I/O errors, because a file reports a failed write only once.
 func (l *Log) sync(ctx context.Context, kind syncKind) error {
+	startedBefore := l.syncsStarted.Load()
 	select {
 	case l.syncing <- struct{}{}:
 		defer func() { <-l.syncing }()
 	case <-ctx.Done():
 		return ashlar.E("sync", ashlar.Canceled, "", ctx.Err())
 	}
+	if l.lastGoodSync > startedBefore { // it covers the caller's writes
+		return nil
+	}
+	number := l.syncsStarted.Add(1)
 	l.mu.Lock()
 	ended, inherited := l.ended, l.inherited
 	l.mu.Unlock()
@@ -83,7 +88,7 @@ func (l *Log) sync(ctx context.Context, kind syncKind) error {
 		if lost || kind == implicit && l.lost == nil && errors.Is(err, ashlar.IO) {
 			l.lost = err
 		} else if err == nil {
-			l.synced, l.inherited = ended, nil
+			l.synced, l.inherited, l.lastGoodSync = ended, nil, number
 		}
 		l.mu.Unlock()
 		if !lost {
