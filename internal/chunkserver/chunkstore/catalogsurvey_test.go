@@ -114,7 +114,7 @@ func failReadsAt(name string, off int64, healed *atomic.Bool) errfs.Injector {
 }
 
 // zeroAndRebuild zeroes a record and removes the catalog. Reads of one byte of the file then fail until the result is called.
-func (x *cataloged) zeroAndRebuild(region int, bad int64) (heal func()) {
+func (x *cataloged) zeroAndRebuild(region int, bad int64) (endFault func()) {
 	must(x.t, errors.Join(x.d.Close(), x.fs.Remove("/disk/catalog.log")))
 	name := x.name()
 	x.patch(name, recordOff(region), make([]byte, recordSize))
@@ -148,10 +148,10 @@ func TestAZeroedRecordIsNoHoleIfTheSurveyCannotRead(t *testing.T) {
 							t.Fatalf("wrong data %s: got %v, want damage", when, err)
 						}
 					}
-					heal := x.zeroAndRebuild(c.zeroed, c.bad)
+					endFault := x.zeroAndRebuild(c.zeroed, c.bad)
 					wantDamage("during the read error")
 					must(t, x.readRegion(intact))
-					heal()
+					endFault()
 					wantDamage("after the read error")
 					must(t, x.readRegion(hole))
 					event(x)
@@ -177,9 +177,9 @@ func TestAZeroedPageIsListedAsDamageAfterAFailedSurvey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newCataloged(t)
 		x.writeUnsynced(63) // the only record of its page
-		heal := x.zeroAndRebuild(63, pageSize)
+		endFault := x.zeroAndRebuild(63, pageSize)
 		must(t, x.readRegion(0))
-		heal()
+		endFault()
 		states, _, err := x.d.Sums(x.key)
 		if must(t, err); len(states) <= 63*perRegion || states[63*perRegion] != Lost {
 			t.Error("the block is listed as a hole")
