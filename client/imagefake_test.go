@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"math"
@@ -192,6 +193,9 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 	if _, ok := body.(*wire.GetGroups); ok {
 		return &wire.GroupsReply{}, nil
 	}
+	if _, ok := body.(*wire.GetStatus); ok {
+		return m.volumeStatus()
+	}
 	o := &wire.Operation{Session: m.session, Cred: cred, Body: body}
 	if wire.Changes(body) {
 		m.seq++
@@ -230,6 +234,19 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		}
 	}
 	return r, err
+}
+
+// volumeStatus returns a status that has only the names of the visible volumes.
+func (m *mastering) volumeStatus() (wire.Message, error) {
+	volumes, err := namespace.Volumes(&m.mem)
+	var st wire.Status
+	for _, v := range volumes {
+		if v.Name != ashlar.ImageVolume("default") {
+			st.Volumes = append(st.Volumes, ashlar.VolumeStatus{Name: v.Name})
+		}
+	}
+	b, encodeErr := json.Marshal(&st)
+	return &wire.StatusReply{JSON: b}, errors.Join(err, encodeErr)
 }
 
 func (m *mastering) takeSnapshot(tx key.Tx, o *wire.Operation, need *namespace.NeedSnapshot) (wire.Message, error) {
