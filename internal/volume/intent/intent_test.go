@@ -60,7 +60,7 @@ type owner struct {
 	ctx      context.Context
 	crash    context.CancelFunc
 	unsynced ashlar.Epoch
-	onSync   func()
+	onSync   func() error
 }
 
 func (*owner) Size() uint64             { return 1 << 20 }
@@ -68,7 +68,9 @@ func (o *owner) Ended() <-chan struct{} { return o.ctx.Done() }
 
 func (o *owner) Sync(context.Context) (err error) {
 	if o.onSync != nil {
-		o.onSync()
+		if err := o.onSync(); err != nil {
+			return err
+		}
 	}
 	o.c.change(func() {
 		if o.unsynced != 0 && o.unsynced < o.c.loss {
@@ -229,9 +231,10 @@ func TestWaitingCallersShareTheNextSync(t *testing.T) {
 		c := &cluster{t: t, epoch: 1}
 		o := c.open(1, false)
 		syncs, proceed := 0, make(chan struct{})
-		o.onSync = func() {
+		o.onSync = func() error {
 			syncs++
 			<-proceed
+			return nil
 		}
 		var callers sync.WaitGroup
 		for range 8 {
@@ -242,6 +245,27 @@ func TestWaitingCallersShareTheNextSync(t *testing.T) {
 		callers.Wait()
 		if syncs != 2 {
 			t.Errorf("%d syncs, want one for the first caller and one for all others", syncs)
+		}
+	})
+}
+
+// Some callers ignore an inherited loss.
+func TestAnInheritedLossDoesNotReplaceTheOwnersLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, epoch: 1}
+		c.open(1, false).write(1).crash()
+		o := c.open(1, false).write(1)
+		c.losePower()
+		syncs := 0
+		o.onSync = func() error {
+			if syncs++; syncs == 2 { // the sync that follows the loss
+				return ashlar.Canceled
+			}
+			return nil
+		}
+		c.expect(o.log.Sync(o.ctx), ashlar.Canceled)
+		if err := o.log.Sync(o.ctx); !errors.Is(err, object.ErrUnsyncedLost) || errors.Is(err, ErrInherited) {
+			t.Errorf("got %v, want the loss of this owner's writes", err)
 		}
 	})
 }

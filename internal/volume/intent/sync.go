@@ -85,7 +85,7 @@ func (l *Log) sync(ctx context.Context, kind syncKind) error {
 			l.failure.Store(new(err))
 		}
 		l.mu.Lock()
-		if lost || kind == implicit && l.lost == nil && errors.Is(err, ashlar.IO) {
+		if lost && (l.lost == nil || !errors.Is(err, ErrInherited)) || kind == implicit && l.lost == nil && errors.Is(err, ashlar.IO) {
 			l.lost = err
 		} else if err == nil {
 			l.synced, l.inherited, l.lastGoodSync = ended, nil, number
