@@ -21,8 +21,11 @@ func (c *Client) deleteFromRenamedImages(ctx context.Context, s admin.Schedule) 
 	images, err := c.Images(ctx, "")
 	for _, image := range images {
 		for _, snapshot := range image.Snapshots {
-			if snapshot.Schedule == s.ID && image.Path() != s.Image {
-				err = errors.Join(err, c.DeleteImageSnapshot(ctx, image.Path()+"@"+snapshot.Name))
+			if snapshot.Schedule != s.ID || image.Path() == s.Image {
+				continue
+			}
+			if failure := c.deleteImageSnapshot(ctx, image.Path()+"@"+snapshot.Name, s.ID); !errors.Is(failure, ashlar.NotExist) {
+				err = errors.Join(err, failure)
 			}
 		}
 	}
