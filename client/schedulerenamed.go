@@ -78,5 +78,6 @@ func (c *Client) deleteFromVolume(ctx context.Context, s admin.Schedule, volume 
 		return err
 	}
 	return ashlar.E("remove schedule", ashlar.Conflict, s.Name,
-		fmt.Errorf("cannot delete the clone %s because its volume was renamed; rename the volume back to %s, or keep the snapshots", left[0].Name, s.Volume))
+		fmt.Errorf("deleted any volume snapshots, but not the clone %s, because its volume was renamed; "+
+			"rename the volume back to %s, or remove only the schedule", left[0].Name, s.Volume))
 }
