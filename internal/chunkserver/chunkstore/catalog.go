@@ -180,7 +180,7 @@ func (v *catalog) insert(e *entry) {
 
 // evict takes an entry out of memory if nothing but the tables is needed to restore it. v.mu must be held.
 func (v *catalog) evict(e *entry) {
-	if e != nil && e.stored && e.pins == 0 && e.latest == nil && !e.urgent && !e.restored && v.find(e.key) == e {
+	if e != nil && e.stored && e.pins == 0 && e.latest == nil && !e.urgent && !e.restored && !e.deferred && v.find(e.key) == e {
 		v.recent.Delete(keyed{key: e.key})
 		v.changes.Delete(e.change())
 	}

@@ -25,7 +25,7 @@ type row struct {
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed
-	unread  bool // a rebuild has yet to read the file
+	unread  bool // no survey has succeeded since a rebuild or deferSurvey, so the bounds may lack synced records
 	missing bool // the file was not found
 }
 
@@ -57,7 +57,13 @@ type entry struct {
 	urgent bool // the next sync of the chunk must sync the log
 	// restored says that the header has the epoch of its repair, which is no change of the content.
 	restored bool
+	// deferred says that an attempt to read an unread chunk has failed since the disk was opened. The totals
+	// in memory count the chunk as read, so that the rebuild ends. Those in the tables do not.
+	deferred bool
 }
+
+// awaitsRebuild reports whether the rebuild has yet to open the chunk.
+func (e *entry) awaitsRebuild() bool { return e.unread && !e.deferred }
 
 func (e *entry) isLive() bool { return e != nil && e.state == live }
 
@@ -82,7 +88,7 @@ func (e *entry) sums() sums {
 		return sums{}
 	}
 	s := sums{chunks: 1, blocks: blocksOf(e.bounds()), digest: NameDigest(e.key.inGroup())}
-	if e.unread {
+	if e.awaitsRebuild() {
 		s.unread = 1
 	}
 	return s
@@ -104,7 +110,7 @@ func (v *catalog) setState(e *entry, s entryState) {
 	if e.listed() && (s == vacant || s == removed) {
 		v.count(e.key.dir(), e.sums().negated())
 		v.changes.Delete(e.change())
-		e.latest, e.urgent, e.restored = nil, false, false
+		e.latest, e.urgent, e.restored, e.deferred = nil, false, false, false
 	}
 	e.state = s
 }
@@ -139,10 +145,36 @@ func (v *catalog) raiseHeader(e *entry, epoch ashlar.Epoch) {
 // setRead notes that a rebuild need not read a listed entry's file. v.mu must be held.
 func (v *catalog) setRead(e *entry, modified time.Time) {
 	if e.unread {
-		e.unread, e.modified = false, uint64(max(0, modified.Unix()))
-		v.count(e.key.dir(), sums{unread: 1}.negated())
+		v.leaveRebuild(e)
+		e.unread, e.deferred, e.modified = false, false, uint64(max(0, modified.Unix()))
 		v.enqueue(e)
 	}
+}
+
+// leaveRebuild takes a listed entry out of the rebuild's remaining work. Its row is unchanged. v.mu must be held.
+func (v *catalog) leaveRebuild(e *entry) {
+	if e.awaitsRebuild() {
+		v.count(e.key.dir(), sums{unread: 1}.negated())
+	}
+	e.deferred = true
+}
+
+// deferSurvey durably marks a row as unread after a failed survey. Otherwise a later write and a crash
+// would seem to explain a zeroed record (I-11).
+func (v *catalog) deferSurvey(e *entry) error {
+	v.mu.Lock()
+	changed := e.listed() && !e.unread
+	if e.listed() {
+		v.leaveRebuild(e)
+	}
+	if changed {
+		e.unread = true
+		v.enqueue(e)
+	}
+	if v.mu.Unlock(); !changed {
+		return nil
+	}
+	return v.sync()
 }
 
 // setMissing notes whether the file of a chunk is missing. v.mu must be held.
@@ -479,7 +511,7 @@ func (v *catalog) renamed(from, to Key) {
 	e := &entry{key: to, row: row{partial: true}}
 	if old := v.find(from); old != nil {
 		if old.listed() {
-			e.row = old.row
+			e.row, e.deferred = old.row, old.deferred
 			e.opening, e.durable, e.missing = v.d.id.owner, false, false
 		}
 		v.remove(old, old.listed())

@@ -72,7 +72,9 @@ type namedRow struct {
 	blocks uint64 // that have data
 }
 
-func (e *entry) named() namedRow { return namedRow{e.key.inGroup(), e.unread, blocksOf(e.bounds())} }
+func (e *entry) named() namedRow {
+	return namedRow{e.key.inGroup(), e.awaitsRebuild(), blocksOf(e.bounds())}
+}
 
 // scan returns up to limit chunks of a group from one on, in layers up to last. It lists no directory.
 func (v *catalog) scan(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, limit int) ([]namedRow, error) {

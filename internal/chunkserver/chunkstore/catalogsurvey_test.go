@@ -199,3 +199,112 @@ func TestAChunkWhoseSurveyFailsAfterAKillIsUnexplained(t *testing.T) {
 		}
 	})
 }
+
+// renameUp gives the chunk to the next layer, as the last step of a merge does.
+func (x *cataloged) renameUp() {
+	from := x.key.Layer
+	x.key.Layer++
+	must(x.t, x.d.SetStacks(1, []wire.Stacked{{Layer: x.key.Layer, Parent: from}}))
+	must(x.t, x.d.moveUp(1, from, x.key.Layer, []uint32{x.key.Index}))
+}
+
+// A crash explains data under a blank record only if the row had all synced records before it. I-11, I-15
+func TestAZeroedRecordIsNoHoleIfACrashFollowsAFailedSurvey(t *testing.T) {
+	for name, failSurvey := range map[string]func(*cataloged){
+		"rebuild": func(x *cataloged) { x.zeroAndRebuild(0, 2*pageSize) },
+		"rebuild and checkpoint": func(x *cataloged) {
+			x.zeroAndRebuild(0, 2*pageSize)
+			x.checkpoint()
+		},
+		"rebuild and rename": func(x *cataloged) {
+			x.zeroAndRebuild(0, 2*pageSize)
+			x.renameUp()
+			x.d.unsynced.add(x.key, allExtents) // the survey of a clean chunk would find the record anyway
+		},
+		"no rebuild": func(x *cataloged) {
+			v := x.d.catalog
+			e, err := v.lock(x.key)
+			must(x.t, err)
+			v.setBounds(e, nil, nil) // as after a power loss that follows a rename
+			e.partial = true
+			v.enqueue(e)
+			v.unlock(e)
+			must(x.t, x.d.Close())
+			x.patch(x.name(), recordOff(0), make([]byte, recordSize))
+			x.d = openIn(x.t, errfs.Wrap(x.fs, failReadsAt(x.name(), 2*pageSize, new(atomic.Bool))), "/disk")
+		},
+	} {
+		for _, crash := range []string{"kill", "power loss"} {
+			t.Run(name+", "+crash, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					x := newCataloged(t)
+					failSurvey(x)
+					must(t, x.d.catalog.sync())
+					x.writeUnsynced(40)
+					x.wantRebuildEnded()
+					if must(t, x.d.Abandon()); crash == "power loss" {
+						x.fs = x.fs.CrashClone(nil)
+					}
+					if x.open(); x.damagedRegions() != 1 {
+						t.Error("want exactly one damaged region")
+					}
+					must(t, x.readRegion(50)) // a hole
+					x.wantRebuildEnded()
+					x.checkpoint()
+					must(t, x.d.Close())
+					x.open()
+					x.wantRebuildEnded()
+				})
+			})
+		}
+	}
+}
+
+func (x *cataloged) wantRebuildEnded() {
+	x.t.Helper()
+	if left := x.d.CatalogRebuild(); left != (ashlar.CatalogRebuild{}) {
+		x.t.Errorf("the rebuild has not ended: %+v", left)
+	}
+}
+
+// I-11
+func TestAZeroedRecordIsNoHoleIfTheRebuildCannotReadTheHeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		must(t, x.d.marks.suspectRecords(x.key))
+		endFault := x.zeroAndRebuild(0, 0)
+		synctest.Wait()
+		x.wantRebuildEnded()
+		if endFault(); x.damagedRegions() != 1 {
+			t.Error("want exactly one damaged region")
+		}
+		x.wantRebuildEnded()
+	})
+}
+
+// A crash during the rename loses the row, so the file itself must show the damage by then. I-11
+func TestAMergeFindsTheZeroedRecordThatASurveyHasMissed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.zeroAndRebuild(0, dataOff(catalogedSize))
+		if err := checkMovable(x.d, x.key); !errors.Is(err, ashlar.Corrupt) {
+			t.Errorf("got %v, want damage", err)
+		}
+	})
+}
+
+// I-11
+func TestARenamedChunkStaysUnexplained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.writeUnsynced(40)
+		must(t, x.d.Abandon())
+		x.patch(x.name(), dataOff(catalogedSize)+39*ashlar.RegionSize, []byte{1})
+		x.open()
+		must(t, x.readRegion(0))
+		x.renameUp()
+		if keys, err := x.d.Unexplained(1); len(keys) != 1 || keys[0] != x.key.inGroup() {
+			t.Errorf("got the chunks %v and the error %v, want only %v", keys, err, x.key)
+		}
+	})
+}

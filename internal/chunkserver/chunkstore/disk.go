@@ -113,7 +113,6 @@ type Disk struct {
 	handles     handles
 	descriptors *DescriptorPool
 	unexplained sync.Map // by Key: see Unexplained
-	unsurveyed  sync.Map // by Key: chunks in which a failed survey may have missed a zeroed record
 	unclean     sync.Map // by Key: suspect chunks for which clean may have work
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
 	unreadable  sync.Map // by Key, the moveDelay of a merge

@@ -141,7 +141,6 @@ func (d *Disk) removeFile(k Key) error {
 	d.catalog.forget(k)
 	d.unborn.Delete(k)
 	d.unexplained.Delete(k)
-	d.unsurveyed.Delete(k)
 	return nil
 }
 
@@ -171,6 +170,9 @@ func (d *Disk) moveFile(from, to Key) error {
 		nd.mu.Unlock()
 	}
 	d.catalog.renamed(from, to)
+	if _, ok := d.unexplained.LoadAndDelete(from); ok {
+		d.unexplained.Store(to, true)
+	}
 	return nil
 }
 

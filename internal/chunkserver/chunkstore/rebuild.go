@@ -276,10 +276,13 @@ func (v *catalog) readPage(at *Key) error {
 	return err
 }
 
-// read opens a chunk, which completes its entry. A damaged chunk is left to repair.
+// read opens a chunk, which completes its entry. A damaged chunk is left to repair. Its row stays
+// unread if the bounds may lack a zeroed record (I-11).
 func (v *catalog) read(g ashlar.PGID, name wire.ChunkKey) error {
 	d, k := v.d, Key{g, name.Layer, name.Index}
+	empty := false // the file never got a header
 	if c, err := d.lockForWrite(k); err == nil {
+		empty = c.state.Load() == absent
 		if !c.dirty { // it must not displace the chunks that are in use
 			d.handles.evictIfSole(c)
 		}
@@ -290,7 +293,11 @@ func (v *catalog) read(g ashlar.PGID, name wire.ChunkKey) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
-	if e.listed() {
+	switch {
+	case !e.listed() || !e.awaitsRebuild():
+	case e.partial && !empty:
+		v.leaveRebuild(e)
+	default:
 		v.setRead(e, time.Time{})
 	}
 	return nil

@@ -147,20 +147,19 @@ func (d *Disk) noteWritten(e *edit) error {
 
 // surveyOrDefer surveys a chunk that is being opened. After a failure, the readable pages stay usable (I-17),
 // and each is searched for zeroed records when it is read (I-11). c.wmu must be held.
-func (c *chunk) surveyOrDefer(d *Disk, partial, rebuilt bool) {
-	_, failedBefore := d.unsurveyed.LoadAndDelete(c.key) // the writes since then explain no blank record
+func (c *chunk) surveyOrDefer(d *Disk, partial, unread bool) {
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
 	c.unsurveyed = nil
-	if err := d.survey(c, partial, rebuilt || failedBefore); err == nil || !partial {
+	if err := d.survey(c, partial, unread); err == nil || !partial {
 		return
 	}
 	if !clean && !d.IsSuspect(c.key) {
 		d.unexplained.Store(c.key, true)
 	}
-	if !clean && !rebuilt && !failedBefore { // a crash can leave data under a blank record
+	if !clean && !unread { // a crash can leave data under a blank record
 		return
 	}
-	d.unsurveyed.Store(c.key, true)
+	_ = d.catalog.deferSurvey(c.entry) // an error has failed the disk
 	size, err := c.f.Size()
 	c.unsurveyed = make([]bool, c.regions())
 	for i := range c.unsurveyed {
@@ -184,8 +183,8 @@ func (c *chunk) loseUnsurveyed(p *metaPage, page int) {
 
 // survey takes the bounds of a chunk from its file. It is for chunks that were written by an
 // older release, or just before a crash. partial says that the catalog's bounds may be too low, and
-// rebuilt that the entry comes from a rebuild. c.wmu must be held.
-func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
+// unread that they may even lack synced records. c.wmu must be held.
+func (d *Disk) survey(c *chunk, partial, unread bool) error {
 	size, err := c.f.Size()
 	if err != nil {
 		return err
@@ -211,12 +210,12 @@ func (d *Disk) survey(c *chunk, partial, rebuilt bool) error {
 				continue
 			}
 			switch found, err := findDataAt(c.f, at); {
-			case err != nil && (clean || rebuilt):
+			case err != nil && (clean || unread):
 				return err
 			case err == nil && !found:
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
-			case rebuilt && !d.wasInterrupted(c.key, first+i): // a rebuilt catalog cannot show that the data was never synced
+			case unread && !d.wasInterrupted(c.key, first+i): // the row cannot show that the data was never synced
 				if pages[page].written |= 1 << i; c.loseRecord(d, first+i) == nil { // otherwise the whole page counts as damaged
 					pages[page].versions++
 				}
