@@ -80,7 +80,8 @@ type Log struct {
 	ended     uint64            // number of those that have returned
 	synced    uint64            // value of ended before the last complete sync
 	inherited []wire.GroupEpoch // unsynced writes of earlier owners, until a sync has checked them
-	lost      error             // a loss that Sync has not reported yet
+	lost      error             // a loss or I/O error of this owner that Sync has not reported yet
+	priorLoss error             // an ErrInherited that Sync has not reported yet
 }
 
 // Open reads the record of an image. The Log ends with the device.

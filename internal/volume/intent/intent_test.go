@@ -269,3 +269,21 @@ func TestAnInheritedLossDoesNotReplaceTheOwnersLoss(t *testing.T) {
 		}
 	})
 }
+
+func TestAnInheritedLossDoesNotHideTheIOErrorOfAnImplicitSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, epoch: 1}
+		c.open(1, false).write(1).crash()
+		c.losePower()
+		o := c.open(1, false)
+		c.expect(o.log.Durably(o.ctx, o.writeOnce), nil) // finds the inherited loss
+		cause := errors.New("a write failed")
+		o.onSync = func() error { return ashlar.E("sync", ashlar.IO, "", cause) }
+		c.expect(o.log.Durably(o.ctx, o.writeOnce), cause)
+		o.onSync = nil
+		c.expect(o.log.Close(o.ctx), cause)
+		for _, want := range []error{cause, ErrInherited, nil} {
+			c.expect(o.log.Sync(o.ctx), want)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,10 +22,16 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	lost := l.lost
+	err := l.unreported()
 	l.lost = nil
-	return lost
+	if errors.Is(err, object.ErrUnsyncedLost) { // another I/O error does not report the earlier owner's loss
+		l.priorLoss = nil
+	}
+	return err
 }
+
+// unreported returns the error for the next Sync. l.mu must be held.
+func (l *Log) unreported() error { return cmp.Or(l.lost, l.priorLoss) }
 
 // Durably calls change, which makes its writes through [Log.Write], and syncs the device. It fails if those
 // writes may be lost. It leaves the report of every loss to the next Sync, which may be that of a later owner.
@@ -58,7 +65,7 @@ const (
 	implicit syncKind = true
 )
 
-// sync syncs the device, and notes a loss in l.lost instead of returning it. An implicit sync also
+// sync syncs the device, and notes a loss for Sync instead of returning it. An implicit sync also
 // notes other I/O errors, because a file reports a failed write only once.
 func (l *Log) sync(ctx context.Context, kind syncKind) error {
 	startedBefore := l.syncsStarted.Load()
@@ -85,9 +92,14 @@ func (l *Log) sync(ctx context.Context, kind syncKind) error {
 			l.failure.Store(new(err))
 		}
 		l.mu.Lock()
-		if lost && (l.lost == nil || !errors.Is(err, ErrInherited)) || kind == implicit && l.lost == nil && errors.Is(err, ashlar.IO) {
+		switch {
+		case errors.Is(err, ErrInherited):
+			l.priorLoss = err
+		case lost:
 			l.lost = err
-		} else if err == nil {
+		case kind == implicit && errors.Is(err, ashlar.IO):
+			l.lost = cmp.Or(l.lost, err)
+		case err == nil:
 			l.synced, l.inherited, l.lastGoodSync = ended, nil, number
 		}
 		l.mu.Unlock()
@@ -129,10 +141,7 @@ func (l *Log) Close(ctx context.Context) error {
 	_ = l.clear() // an outdated record is safe
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lost != nil && !errors.Is(l.lost, ErrInherited) {
-		return l.lost
-	}
-	return nil
+	return l.lost
 }
 
 // maintain keeps the record from describing writes that are long synced, which would cause needless errors.
@@ -163,7 +172,7 @@ func (l *Log) clear() error {
 	l.storing.Lock()
 	defer l.storing.Unlock()
 	l.mu.Lock()
-	clean := l.lost == nil && len(l.inherited) == 0 && (l.covered == 0 || l.synced == l.begun)
+	clean := l.unreported() == nil && len(l.inherited) == 0 && (l.covered == 0 || l.synced == l.begun)
 	if clean {
 		l.covered = 0 // the next write waits for l.storing
 	}
@@ -196,7 +205,7 @@ func (l *Log) advance() error {
 	l.storing.Lock()
 	defer l.storing.Unlock()
 	l.mu.Lock()
-	lost := l.lost != nil
+	lost := l.unreported() != nil
 	l.mu.Unlock()
 	if lost || !slices.Equal(l.record.Unsynced, was) {
 		return nil
