@@ -135,7 +135,7 @@ func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool
 		return err
 	}
 	if snapshots {
-		err = c.deleteFromRenamed(ctx, s)
+		err = renamedSources{c, s}.deleteSnapshots(ctx)
 	} else {
 		err = c.forgetSchedule(ctx, &s) // a run in progress stops when it sees this
 	}

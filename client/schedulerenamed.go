@@ -7,24 +7,30 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// deleteFromRenamed deletes the snapshots of a schedule whose source was renamed. They are marked with its ID.
-func (c *Client) deleteFromRenamed(ctx context.Context, s admin.Schedule) error {
-	if s.Image != "" {
-		return c.deleteFromRenamedImages(ctx, s)
-	}
-	return c.deleteFromRenamedVolumes(ctx, s)
+// renamedSources finds the snapshots of a schedule whose source was renamed. They are marked with its ID.
+type renamedSources struct {
+	c *Client
+	s admin.Schedule
 }
 
-func (c *Client) deleteFromRenamedImages(ctx context.Context, s admin.Schedule) error {
-	images, err := c.Images(ctx, "")
+func (r renamedSources) deleteSnapshots(ctx context.Context) error {
+	if r.s.Image != "" {
+		return r.deleteFromImages(ctx)
+	}
+	return r.deleteFromVolumes(ctx)
+}
+
+func (r renamedSources) deleteFromImages(ctx context.Context) error {
+	images, err := r.c.Images(ctx, "")
 	for _, image := range images {
 		for _, snapshot := range image.Snapshots {
-			if snapshot.Schedule != s.ID || image.Path() == s.Image {
+			if snapshot.Schedule != r.s.ID || image.Path() == r.s.Image {
 				continue
 			}
-			if failure := c.deleteImageSnapshot(ctx, image.Path()+"@"+snapshot.Name, s.ID); !errors.Is(failure, ashlar.NotExist) {
+			if failure := r.c.deleteImageSnapshot(ctx, image.Path()+"@"+snapshot.Name, r.s.ID); !errors.Is(failure, ashlar.NotExist) {
 				err = errors.Join(err, failure)
 			}
 		}
@@ -32,52 +38,57 @@ func (c *Client) deleteFromRenamedImages(ctx context.Context, s admin.Schedule) 
 	return err
 }
 
-func (c *Client) deleteFromRenamedVolumes(ctx context.Context, s admin.Schedule) error {
-	volumes, err := c.Admin().Volumes(ctx)
+// deleteFromVolumes checks every volume before it deletes a snapshot. It ignores volumes and snapshots
+// that are deleted meanwhile.
+func (r renamedSources) deleteFromVolumes(ctx context.Context) error {
+	volumes, err := r.c.Admin().Volumes(ctx)
 	if err != nil {
 		return err
 	}
+	var deletions []wire.DeleteSnapshot
 	for _, v := range volumes {
-		if v.Name == s.Volume {
+		if v.Name == r.s.Volume {
 			continue
 		}
-		// The volume may have been deleted meanwhile.
-		if err := c.deleteFromVolume(ctx, s, v.Name); err != nil && !errors.Is(err, ashlar.NotExist) {
+		found, err := r.planDeletions(ctx, v.Name)
+		if err != nil && !errors.Is(err, ashlar.NotExist) {
+			return err
+		}
+		deletions = append(deletions, found...)
+	}
+	for _, m := range deletions {
+		if err := r.c.do(ctx, &m, nil); err != nil && !errors.Is(err, ashlar.NotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleteFromVolume deletes the volume snapshots of a schedule. It fails if the schedule also has clones there.
-func (c *Client) deleteFromVolume(ctx context.Context, s admin.Schedule, volume string) error {
-	v, err := c.Volume(ctx, volume)
+// planDeletions returns the requests that delete the schedule's snapshots of a volume. It fails if the
+// schedule has clones there.
+func (r renamedSources) planDeletions(ctx context.Context, volume string) (deletions []wire.DeleteSnapshot, err error) {
+	v, err := r.c.Volume(ctx, volume)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	v = v.WithContext(ctx)
-	all, err := v.Snapshots()
-	if err != nil {
-		return err
-	}
-	owner := volumeSeries{treeSeries{v, &s}}.owner()
-	for _, snapshot := range all {
-		if snapshot.Owner != owner {
-			continue
-		}
-		if err := v.DeleteSnapshot(snapshot); err != nil && !errors.Is(err, ashlar.NotExist) {
-			return err
-		}
-	}
-	renamed := s
+	renamed := r.s
 	renamed.Volume = volume
-	left, err := c.ScheduledSnapshots(ctx, renamed)
-	if errors.Is(err, ashlar.NotOwner) { // a schedule manages no clones in a /.snapshots that users can change
-		return nil
-	} else if err != nil || len(left) == 0 {
-		return err
+	trees := treeSeries{v.WithCred(ashlar.Cred{}), &renamed}
+	clones, err := trees.list(ctx)
+	if err != nil && !errors.Is(err, ashlar.NotOwner) { // a schedule manages no clones in a /.snapshots that users can change
+		return nil, err
 	}
-	return ashlar.E("remove schedule", ashlar.Conflict, s.Name,
-		fmt.Errorf("deleted any volume snapshots, but not the clone %s, because its volume was renamed; "+
-			"rename the volume back to %s, or remove only the schedule", left[0].Name, s.Volume))
+	if len(clones) > 0 {
+		return nil, ashlar.E("remove schedule", ashlar.Conflict, r.s.Name,
+			fmt.Errorf("cannot delete the clone %s, because its volume was renamed; "+
+				"rename the volume back to %s, or remove only the schedule", clones[0].Name, r.s.Volume))
+	}
+	all, err := v.WithContext(ctx).Snapshots()
+	owner := volumeSeries{trees}.owner()
+	for _, snapshot := range all {
+		if snapshot.Owner == owner {
+			deletions = append(deletions, wire.DeleteSnapshot{Volume: v.fs.Volume().ID, ID: snapshot.ID})
+		}
+	}
+	return deletions, err
 }
