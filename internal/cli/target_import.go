@@ -141,19 +141,22 @@ func unused(all []*tgtadm.Config) error {
 	return errors.Join(errs...)
 }
 
-func checkUnused(disk string, by map[string]string) error {
-	real, err := filepath.EvalSymlinks(disk)
+// fileID identifies a file under all its names.
+type fileID struct{ device, inode uint64 }
+
+func checkUnused(disk string, by map[fileID]string) error {
+	id, err := identifyFile(disk)
 	if err != nil {
 		return err
 	}
-	if who := by[real]; who != "" {
+	if who := by[id]; who != "" {
 		return hintf(failf(ashlar.Busy, "cannot import %s: %s has the disk open for writing", disk, who), "stop that process or detach that device first; for tgtd, run `systemctl stop tgt`")
 	}
-	st, err := os.Stat(real)
+	st, err := os.Stat(disk)
 	if err != nil || st.Mode().Type() != os.ModeDevice {
 		return err
 	}
-	f, err := os.OpenFile(real, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
+	f, err := os.OpenFile(disk, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
 	if errors.Is(err, syscall.EBUSY) {
 		return failf(ashlar.Busy, "cannot import %s: the device is mounted, or is part of another device", disk)
 	}
@@ -164,9 +167,28 @@ func checkUnused(disk string, by map[string]string) error {
 }
 
 // writers returns who has which file open for writing, as far as this user may know.
-func writers() map[string]string {
-	out := loopWriters(os.DirFS("/sys/block"))
-	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is right
+func writers() map[fileID]string {
+	return byFileID(loopWriters(os.DirFS("/sys/block")), processWriters("/proc/[0-9]*"))
+}
+
+// byFileID merges maps whose keys are paths. It skips the paths that it cannot resolve.
+func byFileID(byPath ...map[string]string) map[fileID]string {
+	out := map[fileID]string{}
+	for _, m := range byPath {
+		for name, who := range m {
+			if id, err := identifyFile(name); err == nil {
+				out[id] = who
+			}
+		}
+	}
+	return out
+}
+
+// processWriters returns the processes that have a file open for writing, by the descriptor's path in /proc.
+// It examines the process directories that match a pattern.
+func processWriters(pattern string) map[string]string {
+	out := map[string]string{}
+	fds, _ := filepath.Glob(pattern + "/fd/*") // the pattern is right
 	for _, fd := range fds {
 		name, err := os.Readlink(fd)
 		if err != nil || !strings.HasPrefix(name, "/") {
@@ -183,7 +205,7 @@ func writers() map[string]string {
 			continue
 		}
 		comm, _ := os.ReadFile(filepath.Join(process, "comm")) // its number does
-		out[name] = fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(comm)), filepath.Base(process))
+		out[fd] = fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(comm)), filepath.Base(process))
 	}
 	return out
 }
