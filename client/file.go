@@ -15,6 +15,9 @@ import (
 // File is an open file or directory. It implements [fs.File], [fs.ReadDirFile], [io.Seeker],
 // [io.ReaderAt], [io.Writer], [io.WriterAt] and [io.StringWriter].
 //
+// As on Linux, a write or truncation removes the file's capabilities. Unless you are root, it also
+// clears the setuid and setgid bits. Set them after the last write.
+//
 // Buffered writes survive an expired session, unless another client has changed or locked the file.
 // If they are lost, every later Write, Sync and Close fails. Open the file again to continue.
 //
@@ -221,6 +224,9 @@ func (f *File) Write(p []byte) (int, error) {
 		return n, err
 	}
 	n, full := f.h.Room(f.v.ctx, 0, uint64(len(p)))
+	if err := f.dropPrivileges(0, n); err != nil {
+		return 0, err
+	}
 	off, err := f.h.Append(f.v.ctx, p[:n], 0)
 	if err = f.finishWrite(err); err != nil {
 		return 0, pathError("write", f.name, err)
@@ -232,10 +238,21 @@ func (f *File) Write(p []byte) (int, error) {
 // writeAt writes as much as quotas allow, and says so if that is not all.
 func (f *File) writeAt(p []byte, off uint64) (int, error) {
 	n, full := f.h.Room(f.v.ctx, off, uint64(len(p)))
+	if err := f.dropPrivileges(off, n); err != nil {
+		return 0, err
+	}
 	if err := f.finishWrite(f.h.WriteAt(f.v.ctx, p[:n], off)); err != nil {
 		return 0, pathError("write", f.name, err)
 	}
 	return int(n), pathError("write", f.name, short(full, int(n), p))
+}
+
+// dropPrivileges prepares a write of n bytes at off. An empty write changes nothing.
+func (f *File) dropPrivileges(off, n uint64) error {
+	if n == 0 {
+		return nil
+	}
+	return pathError("write", f.name, f.h.DropPrivileges(f.v.ctx, f.v.cred, off, n))
 }
 
 // finishWrite syncs a successful write if the file's flags require it.
@@ -316,7 +333,7 @@ func (f *File) Truncate(size int64) error {
 	if size < 0 {
 		return pathError("truncate", f.name, refuse(ashlar.Invalid))
 	}
-	return pathError("truncate", f.name, f.h.Truncate(f.v.ctx, uint64(size)))
+	return pathError("truncate", f.name, f.h.TruncateAs(f.v.ctx, f.v.cred, uint64(size)))
 }
 
 // Stat returns the attributes of the file.

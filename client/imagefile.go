@@ -20,6 +20,7 @@ import (
 // sides see each other's changes at once, as two mounts do.
 type fileDevice struct {
 	h        *file.Handle
+	cred     ashlar.Cred
 	readOnly bool
 	size     atomic.Uint64
 	ctx      context.Context // ends with the ownership
@@ -49,7 +50,7 @@ func (c *Client) openFileImage(ctx context.Context, volume, path string, o OpenI
 			return nil, err
 		}
 	}
-	d := &fileDevice{readOnly: o.ReadOnly}
+	d := &fileDevice{cred: v.cred, readOnly: o.ReadOnly}
 	d.ctx, d.end = context.WithCancelCause(context.Background())
 	flags := file.Read | file.Direct
 	if !o.ReadOnly {
@@ -172,11 +173,22 @@ func (d *fileDevice) WriteAt(_ context.Context, p []byte, off uint64, sync bool)
 }
 
 func (d *fileDevice) write(ctx context.Context, p []byte, off uint64, sync bool) error {
+	if err := d.dropPrivileges(ctx, uint64(len(p))); err != nil {
+		return err
+	}
 	err := d.h.WriteAt(ctx, p, off)
 	if err == nil && sync {
 		err = d.h.Sync(ctx, true)
 	}
 	return err
+}
+
+// dropPrivileges prepares a change of n bytes.
+func (d *fileDevice) dropPrivileges(ctx context.Context, n uint64) error {
+	if n == 0 {
+		return nil
+	}
+	return d.h.DropPrivileges(ctx, d.cred, 0, 0)
 }
 
 // CompareAndWrite implements device.
@@ -195,7 +207,12 @@ func (d *fileDevice) CompareAndWrite(ctx context.Context, old, new []byte, off u
 
 // Zero implements device.
 func (d *fileDevice) Zero(_ context.Context, off, n uint64) error {
-	return d.change("zero", off, n, func(ctx context.Context) error { return d.h.Zero(ctx, off, n, true) })
+	return d.change("zero", off, n, func(ctx context.Context) error {
+		if err := d.dropPrivileges(ctx, n); err != nil {
+			return err
+		}
+		return d.h.Zero(ctx, off, n, true)
+	})
 }
 
 // Sync implements device.

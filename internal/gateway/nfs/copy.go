@@ -57,7 +57,7 @@ func (c *compound) between(t *transfer, do func(src, dst *file.Handle, left uint
 	if t.fromOff > from.Size || t.n > from.Size-t.fromOff {
 		return errInval
 	}
-	if err := c.dropPrivileges(dst, t.off, 0); err != nil {
+	if err := dst.DropPrivileges(c.ctx, c.cur.cred, t.off, 0); err != nil {
 		return c.statusOf(err)
 	}
 	return do(src, dst, from.Size-t.fromOff)

@@ -9,7 +9,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // How durable a WRITE is to be, as the RFC numbers it.
@@ -118,7 +117,7 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 	data = data[:room]
 	c.does(meter.Write, len(data))
 	if room > 0 { // to write nothing changes nothing
-		if err := c.dropPrivileges(h, off, room); err != nil {
+		if err := h.DropPrivileges(c.ctx, c.cur.cred, off, room); err != nil {
 			return c.statusOf(err)
 		}
 	}
@@ -137,29 +136,6 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 	c.w.Uint32(stable)
 	c.w.Fixed(verifier[:])
 	return ok
-}
-
-// dropPrivileges takes away before a change of a file's data what goes with it: capabilities, and of whoever
-// is not root setuid, and setgid of what the group may execute or of a group that he is not in.
-func (c *request) dropPrivileges(h *file.Handle, off, n uint64) error {
-	if err := h.Own(c.ctx, off, n); err != nil { // so that its mode is known here
-		return err
-	}
-	a, err := c.cur.export.fs.GetAttr(c.ctx, ashlar.Cred{Checked: true}, h.Inode())
-	if err != nil {
-		return err
-	}
-	cred := c.cur.cred
-	setid := cred.UID != 0 && (a.Mode&ashlar.ModeSetuid != 0 || a.Mode&ashlar.ModeSetgid != 0 && (a.Mode&0o010 != 0 || !cred.Has(a.GID)))
-	if !setid && a.Flags&ashlar.HasCapability == 0 {
-		return nil
-	}
-	m := &wire.SetAttr{Inode: h.Inode(), Valid: wire.SetKill}
-	if cred.UID == 0 {
-		m.Valid, m.Mode = m.Valid|wire.SetMode, a.Mode
-	}
-	_, err = c.cur.export.fs.SetAttr(c.ctx, cred, m)
-	return err
 }
 
 // commit implements COMMIT: what was written is durable, or the client learns by the verifier that it is to
@@ -222,7 +198,7 @@ func (c *compound) changeRange(do func(h *file.Handle, off, n uint64) error) sta
 		return st
 	}
 	defer done()
-	if err := c.dropPrivileges(h, off, 0); err != nil {
+	if err := h.DropPrivileges(c.ctx, c.cur.cred, off, 0); err != nil {
 		return c.statusOf(err)
 	}
 	if err := do(h, off, n); err != nil {

@@ -459,10 +459,19 @@ func (h *Handle) takeError() error {
 
 // Truncate changes the size of the file.
 func (h *Handle) Truncate(ctx context.Context, size uint64) error {
+	return h.TruncateAs(ctx, ashlar.Cred{}, size)
+}
+
+// TruncateAs is Truncate by a user. The leader drops the file's privileges as for that user's write.
+func (h *Handle) TruncateAs(ctx context.Context, user ashlar.Cred, size uint64) error {
 	if err := cmp.Or(h.CheckLocks(ctx), h.writable(size, 0)); err != nil {
 		return err
 	}
-	_, err := h.i.fs.SetAttr(ctx, h.i.asOpen(), &wire.SetAttr{Inode: h.i.id, Valid: wire.SetSize, Size: size})
+	user.Checked = true // when the file was opened
+	if h.i.fs.o.Rights.Squash {
+		user = h.i.asOpen()
+	}
+	_, err := h.i.fs.SetAttr(ctx, user, &wire.SetAttr{Inode: h.i.id, Valid: wire.SetSize, Size: size})
 	return err
 }
 

@@ -58,7 +58,7 @@ func (fs *FS) keepSize(cred *ashlar.Cred, i *inode, m *wire.SetAttr) bool {
 	defer i.io.RUnlock()
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	privileged := i.known.attr.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0 || i.known.attr.Flags&ashlar.HasCapability != 0 // who writes may take that away
+	privileged := hasPrivileges(&i.known.attr) // who writes may take that away
 	if fs.term.Load() != t || i.size() != m.Size || i.unsaved.torn || privileged || fs.truncations.pending(i.id) != nil {
 		return false
 	}

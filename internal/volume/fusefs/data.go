@@ -3,7 +3,6 @@ package fusefs
 import (
 	"context"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -223,46 +222,21 @@ func (f *filesystem) write(ctx context.Context, h *openFile, in *fuse.WriteIn, d
 	return err
 }
 
-// killPrivileges takes away before a change of a file's data, of which the
-// kernel may hold the pages of n bytes at off locked, what goes with it:
-// capabilities, and if the kernel says so setuid, and setgid of what the group may
-// execute or of a group that the caller is not in.
+// killPrivileges drops a file's privileges before a change of its data. The kernel may have locked the
+// pages of n bytes at off.
 func (f *filesystem) killPrivileges(ctx context.Context, h *openFile, by *fuse.InHeader, setid bool, off, n uint64) error {
-	if err := h.Own(ctx, off, n); err != nil { // so that it is known here
-		return err
-	}
-	a, err := f.fs.GetAttr(ctx, ashlar.Cred{Checked: true}, h.Inode())
-	if err != nil {
-		return err
-	}
-	clean := a.Mode
-	if setid {
-		clean &^= ashlar.ModeSetuid
-		if a.Mode&ashlar.ModeSetgid != 0 && (a.Mode&0o010 != 0 || !inGroup(by, a.GID)) {
-			clean &^= ashlar.ModeSetgid
+	user := func() ashlar.Cred {
+		c := f.cred(by)
+		if setid && !f.fs.Rights().Squash { // also for root, which may lack CAP_FSETID
+			c.Groups = groups(by)
 		}
+		return c
 	}
-	if clean == a.Mode && a.Flags&ashlar.HasCapability == 0 {
-		return nil
-	}
-	m := &wire.SetAttr{Inode: h.Inode(), Valid: wire.SetMode, Mode: clean}
-	if a.Flags&ashlar.HasCapability != 0 {
-		m.Valid |= wire.SetKill
-	}
-	cred := ashlar.Cred{Checked: true}
-	if f.fs.Rights().Squash { // only its owner may set a mode
-		cred, m.Valid = f.cred(by), wire.SetKill
-	}
-	_, err = f.fs.SetAttr(ctx, cred, m)
-	if err == nil {
+	changed, err := h.DropPrivilegesFor(ctx, user, setid, off, n)
+	if changed {
 		f.dropAttr(h.Inode())
 	}
 	return err
-}
-
-// inGroup tells whether the caller of a request is in a group.
-func inGroup(h *fuse.InHeader, gid uint32) bool {
-	return h.Gid == gid || slices.Contains(groups(h), gid)
 }
 
 // groups returns the caller's supplementary groups, of which the kernel does
