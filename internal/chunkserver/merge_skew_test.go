@@ -450,3 +450,58 @@ func TestACopiedChunkIsRepairedFromTheLowerLayer(t *testing.T) {
 func TestABlockMapDoesNotProveACopyThatAScrubHasUndone(t *testing.T) {
 	runSkewScenarios(t, "copy 10 lead:1 scrub:5 file:0:10 file:1:10 lead:0 read")
 }
+
+// The upper chunk loses the records of two regions, and the bytes of one block. I-15, I-16
+func TestADigestIdentifiesACopyThatIsPartialOrHasNoBlockMap(t *testing.T) {
+	const region = ashlar.RegionSize
+	for name, x := range map[string]struct {
+		blockMap bool
+		copier   int
+		copied   wire.LayerOffset
+		rotted   int64
+	}{
+		"no map":                  {false, 0, 2 * region, region},
+		"no map, other replica":   {false, 1, 2 * region, region},
+		"no map, partial":         {false, 0, region, 0},
+		"no map, block left over": {false, 0, region, region},
+		"partial":                 {true, 0, region, 0},
+		"block left over":         {true, 0, region, region},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) {
+				n.patience = time.Millisecond
+				n.c.leader.unfinished.Store(!x.blockMap)
+			})
+			c.makeGroup(1, 0, 1)
+			for _, n := range c.nodes {
+				n.cs.disks[0].store.EnableDigests()
+			}
+			want := pattern(2*region, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.freeze(5, 10)
+			for _, off := range []uint32{0, region} {
+				copy(want[off:], pattern(8192, 2))
+				c.mustWrite(1, 10, 0, off, want[off:][:8192])
+			}
+			c.freeze(10, 20)
+			c.awaitCommits()
+			c.mergeStepOnBoth(wire.StepTrim)
+			g := c.groupNow(1)
+			c.toMember(0, x.copier, &wire.MergeDown{Disk: g.Members[x.copier].Disk, Group: 1, Epoch: g.Epoch, Lower: 5, Upper: 10, Step: wire.StepCopy, To: x.copied})
+			c.mustSync(20)
+			for i, n := range c.nodes {
+				n.close(t)
+				for _, off := range []int64{1152, testDataOff + x.rotted} {
+					if err := n.fs.Overwrite("disk/chunks/00000001/00/000000000000000a.00000000", pattern(256, byte(9+i)), off); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			if c.mergeDown(5, 10); x.rotted < int64(x.copied) {
+				c.wantStored(20, want, 0, 1)
+			} else {
+				c.wantUnreadable(20, region/4096)
+			}
+		})
+	}
+}

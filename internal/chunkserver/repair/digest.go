@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -24,12 +25,23 @@ func (s *search) proveByLowerCopy(ctx context.Context) {
 	if !layered || s.choose() {
 		return
 	}
-	for _, d := range chunkstore.DigestsOfCopy(s.r.Store, s.key) {
+	digests := chunkstore.DigestsOfCopy(s.r.Store, s.key)
+	mapped := digests != nil
+	if !mapped {
+		digests = s.r.Store.ContentDigests(s.key)
+	}
+	for _, d := range digests {
 		waiting := s.describedBy(d)
 		if len(waiting) == 0 {
 			continue
 		}
-		content := s.r.findContent(ctx, below, d)
+		var content *wire.Blocks
+		if mapped {
+			content = s.r.findContent(ctx, below, d)
+		}
+		if content == nil {
+			content = s.findCopied(ctx, below, d, mapped)
+		}
 		for i := 0; content != nil && i < len(content.List); i++ {
 			if d.Ignores(i) {
 				content.List[i] = wire.Block{State: chunkstore.Absent}
@@ -37,6 +49,41 @@ func (s *search) proveByLowerCopy(ctx context.Context) {
 		}
 		s.addProven(waiting, content)
 	}
+}
+
+// findCopied returns blocks that match a digest, or nil. It replaces the blocks without a fingerprint by
+// each replica's lower blocks, one region after another, because a copy can end after any region.
+// Without a block map, it tries the blocks that have bytes. A wrong guess matches no digest (I-15).
+func (s *search) findCopied(ctx context.Context, below chunkstore.Key, d chunkstore.ContentDigest, mapped bool) *wire.Blocks {
+	r := s.r
+	own := r.inspectAll(s.key, d.Region)
+	replaceable := func(b wire.Block) bool { return unknown(b) && (mapped || hasBytes(&b)) }
+	if !slices.ContainsFunc(own.List, replaceable) {
+		return nil
+	}
+	try := func(lower *wire.Blocks) *wire.Blocks {
+		list, end, changed := slices.Clone(own.List), own.End, false
+		for i := range min(len(list), len(lower.List)) {
+			next := d.Off + uint32(i+1)*block
+			if replaceable(list[i]) && !d.Ignores(i) {
+				list[i], end, changed = lower.List[i], max(end, min(lower.End, next)), true
+			}
+			if changed && next%ashlar.RegionSize == 0 {
+				mixed := &wire.Blocks{Off: d.Off, End: end, List: slices.Clone(list)}
+				if changed = false; rebuildRecords(mixed, d) {
+					return mixed
+				}
+			}
+		}
+		return nil
+	}
+	found := try(r.inspectAll(below, d.Region))
+	for _, p := range r.Peers {
+		if found == nil {
+			found = try(readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, below, at, 0) }))
+		}
+	}
+	return found
 }
 
 // addProven adds a Proven copy for some blocks, unless content is nil.
@@ -96,10 +143,7 @@ func (s *search) hasRemains(i int) bool {
 // without a fingerprint, it tries those of each other replica, and then the
 // bytes under any replica's lost records, and then the layers that another replica has not merged.
 func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunkstore.ContentDigest) *wire.Blocks {
-	own := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks {
-		blocks, _ := r.Store.Inspect(k, at.Off, at.Len) // storing the result reports a failed disk
-		return blocks
-	})
+	own := r.inspectAll(k, d.Region)
 	candidates := []*wire.Blocks{own}
 	for _, p := range r.Peers {
 		theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
@@ -150,6 +194,14 @@ func rebuildRecords(blocks *wire.Blocks, d chunkstore.ContentDigest) bool {
 
 // unknown reports whether a block is damaged and has no fingerprint.
 func unknown(b wire.Block) bool { return b.State == chunkstore.Lost && !b.Is(wire.BlockKnown) }
+
+// inspectAll is readAll for a chunk of this replica.
+func (r *Repairer) inspectAll(k chunkstore.Key, all chunkstore.Region) *wire.Blocks {
+	return readAll(all, func(at chunkstore.Region) *wire.Blocks {
+		blocks, _ := r.Store.Inspect(k, at.Off, at.Len) // storing the result reports a failed disk
+		return blocks
+	})
+}
 
 // readAll reads a range in pieces, until the chunk ends or read returns nil.
 func readAll(r chunkstore.Region, read func(chunkstore.Region) *wire.Blocks) *wire.Blocks {
