@@ -126,6 +126,8 @@ func (n *node) damageChunk(t *testing.T, l ashlar.LayerID, damage string) {
 	switch damage {
 	case "blocks":
 		err = n.fs.Overwrite(path, pattern(8192, 99), testDataOff)
+	case "blank":
+		err = n.fs.Overwrite(path, make([]byte, 8192), testDataOff)
 	case "header":
 		err = n.fs.Overwrite(path, []byte{0xee}, 81)
 	case "record":

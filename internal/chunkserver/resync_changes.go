@@ -47,12 +47,12 @@ func (c *resync) sendChanges(need *needs) (reason string, err error) {
 }
 
 // candidates returns, in order, the chunks in which the member may differ.
-func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, known bool, err error) {
+func (c *resync) candidates(need *needs, namesDiffer bool) (keys []wire.ChunkKey, known bool, err error) {
 	t, since := c.t, need.since
 	if need.unverified {
 		since--
 	}
-	if keys, known, err = t.inventory.changedSince(since, deleted); err != nil || !known {
+	if keys, known, err = t.inventory.changedSince(since, namesDiffer); err != nil || !known {
 		return nil, false, err
 	}
 	unborn, err := t.d.store.Unborn(t.group)
@@ -75,8 +75,25 @@ func (c *resync) candidates(need *needs, deleted bool) (keys []wire.ChunkKey, kn
 			return nil, false, err
 		}
 	}
+	if namesDiffer {
+		keys = append(keys, c.mergeSources(keys)...)
+	}
 	sortKeys(keys)
 	return slices.Compact(keys), true, nil
+}
+
+// mergeSources returns the lower chunks that only the member may have merged into some chunks. They must be
+// copied first, which repairs them. The holes of the upper chunks would otherwise replace the last intact copy (I-16).
+func (c *resync) mergeSources(keys []wire.ChunkKey) (lower []wire.ChunkKey) {
+	store, g := c.t.d.store, c.t.group
+	for _, k := range keys {
+		for s, _ := store.Stacked(g, k.Layer); s.Parent != 0 && len(store.NearestOver(g, s.Parent, 2)) == 2; s, _ = store.Stacked(g, s.Parent) {
+			if k.Layer = s.Parent; c.has(k) {
+				lower = append(lower, k)
+			}
+		}
+	}
+	return lower
 }
 
 // findMissing returns which of some chunks the member does not have.

@@ -24,6 +24,8 @@ import (
 //
 // Node 1 of three has made the step "copy", and becomes the primary. Node 0 loses its file of layer 10.
 // The primary scrubs layer 5. skewedGroup.begin has the steps, and skewedGroup.apply has the events.
+// A step such as "copy-old" or "copy-upgraded" runs on data of release 0.11.0, before or after the end of the upgrade.
+// "copy-idle" runs on data without dirty marks.
 
 var (
 	skewFrom     = flag.Uint64("skew-from", 0, "the first seed of the random interrupted operations")
@@ -37,12 +39,16 @@ func TestRandomFaultsDuringAnInterruptedOperationLoseNothing(t *testing.T) {
 		runSkewScenarios(t, strings.ReplaceAll(*skewScenario, "_", " "))
 		return
 	}
+	runSkewSeeds(t, randomSkewScenario)
+}
+
+func runSkewSeeds(t *testing.T, generate func(seed uint64) string) {
 	seeds := *skewSeeds
 	if testing.Short() {
 		seeds = min(seeds, 20)
 	}
 	for seed := *skewFrom; seed < *skewFrom+seeds; seed++ {
-		scenario := randomSkewScenario(seed)
+		scenario := generate(seed)
 		runInBubble(t, fmt.Sprint(seed, " ", scenario), func(t *testing.T) { runSkewScenario(t, scenario) })
 	}
 }
@@ -90,6 +96,7 @@ type skewedGroup struct {
 	*testbed
 	t        *testing.T
 	step     string
+	age      string         // of the data: "old", "upgraded", "idle" or empty
 	replicas int            // the first nodes are the members
 	spare    int            // the next unused node
 	top      ashlar.LayerID // the layer that clients read
@@ -103,8 +110,13 @@ type skewedGroup struct {
 func interruptOperation(t *testing.T, scenario string) (*skewedGroup, func()) {
 	words := strings.Fields(scenario)
 	step, ahead, events := words[0], words[1], words[2:]
-	s := &skewedGroup{t: t, step: step, replicas: len(ahead), spare: len(ahead), top: 10, damaged: map[int]bool{}, overwritten: map[int]bool{}}
-	s.testbed, s.want = damagedTestbed(t, s.replicas+strings.Count(scenario, "replace"), []int{0, 1, 2}[:s.replicas]...)
+	step, age, _ := strings.Cut(step, "-")
+	s := &skewedGroup{t: t, step: step, age: age, replicas: len(ahead), spare: len(ahead), top: 10, damaged: map[int]bool{}, overwritten: map[int]bool{}}
+	s.testbed = newTestbedWith(t, s.replicas+strings.Count(scenario, "replace"), func(n *node) {
+		n.patience = time.Millisecond
+		n.c.leader.unfinished.Store(age == "old" || age == "upgraded")
+	})
+	s.want = s.makeGroupWithData([]int{0, 1, 2}[:s.replicas]...)
 	s.leader.describesLayers.Store(true)
 	s.freeze(5, 10)
 	s.old = s.want
@@ -151,7 +163,12 @@ func (s *skewedGroup) begin(step string) (stepOn func(node int), finish func()) 
 		s.mustWrite(1, 10, 0, 4096, s.want[4096:8192])
 		s.mustSync(10)
 	}
+	if s.age != "" {
+		s.ageData()
+	}
 	switch step {
+	case "fold":
+		return s.foldOn, func() { s.merge(5, 10) }
 	case "rename", "take":
 		return s.takeOn, func() { s.merge(5, 10) }
 	case "fill":
@@ -212,7 +229,11 @@ func (s *skewedGroup) apply(event string) {
 	parts := strings.Split(event, ":")
 	number := func(i int) int { n, _ := strconv.Atoi(parts[min(i, len(parts)-1)]); return n }
 	switch name, n, layer := parts[0], number(1), ashlar.LayerID(number(2)); name {
-	case "blocks", "header", "record", "zeros", "file":
+	case "mark":
+		s.markExtent(n, layer)
+	case "late":
+		s.blackoutWithLateNode(n, number(2))
+	case "blocks", "blank", "header", "record", "zeros", "file":
 		s.damage(n, layer, name)
 	case "both":
 		s.damage(n, layer, "record")
@@ -257,7 +278,7 @@ func (s *skewedGroup) damage(n int, l ashlar.LayerID, kind string) {
 		return
 	}
 	s.damaged[n] = true
-	if kind == "blocks" || kind == "file" {
+	if kind == "blocks" || kind == "blank" || kind == "file" {
 		s.overwritten[n] = true
 	}
 	if kind != "blocks" {

@@ -27,12 +27,17 @@ const testDataOff = 64 << 10
 // damagedTestbed returns a group whose replicas have 64 KiB of synced data in chunk 0 of layer 5.
 func damagedTestbed(t *testing.T, nodes int, members ...int) (*testbed, []byte) {
 	c := newTestbedWith(t, nodes, func(n *node) { n.patience = time.Millisecond })
+	return c, c.makeGroupWithData(members...)
+}
+
+// makeGroupWithData creates group 1, and returns the synced content of its layer 5.
+func (c *testbed) makeGroupWithData(members ...int) []byte {
 	c.makeGroup(1, members...)
 	want := make([]byte, 64<<10)
 	rand.NewChaCha8([32]byte{}).Read(want)
 	c.mustWrite(1, 5, 0, 0, want)
 	c.mustSync(5)
-	return c, want
+	return want
 }
 
 func (c *testbed) leave(i int) {

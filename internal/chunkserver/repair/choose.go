@@ -15,6 +15,7 @@ import (
 // Copy is what a replica has at the position of a damaged block.
 type Copy struct {
 	wire.Block
+	Disk       ashlar.DiskID
 	InSync     bool
 	LastInSync ashlar.Epoch
 	// MissedNoSync says that the replica stayed in sync until the damaged one lost power.
@@ -29,6 +30,8 @@ type Copy struct {
 	Newer bool
 	// Truncated says that the copy is the result of a recorded truncation, which the damaged replica may still make.
 	Truncated bool
+	// Ahead says that the replica has made a truncation or freeze that the damaged one has yet to make. So it was not rolled back.
+	Ahead bool
 }
 
 // Place is the layer of a Copy, as seen from the damaged block.
@@ -114,10 +117,10 @@ func (e *Evidence) current(c *Copy) bool {
 }
 
 // overrules reports whether a copy counts for more than the block's own record. A replica that is not
-// in sync may have been rolled back, so it never contradicts a reliable record.
+// in sync may have been rolled back, so it contradicts a reliable record only if it is Ahead.
 func (e *Evidence) overrules(c *Copy) bool {
 	reliable := e.Own.Is(wire.BlockKnown) && !e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) && e.Own.Keep == 0
-	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && chunkstore.Matches(e.Own.Fingerprint, c.Data))
+	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && (c.Ahead || chunkstore.Matches(e.Own.Fingerprint, c.Data)))
 }
 
 // sameBytes reports whether another disk has independently stored the bytes that this one has.
@@ -207,8 +210,8 @@ func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
 	case c.Place == OtherLayer:
 		return false
 	}
-	// If another replica has lost the block too, its other layers have only other versions.
-	return !slices.ContainsFunc(e.Copies, func(o Copy) bool { return o.Is(wire.BlockKnown) && o.Sum == b.Sum })
+	// If the copy's replica has lost the block too, its other layers have only other versions.
+	return !slices.ContainsFunc(e.Copies, func(o Copy) bool { return o.Disk == c.Disk && o.Is(wire.BlockKnown) && o.Sum == b.Sum })
 }
 
 // differsInOneSector reports whether at most one bad sector separates two blocks. Versions of a block

@@ -287,6 +287,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 
 func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {
 	whole, before := !r.Store.Has(k), r.Damaged
+	_, onlyChild := r.above(k)
 	for at := range pieces(missing) {
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {
@@ -301,7 +302,9 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		written := func(i int) bool {
 			b := &theirs.List[i]
-			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
+			// The freeze has synced this layer. A hole in it would later replace the block that a merge has moved up (I-15).
+			synced := onlyChild && b.Is(wire.BlockTorn) && !b.Is(wire.BlockUnwritten)
+			return b.State != chunkstore.Lost || (wasWritten(*b) || synced) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)

@@ -195,6 +195,9 @@ func rebuildRecords(blocks *wire.Blocks, d chunkstore.ContentDigest) bool {
 // unknown reports whether a block is damaged and has no fingerprint.
 func unknown(b wire.Block) bool { return b.State == chunkstore.Lost && !b.Is(wire.BlockKnown) }
 
+// lacksHash reports whether a damaged block has only a CRC-32C, as releases before 0.12.0 stored it.
+func lacksHash(b wire.Block) bool { return b.Is(wire.BlockKnown) && b.Hash == 0 }
+
 // inspectAll is readAll for a chunk of this replica.
 func (r *Repairer) inspectAll(k chunkstore.Key, all chunkstore.Region) *wire.Blocks {
 	return readAll(all, func(at chunkstore.Region) *wire.Blocks {

@@ -70,7 +70,7 @@ func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunks
 
 // copyOn returns one of the blocks that a replica has sent.
 func (r *Repairer) copyOn(p Peer, theirs *wire.Blocks, b wire.Block) Copy {
-	return Copy{Block: b, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: r.Cluster.MissedNoSync(p.Disk, theirs.LastInSync)}
+	return Copy{Block: b, Disk: p.Disk, InSync: p.inSync(), LastInSync: theirs.LastInSync, MissedNoSync: r.Cluster.MissedNoSync(p.Disk, theirs.LastInSync)}
 }
 
 // mustRead is read for a caller that cannot continue without the answer.

@@ -157,11 +157,12 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	released := frozen && s.r.released(s.key, theirs)
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
+	ahead := !frozen && theirs.Gen > max(1, s.r.Cluster.Generation(s.key.Layer))
 	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := s.r.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
-		c.Place, c.OtherFile = place, place != SameLayer && theirs.Owner != s.own.Owner
+		c.Place, c.Ahead, c.OtherFile = place, ahead, place != SameLayer && theirs.Owner != s.own.Owner
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
@@ -237,7 +238,11 @@ func (s *search) searchLayers(ctx context.Context) {
 			if s.mergedWith(other, over) {
 				place = MergedLayer
 			}
-			s.add(p, place, r.read(ctx, p, other, s.region(), 0))
+			theirs := r.read(ctx, p, other, s.region(), 0)
+			s.add(p, place, theirs)
+			if upper, ok := r.above(other); ok && upper == k && theirs != nil && slices.ContainsFunc(s.own.List, lacksHash) {
+				s.markShownBelow(ctx, p)
+			}
 		}
 	}
 }
@@ -247,6 +252,23 @@ func (s *search) mergedWith(other chunkstore.Key, over []ashlar.LayerID) bool {
 	store := s.r.Store
 	lower, merging := s.r.halfMerged(s.key)
 	return len(over) == 2 && over[1] == other.Layer || merging && lower == other || store.Generation(other.Group, other.Layer) == wire.GenerationMerged && !store.Has(other)
+}
+
+// markShownBelow treats the last copies as merged, where they show through a replica's holes. Either this
+// replica has merged those blocks upwards, or that one downwards. A hole from a missed write does not count (I-15).
+func (s *search) markShownBelow(ctx context.Context, p Peer) {
+	theirs := s.r.read(ctx, p, s.key, s.region(), 0)
+	if theirs == nil || theirs.LastInSync == 0 {
+		return
+	}
+	released := s.r.released(s.key, theirs)
+	for i := range min(len(s.evidence), len(theirs.List)) {
+		e, b := &s.evidence[i], &theirs.List[i]
+		hadBlock := released || e.Own.Since != 0 && e.Own.Since <= theirs.LastInSync
+		if hadBlock && b.State == chunkstore.Absent && !b.Is(wire.BlockUnlisted) {
+			e.Copies[len(e.Copies)-1].Place = MergedLayer
+		}
+	}
 }
 
 // noDiskMissing reports whether every disk that may have the blocks has answered or was given up.

@@ -130,7 +130,10 @@ func (e *Evidence) truncatedBy(t wire.Truncation) []byte {
 		return nil
 	}
 	related := func(c Copy) bool {
-		return c.Proven && c.Is(wire.BlockKnown) && c.Hash != 0 && (c.Fingerprint == t.Before || c.Fingerprint == t.After)
+		if c.Proven && lacksHash(c.Block) { // as for any copy in the same layer
+			return c.Sum != chunkstore.SelfChecked && t.State == chunkstore.Data && c.Sum == t.Before.Sum
+		}
+		return c.Proven && c.Is(wire.BlockKnown) && (c.Fingerprint == t.Before || c.Fingerprint == t.After)
 	}
 	copies := append(slices.Clip(e.Copies), Copy{Block: e.Own, Proven: true})
 	if !slices.ContainsFunc(copies, related) {
