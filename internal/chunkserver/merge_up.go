@@ -271,7 +271,7 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 	chunks, _ := before.([]uint32)
 	for _, i := range chunks {
 		if i < m.Chunk {
-			t.d.store.MergedEverywhere(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
+			t.d.store.LowerContentEpoch(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
 		}
 	}
 	chunks, err := t.d.store.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)

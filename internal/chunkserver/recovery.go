@@ -227,7 +227,7 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 		return nil
 	}
 	holes, err := store.Holes(k)
-	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil {
+	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil && !r.MovedUp(ctx, k, m) {
 		if holes, err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k))); err != nil && holes != nil {
 			t.postponed.noteSource(k, m, holeSource{written: holes})
 		}

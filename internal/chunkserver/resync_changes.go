@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -86,9 +87,16 @@ func (c *resync) candidates(need *needs, namesDiffer bool) (keys []wire.ChunkKey
 // copied first, which repairs them. The holes of the upper chunks would otherwise replace the last intact copy (I-16).
 func (c *resync) mergeSources(keys []wire.ChunkKey) (lower []wire.ChunkKey) {
 	store, g := c.t.d.store, c.t.group
+	seen, onlyChild := setOf(keys), map[ashlar.LayerID]bool{}
 	for _, k := range keys {
-		for s, _ := store.Stacked(g, k.Layer); s.Parent != 0 && len(store.NearestOver(g, s.Parent, 2)) == 2; s, _ = store.Stacked(g, s.Parent) {
-			if k.Layer = s.Parent; c.has(k) {
+		for s, _ := store.Stacked(g, k.Layer); s.Parent != 0; s, _ = store.Stacked(g, s.Parent) {
+			if _, known := onlyChild[s.Parent]; !known {
+				onlyChild[s.Parent] = len(store.NearestOver(g, s.Parent, 2)) == 2
+			}
+			if k.Layer = s.Parent; seen[k] || !onlyChild[s.Parent] {
+				break
+			}
+			if seen[k] = true; c.has(k) {
 				lower = append(lower, k)
 			}
 		}

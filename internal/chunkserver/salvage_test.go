@@ -160,6 +160,9 @@ func TestAMergeTakesNoRemainsFromTheLowerLayerOfAnotherReplica(t *testing.T) {
 		c, kept := loseUpperLayer(t)
 		c.rejoin(1, 2)
 		ahead := c.nodes[1]
+		c.eventually("the chunk awaits no disk", func() bool {
+			return ahead.cs.disks[0].store.Unresolved().Awaited(chunkstore.Key{Group: 1, Layer: 10}) == nil
+		})
 		ahead.spoil(8)
 		if err := ahead.cs.disks[0].store.Take(1, 5, 10, 0, 1, c.groupNow(1).Epoch+1, nil); err != nil {
 			t.Fatal(err)

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,14 +16,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// These scenarios damage data blocks on all replicas but one. That replica may return last after a power
+// These scenarios damage all replicas but one. That replica may return last after a power
 // loss, and the data may have no hashes. I-15, I-16
 func TestTheOnlyIntactReplicaRepairsTheOthersAfterAnInterruptedOperation(t *testing.T) {
 	runSkewSeeds(t, randomLateScenario)
 }
 
-// The primary has merged a chunk, and copies the lower chunk back from a damaged replica. I-15
-func TestARestoredLowerChunkHasNoHolesForItsDamagedBlocks(t *testing.T) {
+// The primary has merged a chunk. A copy of a damaged replica's lower chunk would have holes. I-15
+func TestARecoveryDoesNotCopyAMergedLowerChunkBack(t *testing.T) {
 	runSkewScenarios(t,
 		"rename 110 blocks:0:10 blank:2:5 late:0:1",
 		"fold 001 mark:0:5 blocks:0:5 blocks:0:10 mark:2:5 blocks:2:10 late:2:1")
@@ -37,10 +39,61 @@ func TestABlockWithoutAHashIsFoundAfterAnInterruptedOperation(t *testing.T) {
 	runSkewScenarios(t,
 		"fold-upgraded 001 blank:0:5 blank:1:5 late:1:2",
 		"fold-upgraded 01 mark:0:5 mark:1:5 blank:1:10 blackout:1",
+		"rename-upgraded 100 blocks:0:10 late:1:2",
 		"release-old 10 blank:1:10 late:1:0",
 		"release-upgraded 011 blocks:0:10 mark:2:5 blocks:2:5 late:0:1",
 		"shrink-old 01 blank:0:10 late:0:1",
 		"shrink-upgraded 101 blank:0:10 blank:1:10 late:1:2")
+}
+
+// Only the primary has merged a chunk before the power loss. I-16
+func TestARecoveryRepairsAMergedChunkFromUnmergedReplicas(t *testing.T) {
+	runSkewScenarios(t,
+		"rename-upgraded 001 zeros:2:10 late:2:1:advance",
+		"rename-idle 001 record:1:5 mark:2:10 blocks:2:10 late:2:0:advance",
+		"rename-upgraded 01 file:1:10 late:1:0",
+		"take-idle 110 file:0:10 late:0:2:read:advance")
+}
+
+// The primary loses a file right after a merge step, and serves before the intact replica returns. I-16
+func TestALostFileKeepsTheEpochOfItsLastMergeStep(t *testing.T) {
+	runSkewScenarios(t,
+		"take-idle 01 file:1:10 late:1:0",
+		"prune-idle 10 file:0:5 late:0:1:advance",
+		"rename-upgraded 01 file:1:10 late:1:0:advance:write",
+		"take-idle 010 blank:0:5 file:1:10 late:1:2")
+}
+
+// One replica has the fingerprint, and another has the bytes in its lower layer. I-16
+func TestOtherLayersAreSearchedForAnotherReplicasFingerprint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := interruptOperation(t, "take 100 file:0:10 record:1:10 blocks:2:5 blackout:0")
+		s.checkReads(false)
+	})
+}
+
+// Only the source of the repair hides the lower layer. I-10, I-15
+func TestARepairFromAReturningReplicaShowsNoHiddenLowerData(t *testing.T) {
+	runSkewScenarios(t, "trim-upgraded 10 zeros:0:10 late:0:1:advance", "empty 010 blank:0:10 late:0:2")
+}
+
+// I-8
+func TestATornCopyOfADownwardMergeIsNotReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, finish := interruptOperation(t, "copy 11")
+		s.restartAll(0, func(n *node) {
+			n.losePower()
+			if err := n.fs.Overwrite("disk/chunks/00000001/00/0000000000000005.00000000", make([]byte, 4096), testDataOff+4096); err != nil {
+				t.Fatal(err)
+			}
+		})
+		s.awaitIdle()
+		finish()
+		s.checkReads(false)
+		if reported := s.health().ambiguous; len(reported) > 0 {
+			t.Errorf("intact data is reported as ambiguous: %v", reported)
+		}
+	})
 }
 
 func randomLateScenario(seed uint64) string {
@@ -54,19 +107,28 @@ func randomLateScenario(seed uint64) string {
 			if r.IntN(2) == 0 {
 				events = append(events, fmt.Sprintf("mark:%d:%d", n, layer))
 			}
-			if damage := pick("none blocks blocks blank blank blank"); n != intact && damage != "none" {
+			if damage := pick("none none blocks blocks blank blank blank blank header record zeros file"); n != intact && damage != "none" {
 				events = append(events, fmt.Sprintf("%s:%d:%d", damage, n, layer))
 			}
 		}
 	}
 	first := (intact + 1 + r.IntN(replicas-1)) % replicas
-	events = append(events, fmt.Sprintf("%s:%d:%d", pick("late late late late blackout lead power"), first, intact))
+	outage := fmt.Sprintf("%s:%d:%d", pick("late late late late blackout lead power"), first, intact)
+	events = append(events, outage+":"+pick("read advance read:advance advance:write"))
 	for range r.IntN(3) {
 		events = append(events, pick("read scrub:5 scrub:10 lead:1 resync:0 resync:1 replace:0 replace:1"))
 	}
 	step := pick("rename fill fold fold take prune trim unhide copy release shrink empty") + []string{"", "-old", "-upgraded", "-idle"}[r.IntN(4)]
-	return fmt.Sprintf("%s %0*b %s", step, replicas, 1+r.IntN(1<<replicas-2), strings.Join(events, " "))
+	scenario := fmt.Sprintf("%s %0*b %s", step, replicas, 1+r.IntN(1<<replicas-2), strings.Join(events, " "))
+	if replicas == 3 && mayNeedSalvage.MatchString(scenario) {
+		scenario += " salvage"
+	}
+	return scenario
 }
+
+// A new primary cannot tell whether the late replica has missed a sync. The failure model then allows a
+// salvage if the checksums are lost, or a truncation is not recorded. It must still return the right bytes.
+var mayNeedSalvage = regexp.MustCompile(`(shrink-old|record:|zeros:|file:).* late:`)
 
 func (s *skewedGroup) foldOn(n int) {
 	g := s.groupNow(1)
@@ -86,8 +148,11 @@ func (s *skewedGroup) markExtent(n int, l ashlar.LayerID) {
 }
 
 // blackoutWithLateNode cuts the power of all members. The node first stays in sync. The node late
-// returns after the others have recovered and served reads.
-func (s *skewedGroup) blackoutWithLateNode(first, late int) {
+// returns after the others have recovered, served reads, and had some more events.
+func (s *skewedGroup) blackoutWithLateNode(first, late int, meanwhile []string) {
+	if s.lostRecords { // undecidable if the power loss also takes the catalog's last second
+		<-time.After(2 * time.Second)
+	}
 	members := s.nodes[:s.replicas]
 	for _, n := range members {
 		n.losePower()
@@ -105,8 +170,30 @@ func (s *skewedGroup) blackoutWithLateNode(first, late int) {
 	}
 	<-time.After(2 * startPatience)
 	s.eventually("the others are in sync", func() bool { return s.inSync(1) == s.replicas-1 })
+	for _, event := range meanwhile {
+		s.apply(event)
+	}
 	s.checkReads(true)
 	s.rejoin(late, s.replicas)
+}
+
+// finishUnlessDelayed continues the operation until it ends, or waits for an absent disk.
+func (s *skewedGroup) finishUnlessDelayed() {
+	if s.finish == nil {
+		return
+	}
+	for at := (wire.MergeReply{}); !at.Done && s.step != "shrink" && s.step != "empty"; {
+		g := s.groupNow(1)
+		var m wire.Message = &wire.Merge{Group: 1, Epoch: g.Epoch, Term: 1, Layer: 5, Into: 10, Chunk: at.Chunk, Off: at.Off}
+		if s.top != 10 || s.step == "prune" {
+			m = &wire.MergeDown{Group: 1, Epoch: g.Epoch, Term: 1, Lower: 5, Upper: 10, Prune: s.step == "prune", From: wire.OffsetIn(at.Chunk, at.Off)}
+		}
+		if s.asMaster(s.t.Context(), s.primaryNode().addr, m, &at) != nil {
+			return
+		}
+	}
+	s.finish()
+	s.finish = nil
 }
 
 // ageData restarts all members, which ends their dirty marks. It can also make the chunks those of release 0.11.0.

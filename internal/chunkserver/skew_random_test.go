@@ -100,10 +100,12 @@ type skewedGroup struct {
 	replicas int            // the first nodes are the members
 	spare    int            // the next unused node
 	top      ashlar.LayerID // the layer that clients read
+	finish   func()         // completes the operation; nil after the event "advance" has done so
 	// want is the content after the operation. Until a truncation ends, reads may also return old.
 	want, old []byte
 	// damaged are the nodes with any damage, and overwritten those that have lost data bytes.
 	damaged, overwritten map[int]bool
+	lostRecords          bool // some damage is not only of data bytes
 }
 
 // interruptOperation runs the events of a scenario. It returns the function that finishes the operation.
@@ -122,6 +124,7 @@ func interruptOperation(t *testing.T, scenario string) (*skewedGroup, func()) {
 	s.old = s.want
 
 	stepOn, finish := s.begin(step)
+	s.finish = finish
 	s.awaitIdle()
 	for n := range s.replicas {
 		if ahead[n] == '1' {
@@ -140,8 +143,10 @@ func interruptOperation(t *testing.T, scenario string) (*skewedGroup, func()) {
 }
 
 func runSkewScenario(t *testing.T, scenario string) {
-	s, finish := interruptOperation(t, scenario)
-	finish()
+	s, _ := interruptOperation(t, scenario)
+	if s.finish != nil {
+		s.finish()
+	}
 	s.old = s.want
 	// Only a primary may use some of the copies, so each replica gets that role before errors count.
 	for _, mayFail := range []bool{true, len(s.damaged) == s.replicas} {
@@ -201,7 +206,7 @@ func (s *skewedGroup) beginTruncation(size uint32) (stepOn func(node int), finis
 }
 
 func (s *skewedGroup) truncate(cut wire.Cut) {
-	s.cutBy(0, &cut)
+	s.cutBy(slices.Index(s.nodes, s.primaryNode()), &cut)
 	s.truncations = map[ashlar.LayerID]ashlar.Generation{10: 1}
 }
 
@@ -232,7 +237,16 @@ func (s *skewedGroup) apply(event string) {
 	case "mark":
 		s.markExtent(n, layer)
 	case "late":
-		s.blackoutWithLateNode(n, number(2))
+		s.blackoutWithLateNode(n, number(2), parts[3:])
+	case "write": // to a block that no check reads
+		s.mustWrite(1, s.top, 0, 5*4096, pattern(4096, 3))
+		s.mustSync(s.top)
+	case "salvage":
+		s.finishUnlessDelayed()
+		s.salvage(5)
+		s.salvage(10)
+	case "advance":
+		s.finishUnlessDelayed()
 	case "blocks", "blank", "header", "record", "zeros", "file":
 		s.damage(n, layer, name)
 	case "both":
@@ -278,6 +292,7 @@ func (s *skewedGroup) damage(n int, l ashlar.LayerID, kind string) {
 		return
 	}
 	s.damaged[n] = true
+	s.lostRecords = s.lostRecords || kind != "blocks" && kind != "blank"
 	if kind == "blocks" || kind == "blank" || kind == "file" {
 		s.overwritten[n] = true
 	}

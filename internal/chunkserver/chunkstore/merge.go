@@ -258,9 +258,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	return true, d.Touch(from, epoch, origin)
 }
 
-// MergedEverywhere notes that all in-sync members have merged a chunk. next is the epoch that the
-// merge wrote into its records.
-func (d *Disk) MergedEverywhere(k Key, next ashlar.Epoch) { d.catalog.lowerEpoch(k, next) }
+// LowerContentEpoch notes that the replicas that were in sync at a merge step can supply a chunk's content.
+// next is the epoch that the step wrote into its records.
+func (d *Disk) LowerContentEpoch(k Key, next ashlar.Epoch) { d.catalog.lowerEpoch(k, next) }
 
 // renameChunk renames the file of one chunk over the file of another chunk. The change is
 // durable after syncDir of both.

@@ -173,6 +173,16 @@ func (e *Evidence) byFingerprint() Choice {
 	return Choice{}
 }
 
+// record returns the block's own record. If that has no fingerprint, it prefers a current replica's.
+func (e *Evidence) record() *wire.Block {
+	for i := range e.Copies {
+		if c := &e.Copies[i]; unknown(e.Own) && c.Is(wire.BlockKnown) && e.current(c) {
+			return &c.Block
+		}
+	}
+	return &e.Own
+}
+
 // matching returns the bytes with the fingerprint of a damaged block, unless different bytes have it too.
 func (e *Evidence) matching(b *wire.Block) []byte {
 	if !b.Is(wire.BlockKnown) {

@@ -287,7 +287,6 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 
 func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {
 	whole, before := !r.Store.Has(k), r.Damaged
-	_, onlyChild := r.above(k)
 	for at := range pieces(missing) {
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {
@@ -302,9 +301,7 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		written := func(i int) bool {
 			b := &theirs.List[i]
-			// The freeze has synced this layer. A hole in it would later replace the block that a merge has moved up (I-15).
-			synced := onlyChild && b.Is(wire.BlockTorn) && !b.Is(wire.BlockUnwritten)
-			return b.State != chunkstore.Lost || (wasWritten(*b) || synced) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
+			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
 		}
 		for _, run := range where(at.Off, len(theirs.List), written) {
 			in := part(theirs, run)
@@ -328,14 +325,18 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 	return r.Store.SyncLayer(k.Group, k.Layer)
 }
 
-// showsBytes reports whether a hole here already shows the bytes under another replica's lost record. An upward
+// showsBytes reports whether a hole here already shows the content of another replica's damaged block. An upward
 // merge there explains that. A copy of the damage would cover the intact lower block (I-16).
 func (r *Repairer) showsBytes(k chunkstore.Key, off uint32, b *wire.Block) bool {
-	if !b.Is(wire.BlockBadRecord) || b.Is(wire.BlockRecorded) || !hasBytes(b) {
+	byCRC := lacksHash(*b) && b.Sum != chunkstore.SelfChecked && b.Keep == 0 // a repair finds only a hash in another layer
+	if !byCRC && (!b.Is(wire.BlockBadRecord) || b.Is(wire.BlockRecorded) || !hasBytes(b)) {
 		return false
 	}
 	own := make([]byte, block)
 	_, _, err := r.Store.Read(k, off, block, own)
+	if byCRC {
+		return err == nil && chunkstore.Matches(b.Fingerprint, own)
+	}
 	return err == nil && bytes.Equal(own, b.Data)
 }
 

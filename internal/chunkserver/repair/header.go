@@ -57,6 +57,8 @@ func (r *Repairer) restoreHeader(k chunkstore.Key, file *wire.LayerFile) error {
 		}
 		defer func() { _ = list.Resolved(k) }() // a chunk that stays listed is examined again
 	}
+	// The lost blocks get the catalog's epoch. contentEpoch can no longer correct it once the chunk has changed (I-16).
+	r.Store.LowerContentEpoch(k, r.contentEpoch(k)+1)
 	return r.Store.RestoreHeader(k, file.ChunkSize, file.Origin, r.Epoch)
 }
 
@@ -93,7 +95,7 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 // hiddenOnlyOn reports whether a replica may have removed a chunk in a truncation that was not made here yet.
 // Without the chunk, this replica would show the lower layer (I-15).
 func (r *Repairer) hiddenOnlyOn(ctx context.Context, p Peer, k chunkstore.Key) bool {
-	if _, layered := r.below(k); !layered || !p.inSync() {
+	if _, layered := r.below(k); !layered {
 		return false
 	}
 	var page wire.LayerPage

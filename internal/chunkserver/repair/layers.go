@@ -81,11 +81,32 @@ func (r *Repairer) mayHaveMovedUp(k chunkstore.Key) bool {
 	return ok && !r.Store.Has(k) && (r.Store.Has(upper) || r.mayHaveMovedUp(upper))
 }
 
+// MovedUp reports whether a replica's chunk is missing here, and none of its blocks would show through the
+// upper chunk. An upward merge explains that. A damaged upper block is repaired from that replica's two layers.
+func (r *Repairer) MovedUp(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) bool {
+	upper, downward := r.mergedDown(k)
+	if downward || !r.mayHaveMovedUp(k) || !r.Store.Has(upper) {
+		return false
+	}
+	c, err := r.compareSource(ctx, k, disk)
+	if err != nil || r.Header(ctx, upper) != nil {
+		return false
+	}
+	states, _, err := r.Store.Sums(upper)
+	shows := func(i int) bool { return c.blocks[i] != same && (i >= len(states) || states[i] == chunkstore.Absent) }
+	return err == nil && where(0, len(c.blocks), shows) == nil
+}
+
 // released reports whether a downward merge explains that another replica lacks a chunk. A replica
 // releases a chunk only after all in-sync replicas have copied it to the lower layer.
 func (r *Repairer) released(k chunkstore.Key, theirs *wire.Blocks) bool {
 	lower, ok := r.below(k)
 	return ok && theirs.Gen == wire.GenerationMerged && r.Store.Generation(k.Group, k.Layer) == wire.GenerationMerged && r.Store.Has(lower)
+}
+
+// isAhead reports whether another replica has made a truncation or freeze that this one has yet to make.
+func (r *Repairer) isAhead(k chunkstore.Key, theirs *wire.Blocks) bool {
+	return !r.Store.HasOver(k.Group, k.Layer) && theirs.Gen > max(1, r.Cluster.Generation(k.Layer))
 }
 
 // absentFromStack reports whether a chunk is missing here, and its layer lies over or under another.
@@ -140,6 +161,12 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	if upper == nil || !slices.ContainsFunc(upper.List, func(b wire.Block) bool { return b.State == chunkstore.Absent }) {
 		return upper
 	}
+	if r.isAhead(k, upper) && r.hiddenOnlyOn(ctx, p, k) { // its holes would show the lower layer here (I-15)
+		for i := range upper.List {
+			upper.List[i] = wire.Block{State: chunkstore.Lost}
+		}
+		return upper
+	}
 	below, merging, err := r.unmergedOn(ctx, p, k)
 	if err != nil {
 		return nil
@@ -156,6 +183,13 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 	}
 	if lower == nil || upper == nil || len(upper.List) == 0 {
 		return nil
+	}
+	// A downward merge has trimmed the lower chunk here. The replica still has the truncated data (I-10).
+	if _, downward := r.mergedDown(below); downward && !p.inSync() && r.hiddenOnlyOn(ctx, p, k) {
+		if r.silent[p.Disk] != nil {
+			return nil
+		}
+		return upper
 	}
 	if merging || keepWritten(lower, holes) {
 		underlay(upper, lower, own)

@@ -233,7 +233,7 @@ func (r *Repairer) contentEpoch(k chunkstore.Key) ashlar.Epoch {
 	since := r.Store.ContentEpoch(k)
 	// A truncation or merge gives a chunk the epoch after the one in which it is made. If that was
 	// the last epoch before a restart, its members have the change too, or the masters repeat it.
-	if _, merging := r.halfMerged(k); since == 0 || since == r.Before+1 && !r.Store.ChangedSinceOpen(k) && !r.OrderMissed && !merging {
+	if since == 0 || since == r.Before+1 && !r.Store.ChangedSinceOpen(k) && !r.OrderMissed {
 		return cmp.Or(r.Before, since)
 	}
 	return since

@@ -64,9 +64,16 @@ func (s *search) region() chunkstore.Region {
 // choose decides by the copies so far, and reports whether every block has a content.
 func (s *search) choose() bool {
 	for i := range s.evidence {
-		s.choices[i] = Choose(&s.evidence[i])
+		if s.choices[i] = Choose(&s.evidence[i]); s.choices[i].Verdict == Ambiguous && s.awaitsCopy(i) {
+			s.choices[i] = Choice{Restored, s.upper.List[i].State, s.upper.List[i].Data, -1}
+		}
 	}
 	return s.count(Unresolved) == 0
+}
+
+// awaitsCopy reports whether a downward merge will overwrite a block with an intact one.
+func (s *search) awaitsCopy(i int) bool {
+	return s.upper != nil && i < len(s.upper.List) && (s.upper.List[i].State == chunkstore.Data || s.upper.List[i].State == chunkstore.Zero)
 }
 
 // copiedDown reports whether a downward merge may have overwritten a block in this epoch. A copy of an
@@ -114,7 +121,9 @@ func (s *search) run(ctx context.Context) (err error) {
 	if r.Primary && where(0, len(s.choices), s.needsLower) != nil {
 		s.readBelow(ctx)
 	}
-	if s.lacks(wire.BlockKnown) {
+	if where(0, len(s.choices), func(i int) bool {
+		return s.choices[i].Verdict == Unresolved && s.evidence[i].record().Is(wire.BlockKnown)
+	}) != nil {
 		s.searchLayers(ctx)
 	}
 	if before := len(s.sources); r.Primary && slices.ContainsFunc(s.own.List, unknown) {
@@ -157,7 +166,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	released := frozen && s.r.released(s.key, theirs)
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
-	ahead := !frozen && theirs.Gen > max(1, s.r.Cluster.Generation(s.key.Layer))
+	ahead := s.r.isAhead(s.key, theirs)
 	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
@@ -213,8 +222,8 @@ func (s *search) readBelow(ctx context.Context) {
 func (s *search) searchLayers(ctx context.Context) {
 	r, k := s.r, s.key
 	q := &wire.FindMovedBlocks{ReadBlocks: *r.request(Peer{}, k, s.region()), Layers: relatedLayers(r.Store, k)}
-	for _, b := range s.own.List {
-		q.Sums = append(q.Sums, b.Sum)
+	for i := range s.evidence {
+		q.Sums = append(q.Sums, s.evidence[i].record().Sum)
 	}
 	for _, found := range FindMoved(r.Store, q) {
 		blocks, _ := r.Store.Inspect(inLayer(k, found.Layer), q.Off, q.Len) // storing the result reports a failed disk
@@ -263,9 +272,8 @@ func (s *search) markShownBelow(ctx context.Context, p Peer) {
 	}
 	released := s.r.released(s.key, theirs)
 	for i := range min(len(s.evidence), len(theirs.List)) {
-		e, b := &s.evidence[i], &theirs.List[i]
-		hadBlock := released || e.Own.Since != 0 && e.Own.Since <= theirs.LastInSync
-		if hadBlock && b.State == chunkstore.Absent && !b.Is(wire.BlockUnlisted) {
+		e, c := &s.evidence[i], s.r.copyOn(p, theirs, theirs.List[i])
+		if c.State == chunkstore.Absent && (e.current(&c) || released && !c.Is(wire.BlockUnlisted)) {
 			e.Copies[len(e.Copies)-1].Place = MergedLayer
 		}
 	}
