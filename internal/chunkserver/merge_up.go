@@ -263,22 +263,6 @@ func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 	return nil
 }
 
-// noteTake is called before a step takes chunks. A step begins only when all members have made the
-// earlier ones, so the chunks of the step before are merged everywhere.
-func (u upwardMerge) noteTake(m *wire.Merge) error {
-	t := u.t
-	before, _ := u.taken.Load(m.Into)
-	chunks, _ := before.([]uint32)
-	for _, i := range chunks {
-		if i < m.Chunk {
-			t.d.store.LowerContentEpoch(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
-		}
-	}
-	chunks, err := t.d.store.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
-	u.taken.Store(m.Into, append(chunks, m.Chunk)) // a fold has already removed the lower chunk
-	return err
-}
-
 // repairUpper runs repairLost if a step merges two chunks. A hidden lower chunk is only removed, which frees space (I-17).
 func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	store := u.t.d.store
@@ -312,9 +296,21 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 	}
 	k := chunkstore.Key{Group: m.Group, Layer: m.Into, Index: m.Chunk}
 	e, _ := d.Stacked(m.Group, m.Into)
-	switch {
-	case e.Parent != m.Layer && m.Step != wire.MergeEnd:
+	if e.Parent != m.Layer && m.Step != wire.MergeEnd {
 		return nil // done before
+	}
+	chunks, err := d.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
+	if err != nil {
+		return err
+	}
+	defer func() { // a replica that misses the step has the same content in its two layers (I-16)
+		for _, i := range chunks {
+			if i == m.Chunk || i < m.Until {
+				d.LowerContentEpoch(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
+			}
+		}
+	}()
+	switch {
 	case m.Step == wire.MergeFill:
 		if err := u.collectRemains(m.Epoch, m.Into, wire.OffsetIn(m.Chunk, m.Off), wire.OffsetIn(m.Chunk, m.Off+m.Len)); err != nil {
 			return err
@@ -332,13 +328,9 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 			return err
 		}
 	}
-	if err := u.noteTake(m); err != nil {
-		return err
-	}
 	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil || m.Step == wire.MergeTake {
 		return err
 	}
-	u.taken.Delete(m.Into)
 	u.expireTombstones()
 	return d.Unstack(m.Group, m.Layer, m.Into)
 }

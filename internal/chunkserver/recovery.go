@@ -227,7 +227,11 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 		return nil
 	}
 	holes, err := store.Holes(k)
-	if err == nil && t.layers.checkNotDeleted(k.Layer) == nil && !r.MovedUp(ctx, k, m) {
+	unneeded := t.layers.checkNotDeleted(k.Layer) != nil
+	if err == nil && !unneeded {
+		unneeded, err = r.MovedUp(ctx, k, m)
+	}
+	if err == nil && !unneeded {
 		if holes, err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k))); err != nil && holes != nil {
 			t.postponed.noteSource(k, m, holeSource{written: holes})
 		}

@@ -144,6 +144,9 @@ func (c *chunkRemover) makeSpace(need *needs) error {
 	if err != nil {
 		return err
 	}
+	if err := c.eachAbove(extra, c.relabelUnresolved); err != nil {
+		return err
+	}
 	c.extra = append(c.extra, extra...)
 	return c.removeUnused() // a copy would advance the member's resume point past chunks that it still lacks
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// These scenarios damage all replicas but one. That replica may return last after a power
+// Most of these scenarios damage all replicas but one. That replica may return last after a power
 // loss, and the data may have no hashes. I-15, I-16
 func TestTheOnlyIntactReplicaRepairsTheOthersAfterAnInterruptedOperation(t *testing.T) {
 	runSkewSeeds(t, randomLateScenario)
@@ -25,6 +26,7 @@ func TestTheOnlyIntactReplicaRepairsTheOthersAfterAnInterruptedOperation(t *test
 // The primary has merged a chunk. A copy of a damaged replica's lower chunk would have holes. I-15
 func TestARecoveryDoesNotCopyAMergedLowerChunkBack(t *testing.T) {
 	runSkewScenarios(t,
+		"take-idle 011 mark:0:5 blank:0:5 header:0:10 file:2:10 late:2:1",
 		"rename 110 blocks:0:10 blank:2:5 late:0:1",
 		"fold 001 mark:0:5 blocks:0:5 blocks:0:10 mark:2:5 blocks:2:10 late:2:1")
 }
@@ -70,6 +72,26 @@ func TestOtherLayersAreSearchedForAnotherReplicasFingerprint(t *testing.T) {
 		s, _ := interruptOperation(t, "take 100 file:0:10 record:1:10 blocks:2:5 blackout:0")
 		s.checkReads(false)
 	})
+}
+
+// The chunks have no content digests. I-16
+func TestAReplicaThatMissesAMergeStepStaysASource(t *testing.T) {
+	runSkewScenarios(t,
+		"fill-upgraded 01 both:1:10 kill:0",
+		"fold-upgraded 10 file:0:10 kill:1",
+		"rename-upgraded 01 file:1:10 power:0 salvage")
+}
+
+// No replica has block 0. The merge ends before the late replica returns. I-15
+func TestTheHolesOfAReplicaThatMissedAMergeRepairNothing(t *testing.T) {
+	runSkewScenarios(t,
+		"take-idle 01 file:1:10 blocks:0:5 late:1:0:read:advance",
+		"fold-upgraded 01 both:1:10 blocks:0:5 late:1:0:read:advance")
+}
+
+// I-16
+func TestALowerChunkWithADamagedHeaderRepairsAMergedChunk(t *testing.T) {
+	runSkewScenarios(t, "take-idle 101 header:1:5 zeros:2:10 both:0:10 blackout:0")
 }
 
 // Only the source of the repair hides the lower layer. I-10, I-15
@@ -119,16 +141,20 @@ func randomLateScenario(seed uint64) string {
 		events = append(events, pick("read scrub:5 scrub:10 lead:1 resync:0 resync:1 replace:0 replace:1"))
 	}
 	step := pick("rename fill fold fold take prune trim unhide copy release shrink empty") + []string{"", "-old", "-upgraded", "-idle"}[r.IntN(4)]
+	spared := r.IntN(3) > 0
+	if !spared { // reads may then fail, but must not return wrong bytes
+		events = slices.Insert(events, 0, fmt.Sprintf("%s:%d:%s", pick("blocks blank header record zeros file"), intact, pick("5 10")))
+	}
 	scenario := fmt.Sprintf("%s %0*b %s", step, replicas, 1+r.IntN(1<<replicas-2), strings.Join(events, " "))
-	if replicas == 3 && mayNeedSalvage.MatchString(scenario) {
+	if spared && replicas == 3 && mayNeedSalvage.MatchString(scenario) {
 		scenario += " salvage"
 	}
 	return scenario
 }
 
-// A new primary cannot tell whether the late replica has missed a sync. The failure model then allows a
+// A new primary cannot tell whether a returning replica has missed a sync. The failure model then allows a
 // salvage if the checksums are lost, or a truncation is not recorded. It must still return the right bytes.
-var mayNeedSalvage = regexp.MustCompile(`(shrink-old|record:|zeros:|file:).* late:`)
+var mayNeedSalvage = regexp.MustCompile(`(shrink-old|record:|zeros:|file:).* (late|blackout):`)
 
 func (s *skewedGroup) foldOn(n int) {
 	g := s.groupNow(1)

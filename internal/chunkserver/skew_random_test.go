@@ -81,7 +81,8 @@ func randomSkewScenario(seed uint64) string {
 			}
 		}
 	}
-	step, ahead := pick("rename fill take prune trim unhide copy release shrink empty"), 1+r.IntN(1<<replicas-2)
+	step, ahead := pick("rename fill fold take prune trim unhide copy release shrink empty"), 1+r.IntN(1<<replicas-2)
+	step += []string{"", "-idle", "-idle", "-upgraded"}[r.IntN(4)]
 	return fmt.Sprintf("%s %0*b %s", step, replicas, ahead, strings.Join(events, " "))
 }
 

@@ -83,18 +83,24 @@ func (r *Repairer) mayHaveMovedUp(k chunkstore.Key) bool {
 
 // MovedUp reports whether a replica's chunk is missing here, and none of its blocks would show through the
 // upper chunk. An upward merge explains that. A damaged upper block is repaired from that replica's two layers.
-func (r *Repairer) MovedUp(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) bool {
+func (r *Repairer) MovedUp(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
 	upper, downward := r.mergedDown(k)
 	if downward || !r.mayHaveMovedUp(k) || !r.Store.Has(upper) {
-		return false
+		return false, nil
 	}
 	c, err := r.compareSource(ctx, k, disk)
-	if err != nil || r.Header(ctx, upper) != nil {
-		return false
+	if err != nil {
+		return false, err
+	}
+	if err := r.Header(ctx, upper); err != nil && !errors.Is(err, errNoCopy) {
+		return false, err
 	}
 	states, _, err := r.Store.Sums(upper)
+	if ashlar.KindOf(err) == ashlar.Corrupt { // the upper chunk may have holes
+		return false, nil
+	}
 	shows := func(i int) bool { return c.blocks[i] != same && (i >= len(states) || states[i] == chunkstore.Absent) }
-	return err == nil && where(0, len(c.blocks), shows) == nil
+	return where(0, len(c.blocks), shows) == nil, err
 }
 
 // released reports whether a downward merge explains that another replica lacks a chunk. A replica

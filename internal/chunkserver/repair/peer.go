@@ -47,7 +47,11 @@ func (r *Repairer) read(ctx context.Context, p Peer, k chunkstore.Key, at chunks
 	q, out := r.request(p, k, at), new(wire.Blocks)
 	err := r.ask(ctx, p, q, out)
 	if err == nil && out.ChunkSize == 0 && chunkstore.LostIn(out) != nil { // its header is damaged
-		if own, _, _ := r.Store.Info(k); own.ChunkSize != 0 {
+		own, _, _ := r.Store.Info(k)
+		if upper, ok := r.above(k); ok && !r.Store.Has(k) { // a merge may have moved the chunk here
+			own, _, _ = r.Store.Info(upper)
+		}
+		if own.ChunkSize != 0 {
 			q.ChunkSize, out = own.ChunkSize, new(wire.Blocks)
 			err = r.ask(ctx, p, q, out)
 		}

@@ -74,11 +74,14 @@ func (r *Repairer) upperBlocks(ctx context.Context, p Peer, k chunkstore.Key, at
 // KeepMergedBytes changes the unresolved blocks that a resynchronization is about to send. The replica may have
 // merged them upwards, and will get holes there. So its lower chunk gets those bytes back, for a salvage.
 func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, sent *wire.Blocks) error {
-	above, ok := r.above(k)
-	if !ok || !slices.ContainsFunc(sent.List, unknown) {
+	if !slices.ContainsFunc(sent.List, unknown) {
 		return nil
 	}
 	at := chunkstore.Region{Off: sent.Off, Len: uint32(len(sent.List)) * block}
+	above, ok := r.above(k)
+	if err := r.keepUnmergedBytes(ctx, k, disk, at, sent); err != nil || !ok {
+		return err
+	}
 	lower, err := r.mustRead(ctx, disk, k, at, 0)
 	if err != nil {
 		return err
@@ -96,6 +99,23 @@ func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk a
 		merged := own.List[i].State == chunkstore.Absent && lower.List[i].State == chunkstore.Absent && theirs.State != chunkstore.Absent
 		if merged && !theirs.Is(wire.BlockInFlight) && unknown(*b) && hasBytes(theirs) && !bytes.Equal(b.Data, theirs.Data) {
 			b.Data, b.Flags = theirs.Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn) // these flags describe the bytes here (I-15)
+		}
+	}
+	return nil
+}
+
+// keepUnmergedBytes is KeepMergedBytes for a replica that has missed the merge step, and will remove its lower chunk.
+func (r *Repairer) keepUnmergedBytes(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region, sent *wire.Blocks) error {
+	if _, merging := r.halfMerged(k); !merging {
+		return nil
+	}
+	theirs := r.readMerged(ctx, r.peer(disk), k, at, 0, nil)
+	if theirs == nil {
+		return ashlar.E("resynchronize", ashlar.NotReady, k.String(), r.silent[disk])
+	}
+	for i := range min(len(sent.List), len(theirs.List)) {
+		if b := &sent.List[i]; unknown(*b) && !hasBytes(b) && theirs.List[i].State == chunkstore.Data {
+			b.Data, b.Flags = theirs.List[i].Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn)
 		}
 	}
 	return nil
