@@ -22,6 +22,9 @@ const (
 	manualSnapshot = "manual"
 	scheduleEvery  = 4 // seconds
 	scheduleKept   = 2
+	// scheduleSkew is how far the cluster time, which dates a snapshot, may lag a client's clock. A leader
+	// with a wrong clock gets it over the network. A node's own scheduler uses the cluster time itself.
+	scheduleSkew = 500 * time.Millisecond
 )
 
 var schedules = []admin.Schedule{
@@ -96,7 +99,7 @@ func (w *worker) checkSchedules(ctx context.Context, c *sdk.Client, _ *sdk.Volum
 			return err
 		}
 		w.c.trace.add("schedule %s has %d snapshots", s.Name, len(have))
-		if len(have) < min(s.Kept, scheduleKept) || len(have) > 0 && have[len(have)-1].Taken.Before(s.Last) {
+		if len(have) < min(s.Kept, scheduleKept) || len(have) > 0 && have[len(have)-1].Taken.Before(s.Last.Add(-scheduleSkew)) {
 			w.wrong("schedule %s reported %d snapshots up to %v, and has %v", s.Name, s.Kept, s.Last, have)
 		}
 		if len(slices.CompactFunc(slices.Clone(have), func(a, b sdk.ScheduledSnapshot) bool { return a.Taken.Equal(b.Taken) })) < len(have) {
