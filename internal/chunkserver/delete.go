@@ -45,6 +45,7 @@ func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 		t.postponed.forgetLayers(layers)
 	}
 	for _, l := range layers {
+		t.merger.taken.Delete(l)
 		if err != nil {
 			t.layers.unfinished.Store(l, partialRemoval{gen: math.MaxUint64})
 		} else {

@@ -31,6 +31,7 @@ type merger struct {
 	t        *replica
 	step     sync.Mutex // see repair.Repairer.MergeStep
 	stepSize takeSize
+	taken    sync.Map // the chunk indexes of the last step of an upward merge, by its upper layer
 }
 
 func (s *Server) handleMeasureLayer(ctx context.Context, r *rpc.Request) (wire.Message, error) {

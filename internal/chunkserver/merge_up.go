@@ -263,6 +263,22 @@ func (u upwardMerge) planOverlap(s *mergeStep, off uint32, mayFold bool) error {
 	return nil
 }
 
+// noteTake is called before a step takes chunks. A step begins only when all members have made the
+// earlier ones, so the chunks of the step before are merged everywhere.
+func (u upwardMerge) noteTake(m *wire.Merge) error {
+	t := u.t
+	before, _ := u.taken.Load(m.Into)
+	chunks, _ := before.([]uint32)
+	for _, i := range chunks {
+		if i < m.Chunk {
+			t.d.store.LowerContentEpoch(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
+		}
+	}
+	chunks, err := t.d.store.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
+	u.taken.Store(m.Into, append(chunks, m.Chunk)) // a fold has already removed the lower chunk
+	return err
+}
+
 // repairUpper runs repairLost if a step merges two chunks. A hidden lower chunk is only removed, which frees space (I-17).
 func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	store := u.t.d.store
@@ -276,12 +292,36 @@ func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	return u.repairLost(m.Epoch, wire.ChunkKey{Layer: m.Into, Index: m.Chunk}, locked)
 }
 
+// awaitSources delays the end of a merge while an absent disk may have an unidentified upper block. That disk
+// may have missed a step, so its copy is complete only while the lower layer exists (I-15, I-16).
+func (u upwardMerge) awaitSources(m *wire.Merge) error {
+	store := u.t.d.store
+	if upper, _ := store.Stacked(m.Group, m.Into); m.Step != wire.MergeEnd || upper.Parent != m.Layer {
+		return nil
+	}
+	for _, c := range store.Unresolved().In(m.Group) {
+		if c.Layer != m.Into {
+			continue
+		}
+		if err := u.repairLost(m.Epoch, c.ChunkKey, chunkstore.Region{Len: ashlar.ChunkSizeMax}); err != nil && !errors.Is(err, ashlar.NoSpace) {
+			return err
+		}
+		if err := chunkstore.CheckMovable(store, u.t.key(c.ChunkKey)); errors.As(err, new(*chunkstore.MoveDelayed)) {
+			return err
+		}
+	}
+	return nil
+}
+
 // apply makes one step here. Regions get the next epoch, as in a truncation.
 func (u upwardMerge) apply(m *wire.Merge) error {
 	synced := m.Step == wire.MergeTake && m.Len == wire.MergeSynced
 	discards := synced && m.Until == m.Chunk
 	// A discard frees the space for the repair. It keeps the upper chunk, and the blocks below its unresolved blocks (I-16).
 	if err := u.repairUpper(m); err != nil && (!discards || !errors.Is(err, ashlar.NoSpace)) {
+		return err
+	}
+	if err := u.awaitSources(m); err != nil {
 		return err
 	}
 	u.step.Lock()
@@ -296,21 +336,9 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 	}
 	k := chunkstore.Key{Group: m.Group, Layer: m.Into, Index: m.Chunk}
 	e, _ := d.Stacked(m.Group, m.Into)
-	if e.Parent != m.Layer && m.Step != wire.MergeEnd {
-		return nil // done before
-	}
-	chunks, err := d.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
-	if err != nil {
-		return err
-	}
-	defer func() { // a replica that misses the step has the same content in its two layers (I-16)
-		for _, i := range chunks {
-			if i == m.Chunk || i < m.Until {
-				d.LowerContentEpoch(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
-			}
-		}
-	}()
 	switch {
+	case e.Parent != m.Layer && m.Step != wire.MergeEnd:
+		return nil // done before
 	case m.Step == wire.MergeFill:
 		if err := u.collectRemains(m.Epoch, m.Into, wire.OffsetIn(m.Chunk, m.Off), wire.OffsetIn(m.Chunk, m.Off+m.Len)); err != nil {
 			return err
@@ -328,9 +356,13 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 			return err
 		}
 	}
+	if err := u.noteTake(m); err != nil {
+		return err
+	}
 	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil || m.Step == wire.MergeTake {
 		return err
 	}
+	u.taken.Delete(m.Into)
 	u.expireTombstones()
 	return d.Unstack(m.Group, m.Layer, m.Into)
 }

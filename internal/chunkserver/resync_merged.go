@@ -19,15 +19,10 @@ const overlapsPage = 1024
 
 // relabelOver is called before the member removes chunks. It covers a merge that has not ended here.
 func (c *chunkRemover) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
-	return c.eachAbove(lower, func(upper wire.ChunkKey) error { return c.relabel(upper, since) })
-}
-
-// eachAbove calls f for the chunks into which some lower chunks may have been merged.
-func (c *chunkRemover) eachAbove(lower []wire.ChunkKey, f func(upper wire.ChunkKey) error) error {
 	for _, k := range lower {
 		// A layer is merged only if exactly one layer lies over it.
 		if layers := c.t.d.store.NearestOver(c.t.group, k.Layer, 2); len(layers) == 2 {
-			if err := f(wire.ChunkKey{Layer: layers[1], Index: k.Index}); err != nil {
+			if err := c.relabel(wire.ChunkKey{Layer: layers[1], Index: k.Index}, since); err != nil {
 				return err
 			}
 		}
@@ -50,9 +45,6 @@ func (c *chunkRemover) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoc
 			if err := c.relabel(k, since); err != nil {
 				return err
 			}
-			if err := c.relabelUnresolved(k); err != nil {
-				return err
-			}
 		}
 		stacks, missed = stacks[rep.Done:], missed || len(rep.Chunks) > 0
 	}
@@ -66,28 +58,6 @@ func (c *chunkRemover) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoc
 		}
 	}
 	return nil
-}
-
-// relabelUnresolved gives the blocks that the member could not repair the present epoch, on all in-sync
-// replicas. Without its lower chunk, the member's holes would otherwise count as their content (I-15).
-func (c *chunkRemover) relabelUnresolved(ck wire.ChunkKey) error {
-	store, k := c.t.d.store, c.t.key(ck)
-	if !store.Unresolved().Has(k) {
-		return nil
-	}
-	return unlessDamage(c.t.withChunk(c.ctx, k, c.epoch, func() error {
-		if err := store.Touch(k, c.epoch, nil); err != nil {
-			return err
-		}
-		used, err := store.ChangedRegions(k, 0)
-		if err != nil {
-			return err
-		}
-		if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
-			return err
-		}
-		return store.SyncLayer(k.Group, k.Layer)
-	}))
 }
 
 // repairLost repairs a chunk's header, and its blocks that are unresolved or have damaged records. Damage may remain.

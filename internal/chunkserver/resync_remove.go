@@ -144,9 +144,11 @@ func (c *chunkRemover) makeSpace(need *needs) error {
 	if err != nil {
 		return err
 	}
-	if err := c.eachAbove(extra, c.relabelUnresolved); err != nil {
-		return err
+	// Without its lower chunk, the member's holes would count as the content of unresolved upper blocks (I-15).
+	underUnresolved := func(k wire.ChunkKey) bool {
+		over := t.d.store.NearestOver(t.group, k.Layer, 2)
+		return len(over) == 2 && t.d.store.Unresolved().Has(t.key(wire.ChunkKey{Layer: over[1], Index: k.Index}))
 	}
-	c.extra = append(c.extra, extra...)
+	c.extra = append(c.extra, slices.DeleteFunc(extra, underUnresolved)...)
 	return c.removeUnused() // a copy would advance the member's resume point past chunks that it still lacks
 }

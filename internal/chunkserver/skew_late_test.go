@@ -75,14 +75,13 @@ func TestOtherLayersAreSearchedForAnotherReplicasFingerprint(t *testing.T) {
 }
 
 // The chunks have no content digests. I-16
-func TestAReplicaThatMissesAMergeStepStaysASource(t *testing.T) {
+func TestAReplicaThatMissesAMergeStepKeepsItsBytes(t *testing.T) {
 	runSkewScenarios(t,
-		"fill-upgraded 01 both:1:10 kill:0",
-		"fold-upgraded 10 file:0:10 kill:1",
+		"fold-upgraded 10 file:0:10 kill:1 salvage",
 		"rename-upgraded 01 file:1:10 power:0 salvage")
 }
 
-// No replica has block 0. The merge ends before the late replica returns. I-15
+// No replica has block 0. The merge would end before the late replica returns. I-15
 func TestTheHolesOfAReplicaThatMissedAMergeRepairNothing(t *testing.T) {
 	runSkewScenarios(t,
 		"take-idle 01 file:1:10 blocks:0:5 late:1:0:read:advance",

@@ -83,6 +83,9 @@ func randomSkewScenario(seed uint64) string {
 	}
 	step, ahead := pick("rename fill fold take prune trim unhide copy release shrink empty"), 1+r.IntN(1<<replicas-2)
 	step += []string{"", "-idle", "-idle", "-upgraded"}[r.IntN(4)]
+	if strings.HasSuffix(step, "-upgraded") {
+		events = append(events, "no-digests")
+	}
 	return fmt.Sprintf("%s %0*b %s", step, replicas, ahead, strings.Join(events, " "))
 }
 
@@ -107,6 +110,7 @@ type skewedGroup struct {
 	// damaged are the nodes with any damage, and overwritten those that have lost data bytes.
 	damaged, overwritten map[int]bool
 	lostRecords          bool // some damage is not only of data bytes
+	undecidable          bool // reads may fail although a replica is intact
 }
 
 // interruptOperation runs the events of a scenario. It returns the function that finishes the operation.
@@ -150,7 +154,7 @@ func runSkewScenario(t *testing.T, scenario string) {
 	}
 	s.old = s.want
 	// Only a primary may use some of the copies, so each replica gets that role before errors count.
-	for _, mayFail := range []bool{true, len(s.damaged) == s.replicas} {
+	for _, mayFail := range []bool{true, len(s.damaged) == s.replicas || s.undecidable} {
 		for n := range s.replicas {
 			s.lead(n)
 			s.checkReads(mayFail)
@@ -242,6 +246,8 @@ func (s *skewedGroup) apply(event string) {
 	case "write": // to a block that no check reads
 		s.mustWrite(1, s.top, 0, 5*4096, pattern(4096, 3))
 		s.mustSync(s.top)
+	case "no-digests": // the failure model then lets reads fail after a loss of checksums
+		s.undecidable = s.lostRecords
 	case "salvage":
 		s.finishUnlessDelayed()
 		s.salvage(5)

@@ -287,7 +287,7 @@ func TestAMergeFindsTheZeroedRecordThatASurveyHasMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newCataloged(t)
 		x.zeroAndRebuild(0, dataOff(catalogedSize))
-		if err := checkMovable(x.d, x.key); !errors.Is(err, ashlar.Corrupt) {
+		if err := CheckMovable(x.d, x.key); !errors.Is(err, ashlar.Corrupt) {
 			t.Errorf("got %v, want damage", err)
 		}
 	})

@@ -105,7 +105,7 @@ func (d *Disk) fold(from, into Key, epoch ashlar.Epoch, origin *wire.Origin) err
 	if err != nil || !o.Folds() {
 		return err
 	}
-	if err := cmp.Or(checkMovable(d, from), d.requireFiles([]Key{from})); err != nil {
+	if err := cmp.Or(CheckMovable(d, from), d.requireFiles([]Key{from})); err != nil {
 		return err
 	}
 	if err := d.space.take(amount{bytes: uint64(o.growth)}, Repair); err != nil {

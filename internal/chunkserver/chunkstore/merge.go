@@ -227,7 +227,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("the chunk may have lost writes in a power loss, and has not been verified against"+
 			" the other replicas"))
 	}
-	if err := cmp.Or(checkMovable(d, from), checkMovable(d, into)); err != nil {
+	if err := cmp.Or(CheckMovable(d, from), CheckMovable(d, into)); err != nil {
 		return false, err
 	}
 	if _, ok, err := d.Info(into); err != nil || ok {

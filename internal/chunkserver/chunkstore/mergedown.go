@@ -187,7 +187,7 @@ func (m *Merger) copyChunk(index uint32, part Region) error {
 // of an absent replica, which may be the last one.
 func (m *Merger) checkLower(index uint32) error {
 	k := m.lower(index)
-	if err := checkMovable(m.Disk, k); err != nil || !m.Disk.Has(k) {
+	if err := CheckMovable(m.Disk, k); err != nil || !m.Disk.Has(k) {
 		return err
 	}
 	return m.Disk.requireFiles([]Key{k})

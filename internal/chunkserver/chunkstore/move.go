@@ -37,8 +37,8 @@ func (e *MoveDelayed) Error() string {
 	return fmt.Sprintf("the chunk is damaged, and waits for the disks %v", e.Awaited)
 }
 
-// checkMovable fails if the records of a chunk need a repair before a merge.
-func checkMovable(d *Disk, k Key) error {
+// CheckMovable fails if the records of a chunk need a repair before a merge.
+func CheckMovable(d *Disk, k Key) error {
 	regs, err := d.allRecords(k)
 	if err != nil || !slices.ContainsFunc(regs, func(r region) bool { return r.hasLost() }) {
 		return err
@@ -59,7 +59,7 @@ func checkMovable(d *Disk, k Key) error {
 	return nil
 }
 
-// checkMovableBlocks is checkMovable for the result of Inspect.
+// checkMovableBlocks is CheckMovable for the result of Inspect.
 func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 	if LostIn(in) == nil {
 		return nil
@@ -77,7 +77,7 @@ func checkMovableBlocks(d *Disk, k Key, in *wire.Blocks) error {
 	if len(in.Awaited) > 0 && slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State == Lost && b.Hash == 0 }) {
 		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, in.Awaited})
 	}
-	return checkMovable(d, k)
+	return CheckMovable(d, k)
 }
 
 // checkReadable fails while the read error of a block may pass.
