@@ -1,6 +1,9 @@
 package namespace
 
 import (
+	"cmp"
+
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -31,10 +34,30 @@ func FindLayerFile(tx key.Tx, q *wire.FindLayerFile) (*wire.LayerFile, error) {
 	if err != nil || file == nil {
 		return out, err
 	}
-	out.Origin, _ = Origin(tx, file.Attr.Inode)
-	out.ChunkSize, out.Owner, out.Cursor = file.Object.Layout.ChunkSize, file.Attr.Inode, nil
+	writer, err := oldestFile(tx, append(owners, file.Attr.Inode))
+	if err != nil {
+		return nil, err
+	}
+	out.Origin, _ = Origin(tx, writer)
+	out.ChunkSize, out.Owner, out.Cursor = file.Object.Layout.ChunkSize, writer, nil
 	if s, ok := file.Object.Layout.SegmentOf(q.Chunk); ok {
 		out.Width, out.Unit, out.First = uint8(len(s.Groups)), s.StripeUnit, s.First
 	}
 	return out, nil
+}
+
+// oldestFile returns the oldest of the files that share a layer. A holder stands for the file that had its data.
+// A header must not name a newer file, because a metadata restore would take the chunk for a clone's write.
+func oldestFile(tx key.Tx, owners []ashlar.Inode) (oldest ashlar.Inode, _ error) {
+	for _, ino := range owners {
+		i, err := loadInode(tx, ino)
+		if err != nil {
+			return 0, err
+		}
+		if i != nil && IsHolder(i) {
+			ino = i.Parent
+		}
+		oldest = min(cmp.Or(oldest, ino), ino)
+	}
+	return oldest, nil
 }
