@@ -115,12 +115,41 @@ func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.Layer
 	if len(children) == 0 || r.unfinishedFreeze(id, l) != nil {
 		return id
 	}
+	if r.sourceWasMergedUp(children) {
+		slices.Reverse(children)
+	}
 	for _, c := range children {
 		if top := r.follow(c, ino, false); top != 0 {
 			return top
 		}
 	}
 	return 0
+}
+
+// sourceWasMergedUp reports whether the first of two children was the higher layer of their freeze. The
+// source's layer has then left a tombstone, and the second child has replaced it.
+func (r *Run) sourceWasMergedUp(children []ashlar.LayerID) bool {
+	merged := func(id ashlar.LayerID) bool { return r.layer(id).gen() == wire.GenerationMerged }
+	first := children[0]
+	return len(children) == wire.HeadsMax && children[1] != first+1 && merged(first-1) && !merged(first+1)
+}
+
+// mayHaveOtherVersion reports whether a changed layer in another branch may be a file's real top layer.
+// Only the two layers of one freeze have an order that identifies the source.
+func (r *Run) mayHaveOtherVersion(i *namespace.Inode, top ashlar.LayerID) bool {
+	for id := top; id >= r.FirstNew; {
+		l := r.layer(id)
+		if l.owner == i.Attr.Inode || l.parent() >= id {
+			break
+		}
+		for _, c := range r.children(l.parent()) {
+			if c >= r.FirstNew && (c < id-1 || c > id+1) && !r.addsNothing(c) {
+				return true
+			}
+		}
+		id = l.parent()
+	}
+	return false
 }
 
 // ownedTop returns the top layer over the newest layer whose chunks name a file, or 0. It finds a file
@@ -289,7 +318,7 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 		r.doubtSnapshots(i)
 		changes = append(changes, ashlar.ChangeWritten)
 	}
-	if !t.truncated && r.mayBePartlyDeleted(i, top) {
+	if !t.truncated && r.mayBePartlyDeleted(i, top) || r.mayHaveOtherVersion(i, top) {
 		r.doubtSnapshots(i)
 		changes = append(changes, ashlar.ChangeIncomplete)
 	}

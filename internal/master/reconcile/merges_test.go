@@ -308,3 +308,22 @@ func TestARolledBackImageKeepsItsDataThroughADownwardMerge(t *testing.T) {
 	w.run()
 	w.want(w.lookup("a"), head, 1, 1024)
 }
+
+// No chunk names the file, and its top layer has a higher number than the older snapshot's.
+func TestATruncatedFileDoesNotSilentlyGetItsSnapshotAfterAnUpwardMerge(t *testing.T) {
+	for _, expired := range []bool{false, true} {
+		h := newHistory(t)
+		h.upwards, h.ambiguous = func() bool { return true }, expired
+		f := h.create(0, 2)
+		h.takeSnapshot()
+		h.takeBackup()
+		h.write(f, 4)
+		s := h.takeSnapshot()
+		h.resize(f, 2)
+		h.deleteAndMerge(s)
+		if expired {
+			h.expireTombstones()
+		}
+		h.restoreAndCheck()
+	}
+}
