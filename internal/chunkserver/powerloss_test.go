@@ -174,6 +174,9 @@ func TestAPowerLossDoesNotExplainLaterDamage(t *testing.T) {
 					c.leader.describesLayers.Store(true)
 				case "read":
 					c.mustRead(1, 5, 0, 0, want[:4096])
+					c.eventually("the background repair has verified the chunk", func() bool {
+						return len(n.cs.disks[0].store.MayBeTorn(chunkstore.Key{Group: 1, Layer: 5})) == 0
+					})
 					synctest.Wait()
 					c.nodes[1].overwrite(t, testDataOff, []byte("other rot"))
 				case "write":
