@@ -202,7 +202,7 @@ func (s *skewedGroup) blackoutWithLateNode(first, late int, meanwhile []string) 
 	s.rejoin(late, s.replicas)
 }
 
-// finishUnlessDelayed continues the operation until it ends, or waits for an absent disk.
+// finishUnlessDelayed continues the operation until it ends or a step fails. runSkewScenario requires it to end later.
 func (s *skewedGroup) finishUnlessDelayed() {
 	if s.finish == nil {
 		return
@@ -221,7 +221,7 @@ func (s *skewedGroup) finishUnlessDelayed() {
 	s.finish = nil
 }
 
-// ageData restarts all members, which ends their dirty marks. It can also make the chunks those of release 0.11.0.
+// ageData restarts all members, which ends their dirty marks. For data of release 0.11.0, it also removes the hashes.
 func (s *skewedGroup) ageData() {
 	s.restartAll(0, func(n *node) {
 		if n.stop(); s.age == "idle" {

@@ -156,7 +156,7 @@ func checkUnused(disk string, by map[fileID]string) error {
 	if err != nil || st.Mode().Type() != os.ModeDevice {
 		return err
 	}
-	f, err := os.OpenFile(disk, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
+	f, err := os.OpenFile(disk, os.O_RDONLY|os.O_EXCL, 0) // O_EXCL fails if the block device is mounted
 	if errors.Is(err, syscall.EBUSY) {
 		return failf(ashlar.Busy, "cannot import %s: the device is mounted, or is part of another device", disk)
 	}
