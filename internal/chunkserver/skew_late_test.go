@@ -90,7 +90,10 @@ func TestTheHolesOfAReplicaThatMissedAMergeRepairNothing(t *testing.T) {
 
 // I-16
 func TestALowerChunkWithADamagedHeaderRepairsAMergedChunk(t *testing.T) {
-	runSkewScenarios(t, "take-idle 101 header:1:5 zeros:2:10 both:0:10 blackout:0")
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := interruptOperation(t, "take-idle 101 header:1:5 zeros:2:10 both:0:10 blackout:0")
+		s.checkReads(false)
+	})
 }
 
 // Only the source of the repair hides the lower layer. I-10, I-15
@@ -152,8 +155,8 @@ func randomLateScenario(seed uint64) string {
 }
 
 // A new primary cannot tell whether a returning replica has missed a sync. The failure model then allows a
-// salvage if the checksums are lost, or a truncation is not recorded. It must still return the right bytes.
-var mayNeedSalvage = regexp.MustCompile(`(shrink-old|record:|zeros:|file:).* (late|blackout):`)
+// salvage if checksums without a digest are lost, or a truncation is not recorded. It must still return the right bytes.
+var mayNeedSalvage = regexp.MustCompile(`(shrink-old|-(old|upgraded) .*(record|zeros|file):).* (late|blackout):`)
 
 func (s *skewedGroup) foldOn(n int) {
 	g := s.groupNow(1)

@@ -109,7 +109,7 @@ type skewedGroup struct {
 	want, old []byte
 	// damaged are the nodes with any damage, and overwritten those that have lost data bytes.
 	damaged, overwritten map[int]bool
-	lostRecords          bool // some damage is not only of data bytes
+	lostRecords          bool // some damage has destroyed checksums
 	undecidable          bool // reads may fail although a replica is intact
 }
 
@@ -299,7 +299,7 @@ func (s *skewedGroup) damage(n int, l ashlar.LayerID, kind string) {
 		return
 	}
 	s.damaged[n] = true
-	s.lostRecords = s.lostRecords || kind != "blocks" && kind != "blank"
+	s.lostRecords = s.lostRecords || kind == "record" || kind == "zeros" || kind == "file"
 	if kind == "blocks" || kind == "blank" || kind == "file" {
 		s.overwritten[n] = true
 	}
