@@ -1,10 +1,12 @@
 package chunkserver
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -291,6 +293,43 @@ func TestALostFileComesFromTheBytesUnderAnotherReplicasLostRecord(t *testing.T) 
 				c.mustRead(1, 5, 0, 0, want)
 				c.wantStored(5, want, 0)
 			}
+		})
+	}
+}
+
+// I-15, I-16
+func TestTheHolesOfAFileThatIsLostInAPowerLossStayReadable(t *testing.T) {
+	const size, hole = 4 << 20, 3 << 20
+	for name, filled := range map[string]bool{"never written": false, "written alone": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			write := func(off uint32) {
+				err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+					w := c.makeWrite(g, 6, 0, off, want, c.nextSeq())
+					w.ChunkSize = size
+					return c.client.Call(ctx, addr, w, nil)
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.mustSync(6)
+			}
+			write(0)
+			c.nodes[1].losePower()
+			c.dead(1)
+			if c.mustWrite(1, 5, 0, 0, want); filled {
+				write(hole)
+			}
+			n := c.nodes[0]
+			n.losePower()
+			n.remove(t, "disk/chunks/00000001/00/0000000000000006.00000000")
+			n.start()
+			if c.rejoin(1, 2); filled {
+				c.wantUnreadable(6, hole/4096)
+				return
+			}
+			c.wantStored(6, want, 0, 1)
+			c.mustRead(1, 6, 0, hole, make([]byte, 4096))
 		})
 	}
 }

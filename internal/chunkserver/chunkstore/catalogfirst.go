@@ -33,8 +33,9 @@ func (e *entry) firstWrites() (pages []tally) {
 
 // appendRecords appends the bodies that log an entry. catalog.mu must be held.
 func (e *entry) appendRecords(bodies [][]byte) [][]byte {
-	if pages := e.firstWrites(); pages != nil && e.isLive() {
-		r := catalogRecord{kind: recordFirstWrites, key: e.key, row: row{synced: pages}}
+	exact := e.age != established && e.durable && !e.partial && len(e.digests) > 0
+	if pages := e.firstWrites(); (pages != nil || exact) && e.isLive() {
+		r := catalogRecord{kind: recordFirstWrites, key: e.key, row: row{synced: pages, durable: exact}}
 		c := wire.Encoder(make([]byte, 0, 32+8*len(pages)))
 		r.fields(c)
 		bodies = append(bodies, c.Bytes())

@@ -363,6 +363,9 @@ func (v *catalog) adjust(k Key, o *catalogOpening, survived bool) error {
 	if o.log != nil && e.epoch != 0 { // a damaged frame must not make an outdated replica current (I-15)
 		e.epoch = max(e.epoch, o.log.later[k])
 	}
+	if marked|s.data != 0 {
+		v.digestBlankPages(e, o.log)
+	}
 	// The log may lack the last change. That was not after the last epoch that this disk knows.
 	next, lagging := d.nextEpoch(k.Group), dirty && !survived
 	switch {

@@ -36,7 +36,8 @@ const (
 	recordGroup    = 9
 
 	// recordFirstWrites directly precedes the row of its chunk, and lists the region records that only
-	// unsynced writes have filled. For older releases, that row replaces it.
+	// unsynced writes have filled. Its field durable says that the row is partial only because the chunk
+	// is new. For older releases, that row replaces it.
 	recordFirstWrites = inventoryChunk
 
 	// pagesMost is how many pages of records the largest chunk has.

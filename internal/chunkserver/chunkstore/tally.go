@@ -197,9 +197,12 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 	}
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
+	var mayBeHoles uint64 // a bit for each page
 	for page := range pages {
 		var p metaPage
-		p.decode(raw[page*pageSize:], page, c.regions(), c.salt)
+		if p.decode(raw[page*pageSize:], page, c.regions(), c.salt); p.regions.mayBeHoles() {
+			mayBeHoles |= 1 << page
+		}
 		if pages[page] = p.tally(); pages[page].written != 0 && partial && !d.IsSuspect(c.key) {
 			digests[page] = p.regions.digest(d.catalog.fastDigests.Load())
 		}
@@ -236,6 +239,7 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 			return err
 		}
 	}
+	d.catalog.dropBlankDigests(c.entry, mayBeHoles)
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
 	if clean {
