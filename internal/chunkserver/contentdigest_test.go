@@ -302,7 +302,8 @@ func TestTheHolesOfAFileThatIsLostInAPowerLossStayReadable(t *testing.T) {
 	const size, hole = 4 << 20, 3 << 20
 	for name, filled := range map[string]bool{"never written": false, "written alone": true} {
 		runInBubble(t, name, func(t *testing.T) {
-			c, want := damagedTestbed(t, 2, 0, 1)
+			c, want := damagedTestbed(t, 3, 0, 2, 1)
+			c.leave(2) // it is asked first, and never answers
 			write := func(off uint32) {
 				err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
 					w := c.makeWrite(g, 6, 0, off, want, c.nextSeq())

@@ -15,6 +15,9 @@ func (v *catalog) digestBlankPages(e *entry, log *replayed) {
 	if log == nil || len(e.digests) == 0 || len(e.synced) == 0 || e.unread || e.partial && !log.exact[e.key] {
 		return
 	}
+	if id := &v.d.id; e.key.Group >= id.surveyedBelow || id.surveyRetry { // an older build did not record all writes
+		return
+	}
 	if _, changed := log.later[e.key]; changed { // its first writes are unknown
 		return
 	}
@@ -27,21 +30,29 @@ func (v *catalog) digestBlankPages(e *entry, log *replayed) {
 }
 
 // dropBlankDigests removes these digests after a survey, except for the pages that have a bit in keep.
-func (v *catalog) dropBlankDigests(e *entry, keep uint64) {
+// It reports whether the log must be flushed before the next write.
+func (v *catalog) dropBlankDigests(e *entry, keep uint64) (flush bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if !e.isLive() || !slices.Contains(e.digests, blankDigest) {
-		return
+		return false
 	}
-	end := 1 // an empty list would mean that digests are disabled
 	for page, sum := range e.digests {
 		if sum == blankDigest && keep>>page&1 == 0 {
 			v.setDigest(e, page, 0)
-		} else if sum != 0 {
-			end = page + 1
 		}
 	}
-	e.digests = slices.Clone(e.digests[:end])
+	e.trimDigests()
+	return true
+}
+
+// trimDigests removes the unknown digests at the end. It keeps one, which shows that digests are enabled.
+func (r *row) trimDigests() {
+	end := len(r.digests)
+	for end > 1 && r.digests[end-1] == 0 {
+		end--
+	}
+	r.digests = slices.Clone(r.digests[:end])
 }
 
 // mayBeHoles reports whether a page has records, and all of their blocks are absent or lost.

@@ -19,6 +19,7 @@ func TestACrashKeepsTheProofOfHolesUnlessTheyMayHaveBeenWritten(t *testing.T) {
 	sync := func(x *cataloged) { must(x.t, x.d.SyncGroup(1)) }
 	kill := func(x *cataloged) { must(x.t, x.d.Abandon()); x.open() }
 	powerLoss := func(x *cataloged) { must(x.t, x.d.Abandon()); x.fs = x.fs.CrashClone(nil); x.open() }
+	olderBuild := func(x *cataloged) { x.d.id.surveyedBelow = 0; must(x.t, x.d.id.write(x.fs, x.d.dir)) }
 	type steps []func(*cataloged)
 	for name, tc := range map[string]struct {
 		steps  steps
@@ -27,6 +28,7 @@ func TestACrashKeepsTheProofOfHolesUnlessTheyMayHaveBeenWritten(t *testing.T) {
 		"kill":                            {steps{kill}, true},
 		"power loss in a later epoch":     {steps{newEpoch, powerLoss}, true},
 		"two power losses":                {steps{newEpoch, powerLoss, powerLoss}, true},
+		"kill of an older build":          {steps{olderBuild, kill}, false},
 		"written before a kill":           {steps{writeWithoutDigest, kill}, false},
 		"written in the epoch":            {steps{writeWithoutDigest, sync, powerLoss}, false},
 		"written in a later epoch":        {steps{newEpoch, write, powerLoss}, false},

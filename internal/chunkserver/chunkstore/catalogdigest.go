@@ -192,6 +192,7 @@ func (v *catalog) clearDigests(e *entry, x extents) {
 			v.setDigest(e, page, 0)
 		}
 	}
+	e.trimDigests()
 }
 
 // suspectDigests returns the digests of a chunk's suspect extents by page, except superseded ones. c.wmu must be held.

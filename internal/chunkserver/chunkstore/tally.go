@@ -239,10 +239,10 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 			return err
 		}
 	}
-	d.catalog.dropBlankDigests(c.entry, mayBeHoles)
+	dropped := d.catalog.dropBlankDigests(c.entry, mayBeHoles)
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
-	if clean {
+	if clean && !dropped {
 		return nil
 	}
 	return d.catalog.flush() // a write to the records that were found does not count as a first write

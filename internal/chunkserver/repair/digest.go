@@ -148,7 +148,7 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 	for _, p := range r.Peers {
 		theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
 		if d.Matches(theirs.List) { // blocks may have been written here since
-			return theirs
+			return withHoles(theirs, d)
 		}
 		for i, b := range own.List[:min(len(own.List), len(theirs.List))] {
 			if !unknown(b) {
@@ -156,16 +156,23 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 			}
 		}
 		if d.Matches(theirs.List) {
-			return theirs
+			return withHoles(theirs, d)
 		}
 		candidates = append(candidates, theirs)
 	}
 	for _, blocks := range candidates {
 		if rebuildRecords(blocks, d) {
-			return blocks
+			return withHoles(blocks, d)
 		}
 	}
 	return r.findUnmerged(ctx, k, d)
+}
+
+// withHoles extends blocks that match a digest to its whole range. The match proves that the rest is absent,
+// even if the replica has not sent it.
+func withHoles(blocks *wire.Blocks, d chunkstore.ContentDigest) *wire.Blocks {
+	blocks.List = append(blocks.List, make([]wire.Block, max(0, int(d.Len/block)-len(blocks.List)))...)
+	return blocks
 }
 
 // rebuildRecords derives the lost records of blocks from their bytes, and reports whether the result matches a digest.
