@@ -134,6 +134,9 @@ func (m *Merger) Copy(from, to wire.LayerOffset) error {
 	if err := m.EachChunk(from, to, m.prepareCopy); err != nil {
 		return err
 	}
+	if err := m.recordDigests(from, to); err != nil {
+		return err
+	}
 	if err := m.recordBlockMaps(from, to); err != nil { // first, so that an interrupted copy has its map (I-16)
 		return err
 	}
