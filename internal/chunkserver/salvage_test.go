@@ -110,18 +110,29 @@ func TestASalvageKeepsTheBytesOfARottedBlock(t *testing.T) {
 	})
 }
 
-// loseUpperLayer leaves node 1 absent with the only version of layer 10, which has missed one write.
-func loseUpperLayer(t *testing.T) (c *testbed, kept []byte) {
+// outdateUpperLayer builds a stack from layer 5 up, with layer 20 on top. The last given layer overwrites four
+// blocks. Node 1 is absent, and has missed one more write to that layer.
+func outdateUpperLayer(t *testing.T, layers ...ashlar.LayerID) (c *testbed, kept []byte) {
 	c, kept = damagedTestbed(t, 2, 0, 1)
 	c.leader.describesLayers.Store(true)
-	c.freeze(5, 10)
+	upper := layers[len(layers)-1]
+	for i, l := range layers[1:] {
+		c.freeze(layers[i], l)
+		c.mustWrite(1, l, 0, 0, kept[:4096])
+	}
 	slices.Reverse(kept[:4*4096])
-	c.mustWrite(1, 10, 0, 0, kept[:4*4096])
-	c.mustSync(10)
+	c.mustWrite(1, upper, 0, 0, kept[:4*4096])
+	c.mustSync(upper)
 	c.awaitCommits()
 	c.leave(1)
-	c.mustWrite(1, 10, 0, 0, pattern(4096, 9))
-	c.freeze(10, 20)
+	c.mustWrite(1, upper, 0, 0, pattern(4096, 9))
+	c.freeze(upper, 20)
+	return c, kept
+}
+
+// loseUpperLayer leaves node 1 absent with the only version of layer 10, which has missed one write.
+func loseUpperLayer(t *testing.T) (c *testbed, kept []byte) {
+	c, kept = outdateUpperLayer(t, 5, 10)
 	c.nodes[0].damageChunk(t, 10, "file")
 	c.wantUnreadable(20, 1)
 	return c, kept
@@ -270,4 +281,72 @@ func TestAResyncDoesNotTakeAWriteInFlightForMergedBytes(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Node 0 loses its upper chunk file in a power loss, so those blocks count as torn. I-16
+func TestASalvageAfterAMergeOfTornBlocksPrefersAnotherReplicaToTheSnapshot(t *testing.T) {
+	for name, merge := range bothMerges {
+		runInBubble(t, name, func(t *testing.T) {
+			c, kept := outdateUpperLayer(t, 5, 10)
+			<-time.After(2 * time.Second) // the catalog becomes durable
+			c.nodes[0].losePower()
+			c.nodes[0].damageChunk(t, 10, "file")
+			c.rejoin(0, 1)
+			c.wantUnreadable(20, 1)
+			c.rejoin(1, 2)
+			merge(c)
+			c.wantUnreadable(20, 1)
+			c.salvage(5)
+			c.salvage(10)
+			c.mustRead(1, 20, 0, 0, kept)
+		})
+	}
+}
+
+// I-16
+func TestASalvagePrefersAReplicaThatMissedManyMergesToTheSnapshot(t *testing.T) {
+	layers := []ashlar.LayerID{5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
+	for _, direction := range []string{"up", "down", "up then down"} {
+		runInBubble(t, direction, func(t *testing.T) {
+			c, kept := outdateUpperLayer(t, layers...)
+			c.nodes[0].damageChunk(t, 15, "file")
+			c.wantUnreadable(20, 1)
+			c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+			c.nodes[1].start()
+			for _, l := range layers[1:] {
+				switch {
+				case direction == "down":
+					c.mergeDown(5, l)
+				case direction == "up then down" && l == 15:
+					c.mergeDown(14, l)
+				default:
+					c.merge(l-1, l)
+				}
+			}
+			c.wantUnreadable(20, 1)
+			<-time.After(2 * offerEvery)
+			for _, l := range []ashlar.LayerID{5, 14, 15} {
+				c.salvage(l)
+			}
+			c.mustRead(1, 20, 0, 0, kept)
+		})
+	}
+}
+
+// I-16
+func TestASalvageAfterAMergeOfZeroedBlocksPrefersAnotherReplicaToTheSnapshot(t *testing.T) {
+	for name, merge := range bothMerges {
+		runInBubble(t, name, func(t *testing.T) {
+			c, kept := outdateUpperLayer(t, 5, 10)
+			c.nodes[0].damageChunk(t, 10, "record")
+			c.nodes[0].damageChunk(t, 10, "blank")
+			c.wantUnreadable(20, 1)
+			c.rejoin(1, 2)
+			merge(c)
+			c.wantUnreadable(20, 1)
+			c.salvage(5)
+			c.salvage(10)
+			c.mustRead(1, 20, 0, 0, kept)
+		})
+	}
 }

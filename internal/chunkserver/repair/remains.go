@@ -16,13 +16,12 @@ import (
 // CollectRemains precedes the merge of a range of an upper chunk. It copies an in-sync replica's bytes into
 // the unresolved blocks that are empty here.
 func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
-	empty := func(b wire.Block) bool { return chunkstore.Unidentified(b) && len(b.Data) == 0 }
 	for piece := range pieces([]chunkstore.Region{at}) {
 		own, err := r.Store.Inspect(k, piece.Off, piece.Len)
 		if err != nil || piece.Off >= own.ChunkSize {
 			return err
 		}
-		if !slices.ContainsFunc(own.List, empty) {
+		if !slices.ContainsFunc(own.List, lacksRemains) {
 			continue
 		}
 		if len(own.Awaited) > 0 { // the chunk could not leave its layer anyway
@@ -32,13 +31,8 @@ func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chun
 			if !p.inSync() {
 				continue
 			}
-			for i, b := range r.upperBlocks(ctx, p, k, piece) {
-				if !hasBytes(&b) || b.State == chunkstore.Absent {
-					continue
-				}
-				if err := chunkstore.StoreRemains(r.Store, k, piece.Off+uint32(i)*block, b.Data); err != nil {
-					return err
-				}
+			if err := r.storeRemains(k, piece, r.upperBlocks(ctx, p, k, piece)); err != nil {
+				return err
 			}
 		}
 		if err := r.unanswered(k); err != nil {
@@ -46,6 +40,43 @@ func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chun
 		}
 	}
 	return nil
+}
+
+// lacksRemains reports whether an unresolved block has neither a fingerprint nor bytes.
+func lacksRemains(b wire.Block) bool {
+	return b.Is(wire.BlockRecorded) && !b.Is(wire.BlockKnown|wire.BlockFromBelow) && !hasBytes(&b)
+}
+
+// storeRemains copies another replica's bytes into the blocks that lack remains. It first clears the flags that
+// describe the bytes here, so that no rule accepts the copied bytes as torn or as confirmed (I-15).
+func (r *Repairer) storeRemains(k chunkstore.Key, at chunkstore.Region, theirs []wire.Block) error {
+	own, err := r.Store.Inspect(k, at.Off, at.Len)
+	if err != nil {
+		return err
+	}
+	n := min(len(own.List), len(theirs))
+	wanted := func(i int) bool {
+		return lacksRemains(own.List[i]) && !own.List[i].ReadFailed() && theirs[i].State != chunkstore.Absent && hasBytes(&theirs[i])
+	}
+	flagged := where(at.Off, n, func(i int) bool { return wanted(i) && !chunkstore.Unidentified(own.List[i]) })
+	for _, run := range flagged {
+		in := part(own, run)
+		for i, b := range in.List {
+			in.List[i] = wire.Block{State: chunkstore.Lost, Flags: wire.BlockRecorded, Since: b.Since, Keep: b.Keep}
+		}
+		if err := r.Store.Rewrite(k, in, r.Epoch); err != nil {
+			return err
+		}
+	}
+	if flagged != nil {
+		err = r.Store.SyncChunk(k)
+	}
+	for i := 0; i < n && err == nil; i++ {
+		if wanted(i) {
+			err = chunkstore.StoreRemains(r.Store, k, at.Off+uint32(i)*block, theirs[i].Data)
+		}
+	}
+	return err
 }
 
 // upperBlocks returns a replica's blocks, without the bytes that an interrupted upward merge may have taken
@@ -121,60 +152,70 @@ func (r *Repairer) keepUnmergedBytes(ctx context.Context, k chunkstore.Key, disk
 	return nil
 }
 
-// findOverwritten sets Evidence.Overwritten by the replaced replicas that have missed an upward merge.
-func (s *search) findOverwritten(ctx context.Context) {
-	r := s.r
-	for _, p := range r.Peers {
-		if !p.Replaced {
-			continue
-		}
-		below, unmerged, _ := r.unmergedOn(ctx, p, s.key) // a replica that does not answer stops the salvage
-		if !unmerged {
-			continue
-		}
-		upper, lower := r.read(ctx, p, s.key, s.region(), 0), r.read(ctx, p, below, s.region(), 0)
-		if upper == nil || lower == nil {
-			continue
-		}
-		for i := range min(len(s.evidence), len(upper.List), len(lower.List)) {
-			e, b := &s.evidence[i], &upper.List[i]
-			if overwrites(b, &lower.List[i], &e.Own) {
-				e.Overwritten = true
-			}
-		}
-	}
-}
-
-// addNewer adds the upper blocks of the replaced replicas that have missed a downward merge. A tombstone does not
-// show the direction of its merge, so these blocks count only for a salvage, and keep their replica until then.
+// addNewer adds the blocks with which a replaced replica has overwritten the bytes here, in the layers that it has not merged.
+// A tombstone does not show the direction of its merge, so these blocks count only for a salvage, and keep their replica until then.
 func (s *search) addNewer(ctx context.Context) {
 	r := s.r
 	for _, p := range r.Peers {
 		if !p.Replaced {
 			continue
 		}
-		_, missed := r.missedOn(ctx, p, s.key)
-		if len(missed) == 0 || r.keepsChild(ctx, p, s.key) {
-			continue
+		_, upper := r.missedOn(ctx, p, s.key)
+		if len(upper) > 0 && r.keepsChild(ctx, p, s.key) {
+			upper = nil
 		}
-		shown := r.read(ctx, p, s.key, s.region(), 0)
-		for _, k := range missed {
-			upper := r.read(ctx, p, k, s.region(), 0)
-			if shown == nil || upper == nil || upper.ChunkSize != 0 && upper.Owner != s.own.Owner { // a clone's layer
-				continue
-			}
-			s.add(p, OtherLayer, upper)
-			for i := range min(len(s.evidence), len(upper.List), len(shown.List)) {
-				e, b := &s.evidence[i], &upper.List[i]
-				overwritten := overwrites(b, &shown.List[i], &e.Own)
-				e.Overwritten = e.Overwritten || overwritten
-				e.Copies[len(e.Copies)-1].Newer = overwritten || b.ReadFailed() && b.State == chunkstore.Lost
-				if b.State != chunkstore.Absent {
-					shown.List[i] = *b
-				}
-			}
+		if stack := slices.Concat(r.unmergedBelow(ctx, p, s.key), []chunkstore.Key{s.key}, upper); len(stack) > 1 {
+			s.addNewerIn(ctx, p, stack)
 		}
 	}
+}
+
+// addNewerIn is addNewer for the chunks of one replica, the lowest first.
+func (s *search) addNewerIn(ctx context.Context, p Peer, stack []chunkstore.Key) {
+	shown, overwritten := make([]wire.Block, len(s.evidence)), make([]bool, len(s.evidence))
+	for _, k := range stack {
+		theirs, above := s.r.read(ctx, p, k, s.region(), 0), k.Layer > s.key.Layer
+		if theirs == nil || above && theirs.ChunkSize != 0 && theirs.Owner != s.own.Owner { // a clone's layer
+			continue
+		}
+		var newer []int
+		for i := range min(len(s.evidence), len(theirs.List)) {
+			e, b := &s.evidence[i], &theirs.List[i]
+			// Only the first change above counts, because a later layer may have been merged upwards.
+			if overwrites(b, &shown[i], &e.Own) || overwritten[i] && !above && hasContent(b) {
+				e.Overwritten, overwritten[i], newer = true, true, append(newer, i)
+			} else if b.ReadFailed() && b.State == chunkstore.Lost {
+				newer = append(newer, i)
+			}
+			if hasContent(b) {
+				shown[i] = *b
+			}
+		}
+		if newer != nil {
+			s.add(p, OtherLayer, theirs)
+		}
+		for _, i := range newer {
+			s.evidence[i].Copies[len(s.sources)-1].Newer = true
+		}
+	}
+}
+
+// unmergedBelow returns a replica's chunks that show through k there, and that upward merges may have moved
+// into k here. The lowest comes first. A replica that does not answer stops a salvage.
+func (r *Repairer) unmergedBelow(ctx context.Context, p Peer, k chunkstore.Key) (out []chunkstore.Key) {
+	parent, merging := r.halfMerged(k)
+	below, ok, _ := r.unmergedOn(ctx, p, k)
+	for ok && len(out) < layersMax {
+		out = append(out, below)
+		var page wire.LayerPage
+		if r.ask(ctx, p, &wire.ReadStack{ReadBlocks: *r.request(p, below, chunkstore.Region{})}, &page) != nil || len(page.Stacks) == 0 {
+			break
+		}
+		below.Layer = page.Stacks[0].Parent
+		ok = k.Index < page.Stacks[0].Hidden && (below.Layer > parent.Layer || merging && below == parent)
+	}
+	slices.Reverse(out)
+	return out
 }
 
 // keepsChild reports whether a layer lies directly over k both here and on an outdated replica. A downward merge
@@ -190,6 +231,10 @@ func (r *Repairer) keepsChild(ctx context.Context, p Peer, k chunkstore.Key) boo
 
 // overwrites reports whether an unresolved block has the bytes of a replica's lower block, and its upper block differs.
 func overwrites(upper, lower, own *wire.Block) bool {
-	written := upper.State != chunkstore.Absent && (upper.State != chunkstore.Lost || hasBytes(upper))
-	return written && chunkstore.Unidentified(*own) && bytes.Equal(own.Data, lower.Data) && !bytes.Equal(own.Data, upper.Data)
+	return hasContent(upper) && chunkstore.Unidentified(*own) && bytes.Equal(own.Data, lower.Data) && !bytes.Equal(own.Data, upper.Data)
+}
+
+// hasContent reports whether a block is valid and written, or damaged and has bytes.
+func hasContent(b *wire.Block) bool {
+	return b.State != chunkstore.Absent && (b.State != chunkstore.Lost || hasBytes(b))
 }

@@ -134,9 +134,6 @@ func (s *search) run(ctx context.Context) (err error) {
 	if slices.ContainsFunc(s.own.List, chunkstore.Unidentified) {
 		s.addNewer(ctx)
 	}
-	if r.Salvage {
-		s.findOverwritten(ctx)
-	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}

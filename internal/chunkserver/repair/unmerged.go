@@ -30,6 +30,7 @@ func (r *Repairer) replayOn(ctx context.Context, p Peer, k chunkstore.Key, d chu
 		return readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, p, k, at, 0) })
 	}
 	lower, upper := r.missedOn(ctx, p, k)
+	lower, upper = lower[:min(len(lower), missedMax)], upper[:min(len(upper), missedMax)]
 	// The merge need not have removed the lower chunk here.
 	if below, _, _ := r.unmergedOn(ctx, p, k); below.Layer != 0 && len(lower) == 0 {
 		lower = append(lower, below)
@@ -83,7 +84,7 @@ func (r *Repairer) missedOn(ctx context.Context, p Peer, k chunkstore.Key) (lowe
 		}
 	}
 	slices.Reverse(lower)
-	return lower[:min(len(lower), missedMax)], upper[:min(len(upper), missedMax)]
+	return lower, upper
 }
 
 // upperOn returns a replica's chunk that a downward merge may have copied into k here.
