@@ -101,6 +101,14 @@ func TestARepairFromAReturningReplicaShowsNoHiddenLowerData(t *testing.T) {
 	runSkewScenarios(t, "trim-upgraded 10 zeros:0:10 late:0:1:advance", "empty 010 blank:0:10 late:0:2")
 }
 
+// Only node 1 has merged the chunk. Its rebuilt catalog does not show why it lacks the lower one. I-16
+func TestAMergedReplicaWithARebuiltCatalogRepairsTheLowerChunk(t *testing.T) {
+	runSkewScenarios(t,
+		"take 01 file:0:5 catalog:1",
+		"take 01 both:0:5 catalog:1 lead:1 repair:1:10 file:0:10 scrub:5",
+		"rename-upgraded 01 file:0:5 catalog:1")
+}
+
 // I-8
 func TestATornCopyOfADownwardMergeIsNotReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -151,7 +151,9 @@ func (s *search) readAbove(ctx context.Context) {
 		}
 		for i := range min(len(theirs.List), len(s.own.List)) {
 			b, off := &theirs.List[i], at.Off+uint32(i)*block
-			b.Flags |= lower.List[0].Flags // they say whether the replica may have lost its lower chunk
+			if b.State != chunkstore.Data { // the replica may have lost its lower chunk, but that creates no upper data
+				b.Flags |= lower.List[0].Flags
+			}
 			if !unknown(s.own.List[i]) || len(chunkstore.Clip(holes, off, off+block)) == 0 || b.Is(wire.BlockInFlight) {
 				*b = wire.Block{State: chunkstore.Lost}
 			}
