@@ -293,3 +293,40 @@ func TestAResyncWithoutAListOfChangesResendsEachLayerOnce(t *testing.T) {
 		}
 	})
 }
+
+// Only the primary has merged the chunk, and no replica has block 0. I-15
+func TestAFullReplicaKeepsTheChunkBelowUnresolvedBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.leader.describesLayers.Store(true)
+		c.freeze(5, 10)
+		c.awaitCommits()
+		c.leave(1)
+		c.mustWrite(1, 6, 0, 0, pattern(4096, 2))
+		if err := c.nodes[0].cs.disks[0].store.Take(1, 5, 10, 0, 1, c.groupNow(1).Epoch+1, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.nodes[0].damageChunk(t, 10, "file")
+		member := c.nodes[1]
+		member.damageChunk(t, 5, "blocks")
+		c.wantUnreadable(10, 0)
+		var refused atomic.Int32
+		var freed atomic.Bool
+		member.intercept = func(m wire.Message) error {
+			if !freed.Load() && (isMessage[*wire.Copy](m) || isMessage[*wire.CopyBatch](m) || isMessage[*wire.StoreBlocks](m)) {
+				refused.Add(1)
+				return ashlar.NoSpace
+			}
+			return nil
+		}
+		member.start()
+		c.eventually("the primary has tried to make space", func() bool { return refused.Load() >= 3 })
+		if !member.cs.disks[0].store.Has(chunkstore.Key{Group: 1, Layer: 5}) {
+			t.Error("the replica has removed the lower chunk")
+		}
+		freed.Store(true)
+		c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+		c.lead(1)
+		c.wantUnreadable(10, 0)
+	})
+}

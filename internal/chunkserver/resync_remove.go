@@ -149,6 +149,17 @@ func (c *chunkRemover) makeSpace(need *needs) error {
 		over := t.d.store.NearestOver(t.group, k.Layer, 2)
 		return len(over) == 2 && t.d.store.Unresolved().Has(t.key(wire.ChunkKey{Layer: over[1], Index: k.Index}))
 	}
-	c.extra = append(c.extra, slices.DeleteFunc(extra, underUnresolved)...)
+	extra = append(extra, c.extra...) // the failed attempt has scheduled removals too
+	sortKeys(extra)
+	var kept []wire.ChunkKey
+	c.extra = nil
+	for _, k := range slices.Compact(extra) {
+		if underUnresolved(k) {
+			kept = append(kept, k)
+		} else {
+			c.extra = append(c.extra, k)
+		}
+	}
+	defer func() { c.extra = append(c.extra, kept...) }()
 	return c.removeUnused() // a copy would advance the member's resume point past chunks that it still lacks
 }
