@@ -195,14 +195,15 @@ func (e *edit) needs() amount {
 }
 
 // Fits reports whether the disk has space for n bytes of new data and for a new chunk file.
-func (d *Disk) Fits(n uint64) bool {
-	s, need := &d.space, amount{n, 1}
+func (d *Disk) Fits(n uint64) bool { return d.space.fits(amount{n, 1}, Fresh) }
+
+func (s *space) fits(need amount, c Claim) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refresh(need) != nil {
 		return true // the write reports the failed disk
 	}
-	return s.free.covers(need.plus(s.reserve))
+	return s.free.covers(need.plus(s.left(c)))
 }
 
 // FitsNow is Fits that never waits for the disk. It is also false if the estimate is old.

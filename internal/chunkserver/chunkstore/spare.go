@@ -44,12 +44,12 @@ func (m *marks) reserveMark(k Key) error {
 	return nil
 }
 
-// restoreSpares runs at every tick. It leaves the disk's reserve alone.
+// restoreSpares runs at every tick. It uses the reserve like a repair, because a disk may be full at its upgrade.
 func (m *marks) restoreSpares() {
 	m.mu.Lock()
 	needed := m.worstSize() >= journalPrealloc
 	m.mu.Unlock()
-	if !needed || !m.d.Fits(2*sparePerTick) {
+	if !needed || !m.d.space.fits(amount{2 * sparePerTick, 2}, Repair) {
 		return
 	}
 	if err := m.growSpares(sparePerTick); err != nil && !isNoSpace(err) { // without space, the next tick tries again

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
@@ -187,6 +188,27 @@ func TestAFileOfUnknownSizeKeepsItsSpace(t *testing.T) {
 		err := change(errfs.Wrap(fullFS(x.fs, new(atomic.Bool)), errfs.ErrnoAt(errfs.Stat, name, 1, syscall.EIO)))
 		if !errors.Is(err, syscall.EIO) || x.size(name) != size {
 			t.Errorf("%s: %d bytes remain, with the error %v", how, x.size(name), err)
+		}
+	}
+}
+
+// I-17
+func TestSpareFilesGrowInTheReserveForRepairs(t *testing.T) {
+	const reserve = 64 << 20
+	for free, want := range map[uint64]bool{reserve: true, reserve / repairShare: false} {
+		x := newCataloged(t)
+		must(t, x.d.Close())
+		u, err := x.fs.Usage("/disk")
+		must(t, err)
+		x.fs.SetCapacity(u.Total - u.Free + free)
+		x.d, err = Open(Config{FS: x.fs, Dir: "/disk", Cluster: testCluster, BootID: "b", Reserve: reserve, Engine: pebbleenv.NewEngine(1 << 20)})
+		must(t, err)
+		for i := range uint32(journalPrealloc / markSpace) {
+			x.d.marks.suspect(Key{1, 10, i}, suspicion{})
+		}
+		x.d.marks.restoreSpares()
+		if size := x.size("/disk/marks.spare", "/disk/marks.mirror.spare"); (size > 0) != want {
+			t.Errorf("with %d free bytes, the spare files have %d bytes", free, size)
 		}
 	}
 }
