@@ -167,7 +167,7 @@ func (r *localReads) publish() {
 		return
 	}
 	still, changes := r.t.sm.Still()
-	changes += r.lower.revocations
+	changes += r.lower.revocations + chunkstore.FileLosses(r.t.d.store)
 	r.slot.Set(still, changes != r.changes)
 	r.changes = changes
 	if r.t.sm.Phase() == replication.Closed {

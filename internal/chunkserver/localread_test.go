@@ -291,3 +291,35 @@ func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
 		}
 	}
 }
+
+// I-15
+func TestADirectReaderLosesAFileThatWasDeletedAndRecreated(t *testing.T) {
+	t.Parallel()
+	c := onFiles(t, 2, func(*node) {})
+	c.makeGroup(1, 0, 1)
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+	n := c.nodes[0]
+	queue := &n.cs.incarnation.Load().primary(1).repairs
+	c.eventually("the background repair is busy with other chunks", func() bool {
+		queue.mu.Lock()
+		defer queue.mu.Unlock()
+		idle := !queue.running
+		queue.running = true
+		return idle
+	})
+	x, err := c.visit(t, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := vfs.OS.Remove(n.dir + "disk/chunks/00000001/00/0000000000000005.00000000"); err != nil {
+		t.Fatal(err)
+	}
+	c.eventually("the file is closed", func() bool {
+		_, _, err := n.cs.disks[0].store.Verify(chunkstore.Key{Group: 1, Layer: 5})
+		return chunkstore.FileGone(err)
+	})
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+	if got := x.read(); got != nil {
+		t.Errorf("read %.8q from the deleted file", got)
+	}
+}

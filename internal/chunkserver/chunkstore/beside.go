@@ -47,6 +47,10 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 	return ok
 }
 
+// FileLosses returns a number that rises before a recreated chunk file is used. Direct readers may still
+// have the deleted file open, and would miss the later writes (I-15).
+func FileLosses(d *Disk) uint64 { return d.rot.losses.Load() }
+
 // recordsWhole reports whether no record of a chunk is lost. Another process cannot check
 // records against the catalog.
 func (d *Disk) recordsWhole(c *chunk) bool {

@@ -23,8 +23,11 @@ const (
 // than were repaired, for ever.
 type rot struct {
 	known atomic.Int64 // of blocks, so that good reads of a good disk take no lock
-	mu    sync.Mutex
-	at    map[Key]map[uint32]struct{}
+	// losses counts the calls of emptied.
+	losses atomic.Uint64
+
+	mu sync.Mutex
+	at map[Key]map[uint32]struct{}
 	// hollow are chunks that lost their file or region records. Until Verify finds nothing
 	// wrong with one it counts as one damaged block, its header.
 	hollow map[Key]struct{}
@@ -136,6 +139,7 @@ func (r *rot) sound(k Key, b0, b1 int) (repaired uint64) {
 
 // emptied notes that a chunk is hollow.
 func (r *rot) emptied(k Key) {
+	r.losses.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.hollow == nil {
