@@ -78,6 +78,7 @@ type catalog struct {
 	// memory is the Disk.memory of this opening.
 	memory string
 	queue  catalogQueue
+	cells  cellPool
 }
 
 // keyed is an item of catalog.recent.

@@ -7,7 +7,7 @@ import (
 )
 
 // The table has a ring of the digests that were cleared since the last append to the catalog's log. The
-// ring survives a kill as the log does, and saves each durable write an append. It also holds first
+// ring survives a kill as the log does, and saves each durable write an append. Earlier builds also added first
 // writes (catalogfirst.go). Their values exceed every page number, so older releases ignore them.
 //
 //	256  the numbers of the first and of the next element, u32 each
@@ -26,9 +26,7 @@ func (t *table) clearedElement(number uint32) []byte {
 }
 
 // addCleared adds a page to the ring, and reports whether there was space. Its entry must be queued for the log.
-func (t *table) addCleared(k Key, page int) bool { return t.addToRing(k, uint32(page)) }
-
-func (t *table) addToRing(k Key, value uint32) bool {
+func (t *table) addCleared(k Key, page int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.b == nil {
@@ -43,7 +41,7 @@ func (t *table) addToRing(k Key, value uint32) bool {
 	le.PutUint32(b, uint32(k.Group))
 	le.PutUint64(b[4:], uint64(k.Layer))
 	le.PutUint32(b[12:], k.Index)
-	le.PutUint32(b[16:], value)
+	le.PutUint32(b[16:], uint32(page))
 	le.PutUint32(t.b[clearedNextOff:], next+1)
 	return true
 }

@@ -51,6 +51,8 @@ type entry struct {
 	state  entryState
 	age    age
 
+	cells []pageCell // of the bounds that were raised since the entry was logged
+
 	stored bool // the tables have this state
 	saving bool // a checkpoint is writing this state
 	queued bool // the entry is in catalog.queue
@@ -285,15 +287,14 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 	if !e.isLive() {
 		return false
 	}
-	for i, t := range pages {
-		if t.written&^boundOf(e.bounds(), first+i).written != 0 {
+	for page := first; page < first+len(pages); page++ {
+		if boundOf(e.bounds(), page).written == 0 { // the logged row would prove a blank page (catalogblank.go)
 			v.enqueue(e)
-			flush = !v.d.table.addFirstWrite(c.key, change.r0, len(change.regs))
-			break
 		}
 	}
 	v.raise(e, first, pages)
 	for page := first; page < first+len(pages); page++ {
+		flush = !v.shareBound(e, page) || flush
 		if c.undigested |= 1 << page; !same {
 			v.outdateDigest(e, page, othersSame && c.hasLost(page))
 		}

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -8,34 +9,31 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A row has no bounds for unsynced writes. But these writes survive a kill, and a zeroed record must not
-// turn them into holes (I-15). The first write to a region is therefore recorded before it is acknowledged.
-// It goes into the ring in shared memory (catalogcleared.go), and from there into the log. Both count
+// A row has no bounds for unsynced writes. But these writes survive a kill, and a zeroed or stale record
+// must not undo them (I-15). The bound of a page is therefore recorded before a write is acknowledged.
+// It goes into a cell in shared memory (catalogcells.go), and from there into the log. Both count
 // only while the page cache survives.
+//
+// Earlier builds recorded only the first write to a region, without versions. They used the ring (catalogcleared.go).
 
 // regionCountShift is the position of the number of regions in an element's value. The first region is below it.
 const regionCountShift = 16
 
-// addFirstWrite adds n written regions to the ring, like addCleared.
-func (t *table) addFirstWrite(k Key, first, n int) bool {
-	return t.addToRing(k, uint32(n<<regionCountShift|first))
-}
-
-// firstWrites returns the records that only unsynced writes have filled, or nil. catalog.mu must be held.
-func (e *entry) firstWrites() (pages []tally) {
-	for page, t := range e.latest {
-		if added := t.written &^ boundOf(e.synced, page).written; added != 0 {
-			pages = append(append(pages, make([]tally, page-len(pages))...), tally{written: added})
+// pendingBounds returns the bounds that unsynced writes have raised, or nil. catalog.mu must be held.
+func (e *entry) pendingBounds() []tally {
+	for page, t := range slices.Backward(e.latest) {
+		if t != boundOf(e.synced, page) {
+			return e.latest[:page+1]
 		}
 	}
-	return pages
+	return nil
 }
 
 // appendRecords appends the bodies that log an entry. catalog.mu must be held.
 func (e *entry) appendRecords(bodies [][]byte) [][]byte {
 	exact := e.age != established && e.durable && !e.partial && len(e.digests) > 0
-	if pages := e.firstWrites(); (pages != nil || exact) && e.isLive() {
-		r := catalogRecord{kind: recordFirstWrites, key: e.key, row: row{synced: pages, durable: exact}}
+	if pages := e.pendingBounds(); (pages != nil || exact) && e.isLive() {
+		r := catalogRecord{kind: recordFirstWrites, key: e.key, row: row{synced: slices.Clone(pages), durable: exact}} // the codec overwrites the block counts
 		c := wire.Encoder(make([]byte, 0, 32+8*len(pages)))
 		r.fields(c)
 		bodies = append(bodies, c.Bytes())
@@ -43,7 +41,7 @@ func (e *entry) appendRecords(bodies [][]byte) [][]byte {
 	return append(bodies, e.record())
 }
 
-// replayFirstWrites adds the first writes of the last process to the bounds, or discards them if they
+// replayFirstWrites adds the unsynced writes of the last process to the bounds, or discards them if they
 // may be lost. The disk is not shared yet.
 func (v *catalog) replayFirstWrites(o *catalogOpening, survived bool) error {
 	t, written := v.d.table, map[Key][]tally{}
@@ -66,6 +64,7 @@ func (v *catalog) replayFirstWrites(o *catalogOpening, survived bool) error {
 		}
 	}
 	copy(ringFrame, frame)
+	v.replayCells(written, survived && !o.upgrade)
 	for _, k := range slices.SortedFunc(maps.Keys(written), compareKeys) {
 		// The opening has synced the marked chunks (cacheSurvived).
 		if err := v.restoreFirstWrites(k, written[k], survived && v.d.unsynced.has(k)); err != nil {
@@ -75,7 +74,8 @@ func (v *catalog) replayFirstWrites(o *catalogOpening, survived bool) error {
 	return nil
 }
 
-// restoreFirstWrites logs a chunk again. If its first writes are synced by now, they become part of its row.
+// restoreFirstWrites logs a chunk again. If its writes are synced by now, their bounds become part of its row.
+// A sum of versions is 0 if it is unknown.
 func (v *catalog) restoreFirstWrites(k Key, pages []tally, synced bool) error {
 	e, err := v.lock(k)
 	defer v.unlock(e)
@@ -86,6 +86,7 @@ func (v *catalog) restoreFirstWrites(k Key, pages []tally, synced bool) error {
 		for page, t := range pages {
 			pages[page] = boundOf(e.synced, page)
 			pages[page].written |= t.written
+			pages[page].versions = cmp.Or(t.versions, pages[page].versions)
 		}
 		if e.latest != nil {
 			v.raise(e, 0, pages)

@@ -106,7 +106,7 @@ func TestAnOutdatedRecordOfAFirstWriteCausesNoDamage(t *testing.T) {
 			x.writeUnsynced(0)
 		},
 		"recreated by a release without the ring": func(x *cataloged) {
-			stale := slices.Clone(x.d.table.b[tableDigestOff:slotsOff])
+			stale := slices.Clone(x.d.table.b[tableDigestOff:])
 			must(x.t, x.d.Delete(x.key))
 			x.writeUnsynced(0)
 			x.d.catalog.log.mu.Lock()
@@ -118,6 +118,7 @@ func TestAnOutdatedRecordOfAFirstWriteCausesNoDamage(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				x := newCataloged(t)
 				x.writeUnsynced(40)
+				x.writeUnsynced(40) // the first write of an epoch is logged at once
 				then(x)
 				x.killAndZero(40)
 				must(t, x.readRegion(40))
@@ -153,4 +154,78 @@ func TestFirstWritesShareTheirAppendsToTheCatalog(t *testing.T) {
 			t.Errorf("the writes made %d appends", got)
 		}
 	})
+}
+
+// I-15
+func TestADroppedUnsyncedOverwriteIsDamageAfterAKill(t *testing.T) {
+	for name, then := range map[string]func(*cataloged){
+		"at once":            func(*cataloged) {},
+		"after an append":    func(x *cataloged) { x.logRow() },
+		"after a checkpoint": func(x *cataloged) { x.logRow(); x.checkpoint() },
+		"after another kill": func(x *cataloged) { must(x.t, x.d.Abandon()); x.open() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, dropped := range []bool{false, true} {
+				x := newCataloged(t)
+				x.writeUnsynced(0)
+				before := x.file(x.name())
+				x.writeUnsynced(1)
+				then(x)
+				if must(t, x.d.Abandon()); dropped {
+					x.patch(x.name(), 0, before)
+				}
+				x.open()
+				if err := x.readRegion(1); errors.Is(err, ashlar.Corrupt) != dropped {
+					t.Errorf("dropped %v: got %v", dropped, err)
+				}
+				must(t, x.readRegion(firstPage))
+			}
+		})
+	}
+}
+
+// I-15
+func TestAWriteIsRecordedWhenNoCellIsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.writeUnsynced(40)
+		x.logRow()
+		x.writeUnsynced(41) // its cell is evicted
+		v, other := x.d.catalog, &entry{key: Key{1, 99, 0}, state: removed}
+		x.key.Index++
+		x.writeUnsynced(0)
+		v.mu.Lock()
+		for page := range uint16(slotCount) {
+			v.cells.cellOf(other, page)
+		}
+		v.mu.Unlock()
+		if x.writeUnsynced(41); len(v.cells.free) != slotCount {
+			t.Errorf("only %d cells are free", len(v.cells.free))
+		}
+		for x.key.Index = range uint32(2) {
+			if x.killAndZero(41); !errors.Is(x.readRegion(41), ashlar.Corrupt) {
+				t.Errorf("chunk %d is not damaged", x.key.Index)
+			}
+		}
+	})
+}
+
+func TestTheFirstWritesInTheRingOfAnEarlierBuildCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.writeUnsynced(0)
+		x.d.table.addCleared(x.key, 1<<regionCountShift|40)
+		if x.killAndZero(40); !errors.Is(x.readRegion(40), ashlar.Corrupt) {
+			t.Error("the region is not damaged")
+		}
+	})
+}
+
+func (x *cataloged) logRow() {
+	v := x.d.catalog
+	e, err := v.lock(x.key)
+	must(x.t, err)
+	v.enqueue(e)
+	v.unlock(e)
+	must(x.t, v.flush())
 }

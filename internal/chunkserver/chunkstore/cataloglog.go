@@ -131,6 +131,7 @@ func (v *catalog) takeQueue() (bodies [][]byte) {
 	for _, e := range q.entries {
 		e.queued = false
 		bodies = e.appendRecords(bodies)
+		v.cells.retire(e)
 	}
 	for _, g := range q.groups {
 		v.groups[g].queued = false
@@ -158,6 +159,7 @@ func (v *catalog) flush() error {
 	if len(bodies) == 0 || l.absent {
 		if v.started { // an element must not outlive its chunk
 			l.d.table.dropCleared(cleared)
+			v.freeCells()
 		}
 		return nil
 	}
@@ -165,12 +167,14 @@ func (v *catalog) flush() error {
 	switch err := l.file.append(bodies); {
 	case isNoSpace(err): // deleting must work on a full disk
 		defer l.d.table.dropCleared(cleared)
+		defer v.freeCells()
 		return l.remove()
 	case err != nil:
 		return l.d.lose(err)
 	}
 	l.d.table.setCatalogFrame(l.file.number)
 	l.d.table.dropCleared(cleared)
+	v.freeCells()
 	return nil
 }
 
@@ -303,7 +307,7 @@ func (v *catalog) snapshot() (bodies [][]byte) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.recent.Scan(func(item keyed) bool {
-		if !item.stored || item.firstWrites() != nil {
+		if !item.stored || item.pendingBounds() != nil {
 			bodies = item.appendRecords(bodies)
 		}
 		return true

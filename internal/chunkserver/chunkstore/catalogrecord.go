@@ -35,8 +35,8 @@ const (
 	recordDeletion = 8
 	recordGroup    = 9
 
-	// recordFirstWrites directly precedes the row of its chunk, and lists the region records that only
-	// unsynced writes have filled. Its field durable says that the row is partial only because the chunk
+	// recordFirstWrites directly precedes the row of its chunk, and has the bounds that include
+	// unsynced writes. Its field durable says that the row is partial only because the chunk
 	// is new. For older releases, that row replaces it.
 	recordFirstWrites = inventoryChunk
 

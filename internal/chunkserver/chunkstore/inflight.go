@@ -32,7 +32,8 @@ import (
 //	          8 group u32, 12 chunk u32, 16 epoch u64, 24 op u64,
 //	         32 session u64, 40 seq u64, 48 layer u64, 56 generation u64,
 //	         64 off u32, 68 len u32, 72 age u64 (order of becoming known),
-//	         80 checksum of the first piece u32, 84 low half of the age u32
+//	         80 checksum of the first piece u32, 84 low half of the age u32,
+//	         88 a cell of the catalog (catalogcells.go)
 //	horizon:  0 session u64, 8 seq u64, 16 crc u32 of bytes 0-15, zeros
 //
 // A slot's state is stored last when it is taken and first when it is given

@@ -46,6 +46,7 @@ const (
 	tableOldDigestOff = tableFrameOff + 4 // used by releases without the ring of cleared digests
 	tableDigestOff    = tableOldDigestOff + 8
 	tableRingFrameOff = tableDigestOff + 8 // repeats the frame, unless an older release has written the log
+	tableCellStampOff = tableRingFrameOff + 4
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -150,6 +151,7 @@ func (t *table) setCatalogFrame(number uint32) {
 	if t.b != nil {
 		binary.LittleEndian.PutUint32(t.b[tableFrameOff:], number)
 		binary.LittleEndian.PutUint32(t.b[tableRingFrameOff:], number)
+		binary.LittleEndian.PutUint32(t.b[tableCellStampOff:], t.cellStamp())
 	}
 }
 

@@ -279,7 +279,11 @@ func (c *chunk) persistRecords(d *Disk, raw []byte, pages []tally) error {
 		return d.lose(err)
 	}
 	// The records are listed even on a full disk. Only the row then keeps a zeroed record from reading as a hole.
-	return errors.Join(writeErr, d.catalog.restoreFirstWrites(c.key, slices.Clone(pages), true))
+	listed := make([]tally, len(pages))
+	for page, t := range pages {
+		listed[page].written = t.written
+	}
+	return errors.Join(writeErr, d.catalog.restoreFirstWrites(c.key, listed, true))
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
