@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -86,6 +87,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	}
 	r := t.repairer(e)
 	r.Patient = patient
+	t.postponed.loadSources(ctx, r.Cluster)
 	// After any other error, the data that the replica has listed becomes unresolved (I-15).
 	mustRetry := func(err error) bool {
 		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace))
@@ -94,7 +96,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	for _, p := range r.Peers {
 		current, err := v.isCurrent(ctx, r, p.Disk)
 		if current {
-			err = v.fillHoles(ctx, r, p.Disk)
+			err = cmp.Or(v.fillHoles(ctx, r, p.Disk), chunkstore.SyncSources(t.d.store))
 		}
 		if mustRetry(err) {
 			return err
@@ -169,6 +171,9 @@ func (v *recovery) fillHoles(ctx context.Context, r *repair.Repairer, m ashlar.D
 			}
 		}
 	}()
+	if err := t.guarded(v.epoch, func() error { t.postponed.saveSource(r, m, keys...); return nil }); err != nil {
+		return err
+	}
 	if err := v.markMissing(keys); err != nil {
 		if !errors.Is(err, ashlar.NoSpace) || v.postponeMissing(ctx, keys, m) != nil {
 			return err
@@ -234,6 +239,7 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 	if err == nil && !unneeded {
 		if holes, err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k))); err != nil && holes != nil {
 			t.postponed.noteSource(k, m, holeSource{written: holes})
+			t.postponed.saveSource(r, m, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 		}
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {

@@ -119,11 +119,42 @@ func (p *postponedRecovery) noteSource(k chunkstore.Key, m ashlar.DiskID, s hole
 	p.unfilled[k][m] = s
 }
 
+// saveSource records a source on the disk, for a recovery after a restart (I-15). The record lists no blocks.
+// It is omitted for a release that reports no torn blocks, because these would need a salvage (I-8).
+func (p *postponedRecovery) saveSource(r *repair.Repairer, m ashlar.DiskID, keys ...wire.ChunkKey) {
+	if r.ReportsTorn(m) {
+		chunkstore.SetSource(p.t.d.store, p.t.group, m, keys...)
+	}
+}
+
+// loadSources notes the sources that an interrupted recovery has saved.
+func (p *postponedRecovery) loadSources(ctx context.Context, cluster repair.Cluster) {
+	t, store := p.t, p.t.d.store
+	if !store.Unverified(t.group) {
+		return
+	}
+	keys := slices.DeleteFunc(store.Suspect(t.group), func(k wire.ChunkKey) bool {
+		return p.sources(t.key(k)) != nil || chunkstore.Source(store, t.key(k)) == 0
+	})
+	deleted := p.deletedLayers(ctx, cluster, keys)
+	for _, k := range keys {
+		if m := chunkstore.Source(store, t.key(k)); m != 0 && !deleted[k.Layer] && t.layers.checkNotDeleted(k.Layer) == nil {
+			p.noteSource(t.key(k), m, holeSource{})
+		}
+	}
+}
+
 func (p *postponedRecovery) removeSource(k chunkstore.Key, m ashlar.DiskID) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
+	var other ashlar.DiskID
 	if delete(p.unfilled[k], m); len(p.unfilled[k]) == 0 {
 		delete(p.unfilled, k)
+	}
+	for disk := range p.unfilled[k] {
+		other = max(other, disk)
+	}
+	if p.mu.Unlock(); chunkstore.Source(p.t.d.store, k) == m {
+		chunkstore.SetSource(p.t.d.store, k.Group, other, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 	}
 }
 

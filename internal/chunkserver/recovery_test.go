@@ -233,3 +233,31 @@ func TestATornFirstWriteOnAReplicaThatFailsAndReturnsNeedsNoSalvage(t *testing.T
 		}
 	}
 }
+
+// I-15, I-16
+func TestAnInterruptedRecoveryRemembersTheDataThatAReplicaHasListed(t *testing.T) {
+	for _, lost := range []string{"chunk", "block"} {
+		runInBubble(t, lost, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.leader.describesLayers.Store(true)
+			layer := map[string]ashlar.LayerID{"chunk": 6, "block": 5}[lost]
+			for _, l := range []ashlar.LayerID{4, layer} {
+				c.mustWrite(1, l, 0, 32*4096, want[:4096])
+				if err := c.nodes[1].cs.disks[0].store.SyncLayer(1, l); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.loseAllPower()
+			c.recoverUntil(func(m wire.Message) bool { return readsChunk(m) && m.(*wire.ReadBlocks).Chunk.Layer == layer })
+			synctest.Wait()
+			c.nodes[0].losePower()
+			c.nodes[0].start()
+			c.wantUnreadable(layer, 32)
+			whole := slices.Concat(make([]byte, 32*4096), want[:4096])
+			c.mustRead(1, 4, 0, 0, whole) // its copy was complete
+			c.mustRead(1, 5, 0, 0, want)
+			c.rejoin(1, 2)
+			c.mustRead(1, layer, 0, 31*4096, whole[31*4096:])
+		})
+	}
+}

@@ -21,7 +21,7 @@ import (
 //	 8  layer     u64   (2, 4, 5), first layer (3)
 //	16  value     u64   extents (2, 4), last layer, included (3)
 //	24  index     u32   (2, 4, 5)
-//	28  reserved  u32, zero
+//	28  source    u32   (4 with flagSource)
 //
 // A record of kind 5 for group 0, which no chunk has, says that the catalog with the ID "layer" has
 // synced its log up to the frame "value". Releases before 0.9.0 ignore it. One for layer 0 and an index
@@ -38,7 +38,7 @@ const (
 	bootIDMax = 256
 )
 
-// Each flag reduces what a record covers. Releases before 0.12.0 can therefore ignore the flags.
+// No flag extends what a record covers. Releases before 0.12.0 can therefore ignore the flags.
 const (
 	// flagNarrow limits the mark of a chunk to its extents, and a range mark to new chunks.
 	flagNarrow = 1 << iota
@@ -48,6 +48,8 @@ const (
 	flagNotTorn
 	// flagFrozen says that the suspect extents lack no write of a client (frozen.go).
 	flagFrozen
+	// flagSource sets or clears the source of a suspect chunk (SetSource).
+	flagSource
 )
 
 var marksMagic = header.Magic([]byte("ASHLMARK"))
@@ -57,6 +59,7 @@ type mark struct {
 	kind, flags byte
 	key         Key
 	value       uint64
+	source      ashlar.DiskID
 	boot        string
 }
 
@@ -70,6 +73,7 @@ func (m *mark) encode() []byte {
 	binary.LittleEndian.PutUint64(b[8:], uint64(m.key.Layer))
 	binary.LittleEndian.PutUint64(b[16:], m.value)
 	binary.LittleEndian.PutUint32(b[24:], m.key.Index)
+	binary.LittleEndian.PutUint32(b[28:], uint32(m.source))
 	return b
 }
 
@@ -93,6 +97,7 @@ func decodeMark(b []byte) (mark, error) {
 		m.key.Layer = ashlar.LayerID(binary.LittleEndian.Uint64(b[8:]))
 		m.flags, m.value = b[1], binary.LittleEndian.Uint64(b[16:])
 		m.key.Index = binary.LittleEndian.Uint32(b[24:])
+		m.source = ashlar.DiskID(binary.LittleEndian.Uint32(b[28:]))
 		return m, nil
 	}
 	return m, fmt.Errorf("a record in the journal of unsynced chunks has the unknown kind %d", m.kind)
@@ -107,6 +112,10 @@ func (m *mark) extents() extents {
 
 func encodeChunkMark(kind, flags byte, k Key, x extents) []byte {
 	return (&mark{kind: kind, flags: flagNarrow | flags, key: k, value: uint64(x)}).encode()
+}
+
+func encodeSourceMark(k Key, source ashlar.DiskID) []byte {
+	return (&mark{kind: markSuspect, flags: flagNarrow | flagSource, key: k, source: source}).encode()
 }
 
 func encodeRangeMark(flags byte, first ashlar.LayerID) []byte {
@@ -174,7 +183,10 @@ func (l *loadedMarks) apply(m *mark) {
 		if m.flags&flagNotTorn == 0 {
 			s.torn = s.data
 		}
-		l.suspects[m.key] = l.suspects[m.key].plus(s)
+		if s = l.suspects[m.key].plus(s); m.flags&flagSource != 0 {
+			s.source = m.source
+		}
+		l.suspects[m.key] = s
 	case markUnsuspect:
 		delete(l.suspects, m.key)
 		if m.key.Group == 0 {

@@ -14,10 +14,11 @@ type suspicion struct {
 	torn extents // the part of data in which a write may have been interrupted
 	// frozen says that a freeze had synced all writes of clients (frozen.go).
 	frozen bool
+	source ashlar.DiskID // see SetSource
 }
 
 func (s suspicion) plus(o suspicion) suspicion {
-	sum := suspicion{data: s.data | o.data, torn: s.torn | o.torn}
+	sum := suspicion{data: s.data | o.data, torn: s.torn | o.torn, source: cmp.Or(o.source, s.source)}
 	sum.frozen = sum.data != 0 && !s.mayLackWrites() && !o.mayLackWrites()
 	return sum
 }
@@ -25,6 +26,9 @@ func (s suspicion) plus(o suspicion) suspicion {
 func (s suspicion) mayLackWrites() bool { return s.data != 0 && !s.frozen }
 
 func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
+	if s.source != 0 {
+		bodies = append(bodies, encodeSourceMark(k, s.source))
+	}
 	var flags byte
 	if s.frozen {
 		flags = flagFrozen

@@ -35,6 +35,37 @@ func (d *Disk) SetVerified(g ashlar.PGID) error {
 	return d.marks.j.waitAll()
 }
 
+// SetSource records that another replica has data for the suspect holes of some chunks, and makes them suspect.
+// Disk 0 cancels that, and so does ClearSuspect. SyncSources makes the change durable. A full disk stores no change.
+func SetSource(d *Disk, g ashlar.PGID, source ashlar.DiskID, chunks ...wire.ChunkKey) {
+	m, fits := d.marks, d.Fits(6*uint64(len(chunks))*markSpace) // two further records end it, and the mirror grows too
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range chunks {
+		k := Key{g, c.Layer, c.Index}
+		s := m.suspects[g][k]
+		if s.source == source || s.source == 0 && !fits {
+			continue
+		}
+		s.source = source
+		m.suspectMu.Lock()
+		m.addSuspect(k, s)
+		m.suspects[g][k] = s
+		if m.suspectMu.Unlock(); fits {
+			m.j.add(encodeSourceMark(k, source))
+		}
+	}
+}
+
+// SyncSources waits for the records of SetSource.
+func SyncSources(d *Disk) error { return d.marks.j.waitAll() }
+
+// Source returns the replica that SetSource has recorded for a chunk, or 0.
+func Source(d *Disk, k Key) ashlar.DiskID {
+	s, _ := d.marks.suspicion(k)
+	return s.source
+}
+
 // MarkSuspect durably makes all data of some chunks suspect, but not torn. They need not exist.
 // It fails with NoSpace if the journal cannot take the records, because a failed append would fail the whole disk (I-17).
 func (d *Disk) MarkSuspect(g ashlar.PGID, chunks []wire.ChunkKey) error {
