@@ -198,7 +198,7 @@ func TestATornFirstWriteOnAReplicaThatFailsAndReturnsNeedsNoSalvage(t *testing.T
 		"block": {testDataOff + 4096, 512}, "header": {0, 512}, "end of header": {64, 960}, "first page": {0, 4096}, "record": {1024, 512}, "file": {},
 	} {
 		for _, release := range []string{"0.11.0", "current"} {
-			for _, failsAt := range []string{"sums", "blocks"} {
+			for _, failsAt := range []string{"sums", "blocks", "never"} {
 				runInBubble(t, fmt.Sprint(name, " ", release, " ", failsAt), func(t *testing.T) {
 					c, lower, upper := keepUpperOnReplica(t)
 					n := c.nodes[1]
@@ -208,6 +208,7 @@ func TestATornFirstWriteOnAReplicaThatFailsAndReturnsNeedsNoSalvage(t *testing.T
 						t.Fatal(err)
 					}
 					var returned atomic.Bool
+					returned.Store(failsAt == "never")
 					n.intercept = func(m wire.Message) error {
 						if release == "0.11.0" && isMessage[*wire.ReadBlocks](m) {
 							return ashlar.Unsupported
@@ -258,6 +259,20 @@ func TestAnInterruptedRecoveryRemembersTheDataThatAReplicaHasListed(t *testing.T
 			c.mustRead(1, 5, 0, 0, want)
 			c.rejoin(1, 2)
 			c.mustRead(1, layer, 0, 31*4096, whole[31*4096:])
+		})
+	}
+}
+
+// I-15, I-16
+func TestAReplicaWithADamagedHeaderStillRestoresALostChunk(t *testing.T) {
+	for _, cause := range []string{"power", "catalog"} {
+		runInBubble(t, cause, func(t *testing.T) {
+			c, want := loseTwoChunks(t, cause)
+			c.nodes[1].damageChunk(t, 6, "header")
+			c.nodes[0].start()
+			c.rejoin(1, 2)
+			c.mustRead(1, 6, 0, 0, want)
+			c.wantStored(6, want, 0, 1)
 		})
 	}
 }

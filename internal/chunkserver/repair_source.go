@@ -105,7 +105,7 @@ func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Messa
 }
 
 // repairSourceHeader repairs a header that hides readable records. They may be the only proof of the last copy (I-16).
-// Only a replica with an intact header causes this call, so two damaged replicas do not call each other in a loop.
+// The repair of a header never causes this call, so two damaged replicas do not call each other in a loop.
 func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) {
 	if _, _, cause := t.d.store.Sums(k); chunkstore.FileGone(cause) || chunkstore.HeaderUnreadable(cause) {
 		return

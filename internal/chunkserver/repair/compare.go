@@ -81,6 +81,18 @@ func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ash
 	return r.compareSums(ctx, k, disk, &rep)
 }
 
+// compareWithNewHeader first has the replica repair its header, which may hide the last copy (I-16).
+func (r *Repairer) compareWithNewHeader(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
+	p := r.peer(disk)
+	q := r.request(p, k, chunkstore.Region{Len: block})
+	q.ChunkSize = ashlar.ChunkSizeMax // any size requests the repair, and the returned bytes are not used
+	var theirs wire.Blocks
+	if err := r.ask(ctx, p, q, &theirs); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		return nil, ashlar.E("compare chunks", ashlar.NotReady, k.String(), err)
+	}
+	return r.compareSource(ctx, k, disk)
+}
+
 func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, rep *wire.ChunkSumsReply) (*Comparison, error) {
 	states, sums, err := r.Store.Sums(k)
 	if err != nil {
@@ -262,6 +274,9 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		return nil, nil
 	}
 	c, err := r.compareSource(ctx, k, disk)
+	if p := r.peer(disk); err == nil && c.header && !p.inSync() { // AllReplicas repairs the headers of in-sync replicas
+		c, err = r.compareWithNewHeader(ctx, k, disk)
+	}
 	if c == nil {
 		return nil, err
 	}
