@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -93,7 +94,9 @@ func (r *Run) addWrites(i *namespace.Inode, l *layer) {
 	if i.Attr.IsWriteOnce() {
 		written = 0 // only a repair can have written its chunks
 	} else if written != 0 || l.recent && !namespace.SharesData(r.Meta, i.Attr.Inode) {
-		c = r.grown(i.Object, i.Attr.Size)
+		if c = r.grown(i.Object, i.Attr.Size); c.Size > i.Attr.Size && !r.wasAppended(i, &c.Object.Layout) {
+			c.Size = i.Attr.Size
+		}
 	}
 	if gen := l.gen(); gen != wire.GenerationMerged {
 		c.Object.Gen = max(c.Object.Gen, gen)
@@ -105,6 +108,13 @@ func (r *Run) addWrites(i *namespace.Inode, l *layer) {
 	r.doubtSnapshots(i)
 	c.Modified = cmp.Or(written, i.Attr.Mtime)
 	r.store(i, &c, ashlar.ChangeWritten)
+}
+
+// wasAppended reports whether a recent write may explain the data beyond the size of a file. It ignores the chunks
+// in which a scrub has stored the file's present modification time, because a write clears that time.
+func (r *Run) wasAppended(i *namespace.Inode, layout *ashlar.Layout) bool {
+	written := slices.DeleteFunc(r.chunks(i.Object.Layer), func(c chunk) bool { return c.Origin.Mtime != 0 && c.Origin.Mtime == i.Attr.Mtime })
+	return r.grownSize(layout, written, i.Attr.Size) > i.Attr.Size
 }
 
 // store gives a file newer content, and lists the file. An image never shrinks.

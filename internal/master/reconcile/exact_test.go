@@ -27,6 +27,26 @@ func TestAnExactRestoreKeepsTheSizesOfUnchangedFiles(t *testing.T) {
 	w.want(w.lookup("leftover"), leftover.Object.Layer, 1, 10)
 }
 
+func TestACopyOfOneChunkDoesNotExtendAFileByItsScrubbedChunks(t *testing.T) {
+	for name, appended := range map[string]bool{"leftover": false, "append": true} {
+		t.Run(name, func(t *testing.T) {
+			w := exactWorld(t)
+			f := w.file("f", 10)
+			w.backUp()
+			w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1) // a resynchronization has copied it
+			w.chunk(1, f.Object.Layer, 1, 20, f.Attr.Inode, backedUp-1)
+			if w.chunks[1][1].Origin.Mtime = f.Attr.Mtime; appended {
+				w.chunks[1][0].End = chunkSize
+				w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1})
+				w.want(w.lookup("f"), f.Object.Layer, 1, chunkSize+20)
+				return
+			}
+			w.reconcile(nil)
+			w.want(w.lookup("f"), f.Object.Layer, 1, 10)
+		})
+	}
+}
+
 func TestNoRestoreExtendsAFileByZeros(t *testing.T) {
 	for _, exact := range []bool{false, true} {
 		w := newWorld(t)
