@@ -229,3 +229,17 @@ func (x *cataloged) logRow() {
 	v.unlock(e)
 	must(x.t, v.flush())
 }
+
+func TestANewLogWithUnsyncedBoundsIsNotObsolete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		for x.key.Index = range uint32(20) {
+			x.writeUnsynced(0)
+		}
+		must(t, x.d.catalog.rewrite())
+		x.writeUnsynced(40)
+		if must(t, x.d.catalog.flush()); x.d.catalog.obsolete(0) {
+			t.Error("one append has made the log obsolete")
+		}
+	})
+}

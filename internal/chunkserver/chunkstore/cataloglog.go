@@ -163,7 +163,7 @@ func (v *catalog) flush() error {
 		}
 		return nil
 	}
-	l.records += len(bodies)
+	l.records += countRecords(bodies)
 	switch err := l.file.append(bodies); {
 	case isNoSpace(err): // deleting must work on a full disk
 		defer l.d.table.dropCleared(cleared)
@@ -227,6 +227,16 @@ func (v *catalog) obsolete(size int64) bool {
 	return v.log.absent || v.log.file.off > size && v.log.records > 2*(v.recent.Len()+v.deletions.Len())+len(v.groups)+1
 }
 
+// countRecords counts a row and its unsynced bounds as one record. A new log would otherwise look obsolete.
+func countRecords(bodies [][]byte) (n int) {
+	for _, b := range bodies {
+		if b[0] != recordFirstWrites {
+			n++
+		}
+	}
+	return n
+}
+
 // rewrite replaces the log by one that has only what the tables lack. Other callers continue to use the
 // old log until the last step. Without free space the log stays as it is. v.checkpointMu must be held.
 func (v *catalog) rewrite() error {
@@ -248,7 +258,7 @@ func (v *catalog) rewrite() error {
 		// Frame numbers never go back, so there are at least as many frames as the old log got.
 		for i := 0; i < len(recent) && err == nil; i++ {
 			err = next.append(recent[i])
-			records += len(recent[i])
+			records += countRecords(recent[i])
 		}
 		if err == nil {
 			err = next.f.Sync()
@@ -298,7 +308,7 @@ func (v *catalog) writeEntries(w *logFile, name string) (records int, err error)
 			return 0, err
 		}
 	}
-	return len(bodies), w.f.Sync()
+	return countRecords(bodies), w.f.Sync()
 }
 
 // snapshot encodes everything that is not in the tables. The state comes last, and proves to a reader
