@@ -17,9 +17,8 @@ func (e *extent) end() uint64 { return e.off + uint64(len(e.data)) }
 
 func piece(off uint64) uint64 { return off / PieceSize }
 
-// pieces holds buffers of PieceSize, and halves of half of it. A buffer may come back
-// while a request that was given up still refers to it; such a request is refused by
-// its checksum.
+// pieces holds buffers of PieceSize, and halves of half of it. A buffer may be reused once
+// its write has returned, because even an abandoned request does not read it afterwards.
 var (
 	pieces = sync.Pool{New: func() any { return new([PieceSize]byte) }}
 	halves = sync.Pool{New: func() any { return new([PieceSize / 2]byte) }}
