@@ -167,7 +167,17 @@ func (i *inode) sealGroup(group []*extent, sync bool) {
 // start sends runs that are ready. mu must be held.
 func (i *inode) start() {
 	for r := i.take(); r != nil; r = i.take() {
-		go i.send(i.runs.sending, r)
+		go i.sendAll(i.runs.sending, r)
+	}
+}
+
+// sendAll sends a run, and then further runs while any is ready. A new goroutine for each would have to grow its stack.
+func (i *inode) sendAll(session context.Context, r *run) {
+	for r != nil {
+		i.send(session, r, func() {
+			r = i.startButOne()
+			session = i.runs.sending
+		})
 	}
 }
 
@@ -208,7 +218,8 @@ const outcomeTries = 3
 
 // send writes a run to the object, until session ends.
 // The run then waits for the end of the suspension: it may be a late write (I-7).
-func (i *inode) send(session context.Context, r *run) {
+// startNext must start the runs that are ready afterwards. It is called with mu held.
+func (i *inode) send(session context.Context, r *run, startNext func()) {
 	defer i.fs.work.Done()
 	ctx, cancel := i.fs.work.Bounded(session)
 	defer cancel()
@@ -245,7 +256,7 @@ func (i *inode) send(session context.Context, r *run) {
 	} else {
 		i.finish(r, err)
 	}
-	i.start()
+	startNext()
 	i.mu.Unlock()
 }
 
@@ -295,7 +306,7 @@ func (i *inode) flush(ctx context.Context, sync bool) error {
 	sending := i.runs.sending
 	i.mu.Unlock()
 	if mine != nil {
-		i.send(sending, mine)
+		i.send(sending, mine, i.start)
 	}
 	select {
 	case <-w.done:
