@@ -108,7 +108,8 @@ func (e *Evidence) current(c *Copy) bool {
 	case c.Proven:
 		return true
 	case c.InSync && !c.Is(wire.BlockSuspect):
-		return e.Ordered || !c.Is(wire.BlockInFlight)
+		// A write in flight on one of the two replicas may not have reached the other (I-15).
+		return e.Ordered || !c.Is(wire.BlockInFlight) && !e.Own.Is(wire.BlockInFlight)
 	case !e.Primary || e.Own.Since == 0 || c.LastInSync < e.Own.Since:
 		return false
 	}
