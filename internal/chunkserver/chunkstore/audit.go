@@ -137,7 +137,7 @@ func (d *Disk) visit(dir slotKey) int {
 	return missing
 }
 
-// findMissing marks the chunks of a directory whose files are gone. It returns how many were not marked
+// findMissing marks the chunks of a directory whose files are gone. It returns how many were not reported
 // before, and how many chunks it compared.
 func (d *Disk) findMissing(dir slotKey) (missing, compared int) {
 	v := d.catalog
@@ -205,7 +205,7 @@ func (d *Disk) markMissing(k Key) bool {
 	defer nd.mu.Unlock()
 	v := d.catalog
 	e, _ := v.lock(k) // the caller's next step reports a failed disk
-	if !e.isLive() || e.missing {
+	if !e.needsAudit() {
 		v.unlock(e)
 		return false
 	}
@@ -214,9 +214,10 @@ func (d *Disk) markMissing(k Key) bool {
 	gone := d.isGone(d.chunkPath(k))
 	v.mu.Lock()
 	defer v.unlock(e)
-	if e.pins--; !gone || !e.isLive() || e.missing {
+	if e.pins--; !gone || !e.needsAudit() {
 		return false
 	}
+	e.unreported = false
 	v.setMissing(e, true)
 	return true
 }

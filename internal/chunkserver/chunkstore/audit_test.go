@@ -72,3 +72,19 @@ func TestAMergeThatMeetsADeletedFileDoesNotFailTheDisk(t *testing.T) {
 		t.Errorf("the audit found %d missing files, and %v are incomplete: %v", missing, d.Incomplete(1), err)
 	}
 }
+
+func TestTheAuditReportsADeletedFileThatAReadHasMetFirst(t *testing.T) {
+	place, k := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}, chunkstore.Key{Group: 1, Layer: 1}
+	d := place.Format(t)
+	check(t, errors.Join(chunkstoretest.Write(d, k, 0, make([]byte, 4096), 1), d.SyncLayer(1, 1), d.Close()))
+	d = chunkstoretest.Open(t, place.Config())
+	check(t, place.FS.Remove("/disk/chunks/00000001/00/0000000000000001.00000000"))
+	for _, want := range []int{1, 0} {
+		if _, err := chunkstoretest.Read(d, k, 0, 4096); !chunkstore.FileGone(err) {
+			t.Fatalf("the read returned %v", err)
+		}
+		if missing, err := d.Audit(); missing != want || err != nil {
+			t.Errorf("the audit found %d missing files, want %d: %v", missing, want, err)
+		}
+	}
+}

@@ -62,7 +62,12 @@ type entry struct {
 	// deferred says that an attempt to read an unread chunk has failed since the disk was opened. The totals
 	// in memory count the chunk as read, so that the rebuild ends. Those in the tables do not.
 	deferred bool
+	// unreported says that an attempt to open the file has set missing, and the audit has yet to report that.
+	unreported bool
 }
+
+// needsAudit reports whether the audit must report the chunk if its file is gone.
+func (e *entry) needsAudit() bool { return e.isLive() && (!e.missing || e.unreported) }
 
 // awaitsRebuild reports whether the rebuild has yet to open the chunk.
 func (e *entry) awaitsRebuild() bool { return e.unread && !e.deferred }
@@ -221,6 +226,7 @@ func (v *catalog) absent(k Key) (expected bool) {
 	if !e.isLive() {
 		return false
 	}
+	e.unreported = e.needsAudit()
 	v.setMissing(e, true)
 	return true
 }
