@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -24,7 +25,7 @@ func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chun
 		if !slices.ContainsFunc(own.List, lacksRemains) {
 			continue
 		}
-		if len(own.Awaited) > 0 { // the chunk could not leave its layer anyway
+		if len(own.Awaited) > 0 || r.awaitsRead(ctx, k, piece, own.List) { // an intact copy may still appear
 			return ashlar.E("merge", ashlar.Corrupt, k.String(), &chunkstore.MoveDelayed{Key: k, Awaited: own.Awaited})
 		}
 		for _, p := range r.Peers {
@@ -42,29 +43,60 @@ func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chun
 	return nil
 }
 
+// awaitsRead reports whether the primary is waiting for another replica's read error to pass, before it
+// decides on an empty torn block. That decision needs the flags that storeRemains clears (I-16).
+func (r *Repairer) awaitsRead(ctx context.Context, k chunkstore.Key, at chunkstore.Region, own []wire.Block) (waits bool) {
+	torn := func(b wire.Block) bool { return lacksRemains(b) && b.Is(wire.BlockTorn) }
+	if !r.Primary || !slices.ContainsFunc(own, torn) {
+		return false
+	}
+	for _, p := range r.Peers {
+		theirs := r.readMerged(ctx, p, k, at, 0, own)
+		if theirs == nil {
+			continue
+		}
+		for i := range min(len(own), len(theirs.List)) {
+			if b := &theirs.List[i]; torn(own[i]) && b.State == chunkstore.Lost && b.ReadFailed() {
+				waits = r.Cluster.AwaitsRead(k, at.Off+uint32(i)*block, true) || waits
+			}
+		}
+	}
+	return waits
+}
+
 // lacksRemains reports whether an unresolved block has neither a fingerprint nor bytes.
 func lacksRemains(b wire.Block) bool {
 	return b.Is(wire.BlockRecorded) && !b.Is(wire.BlockKnown|wire.BlockFromBelow) && !hasBytes(&b)
 }
 
-// storeRemains copies another replica's bytes into the blocks that lack remains. It first clears the flags that
-// describe the bytes here, so that no rule accepts the copied bytes as torn or as confirmed (I-15).
+// storeRemains copies another replica's bytes into the blocks that lack remains.
 func (r *Repairer) storeRemains(k chunkstore.Key, at chunkstore.Region, theirs []wire.Block) error {
-	own, err := r.Store.Inspect(k, at.Off, at.Len)
-	if err != nil {
-		return err
+	for {
+		own, err := r.Store.Inspect(k, at.Off, at.Len)
+		if err == nil {
+			err = r.storeRemainsIn(k, own, theirs)
+		}
+		if !errors.Is(err, chunkstore.ErrChanged) {
+			return err
+		}
 	}
+}
+
+// storeRemainsIn is one attempt of storeRemains. It first clears the flags that describe the bytes here, so that
+// no rule accepts the copied bytes as torn or as confirmed (I-15).
+func (r *Repairer) storeRemainsIn(k chunkstore.Key, own *wire.Blocks, theirs []wire.Block) (err error) {
 	n := min(len(own.List), len(theirs))
 	wanted := func(i int) bool {
 		return lacksRemains(own.List[i]) && !own.List[i].ReadFailed() && theirs[i].State != chunkstore.Absent && hasBytes(&theirs[i])
 	}
-	flagged := where(at.Off, n, func(i int) bool { return wanted(i) && !chunkstore.Unidentified(own.List[i]) })
+	flagged := where(own.Off, n, func(i int) bool { return wanted(i) && !chunkstore.Unidentified(own.List[i]) })
 	for _, run := range flagged {
 		in := part(own, run)
-		for i, b := range in.List {
+		was := slices.Clone(in.List)
+		for i, b := range was {
 			in.List[i] = wire.Block{State: chunkstore.Lost, Flags: wire.BlockRecorded, Since: b.Since, Keep: b.Keep}
 		}
-		if err := r.Store.Rewrite(k, in, r.Epoch); err != nil {
+		if err := r.Store.Repair(k, was, in, r.Epoch); err != nil {
 			return err
 		}
 	}
@@ -73,7 +105,7 @@ func (r *Repairer) storeRemains(k chunkstore.Key, at chunkstore.Region, theirs [
 	}
 	for i := 0; i < n && err == nil; i++ {
 		if wanted(i) {
-			err = chunkstore.StoreRemains(r.Store, k, at.Off+uint32(i)*block, theirs[i].Data)
+			err = chunkstore.StoreRemains(r.Store, k, own.Off+uint32(i)*block, theirs[i].Data)
 		}
 	}
 	return err
