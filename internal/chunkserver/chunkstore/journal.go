@@ -83,8 +83,15 @@ type journalEnd struct {
 }
 
 // journalSize returns how much is allocated for a journal that begins with b. That lasts until the next
-// rewrite, so appending changes no metadata and needs no space.
-func journalSize(b []byte) int64 { return max(journalPrealloc, 2*int64(len(b))+journalPrealloc/4) }
+// rewrite, so appending changes no metadata and needs no space. The unused part never makes the file too
+// large to be read.
+func journalSize(b []byte) int64 {
+	size := max(journalPrealloc, 2*int64(len(b))+journalPrealloc/4)
+	if len(b) <= journalMax {
+		return min(size, journalMax)
+	}
+	return size
+}
 
 func newJournal(fsys vfs.FS, name string, head header.Header, fail func(error) error) *journal {
 	j := &journal{fs: fsys, path: name, head: head, fail: fail, ticket: 1}
