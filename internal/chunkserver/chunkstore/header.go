@@ -102,8 +102,14 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	}
 	lost, known := d.lostWithHeader(c.key, epoch), d.catalog.about(c.key)
 	// A power loss can tear the first page of a new file. Its records then count as torn records (I-8).
-	if lost.torn != 0 && !d.WasWritten(c.key) && isZero(pages[:fixedEnd]) {
-		lost.sums = lostRegion(1, badRecord).sums
+	if !d.WasWritten(c.key) && isZero(pages[:fixedEnd]) {
+		// Each further power loss raises the content epoch of such a file to the last known epoch.
+		if rec, _ := d.Group(c.key.Group); d.Unverified(c.key.Group) && lost.since > rec.LastInSync && len(d.MayBeTorn(c.key)) > 0 {
+			lost.torn, lost.since = 1<<perRegion-1, cmp.Or(rec.LastInSync, lost.since)
+		}
+		if lost.torn != 0 {
+			lost.sums = lostRegion(1, badRecord).sums
+		}
 	}
 	// A valid record beside the header shows that the page was not zeroed. Blank records are then no
 	// more doubtful than under an intact header, unless they have data.
