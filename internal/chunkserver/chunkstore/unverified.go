@@ -36,9 +36,17 @@ func (d *Disk) SetVerified(g ashlar.PGID) error {
 }
 
 // SetSource records that another replica has data for the suspect holes of some chunks, and makes them suspect.
-// Disk 0 cancels that, and so does ClearSuspect. SyncSources makes the change durable. A full disk stores no change.
+// Disk 0 cancels that, and so does ClearSuspect. SyncSources makes the change durable.
+// A full disk stores no new source. It stores a replacement or cancellation if the journal has space.
 func SetSource(d *Disk, g ashlar.PGID, source ashlar.DiskID, chunks ...wire.ChunkKey) {
 	m, fits := d.marks, d.Fits(6*uint64(len(chunks))*markSpace) // two further records end it, and the mirror grows too
+	m.suspectMu.RLock()
+	records := len(chunks) + len(m.suspects[g]) // each suspicion still needs the record that ends it
+	m.suspectMu.RUnlock()
+	stored := fits
+	if !fits {
+		stored, _ = m.haveSpace(d, records) // an error fails the disk
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range chunks {
@@ -51,7 +59,7 @@ func SetSource(d *Disk, g ashlar.PGID, source ashlar.DiskID, chunks ...wire.Chun
 		m.suspectMu.Lock()
 		m.addSuspect(k, s)
 		m.suspects[g][k] = s
-		if m.suspectMu.Unlock(); fits {
+		if m.suspectMu.Unlock(); stored {
 			m.j.add(encodeSourceMark(k, source))
 		}
 	}
@@ -76,16 +84,26 @@ func (d *Disk) MarkSuspect(g ashlar.PGID, chunks []wire.ChunkKey) error {
 			keys = append(keys, k)
 		}
 	}
-	j, need := d.marks.j, 2*int64(len(keys))*markSpace // a second record ends each suspicion
-	if need > 0 && !d.Fits(2*uint64(need)) {           // the mirror grows too
-		if size, err := smallestSize(j.fs, j.path); err != nil {
-			return d.lose(err)
-		} else if size < j.size()+need {
-			return ashlar.E("record missing chunks", ashlar.NoSpace, d.dir, errors.New("the disk is full; free some space on it"))
-		}
+	if ok, err := d.marks.haveSpace(d, 2*len(keys)); err != nil { // a second record ends each suspicion
+		return err
+	} else if !ok {
+		return ashlar.E("record missing chunks", ashlar.NoSpace, d.dir, errors.New("the disk is full; free some space on it"))
 	}
 	for _, k := range keys {
 		d.marks.suspect(k, suspicion{data: allExtents})
 	}
-	return j.waitAll()
+	return d.marks.j.waitAll()
+}
+
+// haveSpace reports whether some records fit on the disk, or into the space that the journal has allocated.
+func (m *marks) haveSpace(d *Disk, records int) (bool, error) {
+	need := int64(records) * markSpace
+	if need == 0 || d.Fits(2*uint64(need)) { // the mirror grows too
+		return true, nil
+	}
+	size, err := smallestSize(m.j.fs, m.j.path)
+	if err != nil {
+		return false, d.lose(err)
+	}
+	return size >= m.j.size()+need, nil
 }
