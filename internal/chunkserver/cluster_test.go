@@ -33,7 +33,9 @@ type fakeLeader struct {
 	restores ashlar.History // of the metadata
 
 	describesLayers atomic.Bool // it answers FindLayerFile
-	unfinished      atomic.Bool // the upgrade is not finished, so disks store no content digests
+	// layerTimeouts is the number of FindLayerFile requests that will get no answer.
+	layerTimeouts atomic.Int32
+	unfinished    atomic.Bool // the upgrade is not finished, so disks store no content digests
 
 	history history
 
@@ -149,6 +151,10 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	if active, ok := reply.(*wire.ActiveCapability); ok && !f.unfinished.Load() {
 		active.Capability = wire.LatestCapability
 		return nil
+	}
+	if isMessage[*wire.FindLayerFile](req) && f.layerTimeouts.Add(-1) >= 0 {
+		<-ctx.Done()
+		return ashlar.Timeout
 	}
 	if _, ok := req.(*wire.ExchangePositions); ok {
 		return ashlar.Unsupported

@@ -99,6 +99,11 @@ func runOnFullDisks(t *testing.T, damaged ashlar.LayerID, script string) {
 					t.Fatal(err)
 				}
 				f.mustSync(4)
+			case "header1":
+				f.leader.describesLayers.Store(true)
+				f.nodes[1].damageChunk(t, damaged, "header")
+			case "timeout":
+				f.leader.layerTimeouts.Store(1)
 			case "readfar":
 				f.mustRead(1, 4, 0, farOffset, pattern(512<<10, 3))
 			case "nofar":

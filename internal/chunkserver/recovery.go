@@ -90,7 +90,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	t.postponed.loadSources(ctx, r.Cluster)
 	// After any other error, the data that the replica has listed becomes unresolved (I-15).
 	mustRetry := func(err error) bool {
-		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace))
+		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace) || errors.Is(err, errHeaderLookup))
 	}
 	var answered []ashlar.DiskID
 	for _, p := range r.Peers {
@@ -209,7 +209,7 @@ func (v *recovery) postponeMissing(ctx context.Context, keys []wire.ChunkKey, m 
 	t := v.t
 	for _, name := range keys {
 		k := t.key(name)
-		if _, known := t.postponed.sources(k)[m]; known {
+		if t.postponed.sources(k)[m].file.ChunkSize != 0 {
 			continue
 		}
 		err := v.change(ctx, k, func() error {
@@ -227,17 +227,24 @@ func (v *recovery) postponeMissing(ctx context.Context, keys []wire.ChunkKey, m 
 
 // fillChunk fills the suspect holes of one chunk, or postpones that if the disk is full.
 func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID) error {
-	t, store := v.t, v.t.d.store
+	t := v.t
 	if t.postponed.lacksMark(k) { // the replica lacks it too, or postponeMissing has recorded the source
 		return nil
 	}
-	holes, err := store.Holes(k)
-	unneeded := t.layers.checkNotDeleted(k.Layer) != nil
-	if err == nil && !unneeded {
+	if t.layers.checkNotDeleted(k.Layer) != nil {
+		t.postponed.removeSource(k, m)
+		return nil
+	}
+	holes, err := suspectHoles(ctx, r, k)
+	if errors.Is(err, ashlar.NoSpace) { // verify postpones the recovery, and reads use the other replicas
+		return nil
+	}
+	unneeded := false
+	if err == nil {
 		unneeded, err = r.MovedUp(ctx, k, m)
 	}
 	if err == nil && !unneeded {
-		if holes, err = r.FillHoles(ctx, k, m, intersect(holes, store.SuspectRanges(k))); err != nil && holes != nil {
+		if holes, err = r.FillHoles(ctx, k, m, holes); err != nil && holes != nil {
 			t.postponed.noteSource(k, m, holeSource{written: holes})
 			t.postponed.saveSource(r, m, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 		}
@@ -249,6 +256,14 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 		t.postponed.removeSource(k, m)
 	}
 	return err
+}
+
+// suspectHoles returns the holes in which a chunk may have lost data. It first repairs damage that hides them (I-15).
+func suspectHoles(ctx context.Context, r *repair.Repairer, k chunkstore.Key) (holes []chunkstore.Region, err error) {
+	err = needingLeader(ctx, r, func(ctx context.Context) error {
+		return r.Do(ctx, func() (err error) { holes, err = r.Store.Holes(k); return err })
+	})
+	return intersect(holes, r.Store.SuspectRanges(k)), err
 }
 
 // rescue finds the chunks that a rebuilt catalog lacks, before a client takes them for holes.

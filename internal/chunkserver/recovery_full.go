@@ -96,6 +96,13 @@ func (p *postponedRecovery) admits(e ashlar.Epoch, request wire.Message) error {
 // addSource records that a replica has data for the holes of a chunk.
 func (p *postponedRecovery) addSource(ctx context.Context, e ashlar.Epoch, k chunkstore.Key, m ashlar.DiskID) error {
 	theirs, err := p.fetch(ctx, e, k, m, 0, ashlar.BlockSize)
+	if errors.Is(err, errNoHeader) {
+		if p.t.repairer(e).SourceHeader(ctx, k, m) != nil { // reads fail until a later attempt succeeds (I-15)
+			p.noteSource(k, m, holeSource{})
+			return nil
+		}
+		theirs, err = p.fetch(ctx, e, k, m, 0, ashlar.BlockSize)
+	}
 	if err != nil {
 		return err
 	}
@@ -295,20 +302,21 @@ func (p *postponedRecovery) filled(ctx context.Context, e ashlar.Epoch, k chunks
 // recordUnfilled records the holes of a chunk as unresolved if none of their sources has answered. They
 // would otherwise read as zeros after the recovery (I-15).
 func (p *postponedRecovery) recordUnfilled(ctx context.Context, r *repair.Repairer, k chunkstore.Key, answered []ashlar.DiskID) error {
-	store, sources := p.t.d.store, p.sources(k)
+	sources := p.sources(k)
 	disks := slices.Sorted(maps.Keys(sources))
 	if disks == nil || p.lacksMark(k) || slices.ContainsFunc(disks, func(m ashlar.DiskID) bool { return slices.Contains(answered, m) }) {
 		return nil
 	}
 	for _, m := range disks {
-		holes, err := store.Holes(k)
+		holes, err := suspectHoles(ctx, r, k)
 		if unlessDamage(err) != nil {
 			return err
 		}
-		if holes = intersect(holes, store.SuspectRanges(k)); sources[m].written != nil {
+		if sources[m].written != nil {
 			holes = intersect(holes, sources[m].written)
 		}
-		if err := r.RecordUnfilled(ctx, k, disks, sources[m].file, holes); err != nil {
+		record := func(ctx context.Context) error { return r.RecordUnfilled(ctx, k, disks, sources[m].file, holes) }
+		if err := needingLeader(ctx, r, record); err != nil {
 			return err
 		}
 		p.removeSource(k, m)

@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,9 +94,13 @@ func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Mes
 
 func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadBlocks)
-	if m.ChunkSize != 0 && m.Epoch != 0 { // the sender has the header that is damaged here
+	if m.ChunkSize != 0 && m.Epoch != 0 { // the header is damaged here
 		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *replica) (wire.Message, error) {
-			repairSourceHeader(t, t.key(m.Chunk), m.Epoch)
+			// A request for no blocks asks only for the repair. Any other still gets the bytes after a failure.
+			k := t.key(m.Chunk)
+			if err := repairSourceHeader(t, k, m.Epoch); err != nil && m.Len == 0 {
+				return nil, ashlar.E("repair chunk header", ashlar.Corrupt, k.String(), err)
+			}
 			return chunkstore.InspectAsSource(t.d.store, m)
 		})
 	}
@@ -106,12 +111,54 @@ func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Messa
 
 // repairSourceHeader repairs a header that hides readable records. They may be the only proof of the last copy (I-16).
 // The repair of a header never causes this call, so two damaged replicas do not call each other in a loop.
-func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) {
-	if _, _, cause := t.d.store.Sums(k); chunkstore.FileGone(cause) || chunkstore.HeaderUnreadable(cause) {
-		return
+// It is no error if the chunk file is gone, or if the masters know no file with that layer.
+func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
+	if _, _, cause := t.d.store.Sums(k); chunkstore.FileGone(cause) {
+		return nil
+	} else if chunkstore.HeaderUnreadable(cause) {
+		return cause
 	}
-	// After a failure, the reply still has the bytes.
-	_ = t.guarded(e, func() error { return t.repairer(e).Header(t.localJob(e), k) })
+	r := t.repairer(e)
+	lookup := &headerLookup{Cluster: r.Cluster}
+	r.Cluster = lookup
+	err := t.guarded(e, func() error { return r.Header(t.localJob(e), k) })
+	if lookup.noFile {
+		return nil
+	}
+	return err
+}
+
+// headerLookup observes how the leader answers a repair that asks for a chunk header.
+type headerLookup struct {
+	repair.Cluster
+	noFile bool // the leader knows no file with the layer, or its release has no such search
+	// onSilence is called if the leader does not answer. It may be nil.
+	onSilence func()
+}
+
+func (h *headerLookup) AskLeader(ctx context.Context, req, reply wire.Message) error {
+	err := h.Cluster.AskLeader(ctx, req, reply)
+	if file, ok := reply.(*wire.LayerFile); ok {
+		h.noFile = err == nil && file.ChunkSize == 0 || errors.Is(err, ashlar.Unsupported)
+		if h.onSilence != nil && isSilence(err) {
+			h.onSilence()
+		}
+	}
+	return err
+}
+
+var errHeaderLookup = ashlar.E("repair chunk header", ashlar.Timeout, "", errors.New("the leader of the masters does not respond"))
+
+// needingLeader runs a repair, and aborts it if the leader does not answer a request for a header. A chunk without
+// a header cannot record which of its blocks are torn or missing (I-8, I-15).
+func needingLeader(ctx context.Context, r *repair.Repairer, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	cluster := r.Cluster
+	r.Cluster = &headerLookup{Cluster: cluster, onSilence: func() { cancel(errHeaderLookup) }}
+	err := f(ctx)
+	r.Cluster = cluster
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {

@@ -81,16 +81,32 @@ func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ash
 	return r.compareSums(ctx, k, disk, &rep)
 }
 
-// compareWithNewHeader first has the replica repair its header, which may hide the last copy (I-16).
-func (r *Repairer) compareWithNewHeader(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
-	p := r.peer(disk)
-	q := r.request(p, k, chunkstore.Region{Len: block})
-	q.ChunkSize = ashlar.ChunkSizeMax // any size requests the repair, and the returned bytes are not used
-	var theirs wire.Blocks
-	if err := r.ask(ctx, p, q, &theirs); err != nil && !errors.Is(err, ashlar.Unsupported) {
-		return nil, ashlar.E("compare chunks", ashlar.NotReady, k.String(), err)
+// compareWithHeader is compareSource that has the replica repair a damaged header, which may hide the last copy (I-16).
+func (r *Repairer) compareWithHeader(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
+	c, err := r.compareSource(ctx, k, disk)
+	if p := r.peer(disk); err != nil || !c.header || p.inSync() { // AllReplicas repairs the headers of in-sync replicas
+		return c, err
+	}
+	if err := r.SourceHeader(ctx, k, disk); err != nil {
+		return nil, err
 	}
 	return r.compareSource(ctx, k, disk)
+}
+
+// SourceHeader has a replica repair the header of a chunk. It fails with NotReady if a later attempt may still
+// reveal data. The replica remains a source for other chunks.
+func (r *Repairer) SourceHeader(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) error {
+	p := r.peer(disk)
+	q := r.request(p, k, chunkstore.Region{})
+	q.ChunkSize = ashlar.ChunkSizeMax // any size requests the repair
+	err := r.ask(ctx, p, q, new(wire.Blocks))
+	if err == nil || errors.Is(err, ashlar.Unsupported) {
+		return nil
+	}
+	if ashlar.KindOf(err) == ashlar.Corrupt { // the replica has answered
+		delete(r.silent, disk)
+	}
+	return ashlar.E("compare chunks", ashlar.NotReady, k.String(), err)
 }
 
 func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, rep *wire.ChunkSumsReply) (*Comparison, error) {
@@ -273,10 +289,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 	if len(holes) == 0 {
 		return nil, nil
 	}
-	c, err := r.compareSource(ctx, k, disk)
-	if p := r.peer(disk); err == nil && c.header && !p.inSync() { // AllReplicas repairs the headers of in-sync replicas
-		c, err = r.compareWithNewHeader(ctx, k, disk)
-	}
+	c, err := r.compareWithHeader(ctx, k, disk)
 	if c == nil {
 		return nil, err
 	}

@@ -88,8 +88,8 @@ func (r *Repairer) MovedUp(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 	if downward || !r.mayHaveMovedUp(k) || !r.Store.Has(upper) {
 		return false, nil
 	}
-	c, err := r.compareSource(ctx, k, disk)
-	if err != nil {
+	c, err := r.compareWithHeader(ctx, k, disk)
+	if err != nil || c.header {
 		return false, err
 	}
 	if err := r.Header(ctx, upper); err != nil && !errors.Is(err, errNoCopy) {
