@@ -107,7 +107,8 @@ type ReadBlocks struct {
 	Epoch    ashlar.Epoch
 	Chunk    ChunkKey
 	Off, Len uint32
-	// ChunkSize, unless it is 0, locates the blocks in a file whose header is damaged.
+	// ChunkSize, unless it is 0, locates the blocks in a file whose header is damaged. With Len 0, the
+	// replica only repairs that header, and returns any failure.
 	ChunkSize uint32
 }
 
