@@ -147,7 +147,7 @@ func (p *process) start() error {
 		p.startGateway(local, id.Incarnation)
 	}
 	if !m.roles.master && !m.roles.chunkserver {
-		go p.pollClock(leader)
+		go p.pollLeader(leader)
 	}
 	go func() {
 		defer close(p.served)
@@ -156,9 +156,9 @@ func (p *process) start() error {
 	return nil
 }
 
-// pollClock asks for the cluster time, as every node does. Only this shows the leader the release of a
-// node that is neither a master nor a chunkserver.
-func (p *process) pollClock(leader *masterconn.Leader) {
+// pollLeader stands for the watch of the encryption settings that every real node runs. It shows each new leader
+// the release of a node that is neither a master nor a chunkserver. Followers must refuse the request.
+func (p *process) pollLeader(leader *masterconn.Leader) {
 	const interval = 5 * time.Second
 	for {
 		select {
@@ -167,7 +167,7 @@ func (p *process) pollClock(leader *masterconn.Leader) {
 		case <-time.After(interval):
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), interval)
-		_ = leader.Call(ctx, &wire.GetClock{}, &wire.ClockReply{}) // there may be no leader
+		_ = leader.Call(ctx, &wire.GetCapability{}, &wire.ActiveCapability{}) // there may be no leader
 		cancel()
 	}
 }
