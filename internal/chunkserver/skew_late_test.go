@@ -48,6 +48,14 @@ func TestABlockWithoutAHashIsFoundAfterAnInterruptedOperation(t *testing.T) {
 		"shrink-upgraded 101 blank:0:10 blank:1:10 late:1:2")
 }
 
+// Only node 0 has merged the chunk. The primary cannot read its lower chunk when it fills its holes. I-16
+func TestARecoveryDoesNotCoverADamagedLowerBlockWithItsDamagedCopy(t *testing.T) {
+	runSkewScenarios(t,
+		"rename-upgraded 100 blank:0:10 header:1:5 late:1:2:read salvage",
+		"rename-upgraded 100 blocks:0:10 record:1:5 late:1:2:read salvage",
+		"rename-upgraded 100 blank:0:10 blocks:1:5 late:1:2:read")
+}
+
 // Only the primary has merged a chunk before the power loss. I-16
 func TestARecoveryRepairsAMergedChunkFromUnmergedReplicas(t *testing.T) {
 	runSkewScenarios(t,

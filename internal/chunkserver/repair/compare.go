@@ -327,11 +327,18 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 			}
 		}
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
-		written := func(i int) bool {
-			b := &theirs.List[i]
-			return b.State != chunkstore.Lost || wasWritten(*b) && (whole || b.Is(wire.BlockKnown)) && !r.showsBytes(k, at.Off+uint32(i)*block, b)
+		wanted := make([]bool, len(theirs.List))
+		for i, b := range theirs.List {
+			wanted[i] = b.State != chunkstore.Lost
+			if !wanted[i] && wasWritten(b) && (whole || b.Is(wire.BlockKnown)) {
+				shown, err := r.showsBytes(ctx, k, at.Off+uint32(i)*block, &b)
+				if err != nil {
+					return err
+				}
+				wanted[i] = !shown
+			}
 		}
-		for _, run := range where(at.Off, len(theirs.List), written) {
+		for _, run := range where(at.Off, len(wanted), func(i int) bool { return wanted[i] }) {
 			in := part(theirs, run)
 			if err := r.useLowerBlocks(ctx, r.peer(disk), k, in); err != nil {
 				return err
@@ -355,17 +362,29 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 
 // showsBytes reports whether a hole here already shows the content of another replica's damaged block. An upward
 // merge there explains that. A copy of the damage would cover the intact lower block (I-16).
-func (r *Repairer) showsBytes(k chunkstore.Key, off uint32, b *wire.Block) bool {
+// It first repairs the lower block. If that stays damaged, its record stands for its content.
+func (r *Repairer) showsBytes(ctx context.Context, k chunkstore.Key, off uint32, b *wire.Block) (bool, error) {
 	byCRC := lacksHash(*b) && b.Sum != chunkstore.SelfChecked && b.Keep == 0 // a repair finds only a hash in another layer
 	if !byCRC && (!b.Is(wire.BlockBadRecord) || b.Is(wire.BlockRecorded) || !hasBytes(b)) {
-		return false
+		return false, nil
 	}
-	own := make([]byte, block)
-	_, _, err := r.Store.Read(k, off, block, own)
-	if byCRC {
-		return err == nil && chunkstore.Matches(b.Fingerprint, own)
+	var readErr error
+	own, counts := make([]byte, block), r.Counts
+	err := r.Do(ctx, func() error { _, _, readErr = r.Store.Read(k, off, block, own); return readErr })
+	r.Counts = counts // they are of this chunk
+	var damage *chunkstore.Damage
+	switch {
+	case r.Patient && ashlar.KindOf(err) == ashlar.NotReady: // the caller retries
+		return false, err
+	case !byCRC:
+		return err == nil && bytes.Equal(own, b.Data), ctx.Err()
+	case !errors.As(readErr, &damage):
+		return err == nil && chunkstore.Matches(b.Fingerprint, own), ctx.Err()
 	}
-	return err == nil && bytes.Equal(own, b.Data)
+	lower := r.inspectAll(damage.Key, chunkstore.Region{Off: off, Len: block}).List
+	return slices.ContainsFunc(lower, func(l wire.Block) bool {
+		return (l.State == chunkstore.Data || l.Is(wire.BlockKnown)) && l.Keep == 0 && l.Sum == b.Sum
+	}), ctx.Err()
 }
 
 // useLeftovers replaces another replica's damaged blocks by the bytes under the holes here, if these have
