@@ -136,6 +136,11 @@ func TestATornCopyOfADownwardMergeIsNotReported(t *testing.T) {
 	})
 }
 
+// No replica has block 0, so its reads must fail. I-11, I-15
+func TestARenamedChunkIsNotTakenForAnUnsyncedWrite(t *testing.T) {
+	runSkewScenarios(t, "rename 101 file:1:5 file:0:10 blank:2:10 blackout:2:1:advance:write")
+}
+
 func randomLateScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 2))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }

@@ -27,7 +27,7 @@ import (
 //   - A bound is logged only after the records that it describes were synced. First writes are logged
 //     earlier, but count only as long as the page cache survives (catalogfirst.go).
 //   - A chunk whose name was not synced counts only as long as the page cache survives.
-//   - A removal or a rename is logged and synced before it is made.
+//   - A removal or a rename is logged and synced before it is made. The renamed row is synced afterwards.
 //   - A dirty mark is dropped only after the log is synced.
 //
 // So after a crash only marked chunks and logged removals are in doubt (catalogopen.go). A lost or

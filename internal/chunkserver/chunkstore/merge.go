@@ -208,7 +208,11 @@ func (d *Disk) moveUp(g ashlar.PGID, from, into ashlar.LayerID, moving []uint32)
 	if err := d.syncDir(g, slotOf(from)); err != nil {
 		return err
 	}
-	return d.catalog.syncedNames(renamed)
+	if err := d.catalog.syncedNames(renamed); err != nil {
+		return err
+	}
+	// Without their rows, these chunks would look like unsynced first writes after a power loss (I-11).
+	return d.catalog.sync()
 }
 
 // prepareTake fills the upper chunk if there is one, and otherwise tells that the
