@@ -19,7 +19,16 @@ func TestACrashKeepsTheProofOfHolesUnlessTheyMayHaveBeenWritten(t *testing.T) {
 	sync := func(x *cataloged) { must(x.t, x.d.SyncGroup(1)) }
 	kill := func(x *cataloged) { must(x.t, x.d.Abandon()); x.open() }
 	powerLoss := func(x *cataloged) { must(x.t, x.d.Abandon()); x.fs = x.fs.CrashClone(nil); x.open() }
-	olderBuild := func(x *cataloged) { x.d.id.surveyedBelow = 0; must(x.t, x.d.id.write(x.fs, x.d.dir)) }
+	killOlderBuild := func(x *cataloged) {
+		must(x.t, x.d.Abandon())
+		x.d.id.surveyedBelow = 0
+		must(x.t, x.d.id.write(x.fs, x.d.dir))
+		fsys := &noFreeSpace{FS: x.fs}
+		fsys.full.Store(true) // delays the resurvey, which would prove the holes from the file
+		x.d = openIn(x.t, fsys, x.d.dir)
+		synctest.Wait()
+		fsys.full.Store(false)
+	}
 	type steps []func(*cataloged)
 	for name, tc := range map[string]struct {
 		steps  steps
@@ -28,7 +37,7 @@ func TestACrashKeepsTheProofOfHolesUnlessTheyMayHaveBeenWritten(t *testing.T) {
 		"kill":                            {steps{kill}, true},
 		"power loss in a later epoch":     {steps{newEpoch, powerLoss}, true},
 		"two power losses":                {steps{newEpoch, powerLoss, powerLoss}, true},
-		"kill of an older build":          {steps{olderBuild, kill}, false},
+		"kill of an older build":          {steps{killOlderBuild}, false},
 		"written before a kill":           {steps{writeWithoutDigest, kill}, false},
 		"written in the epoch":            {steps{writeWithoutDigest, sync, powerLoss}, false},
 		"written in a later epoch":        {steps{newEpoch, write, powerLoss}, false},
