@@ -24,8 +24,8 @@ import (
 //
 // The catalog may lag behind the files, and is never ahead of them:
 //
-//   - A bound is logged only after the records that it describes were synced. First writes are logged
-//     earlier, but count only as long as the page cache survives (catalogfirst.go).
+//   - A bound is logged only after the records that it describes were synced. Pending bounds are logged
+//     earlier, but count only as long as the page cache survives (catalogpending.go).
 //   - A chunk whose name was not synced counts only as long as the page cache survives.
 //   - A removal or a rename is logged and synced before it is made. The renamed row is synced afterwards.
 //   - A dirty mark is dropped only after the log is synced.

@@ -18,11 +18,11 @@ func (v *catalog) digestBlankPages(e *entry, log *replayed) {
 	if id := &v.d.id; e.key.Group >= id.surveyedBelow || id.surveyRetry { // an older build did not record all writes
 		return
 	}
-	if _, changed := log.later[e.key]; changed { // its first writes are unknown
+	if _, changed := log.later[e.key]; changed { // its unsynced writes are unknown
 		return
 	}
 	for page := range pagesMost {
-		written := boundOf(e.bounds(), page).written | boundOf(log.firstWrites[e.key], page).written
+		written := boundOf(e.bounds(), page).written | boundOf(log.pendingBounds[e.key], page).written
 		if written == 0 && (page >= len(e.digests) || e.digests[page] == 0) {
 			v.setDigest(e, page, blankDigest)
 		}

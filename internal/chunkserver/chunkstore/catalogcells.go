@@ -57,7 +57,7 @@ type pageCell struct{ page, cell uint16 }
 
 // cellPool allocates the cells. catalog.mu guards it.
 type cellPool struct {
-	owners []*entry // by cell, up to the last one that was used
+	owners []*entry // indexed by cell; nil if the cell is free or retired
 	free   []uint16
 	// retired are the cells that the next append to the log makes obsolete.
 	retired []uint16
@@ -117,10 +117,10 @@ func (v *catalog) freeCells() {
 	p.free, p.retired = append(p.free, p.retired...), p.retired[:0]
 }
 
-// replayCells adds the cells of the last process to bounds, or clears them if they are not valid.
+// replay adds the cells of the last process to bounds, or clears them if they are not valid.
 // The disk is not shared yet.
-func (v *catalog) replayCells(bounds map[Key][]tally, valid bool) {
-	le, t, p := binary.LittleEndian, v.d.table, &v.cells
+func (p *cellPool) replay(t *table, bounds map[Key][]tally, valid bool) {
+	le := binary.LittleEndian
 	valid = valid && le.Uint32(t.b[tableCellStampOff:]) == t.cellStamp()
 	used := uint16(0)
 	for i := range uint16(slotCount) {

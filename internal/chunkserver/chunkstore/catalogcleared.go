@@ -8,7 +8,7 @@ import (
 
 // The table has a ring of the digests that were cleared since the last append to the catalog's log. The
 // ring survives a kill as the log does, and saves each durable write an append. Earlier builds also added first
-// writes (catalogfirst.go). Their values exceed every page number, so older releases ignore them.
+// writes (catalogpending.go). Their values exceed every page number, so older releases ignore them.
 //
 //	256  the numbers of the first and of the next element, u32 each
 //	264  128 elements: group u32, layer u64, chunk u32, value u32

@@ -104,7 +104,7 @@ func (w *logFile) append(bodies [][]byte) error {
 	for len(bodies) > 0 {
 		w.number++
 		n := min(len(bodies), frameRecords)
-		if n < len(bodies) && bodies[n-1][0] == recordFirstWrites { // a torn append must not separate it from its row
+		if n < len(bodies) && bodies[n-1][0] == recordPendingBounds { // a torn append must not separate it from its row
 			n++
 		}
 		var rest [][]byte
@@ -230,7 +230,7 @@ func (v *catalog) obsolete(size int64) bool {
 // countRecords counts a row and its unsynced bounds as one record. A new log would otherwise look obsolete.
 func countRecords(bodies [][]byte) (n int) {
 	for _, b := range bodies {
-		if b[0] != recordFirstWrites {
+		if b[0] != recordPendingBounds {
 			n++
 		}
 	}

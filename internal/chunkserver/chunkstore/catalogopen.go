@@ -292,7 +292,7 @@ func (v *catalog) examineChunk(o *catalogOpening, marks *loadedMarks, k Key, exi
 func (d *Disk) startCatalog(o *catalogOpening) error {
 	v := d.catalog
 	survived := v.memory != "" && v.memory == d.marks.memory // the page cache
-	if err := errors.Join(v.replayCleared(), v.replayFirstWrites(o, survived)); err != nil {
+	if err := errors.Join(v.replayCleared(), v.replayPendingBounds(o, survived)); err != nil {
 		return err
 	}
 	keys := slices.Collect(maps.Keys(o.dirty))

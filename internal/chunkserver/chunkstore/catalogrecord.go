@@ -35,10 +35,10 @@ const (
 	recordDeletion = 8
 	recordGroup    = 9
 
-	// recordFirstWrites directly precedes the row of its chunk, and has the bounds that include
+	// recordPendingBounds directly precedes the row of its chunk, and has the bounds that include
 	// unsynced writes. Its field durable says that the row is partial only because the chunk
 	// is new. For older releases, that row replaces it.
-	recordFirstWrites = inventoryChunk
+	recordPendingBounds = inventoryChunk
 
 	// pagesMost is how many pages of records the largest chunk has.
 	pagesMost = 1 + (regionsMost-firstPage+perPage-1)/perPage

@@ -26,8 +26,8 @@ type replayed struct {
 	// tail has the durable chunks that exist according to the frames after the last gap. end is the last of these frames.
 	tail map[Key]bool
 	end  uint32
-	// firstWrites has the record of that kind which precedes a chunk's last row.
-	firstWrites map[Key][]tally
+	// pendingBounds has the record of that kind which precedes a chunk's last row.
+	pendingBounds map[Key][]tally
 	// exact has the chunks whose last row is partial only because they were new.
 	exact map[Key]bool
 	// previous is the record that was applied last.
@@ -42,7 +42,7 @@ func replayLog(b []byte, want header.Header, name string) (*replayed, error) {
 	if len(b) < catalogStart || checksum.Of(b[64:68]) != binary.LittleEndian.Uint32(b[68:]) {
 		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file has a truncated or damaged header"))
 	}
-	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}, later: map[Key]ashlar.Epoch{}, firstWrites: map[Key][]tally{}, exact: map[Key]bool{}}
+	r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}, later: map[Key]ashlar.Epoch{}, pendingBounds: map[Key][]tally{}, exact: map[Key]bool{}}
 	r.nonce, r.size = binary.LittleEndian.Uint32(b[64:]), int64(len(b)+7)&^7
 	for at := catalogStart; at < len(b); {
 		records, number, n := decodeFrame(b[at:], r.nonce)
@@ -75,7 +75,7 @@ func (r *replayed) apply(body []byte) error {
 	if err := decodeFields(body, rec.fields); err != nil {
 		return err
 	}
-	r.noteFirstWrites(&rec)
+	r.notePendingBounds(&rec)
 	switch k := rec.key; {
 	case rec.kind == recordInDoubt, r.torn && rec.kind == recordRemoved:
 		r.entries[k] = &entry{key: k, state: vacant}
@@ -102,13 +102,13 @@ func (r *replayed) apply(body []byte) error {
 	return nil
 }
 
-// noteFirstWrites keeps the first writes that belong to the latest state of each chunk.
-func (r *replayed) noteFirstWrites(rec *catalogRecord) {
+// notePendingBounds keeps the pending bounds that belong to the latest state of each chunk.
+func (r *replayed) notePendingBounds(rec *catalogRecord) {
 	switch p := &r.previous; {
-	case rec.kind == recordChunk && !r.torn && p.kind == recordFirstWrites && p.key == rec.key:
-		r.firstWrites[rec.key], r.exact[rec.key] = p.row.synced, p.row.durable
+	case rec.kind == recordChunk && !r.torn && p.kind == recordPendingBounds && p.key == rec.key:
+		r.pendingBounds[rec.key], r.exact[rec.key] = p.row.synced, p.row.durable
 	case rec.kind == recordChunk, rec.kind == recordInDoubt, rec.kind == recordRemoved:
-		delete(r.firstWrites, rec.key)
+		delete(r.pendingBounds, rec.key)
 		delete(r.exact, rec.key)
 	}
 	r.previous = *rec

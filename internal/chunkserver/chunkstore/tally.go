@@ -283,7 +283,7 @@ func (c *chunk) persistRecords(d *Disk, raw []byte, pages []tally) error {
 	for page, t := range pages {
 		listed[page].written = t.written
 	}
-	return errors.Join(writeErr, d.catalog.restoreFirstWrites(c.key, listed, true))
+	return errors.Join(writeErr, d.catalog.restorePendingBounds(c.key, listed, true))
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.

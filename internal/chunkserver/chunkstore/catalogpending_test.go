@@ -128,7 +128,7 @@ func TestAnOutdatedRecordOfAFirstWriteCausesNoDamage(t *testing.T) {
 }
 
 // An older release would take such a record for the chunk's row if the next frame were torn.
-func TestNoFrameEndsWithARecordOfFirstWrites(t *testing.T) {
+func TestNoFrameEndsWithARecordOfPendingBounds(t *testing.T) {
 	x := newCataloged(t)
 	f, err := x.fs.Create("/log")
 	must(t, err)

@@ -33,7 +33,7 @@ func (e *entry) pendingBounds() []tally {
 func (e *entry) appendRecords(bodies [][]byte) [][]byte {
 	exact := e.age != established && e.durable && !e.partial && len(e.digests) > 0
 	if pages := e.pendingBounds(); (pages != nil || exact) && e.isLive() {
-		r := catalogRecord{kind: recordFirstWrites, key: e.key, row: row{synced: slices.Clone(pages), durable: exact}} // the codec overwrites the block counts
+		r := catalogRecord{kind: recordPendingBounds, key: e.key, row: row{synced: slices.Clone(pages), durable: exact}} // the codec overwrites the block counts
 		c := wire.Encoder(make([]byte, 0, 32+8*len(pages)))
 		r.fields(c)
 		bodies = append(bodies, c.Bytes())
@@ -41,12 +41,12 @@ func (e *entry) appendRecords(bodies [][]byte) [][]byte {
 	return append(bodies, e.record())
 }
 
-// replayFirstWrites adds the unsynced writes of the last process to the bounds, or discards them if they
+// replayPendingBounds adds the unsynced writes of the last process to the bounds, or discards them if they
 // may be lost. The disk is not shared yet.
-func (v *catalog) replayFirstWrites(o *catalogOpening, survived bool) error {
+func (v *catalog) replayPendingBounds(o *catalogOpening, survived bool) error {
 	t, written := v.d.table, map[Key][]tally{}
 	if o.log != nil {
-		written = o.log.firstWrites
+		written = o.log.pendingBounds
 	}
 	// An older release may have left the ring unchanged while it deleted chunks.
 	frame, ringFrame := t.b[tableFrameOff:][:4], t.b[tableRingFrameOff:][:4]
@@ -64,19 +64,19 @@ func (v *catalog) replayFirstWrites(o *catalogOpening, survived bool) error {
 		}
 	}
 	copy(ringFrame, frame)
-	v.replayCells(written, survived && !o.upgrade)
+	v.cells.replay(t, written, survived && !o.upgrade)
 	for _, k := range slices.SortedFunc(maps.Keys(written), compareKeys) {
 		// The opening has synced the marked chunks (cacheSurvived).
-		if err := v.restoreFirstWrites(k, written[k], survived && v.d.unsynced.has(k)); err != nil {
+		if err := v.restorePendingBounds(k, written[k], survived && v.d.unsynced.has(k)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// restoreFirstWrites logs a chunk again. If its writes are synced by now, their bounds become part of its row.
+// restorePendingBounds logs a chunk again. If its writes are synced by now, their bounds become part of its row.
 // A sum of versions is 0 if it is unknown.
-func (v *catalog) restoreFirstWrites(k Key, pages []tally, synced bool) error {
+func (v *catalog) restorePendingBounds(k Key, pages []tally, synced bool) error {
 	e, err := v.lock(k)
 	defer v.unlock(e)
 	if !e.isLive() {
