@@ -64,6 +64,9 @@ func (d *Disk) String() string { return d.host + ":" + d.path }
 // Chunks implements survival.Disk.
 func (d *Disk) Chunks() (vfs.FS, string) { return d.mem, d.path + "/chunks" }
 
+// Host implements survival.Disk.
+func (d *Disk) Host() string { return d.host }
+
 // setContents replaces the contents of the disk because of a fault, which track records.
 func (d *Disk) setContents(mem *vfs.Mem, track func(survival.Disk, func() error) error) {
 	d.failedAt = time.Now()

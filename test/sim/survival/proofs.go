@@ -140,11 +140,17 @@ func (t *Tracker) noteVanished(d Disk) error {
 			m := member{r.group, other}
 			return t.left[m] != 0 && len(t.alone[m]) == 0 && !slices.Contains(t.failed, other)
 		}
-		if r.disk == d && slices.Equal(t.inSync[r.group], []Disk{d}) && !slices.Contains(own, r.name) && !slices.ContainsFunc(t.disks(), upToDate) {
+		if r.disk == d && t.onlyInSync(r.group, d) && !slices.Contains(own, r.name) && !slices.ContainsFunc(t.disks(), upToDate) {
 			t.lostRecords = append(t.lostRecords, r)
 		}
 	}
 	return err
+}
+
+// onlyInSync reports whether only the machine of a disk is in sync for a group. inSync lists all disks of a machine.
+func (t *Tracker) onlyInSync(g ashlar.PGID, d Disk) bool {
+	elsewhere := func(other Disk) bool { return other.Host() != d.Host() }
+	return slices.Contains(t.inSync[g], d) && !slices.ContainsFunc(t.inSync[g], elsewhere)
 }
 
 // noteOneSided counts the files as lost that an interrupted write has created only on another in-sync

@@ -29,6 +29,8 @@ type Disk interface {
 	fmt.Stringer
 	// Chunks returns the file system and the directory of the chunk files.
 	Chunks() (fsys vfs.FS, dir string)
+	// Host returns the name of the machine that has the disk.
+	Host() string
 }
 
 // place is the name of a chunk without its layer.

@@ -3,6 +3,7 @@ package survival
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"testing"
 
@@ -22,6 +23,8 @@ type memDisk struct{ *vfs.Mem }
 func (d memDisk) Chunks() (vfs.FS, string) { return d.Mem, "/disk/chunks" }
 
 func (d memDisk) String() string { return "disk" }
+
+func (d memDisk) Host() string { return fmt.Sprintf("%p", d.Mem) }
 
 func must(t *testing.T, errs ...error) {
 	t.Helper()
@@ -248,6 +251,29 @@ func TestAReportOfAmbiguityCountsOnlyWithoutAValidCopy(t *testing.T) {
 	for i, want := range []bool{true, false} {
 		if tracker.Ambiguous(Block{place{7, 2}, firstBlock + int64(i)*blockSize}) != want {
 			t.Errorf("block %d: ambiguous is %v", i, !want)
+		}
+	}
+}
+
+// hostedDisk is a disk in a given machine.
+type hostedDisk struct {
+	memDisk
+	host string
+}
+
+func (d hostedDisk) Host() string { return d.host }
+
+func TestASecondDiskOfAMachineIsNoSecondInSyncReplica(t *testing.T) {
+	for _, sameMachine := range []bool{true, false} {
+		first, empty := newDisk(t, "ab", 2), hostedDisk{newDisk(t, "", 2), "another"}
+		if sameMachine {
+			empty.host = first.Host()
+		}
+		disks := []Disk{first, empty, newDisk(t, "ab", 2)}
+		tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
+		must(t, tracker.SetInSync(7, 0, disks), tracker.SetInSync(7, 1, disks[:2]), loseUnsyncedFile(tracker, disks), tracker.LoseCatalog(first))
+		if got := tracker.DestroyedInChunk(7, 2); got != sameMachine {
+			t.Errorf("same machine %v: destroyed is %v", sameMachine, got)
 		}
 	}
 }
