@@ -239,7 +239,7 @@ func (t *Tracker) CheckRepaired(d Disk, groups map[ashlar.PGID]bool) error {
 	replicas, err := t.read([]Disk{d}, slices.DeleteFunc(slices.Clone(t.watched), func(p place) bool { return !groups[p.group] }))
 	for _, r := range replicas {
 		whole := Block{r.place, wholeChunk}
-		blanked := func(lost replica) bool { return lost.disk == d && lost.place == r.place && lost.blank }
+		blanked := func(lost replica) bool { return lost.disk == d && lost.blank && lost.mayHaveBecome(r, replicas) }
 		if neverSynced := r.blank && !slices.ContainsFunc(t.lostRecords, blanked); r.invalid && !neverSynced && !t.Destroyed(whole) {
 			return fmt.Errorf("%s has an invalid header or record, although the faults left an intact copy%s", r.name, t.Describe(whole))
 		}
@@ -267,6 +267,13 @@ func (r replica) laterIn(later []replica) replica {
 	}
 	r.chunkFile = new(chunkFile)
 	return r
+}
+
+// mayHaveBecome reports whether a file from a later reading of the disk may be the same file. A merge can
+// rename a file to another layer. It has not done so if the old name still exists and the data differs.
+func (r replica) mayHaveBecome(file replica, later []replica) bool {
+	nameExists := slices.ContainsFunc(later, func(l replica) bool { return l.name == r.name })
+	return r.place == file.place && (r.name == file.name || !nameExists || maps.Equal(r.blocks, file.blocks))
 }
 
 // changesIn returns the blocks that differ in a later state of the file.

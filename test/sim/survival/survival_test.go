@@ -277,3 +277,37 @@ func TestASecondDiskOfAMachineIsNoSecondInSyncReplica(t *testing.T) {
 		}
 	}
 }
+
+func TestAZeroedHeaderIsNotBlamedOnAnUnsyncedFileOfAnotherLayer(t *testing.T) {
+	const otherLayer = "/disk/chunks/00000007/00/000000000000000a.00000002"
+	d := newDisk(t, "ab", 1)
+	disks := []Disk{d, newDisk(t, "ab", 1)}
+	tracker := NewTracker(func() []Disk { return disks }, func(b Block) { t.Error("destroyed", b) })
+	check := func(state string, repaired bool) {
+		if err := tracker.CheckRepaired(d, map[ashlar.PGID]bool{7: true}); (err == nil) != repaired {
+			t.Errorf("%s: the check returns %v", state, err)
+		}
+	}
+	write := func(name string, b []byte) {
+		f, err := d.Create(name)
+		must(t, err)
+		_, err = f.WriteAt(b, 0)
+		must(t, err, f.Close())
+	}
+	intact := make([]byte, firstBlock+2*blockSize)
+	f, err := d.Open(chunkName)
+	must(t, err)
+	_, err = f.ReadAt(intact, 0)
+	must(t, err, f.Close())
+
+	write(otherLayer, make([]byte, blockSize))
+	must(t, zeroHeader(tracker, disks))
+	check("damaged", false)
+	must(t, d.Overwrite(chunkName, intact, 0))
+	check("repaired", true)
+	must(t, zeroHeader(tracker, disks), d.Rename(chunkName, otherLayer))
+	write(chunkName, intact)
+	check("renamed, and its old name is in use again", false)
+	must(t, d.Remove(chunkName), d.Overwrite(otherLayer, []byte("new"), firstBlock))
+	check("renamed and written", false)
+}
