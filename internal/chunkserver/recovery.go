@@ -258,11 +258,16 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 	return err
 }
 
+// errHeaderLookup makes a recovery wait for the leader. A chunk without a header cannot record which of its
+// blocks are torn or missing (I-8, I-15).
+var errHeaderLookup = ashlar.E("repair chunk header", ashlar.Timeout, "", repair.ErrLeaderSilent)
+
 // suspectHoles returns the holes in which a chunk may have lost data. It first repairs damage that hides them (I-15).
 func suspectHoles(ctx context.Context, r *repair.Repairer, k chunkstore.Key) (holes []chunkstore.Region, err error) {
-	err = needingLeader(ctx, r, func(ctx context.Context) error {
-		return r.Do(ctx, func() (err error) { holes, err = r.Store.Holes(k); return err })
-	})
+	err = r.Do(ctx, func() (err error) { holes, err = r.Store.Holes(k); return err })
+	if errors.Is(err, repair.ErrLeaderSilent) {
+		return nil, errHeaderLookup
+	}
 	return intersect(holes, r.Store.SuspectRanges(k)), err
 }
 

@@ -315,8 +315,7 @@ func (p *postponedRecovery) recordUnfilled(ctx context.Context, r *repair.Repair
 		if sources[m].written != nil {
 			holes = intersect(holes, sources[m].written)
 		}
-		record := func(ctx context.Context) error { return r.RecordUnfilled(ctx, k, disks, sources[m].file, holes) }
-		if err := needingLeader(ctx, r, record); err != nil {
+		if err := r.RecordUnfilled(ctx, k, disks, sources[m].file, holes); err != nil {
 			return err
 		}
 		p.removeSource(k, m)

@@ -1,7 +1,6 @@
 package chunkserver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,46 +118,11 @@ func repairSourceHeader(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
 		return cause
 	}
 	r := t.repairer(e)
-	lookup := &headerLookup{Cluster: r.Cluster}
-	r.Cluster = lookup
 	err := t.guarded(e, func() error { return r.Header(t.localJob(e), k) })
-	if lookup.noFile {
+	if errors.Is(err, repair.ErrNoFile) {
 		return nil
 	}
 	return err
-}
-
-// headerLookup observes how the leader answers a repair that asks for a chunk header.
-type headerLookup struct {
-	repair.Cluster
-	noFile bool // the leader knows no file with the layer, or its release has no such search
-	// onSilence is called if the leader does not answer. It may be nil.
-	onSilence func()
-}
-
-func (h *headerLookup) AskLeader(ctx context.Context, req, reply wire.Message) error {
-	err := h.Cluster.AskLeader(ctx, req, reply)
-	if file, ok := reply.(*wire.LayerFile); ok {
-		h.noFile = err == nil && file.ChunkSize == 0 || errors.Is(err, ashlar.Unsupported)
-		if h.onSilence != nil && isSilence(err) {
-			h.onSilence()
-		}
-	}
-	return err
-}
-
-var errHeaderLookup = ashlar.E("repair chunk header", ashlar.Timeout, "", errors.New("the leader of the masters does not respond"))
-
-// needingLeader runs a repair, and aborts it if the leader does not answer a request for a header. A chunk without
-// a header cannot record which of its blocks are torn or missing (I-8, I-15).
-func needingLeader(ctx context.Context, r *repair.Repairer, f func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	cluster := r.Cluster
-	r.Cluster = &headerLookup{Cluster: cluster, onSilence: func() { cancel(errHeaderLookup) }}
-	err := f(ctx)
-	r.Cluster = cluster
-	return cmp.Or(context.Cause(ctx), err)
 }
 
 func (s *Server) handleFindMovedBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {

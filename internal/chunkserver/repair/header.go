@@ -3,15 +3,24 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// These errors say why the masters have supplied no header. They have no kind, so damage remains Corrupt (I-17).
+var (
+	// ErrNoFile also stands for a leader whose release has no such search.
+	ErrNoFile       = errors.New("the masters know no file with this layer")
+	ErrLeaderSilent = errors.New("the leader of the masters does not respond")
+)
+
 // Header rewrites a damaged chunk header. A header says nothing about the content, so any replica's
 // will do, and so will the masters' description of the file. If the chunk's file is gone, its blocks
-// are damaged afterwards.
+// are damaged afterwards. The error may wrap ErrNoFile or ErrLeaderSilent.
 func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 	_, _, cause := r.Store.Sums(k)
 	if !chunkstore.HeaderDamaged(cause) {
@@ -27,8 +36,9 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 	if err := r.unanswered(k); file == nil && err != nil {
 		return err
 	}
+	var lookupErr error
 	if file == nil && !chunkstore.HeaderUnreadable(cause) { // a new header would cost the records in its page
-		file = r.headerOfFile(ctx, k)
+		file, lookupErr = r.headerOfFile(ctx, k)
 	}
 	if file == nil {
 		if offered {
@@ -37,7 +47,11 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		if !r.Store.Unresolved().Has(k) {
 			r.Log.Error("cannot read a chunk header, and no reachable replica has an intact header; the chunk is unreadable", "chunk", k.String(), "err", cause)
 		}
-		return cmp.Or(ctx.Err(), r.Store.Unresolved().Add(k, r.absent()), r.unresolved(k))
+		err := cmp.Or(ctx.Err(), r.Store.Unresolved().Add(k, r.absent()), r.unresolved(k))
+		if errors.Is(lookupErr, ErrNoFile) || errors.Is(lookupErr, ErrLeaderSilent) {
+			return fmt.Errorf("%w, and %w", err, lookupErr)
+		}
+		return err
 	}
 	if err := r.restoreHeader(k, file); err != nil {
 		r.Unproven++ // no block can be repaired without the header
@@ -105,18 +119,22 @@ func (r *Repairer) hiddenOnlyOn(ctx context.Context, p Peer, k chunkstore.Key) b
 	return len(page.Stacks) > 0 && k.Index >= page.Stacks[0].Hidden
 }
 
-// headerOfFile returns a header by the write in progress or by the masters, or nil.
-func (r *Repairer) headerOfFile(ctx context.Context, k chunkstore.Key) *wire.LayerFile {
+// headerOfFile returns a header by the write in progress or by the masters.
+func (r *Repairer) headerOfFile(ctx context.Context, k chunkstore.Key) (*wire.LayerFile, error) {
 	if w := r.Write; w != nil {
-		return &wire.LayerFile{ChunkSize: w.ChunkSize, Origin: w.Origin}
+		return &wire.LayerFile{ChunkSize: w.ChunkSize, Origin: w.Origin}, nil
 	}
 	for q := (&wire.FindLayerFile{Layer: k.Layer, Chunk: k.Index}); ; {
 		file := new(wire.LayerFile)
 		switch err := r.Cluster.AskLeader(ctx, q, file); {
 		case err == nil && file.ChunkSize != 0:
-			return file
-		case err != nil || len(file.Cursor) == 0:
-			return nil
+			return file, nil
+		case err == nil && len(file.Cursor) == 0, errors.Is(err, ashlar.Unsupported):
+			return nil, ErrNoFile
+		case errors.Is(err, ashlar.Unreachable), errors.Is(err, ashlar.Timeout):
+			return nil, ErrLeaderSilent
+		case err != nil:
+			return nil, err
 		}
 		q.Cursor = file.Cursor
 	}

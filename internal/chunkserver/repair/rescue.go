@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -71,7 +72,9 @@ func (r *Repairer) RecordUnfilled(ctx context.Context, k chunkstore.Key, awaited
 	if own.ChunkSize != 0 {
 		header = &wire.LayerFile{ChunkSize: own.ChunkSize, Origin: own.Origin}
 	} else if file.ChunkSize == 0 {
-		header = r.headerOfFile(ctx, k)
+		if header, err = r.headerOfFile(ctx, k); errors.Is(err, ErrLeaderSilent) { // a placeholder cannot record torn blocks (I-8)
+			return ashlar.E("repair chunk header", ashlar.Timeout, k.String(), err)
+		}
 	}
 	if err := ctx.Err(); err != nil {
 		return err
