@@ -32,7 +32,7 @@ func (r *Repairer) CollectRemains(ctx context.Context, k chunkstore.Key, at chun
 			if !p.inSync() {
 				continue
 			}
-			if err := r.storeRemains(k, piece, r.upperBlocks(ctx, p, k, piece)); err != nil {
+			if err := r.storeRemains(ctx, k, piece, r.upperBlocks(ctx, p, k, piece)); err != nil {
 				return err
 			}
 		}
@@ -70,8 +70,8 @@ func lacksRemains(b wire.Block) bool {
 }
 
 // storeRemains copies another replica's bytes into the blocks that lack remains.
-func (r *Repairer) storeRemains(k chunkstore.Key, at chunkstore.Region, theirs []wire.Block) error {
-	for {
+func (r *Repairer) storeRemains(ctx context.Context, k chunkstore.Key, at chunkstore.Region, theirs []wire.Block) error {
+	for ctx.Err() == nil {
 		own, err := r.Store.Inspect(k, at.Off, at.Len)
 		if err == nil {
 			err = r.storeRemainsIn(k, own, theirs)
@@ -80,6 +80,7 @@ func (r *Repairer) storeRemains(k chunkstore.Key, at chunkstore.Region, theirs [
 			return err
 		}
 	}
+	return ctx.Err()
 }
 
 // storeRemainsIn is one attempt of storeRemains. It first clears the flags that describe the bytes here, so that

@@ -88,3 +88,14 @@ func TestRemainsDoNotUndoAConcurrentRepair(t *testing.T) {
 		t.Errorf("the repaired block has state %d: %v", b.State, err)
 	}
 }
+
+func TestACancelledMergeMakesNoAttemptToStoreRemains(t *testing.T) {
+	r := newEmptyBlocks(t, wire.BlockTorn)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	repairer := Repairer{Store: r.store, Cluster: r, Epoch: 2, Peers: []Peer{{Member: ashlar.Member{Disk: 2, State: ashlar.InSync}}}}
+	err := repairer.CollectRemains(ctx, truncatedChunk, chunkstore.Region{Len: 3 * block})
+	if b := r.inspect().List[0]; !errors.Is(err, context.Canceled) || !b.Is(wire.BlockTorn) {
+		t.Errorf("the merge returned %v, and left the flags %#x", err, b.Flags)
+	}
+}
