@@ -106,7 +106,7 @@ func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashl
 			if ashlar.KindOf(err) == ashlar.IO {
 				p.fail(err)
 			}
-			if err != nil && !p.attached() {
+			if err != nil && p.detached() {
 				err = nil // the member's resync restarts, and includes the change
 			}
 			errs[i] = err

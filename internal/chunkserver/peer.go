@@ -157,15 +157,12 @@ func (p peer) reportFailure(cause error) {
 	t.step(nil, func(g *replication.Group) { g.Reportable(p.disk, p.epoch) })
 }
 
-// attached reports whether the member is in sync, or is syncing and receives every write.
-func (p peer) attached() bool {
+// detached is [replication.Group.Detached] for the member.
+func (p peer) detached() bool {
 	t := p.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.sm.Epoch() != p.epoch {
-		return true // the failed operation must be repeated
-	}
-	return t.sm.Attached(p.disk, p.epoch)
+	return t.sm.Detached(p.disk, p.epoch)
 }
 
 // chunks returns up to wire.ChunkListMax of the member's chunks, from a key on.

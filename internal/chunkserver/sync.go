@@ -86,7 +86,7 @@ func (s layerSync) attempt(e ashlar.Epoch, members []ashlar.DiskID) error {
 			err := p.await(p.job(), func(ctx context.Context) error {
 				return sent.Do(ctx, *m, func(ctx context.Context) error { return t.l.s.cfg.RPC.Call(ctx, p.addr(), m, nil) })
 			})
-			if err != nil && !p.attached() {
+			if err != nil && p.detached() {
 				err = nil // the member's resync restarts, and ends with a sync
 			}
 			if ashlar.KindOf(err) == ashlar.IO {

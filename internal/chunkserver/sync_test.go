@@ -192,6 +192,48 @@ func TestASyncBatchChecksEachGroup(t *testing.T) {
 	})
 }
 
+// I-5: a node that stops closes its replicas, which cancels their requests. Its lease is still valid.
+func TestAClosedPrimaryDoesNotAcknowledgeASyncThatAMemberHasMissed(t *testing.T) {
+	for name, chunks := range map[string]int{"single": 1, "batch": 2} {
+		runInBubble(t, name, func(t *testing.T) {
+			paused, resume := context.WithCancel(t.Context())
+			defer resume()
+			c := newTestbedWith(t, 2, func(n *node) {
+				n.intercept = func(m wire.Message) error {
+					switch m.(type) {
+					case *wire.ReplicaSync, *wire.ReplicaSyncBatch:
+						<-paused.Done()
+						return ashlar.NotReady
+					}
+					return nil
+				}
+			})
+			b := newFlushBed(c, chunks, slices.Repeat([][2]ashlar.DiskID{{1, 2}}, chunks))
+			flushed := make(chan error, 1)
+			go func() { flushed <- b.flush() }()
+			synctest.Wait()
+			for _, r := range c.nodes[0].cs.incarnation.Load().all() {
+				r.close(ashlar.NoLease)
+			}
+			synctest.Wait()
+			if len(flushed) > 0 {
+				t.Fatalf("the flush returns %v before the member has synced", <-flushed)
+			}
+			resume()
+			for _, id := range b.groups {
+				c.change(id, func(g *ashlar.Group) { c.leader.out(g, 1, ashlar.Offline) })
+			}
+			if err := <-flushed; err != nil {
+				t.Fatal(err)
+			}
+			b.cutPower(c.nodes[1])
+			for i, g := range b.groups {
+				c.mustRead(g, 5, uint32(i), 0, pattern(4096, byte(i)))
+			}
+		})
+	}
+}
+
 // Disks 2 and 3 are on one node. No sync that involves disk 3 is ever answered.
 func TestAHungDiskFailsAloneAndAsEarlyAsWithoutBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -304,10 +304,11 @@ func (g *Group) Promise(d ashlar.DiskID, e ashlar.Epoch, pass uint64) bool {
 	return true
 }
 
-// Attached tells whether a syncing member gets every write of an epoch.
-func (g *Group) Attached(d ashlar.DiskID, e ashlar.Epoch) bool {
+// Detached reports whether a member needs a new resync before it can be in sync.
+// An operation may ignore the failure of only such a member (I-5).
+func (g *Group) Detached(d ashlar.DiskID, e ashlar.Epoch) bool {
 	t := g.target(d)
-	return e == g.cfg.Epoch && g.phase == Serving && t != nil && t.attached
+	return e == g.cfg.Epoch && t != nil && t.state == ashlar.Syncing && !t.attached
 }
 
 // Members lists the other members that get every write now.
