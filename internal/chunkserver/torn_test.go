@@ -381,3 +381,29 @@ func TestATornBlockWaitsAgainForALaterReadError(t *testing.T) {
 		})
 	})
 }
+
+// Only one node loses power. The other replica's valid block is no source, because it has missed a synced write (I-8).
+func TestAWriteThatIsTornOnTheOnlyInSyncReplicaIsAcceptedAndReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		c.mustSync(5)
+		last, away := c.nodes[0], c.nodes[1]
+		away.kill()
+		c.dead(1)
+		synced, torn := pattern(4096, 2), pattern(4096, 3)
+		c.mustWrite(1, 5, 0, 0, synced)
+		c.mustSync(5)
+		c.mustWrite(1, 5, 0, 0, torn)
+		last.kill()
+		last.fs, last.boot = last.fs.CrashClone(nil), "boot 2"
+		last.overwrite(t, testDataOff, torn[:sectorBytes])
+		away.start()
+		last.start()
+		c.mustRead(1, 5, 0, 0, append(torn[:sectorBytes], synced[sectorBytes:]...))
+		if len(c.health().ambiguous) == 0 {
+			t.Error("the torn block was not reported")
+		}
+	})
+}
