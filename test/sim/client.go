@@ -414,7 +414,7 @@ type torn struct {
 }
 
 // judge returns what is wrong with a torn block. One write may be torn where
-// the power of all machines failed before it was answered, or synced: every copy
+// all in-sync replicas lost power before it was answered, or synced: every copy
 // may have some sectors of it, and then one of them is taken, as of a plain disk
 // (I-8). Of writes that are never synced several may be.
 func (x *torn) judge(ops []history.Op, dark bool) error {

@@ -128,7 +128,20 @@ func (t *Tracker) LosePower(d Disk, fault func() error) error {
 			t.vanished = append(t.vanished, replica{chunkFile: new(chunkFile), place: p, disk: d, name: name})
 		}
 	}
-	return errors.Join(err, lerr)
+	return errors.Join(err, lerr, t.noteSoleCopies(d, after))
+}
+
+// noteSoleCopies records the files of a disk that has lost power, unless another in-sync replica has them.
+func (t *Tracker) noteSoleCopies(d Disk, names []string) (err error) {
+	for _, other := range t.disks() {
+		if other != d && len(names) > 0 {
+			theirs, lerr := t.inSyncFiles(other)
+			names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(theirs, name) })
+			err = errors.Join(err, lerr)
+		}
+	}
+	t.soleCopies = append(t.soleCopies, names...)
+	return err
 }
 
 // noteVanished counts the vanished files of a group's only in-sync replica as lost. Only its catalog

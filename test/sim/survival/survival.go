@@ -91,6 +91,9 @@ type Tracker struct {
 	proofs
 	decoder decoder
 
+	soleCopies   []string // files whose only in-sync replica has lost power
+	soleCopyTorn bool
+
 	needDigest     []replica    // files before a fault that only a content digest can repair
 	digestsInDoubt []Disk       // whose next start may drop digests
 	catalogLog     bytes.Buffer // reused like the decoder's buffer
@@ -169,8 +172,10 @@ func (t *Tracker) LoseWrite(name string) {
 // ReportAmbiguous notes that the product is about to accept blocks of a chunk that may be either torn
 // or damaged. The report counts only for destroyed blocks, and for damaged blocks that are invalid on every replica.
 func (t *Tracker) ReportAmbiguous(layer ashlar.LayerID, index uint32) error {
+	reported := func(name string) bool { return path.Base(name) == fmt.Sprintf("%016x.%08x", uint64(layer), index) }
+	t.soleCopyTorn = t.soleCopyTorn || slices.ContainsFunc(t.soleCopies, reported)
 	replicas, err := t.read(t.disks(), t.watched)
-	replicas = slices.DeleteFunc(replicas, func(r replica) bool { return path.Base(r.name) != fmt.Sprintf("%016x.%08x", uint64(layer), index) })
+	replicas = slices.DeleteFunc(replicas, func(r replica) bool { return !reported(r.name) })
 	for _, r := range replicas {
 		for _, off := range append(r.unreadable(), wholeChunk) {
 			valid := func(other replica) bool { return !other.invalid && !slices.Contains(other.unreadable(), off) }
@@ -187,6 +192,9 @@ func (t *Tracker) Ambiguous(b Block) bool { return t.ambiguous.has(b) }
 
 // AnyAmbiguous reports whether Ambiguous is true for any block.
 func (t *Tracker) AnyAmbiguous() bool { return len(t.ambiguous) > 0 }
+
+// SoleCopyTorn reports whether the product has reported a chunk as ambiguous after its only in-sync replica lost power.
+func (t *Tracker) SoleCopyTorn() bool { return t.soleCopyTorn }
 
 func (t *Tracker) destroy(b Block) {
 	if !t.Destroyed(b) {

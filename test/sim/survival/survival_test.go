@@ -311,3 +311,19 @@ func TestAZeroedHeaderIsNotBlamedOnAnUnsyncedFileOfAnotherLayer(t *testing.T) {
 	must(t, d.Remove(chunkName), d.Overwrite(otherLayer, []byte("new"), firstBlock))
 	check("renamed and written", false)
 }
+
+func TestOnlyAReportedPowerLossOfTheOnlyInSyncReplicaExplainsATornBlock(t *testing.T) {
+	disks := []Disk{newDisk(t, "a", 1), newDisk(t, "a", 1)}
+	tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
+	keepAll := func() error { return nil }
+	check := func(after string, want bool, errs ...error) {
+		t.Helper()
+		if must(t, errs...); tracker.SoleCopyTorn() != want {
+			t.Fatalf("SoleCopyTorn is %v after %s", !want, after)
+		}
+	}
+	check("a power loss of one of two replicas", false, tracker.SetInSync(7, 0, disks), tracker.LosePower(disks[0], keepAll), tracker.ReportAmbiguous(9, 2))
+	check("a crash", false, secondLeaves(tracker, disks), tracker.Crash(disks[0]), tracker.ReportAmbiguous(9, 2))
+	check("a report of another chunk", false, tracker.LosePower(disks[0], keepAll), tracker.ReportAmbiguous(9, 3))
+	check("the report", true, tracker.ReportAmbiguous(9, 2))
+}
