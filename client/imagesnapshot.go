@@ -253,5 +253,5 @@ func (i *Image) rewrite(ctx context.Context, progress func(uint64)) error {
 			}
 		}
 	}
-	return g.Wait()
+	return cmp.Or(g.Wait(), ctx.Err()) // a cancellation ends the loop early
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -236,7 +237,7 @@ func (t *transfer) copyAll(ctx context.Context) error {
 		}
 		t.progress(min(at+transferLook, t.size))
 	}
-	return g.Wait()
+	return cmp.Or(g.Wait(), ctx.Err()) // a cancellation ends the loop early
 }
 
 func (t *transfer) progress(done uint64) {
