@@ -287,3 +287,25 @@ func TestAnInheritedLossDoesNotHideTheIOErrorOfAnImplicitSync(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseFailsIfTheOwnershipEndedBeforeTheWritesWereDurable(t *testing.T) {
+	for name, test := range map[string]struct {
+		before func(*cluster, *owner)
+		want   error
+	}{
+		"no writes": {func(*cluster, *owner) {}, nil},
+		"synced":    {func(c *cluster, o *owner) { c.expect(o.write(1).log.Sync(o.ctx), nil) }, nil},
+		"unsynced":  {func(_ *cluster, o *owner) { o.write(1) }, ashlar.NoSession},
+		"lost":      {func(c *cluster, o *owner) { o.write(1); c.losePower(); <-time.After(3 * checkEvery) }, object.ErrUnsyncedLost},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &cluster{t: t, epoch: 1}
+			o := c.open(1, false)
+			test.before(c, o)
+			o.crash()
+			if err := o.log.Close(t.Context()); !errors.Is(err, test.want) {
+				t.Errorf("%s: got %v, want %v", name, err, test.want)
+			}
+		})
+	}
+}

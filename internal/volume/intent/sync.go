@@ -127,13 +127,13 @@ func (l *Log) checkInherited(ctx context.Context, since []wire.GroupEpoch) error
 // Close syncs the writes of this owner, and clears the record if nothing was lost. It returns the loss of
 // those writes. The next owner reports it again, because a server that closes an image has no client to tell.
 func (l *Log) Close(ctx context.Context) error {
-	if l.deviceEnded() {
-		return nil
-	}
 	l.mu.Lock()
 	unsynced := l.covered != 0 && l.synced != l.begun
 	l.mu.Unlock()
 	if unsynced {
+		if l.deviceEnded() {
+			return ashlar.E("close image", ashlar.NoSession, "", errors.New("the session ended before the last writes were synced; open the image again, and sync it"))
+		}
 		if err := l.sync(ctx, explicit); err != nil {
 			return err
 		}
