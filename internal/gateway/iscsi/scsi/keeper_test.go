@@ -266,3 +266,49 @@ func TestACommandThatWaitsForTheKeeperIsAborted(t *testing.T) {
 		want(t, late.wait(), "status 40")
 	})
 }
+
+// sharedKeeper refreshes a second unit of the same image. Like a gateway's keeper, it stops waiting when ctx ends.
+type sharedKeeper struct {
+	*MemoryKeeper
+	other *Unit
+}
+
+func (k sharedKeeper) Update(ctx context.Context, change func([]byte) ([]byte, error)) error {
+	if err := k.MemoryKeeper.Update(ctx, change); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- k.other.Reload(context.WithoutCancel(ctx)) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// I-9: a node that stops cancels the forwarded commands before it closes their connections.
+func TestACanceledPreemptionFailsWhileThePreemptedWriteRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		one, two, keeper := gateways(t)
+		a, b, s := one.nexus("a", 1), two.nexus("b", 1), &story{fixture: one}
+		two.unit.keeper = sharedKeeper{keeper, one.unit}
+		want(t, s.persistent(a, []string{"register", "0", "1"}), "good")
+		want(t, s.persistent(b, []string{"register", "0", "2"}), "good")
+		release := make(chan struct{})
+		one.dev.Before = func(context.Context, string) error { <-release; return nil }
+		write := start(a, writeOf(1))
+		synctest.Wait()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() { synctest.Wait(); cancel() }()
+		preempt := &Command{LUN: lun1, CDB: unhex("5f 05 01 00 00 00 00 00 18 00"), Out: []byte{7: 2, 15: 1, 23: 0}}
+		answer, done, err := two.unit.Serve(ctx, &Request{Action: Execute, Nexus: b.ID(), Revision: AnyRevision, Command: preempt})
+		defer done()
+		if err == nil {
+			t.Errorf("PREEMPT AND ABORT ends with status %v while the write is running", answer.Status)
+		}
+		close(release)
+		want(t, write.wait(), "status 40")
+	})
+}

@@ -264,7 +264,8 @@ func (u *Unit) update(ctx context.Context, f func(*State) *fault) (refused *faul
 	})
 	var wait []<-chan struct{}
 	if err == nil && next != nil {
-		wait = u.adopt(next)
+		// I-9: if ctx has ended, the keeper may not have waited for the commands that the change aborts.
+		wait, err = u.adopt(next), ctx.Err()
 	}
 	<-u.changing
 	for _, ended := range wait {
