@@ -45,6 +45,8 @@ type request struct {
 	then func(answer)
 	// watch is set by eval if it is to be answered when that lock is in the way.
 	watch *watched
+	// abandoned, if set, is closed when the caller of lead.do stops waiting. The request is then not evaluated (I-7).
+	abandoned <-chan struct{}
 }
 
 type answer struct {
@@ -291,6 +293,11 @@ func (e *evaluator) pass(r *request) {
 
 // one evaluates one request.
 func (e *evaluator) one(r *request, env *meta.Env) {
+	select {
+	case <-r.abandoned:
+		return
+	default:
+	}
 	e.tx.begin()
 	undone := false
 	reply, note, err := r.eval(&e.tx, env)

@@ -32,12 +32,14 @@ func TestARequestThatItsSessionGaveUpDoesNotComeLate(t *testing.T) {
 		if err := call(open, &opened); err != nil {
 			t.Fatal(err)
 		}
+		var current uint64
 		make := func(seq, lowest uint64, name string) error {
-			return call(&wire.Operation{Session: opened.Session, Generation: 2, Seq: seq, Lowest: lowest, Cred: root,
+			return call(&wire.Operation{Session: opened.Session, Generation: current, Seq: seq, Lowest: lowest, Cred: root,
 				Body: &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeDir}}, &wire.Entry{})
 		}
 		hello := func(generation, lowest uint64) {
 			t.Helper()
+			current = generation
 			m := &wire.SessionHello{Session: opened.Session, Incarnation: open.Incarnation, Generation: generation, Lowest: lowest}
 			if err := call(m, &wire.SessionRenewReply{}); err != nil {
 				t.Fatal(err)
@@ -306,5 +308,83 @@ func TestASlowAbandonedChangeDelaysOnlyTheReadsOfItsSession(t *testing.T) {
 
 		defer stallEvaluator(t, g.lead())()
 		c.do(g.Conn, read, nil) // only the first read waits
+	})
+}
+
+// I-7: the client sends no hello after it gives up, like a partitioned, killed or older client.
+func TestAWaitingUnlinkEndsWithItsDeadlineOrConnection(t *testing.T) {
+	for _, waitsFor := range []string{"recall", "evaluator"} {
+		for _, end := range []string{"deadline", "connection"} {
+			t.Run(waitsFor+"/"+end, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, writer, idle, dir, file := leased(t)
+					raw := c.clientRPC("raw")
+					resume := func() {
+						c.do(writer.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, nil)
+						c.do(writer.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: file.Attr.Inode}, {Inode: dir}}}, nil)
+					}
+					if waitsFor == "evaluator" {
+						resume()
+						resume = stallEvaluator(t, c.leader().master.lead.Load())
+					}
+					synctest.Wait() // only an idle leader takes the fast path
+					ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
+					defer cancel()
+					atLeader, stop := context.WithTimeout(c.ctx(), time.Second+time.Millisecond) // the transport rounds up
+					defer stop()
+					unlink := &wire.Operation{Session: idle.Session(), Generation: 1, Seq: 2, Lowest: 2, Cred: root, Body: &wire.Remove{Parent: dir, Name: "f"}}
+					done := make(chan error, 1)
+					go func() { done <- raw.Call(ctx, idle.Leader().Addr(), unlink, nil) }()
+					if synctest.Wait(); len(done) > 0 {
+						t.Fatalf("the unlink did not wait: %v", <-done)
+					}
+					if end == "connection" {
+						raw.Close()
+					} else {
+						<-atLeader.Done()
+					}
+					<-done
+					synctest.Wait()
+					resume()
+					synctest.Wait()
+					if err := writer.Do(c.ctx(), root, &wire.Lookup{Parent: dir, Name: "f"}, nil); err != nil {
+						t.Errorf("the lookup after the abandoned unlink returned %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// I-7: a new term does not know which generations the previous term has refused.
+func TestADelayedHelloDoesNotAdmitAnAbandonedChangeInALaterTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		conn := c.dial("other")
+		dir := c.makeVolume(conn)
+		c.makeFile(conn, dir, "f")
+		var opened wire.SessionOpenReply
+		if err := conn.Leader().Call(c.ctx(), &wire.SessionOpen{Name: "late", Incarnation: 5, Nonce: 6}, &opened); err != nil {
+			t.Fatal(err)
+		}
+		hello := func(generation, lowest uint64) {
+			t.Helper()
+			m := &wire.SessionHello{Session: opened.Session, Incarnation: 5, Generation: generation, Lowest: lowest}
+			if err := conn.Leader().Call(c.ctx(), m, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		hello(2, 1) // the first hello is delayed, and so is the unlink
+		unlink := &wire.Operation{Session: opened.Session, Generation: 2, Seq: 1, Lowest: 1, Cred: root, Body: &wire.Remove{Parent: dir, Name: "f"}}
+		hello(3, 2) // the client has abandoned the unlink
+		c.kill("m1")
+		c.start(c.peers[0])
+		hello(1, 1)
+		if err := conn.Leader().Call(c.ctx(), unlink, nil); !errors.Is(err, ashlar.NoSession) {
+			t.Errorf("the abandoned unlink returned %v, want NoSession", err)
+		}
+		c.do(conn, &wire.Lookup{Parent: dir, Name: "f"}, nil)
 	})
 }

@@ -98,6 +98,10 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 		return noSession(o.Session)
 	case !s.hello:
 		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has not reconnected to the current leader yet"))
+	case o.Seq != 0 && o.Generation > s.generation:
+		// The last hello was a delayed one, and the client may have abandoned this change in an
+		// earlier term (I-7). A client that still waits sends a new hello.
+		return noSession(o.Session)
 	case s.undecided && o.Seq == 0: // the evaluator already orders a change after the older ones
 		return errUndecided
 	}
@@ -126,7 +130,11 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 	l.prefetch(o)
 	mayBeApplied := false // a cut applies the change that began it, whereas a recall applies nothing
 	for {
-		reply, err := l.do(ctx, as(o))
+		r := as(o)
+		if o.Seq != 0 { // the withdrawal of a lock wait must run even if it is late
+			r.abandoned = ctx.Done()
+		}
+		reply, err := l.do(ctx, r)
 		if h := meta.AsLapsedHolder(err); h != nil {
 			if err := l.features.nfs.RemoveBlocker(ctx, h.Turn); err != nil {
 				return nil, err

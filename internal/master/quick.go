@@ -1,6 +1,7 @@
 package master
 
 import (
+	"context"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -88,7 +89,12 @@ func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
 			return
 		}
 		again := l.Go(func() { // nothing was written: evaluated again it is the same
-			reply, err := l.evaluated(l.ctx, o)
+			ctx, release := r.Context() // the change must not wait longer than its client (I-7)
+			defer release()
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(l.ctx, cancel)()
+			reply, err := l.evaluated(ctx, o)
 			r.Answer(l.show(r, reply, err))
 		})
 		if !again {

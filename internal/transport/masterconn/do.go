@@ -98,7 +98,8 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 			continue
 		}
 		c.mu.Lock()
-		m.Session, m.Generation, m.Lowest, m.Seq = s.id, s.generation, s.operations.Lowest(), o.seq
+		// I-7: a hello that no leader has accepted could still arrive in a later term, followed by this request.
+		m.Session, m.Generation, m.Lowest, m.Seq = s.id, s.accepted, s.operations.Lowest(), o.seq
 		c.mu.Unlock()
 		err = c.send(ctx, v, m, reply)
 		if err == nil {

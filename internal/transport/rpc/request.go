@@ -106,14 +106,19 @@ func (r *Request) serve() {
 	}
 }
 
+// Context returns a context that ends at the request's deadline or with its connection.
+// The caller must call release when it no longer needs the context.
+func (r *Request) Context() (ctx context.Context, release func()) {
+	if r.deadline.IsZero() {
+		return r.Conn.ctx, func() {}
+	}
+	return context.WithDeadline(r.Conn.ctx, r.deadline)
+}
+
 // handle calls the handler.
 func (r *Request) handle() (wire.Message, error) {
-	ctx := r.Conn.ctx
-	if !r.deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, r.deadline)
-		defer cancel()
-	}
+	ctx, release := r.Context()
+	defer release()
 	if err := ctx.Err(); err != nil { // nobody waits for it any more
 		return nil, err
 	}
