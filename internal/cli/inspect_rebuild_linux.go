@@ -87,6 +87,34 @@ type rebuildResult struct {
 	Omitted []*inspect.File `json:"files_omitted,omitempty"`
 	// Detached counts the chunks that cannot be assigned to their files.
 	Detached int `json:"chunks_detached,omitempty"`
+	// Missing are the disks that may have newer data. Warning and Next describe the effect and the remedy.
+	Missing []inspect.MissingDisk `json:"disks_missing,omitempty"`
+	Warning string                `json:"warning,omitempty"`
+	Next    string                `json:"next,omitempty"`
+}
+
+// missingDisksWarning returns a warning and its next step, or empty strings if no disk is missing.
+func missingDisksWarning(missing []inspect.MissingDisk) (warning, next string) {
+	if len(missing) == 0 {
+		return "", ""
+	}
+	var names, uncertain []string
+	for _, d := range missing {
+		name := fmt.Sprintf("disk %d", d.Disk)
+		if d.Addr != "" {
+			name += " (node at " + ashlar.Printable(d.Addr) + ")"
+		}
+		if d.Uncertain {
+			uncertain = append(uncertain, name)
+		} else {
+			names = append(names, name)
+		}
+	}
+	if len(uncertain) > 0 {
+		names = append(names, "possibly "+strings.Join(uncertain, " or "))
+	}
+	return "files may be outdated or absent, because disks that may have newer data were not given: " + strings.Join(names, ", "),
+		"run the command again with all disks, and write the files to a new directory or volume; if the missing disks are lost, check the recently changed files"
 }
 
 func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string) error {
@@ -143,7 +171,8 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	if err != nil {
 		return err
 	}
-	r := rebuildResult{scan, found, others, omitted, scan.Detached()}
+	r := rebuildResult{Scan: scan, Files: found, Left: others, Omitted: omitted, Detached: scan.Detached(), Missing: scan.MissingDisks()}
+	r.Warning, r.Next = missingDisksWarning(r.Missing)
 	if g.json {
 		if err := printJSON(g.Out, r); err != nil {
 			return err
@@ -152,6 +181,9 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 		printRebuild(g, r)
 		for _, v := range others {
 			g.sayf("the files of volume %s were not recovered; to recover them, run: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
+		}
+		if r.Warning != "" {
+			fmt.Fprintf(g.Err, "ashlar: warning: %s\n  next: %s\n", r.Warning, r.Next)
 		}
 	}
 	return rebuildVerdict(r, root != nil || o.volume != "")

@@ -29,6 +29,7 @@ type Disk struct {
 
 	cluster ashlar.ClusterID
 	synced  map[ashlar.PGID]ashlar.Epoch // last in-sync epoch
+	records []chunkstore.GroupRecord
 }
 
 // chunkCopy is one disk's copy of a chunk.
@@ -132,6 +133,7 @@ func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 				d.synced[r.Config.ID] += preferredEpochs
 			}
 		}
+		d.records = g.Groups
 		s.stackDisk(d, g.Stacks)
 	}
 	return d, nil
