@@ -246,7 +246,7 @@ func runDiskDrain(ctx context.Context, g *global, o drainOptions, arg string) er
 			g.sayf("disk %d is draining; `ashlar status` shows the progress", id)
 			return nil
 		}
-		return o.await(ctx, g, fmt.Sprintf("disk %d", id), func(ctx context.Context, progress admin.DrainProgress) error {
+		return o.await(ctx, g, a, admin.ExplainQuery{Disk: id}, func(ctx context.Context, progress admin.DrainProgress) error {
 			return a.WaitDiskDrained(ctx, id, progress)
 		})
 	})

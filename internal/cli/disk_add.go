@@ -92,7 +92,7 @@ func runDiskReplace(ctx context.Context, g *global, conn *admin.Conn, o drainOpt
 	g.sayf("added disk %d (%s on %s); disk %d is removed automatically when its data is on other disks", added.ID, added.Path, added.Node, old)
 	g.warnIfFull(&added)
 	if o.wait {
-		err = o.await(ctx, g, fmt.Sprintf("disk %d", old), func(ctx context.Context, progress admin.DrainProgress) error {
+		err = o.await(ctx, g, conn, admin.ExplainQuery{Disk: old}, func(ctx context.Context, progress admin.DrainProgress) error {
 			if err := conn.WaitDiskDrained(ctx, old, progress); !errors.Is(err, ashlar.NotExist) {
 				return err
 			}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -268,14 +269,18 @@ func runNodeDrain(ctx context.Context, g *global, o drainOptions, name string) e
 			g.sayf("%s is draining; `ashlar status` shows the progress", name)
 			return nil
 		}
-		return o.await(ctx, g, name, func(ctx context.Context, progress admin.DrainProgress) error {
+		return o.await(ctx, g, a, admin.ExplainQuery{Node: name}, func(ctx context.Context, progress admin.DrainProgress) error {
 			return a.WaitNodeDrained(ctx, name, progress)
 		})
 	})
 }
 
-// await calls wait with the timeout and a progress bar. what names the node or disk.
-func (o drainOptions) await(ctx context.Context, g *global, what string, wait func(context.Context, admin.DrainProgress) error) error {
+// drainExplainEvery is how often a waiting command asks the leader whether the drain is blocked.
+const drainExplainEvery = 2 * time.Second
+
+// await calls wait with the timeout and a progress bar, and warns once of each obstacle. subject selects the node or disk.
+func (o drainOptions) await(ctx context.Context, g *global, a *admin.Conn, subject admin.ExplainQuery, wait func(context.Context, admin.DrainProgress) error) error {
+	what := cmp.Or(subject.Node, fmt.Sprintf("disk %d", subject.Disk))
 	if o.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout)
@@ -284,20 +289,62 @@ func (o drainOptions) await(ctx context.Context, g *global, what string, wait fu
 	b := newBar(g, "draining "+what, 0, false)
 	most, left := 0, 0
 	var disks []ashlar.DiskStatus
+	var obstacles []string
+	var asked time.Time
+	warned := map[string]bool{}
 	err := wait(ctx, func(st *ashlar.Status, groups int) {
 		most, left, disks = max(most, groups), groups, st.Disks
 		b.say(drainingLine(what, st))
 		b.set(uint64(most-left), uint64(most))
+		if left == 0 || time.Since(asked) < drainExplainEvery {
+			return
+		}
+		if x, err := a.Explain(ctx, subject); err == nil { // a failed explanation must not end the wait
+			obstacles = drainObstacles(x)
+		}
+		asked = time.Now()
+		for _, text := range obstacles {
+			if !warned[text] {
+				warned[text] = true
+				b.warn(g, fmt.Sprintf("cannot finish draining %s yet: %s", what, text))
+			}
+		}
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return hintf(failf(ashlar.Timeout, "%s is still draining after %v: %d placement groups have not moved yet", what, o.timeout, left),
-			"%s", slowDrainHint(disks))
+			"%s", cmp.Or(strings.Join(obstacles, "; "), slowDrainHint(disks)))
 	}
 	if err == nil {
 		g.sayf("%s is drained", what)
 	}
 	return err
+}
+
+// drainObstacles returns the distinct reasons why groups cannot move. Each includes its next step.
+func drainObstacles(x *ashlar.Explanation) (obstacles []string) {
+	for _, group := range x.Groups {
+		if group.State == "unavailable" {
+			obstacles = append(obstacles, "some data has no reachable in-sync replica: "+slowDrainHint(inSyncDisks(&group, x.Disks)))
+		}
+		for _, m := range group.Moves {
+			if m.Why == "room" || m.Why == "paused" {
+				obstacles = append(obstacles, "pool "+group.Pool+": "+m.Text)
+			}
+		}
+	}
+	slices.Sort(obstacles)
+	return slices.Compact(obstacles)
+}
+
+// inSyncDisks returns the disks that have an in-sync replica of a group.
+func inSyncDisks(group *ashlar.GroupWhy, disks []ashlar.DiskStatus) (out []ashlar.DiskStatus) {
+	for _, d := range disks {
+		if slices.ContainsFunc(group.Members, func(m ashlar.MemberStatus) bool { return m.Disk == d.ID && m.State == ashlar.InSync.String() }) {
+			out = append(out, d)
+		}
+	}
+	return out
 }
 
 // slowDrainHint names the likely cause of a drain that has not finished.

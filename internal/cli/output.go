@@ -110,6 +110,16 @@ func (b *bar) say(what string) {
 	}
 }
 
+// warn prints a warning to standard error, above the bar if there is one.
+func (b *bar) warn(g *global, text string) {
+	text = "ashlar: warning: " + ashlar.Escaped(text)
+	if b.t != nil {
+		b.w.Log("%s", text)
+		return
+	}
+	fmt.Fprintln(g.Err, text)
+}
+
 // done ends the bar, leaving its last state on the screen.
 func (b *bar) done(err error) {
 	if b.t == nil {
