@@ -119,7 +119,7 @@ func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message,
 		if g.Epoch() != m.Group.Epoch {
 			return false, ashlar.WrongEpoch
 		}
-		return g.Phase() >= replication.Following, nil
+		return g.Phase() >= replication.Following && g.Phase() != replication.Closed, nil
 	})
 	if err != nil {
 		return nil, ashlar.E("adopt", ashlar.KindOf(err), t.subject(), err)

@@ -90,7 +90,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	t.postponed.loadSources(ctx, r.Cluster)
 	// After any other error, the data that the replica has listed becomes unresolved (I-15).
 	mustRetry := func(err error) bool {
-		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace) || errors.Is(err, errHeaderLookup))
+		return err != nil && (patient || t.d.failed() != nil || errors.Is(err, ashlar.NoSpace) || errors.Is(err, ashlar.WrongEpoch) || errors.Is(err, errHeaderLookup))
 	}
 	var answered []ashlar.DiskID
 	for _, p := range r.Peers {

@@ -47,17 +47,19 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 
 // repairRecords runs before a change of [off, off+n). The change raises the chunk's content epoch and
 // supersedes a digest. The only in-sync replica needs these to repair lost records, so it first repairs
-// their blocks or records them as unresolved (I-16). A failure does not stop the change (I-17).
-func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) {
+// their blocks or records them as unresolved (I-16). A failure does not stop the change (I-17), but a
+// cancellation does. The change is then repeated in the next epoch.
+func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) error {
 	lost := chunkstore.LostRecords(t.d.store, k, off, n)
 	if lost == nil || len(t.peers(e)) > 0 {
-		return
+		return nil
 	}
-	r := t.repairer(e)
+	ctx, r := t.localJob(e), t.repairer(e)
 	r.Patient = false
-	if err := unlessDamage(r.Blocks(t.localJob(e), k, lost)); err != nil {
+	if err := unlessDamage(r.Blocks(ctx, k, lost)); err != nil && ctx.Err() == nil {
 		r.Log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
 	}
+	return ctx.Err()
 }
 
 // repairChunk repairs a chunk on all in-sync replicas. Requests to the chunk wait meanwhile.

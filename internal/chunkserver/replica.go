@@ -335,8 +335,11 @@ func damage(err error) []chunkstore.Region {
 }
 
 // enter counts a change of the disk that a primary ordered (I-4); the caller
-// calls exit.
+// calls exit. It fails once the epoch's jobs are canceled, because the caller may then lack replies.
 func (t *replica) enter(e ashlar.Epoch) error {
+	if t.isClosing() {
+		return ashlar.NotReady
+	}
 	var err error
 	t.step(nil, func(g *replication.Group) { err = g.Enter(e) })
 	return err

@@ -35,8 +35,8 @@ func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, er
 	if unlessDamage(err) != nil && ctx.Err() == nil {
 		t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "disk", t.d.path, "err", err)
 	}
-	if ctx.Err() != nil || ashlar.KindOf(err).Retryable() {
-		return result, cmp.Or(ctx.Err(), err)
+	if ended := cmp.Or(ctx.Err(), t.d.failed()); ended != nil || ashlar.KindOf(err).Retryable() {
+		return result, cmp.Or(ended, err)
 	}
 	if found.Damaged > 0 { // the simulation reads this message
 		t.l.s.log.Debug("a scrub has found damaged blocks", "chunk", k.String(), "blocks", found.Damaged, "repaired", found.Repaired)

@@ -66,7 +66,9 @@ func (m truncation) apply() error {
 	}
 	if m.Truncate {
 		for _, c := range m.Cuts {
-			repairRecords(t, chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, 0, c.Len, m.Epoch)
+			if err := repairRecords(t, chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, 0, c.Len, m.Epoch); err != nil {
+				return err
+			}
 			if err := m.repairEdge(c); err != nil {
 				return err
 			}

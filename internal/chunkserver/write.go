@@ -254,8 +254,10 @@ func (c *clientWrite) applyOwn(mine []replication.Action) {
 // apply stores the ordered write on the primary's disk.
 func (c *clientWrite) apply(a *replication.Action) {
 	t, w := c.t, c.op.Write
-	repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
-	err := t.store(w, a.Epoch, chunkstore.Fresh)
+	err := repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
+	if err == nil {
+		err = t.store(w, a.Epoch, chunkstore.Fresh)
+	}
 	if errors.Is(err, ashlar.NoSpace) { // other members may have applied it
 		t.space.setFull()
 		err = t.space.retryWrite(a, t.store(w, a.Epoch, chunkstore.Ordered))
