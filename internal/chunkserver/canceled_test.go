@@ -57,7 +57,10 @@ func TestAStopOrANewEpochDoesNotCompleteARecovery(t *testing.T) {
 // I-16
 func TestANewEpochDoesNotLetAChangeSkipTheRepairOfLostRecords(t *testing.T) {
 	for name, change := range map[string]func(*testbed){
-		"write": func(c *testbed) { c.mustWrite(1, 5, 0, 32*4096, pattern(4096, 9)) },
+		"write": func(c *testbed) {
+			c.mustWrite(1, 5, 0, 32*4096, pattern(4096, 9))
+			c.mustRead(1, 5, 0, 32*4096, pattern(4096, 9))
+		},
 		"truncation": func(c *testbed) {
 			c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 1, Term: c.nodes[0].cs.term.Load(), Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: 32 * 4096}}})
 		},
