@@ -82,14 +82,13 @@ func (k *locking) evaluate(s ashlar.SessionID, body wire.Message) (reply wire.Me
 func (k *locking) end(s ashlar.SessionID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	ended := k.live[s]
+	close(k.live[s]) // as in masterconn, this precedes every NoSession
 	delete(k.live, s)
 	k.queue.End(s)
 	if _, _, err := lock.Release(&k.mem, k.env(), s, 100); err != nil {
 		panic(err)
 	}
 	k.settle()
-	close(ended)
 }
 
 // alive tells whether a session is.
@@ -141,8 +140,8 @@ func (c *fakeConn) lose() {
 	c.mu.Lock()
 	id := c.id
 	c.mu.Unlock()
+	c.open() // WaitSession must never return an ended session
 	c.k.end(id)
-	c.open()
 }
 
 // cutOff makes requests wait until the function it returns is called.
