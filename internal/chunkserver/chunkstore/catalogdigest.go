@@ -35,9 +35,12 @@ type ContentDigest struct {
 // superseded is the bit of a stored digest which says that other blocks of the page have changed since.
 const superseded = 1
 
+// Superseded reports whether other blocks of the page have changed since the digest was computed.
+func (d ContentDigest) Superseded() bool { return d.sum&superseded != 0 }
+
 // Describes reports whether a damaged block is unchanged since the digest was computed.
 func (d ContentDigest) Describes(b *wire.Block) bool {
-	return d.sum&superseded == 0 || b.Is(wire.BlockRecorded)
+	return !d.Superseded() || b.Is(wire.BlockRecorded)
 }
 
 // Matches reports whether blocks, which start at the digest's offset, have that content.
