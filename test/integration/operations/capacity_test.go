@@ -60,7 +60,8 @@ func TestWritersGetENOSPCWhenTheDisksRunOutOfInodes(t *testing.T) {
 	c := newCluster(t, layout{mkfs: []string{"-N", "512"}})
 	client, admin := c.addClient("c", "10.0.0.9/24"), c.n(1).Admin()
 	disk, _ := strconv.Atoi(strings.TrimSpace(c.n(1).Sh("stat -f -c %%d %s", diskDir)))
-	if n := df(t, client, "iavail"); n < disk || n > disk*3/2 {
+	harness.Eventually(t, "the first heartbeats limit df to the inodes of the disks", func() bool { return df(t, client, "iavail") <= disk*3/2 })
+	if n := df(t, client, "iavail"); n < disk {
 		t.Errorf("df promises %d inodes, and each of three disks has %d", n, disk)
 	}
 	client.Sh("mkdir /run/files; for i in $(seq 1000); do echo $i >/run/files/$i; done")
