@@ -371,7 +371,7 @@ func (w *worker) recordRead(o *history.Op, b []byte) {
 	}
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
-	w.c.torn = append(w.c.torn, torn{key: o.Key, values: history.Values(b), err: fmt.Errorf("%s: %w", o, err)})
+	w.c.torn = append(w.c.torn, torn{key: o.Key, block: slices.Clone(b), err: fmt.Errorf("%s: %w", o, err)})
 }
 
 // unanswered counts changes without an answer, by part of the history, which
@@ -406,11 +406,11 @@ func (u *unanswered) settled(key string, n int) {
 	u.counts[key] -= n
 }
 
-// torn is a block as it was read that is of more than one write.
+// torn is a block that a read returned with sectors of several writes.
 type torn struct {
-	key    string
-	values []uint64
-	err    error
+	key   string
+	block []byte
+	err   error
 }
 
 // judge returns what is wrong with a torn block. One write may be torn where
@@ -418,10 +418,11 @@ type torn struct {
 // may have some sectors of it, and then one of them is taken, as of a plain disk
 // (I-8). Of writes that are never synced several may be.
 func (x *torn) judge(ops []history.Op, dark bool) error {
+	values := history.Values(x.block)
 	known, unanswered := map[uint64]bool{0: true}, 0
 	for i := range ops {
 		o := &ops[i]
-		if o.Kind != history.BlockWrite && o.Kind != history.BlockSwap || o.Key != x.key || !slices.Contains(x.values, o.Value) {
+		if o.Kind != history.BlockWrite && o.Kind != history.BlockSwap || o.Key != x.key || !slices.Contains(values, o.Value) {
 			continue
 		}
 		known[o.Value] = true
@@ -429,7 +430,7 @@ func (x *torn) judge(ops []history.Op, dark bool) error {
 			unanswered++
 		}
 	}
-	for _, v := range x.values {
+	for _, v := range values {
 		if !known[v] {
 			return fmt.Errorf("%w: nobody wrote value %d", x.err, v)
 		}
@@ -437,7 +438,7 @@ func (x *torn) judge(ops []history.Op, dark bool) error {
 	switch {
 	case !dark:
 		return fmt.Errorf("%w: power never failed where that may be", x.err)
-	case len(x.values)-unanswered > 1:
+	case len(values)-unanswered > 1:
 		return fmt.Errorf("%w: more than one of these writes was synced", x.err)
 	}
 	exTornWrite.count()

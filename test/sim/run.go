@@ -109,7 +109,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 		x := &r.c.torn[i]
 		outage := func(o history.Op) bool { return o.Kind == history.PowerLoss && strings.HasPrefix(x.key, o.Key) }
 		allDark := func(f Fault) bool { return f.Kind == dark || f.Kind == darkAfter }
-		mayTear := slices.ContainsFunc(ops, outage) || slices.ContainsFunc(schedule, allDark) || r.c.survival.SoleCopyTorn()
+		mayTear := slices.ContainsFunc(ops, outage) || slices.ContainsFunc(schedule, allDark) || r.c.survival.SoleCopyTorn(x.block)
 		if terr := x.judge(ops, mayTear); terr != nil && !exAmbiguousBlock.applies(r.c.survival.AnyAmbiguous()) {
 			r.c.errs = append(r.c.errs, terr)
 		}

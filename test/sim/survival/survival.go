@@ -91,8 +91,8 @@ type Tracker struct {
 	proofs
 	decoder decoder
 
-	soleCopies   []string // files whose only in-sync replica has lost power
-	soleCopyTorn bool
+	soleCopies []string // files whose only in-sync replica has lost power
+	mayBeTorn  []uint64 // hashes of the blocks that these files had when the product reported them
 
 	needDigest     []replica    // files before a fault that only a content digest can repair
 	digestsInDoubt []Disk       // whose next start may drop digests
@@ -173,7 +173,11 @@ func (t *Tracker) LoseWrite(name string) {
 // or damaged. The report counts only for destroyed blocks, and for damaged blocks that are invalid on every replica.
 func (t *Tracker) ReportAmbiguous(layer ashlar.LayerID, index uint32) error {
 	reported := func(name string) bool { return path.Base(name) == fmt.Sprintf("%016x.%08x", uint64(layer), index) }
-	t.soleCopyTorn = t.soleCopyTorn || slices.ContainsFunc(t.soleCopies, reported)
+	if i := slices.IndexFunc(t.soleCopies, reported); i >= 0 {
+		if err := t.noteTorn(t.soleCopies[i]); err != nil {
+			return err
+		}
+	}
 	replicas, err := t.read(t.disks(), t.watched)
 	replicas = slices.DeleteFunc(replicas, func(r replica) bool { return !reported(r.name) })
 	for _, r := range replicas {
@@ -193,8 +197,22 @@ func (t *Tracker) Ambiguous(b Block) bool { return t.ambiguous.has(b) }
 // AnyAmbiguous reports whether Ambiguous is true for any block.
 func (t *Tracker) AnyAmbiguous() bool { return len(t.ambiguous) > 0 }
 
-// SoleCopyTorn reports whether the product has reported a chunk as ambiguous after its only in-sync replica lost power.
-func (t *Tracker) SoleCopyTorn() bool { return t.soleCopyTorn }
+// SoleCopyTorn reports whether a block with these bytes was in a chunk that the product reported as ambiguous,
+// after its only in-sync replica had lost power.
+func (t *Tracker) SoleCopyTorn(block []byte) bool { return slices.Contains(t.mayBeTorn, hashOf(block)) }
+
+func (t *Tracker) noteTorn(name string) error {
+	p, _ := placeOf(name)
+	replicas, err := t.read(t.disks(), []place{p})
+	for _, r := range replicas {
+		if r.name == name {
+			for _, b := range r.blocks {
+				t.mayBeTorn = append(t.mayBeTorn, b.hash)
+			}
+		}
+	}
+	return err
+}
 
 func (t *Tracker) destroy(b Block) {
 	if !t.Destroyed(b) {

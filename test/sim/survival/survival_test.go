@@ -33,6 +33,11 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
+func blockOf(letter byte) []byte {
+	b := bytes.Repeat([]byte{letter}, blockSize-crc32.Size)
+	return le.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
 // newDisk has the product write a chunk with one block for each letter. All blocks have the same CRC-32C.
 func newDisk(t *testing.T, letters string, epoch ashlar.Epoch, options ...func(*chunkstore.Disk)) memDisk {
 	mem, cluster := vfs.NewMem(), ashlar.ClusterID{1}
@@ -43,8 +48,7 @@ func newDisk(t *testing.T, letters string, epoch ashlar.Epoch, options ...func(*
 		option(d)
 	}
 	for i, letter := range []byte(letters) {
-		b := bytes.Repeat([]byte{letter}, blockSize-crc32.Size)
-		b = le.AppendUint32(b, crc32.Checksum(b, castagnoli))
+		b := blockOf(letter)
 		must(t, d.Write(chunkstore.Key{Group: 7, Layer: 9, Index: 2}, &chunkstore.Write{
 			Off: uint32(i * blockSize), Len: blockSize, Data: b, Sums: []uint32{crc32.Checksum(b, castagnoli)}, ChunkSize: regionSize, Epoch: epoch,
 		}))
@@ -318,7 +322,7 @@ func TestOnlyAReportedPowerLossOfTheOnlyInSyncReplicaExplainsATornBlock(t *testi
 	keepAll := func() error { return nil }
 	check := func(after string, want bool, errs ...error) {
 		t.Helper()
-		if must(t, errs...); tracker.SoleCopyTorn() != want {
+		if must(t, errs...); tracker.SoleCopyTorn(blockOf('a')) != want {
 			t.Fatalf("SoleCopyTorn is %v after %s", !want, after)
 		}
 	}
@@ -326,4 +330,7 @@ func TestOnlyAReportedPowerLossOfTheOnlyInSyncReplicaExplainsATornBlock(t *testi
 	check("a crash", false, secondLeaves(tracker, disks), tracker.Crash(disks[0]), tracker.ReportAmbiguous(9, 2))
 	check("a report of another chunk", false, tracker.LosePower(disks[0], keepAll), tracker.ReportAmbiguous(9, 3))
 	check("the report", true, tracker.ReportAmbiguous(9, 2))
+	if tracker.SoleCopyTorn(blockOf('b')) {
+		t.Error("the report explains a block that the chunk does not contain")
+	}
 }
