@@ -91,9 +91,23 @@ func (r *run) restoreBackup() error {
 		return fmt.Errorf("after the restore of the metadata: %w", err)
 	}
 	if exRestoreWithoutArchive.applies(!exact) {
-		return errors.Join(r.checkInferred(before), r.scrub())
+		return errors.Join(r.checkInferred(before), r.scrub(), eventually(repairTimeout, r.removeDisksAgain))
 	}
 	return errors.Join(check.verify(), r.scrub())
+}
+
+// removeDisksAgain repeats the removals that an inexact restore has undone.
+func (r *run) removeDisksAgain() error {
+	st, err := r.status()
+	if err != nil {
+		return err
+	}
+	for _, d := range st.Disks {
+		if id := ashlar.DiskID(d.ID); d.State != "removed" && slices.Contains(r.replaced, id) {
+			err = errors.Join(err, r.administer(&wire.SetDisk{Disk: id, Remove: true, Force: true}))
+		}
+	}
+	return err
 }
 
 func (r *run) loseArchives() (err error) {

@@ -182,6 +182,7 @@ func (r *run) replaceBroken(m *Machine, d *Disk) error {
 		m.start()
 		time.Sleep(operatorDelay)
 	}
+	r.replaced = append(r.replaced, ashlar.DiskID(broken[0].ID))
 	err = r.administer(&wire.SetDisk{Disk: ashlar.DiskID(broken[0].ID), Remove: true, Force: true})
 	return errors.Join(err, fmt.Errorf("disk %d is %s", broken[0].ID, broken[0].State))
 }

@@ -60,8 +60,9 @@ type run struct {
 	initiators []*initiator
 	mounters   []*mounter
 
-	poolDirs []ashlar.Inode // whose pools change during the faults
-	upgraded atomic.Bool    // the run has finished an upgrade
+	poolDirs []ashlar.Inode  // whose pools change during the faults
+	replaced []ashlar.DiskID // broken disks that the administrator has removed
+	upgraded atomic.Bool     // the run has finished an upgrade
 
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
