@@ -35,8 +35,13 @@ func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, er
 	if unlessDamage(err) != nil && ctx.Err() == nil {
 		t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "disk", t.d.path, "err", err)
 	}
-	if ended := cmp.Or(ctx.Err(), t.d.failed()); ended != nil || ashlar.KindOf(err).Retryable() {
+	// These errors can last, and must not keep the scrub from the group's other chunks (I-17).
+	unrepaired := ashlar.KindOf(err) == ashlar.Corrupt || ashlar.KindOf(err) == ashlar.NoSpace
+	if ended := cmp.Or(ctx.Err(), t.d.failed()); ended != nil || err != nil && !unrepaired {
 		return result, cmp.Or(ended, err)
+	}
+	if unrepaired { // the repair may have failed before it counted a block
+		found.Damaged = max(found.Damaged, found.Repaired+1)
 	}
 	if found.Damaged > 0 { // the simulation reads this message
 		t.l.s.log.Debug("a scrub has found damaged blocks", "chunk", k.String(), "blocks", found.Damaged, "repaired", found.Repaired)
