@@ -98,11 +98,12 @@ func (m truncation) repairEdge(c wire.ChunkCut) error {
 		return nil
 	}
 	k, buf := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, make([]byte, ashlar.BlockSize)
-	err := t.withRepair(t.localJob(m.Epoch), m.Epoch, func() error {
+	ctx := t.localJob(m.Epoch)
+	err := t.withRepair(ctx, m.Epoch, func() error {
 		_, _, err := t.d.store.Read(k, c.Len-c.Len%ashlar.BlockSize, ashlar.BlockSize, buf)
 		return err
 	})
-	if ashlar.KindOf(err).Retryable() {
+	if ctx.Err() != nil || ashlar.KindOf(err).Retryable() {
 		return err
 	}
 	return nil // the truncation meets any other error again
