@@ -373,7 +373,8 @@ type node struct {
 	local *rpc.Local // who calls it without a socket, nil for nobody
 
 	checkDir func(string) error
-	meter    *meter.Node // counts its requests, nil for none
+	meter    *meter.Node  // counts its requests, nil for none
+	log      *slog.Logger // nil for the default
 
 	budget   uint64        // for resyncs, 0 for the default
 	patience time.Duration // with damaged blocks, 0 for the default
@@ -457,6 +458,9 @@ func (c *testbed) newGateway(local *rpc.Local) *rpc.Client {
 }
 
 func (n *node) logger() *slog.Logger {
+	if n.log != nil {
+		return n.log
+	}
 	if os.Getenv("CHUNKSERVER_LOG") == "" {
 		return slog.New(slog.DiscardHandler)
 	}

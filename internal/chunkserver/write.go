@@ -265,7 +265,7 @@ func (c *clientWrite) apply(a *replication.Action) {
 	if damage(err) != nil {
 		err = storeOverDamage(t, w, a.Epoch)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, context.Canceled) { // a new epoch or a stop cancels a repair
 		t.l.s.log.Error("a write failed on the primary's disk", "group", t.group, "disk", t.d.path, "err", err)
 	}
 	c.release()
