@@ -6,6 +6,7 @@ package filetest
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"sync"
 	"sync/atomic"
@@ -296,6 +297,11 @@ func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred
 	c.count[name]++
 	c.mu.Unlock()
 	r, err := c.operation(ctx, o)
+	if in == nil && errors.Is(err, ashlar.NoSession) { // masterconn repeats a refused operation in the next session
+		if next, _, _ := cl.WaitSession(ctx); next != o.Session {
+			return cl.do(ctx, nil, cred, body, reply)
+		}
+	}
 	if list, ok := r.(*wire.ReaddirReply); ok {
 		c.mu.Lock()
 		c.count["DirEntry"] += len(list.Entries)
