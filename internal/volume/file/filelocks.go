@@ -27,6 +27,38 @@ type fileLocks struct {
 	foreign, late map[locker]bool
 
 	claim *claim // nil unless the locks are being recovered (relock.go)
+
+	requests map[locker]*lockRequests // owners whose locks at the masters may differ from held
+}
+
+// lockRequests is one owner's requests in flight to the masters.
+type lockRequests struct {
+	count     int
+	restoring bool          // further requests must wait (grants.restore)
+	answered  chan struct{} // closed when count reaches 0
+}
+
+// beginRequest counts a request to the masters. grants.mu must be held.
+func (f *fileLocks) beginRequest(o locker) *lockRequests {
+	if f.requests == nil {
+		f.requests = map[locker]*lockRequests{}
+	}
+	if f.requests[o] == nil {
+		f.requests[o] = &lockRequests{answered: make(chan struct{})}
+	}
+	f.asked++
+	f.requests[o].count++
+	return f.requests[o]
+}
+
+// endRequest undoes beginRequest. grants.mu must be held.
+func (f *fileLocks) endRequest(o locker) {
+	r := f.requests[o]
+	f.asked--
+	if r.count--; r.count == 0 {
+		close(r.answered)
+		delete(f.requests, o)
+	}
 }
 
 // move begins a change of the delegation. grants.mu must be held.

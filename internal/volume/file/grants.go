@@ -99,7 +99,7 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 	there func(ashlar.SessionID) (*wire.LockReply, error),
 ) error {
 	g.mu.Lock()
-	losses := g.losses
+	losses, owner := g.losses, locker{l.Class, l.Owner}
 	g.mu.Unlock()
 	for {
 		g.mu.Lock()
@@ -115,6 +115,8 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 			g.mu.Unlock()
 			return errAskAgain
 		case wait != nil:
+		case f.requests[owner] != nil && f.requests[owner].restoring:
+			wait = f.requests[owner].answered
 		case f.owed > 0 && l.Type != wire.Unlocked:
 			pause = names.LeasePause
 		case f.here && l.Type != wire.Unlocked && g.fs.Accepted() == 0:
@@ -132,12 +134,12 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 			in := g.fs.o.Meta.Session()
 			g.fs.work.Go(func() { g.ask(in, l.Inode, f, wait) })
 		default:
-			f.asked++
+			f.beginRequest(owner)
 			in := g.fs.o.Meta.Session()
 			g.mu.Unlock()
 			r, err := there(in)
 			g.mu.Lock()
-			f.asked--
+			f.endRequest(owner)
 			lost := g.losses != losses
 			if !lost && err == nil && r != nil {
 				f.record(in, l, r.Granted, g.fs.Now())
@@ -376,6 +378,8 @@ func (g *grants) waitThere(ctx context.Context, in ashlar.SessionID, m *wire.Wai
 	defer done()
 	if cerr := g.fs.o.Meta.DoIn(bg, in, ashlar.Cred{Checked: true}, &withdraw, r); cerr == nil && r.Granted {
 		return r, nil
+	} else if cerr != nil && errors.Is(bg.Err(), context.DeadlineExceeded) {
+		g.withdrawInBackground(in, &withdraw)
 	}
 	return nil, err
 }
