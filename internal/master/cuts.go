@@ -173,7 +173,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 // replacesLate reports whether a freeze is for a superseded or outdated clone over another file. It stops
 // only the writes to the source, so the target may have newer data (I-7).
 func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedCut) bool {
-	_, discards := wire.Discards(need.Op.Body)
+	_, _, discards := wire.Discards(need.Op.Body)
 	return need.Freeze && discards && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
 }
 

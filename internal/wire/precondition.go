@@ -32,20 +32,24 @@ func codePrecondition(c *Codec, p **Precondition) {
 	}
 }
 
-// Discards reports whether an operation sets a file's size or replaces its data. It also returns
-// that file, except for a Clone, which identifies the file by name.
-func Discards(body Message) (ashlar.Inode, bool) {
+// Discards reports whether an operation sets a file's size, replaces its data, or removes its name.
+// It also returns that file: either its inode, or its directory and name.
+func Discards(body Message) (ino ashlar.Inode, name string, ok bool) {
 	switch m := body.(type) {
 	case *SetAttr:
-		return m.Inode, m.Valid&SetSize != 0
+		return m.Inode, "", m.Valid&SetSize != 0
 	case *Open:
-		return m.Inode, m.Truncate
+		return m.Inode, "", m.Truncate
 	case *CloneInto:
-		return m.Target, true
+		return m.Target, "", true
 	case *Clone:
-		return 0, m.Replace
+		return m.Parent, m.Name, m.Replace
+	case *Remove:
+		return m.Parent, m.Name, !m.Dir
+	case *Rename:
+		return m.NewParent, m.NewName, m.Flags&(RenameNoReplace|RenameExchange) == 0
 	}
-	return 0, false
+	return 0, "", false
 }
 
 // These strings are part of the protocol.

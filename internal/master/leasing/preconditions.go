@@ -14,7 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Preconditions makes truncations and replacing clones a compare-and-set on the file's version.
+// Preconditions makes each operation that discards data (wire.Discards) a compare-and-set on the file's version.
 //
 // Such an operation never discards a write that another client began after the operation was
 // abandoned (I-7):
@@ -57,12 +57,12 @@ func mismatch(o *wire.Operation, current wire.Precondition) bool {
 
 // discarded returns the file whose data an operation would discard, or the zero value.
 func discarded(tx meta.Tx, body wire.Message) wire.Precondition {
-	ino, ok := wire.Discards(body)
+	ino, name, ok := wire.Discards(body)
 	if !ok {
 		return wire.Precondition{}
 	}
-	if m, ok := body.(*wire.Clone); ok {
-		old := named(tx, m.Parent, m.Name)
+	if name != "" {
+		old := named(tx, ino, name)
 		if old == nil {
 			return wire.Precondition{}
 		}

@@ -14,14 +14,20 @@ func WithVersion(ctx context.Context, known wire.Precondition) context.Context {
 	return context.WithValue(ctx, versionKey{}, known)
 }
 
+// VersionOf returns the argument of WithVersion, or the zero value.
+func VersionOf(ctx context.Context) wire.Precondition {
+	known, _ := ctx.Value(versionKey{}).(wire.Precondition)
+	return known
+}
+
 // send makes an attempt at an operation. An operation that discards data names the file's version,
 // and is resent if the leader reports another one. An abandoned operation is not resent, so it
 // cannot discard later writes (I-7).
 func (c *Conn) send(ctx context.Context, v *view, m *wire.Operation, reply wire.Message) error {
-	if _, ok := wire.Discards(m.Body); !ok {
+	if _, _, ok := wire.Discards(m.Body); !ok {
 		return c.leader.attempt(ctx, v, m, reply)
 	}
-	version, _ := ctx.Value(versionKey{}).(wire.Precondition)
+	version := VersionOf(ctx)
 	for !v.noPreconditions.Load() {
 		conditional := *m
 		conditional.If = new(version)

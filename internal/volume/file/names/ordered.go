@@ -37,7 +37,12 @@ func (m *ordered) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cre
 // withVersion adds the cached version of the file whose data an operation discards. The leader
 // must already have the file's buffered changes, which that version includes.
 func (m *ordered) withVersion(ctx context.Context, body wire.Message) context.Context {
-	if ino, ok := wire.Discards(body); ok {
+	if ino, name, ok := wire.Discards(body); ok {
+		if name != "" { // an outdated entry costs only a round trip
+			m.t.leases.mu.Lock()
+			ino = m.t.leases.inodeAt(place{ino, name})
+			m.t.leases.mu.Unlock()
+		}
 		if a, _, ok := m.t.cachedAttr(ino); ok {
 			return masterconn.WithVersion(ctx, wire.Precondition{Inode: ino, Version: a.Version})
 		}
