@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -81,7 +81,7 @@ func (b *Bucket) encode() ([]byte, error) {
 	return bytes.TrimSpace(buf.Bytes()), nil
 }
 
-var bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
+var bucketName = lazyregexp.New(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
 
 // CheckBucketName fails with [ashlar.Invalid] unless a name follows the rules of Amazon S3. A name
 // has 3 to 63 lowercase letters, digits, dots and hyphens, and is a valid DNS name.

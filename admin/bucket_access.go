@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
 	"strconv"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -47,7 +47,7 @@ func activateForBucket(ctx context.Context, docs ashlar.DocumentStore, was, now 
 	return c.activate(ctx, op, needed)
 }
 
-var bucketLocation = regexp.MustCompile(`^[A-Za-z0-9._:-]{0,64}$`)
+var bucketLocation = lazyregexp.New(`^[A-Za-z0-9._:-]{0,64}$`)
 
 // CheckBucketLocation fails with [ashlar.Invalid] unless a text can be Bucket.Location.
 func CheckBucketLocation(location string) error {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 const (
@@ -82,7 +82,7 @@ type Principal struct {
 	Groups []uint32 `json:"groups,omitempty"` // supplementary groups
 }
 
-var principalName = regexp.MustCompile(`^\PC{1,255}@[^\pC@ ]{1,128}$`)
+var principalName = lazyregexp.New(`^\PC{1,255}@[^\pC@ ]{1,128}$`)
 
 // ReadPrincipals lists the mapped principals.
 func ReadPrincipals(ctx context.Context, docs ashlar.DocumentReader) ([]Principal, error) {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -37,8 +37,8 @@ const (
 const s3VaultLabel = "ashlar s3 key 1"
 
 var (
-	s3AccessKey = regexp.MustCompile(`^[A-Za-z0-9._@+-]{3,128}$`)
-	s3Secret    = regexp.MustCompile(`^[!-~]{8,128}$`)
+	s3AccessKey = lazyregexp.New(`^[A-Za-z0-9._@+-]{3,128}$`)
+	s3Secret    = lazyregexp.New(`^[!-~]{8,128}$`)
 )
 
 // S3Key is an access key for the S3 API, with its rights.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // SMBDocuments is the common name prefix of the SMB documents:
@@ -45,7 +46,7 @@ type SMBServer struct {
 
 var (
 	netbiosName = regexp.MustCompile(`^[A-Z0-9_][A-Z0-9_.-]{0,14}$`)
-	realmName   = regexp.MustCompile(`^[A-Z0-9_.-]{0,253}$`)
+	realmName   = lazyregexp.New(`^[A-Z0-9_.-]{0,253}$`)
 )
 
 // Check validates the settings and normalizes them.

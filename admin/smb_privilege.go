@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // SMBGrantsMax limits the users and groups that have privileges.
@@ -29,7 +29,7 @@ type SMBGrant struct {
 	Privileges []string `json:"privileges"`
 }
 
-var smbAccountName = regexp.MustCompile(`^@?([\w.][\w.-]{0,14}\\)?[\pL\pN_][^\pC"/\\\[\]:;|=,+*?<>@]{0,63}$`)
+var smbAccountName = lazyregexp.New(`^@?([\w.][\w.-]{0,14}\\)?[\pL\pN_][^\pC"/\\\[\]:;|=,+*?<>@]{0,63}$`)
 
 // Check validates a grant and normalizes it. A privilege may be written in any case, and without
 // "Se" and "Privilege". A grant without privileges gets all of them.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,10 +15,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // diskName matches the names that are valid for an image and at the end of an iSCSI name.
-var diskName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{0,62}$`)
+var diskName = lazyregexp.New(`^[a-z0-9][a-z0-9.-]{0,62}$`)
 
 func (t *task) askDisk(context.Context) (*console.Questions, error) {
 	pool := console.Question{Key: "pool", Label: "Pool", Control: console.Hidden, Default: state.DefaultPool, Choices: poolChoices(&choiceLookup{Call: console.Call{Status: t.Status}}).Choices}

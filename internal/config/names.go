@@ -1,11 +1,12 @@
 package config
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
-var nameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var nameRE = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // ValidName tells whether s can name a node, pool or volume.
 func ValidName(s string) bool { return nameRE.MatchString(s) }

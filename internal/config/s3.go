@@ -3,8 +3,9 @@ package config
 import (
 	"cmp"
 	"net"
-	"regexp"
 	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // The default ports of S3.
@@ -42,7 +43,7 @@ func (g *Gateway) S3Addresses() (http, https string) {
 
 func (s *S3) isSet() bool { return len(s.HTTP+s.HTTPS+s.Certificate+s.Key)+len(s.Domains) > 0 }
 
-var domainName = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var domainName = lazyregexp.New(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // domainMax leaves room for a bucket name in the longest DNS name.
 const domainMax = 253 - 64

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // The prefixes of a job's documents. Every node watches the first, so the others hold all that changes often.
@@ -39,7 +39,7 @@ const (
 	sealLabel      = "ashlar backup store"
 )
 
-var namePattern = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,31}$`)
+var namePattern = lazyregexp.New(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,31}$`)
 
 // ValidName reports whether a job can have a name.
 func ValidName(name string) bool { return namePattern.MatchString(name) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // The directories of the administrator's programs, next to the node's configuration file.
@@ -128,7 +129,7 @@ func (in *Imported) add(line int, addr, interfaces string, noFailback bool) (net
 var InterfaceRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:@-]{0,14}$`)
 
 // PoolRE matches the name of an address pool, which may be empty.
-var PoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
+var PoolRE = lazyregexp.New(`^[A-Za-z0-9._-]{0,63}$`)
 
 // ctdb reads lines ADDRESS/LENGTH INTERFACE[,INTERFACE...].
 func (in *Imported) ctdb(text string) error {

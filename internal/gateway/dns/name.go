@@ -2,10 +2,10 @@ package dns
 
 import (
 	"errors"
-	"regexp"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 )
 
 // labelRE is a part of the name of a host (RFC 1123 §2.1).
-var labelRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+var labelRE = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 // ParseName reads the name of a zone as people write it.
 func ParseName(s string) (string, error) {

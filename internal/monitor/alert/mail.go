@@ -21,6 +21,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // How mail is encrypted on its way to the server.
@@ -45,7 +47,7 @@ const (
 )
 
 var (
-	hostSyntax = regexp.MustCompile(`^[A-Za-z0-9:][A-Za-z0-9._:%-]{0,252}$`)
+	hostSyntax = lazyregexp.New(`^[A-Za-z0-9:][A-Za-z0-9._:%-]{0,252}$`)
 	// mailboxSyntax needs no quotes and no SMTPUTF8.
 	mailboxSyntax = regexp.MustCompile("^[A-Za-z0-9.!#$%&'*+/=?^_`{|}~-]+@[A-Za-z0-9._-]+$")
 )

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/lazyregexp"
 )
 
 // Kinds of receivers.
@@ -79,7 +79,7 @@ func (r *Receiver) Where() string {
 	return r.Server + "/..."
 }
 
-var nameSyntax = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var nameSyntax = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // check is run by who adds a receiver, and again by the node that delivers to it.
 func (r *Receiver) check() error {
