@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -16,7 +17,7 @@ import (
 
 // lossLayer stores that epoch as its generation. No object has this layer. Generations are durable,
 // never decrease, and reach every member with its resync, also a member of an older release.
-const lossLayer ashlar.LayerID = 0
+const lossLayer = repair.LossLayer
 
 // handleLastLoss returns the recorded epoch.
 func (s *Server) handleLastLoss(ctx context.Context, r *rpc.Request) (wire.Message, error) {

@@ -38,7 +38,7 @@ type Fingerprint struct {
 // BlockFlags describe a Block.
 type BlockFlags uint16
 
-// The first two flags and the last apply to any block, and BlockUnlisted to an absent block. The others apply
+// The first two flags and the last two apply to any block, and BlockUnlisted to an absent block. The others apply
 // to a damaged block.
 const (
 	// BlockSuspect means that a power loss may have undone writes to the block.
@@ -65,6 +65,9 @@ const (
 	BlockUnlisted
 	// BlockReadError means that the disk could not read the bytes. Releases before 0.14.0 neither set nor use it.
 	BlockReadError
+	// BlockUnverified means that the replica was not stopped cleanly, so it may be a snapshot from its last
+	// in-sync epoch. Older releases neither set nor use it.
+	BlockUnverified
 )
 
 // Block is all that one replica has of a block.

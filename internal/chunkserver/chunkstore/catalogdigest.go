@@ -35,12 +35,9 @@ type ContentDigest struct {
 // superseded is the bit of a stored digest which says that other blocks of the page have changed since.
 const superseded = 1
 
-// Superseded reports whether other blocks of the page have changed since the digest was computed.
-func (d ContentDigest) Superseded() bool { return d.sum&superseded != 0 }
-
 // Describes reports whether a damaged block is unchanged since the digest was computed.
 func (d ContentDigest) Describes(b *wire.Block) bool {
-	return !d.Superseded() || b.Is(wire.BlockRecorded)
+	return d.sum&superseded == 0 || b.Is(wire.BlockRecorded)
 }
 
 // Matches reports whether blocks, which start at the digest's offset, have that content.
@@ -101,6 +98,9 @@ func pageData(page int) Region {
 
 // EnableDigests lets the disk store content digests. Releases before 0.12.0 cannot read such a catalog.
 func (d *Disk) EnableDigests() { d.catalog.digesting.Store(true) }
+
+// StoresDigests reports whether EnableDigests was called.
+func StoresDigests(d *Disk) bool { return d.catalog.digesting.Load() }
 
 // UseFastDigests selects XXH64 for new digests. Those prove nothing to releases before 0.14.0.
 func (d *Disk) UseFastDigests() { d.catalog.fastDigests.Store(true) }

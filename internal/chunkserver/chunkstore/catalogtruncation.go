@@ -9,9 +9,6 @@ import (
 // RecordTruncations lets the catalog store truncations. It needs wire.CapabilityTruncationRecords.
 func (d *Disk) RecordTruncations() { d.catalog.truncations.Store(true) }
 
-// RecordsTruncations reports whether RecordTruncations was called.
-func RecordsTruncations(d *Disk) bool { return d.catalog.truncations.Load() }
-
 // LastTruncation returns the last recorded truncation of a chunk.
 func (d *Disk) LastTruncation(k Key) wire.Truncation {
 	e, _ := d.catalog.lock(k) // the caller's next step reports a failed disk

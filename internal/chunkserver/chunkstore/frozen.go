@@ -26,7 +26,8 @@ func suspicionAfterPowerLoss(d *Disk, k Key, marked extents) suspicion {
 	return s
 }
 
-// trustFrozen clears BlockSuspect from the valid blocks of such a chunk. A blank record may be damage, so its holes stay suspect.
+// trustFrozen clears BlockSuspect and BlockUnverified from the valid blocks of such a chunk.
+// A blank record may be damage, so its holes stay suspect.
 func trustFrozen(d *Disk, k Key, out *wire.Blocks) {
 	if s, _ := d.marks.suspicion(k); !s.frozen {
 		return
@@ -35,7 +36,7 @@ func trustFrozen(d *Disk, k Key, out *wire.Blocks) {
 	for _, r := range written {
 		eachBlock(out, r, func(b *wire.Block) {
 			if b.State != Lost {
-				b.Flags &^= wire.BlockSuspect
+				b.Flags &^= wire.BlockSuspect | wire.BlockUnverified
 			}
 		})
 	}

@@ -125,11 +125,15 @@ func addLeftovers(f io.ReaderAt, chunkSize uint32, out *wire.Blocks) {
 func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
 	k := Key{q.Group, q.Chunk.Layer, q.Chunk.Index}
 	gen := d.Generation(k.Group, k.Layer) // a truncation raises it last, so the blocks are at least as new
+	unverified := d.Unverified(k.Group)   // likewise, a resynchronization clears it last
 	out, err := d.Inspect(k, q.Off, q.Len)
 	if err != nil {
 		return nil, err
 	}
 	out.Gen = gen
+	if unverified {
+		eachBlock(out, Region{q.Off, q.Len}, func(b *wire.Block) { b.Flags |= wire.BlockUnverified })
+	}
 	trustFrozen(d, k, out)
 	size := out.ChunkSize
 	if size == 0 && LostIn(out) != nil {

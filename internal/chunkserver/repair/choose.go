@@ -32,10 +32,8 @@ type Copy struct {
 	Truncated bool
 	// Ahead says that the replica has made a truncation or freeze that the damaged one has yet to make. So it was not rolled back.
 	Ahead bool
-	// Behind says that the replica has not finished the layer's last truncation or freeze, and records each truncation that it begins.
-	Behind bool
-	// Disputed says that the replica's blocks do not match a content digest of the damaged replica.
-	Disputed bool
+	// NeedsProof says that the replica may have been rolled back past the block's last change, so its epoch does not count.
+	NeedsProof bool
 }
 
 // Place is the layer of a Copy, as seen from the damaged block.
@@ -114,7 +112,7 @@ func (e *Evidence) current(c *Copy) bool {
 	case c.InSync && !c.Is(wire.BlockSuspect):
 		// A write in flight on one of the two replicas may not have reached the other (I-15).
 		return e.Ordered || !c.Is(wire.BlockInFlight) && !e.Own.Is(wire.BlockInFlight)
-	case !e.Primary || e.Own.Since == 0 || c.LastInSync < e.Own.Since || c.Disputed:
+	case !e.Primary || e.Own.Since == 0 || c.LastInSync < e.Own.Since || c.NeedsProof:
 		return false
 	}
 	// The Since of a torn block is the epoch of the power loss.
@@ -124,15 +122,8 @@ func (e *Evidence) current(c *Copy) bool {
 // overrules reports whether a copy counts for more than the block's own record. A replica that is not
 // in sync may have been rolled back, so it contradicts a reliable record only if it is Ahead.
 func (e *Evidence) overrules(c *Copy) bool {
-	reliable := e.Own.Is(wire.BlockKnown) && !e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) && !e.truncationExplains(c)
+	reliable := e.Own.Is(wire.BlockKnown) && !e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) && e.Own.Keep == 0
 	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && (c.Ahead || chunkstore.Matches(e.Own.Fingerprint, c.Data)))
-}
-
-// truncationExplains reports whether a copy may differ from the fingerprint because the block was truncated.
-// A truncation on a replica that is Behind counts only if its record makes the copy Proven (I-15).
-func (e *Evidence) truncationExplains(c *Copy) bool {
-	mayBeTruncated := !c.Behind && (c.State != chunkstore.Data || bytes.HasSuffix(c.Data, zeros[:1]))
-	return e.Own.Keep != 0 && (c.Proven || e.Own.Is(wire.BlockFromBelow) || mayBeTruncated)
 }
 
 // sameBytes reports whether another disk has independently stored the bytes that this one has.

@@ -125,12 +125,17 @@ func (e *Evidence) unstoredFingerprint() (f wire.Fingerprint, ok bool) {
 // describedBy returns the unresolved blocks of a digest that have no fingerprint.
 func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 	for i, e := range s.evidence {
-		at := s.own.Off + uint32(i)*block
-		if at >= d.Off && at < d.Off+d.Len && d.Describes(&e.Own) && s.choices[i].Verdict == Unresolved && unknown(e.Own) {
+		if s.describes(d, i) && s.choices[i].Verdict == Unresolved && unknown(e.Own) {
 			out = append(out, i)
 		}
 	}
 	return out
+}
+
+// describes reports whether a digest covers the current content of block i.
+func (s *search) describes(d chunkstore.ContentDigest, i int) bool {
+	at := s.own.Off + uint32(i)*block
+	return at >= d.Off && at < d.Off+d.Len && d.Describes(&s.evidence[i].Own)
 }
 
 // hasRemains reports whether a block has bytes or a copy.

@@ -151,7 +151,8 @@ func (s *search) readAbove(ctx context.Context) {
 		}
 		for i := range min(len(theirs.List), len(s.own.List)) {
 			b, off := &theirs.List[i], at.Off+uint32(i)*block
-			if b.State != chunkstore.Data { // the replica may have lost its lower chunk, but that creates no upper data
+			b.Flags &^= wire.BlockUnverified // the merge follows the last write
+			if b.State != chunkstore.Data {  // the replica may have lost its lower chunk, but that creates no upper data
 				b.Flags |= lower.List[0].Flags
 			}
 			if !unknown(s.own.List[i]) || len(chunkstore.Clip(holes, off, off+block)) == 0 || b.Is(wire.BlockInFlight) {

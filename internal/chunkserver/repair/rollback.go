@@ -2,78 +2,37 @@ package repair
 
 import (
 	"bytes"
-	"context"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The masters do not recognize a disk that was restored from a recent snapshot. Such a disk lacks writes of
-// its last in-sync epoch. So that epoch counts for less than a content digest of the damaged replica (I-15).
+// The masters do not recognize a disk that was restored from a recent snapshot. Such a snapshot is of an open
+// disk, so its replicas are unverified. Outside their marked extents, they lack only writes of their last
+// in-sync epoch. The other replicas store their content digests before they accept the next epoch. For the
+// changes of that last epoch, an unverified replica must therefore match a digest or fingerprint (I-15).
 
-// unsettled are the flags of a block with a write that a digest may not describe.
-const unsettled = wire.BlockSuspect | wire.BlockInFlight | wire.BlockTorn
+// LossLayer has, as its generation, the epoch in which a group last resumed after a power loss.
+const LossLayer ashlar.LayerID = 0
 
-// checkByDigests checks the copies that would replace the bytes under a damaged record only because of their
-// epoch. They become Disputed if a digest proves other bytes, or if their replica contradicts it.
-func (s *search) checkByDigests(ctx context.Context) {
-	for _, d := range s.r.Store.ContentDigests(s.key) {
-		for source := range s.sources {
-			blocks := slices.DeleteFunc(s.describedBy(d), func(i int) bool {
-				return !s.evidence[i].replacesByEpoch(&s.evidence[i].Copies[source])
-			})
-			if len(blocks) == 0 {
-				continue
-			}
-			content := s.r.findContent(ctx, s.key, d)
-			if content == nil && !s.contradicts(ctx, s.evidence[blocks[0]].Copies[source], d) {
-				continue
-			}
-			blocks = slices.DeleteFunc(blocks, func(i int) bool { return s.confirms(content, i, source) })
-			for _, i := range blocks {
-				s.evidence[i].Copies[source].Disputed = true
-			}
-			s.addProven(blocks, content)
-		}
-	}
-}
-
-// replacesByEpoch reports whether only its epoch lets a copy replace different bytes under a damaged record.
-func (e *Evidence) replacesByEpoch(c *Copy) bool {
-	return e.Own.Is(wire.BlockBadRecord) && !e.Own.Is(unsettled) && hasBytes(&e.Own) &&
-		!c.InSync && !c.Proven && !c.Ahead && !unknown(c.Block) && e.current(c) && !e.sameBytes(c)
-}
-
-// confirms reports whether proven content, which may be nil, equals a copy of a block.
-func (s *search) confirms(content *wire.Blocks, i, source int) bool {
-	if content == nil {
+// needsProof returns that field for a copy of block i. gen is the layer's generation on the copy's replica.
+func (s *search) needsProof(i int, c *Copy, gen ashlar.Generation) bool {
+	r, own := s.r, &s.evidence[i].Own
+	switch {
+	case !c.Is(wire.BlockUnverified), c.LastInSync != own.Since, c.Ahead:
 		return false
-	}
-	c, at := &s.evidence[i].Copies[source], int(s.own.Off/block)+i-int(content.Off/block)
-	return at < len(content.List) && c.State == content.List[at].State && bytes.Equal(c.Data, content.List[at].Data)
-}
-
-// contradicts reports whether the replica of a copy fails to match a digest, although no damage, merge or
-// unfinished write explains that. It is also true if the replica has stopped answering.
-func (s *search) contradicts(ctx context.Context, c Copy, d chunkstore.ContentDigest) bool {
-	r, k := s.r, s.key
-	own := r.inspectAll(k, d.Region)
-	theirs := readAll(d.Region, func(at chunkstore.Region) *wire.Blocks { return r.read(ctx, r.peer(c.Disk), k, at, 0) })
-	if r.silent[c.Disk] != nil {
+	case own.Keep != 0 && gen >= max(2, r.Cluster.Generation(s.key.Layer)) && bytes.Equal(c.Data, truncated(c.Data, own.Keep)):
+		return false // the replica has recorded the truncation, which follows the last write
+	case own.Is(wire.BlockKnown): // overrules compares the fingerprint of any other block
+		return own.Keep != 0 && !own.Is(wire.BlockTorn) && !chunkstore.Matches(own.Fingerprint, c.Data)
+	case c.Is(wire.BlockSuspect): // it is current only if both have lost power, and may then differ by unsynced writes
+		return false
+	case slices.ContainsFunc(r.Store.ContentDigests(s.key), func(d chunkstore.ContentDigest) bool { return s.describes(d, i) }):
 		return true
 	}
-	if d.Superseded() || s.evidence[0].Layered || r.Store.HasOver(k.Group, k.Layer) || len(theirs.List) != len(own.List) {
-		return false
-	}
-	for i, b := range own.List {
-		if unknown(b) && b.Keep == 0 && !b.Is(unsettled) {
-			b = theirs.List[i]
-		}
-		if unknown(b) || lacksHash(b) || b.Keep != 0 || b.Is(unsettled) {
-			return false
-		}
-		own.List[i] = b
-	}
-	return !d.Matches(own.List)
+	// Without a digest, the block needs a salvage. A power cut or an unfinished upgrade must not cause that (I-16).
+	powerCut := own.Is(wire.BlockTorn) || c.MissedNoSync || ashlar.Epoch(r.Store.Generation(s.key.Group, LossLayer)) > c.LastInSync
+	return !powerCut && chunkstore.StoresDigests(r.Store)
 }

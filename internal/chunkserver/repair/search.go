@@ -111,14 +111,14 @@ func (s *search) run(ctx context.Context) (err error) {
 				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since, s.own.List))
 			}
 		}
-		if !inSync {
-			s.checkByDigests(ctx)
-		}
 		if s.choose() {
 			return nil
 		}
+		// A digest counts for more than the epoch of a replica that is not in sync (I-15).
+		if !inSync || slices.ContainsFunc(r.Peers, func(p Peer) bool { return !p.inSync() && !p.offline() }) {
+			s.proveByDigests(ctx)
+		}
 	}
-	s.proveByDigests(ctx)
 	s.proveByTruncations(ctx)
 	s.proveByLowerCopy(ctx)
 	if r.Primary && where(0, len(s.choices), s.needsLower) != nil {
@@ -167,12 +167,11 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
 	ahead := s.r.isAhead(s.key, theirs)
-	behind := chunkstore.RecordsTruncations(s.r.Store) && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
 	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := s.r.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
-		c.Place, c.Ahead, c.Behind, c.OtherFile = place, ahead, behind, place != SameLayer && theirs.Owner != s.own.Owner
+		c.Place, c.Ahead, c.OtherFile = place, ahead, place != SameLayer && theirs.Owner != s.own.Owner
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
@@ -188,6 +187,7 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		default:
 			c.Block, from.end = s.upper.List[i], max(from.end, s.upper.End)
 		}
+		c.NeedsProof = s.needsProof(i, &c, theirs.Gen)
 		e.Copies = append(e.Copies, c)
 	}
 }
