@@ -9,10 +9,11 @@ import (
 // Snap is a consistent view of the store: what was applied when it was made,
 // whatever is applied or restored later.
 type Snap struct {
-	in   *instance
-	snap *pebble.Snapshot
-	once sync.Once
-	err  error
+	in    *instance
+	snap  *pebble.Snapshot
+	after uint64 // the view includes at least this batch of in.keys
+	once  sync.Once
+	err   error
 }
 
 // Snapshot returns a view, which must be closed: until then the store keeps
@@ -22,12 +23,19 @@ func (s *Store) Snapshot() (*Snap, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snap{in: in, snap: in.db.NewSnapshot()}, nil
+	after := in.keys.committed.Load() // before the engine takes its snapshot
+	return &Snap{in: in, snap: in.db.NewSnapshot(), after: after}, nil
 }
 
 // Get is Store.Get in the view.
 func (v *Snap) Get(key []byte) (value []byte, ok bool, err error) {
-	value, ok, err = get(v.snap, key)
+	value, ok, cached := v.in.keys.get(key, v.after)
+	if cached {
+		return value, ok, nil
+	}
+	if value, ok, err = get(v.snap, key); err == nil {
+		v.in.keys.add(key, value, ok, v.after)
+	}
 	return value, ok, v.in.s.checkRead(err)
 }
 

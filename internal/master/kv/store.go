@@ -11,8 +11,9 @@
 //
 //	Store.applyMu       one Apply, or the swap of Restore, at a time
 //	  Store.mu          which instance is current; held for pointer copies only
+//	  keyCache.mu       never held while the engine is called
 //
-// A callback of Scan holds neither.
+// A callback of Scan holds none of them.
 //
 // # What survives a crash
 //
@@ -113,6 +114,7 @@ type Store struct {
 // replaces the current one.
 type instance struct {
 	db   *pebble.DB
+	keys keyCache
 	name string
 	refs atomic.Int64
 	s    *Store
@@ -316,7 +318,7 @@ func (s *Store) Apply(ops []Op, appliedIndex uint64) error {
 	if err := b.Set(appliedKey, binary.LittleEndian.AppendUint64(nil, appliedIndex), nil); err != nil {
 		return err
 	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := in.keys.apply(ops, func() error { return b.Commit(pebble.NoSync) }); err != nil {
 		return err
 	}
 	s.applied.Store(appliedIndex)
