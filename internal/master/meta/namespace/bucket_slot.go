@@ -239,6 +239,9 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 		b.put(dir)
 		return nil
 	}
+	if s.mappable && h.Entries <= 1 { // the caller removes one entry
+		b.replaceXattr(i, originXattr, nil) // needs no lookup while a new file has no record
+	}
 	b.buckets().storeRecord(i, r)
 	if !s.mappable {
 		if !s.keepOrigin {
@@ -247,9 +250,6 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 		b.addUnmapped(s.key, i)
 		b.put(i)
 		return nil
-	}
-	if h.Entries <= 1 { // the caller removes one entry
-		b.replaceXattr(i, originXattr, nil)
 	}
 	first := i.Attr.Nlink == 0
 	if first {
