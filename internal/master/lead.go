@@ -64,6 +64,7 @@ type lead struct {
 	steady    clock.Time // since when the lease has held without a gap
 	ticked    clock.Time
 	opens     openTable
+	orphans   orphanBound
 	ended     map[ashlar.SessionID]bool // sessions whose locks are still to be released; sessMu
 	locks     waits                     // the evaluator's
 	leases    *lease.Table

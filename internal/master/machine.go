@@ -81,6 +81,7 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 			l.features.events.Applied()
 		}
 		l.features.reclaim.Applied(s.ops)
+		l.orphans.applied(s.ops)
 		if s.document {
 			if err := m.Read(func(tx meta.Tx) error { return l.features.records.Applied(tx, s.ops) }); err != nil {
 				return err

@@ -406,6 +406,14 @@ func Xattr(ino ashlar.Inode, name string) []byte {
 // Orphan marks an inode without a name.
 func Orphan(ino ashlar.Inode) []byte { return u64key(KindOrphan, ino, 0) }
 
+// OrphanOf returns the inode of an Orphan key, and false for any other key.
+func OrphanOf(k []byte) (ashlar.Inode, bool) {
+	if len(k) != head+8 || KindOf(k) != KindOrphan {
+		return 0, false
+	}
+	return ashlar.Inode(Tail64(k, 0)), true
+}
+
 // Deletion is a layer whose chunks are being removed.
 func Deletion(layer ashlar.LayerID) []byte { return u64key(KindDeletion, layer, 0) }
 
