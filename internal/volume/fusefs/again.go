@@ -1,8 +1,11 @@
 package fusefs
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,9 +25,13 @@ import (
 // time is not there, as on a local file system.
 
 const (
-	// againFor is how long after an ESTALE a thread may be on its second walk, and
-	// how long what it finds is held.
+	// againFor is how long after an ESTALE a thread may be on its second walk, not counting the
+	// time that it waits for this mount. The kernel does not report the end of a walk.
 	againFor = time.Second
+	// againTick is how often the mount checks whether the thread waits.
+	againTick = againFor / 10
+	// againRequests is how many requests can extend a walk, so that it also ends for a busy thread.
+	againRequests = 256
 	// againMax bounds the threads that are remembered, and what is held.
 	againMax = 1024
 	// againTries is how often a name is looked up that leads to something else each
@@ -36,53 +43,97 @@ const (
 type again struct {
 	any  atomic.Bool // told is not empty: nearly always it is
 	mu   sync.Mutex
-	told map[uint32]time.Time // by thread
+	told map[uint32]*walk // by thread
 	held int
 	// links is the targets of symbolic links that were looked up.
-	links map[ashlar.Inode]string
+	links map[ashlar.Inode]heldLink
+}
+
+type heldLink struct {
+	target string
+	holds  int
+}
+
+// walk is a thread's second path walk.
+type walk struct {
+	requests atomic.Int32 // all that have begun
+	pending  atomic.Int32 // in progress
+	ended    chan struct{}
 }
 
 // note remembers that a thread is told ESTALE.
 func (g *again) note(thread uint32) {
-	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.told == nil || len(g.told) >= againMax {
-		g.told = map[uint32]time.Time{}
+		g.told = map[uint32]*walk{}
 	}
-	g.told[thread] = now
+	w := &walk{ended: make(chan struct{})}
+	g.told[thread] = w
 	g.any.Store(true)
+	go g.expire(thread, w)
 }
 
-// walks tells whether a thread may be on its second walk.
-func (g *again) walks(thread uint32) bool {
-	if !g.any.Load() {
-		return false
-	}
-	now := time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for k, at := range g.told {
-		if now.Sub(at) > againFor {
-			delete(g.told, k)
+// expire ends a walk after againFor. It counts ticks, so a pause of this process counts as one.
+func (g *again) expire(thread uint32, w *walk) {
+	for left := againFor; left > 0 && g.walkOf(thread) == w; {
+		<-time.After(againTick)
+		waiting := w.pending.Load() > 0 || blockedInKernel(thread)
+		if !waiting || w.requests.Load() > againRequests {
+			left -= againTick
 		}
 	}
-	g.any.Store(len(g.told) > 0)
-	_, ok := g.told[thread]
-	return ok
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.told[thread] == w {
+		delete(g.told, thread)
+		g.any.Store(len(g.told) > 0)
+	}
+	close(w.ended)
+}
+
+// blockedInKernel reports whether a thread is in uninterruptible sleep (proc_pid_stat(5)). It may then
+// wait for another thread's request, which locks a directory or looks up the same name.
+func blockedInKernel(thread uint32) bool {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread)) // the thread may be gone or invisible
+	return bytes.HasPrefix(b[bytes.LastIndexByte(b, ')')+1:], []byte(" D"))
+}
+
+// walkOf returns the second walk that a thread may be on, or nil.
+func (g *again) walkOf(thread uint32) *walk {
+	if !g.any.Load() {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.told[thread]
 }
 
 // link returns the target of a symbolic link that is gone.
 func (g *again) link(ino ashlar.Inode) (string, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	target, ok := g.links[ino]
-	return target, ok
+	l, ok := g.links[ino]
+	return l.target, ok
 }
 
-// seat takes a place among what is held, and returns it after againFor; false if
-// there is none.
-func (g *again) seat(release func()) bool {
+// countLink adds n holds to a symbolic link. Walks that found the same link end at different times.
+func (g *again) countLink(ino ashlar.Inode, target string, n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if n += g.links[ino].holds; n == 0 {
+		delete(g.links, ino)
+		return
+	}
+	if g.links == nil {
+		g.links = map[ashlar.Inode]heldLink{}
+	}
+	g.links[ino] = heldLink{target, n}
+}
+
+// seat takes a place among what is held, and returns it when againFor has passed and
+// the walk has ended; false if there is none.
+func (g *again) seat(w *walk, release func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.held >= againMax {
@@ -90,6 +141,7 @@ func (g *again) seat(release func()) bool {
 	}
 	g.held++
 	time.AfterFunc(againFor, func() {
+		<-w.ended
 		release()
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -99,12 +151,12 @@ func (g *again) seat(release func()) bool {
 }
 
 // lookupAgain is a look-up on a second walk.
-func (f *filesystem) lookupAgain(ctx context.Context, c ashlar.Cred, dir ashlar.Inode, name string) (a ashlar.Attr, err error) {
+func (f *filesystem) lookupAgain(ctx context.Context, w *walk, c ashlar.Cred, dir ashlar.Inode, name string) (a ashlar.Attr, err error) {
 	for range againTries {
 		if a, err = f.fs.Lookup(ctx, c, dir, name); err != nil {
 			break
 		}
-		if err = f.hold(ctx, &a); !errors.Is(err, ashlar.Stale) {
+		if err = f.hold(ctx, w, &a); !errors.Is(err, ashlar.Stale) {
 			return a, err
 		}
 	}
@@ -115,7 +167,7 @@ func (f *filesystem) lookupAgain(ctx context.Context, c ashlar.Cred, dir ashlar.
 }
 
 // hold sees to it that something can be used for a while though it is removed.
-func (f *filesystem) hold(ctx context.Context, a *ashlar.Attr) error {
+func (f *filesystem) hold(ctx context.Context, w *walk, a *ashlar.Attr) error {
 	switch a.Type {
 	case ashlar.TypeFile:
 		h, err := f.fs.Open(ctx, ashlar.Cred{Checked: true}, a.Inode, file.Read|file.Direct)
@@ -123,7 +175,7 @@ func (f *filesystem) hold(ctx context.Context, a *ashlar.Attr) error {
 			return err
 		}
 		release := func() { _ = h.Release(context.Background()) }
-		if !f.again.seat(release) {
+		if !f.again.seat(w, release) {
 			release()
 		}
 		return nil
@@ -133,17 +185,10 @@ func (f *filesystem) hold(ctx context.Context, a *ashlar.Attr) error {
 			return err
 		}
 		ino := a.Inode
-		if f.again.seat(func() {
-			f.again.mu.Lock()
-			defer f.again.mu.Unlock()
-			delete(f.again.links, ino)
-		}) {
-			f.again.mu.Lock()
-			defer f.again.mu.Unlock()
-			if f.again.links == nil {
-				f.again.links = map[ashlar.Inode]string{}
-			}
-			f.again.links[ino] = target
+		f.again.countLink(ino, target, 1)
+		release := func() { f.again.countLink(ino, target, -1) }
+		if !f.again.seat(w, release) {
+			release()
 		}
 	}
 	f.gone.remember(a)
@@ -162,7 +207,7 @@ func (f *filesystem) refused(by *fuse.InHeader, op string, err error) fuse.Statu
 // unnamed is refused for requests that change a name in a directory: if that is gone
 // on the second walk, too, it is not there.
 func (f *filesystem) unnamed(by *fuse.InHeader, op string, err error) fuse.Status {
-	if errors.Is(err, ashlar.Stale) && f.again.walks(by.Pid) {
+	if errors.Is(err, ashlar.Stale) && f.again.walkOf(by.Pid) != nil {
 		return fuse.ENOENT
 	}
 	return f.refused(by, op, err)

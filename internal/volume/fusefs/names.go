@@ -68,11 +68,11 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 	}
 	var a ashlar.Attr
 	var err error
-	switch {
+	switch w := f.again.walkOf(h.Pid); {
 	case name == ".": // a file handle being opened, of a file too
 		a, err = f.fs.GetAttr(ctx, f.cred(h), f.inode(h.NodeId))
-	case f.again.walks(h.Pid):
-		a, err = f.lookupAgain(ctx, f.cred(h), f.inode(h.NodeId), name)
+	case w != nil:
+		a, err = f.lookupAgain(ctx, w, f.cred(h), f.inode(h.NodeId), name)
 	default:
 		a, err = f.fs.Lookup(ctx, f.cred(h), f.inode(h.NodeId), name)
 	}

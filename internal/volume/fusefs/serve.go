@@ -284,6 +284,10 @@ func (d *requests) answer(r *request) {
 	}
 	if h.Opcode == opSetLkw {
 		defer d.waits.Delete(h.Unique)
+	} else if w := d.f.again.walkOf(h.Pid); w != nil {
+		w.requests.Add(1)
+		w.pending.Add(1)
+		defer w.pending.Add(-1)
 	}
 	n, status := d.library.HandleRequest([][]byte{r.in}, out)
 	if !status.Ok() { // it was not understood
