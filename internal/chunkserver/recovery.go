@@ -244,10 +244,7 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 		unneeded, err = r.MovedUp(ctx, k, m)
 	}
 	if err == nil && !unneeded {
-		if holes, err = r.FillHoles(ctx, k, m, holes); err != nil && holes != nil {
-			t.postponed.noteSource(k, m, holeSource{written: holes})
-			t.postponed.saveSource(r, m, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
-		}
+		err = r.FillHoles(ctx, k, m, holes, func(written []chunkstore.Region) error { return t.postponed.recordAnswer(r, k, m, written) })
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
 		return nil

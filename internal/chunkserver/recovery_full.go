@@ -134,6 +134,16 @@ func (p *postponedRecovery) saveSource(r *repair.Repairer, m ashlar.DiskID, keys
 	}
 }
 
+// recordAnswer notes the blocks that a replica has listed, and durably saves it as their source (I-15).
+func (p *postponedRecovery) recordAnswer(r *repair.Repairer, k chunkstore.Key, m ashlar.DiskID, written []chunkstore.Region) error {
+	p.noteSource(k, m, holeSource{written: written})
+	if chunkstore.Source(r.Store, k) == m {
+		return nil
+	}
+	p.saveSource(r, m, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+	return chunkstore.SyncSources(r.Store)
+}
+
 // loadSources notes the sources that an interrupted recovery has saved.
 func (p *postponedRecovery) loadSources(ctx context.Context, cluster repair.Cluster) {
 	t, store := p.t, p.t.d.store

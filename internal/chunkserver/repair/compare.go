@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -189,7 +190,7 @@ func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
 	peers := slices.DeleteFunc(slices.Clone(r.Peers), func(p Peer) bool { return !p.inSync() })
 	listed, before := r.Store.Has(k), r.Repaired
 	for _, p := range peers {
-		if _, err := r.FillHoles(ctx, k, p.Disk, blank); err != nil {
+		if err := r.FillHoles(ctx, k, p.Disk, blank, nil); err != nil {
 			return err
 		}
 	}
@@ -283,15 +284,15 @@ func (r *Repairer) LastInSync(ctx context.Context, g ashlar.PGID, disk ashlar.Di
 }
 
 // FillHoles copies a replica's blocks into holes for which no record here vouches (I-11). It
-// overwrites no data. The caller keeps writes out. It returns the holes that the replica has listed as
-// written, even after an error.
-func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region) (missing []chunkstore.Region, err error) {
+// overwrites no data. The caller keeps writes out. record, if set, first receives the holes that the replica
+// has listed as written.
+func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, holes []chunkstore.Region, record func([]chunkstore.Region) error) error {
 	if len(holes) == 0 {
-		return nil, nil
+		return nil
 	}
 	c, err := r.compareWithHeader(ctx, k, disk)
 	if c == nil {
-		return nil, err
+		return err
 	}
 	kinds := []difference{diverged}
 	if !r.onlyBelow(k) { // otherwise the damage would cover the lower blocks (I-16)
@@ -303,14 +304,18 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		}
 		return out
 	}
-	missing = inHoles(kinds...)
-	if err == nil {
-		err = r.copyMissing(ctx, k, disk, missing)
-	}
+	missing := inHoles(kinds...)
+	listed := missing
 	if !r.ReportsTorn(disk) { // its damaged blocks may be torn, and would then need a salvage (I-8)
-		return inHoles(diverged), err
+		listed = inHoles(diverged)
 	}
-	return missing, err
+	if record != nil && listed != nil {
+		err = cmp.Or(record(listed), err)
+	}
+	if err != nil {
+		return err
+	}
+	return r.copyMissing(ctx, k, disk, missing)
 }
 
 func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {
