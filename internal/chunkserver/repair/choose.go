@@ -59,6 +59,8 @@ type Evidence struct {
 	Ordered bool
 	// Layered says that an absent block shows a lower layer.
 	Layered bool
+	// HasDigest says that a content digest of the damaged replica describes the block.
+	HasDigest bool
 	// Final says that no more copies will be collected now. Complete says that no disk is missing either.
 	Final, Complete bool
 	// Salvage says that an administrator has accepted the loss of the block.
@@ -241,12 +243,13 @@ func differsInOneSector(a, b []byte) bool {
 }
 
 // withoutRecord keeps the bytes under a damaged record if another replica confirms them. A change that
-// the other replica missed would have changed the bytes here.
+// the other replica missed would have changed the bytes here. But a lost write leaves zeros too, so zeros
+// need a Proven copy if there is a digest (I-15).
 func (e *Evidence) withoutRecord() Choice {
 	if e.Own.Is(wire.BlockUnwritten) {
 		return Choice{Restored, chunkstore.Absent, nil, -1}
 	}
-	if !e.Own.Is(wire.BlockBadRecord) || !e.Primary {
+	if !e.Own.Is(wire.BlockBadRecord) || !e.Primary || e.HasDigest && isZeros(e.Own.Data) {
 		return Choice{}
 	}
 	c := e.first(func(c *Copy) bool {

@@ -163,7 +163,7 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 		if d.Matches(theirs.List) {
 			return withHoles(theirs, d)
 		}
-		candidates = append(candidates, theirs)
+		candidates = append(candidates, theirs, withZerosOf(own, theirs))
 	}
 	for _, blocks := range candidates {
 		if rebuildRecords(blocks, d) {
@@ -171,6 +171,18 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 		}
 	}
 	return r.findUnmerged(ctx, k, d)
+}
+
+// withZerosOf returns own with another replica's records for the blocks that are zeros on both. A digest
+// tells written zeros from holes, but the bytes under a lost record do not.
+func withZerosOf(own, theirs *wire.Blocks) *wire.Blocks {
+	list := slices.Clone(own.List)
+	for i, b := range theirs.List[:min(len(list), len(theirs.List))] {
+		if unknown(list[i]) && !hasBytes(&list[i]) && !hasBytes(&b) {
+			list[i] = b
+		}
+	}
+	return &wire.Blocks{Off: own.Off, End: max(own.End, theirs.End), List: list}
 }
 
 // withHoles extends blocks that match a digest to its whole range. The match proves that the rest is absent,

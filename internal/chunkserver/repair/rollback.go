@@ -2,7 +2,6 @@ package repair
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -29,7 +28,7 @@ func (s *search) needsProof(i int, c *Copy, gen ashlar.Generation) bool {
 		return own.Keep != 0 && !own.Is(wire.BlockTorn) && !chunkstore.Matches(own.Fingerprint, c.Data)
 	case c.Is(wire.BlockSuspect): // it is current only if both have lost power, and may then differ by unsynced writes
 		return false
-	case slices.ContainsFunc(r.Store.ContentDigests(s.key), func(d chunkstore.ContentDigest) bool { return s.describes(d, i) }):
+	case s.evidence[i].HasDigest:
 		return true
 	}
 	// Without a digest, the block needs a salvage. A power cut or an unfinished upgrade must not cause that (I-16).

@@ -38,8 +38,8 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 	s.below, s.merged = r.halfMerged(k)
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
 	s.above, s.mergingDown = r.mergedDown(k)
-	content := r.contentEpoch(k)
-	for _, b := range own.List {
+	content, digests := r.contentEpoch(k), r.Store.ContentDigests(k)
+	for i, b := range own.List {
 		if !r.Settling {
 			b.Flags &^= wire.BlockInterrupted
 		}
@@ -50,6 +50,7 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 			b.Since = min(content, cmp.Or(b.Since, content))
 		}
 		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
+		s.evidence[i].HasDigest = slices.ContainsFunc(digests, func(d chunkstore.ContentDigest) bool { return s.describes(d, i) })
 	}
 	if i := int(own.End/block) - int(own.Off/block); i >= 0 && i < len(s.evidence) {
 		s.evidence[i].End = uint16(own.End % block)
