@@ -30,8 +30,8 @@ func (w lockWait) set(h *file.Handle, typ wire.LockType, start, end uint64) {
 	}
 }
 
-// interrupt cancels a wait for bytes 0 to 5 during a partition, which lasts until heal is called.
-func (w lockWait) interrupt(typ wire.LockType) (heal func()) {
+// interrupt cancels a wait for bytes 0 to 5 during a partition, which lasts until reconnect is called.
+func (w lockWait) interrupt(typ wire.LockType) (reconnect func()) {
 	waiting, cancel := context.WithCancel(ctx)
 	done := make(chan error)
 	go func() { done <- w.soft.WaitLock(waiting, byteRange(typ, 0, 5)) }()
@@ -67,31 +67,31 @@ func TestAnInterruptedWaitLeavesNoLockIfItsWithdrawalTimesOut(t *testing.T) {
 			w.want("--------")
 		},
 		"granted": func(w lockWait) {
-			heal := w.interrupt(wire.Exclusive)
+			reconnect := w.interrupt(wire.Exclusive)
 			w.set(w.other, wire.Unlocked, 0, 0)
-			heal()
+			reconnect()
 			w.want("--------")
 		},
 		"granted over earlier locks": func(w lockWait) {
 			w.set(w.soft, wire.Exclusive, 2, 2)
 			w.set(w.soft, wire.Shared, 4, 6)
-			heal := w.interrupt(wire.Exclusive)
+			reconnect := w.interrupt(wire.Exclusive)
 			w.set(w.other, wire.Unlocked, 0, 0)
-			heal()
+			reconnect()
 			w.want("--w-rrr-")
 		},
 		"granted while another thread waits": func(w lockWait) {
 			done := make(chan error)
 			go func() { done <- w.soft.WaitLock(ctx, byteRange(wire.Exclusive, 4, 7)) }()
-			heal := w.interrupt(wire.Exclusive)
+			reconnect := w.interrupt(wire.Exclusive)
 			w.set(w.other, wire.Unlocked, 0, 0)
-			heal()
+			reconnect()
 			w.set(w.other, wire.Unlocked, 7, 7)
 			ok(w, <-done)
 			w.want("----wwww")
 		},
 		"requested again during the release": func(w lockWait) {
-			heal := w.interrupt(wire.Exclusive)
+			reconnect := w.interrupt(wire.Exclusive)
 			w.set(w.other, wire.Unlocked, 0, 0)
 			deliver, done := make(chan struct{}), make(chan error)
 			w.conn.SetFault(func(op string) error {
@@ -100,7 +100,7 @@ func TestAnInterruptedWaitLeavesNoLockIfItsWithdrawalTimesOut(t *testing.T) {
 				}
 				return nil
 			})
-			heal()
+			reconnect()
 			go func() { done <- w.soft.WaitLock(ctx, byteRange(wire.Exclusive, 0, 1)) }()
 			synctest.Wait()
 			close(deliver)
@@ -109,10 +109,10 @@ func TestAnInterruptedWaitLeavesNoLockIfItsWithdrawalTimesOut(t *testing.T) {
 		},
 		"a downgrade cannot be undone": func(w lockWait) {
 			w.set(w.soft, wire.Exclusive, 2, 2)
-			heal := w.interrupt(wire.Shared)
+			reconnect := w.interrupt(wire.Shared)
 			w.set(w.other, wire.Unlocked, 0, 0)
 			w.set(w.other, wire.Shared, 2, 2)
-			heal()
+			reconnect()
 			if w.soft.CheckLocks(ctx) == nil {
 				w.Error("the loss of the exclusive lock is not reported")
 			}
