@@ -131,9 +131,9 @@ func (g *again) countLink(ino ashlar.Inode, target string, n int) {
 	g.links[ino] = heldLink{target, n}
 }
 
-// seat takes a place among what is held, and returns it when againFor has passed and
-// the walk has ended; false if there is none.
-func (g *again) seat(w *walk, release func()) bool {
+// releaseLater calls release when againFor has passed and the walk has ended. It returns false
+// instead if too many files are held.
+func (g *again) releaseLater(w *walk, release func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.held >= againMax {
@@ -175,7 +175,7 @@ func (f *filesystem) hold(ctx context.Context, w *walk, a *ashlar.Attr) error {
 			return err
 		}
 		release := func() { _ = h.Release(context.Background()) }
-		if !f.again.seat(w, release) {
+		if !f.again.releaseLater(w, release) {
 			release()
 		}
 		return nil
@@ -187,7 +187,7 @@ func (f *filesystem) hold(ctx context.Context, w *walk, a *ashlar.Attr) error {
 		ino := a.Inode
 		f.again.countLink(ino, target, 1)
 		release := func() { f.again.countLink(ino, target, -1) }
-		if !f.again.seat(w, release) {
+		if !f.again.releaseLater(w, release) {
 			release()
 		}
 	}

@@ -23,7 +23,7 @@ func TestHoldsEndWhenTheirThreadNoLongerWaitsForItsWalk(t *testing.T) {
 					g.countLink(7, "target", 1)
 				}
 				g.countLink(7, "target", -1) // another walk has ended
-				g.seat(w, func() { g.countLink(7, "target", -1) })
+				g.releaseLater(w, func() { g.countLink(7, "target", -1) })
 				<-time.After(time.Minute)
 				if _, held := g.link(7); !held {
 					t.Error("the link was released during a request")
