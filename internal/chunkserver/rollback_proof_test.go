@@ -12,7 +12,7 @@ import (
 
 // The masters cannot tell these two histories apart. Only the restored disk lacks a synced write. I-15, I-16
 func TestAnUnverifiedReplicaMustProveTheWritesOfItsLastEpoch(t *testing.T) {
-	for _, scenario := range []string{"file", "blank record", "layered file", "layered blocks record", "blackout file", "old blocks truncate", "upgraded file"} {
+	for _, scenario := range []string{"file", "blank record", "layered file", "layered blocks record", "blackout file", "old blocks truncate", "upgraded file", "stopped file", "stopped old file"} {
 		for _, restored := range []bool{true, false} {
 			name := scenario + map[bool]string{true: " restored", false: " power loss"}[restored]
 			runInBubble(t, name, func(t *testing.T) { returnUnverified(t, scenario, restored) })
@@ -34,9 +34,12 @@ func returnUnverified(t *testing.T, scenario string, restored bool) {
 	c.mustSync(layer)
 	c.awaitCommits()
 	c.leave(1) // clears its dirty marks
+	snapshot := other.fs.CrashClone(nil)
 	c.rejoin(1, 2)
 	c.mustRead(1, layer, 0, 0, want)
-	snapshot := other.fs.CrashClone(nil)
+	if !has("stopped") {
+		snapshot = other.fs.CrashClone(nil)
+	}
 
 	copy(want, pattern(4096, 2))
 	c.mustWrite(1, layer, 0, 0, want[:4096])
