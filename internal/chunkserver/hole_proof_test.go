@@ -7,8 +7,8 @@ import (
 )
 
 // The primary loses a block's record and bytes. The other replica has the zeros from before the write. I-15
-func TestOutdatedZerosDoNotOverruleADigest(t *testing.T) {
-	for _, scenario := range []string{"absent", "restored", "absent preallocated", "restored preallocated"} {
+func TestOutdatedZerosDoNotConfirmAZeroedBlock(t *testing.T) {
+	for _, scenario := range []string{"absent", "restored", "absent preallocated", "restored preallocated", "absent old", "absent preallocated old"} {
 		runInBubble(t, scenario, func(t *testing.T) {
 			c, _ := missFirstBlock(t, scenario)
 			c.nodes[0].damageChunk(t, 5, "blank")

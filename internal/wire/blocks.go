@@ -38,8 +38,8 @@ type Fingerprint struct {
 // BlockFlags describe a Block.
 type BlockFlags uint16
 
-// The first two flags and the last two apply to any block, and BlockUnlisted to an absent block. The others apply
-// to a damaged block.
+// The first two flags, BlockReadError and BlockUnverified apply to any block, and BlockUnlisted to an absent block.
+// The others apply to a damaged block.
 const (
 	// BlockSuspect means that a power loss may have undone writes to the block.
 	BlockSuspect BlockFlags = 1 << iota
@@ -68,6 +68,9 @@ const (
 	// BlockUnverified means that the replica was not stopped cleanly, so it may be a snapshot from its last
 	// in-sync epoch. Older releases neither set nor use it.
 	BlockUnverified
+	// BlockUnallocated means that the chunk file has a hole under a bad record, so no bad sector has caused
+	// its zeros. Only the block's own replica uses it.
+	BlockUnallocated
 )
 
 // Block is all that one replica has of a block.

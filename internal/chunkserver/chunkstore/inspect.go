@@ -163,8 +163,17 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			} else if b.State == Data || b.Is(wire.BlockKnown|wire.BlockBadRecord) || !isZero(p) {
 				b.Data = p
 			}
+			if p != nil && b.Is(wire.BlockBadRecord) && isZero(p) && c.unallocated(first+i) {
+				b.Flags |= wire.BlockUnallocated
+			}
 		}
 	}
+}
+
+// unallocated reports whether the file is known to have a hole at a block.
+func (c *chunk) unallocated(b int) bool {
+	end, err := c.f.DataEnd(c.at(b))
+	return err == nil && end == c.at(b)
 }
 
 // readBlocks reads whole blocks without verifying them.

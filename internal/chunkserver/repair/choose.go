@@ -243,13 +243,13 @@ func differsInOneSector(a, b []byte) bool {
 }
 
 // withoutRecord keeps the bytes under a damaged record if another replica confirms them. A change that
-// the other replica missed would have changed the bytes here. But a lost write leaves zeros too, so zeros
-// need a Proven copy if there is a digest (I-15).
+// the other replica missed would have changed the bytes here. But a bad sector or a lost write leaves zeros
+// too. So zeros need a Proven copy if there is a digest, and otherwise a hole in the file (I-15).
 func (e *Evidence) withoutRecord() Choice {
 	if e.Own.Is(wire.BlockUnwritten) {
 		return Choice{Restored, chunkstore.Absent, nil, -1}
 	}
-	if !e.Own.Is(wire.BlockBadRecord) || !e.Primary || e.HasDigest && isZeros(e.Own.Data) {
+	if !e.Own.Is(wire.BlockBadRecord) || !e.Primary || isZeros(e.Own.Data) && (e.HasDigest || !e.Own.Is(wire.BlockUnallocated)) {
 		return Choice{}
 	}
 	c := e.first(func(c *Copy) bool {
