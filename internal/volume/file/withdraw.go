@@ -1,6 +1,8 @@
 package file
 
 import (
+	"cmp"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -14,8 +16,13 @@ func (g *grants) withdrawInBackground(in ashlar.SessionID, m *wire.WaitLock) {
 	f.asked++ // a delegation would add the unwanted lock to held
 	g.fs.work.Go(func() {
 		// The reply does not report a grant of which the owner has since unlocked a part.
-		if g.fs.o.Meta.DoIn(g.fs.work.Base, in, ashlar.Cred{Checked: true}, m, new(wire.LockReply)) == nil {
-			g.restore(in, f, m.Lock)
+		err := g.fs.o.Meta.DoIn(g.fs.work.Base, in, ashlar.Cred{Checked: true}, m, new(wire.LockReply))
+		if err == nil {
+			err = g.restore(in, f, m.Lock)
+		}
+		if err != nil && g.fs.work.Base.Err() == nil && g.fs.o.Meta.Session() == in {
+			g.fs.o.Logger.Warn("cannot withdraw a lock request, so the file may stay locked; if it does, mount the volume again",
+				"inode", m.Lock.Inode, "err", err)
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -25,13 +32,13 @@ func (g *grants) withdrawInBackground(in ashlar.SessionID, m *wire.WaitLock) {
 
 // restore resets the range of l at the masters to the locks that its owner knows of. It excludes
 // the owner's other requests, because it must not undo their results.
-func (g *grants) restore(in ashlar.SessionID, f *fileLocks, l wire.Lock) {
+func (g *grants) restore(in ashlar.SessionID, f *fileLocks, l wire.Lock) (failed error) {
 	ctx, owner := g.fs.work.Base, locker{l.Class, l.Owner}
 	g.mu.Lock()
 	for r := f.requests[owner]; r != nil; r = f.requests[owner] {
 		g.mu.Unlock()
-		if g.fs.work.WaitAtMost(ctx, r.answered, -1) != nil {
-			return
+		if err := g.fs.work.WaitAtMost(ctx, r.answered, -1); err != nil {
+			return err
 		}
 		g.mu.Lock()
 	}
@@ -45,6 +52,7 @@ func (g *grants) restore(in ashlar.SessionID, f *fileLocks, l wire.Lock) {
 		if err != nil && g.fs.o.Meta.Session() != in {
 			break // the next session reclaims only held
 		}
+		failed = cmp.Or(failed, err)
 		if i := g.fs.files.state(l.Inode); i != nil && !r.Granted && l.Type != wire.Unlocked {
 			i.loseLocksOf(owner) // the wait has downgraded this lock, or released a flock
 		}
@@ -52,6 +60,7 @@ func (g *grants) restore(in ashlar.SessionID, f *fileLocks, l wire.Lock) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f.endRequest(owner)
+	return failed
 }
 
 // splitRange divides a range into its held parts and the unlocked gaps between them.
