@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -138,16 +139,15 @@ type evaluator struct {
 	l  *lead
 	mu sync.Mutex // guards everything below; lead.mu is taken inside
 
-	now    bool // it is not its own goroutine that evaluates: nothing may wait
-	tx     layered
-	recent *recentKeys // tx.store
-	term   uint64
-	next   uint64
-	known  bool   // term and next are
-	last   uint64 // index of the last proposal
-	held   []*request
-	notes  strings.Builder
-	p      *proposal
+	now   bool // it is not its own goroutine that evaluates: nothing may wait
+	tx    layered
+	term  uint64
+	next  uint64
+	known bool   // term and next are
+	last  uint64 // index of the last proposal
+	held  []*request
+	notes strings.Builder
+	p     *proposal
 }
 
 // evaluate is the evaluator goroutine.
@@ -264,12 +264,11 @@ func (e *evaluator) discard() {
 		}
 	}
 	e.l.over.clear()
-	e.recent.clear()
 }
 
 // pass evaluates r and what else is waiting into one batch and proposes it.
 func (e *evaluator) pass(r *request) {
-	e.tx.index, e.tx.ops, e.tx.bytes = e.next, nil, 0
+	e.tx.index, e.tx.ops, e.tx.bytes = e.next, make([]kv.Op, 0, len(e.tx.ops)), 0 // batches have similar sizes
 	e.notes.Reset()
 	e.p = &proposal{}
 	env := e.l.env()
@@ -374,7 +373,6 @@ func (e *evaluator) propose(now int64) {
 		data := appendBatch(make([]byte, 0, entryHead+len(b.Note)+e.tx.bytes+64), &b)
 		err := e.register(p, data)
 		if err == nil {
-			e.recent.proposed(p.ops)
 			e.last = e.next
 			e.next++
 			return

@@ -100,8 +100,8 @@ func newLead(m *Master, term, previous uint64) *lead {
 	}
 	l.ctx, l.cancel = context.WithCancel(m.ctx)
 	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
-	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.cfg.wrapReader(m.store))
-	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
+	l.evaluator.l = l
+	l.evaluator.tx.store, l.evaluator.tx.over = m.cfg.wrapReader(m.store), &l.over
 	l.cuts.init()
 	l.opens.init()
 	l.locks.init()

@@ -11,7 +11,7 @@ const (
 	cachedBytesMax = 1 << 10 // bytes of a key and its value
 )
 
-// keyCache is a write-through cache for the lookups of all views of one instance. Most requests
+// keyCache is a write-through cache for the lookups of one instance and its views. Most requests
 // read the same few keys: their session, their volume and its settings.
 //
 // It numbers the batches. An entry is correct for every state from its batch since up to batch begun.

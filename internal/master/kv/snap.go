@@ -29,14 +29,7 @@ func (s *Store) Snapshot() (*Snap, error) {
 
 // Get is Store.Get in the view.
 func (v *Snap) Get(key []byte) (value []byte, ok bool, err error) {
-	value, ok, cached := v.in.keys.get(key, v.after)
-	if cached {
-		return value, ok, nil
-	}
-	if value, ok, err = get(v.snap, key); err == nil {
-		v.in.keys.add(key, value, ok, v.after)
-	}
-	return value, ok, v.in.s.checkRead(err)
+	return v.in.get(v.snap, key, v.after)
 }
 
 // Scan is Store.Scan in the view.

@@ -342,8 +342,19 @@ func (s *Store) Get(key []byte) (value []byte, ok bool, err error) {
 		return nil, false, err
 	}
 	defer in.release()
-	value, ok, err = get(in.db, key)
-	return value, ok, s.checkRead(err)
+	return in.get(in.db, key, in.keys.committed.Load())
+}
+
+// get reads a key through the cache. r shows the batch after, or a later one.
+func (in *instance) get(r pebble.Reader, key []byte, after uint64) (value []byte, ok bool, err error) {
+	value, ok, cached := in.keys.get(key, after)
+	if cached {
+		return value, ok, nil
+	}
+	if value, ok, err = get(r, key); err == nil {
+		in.keys.add(key, value, ok, after)
+	}
+	return value, ok, in.s.checkRead(err)
 }
 
 // Scan calls fn with each key in [lo, hi) in ascending order, or descending

@@ -62,8 +62,7 @@ func (*Recall) Error() string {
 
 // AsRecall returns the Recall in an error's chain, nil if there is none.
 func AsRecall(err error) *Recall {
-	var r *Recall
-	errors.As(err, &r)
+	r, _ := errors.AsType[*Recall](err)
 	return r
 }
 

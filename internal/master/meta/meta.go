@@ -201,7 +201,6 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 
 // AsNeedCut returns the NeedCut in an error's chain, nil if there is none.
 func AsNeedCut(err error) *NeedCut {
-	var n *NeedCut
-	errors.As(err, &n)
+	n, _ := errors.AsType[*NeedCut](err)
 	return n
 }
