@@ -303,8 +303,8 @@ func (d *Disk) writeFile(name string, b []byte) error {
 // HeaderDamaged tells whether an error says that the header of a chunk is
 // damaged, so that nothing of the chunk can be used before RestoreHeader.
 func HeaderDamaged(err error) bool {
-	var damage *Damage
-	return errors.As(err, &damage) && damage.Header
+	damage, ok := errors.AsType[*Damage](err)
+	return ok && damage.Header
 }
 
 // FileGone tells whether an error says that of a chunk, which should be there, not even

@@ -11,6 +11,10 @@ import (
 type pageRecords struct {
 	slots  uint32   // a bit for each slot that is stored
 	stored []region // in the order of their slots
+
+	// Each write needs these summaries, and visiting all records would miss the processor's cache.
+	tally tally
+	lost  uint32 // a bit for each record with Lost blocks
 }
 
 var blankRecord region
@@ -29,6 +33,7 @@ func (p *pageRecords) at(slot int) *region {
 }
 
 func (p *pageRecords) set(slot int, r region) {
+	p.summarize(slot, p.at(slot), &r)
 	if i, ok := p.find(slot); ok {
 		p.stored[i] = r
 	} else if r != blankRecord {
@@ -37,7 +42,24 @@ func (p *pageRecords) set(slot int, r region) {
 	}
 }
 
-// written yields the slots and records, apart from those that have always been blank. The caller may change them.
+// summarize updates the summaries for a record that replaces old.
+func (p *pageRecords) summarize(slot int, old, r *region) {
+	t := &p.tally
+	t.written, p.lost = t.written&^(1<<slot), p.lost&^(1<<slot)
+	t.versions += r.version - old.version
+	if old.version != 0 {
+		t.blocks -= uint16(bits.OnesCount32(old.states & dataBits))
+	}
+	if r.version != 0 {
+		t.written |= 1 << slot
+		t.blocks += uint16(bits.OnesCount32(r.states & dataBits))
+	}
+	if r.hasLost() {
+		p.lost |= 1 << slot
+	}
+}
+
+// written yields the slots and records, apart from those that have always been blank. Only set may change them.
 func (p *pageRecords) written() iter.Seq2[int, *region] {
 	return func(yield func(int, *region) bool) {
 		for i, left := 0, p.slots; left != 0; i, left = i+1, left&(left-1) {
@@ -66,7 +88,7 @@ func (p *pageRecords) digest(fast bool) uint64 {
 // decode replaces the records by those in b, which begins with the record of region first. It reports
 // whether all match their checksums.
 func (p *pageRecords) decode(b []byte, salt uint32, first int) (sound bool) {
-	p.slots, sound = 0, true
+	*p, sound = pageRecords{}, true
 	for slot := range len(b) / recordSize {
 		if !isZero(b[slot*recordSize:][:recordSize]) {
 			p.slots |= 1 << slot
@@ -75,6 +97,7 @@ func (p *pageRecords) decode(b []byte, salt uint32, first int) (sound bool) {
 	p.stored = make([]region, bits.OnesCount32(p.slots))
 	for slot, r := range p.written() {
 		sound = r.decode(b[slot*recordSize:], salt, first+slot) && sound
+		p.summarize(slot, &blankRecord, r)
 	}
 	return sound
 }

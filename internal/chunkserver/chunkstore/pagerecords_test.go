@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -14,7 +15,7 @@ func TestPageRecordsBehaveLikeAnArray(t *testing.T) {
 		for range 4 * perPage {
 			slot, r := rng.IntN(perPage), region{version: rng.Uint32N(4)}
 			if r.version != 0 {
-				r.set(rng.IntN(perRegion), Zero, 0)
+				r.set(rng.IntN(perRegion), []State{Zero, Data, Lost}[rng.IntN(3)], 0)
 			}
 			want[slot] = r
 			p.set(slot, r)
@@ -28,7 +29,25 @@ func TestPageRecordsBehaveLikeAnArray(t *testing.T) {
 			if listed != want || p.digest(true) != digestOf(want[:], true) {
 				t.Fatalf("the list or its digest differs: got %v, want %v", listed, want)
 			}
+			checkSummaries(t, &p)
 		}
+	}
+}
+
+func checkSummaries(t *testing.T, p *pageRecords) {
+	t.Helper()
+	var want tally
+	var lost uint32
+	for i, r := range p.written() {
+		want.written |= min(r.version, 1) << i
+		want.versions += r.version
+		want.blocks += uint16(bits.OnesCount32(r.states & dataBits))
+		if r.hasLost() {
+			lost |= 1 << i
+		}
+	}
+	if p.tally != want || p.lost != lost {
+		t.Fatalf("got the summaries %v and %x, want %v and %x", p.tally, p.lost, want, lost)
 	}
 }
 
@@ -40,6 +59,7 @@ func TestBlankRecordsAreNotCached(t *testing.T) {
 	if !p.decode(b, salt, 0) || p.at(last).version != 3 {
 		t.Fatalf("decoded %v, want version 3 in the last slot", p)
 	}
+	checkSummaries(t, &p)
 	if p.set(0, region{}); cap(p.stored) != 1 {
 		t.Errorf("one record takes the memory of %d", cap(p.stored))
 	}

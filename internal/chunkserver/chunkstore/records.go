@@ -26,14 +26,7 @@ func (c *chunk) pageCount() int {
 }
 
 // hasLost reports whether a cached page has unresolved blocks. c.wmu must be held.
-func (c *chunk) hasLost(page int) bool {
-	for _, r := range c.pages[page].regions.written() {
-		if r.hasLost() {
-			return true
-		}
-	}
-	return false
-}
+func (c *chunk) hasLost(page int) bool { return c.pages[page].regions.lost != 0 }
 
 // decodePage reads the records in a page of the file, and checks them against the bounds
 // that the catalog had before the page was read. A page that fails is read once more, as a block is.
@@ -63,8 +56,8 @@ func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	first, _, _ := pageRegions(page)
 	for ; blank != 0; blank &= blank - 1 {
 		if hasDataAt(c.f, c.at((first+bits.TrailingZeros32(blank))*perRegion)) {
-			for _, r := range p.regions.written() {
-				*r = lostRegion(r.version, badRecord)
+			for i, r := range p.regions.written() {
+				p.regions.set(i, lostRegion(r.version, badRecord))
 			}
 			break
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -66,16 +65,7 @@ func boundOf(bounds []tally, page int) tally {
 // dataBits selects the bit of each block's state that Data and Lost have.
 const dataBits = 0x55555555
 
-func (p *metaPage) tally() (t tally) {
-	for i, r := range p.regions.written() {
-		if v := r.version; v != 0 {
-			t.written |= 1 << i
-			t.versions += v
-			t.blocks += uint16(bits.OnesCount32(r.states & dataBits))
-		}
-	}
-	return t
-}
+func (p *metaPage) tally() tally { return p.regions.tally }
 
 // enforce compares a page that was just read with its bound, and reports whether it meets it.
 // sound says that every record matched its checksum.
@@ -93,9 +83,11 @@ func (p *metaPage) enforce(bound tally, sound bool) bool {
 		}
 	}
 	// The page must meet its bound once the lost records are written again.
-	for _, r := range p.regions.written() {
+	for i, r := range p.regions.written() {
 		if r.states == allLost {
-			r.version += p.tally().shortfall(bound)
+			raised := *r
+			raised.version += p.tally().shortfall(bound)
+			p.regions.set(i, raised)
 			break
 		}
 	}
