@@ -130,12 +130,10 @@ func (e *Error) Is(target error) bool {
 // KindOf returns the kind of the first [Error] in the chain of err, or else the first [Kind] in the
 // chain. It returns [Other] if there is neither or if err is nil.
 func KindOf(err error) Kind {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Kind
 	}
-	var k Kind
-	if errors.As(err, &k) {
+	if k, ok := errors.AsType[Kind](err); ok {
 		return k
 	}
 	return Other

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -105,7 +106,7 @@ func (t *replica) step(mine *replication.Op, f func(g *replication.Group)) (own 
 	t.mu.Lock()
 	phase, epoch := t.sm.Phase(), t.sm.Epoch()
 	f(t.sm)
-	acts := append([]replication.Action(nil), t.sm.Actions()...)
+	acts := append(make([]replication.Action, 0, 3), t.sm.Actions()...) // on the stack
 	for i := range acts {
 		t.prepare(&acts[i])
 	}
@@ -118,7 +119,7 @@ func (t *replica) step(mine *replication.Op, f func(g *replication.Group)) (own 
 	for i := range acts {
 		a := &acts[i]
 		if mine != nil && a.Op == mine && (a.Kind == replication.ActApply || a.Kind == replication.ActSend) {
-			own = append(own, *a)
+			own = append(slices.Grow(own, len(acts)-i), *a)
 		} else {
 			t.perform(a)
 		}
@@ -171,6 +172,10 @@ func (t *replica) job(d ashlar.DiskID, e ashlar.Epoch) context.Context {
 func (t *replica) localJob(e ashlar.Epoch) context.Context { return t.job(t.d.number(), e) }
 
 func (t *replica) perform(a *replication.Action) {
+	if a.Kind == replication.ActFinish { // every write ends here, so avoid the allocation of act
+		writeOf(a.Op).finish(a.Err)
+		return
+	}
 	act := *a
 	run := func(f func()) {
 		go func() {
@@ -183,8 +188,6 @@ func (t *replica) perform(a *replication.Action) {
 		run(func() { writeOf(act.Op).apply(&act) })
 	case replication.ActSend:
 		go newDelivery(t, &act).finish()
-	case replication.ActFinish:
-		writeOf(act.Op).finish(act.Err)
 	case replication.ActGrant:
 		close(act.Span.Owner.(chan struct{}))
 	case replication.ActRecord:
@@ -204,7 +207,7 @@ func (t *replica) perform(a *replication.Action) {
 		run(func() { t.peer(act.Disk, act.Epoch).reportFailure(act.Err) })
 	case replication.ActAnnounce:
 		run(func() { t.reportChange(act.Epoch) })
-	case replication.ActStop:
+	case replication.ActFinish, replication.ActStop:
 	}
 }
 
@@ -327,8 +330,7 @@ func (t *replica) fence(id ashlar.SessionID) bool {
 
 // damage returns the damaged ranges that an error reports.
 func damage(err error) []chunkstore.Region {
-	var d *chunkstore.Damage
-	if errors.As(err, &d) {
+	if d, ok := errors.AsType[*chunkstore.Damage](err); ok {
 		return d.Regions
 	}
 	return nil

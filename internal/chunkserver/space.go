@@ -53,9 +53,8 @@ func (g *spaceGate) isAllocated(w *wire.Write) bool {
 
 // isFull reports whether a replica was found full, and still is.
 func (g *spaceGate) isFull(ctx context.Context) bool {
-	t, now := g.t, g.t.l.s.clk.Now()
-	until := g.fullUntil()
-	if until == 0 || now.Before(until) {
+	t, until := g.t, g.fullUntil()
+	if until == 0 || t.l.s.clk.Now().Before(until) {
 		return until != 0
 	}
 	g.probing.Lock()

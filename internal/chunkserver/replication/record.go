@@ -146,8 +146,10 @@ func (m *memory) forget(s *session) bool {
 }
 
 // sorted returns the records of s by sequence.
-func (s *session) sorted() []*record {
-	out := make([]*record, 0, len(s.recs))
+func (s *session) sorted() []*record { return s.sortedInto(make([]*record, 0, len(s.recs))) }
+
+// sortedInto is sorted with an empty slice for the result.
+func (s *session) sortedInto(out []*record) []*record {
 	for _, r := range s.recs {
 		out = append(out, r)
 	}
@@ -202,7 +204,7 @@ func (m *memory) answered(s *session, lowest uint64) {
 	from := s.horizon + 1
 	s.horizon = lowest - 1
 	if uint64(len(s.recs)) < lowest-from {
-		for _, r := range s.sorted() {
+		for _, r := range s.sortedInto(make([]*record, 0, 16)) {
 			if r.rec.Seq < lowest && r.fate != flying {
 				m.drop(r)
 			}

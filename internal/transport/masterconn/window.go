@@ -18,12 +18,12 @@ type Window struct {
 	next    uint64          // to be given out
 	lowest  uint64          // every one below is settled
 	settled map[uint64]bool // those at or above lowest that are too
-	room    chan struct{}   // closed when lowest rises
+	moved   chan struct{}   // closed when lowest rises; nil unless a caller has waited
 }
 
 // NewWindow returns a window of a session whose loss closes lost.
 func NewWindow(size uint64, lost <-chan struct{}) *Window {
-	return &Window{size: size, lost: lost, next: 1, lowest: 1, settled: map[uint64]bool{}, room: make(chan struct{})}
+	return &Window{size: size, lost: lost, next: 1, lowest: 1, settled: map[uint64]bool{}}
 }
 
 // Begin gives out a number, waiting while too many are unanswered. It returns
@@ -40,10 +40,13 @@ func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error)
 			w.mu.Unlock()
 			return seq, nil
 		}
-		room := w.room
+		if w.moved == nil {
+			w.moved = make(chan struct{})
+		}
+		moved := w.moved
 		w.mu.Unlock()
 		select {
-		case <-room:
+		case <-moved:
 		case <-w.lost:
 			return 0, nil
 		case <-ctx.Done():
@@ -57,16 +60,17 @@ func (w *Window) BeginAfter(ctx context.Context, settled uint64) (uint64, error)
 func (w *Window) Settle(seq uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.settled[seq] = true
 	if seq != w.lowest {
+		w.settled[seq] = true
 		return
 	}
-	for w.settled[w.lowest] {
+	for w.lowest++; w.settled[w.lowest]; w.lowest++ {
 		delete(w.settled, w.lowest)
-		w.lowest++
 	}
-	close(w.room)
-	w.room = make(chan struct{})
+	if w.moved != nil {
+		close(w.moved)
+		w.moved = nil
+	}
 }
 
 // Lowest returns the lowest unanswered number.

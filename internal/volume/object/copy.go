@@ -21,7 +21,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 		if err != nil {
 			return err
 		}
-		k := writePiece(&dst, uint64(dst.Len))
+		k := writePiece(dst, uint64(dst.Len))
 		src, err := from.Layout.Locate(fromOff, k)
 		if errors.Is(err, ashlar.ErrBeyondLayout) {
 			// Not that error itself: it would say that to has to grow.

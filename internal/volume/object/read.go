@@ -32,7 +32,7 @@ func (s *Store) ReadAt(ctx context.Context, ref *Ref, p []byte, off uint64) erro
 
 // readPiece returns how much of an extent one read takes: whole blocks of at
 // most ashlar.IOMax, and edges apart from a large middle.
-func readPiece(e *ashlar.Extent, n uint64) uint64 {
+func readPiece(e ashlar.Extent, n uint64) uint64 {
 	const b = ashlar.BlockSize
 	head := uint64(e.Off % b)
 	if head+n <= scratchMax {

@@ -15,7 +15,7 @@ type piece struct {
 
 // split cuts [off, off+n) at extents, and those by cut, which returns how much
 // of an extent with n bytes left goes into one piece. p is nil or n long.
-func split(ref *Ref, p []byte, n, off uint64, cut func(e *ashlar.Extent, n uint64) uint64) ([]piece, error) {
+func split(ref *Ref, p []byte, n, off uint64, cut func(e ashlar.Extent, n uint64) uint64) ([]piece, error) {
 	if off+n < off {
 		return nil, ashlar.E("data", ashlar.TooBig, "", errors.New("the requested byte range ends beyond the largest 64-bit offset"))
 	}
@@ -26,7 +26,7 @@ func split(ref *Ref, p []byte, n, off uint64, cut func(e *ashlar.Extent, n uint6
 			return nil, err
 		}
 		for left := uint64(e.Len); left > 0; {
-			k := cut(&e, left)
+			k := cut(e, left)
 			x := piece{Extent: e}
 			x.Len = uint32(k)
 			if p != nil {

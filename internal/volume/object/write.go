@@ -28,7 +28,7 @@ func (s *Store) Zero(ctx context.Context, ref *Ref, off, n uint64) error {
 func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint64, flags uint32) error {
 	cut := writePiece
 	if p == nil { // zeros take no room in a message
-		cut = func(_ *ashlar.Extent, n uint64) uint64 { return n }
+		cut = func(_ ashlar.Extent, n uint64) uint64 { return n }
 	}
 	pieces, err := split(ref, p, n, off, cut)
 	if err != nil {
@@ -56,7 +56,7 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 
 // writePiece returns how much of an extent one write takes: up to the next
 // multiple of ashlar.IOMax in the chunk, so that no two pieces share a block.
-func writePiece(e *ashlar.Extent, n uint64) uint64 {
+func writePiece(e ashlar.Extent, n uint64) uint64 {
 	return min(n, ashlar.IOMax-uint64(e.Off)%ashlar.IOMax)
 }
 
