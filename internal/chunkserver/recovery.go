@@ -265,6 +265,9 @@ func suspectHoles(ctx context.Context, r *repair.Repairer, k chunkstore.Key) (ho
 	if errors.Is(err, repair.ErrLeaderSilent) {
 		return nil, errHeaderLookup
 	}
+	if ashlar.KindOf(err) == ashlar.Corrupt { // one bad page of records must not hide the holes under the others
+		holes, err = chunkstore.ReadableHoles(r.Store, k)
+	}
 	return intersect(holes, r.Store.SuspectRanges(k)), err
 }
 

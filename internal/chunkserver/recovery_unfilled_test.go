@@ -1,15 +1,19 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -56,4 +60,42 @@ func TestARecoveryRecordsAnAnswerBeforeItAsksForTheBlocks(t *testing.T) {
 		c.rejoin(1, 2)
 		c.mustRead(1, 5, 0, 4096, data)
 	})
+}
+
+// failPage makes one page of the chunk file of layer 5 unreadable from the node's next start on.
+func (n *node) failPage(page int64) {
+	n.shown = errfs.Wrap(cmp.Or[vfs.FS](n.shown, n.fs), func(op errfs.Op) error {
+		if op.Kind == errfs.Read && strings.HasSuffix(op.Path, "5.00000000") && op.Off < (page+1)*4096 && op.Off+int64(op.Len) > page*4096 {
+			return syscall.EIO
+		}
+		return nil
+	})
+}
+
+// I-15, I-16, I-17
+func TestAnUnreadablePageOfRecordsHidesNoLossUnderOtherPages(t *testing.T) {
+	for _, replica := range []string{"present", "absent"} {
+		runInBubble(t, replica, func(t *testing.T) {
+			c, data := loseTwoBlocks(t)
+			if replica == "absent" {
+				c.recoverUntilPowerLoss(readsChunk)
+			} else {
+				c.nodes[1].start()
+			}
+			c.nodes[0].failPage(2)
+			if replica == "present" { // a second error keeps the page from being rewritten as a bad sector
+				c.nodes[0].failPage(2 + testDataOff/4096)
+			}
+			if c.nodes[0].start(); replica == "absent" {
+				c.mustRead(1, 5, 0, 0, data)
+				for _, block := range lostBlocks {
+					c.wantUnreadable(5, block)
+				}
+				c.rejoin(1, 2)
+			}
+			for _, block := range lostBlocks {
+				c.mustRead(1, 5, 0, block*4096, slices.Concat(data, make([]byte, 4096)))
+			}
+		})
+	}
 }

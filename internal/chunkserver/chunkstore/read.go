@@ -354,9 +354,24 @@ func (d *Disk) Holds(k Key, off, n uint32) (bool, error) {
 // last that is not absent, without reading the data.
 func (d *Disk) Sums(k Key) (states []byte, sums []uint32, err error) {
 	regs, err := d.allRecords(k)
-	if err != nil {
-		return nil, nil, err
-	}
+	states, sums = sumsOf(regs)
+	return states, sums, err
+}
+
+// ReadableSums is Sums in which the blocks under an unreadable page of records are Lost.
+func ReadableSums(d *Disk, k Key) (states []byte, sums []uint32, err error) {
+	regs, err := readableRecords(d, k)
+	states, sums = sumsOf(regs)
+	return states, sums, err
+}
+
+// ReadableHoles returns the absent blocks under the readable pages of a chunk's records.
+func ReadableHoles(d *Disk, k Key) ([]Region, error) {
+	regs, err := readableRecords(d, k)
+	return blocksWhere(0, len(regs)*perRegion, func(b int) bool { return regs[b/perRegion].state(b%perRegion) == Absent }), err
+}
+
+func sumsOf(regs []region) (states []byte, sums []uint32) {
 	end := 0
 	for i := range regs {
 		for b := range perRegion {
@@ -367,7 +382,7 @@ func (d *Disk) Sums(k Key) (states []byte, sums []uint32, err error) {
 			}
 		}
 	}
-	return states[:end], sums[:end], nil
+	return states[:end], sums[:end]
 }
 
 // Digest returns a checksum of the states and fingerprints of a chunk's blocks,

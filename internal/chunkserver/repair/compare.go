@@ -111,7 +111,7 @@ func (r *Repairer) SourceHeader(ctx context.Context, k chunkstore.Key, disk ashl
 }
 
 func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, rep *wire.ChunkSumsReply) (*Comparison, error) {
-	states, sums, err := r.Store.Sums(k)
+	states, sums, err := chunkstore.ReadableSums(r.Store, k)
 	if err != nil {
 		return nil, err
 	}
