@@ -99,3 +99,21 @@ func TestAnUnreadablePageOfRecordsHidesNoLossUnderOtherPages(t *testing.T) {
 		})
 	}
 }
+
+// I-15, I-16
+func TestARecoveryRecordsAPartialAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, data := loseTwoBlocks(t)
+		c.nodes[1].failPage(2) // it must list its blocks in several replies
+		c.recoverUntil(func(m wire.Message) bool { return readsChunk(m) && m.(*wire.ReadBlocks).Off > 0 })
+		for _, block := range lostBlocks {
+			c.wantUnreadable(5, block)
+		}
+		c.mustRead(1, 5, 0, 2*4096, make([]byte, 4096))
+		c.nodes[1].shown = nil
+		c.rejoin(1, 2)
+		for _, block := range lostBlocks {
+			c.mustRead(1, 5, 0, block*4096, slices.Concat(data, make([]byte, 4096)))
+		}
+	})
+}

@@ -19,6 +19,8 @@ type Comparison struct {
 	Origin wire.Origin // in its header
 	header bool        // its header is damaged
 	blocks []difference
+	// unanswered is the rest of the chunk if the replica has failed in the middle of its answer.
+	unanswered chunkstore.Region
 }
 
 // difference is the condition of one block on the other replica.
@@ -63,7 +65,7 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 }
 
 // compareSource is Compare for a replica that may have the last copy. One unreadable page of records fails
-// its ChunkSums, so it is then asked for the blocks themselves (I-16).
+// its ChunkSums, so it is then asked for the blocks themselves (I-16). An error may come with a partial result.
 func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
 	if c, err := r.Compare(ctx, k, disk); c == nil || ashlar.KindOf(err) != ashlar.Corrupt {
 		return c, err
@@ -72,7 +74,11 @@ func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ash
 	for off, size := uint32(0), uint32(ashlar.ChunkSizeMax); off < size; off += ashlar.IOMax {
 		theirs, err := r.mustRead(ctx, disk, k, chunkstore.Region{Off: off, Len: ashlar.IOMax}, 0)
 		if err != nil {
-			return nil, err
+			c, _ := r.compareSums(ctx, k, disk, &rep) // the first error is returned
+			if c != nil {
+				c.unanswered = chunkstore.Region{Off: off, Len: size - off}
+			}
+			return c, err
 		}
 		for _, b := range theirs.List {
 			rep.States, rep.Sums = append(rep.States, b.State), append(rep.Sums, b.Sum)
@@ -310,6 +316,9 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 		listed = inHoles(diverged)
 	}
 	if record != nil && listed != nil {
+		if rest := c.unanswered; rest.Len > 0 { // the replica may have data for these holes too
+			listed = slices.Concat(listed, chunkstore.Clip(holes, rest.Off, rest.Off+rest.Len))
+		}
 		err = cmp.Or(record(listed), err)
 	}
 	if err != nil {
