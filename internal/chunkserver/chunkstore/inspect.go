@@ -155,7 +155,8 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			if b.State == Lost || !Matches(b.Fingerprint, p) {
 				*b = r.damaged(slot)
 			}
-			if b.State == Lost && r.epoch == unknownEpoch && r.version != 0 && !known.mayHave(index) {
+			if b.State == Lost && r.epoch == unknownEpoch && r.version != 0 && !known.mayHave(index) &&
+				(!awaitsResurvey(d, c.key.Group) || c.unallocated(first+i)) {
 				b.Flags |= wire.BlockUnwritten
 			}
 			if p == nil {

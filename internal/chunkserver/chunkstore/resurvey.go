@@ -34,6 +34,13 @@ type resurvey struct {
 	renamed []wire.ChunkKey
 }
 
+// awaitsResurvey reports whether the exact rows of a group may still lack written records.
+func awaitsResurvey(d *Disk, g ashlar.PGID) bool {
+	d.idMu.Lock()
+	defer d.idMu.Unlock()
+	return g >= d.id.surveyedBelow
+}
+
 // run surveys the remaining groups. The next opening continues at the first group that was not read completely.
 // That second pass is the last one: a file that is unreadable again keeps its row.
 func (r *resurvey) run() {
@@ -125,7 +132,7 @@ func (r *resurvey) throttle() bool {
 	return false
 }
 
-// surveyChunk completes the row of a chunk if the file has a valid record that the row lacks.
+// surveyChunk completes the row of a chunk if it lacks a valid record, or a damaged record over data.
 func (r *resurvey) surveyChunk(k Key) error {
 	d := r.d
 	if gone := d.requireFiles([]Key{k}) != nil; gone { // an attempt to open it would hide the loss from the audit
@@ -152,7 +159,7 @@ func (r *resurvey) surveyChunk(k Key) error {
 	regs, err := d.everyRecord(c)
 	known := d.catalog.about(k)
 	for i := range regs {
-		if known.mayHave(i) || regs[i].version == 0 || regs[i].epoch == unknownEpoch {
+		if known.mayHave(i) || regs[i].version == 0 || regs[i].epoch == unknownEpoch && c.unallocatedRegion(i) {
 			continue
 		}
 		if err := d.syncDir(k.Group, slotOf(k.Layer)); err != nil { // the survey marks the name as durable
@@ -161,6 +168,11 @@ func (r *resurvey) surveyChunk(k Key) error {
 		return d.survey(c, false, false)
 	}
 	return err
+}
+
+// unallocatedRegion reports whether the file is known to have a hole at every block of a region.
+func (c *chunk) unallocatedRegion(i int) bool {
+	return Size(blocksWhere(i*perRegion, (i+1)*perRegion, c.unallocated)) == ashlar.RegionSize
 }
 
 // saveProgress durably records that all groups below next are finished, and reports whether it succeeded.

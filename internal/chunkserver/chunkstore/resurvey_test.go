@@ -203,3 +203,28 @@ func TestTheResurveyOfAnEmptyGroupWaitsForFreeSpace(t *testing.T) {
 		}
 	})
 }
+
+// I-15, I-16
+func TestDataUnderADamagedRecordThatAnOlderRowLacksCountsAsWritten(t *testing.T) {
+	for name, beforeResurvey := range map[string]bool{"before the resurvey": true, "after the resurvey": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newCataloged(t)
+				x.closeWithIncompleteRow()
+				x.patch(x.name(), pageSize, bytes.Repeat([]byte{1}, pageSize))
+				fsys := &noFreeSpace{FS: x.fs}
+				fsys.full.Store(beforeResurvey)
+				x.d = openIn(t, fsys, "/disk")
+				synctest.Wait()
+				got, err := x.d.Inspect(x.key, uint32(len(x.want))-block, 2*block)
+				must(t, err)
+				if got.List[0].Is(wire.BlockUnwritten) {
+					t.Error("a repair would replace the last written block by a hole")
+				}
+				if beforeResurvey && !got.List[1].Is(wire.BlockUnwritten) {
+					t.Error("a hole in the file does not count as unwritten")
+				}
+			})
+		})
+	}
+}
