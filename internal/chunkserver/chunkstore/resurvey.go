@@ -12,7 +12,7 @@ import (
 
 // After a crash, older releases could store a row as exact although it lacked written records. A lost file
 // would then be recreated with holes (I-15). The resurvey therefore compares each row with its file once,
-// in the background. A row stays in force until then, and a complete row is not changed.
+// in the background. A row stays in force until then, except for the repair of damage. A complete row is not changed.
 //
 // The disk's identity records the progress. Older releases reset it, so a downgrade repeats the resurvey.
 const (
@@ -39,6 +39,20 @@ func awaitsResurvey(d *Disk, g ashlar.PGID) bool {
 	d.idMu.Lock()
 	defer d.idMu.Unlock()
 	return g >= d.id.surveyedBelow
+}
+
+// DistrustOlderRow makes the row of a chunk partial if it awaits the resurvey. RestoreHeader then treats the
+// unlisted records as lost too, so the caller must have a source for the chunk's holes (I-17).
+func DistrustOlderRow(d *Disk, k Key) {
+	if !awaitsResurvey(d, k.Group) {
+		return
+	}
+	e, _ := d.catalog.lock(k) // the caller's next step reports a failed disk
+	defer d.catalog.unlock(e)
+	if e.isLive() {
+		e.partial = true
+		d.catalog.enqueue(e)
+	}
 }
 
 // run surveys the remaining groups. The next opening continues at the first group that was not read completely.
@@ -136,6 +150,9 @@ func (r *resurvey) throttle() bool {
 func (r *resurvey) surveyChunk(k Key) error {
 	d := r.d
 	if gone := d.requireFiles([]Key{k}) != nil; gone { // an attempt to open it would hide the loss from the audit
+		if d.catalog.about(k).exact { // its repair must still distrust the row
+			return fs.ErrNotExist
+		}
 		return nil
 	}
 	f, err := d.fs.Open(d.chunkPath(k)) // in lockForWrite, an error would fail the disk after every start

@@ -79,6 +79,7 @@ func (r *Repairer) restoreHeader(k chunkstore.Key, file *wire.LayerFile) error {
 // headerOfPeers returns another replica's header. deleted says that the file is gone here, and that
 // the current replicas do not know the chunk. This catalog has then lost the record of its deletion.
 // offered says that a replaced replica has the chunk, but cannot read its start either.
+// The header of an in-sync replica also ends the trust in a catalog row that awaits the resurvey.
 func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause error) (file *wire.LayerFile, deleted, offered bool) {
 	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
 	known := false
@@ -90,6 +91,7 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 		if theirs.ChunkSize != 0 {
 			if file = (&wire.LayerFile{ChunkSize: theirs.ChunkSize, Origin: theirs.Origin}); p.inSync() {
+				chunkstore.DistrustOlderRow(r.Store, k) // this replica knows the holes (I-15)
 				return file, false, false
 			}
 		}
