@@ -117,3 +117,22 @@ func TestARecoveryRecordsAPartialAnswer(t *testing.T) {
 		}
 	})
 }
+
+// I-16
+func TestAReplacedReplicaSuppliesTheBlocksBesideAnUnreadablePageOfRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, data := loseTwoBlocks(t)
+		c.recoverUntilPowerLoss(readsChunk)
+		c.nodes[0].failPage(2)
+		c.nodes[1].failPage(2)
+		c.nodes[0].start()
+		c.wantUnreadable(5, lostBlocks[0])
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.nodes[1].start()
+		c.eventually("the replaced replica is deleted", func() bool {
+			_, kept := c.nodes[1].cs.disks[0].store.Group(1)
+			return !kept
+		})
+		c.mustRead(1, 5, 0, lostBlocks[0]*4096, data)
+	})
+}

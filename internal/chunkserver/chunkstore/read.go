@@ -479,7 +479,7 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 	regs, err := d.everyRecord(c)
 	var damage *Damage
 	if errors.As(err, &damage) {
-		return 0, damage.Regions, nil
+		return 0, c.lostByPage(d, damage.Regions), nil
 	} else if err != nil {
 		return 0, nil, err
 	}
@@ -506,6 +506,22 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 		d.healed.Add(d.rot.filled(k))
 	}
 	return n, bad, nil
+}
+
+// lostByPage returns the range of an unreadable page of records, and the Lost blocks of all other pages. A repair
+// must look for these too, before a replaced replica is deleted (I-16). The ranges of different pages are not
+// joined, because a repair rewrites an unreadable page if any block of its range has a source.
+func (c *chunk) lostByPage(d *Disk, unreadable []Region) (lost []Region) {
+	for page := range c.pageCount() {
+		first, n, _ := pageRegions(page)
+		end := min(first+n, c.regions())
+		regs, err := d.records(c, first, end-1, nil)
+		failed := err != nil || Clip(unreadable, uint32(first)*ashlar.RegionSize, uint32(end)*ashlar.RegionSize) != nil
+		lost = append(lost, blocksWhere(first*perRegion, end*perRegion, func(b int) bool {
+			return failed || regs[b/perRegion-first].state(b%perRegion) == Lost
+		})...)
+	}
+	return lost
 }
 
 // dataBytes returns how many bytes of regions are neither absent nor zero.
