@@ -193,11 +193,9 @@ func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, er
 
 func (s *Server) handleStoreBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.StoreBlocks)
-	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: m.Chunk.Layer, Chunk: m.Chunk.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
 	m.Blocks.Awaited = slices.DeleteFunc(m.Blocks.Awaited, func(d ashlar.DiskID) bool { return d == m.Disk })
 	return s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) {
-		store := func() error { return t.d.store.Store(t.key(m.Chunk), &m.Blocks, m.Moved, m.Epoch) }
-		return nil, t.target.inPass(m.Epoch, m.Pass, func() error { return t.target.receive(head, store) })
+		return nil, t.target.inPass(m.Epoch, m.Pass, func() error { return t.target.storeBlocks(m) })
 	})
 }
 

@@ -202,6 +202,19 @@ func (x *resyncTarget) storeCopy(m *wire.Copy) error {
 	return x.receive(m, func() error { return x.t.d.store.Import(k, m, m.Epoch) })
 }
 
+// storeBlocks carries out a StoreBlocks. A resynchronization replaces an unreadable page of records that no
+// repair can restore (I-17). It cannot skip the page, because outdated records may become readable again (I-15).
+func (x *resyncTarget) storeBlocks(m *wire.StoreBlocks) error {
+	k, store := x.t.key(m.Chunk), x.t.d.store
+	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: k.Layer, Chunk: k.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
+	var cause error
+	err := x.receive(head, func() error { cause = store.Store(k, &m.Blocks, m.Moved, m.Epoch); return cause })
+	if m.Pass == 0 || m.Moved || ashlar.KindOf(err) != ashlar.Corrupt || damage(cause) == nil {
+		return err
+	}
+	return x.receive(head, func() error { return chunkstore.StoreOverBadSectors(store, k, &m.Blocks, m.Epoch) })
+}
+
 // receive stores blocks from the primary, and notes the progress of a resynchronization.
 func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 	at := wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}

@@ -33,6 +33,12 @@ func (d *Disk) Store(k Key, in *wire.Blocks, moved bool, epoch ashlar.Epoch) err
 	return (&importer{d: d, key: k, in: in, epoch: epoch, moved: moved}).run()
 }
 
+// StoreOverBadSectors is Store that also replaces the unreadable pages of the blocks' records. The caller must
+// have tried to repair these pages. Their other blocks keep their bytes, and count as damaged.
+func StoreOverBadSectors(d *Disk, k Key, in *wire.Blocks, epoch ashlar.Epoch) error {
+	return (&importer{d: d, key: k, in: in, epoch: epoch, overBadSectors: true}).run()
+}
+
 // Rewrite is Store for blocks that were read from the same range of this chunk. The content digest then
 // still describes the unresolved ones (I-16).
 func (d *Disk) Rewrite(k Key, in *wire.Blocks, epoch ashlar.Epoch) error {
@@ -76,13 +82,14 @@ func CheckBlocks(k Key, list []wire.Block) error {
 	return nil
 }
 
-// importer is one call of Import, Store, Rewrite or Repair.
+// importer is one call of Import, Store, StoreOverBadSectors, Rewrite or Repair.
 type importer struct {
 	d              *Disk
 	key            Key
 	in             *wire.Blocks
 	epoch          ashlar.Epoch
 	replace, moved bool
+	overBadSectors bool
 	own            bool         // it is a Rewrite
 	was            []wire.Block // nil unless it is a repair
 }
@@ -143,6 +150,9 @@ func (p *importer) begin(c *chunk) (*edit, error) {
 		if Size(lost) < uint64(len(in.List))*block && c.state.Load() == opened {
 			c.replaceUnreadablePages(d, in.Off, uint32(len(in.List))*block)
 		}
+	}
+	if p.overBadSectors && c.state.Load() == opened {
+		c.replaceUnreadablePages(d, in.Off, uint32(len(in.List))*block)
 	}
 	if len(lost) > 0 {
 		if err := d.unresolved.Add(p.key, in.Awaited); err != nil {
