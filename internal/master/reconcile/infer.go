@@ -209,10 +209,7 @@ func (r *Run) wasTruncated(id ashlar.LayerID) bool {
 // layer over one of the file's lower layers, of which it tries up to depth.
 func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
 	for id := r.storedLayer(i.Object.Layer).Parent; id != 0 && depth > 0; id, depth = r.storedLayer(id).Parent, depth-1 {
-		for _, c := range r.children(id) {
-			if c < r.FirstNew {
-				continue
-			}
+		for _, c := range r.newBranches(id) {
 			if top := r.follow(c, i.Attr.Inode, false); top != 0 {
 				return top
 			}
@@ -222,6 +219,30 @@ func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
 		}
 	}
 	return 0
+}
+
+// newBranches returns the new layers over a layer. Two files of the metadata cannot share a new layer, so
+// a branch that already has a file comes last. It stays a candidate, because that match may be wrong.
+func (r *Run) newBranches(id ashlar.LayerID) []ashlar.LayerID {
+	var unused, used []ashlar.LayerID
+	for _, c := range r.children(id) {
+		switch {
+		case c < r.FirstNew:
+		case r.leadsToFile(c):
+			used = append(used, c)
+		default:
+			unused = append(unused, c)
+		}
+	}
+	return append(unused, used...)
+}
+
+// leadsToFile reports whether a file other than a holder has taken a layer, or a layer over it.
+func (r *Run) leadsToFile(id ashlar.LayerID) bool {
+	if ino := r.takenBy(id); ino != 0 {
+		return !namespace.IsHolder(r.inode(ino))
+	}
+	return slices.ContainsFunc(r.children(id), r.leadsToFile)
 }
 
 // trail is what happened on the way from a file's old top layer to its new one.

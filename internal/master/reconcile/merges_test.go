@@ -327,3 +327,22 @@ func TestATruncatedFileDoesNotSilentlyGetItsSnapshotAfterAnUpwardMerge(t *testin
 		h.restoreAndCheck()
 	}
 }
+
+// Both branches over the shared layer begin with a new layer, and the source's branch has the lower number.
+func TestAnUnwrittenCloneDoesNotGetALaterVersionOfItsSourceAfterUpwardMerges(t *testing.T) {
+	for _, expired := range []bool{false, true} {
+		h := newHistory(t)
+		h.upwards = func() bool { return true }
+		source := h.create(0, 2)
+		f := h.clone(source)
+		h.takeBackup()
+		h.removeAndMerge(h.clone(source))
+		h.write(source, 0)
+		h.clone(source)
+		h.removeAndMerge(h.clone(f))
+		if expired {
+			h.expireTombstones()
+		}
+		h.restoreAndCheck()
+	}
+}
