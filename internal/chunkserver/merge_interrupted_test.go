@@ -193,6 +193,46 @@ func TestARepairThatAMergeOvertakesLeavesNoHoles(t *testing.T) {
 	}
 }
 
+// A read locks only the upper layer, so a background repair of the lower chunk can overtake the read's repair.
+// It copies the lower chunk back to node 1, which then no longer appears to have merged that chunk. I-16
+func TestAReadSucceedsIfAnotherRepairOvertakesItsRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		var requests atomic.Int32
+		lower := chunkstore.Key{Group: 1, Layer: 5}
+		c := newTestbedWith(t, 2, func(n *node) {
+			n.intercept = func(m wire.Message) error {
+				q, ok := m.(*wire.ReadBlocks)
+				if !ok || !armed.Load() || q.Len == 4096 { // the repair of the header
+					return nil
+				}
+				if requests.Add(1) == 2 { // the first request has found no lower chunk
+					primary := n.c.nodes[0].cs.incarnation.Load().all()[0]
+					if _, err := primary.repairChunk(t.Context(), lower, q.Epoch); err != nil {
+						t.Error(err)
+					}
+				}
+				return nil
+			}
+		})
+		c.leader.describesLayers.Store(true)
+		want := c.makeGroupWithData(0, 1)
+		c.freeze(5, 10)
+		c.awaitCommits()
+		c.takeOn(1)
+		c.nodes[0].damageChunk(t, 5, "file")
+
+		armed.Store(true)
+		c.mustRead(1, 10, 0, 0, want)
+		if !c.nodes[1].cs.disks[0].store.Has(lower) {
+			t.Error("the other repair has not copied the lower chunk to node 1")
+		}
+		if c.nodes[0].cs.disks[0].store.Unresolved().Has(lower) {
+			t.Error("the repaired chunk is listed as unresolved")
+		}
+	})
+}
+
 // I-15, I-16
 func TestAReplicaThatMissedTheEndOfAMergeIsNoSourceOfHoles(t *testing.T) {
 	for _, damage := range []string{"record", "file"} {

@@ -295,6 +295,9 @@ func (s *search) noDiskMissing(ctx context.Context) bool {
 // store makes the choices take effect.
 func (s *search) store(ctx context.Context) error {
 	r, k := s.r, s.key
+	if s.overtaken() {
+		return chunkstore.ErrChanged
+	}
 	// Once a block is recorded as unresolved, its interrupted write no longer explains it.
 	if err := r.unanswered(k); err != nil && s.lacks(wire.BlockInterrupted) {
 		return err
@@ -344,6 +347,26 @@ func (s *search) store(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// overtaken reports whether the search has failed for a block that is no longer recorded as unresolved.
+// A concurrent repair can cause that failure, because it also changes the other replicas (I-16).
+// Such a search may have nothing to write, so the disk's own check would not notice the change.
+func (s *search) overtaken() bool {
+	if !s.lacks(wire.BlockRecorded) {
+		return false
+	}
+	states, _, err := chunkstore.ReadableSums(s.r.Store, s.key)
+	if err != nil {
+		return false // the blocks are still unreadable
+	}
+	for i, b := range s.own.List {
+		at := int(s.own.Off/block) + i
+		if s.choices[i].Verdict == Unresolved && b.Is(wire.BlockRecorded) && (at >= len(states) || states[at] != chunkstore.Lost) {
+			return true
+		}
+	}
+	return false
 }
 
 // postpone records all blocks as unresolved, which needs no space for data.
