@@ -531,7 +531,7 @@ func TestAnInexactRestoreOfARandomHistoryLosesNoDataAndListsItsErrors(t *testing
 			h.create(rng.Perm(fileBlocks)[:1+rng.IntN(3)]...)
 			h.rotate(rng, rng.IntN(5), clones)
 			h.takeBackup()
-			h.rotate(rng, 1+rng.IntN(4), clones)
+			h.rotate(rng, 1+rng.IntN(9), clones)
 			if rng.IntN(4) == 0 {
 				h.expireTombstones()
 			}

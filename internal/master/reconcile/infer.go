@@ -54,7 +54,8 @@ func (r *Run) matchFile(i *namespace.Inode) {
 	}
 	merged := l.gen() == wire.GenerationMerged // a deleted layer has no such record
 	if namespace.IsHolder(i) {
-		if merged || r.live(id, l) {
+		// If a clone was merged down, the new layers are probably the clone's.
+		if r.live(id, l) || merged && r.layer(r.liveAncestor(id)).owner <= i.Parent {
 			r.matchHolder(i)
 		} else {
 			r.postpone(i, lastHolders)

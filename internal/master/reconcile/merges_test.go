@@ -346,3 +346,65 @@ func TestAnUnwrittenCloneDoesNotGetALaterVersionOfItsSourceAfterUpwardMerges(t *
 		h.restoreAndCheck()
 	}
 }
+
+// The merge has moved one chunk into the snapshot's layer, where it looks like a write.
+func TestASnapshotOfAnEmptiedFileSurvivesAPartialUpwardMerge(t *testing.T) {
+	for _, rewritten := range []bool{false, true} {
+		t.Run(fmt.Sprint("rewritten=", rewritten), func(t *testing.T) {
+			h := newHistory(t)
+			h.upwards = func() bool { return true }
+			f := h.create(0, 2, 4)
+			h.takeSnapshot()
+			h.takeBackup()
+			h.write(f, 0)
+			h.resize(f, 0)
+			if rewritten {
+				h.write(f, 1)
+			}
+			h.cleanUp(1)
+			h.restoreAndCheck()
+		})
+	}
+}
+
+func TestADeletedSnapshotStaysUnreadableIfItsFileWasOverwritten(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0, 1)
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.write(f, 0)
+	h.deleteAndMerge(s)
+	if changes := h.restore(); changes[ashlar.ChangeIncomplete] != 1 {
+		t.Fatalf("the changes are %v", changes)
+	}
+}
+
+func TestADeletedSnapshotDoesNotTakeTheLayerOfACloneThatWasMergedUp(t *testing.T) {
+	h := newHistory(t)
+	h.upwards = func() bool { return true }
+	source := h.create(0, 2)
+	f := h.clone(source)
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.write(source, 0)
+	h.write(f, 2)
+	h.deleteAndMerge(s)
+	h.restoreAndCheck()
+}
+
+func TestADeletedSnapshotDoesNotTakeTheLayerOfACloneThatWasMergedDown(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(0, 2)
+	s := h.takeSnapshot()
+	h.write(source, 0)
+	f := h.clone(source)
+	h.takeBackup()
+	h.upwards = func() bool { return true }
+	h.removeAndMerge(h.cloneFrom(s, source))
+	h.upwards = func() bool { return false }
+	h.write(f, 1)
+	h.write(h.clone(f), 0)
+	h.removeAndMerge(source)
+	h.deleteAndMerge(s)
+	h.restoreAndCheck()
+}

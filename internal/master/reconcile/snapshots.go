@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -40,7 +41,7 @@ func (r *Run) snapshotTop(i *namespace.Inode, file ashlar.Inode, except ashlar.L
 		if id < r.FirstNew || r.writtenAfterFreeze(id) {
 			continue
 		}
-		if top := r.unwrittenTop(id, except); top != 0 && r.mayBeMerged(i, top) {
+		if top := r.unwrittenTop(id, except); top != 0 && r.mayBeMerged(i, top) && !r.belongsToLaterFile(i, id, top) {
 			tops = append(tops, top)
 		}
 	}
@@ -49,6 +50,13 @@ func (r *Run) snapshotTop(i *namespace.Inode, file ashlar.Inode, except ashlar.L
 	}
 	// The first freeze has kept the oldest data.
 	return slices.MinFunc(tops, func(a, b ashlar.LayerID) int { return cmp.Compare(r.unwrittenSince(a), r.unwrittenSince(b)) })
+}
+
+// belongsToLaterFile reports whether a layer names a file that is matched after i, and that will get top.
+func (r *Run) belongsToLaterFile(i *namespace.Inode, id, top ashlar.LayerID) bool {
+	owner := r.layer(id).owner
+	_, known := r.Meta.Get(key.Inode(owner))
+	return known && owner > i.Attr.Inode && r.ownedTop(r.inode(owner)) == top
 }
 
 // writtenAfterFreeze reports whether a layer has chunks that are newer than the layer. No merge can have
@@ -90,14 +98,32 @@ func (r *Run) unwrittenTop(id, except ashlar.LayerID) ashlar.LayerID {
 	return 0
 }
 
-// mayBeMerged reports whether a top layer can show the data of a file whose own layer was merged away.
+// mayBeMerged reports whether a top layer can show the data of a file whose own layer was merged, at least in part.
 func (r *Run) mayBeMerged(i *namespace.Inode, top ashlar.LayerID) bool {
 	id := i.Object.Layer
-	if old := r.layer(id); r.live(id, old) && old.gen() != wire.GenerationMerged || r.layer(top).gen() > 1 {
+	old := r.layer(id)
+	merged := !r.live(id, old) || old.gen() == wire.GenerationMerged || r.mayBeMergingUp(i, top)
+	if !merged || r.layer(top).gen() > 1 {
 		return false
 	}
 	// A layer that never was in a stack and has less data is probably a rewritten version of the file.
 	return r.fits(i, top) && (r.layer(top).stacked() || dataEnd(&i.Object.Layout, r.visible(top), i.Attr.Size) >= i.Attr.Size)
+}
+
+// mayBeMergingUp reports whether an unfinished upward merge of a file's layer explains all chunks between it and a
+// top layer. A moved chunk can look like a write, but the lower layer no longer has it.
+func (r *Run) mayBeMergingUp(i *namespace.Inode, top ashlar.LayerID) bool {
+	children := r.children(i.Object.Layer)
+	if len(children) != 1 || r.trailOf(i, top).truncated {
+		return false
+	}
+	for top > children[0] && r.addsNothing(top) && r.layer(top).parent() < top {
+		top = r.layer(top).parent()
+	}
+	return top == children[0] && !slices.ContainsFunc(r.chunks(top), func(c chunk) bool {
+		_, below := r.Scratch.Get(chunkTable.key(uint64(i.Object.Layer), uint64(c.group), uint64(c.Index)))
+		return below
+	})
 }
 
 // fits reports whether a file's layout and size reach all data of a top layer. The data may end earlier,
