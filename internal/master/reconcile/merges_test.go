@@ -408,3 +408,17 @@ func TestADeletedSnapshotDoesNotTakeTheLayerOfACloneThatWasMergedDown(t *testing
 	h.deleteAndMerge(s)
 	h.restoreAndCheck()
 }
+
+// The truncation copies the source's name into the clone's layer, so the source looks rewritten.
+func TestAFileThatTakesItsTruncatedCloneLosesNoDataWithItsSnapshot(t *testing.T) {
+	h := newHistory(t)
+	h.upwards, h.ambiguous = func() bool { return true }, true
+	clone := h.clone(h.create(0, 1, 2))
+	s := h.takeSnapshot()
+	h.takeBackup()
+	h.resize(clone, 1)
+	h.takeSnapshot()
+	h.remove(clone)
+	h.deleteAndMerge(s)
+	h.restoreAndCheck()
+}

@@ -22,6 +22,9 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 		return
 	}
 	r.giveToSnapshots(i, r.snapshotObject(i, old))
+	if old == i.Object.Layer && top != 0 && mayBeClone(i, r.layer(top)) { // the old layer may still be the file's
+		r.keepCopy(r.takenBy(old))
+	}
 }
 
 // snapshotTop returns a free top layer with the data that the metadata knows of a file or of its holder, or 0.
