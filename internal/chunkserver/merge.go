@@ -103,7 +103,7 @@ func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 	ctx, unresolved := t.localJob(e), t.d.store.Unresolved()
 	for range 2*takeMax + 1 {
 		var delay *chunkstore.MoveDelayed
-		if err = t.withRepair(ctx, e, step); errors.As(err, &delay) && len(delay.Awaited) > 0 {
+		if err = t.withRepair(ctx, e, func() error { return g.overBadSectors(e, step) }); errors.As(err, &delay) && len(delay.Awaited) > 0 {
 			removed, _ := t.l.removedDisks(ctx, delay.Awaited) // the leader repeats the merge
 			return cmp.Or(unresolved.Asked(delay.Key, removed), err)
 		}
@@ -112,6 +112,12 @@ func (g *merger) despiteDamage(e ashlar.Epoch, step func() error) (err error) {
 		}
 	}
 	return err
+}
+
+// overBadSectors runs Repairer.OverBadSectors. No client waits for a merge, so a read error gets time to pass.
+func (g *merger) overBadSectors(e ashlar.Epoch, op func() error) error {
+	delay := func(page *chunkstore.Damage) error { return chunkstore.DelayMergeOver(g.t.d.store, page) }
+	return g.t.repairer(e).OverBadSectors(g.t.localJob(e), delay, op)
 }
 
 // repairLost precedes the merge of an upper range. The repair of a header records blocks as unresolved

@@ -193,6 +193,8 @@ func (u upwardMerge) repairAhead(ctx context.Context, m *wire.Merge, at *wire.Me
 		k := t.key(ck)
 		if info, _, _ := t.d.store.Info(k); info.Damaged || damaged[i] {
 			_, _ = t.repairChunk(t.localJob(m.Epoch), k, m.Epoch) // the next lines check the result
+			open := func() error { _, _, err := t.d.store.Sums(k); return err }
+			_ = t.withChunk(ctx, k, m.Epoch, func() error { return u.overBadSectors(m.Epoch, open) })
 		}
 		if info, _, err := t.d.store.Info(k); err != nil || info.Damaged {
 			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errors.New("no replica has an intact header")))

@@ -351,12 +351,19 @@ func (c *chunkCopier) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Regio
 		return err
 	}
 	// Any in-sync replica may have to finish the resync, so each gets the label, by a copy. This replica is the last.
+	touch := func() error {
+		if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
+			return err
+		}
+		return c.t.d.store.Touch(k, c.epoch, nil)
+	}
+	delay := func(page *chunkstore.Damage) error {
+		if c.waited(k, true) {
+			return nil
+		}
+		return ashlar.E("resynchronize", ashlar.Corrupt, k.String(), page)
+	}
 	return c.withChunks([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
-		return c.t.guarded(c.epoch, func() error {
-			if err := c.repairer().Rewrite(c.ctx, k, used); err != nil {
-				return err
-			}
-			return c.t.d.store.Touch(k, c.epoch, nil)
-		})
+		return c.t.guarded(c.epoch, func() error { return c.repairer().OverBadSectors(c.ctx, delay, touch) })
 	})
 }

@@ -75,7 +75,8 @@ func (m truncation) apply() error {
 		}
 		t.noteOrder(m.Epoch)
 		t.layers.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
-		if err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime); err != nil {
+		cut := func() error { return t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime) }
+		if err := t.repairer(m.Epoch).OverBadSectors(t.localJob(m.Epoch), nil, cut); err != nil {
 			return err
 		}
 	}

@@ -92,6 +92,20 @@ func checkReadable(d *Disk, k Key, in *wire.Blocks) error {
 	return nil
 }
 
+// DelayMergeOver fails while the read error of a header or a page of records may pass, or an absent disk
+// may have the records. A page that was never written causes no delay.
+func DelayMergeOver(d *Disk, page *Damage) error {
+	k, r, known := page.Key, page.Regions[0], d.catalog.about(page.Key)
+	first, end := int(r.Off/block), int(min(r.Off+r.Len, ashlar.ChunkSizeMax)/block)
+	if blocksWhere(first, end, func(b int) bool { return known.mayHave(b / perRegion) }) == nil {
+		return nil
+	}
+	if awaited := d.unresolved.Awaited(k); awaited != nil && !page.Header {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, awaited})
+	}
+	return delayMove(d, k, blockAddress{k, headerBlock + first}) // no data block has this index
+}
+
 // blockAddress names a block of a chunk.
 type blockAddress struct {
 	key   Key

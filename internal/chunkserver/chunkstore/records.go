@@ -16,6 +16,8 @@ type metaPage struct {
 	// damaged says that records were unusable when the page was read. stale says that the
 	// file still has records that look valid, and are Lost here. chunk.wmu guards stale.
 	damaged, stale bool
+	// replaced says that the page stands for a bad sector, which may stay unreadable.
+	replaced bool
 }
 
 func (c *chunk) regions() int { return int(c.hdr.size / ashlar.RegionSize) }
@@ -108,7 +110,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 		first, n, _ := pageRegions(page)
 		d.spoilt(c, Region{uint32(first) * ashlar.RegionSize, block}) // it is one block of the disk
 		return nil, ashlar.E("read records of", ashlar.Corrupt, c.key.String(),
-			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Err: err})
+			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Unreadable: true, Err: err})
 	}
 	p = c.decodePage(page, b, bounds)
 	c.mu.Lock()
@@ -293,7 +295,7 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 		if _, err := d.page(c, page); err == nil || !errors.Is(readPage(c.f, page, make([]byte, pageSize)), errBadSector) {
 			continue
 		}
-		p := &metaPage{damaged: true, stale: true}
+		p := &metaPage{damaged: true, stale: true, replaced: true}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			p.regions.set(i, lostRegion(1, badRecord))
@@ -309,6 +311,20 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 	}
 }
 
+// ReplaceBadSector makes an unreadable page count as a page of damaged records, unless the error may pass.
+// The caller must then repair the page's blocks, which rewrites it.
+func ReplaceBadSector(d *Disk, page *Damage) error {
+	c, err := d.lockForWrite(page.Key)
+	if err != nil {
+		return err
+	}
+	defer d.unlock(c)
+	if off := page.Regions[0].Off; c.state.Load() == opened && off < c.hdr.size {
+		c.replaceUnreadablePages(d, off, block)
+	}
+	return nil
+}
+
 // badSectorReads is how often a page is read before its content is given up.
 const badSectorReads = 6
 
@@ -316,11 +332,15 @@ var errBadSector = errors.New("the disk cannot read one page of the file, althou
 
 // readPage reads a page of a chunk file. It distinguishes a bad sector from errors that may pass.
 func readPage(f io.ReaderAt, page int, p []byte) error {
+	read := func(distance int64) error {
+		_, err := readPages(io.NewSectionReader(f, int64(page)*pageSize+distance, pageSize), p)
+		return err
+	}
 	for range badSectorReads {
-		if _, err := readPages(io.NewSectionReader(f, int64(page)*pageSize, pageSize), p); err == nil {
+		if read(0) == nil {
 			return nil
 		}
-		if _, err := f.ReadAt(p, int64(page)*pageSize+dataAlign); err != nil && !errors.Is(err, io.EOF) {
+		if err := read(dataAlign); err != nil && read(2*dataAlign) != nil { // one control page may be a bad sector too
 			return err
 		}
 	}

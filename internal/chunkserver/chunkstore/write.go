@@ -51,7 +51,9 @@ type Damage struct {
 	Header bool
 	// Records says that region records are lost, so that more blocks than these may be damaged.
 	Records bool
-	Err     error // what was found, if more is known
+	// Unreadable says that the disk could not read the page of records that describes Regions.
+	Unreadable bool
+	Err        error // what was found, if more is known
 }
 
 // Error implements error.
@@ -331,6 +333,11 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 				if err != nil {
 					return err
 				}
+				if e.mustZeroTail(b, lo, p) {
+					clear(p[lo:])
+					edges[n].b, edges[n].p, edges[n].late = b, p, true
+					n++
+				}
 				continue
 			}
 			clear(p[lo:hi])
@@ -378,6 +385,14 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 		return err
 	}
 	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
+}
+
+// mustZeroTail reports whether a truncation must zero a damaged block from keep on, and then reads the block
+// into p. A bad sector can lose the truncation's record again, and an outdated replica would then confirm
+// the untruncated bytes (I-15).
+func (e *edit) mustZeroTail(b int, keep uint32, p []byte) bool {
+	page, _ := metaPageOf(b / perRegion)
+	return e.sum(b) == badRecord && e.c.pages[page].replaced && e.c.readBlocks(b, p) && !isZero(p[keep:])
 }
 
 // punch gives the room of blocks that hold no data any more back.

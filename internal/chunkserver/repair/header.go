@@ -22,6 +22,11 @@ var (
 // will do, and so will the masters' description of the file. If the chunk's file is gone, its blocks
 // are damaged afterwards. The error may wrap ErrNoFile or ErrLeaderSilent.
 func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
+	return r.header(ctx, k, false)
+}
+
+// header implements Header. With overBadSector, it replaces an unreadable header that no replica has.
+func (r *Repairer) header(ctx context.Context, k chunkstore.Key, overBadSector bool) error {
 	_, _, cause := r.Store.Sums(k)
 	if !chunkstore.HeaderDamaged(cause) {
 		return nil
@@ -37,7 +42,7 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 		return err
 	}
 	var lookupErr error
-	if file == nil && !chunkstore.HeaderUnreadable(cause) { // a new header would cost the records in its page
+	if file == nil && (overBadSector || !chunkstore.HeaderUnreadable(cause)) { // a new header costs the records in its page
 		file, lookupErr = r.headerOfFile(ctx, k)
 	}
 	if file == nil {

@@ -1,0 +1,196 @@
+package chunkserver
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// badSector is a placement group whose only in-sync replica cannot read a page of a chunk in layer 5.
+type badSector struct {
+	*testbed
+	first    uint32            // a block whose record is in the page
+	want     map[uint32][]byte // by block
+	remapped *atomic.Bool      // nil if a write does not make the page readable
+}
+
+// withBadSectors runs a test for each kind of bad sector. Replica 1 is offline, and has all data.
+func withBadSectors(t *testing.T, test func(*testing.T, *badSector)) {
+	for _, kind := range []string{"records", "records that stay unreadable", "records and control page", "header"} {
+		runInBubble(t, kind, func(t *testing.T) {
+			c := &badSector{testbed: newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond }), first: 1000, want: map[uint32][]byte{}}
+			page := int64(2)
+			if kind == "header" {
+				page, c.first = 0, 100
+			}
+			c.makeGroup(1, 0, 1)
+			c.leader.describesLayers.Store(true)
+			c.put(0, pattern(4096, 1))
+			c.put(c.first, pattern(4096, 2))
+			c.put(c.first+1, make([]byte, 4096)) // zeros look like a hole, so the digest cannot rebuild the records
+			c.put(c.first+2, pattern(4096, 3))
+			c.mustSync(5)
+			c.leave(1)
+			n := c.nodes[0]
+			n.stop()
+			if kind == "records that stay unreadable" {
+				n.failPage(page)
+			} else {
+				c.remapped = n.failPageUntilWritten(page)
+			}
+			if kind == "records and control page" {
+				n.failPage(page + testDataOff/4096)
+			}
+			n.start()
+			c.wantUnreadable(5, c.first)
+			c.wantPageKept()
+			test(t, c)
+		})
+	}
+}
+
+func (c *badSector) put(block uint32, data []byte) {
+	if c.first*4096 < testChunk { // the masters describe only chunks of this size
+		c.mustWrite(1, 5, 0, block*4096, data)
+	} else {
+		c.writeLargeChunk(block, data)
+	}
+	c.want[block] = data
+}
+
+func (c *badSector) wantPageKept() {
+	c.tb.Helper()
+	if c.remapped != nil && c.remapped.Load() {
+		c.tb.Fatal("the page was given up too early")
+	}
+}
+
+// wantRepairedOnReturn checks that no read is wrong, and that both replicas have all data once replica 1 is back.
+// A page that stays unreadable can leave its changed blocks and its zeros damaged.
+func (c *badSector) wantRepairedOnReturn() {
+	c.tb.Helper()
+	c.mustSync(5)
+	c.nodes[0].stop()
+	c.nodes[0].start()
+	c.wantDataOrDamage()
+	c.rejoin(1, 2)
+	if c.remapped == nil { // the page has lost the records of the change too
+		c.wantDataOrDamage()
+		c.mustRead(1, 5, 0, c.first*4096, c.want[c.first])
+		c.leave(0)
+		c.wantDataOrDamage()
+		return
+	}
+	c.wantData(5)
+	c.leave(0)
+	c.wantData(5)
+}
+
+func (c *badSector) wantDataOrDamage() {
+	c.tb.Helper()
+	for block, want := range c.want {
+		if got, err := c.read(1, 5, 0, block*4096, 4096); ashlar.KindOf(err) != ashlar.Corrupt && !bytes.Equal(got, want) {
+			c.tb.Fatalf("block %d has wrong data (error: %v)", block, err)
+		}
+	}
+}
+
+func (c *badSector) wantData(layer ashlar.LayerID) {
+	c.tb.Helper()
+	for block, want := range c.want {
+		c.mustRead(1, layer, 0, block*4096, want)
+	}
+}
+
+// I-15, I-16, I-17
+func TestAWritePassesABadSectorWithoutASource(t *testing.T) {
+	withBadSectors(t, func(_ *testing.T, c *badSector) {
+		c.put(c.first+2, pattern(4096, 4))
+		if c.remapped != nil {
+			c.mustRead(1, 5, 0, (c.first+2)*4096, pattern(4096, 4))
+		}
+		c.wantRepairedOnReturn()
+	})
+}
+
+// I-15, I-16, I-17
+func TestATruncationPassesABadSectorWithoutASource(t *testing.T) {
+	withBadSectors(t, func(_ *testing.T, c *badSector) {
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: (c.first+2)*4096 + 100}}})
+		c.truncations = map[ashlar.LayerID]ashlar.Generation{5: 1}
+		clear(c.want[c.first+2][100:])
+		c.wantRepairedOnReturn()
+	})
+}
+
+// I-15, I-16, I-17
+func TestAMergePassesABadSectorAfterAMinute(t *testing.T) {
+	withBadSectors(t, func(t *testing.T, c *badSector) {
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.leader.locked(func() { c.leader.health.removed = c.leader.byName[c.nodes[1].name].disks })
+		c.freeze(5, 6)
+		if c.mergeWithin(chunkstore.ReadErrorPatience/2) == nil {
+			t.Fatal("the merge has not waited for the error to pass")
+		}
+		c.wantPageKept()
+		if err := c.mergeWithin(3 * chunkstore.ReadErrorPatience); err != nil {
+			t.Fatal(err)
+		}
+		c.wantUnreadable(6, c.first)
+	})
+}
+
+// I-16
+func TestAMergeKeepsABadSectorWhileAReplicaIsAbsent(t *testing.T) {
+	withBadSectors(t, func(t *testing.T, c *badSector) {
+		c.freeze(5, 6)
+		if c.mergeWithin(3*chunkstore.ReadErrorPatience) == nil {
+			t.Fatal("the merge has not waited for the replica")
+		}
+		if c.first*4096 >= testChunk { // a header is replaced after a minute
+			c.wantPageKept()
+		}
+		c.rejoin(1, 2)
+		c.wantData(6)
+		c.merge(5, 6)
+		c.wantData(6)
+	})
+}
+
+// mergeWithin repeats the merge of layer 5 into layer 6 until it succeeds or the time is over.
+func (c *badSector) mergeWithin(limit time.Duration) error {
+	for began, tick := time.Now(), time.Tick(10*time.Second); ; <-tick {
+		g, at := c.groupNow(1), new(wire.MergeReply)
+		err := c.asMaster(context.Background(), g.Members[0].Addr, &wire.Merge{Group: 1, Epoch: g.Epoch, Layer: 5, Into: 6, Term: 1}, at)
+		if at.Done || err != nil && time.Since(began) > limit {
+			return err
+		}
+	}
+}
+
+// I-15, I-17
+func TestAResyncCopiesAMissingChunkWithABadSector(t *testing.T) {
+	runInBubble(t, "records", func(t *testing.T) {
+		c, data := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond }), pattern(4096, 1)
+		c.makeGroup(1, 0, 1)
+		c.writeLargeChunk(0, data)
+		c.mustSync(5)
+		if err := c.nodes[1].cs.disks[0].store.DeleteChunks(1, []wire.ChunkKey{{Layer: 5}}); err != nil {
+			t.Fatal(err)
+		}
+		c.leave(1)
+		c.nodes[0].stop()
+		c.nodes[0].failPageUntilWritten(2)
+		c.nodes[0].start()
+		c.rejoin(1, 2)
+		c.leave(0)
+		c.mustRead(1, 5, 0, 0, data)
+		c.mustRead(1, 5, 0, 1000*4096, make([]byte, 4096))
+	})
+}

@@ -1,0 +1,81 @@
+package repair
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+)
+
+// OverBadSectors runs a change that damage must not stop (I-17). If the change needs an unreadable header or
+// page of records that has no source, that page is rewritten as if it had failed its checksums. The data,
+// the content digests and the content epoch stay, so a returning replica can still repair the blocks (I-16).
+//
+// delay may be nil. Its error ends the change before a page is given up.
+func (r *Repairer) OverBadSectors(ctx context.Context, delay func(*chunkstore.Damage) error, change func() error) error {
+	type pageKey struct {
+		chunk chunkstore.Key
+		off   uint32
+	}
+	tried := map[pageKey]bool{}
+	for {
+		err := change()
+		page, ok := errors.AsType[*chunkstore.Damage](err)
+		if !ok || !r.isUnreadable(page) {
+			return err
+		}
+		key := pageKey{page.Key, page.Regions[0].Off}
+		if tried[key] {
+			return err
+		}
+		tried[key] = true
+		if err := r.replacePage(ctx, page, delay); err != nil {
+			return err
+		}
+	}
+}
+
+// isUnreadable reports whether damage is a read error of a header or a page of records.
+func (r *Repairer) isUnreadable(d *chunkstore.Damage) bool {
+	if !d.Header {
+		return d.Unreadable
+	}
+	_, _, cause := r.Store.Sums(d.Key) // d may lack its cause
+	return chunkstore.HeaderUnreadable(cause)
+}
+
+// replacePage repairs an unreadable page, or else gives it up.
+func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, delay func(*chunkstore.Damage) error) (err error) {
+	k := page.Key
+	if page.Header {
+		err = r.Header(ctx, k)
+	} else {
+		err = r.Blocks(ctx, k, page.Regions)
+	}
+	if errors.Is(err, errNoCopy) {
+		err = r.giveUpPage(ctx, page, delay)
+	}
+	if err != nil {
+		return err
+	}
+	defer r.Cluster.Schedule(k)
+	// The change outdates the proofs of the blocks, so they are first repaired or recorded as unresolved.
+	lost := chunkstore.LostRecords(r.Store, k, 0, ashlar.ChunkSizeMax)
+	if err := r.Blocks(ctx, k, lost); !errors.Is(err, errNoCopy) {
+		return err
+	}
+	return nil
+}
+
+func (r *Repairer) giveUpPage(ctx context.Context, page *chunkstore.Damage, delay func(*chunkstore.Damage) error) error {
+	if delay != nil {
+		if err := delay(page); err != nil {
+			return err
+		}
+	}
+	if page.Header {
+		return r.header(ctx, page.Key, true)
+	}
+	return chunkstore.ReplaceBadSector(r.Store, page)
+}
