@@ -194,3 +194,28 @@ func TestAResyncCopiesAMissingChunkWithABadSector(t *testing.T) {
 		c.mustRead(1, 5, 0, 1000*4096, make([]byte, 4096))
 	})
 }
+
+// The chunk has no content digest, and the other replica misses a write and the truncation. I-15, I-16
+func TestATruncationUnderABadRecordIsNotUndone(t *testing.T) {
+	for name, again := range map[string]bool{"lost once": false, "lost again": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.c.leader.unfinished.Store(true) })
+			want := c.makeGroupWithData(0, 1)
+			c.awaitCommits()
+			c.leave(1)
+			c.mustWrite(1, 5, 0, 4096, pattern(4096, 2))
+			c.mustSync(5)
+			c.nodes[0].damageChunk(t, 5, "record")
+			c.truncateFirstChunk(2, 100)
+			clear(want[100:])
+			if again {
+				c.nodes[0].damageChunk(t, 5, "record")
+			}
+			if c.rejoin(1, 2); again {
+				c.wantUnreadable(5, 0)
+				c.salvage(5)
+			}
+			c.mustRead(1, 5, 0, 0, want[:4096])
+		})
+	}
+}

@@ -316,8 +316,8 @@ func (d *Disk) writeZero(c *chunk, w *Write) error {
 func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, origin *wire.Origin) error {
 	var edges [2]struct {
 		b    int
-		p    []byte
-		late bool // it is written after its record
+		p    []byte // it ends with the block
+		late bool   // it is written after its record
 	}
 	n := 0
 	var holes []Region
@@ -333,9 +333,9 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 				if err != nil {
 					return err
 				}
-				if e.mustZeroTail(b, lo, p) {
-					clear(p[lo:])
-					edges[n].b, edges[n].p, edges[n].late = b, p, true
+				if e.mustZeroTail(d, b, lo, p) {
+					clear(p)
+					edges[n].b, edges[n].p, edges[n].late = b, p[lo:], true
 					n++
 				}
 				continue
@@ -371,7 +371,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 			if err := d.removeLeftovers(e.c, x.b, x.b+1); err != nil {
 				return err
 			}
-			if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b)); err != nil {
+			if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b+1)-int64(len(x.p))); err != nil {
 				return d.ioErr("write", e.c.key, err)
 			}
 		}
@@ -387,12 +387,16 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
 }
 
-// mustZeroTail reports whether a truncation must zero a damaged block from keep on, and then reads the block
-// into p. A bad sector can lose the truncation's record again, and an outdated replica would then confirm
-// the untruncated bytes (I-15).
-func (e *edit) mustZeroTail(b int, keep uint32, p []byte) bool {
+// mustZeroTail reports whether a truncation must zero a damaged block from keep on. p is a buffer.
+// If the record were lost again, an outdated replica would confirm the untruncated bytes (I-15). But a
+// content digest may need these bytes (I-16), which counts for more unless the page had read errors.
+func (e *edit) mustZeroTail(d *Disk, b int, keep uint32, p []byte) bool {
+	if e.sum(b) != badRecord || e.c.state.Load() != opened {
+		return false
+	}
 	page, _ := metaPageOf(b / perRegion)
-	return e.sum(b) == badRecord && e.c.pages[page].replaced && e.c.readBlocks(b, p) && !isZero(p[keep:])
+	needed := !e.c.pages[page].replaced && len(d.ContentDigests(e.c.key)) > 0
+	return !needed && e.c.readBlocks(b, p) && !isZero(p[keep:])
 }
 
 // punch gives the room of blocks that hold no data any more back.

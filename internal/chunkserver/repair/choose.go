@@ -256,7 +256,9 @@ func (e *Evidence) withoutRecord() Choice {
 		if isZeros(e.Own.Data) && (c.State != chunkstore.Data || e.Layered) { // they may be a hole
 			return c.Place == SameLayer && c.State != chunkstore.Lost && !c.Is(wire.BlockUnlisted) && !e.Layered
 		}
-		return e.sameBytes(c) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
+		cut := *c // a truncation may have zeroed the end of the bytes here
+		cut.Data = truncated(c.Data, e.Own.Keep)
+		return e.sameBytes(c) || e.sameBytes(&cut) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
 	})
 	if c.State == chunkstore.Lost {
 		c.State, c.Data = chunkstore.Data, e.Own.Data
