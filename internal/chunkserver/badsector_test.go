@@ -219,3 +219,15 @@ func TestATruncationUnderABadRecordIsNotUndone(t *testing.T) {
 		})
 	}
 }
+
+// I-16
+func TestAChangeKeepsAPageWhoseReadErrorPasses(t *testing.T) {
+	withBadSectors(t, func(_ *testing.T, c *badSector) {
+		if c.remapped == nil {
+			return
+		}
+		time.AfterFunc(time.Second, func() { c.remapped.Store(true) })
+		c.put(c.first+2, pattern(4096, 4))
+		c.mustRead(1, 5, 0, c.first*4096, c.want[c.first])
+	})
+}

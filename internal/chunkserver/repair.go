@@ -3,10 +3,12 @@ package chunkserver
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -135,4 +137,17 @@ func (c repairCluster) Schedule(k chunkstore.Key) { c.t.repairs.add(k) }
 
 func (c repairCluster) Generation(l ashlar.LayerID) ashlar.Generation {
 	return c.t.layers.minGeneration(l, math.MaxUint32)
+}
+
+// badSectorWait is how long a client's change waits for a read error to pass.
+const badSectorWait = 3 * time.Second
+
+// changeOverBadSectors runs Repairer.OverBadSectors for a write or truncation.
+func changeOverBadSectors(t *replica, r *repair.Repairer, change func() error) error {
+	ctx := t.localJob(r.Epoch)
+	wait := func(*chunkstore.Damage) error {
+		clock.Sleep(ctx, t.l.s.clk, badSectorWait)
+		return ctx.Err()
+	}
+	return r.OverBadSectors(ctx, wait, change)
 }

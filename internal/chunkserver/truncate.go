@@ -76,7 +76,7 @@ func (m truncation) apply() error {
 		t.noteOrder(m.Epoch)
 		t.layers.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
 		cut := func() error { return t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime) }
-		if err := t.repairer(m.Epoch).OverBadSectors(t.localJob(m.Epoch), nil, cut); err != nil {
+		if err := changeOverBadSectors(t, t.repairer(m.Epoch), cut); err != nil {
 			return err
 		}
 	}

@@ -280,7 +280,7 @@ func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 	r.Write, r.Patient = w, false
 	err := r.Do(t.localJob(e), func() error { return t.store(w, e, chunkstore.Ordered) })
 	if r.Primary && ashlar.KindOf(err) == ashlar.Corrupt {
-		return r.OverBadSectors(t.localJob(e), nil, func() error { return t.store(w, e, chunkstore.Forced) })
+		return changeOverBadSectors(t, r, func() error { return t.store(w, e, chunkstore.Forced) })
 	}
 	return err
 }

@@ -103,6 +103,9 @@ func DelayMergeOver(d *Disk, page *Damage) error {
 	if awaited := d.unresolved.Awaited(k); awaited != nil && !page.Header {
 		return ashlar.E("merge", ashlar.Corrupt, k.String(), &MoveDelayed{k, awaited})
 	}
+	if last, ok := d.unreadable.Load(k); ok && d.clk.Now().Sub(last.(moveDelay).until) > 10*ReadErrorPatience {
+		d.unreadable.Delete(k) // the chunk has outlived the merge that waited
+	}
 	return delayMove(d, k, blockAddress{k, headerBlock + first}) // no data block has this index
 }
 

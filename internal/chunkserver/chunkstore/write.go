@@ -395,7 +395,8 @@ func (e *edit) mustZeroTail(d *Disk, b int, keep uint32, p []byte) bool {
 		return false
 	}
 	page, _ := metaPageOf(b / perRegion)
-	needed := !e.c.pages[page].replaced && len(d.ContentDigests(e.c.key)) > 0
+	digests := StoredDigests(d, e.c.key)
+	needed := !e.c.pages[page].replaced && page < len(digests) && digests[page] != 0
 	return !needed && e.c.readBlocks(b, p) && !isZero(p[keep:])
 }
 

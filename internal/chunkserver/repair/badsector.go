@@ -12,13 +12,14 @@ import (
 // page of records that has no source, that page is rewritten as if it had failed its checksums. The data,
 // the content digests and the content epoch stay, so a returning replica can still repair the blocks (I-16).
 //
-// delay may be nil. Its error ends the change before a page is given up.
+// delay gives the read error time to pass. Its error ends the change before a page is given up.
 func (r *Repairer) OverBadSectors(ctx context.Context, delay func(*chunkstore.Damage) error, change func() error) error {
 	type pageKey struct {
 		chunk chunkstore.Key
 		off   uint32
 	}
-	tried := map[pageKey]bool{}
+	const attemptsMax = 3 // a scrub can drop the replaced page from the cache before it is written
+	attempts := map[pageKey]int{}
 	for {
 		err := change()
 		page, ok := errors.AsType[*chunkstore.Damage](err)
@@ -26,10 +27,9 @@ func (r *Repairer) OverBadSectors(ctx context.Context, delay func(*chunkstore.Da
 			return err
 		}
 		key := pageKey{page.Key, page.Regions[0].Off}
-		if tried[key] {
+		if attempts[key]++; attempts[key] > attemptsMax {
 			return err
 		}
-		tried[key] = true
 		if err := r.replacePage(ctx, page, delay); err != nil {
 			return err
 		}
@@ -69,10 +69,8 @@ func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, del
 }
 
 func (r *Repairer) giveUpPage(ctx context.Context, page *chunkstore.Damage, delay func(*chunkstore.Damage) error) error {
-	if delay != nil {
-		if err := delay(page); err != nil {
-			return err
-		}
+	if err := delay(page); err != nil {
+		return err
 	}
 	if page.Header {
 		return r.header(ctx, page.Key, true)
