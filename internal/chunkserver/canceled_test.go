@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -87,6 +88,9 @@ func TestANewEpochDoesNotLetAChangeSkipTheRepairOfLostRecords(t *testing.T) {
 			}
 			c.nodes[1].start()
 			c.eventually("the replica is attached", attached.Load)
+			r := c.nodes[1].onlyReplica()
+			delayClose(t, r) // the primary starts the next epoch first
+			time.AfterFunc(memberTimeout/2, r.exit)
 			c.nodes[0].damageChunk(t, 5, "record")
 			c.nodes[0].damageChunk(t, 5, "blocks")
 			change(c)
@@ -96,6 +100,32 @@ func TestANewEpochDoesNotLetAChangeSkipTheRepairOfLostRecords(t *testing.T) {
 			c.mustRead(1, 5, 0, 0, want)
 		})
 	}
+}
+
+// I-16
+func TestAReadDoesNotFailBecauseTheOnlySourceIsInALaterEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.awaitCommits()
+		c.leave(1)
+		var attached atomic.Bool
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if !isMessage[*wire.SyncCopies](m) {
+				return nil
+			}
+			attached.Store(true)
+			return ashlar.NotReady
+		}
+		c.nodes[1].start()
+		c.eventually("the replica is attached", attached.Load)
+		c.nodes[0].damageChunk(t, 5, "blocks")
+		g := c.groupNow(1)
+		g.Epoch++
+		c.nodes[1].onlyReplica().configure(g)
+		time.AfterFunc(memberTimeout/2, func() { c.change(1, func(*ashlar.Group) {}) })
+		c.mustRead(1, 5, 0, 0, want)
+		c.leave(1)
+	})
 }
 
 // I-4

@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -101,7 +102,27 @@ type repairCluster struct {
 func (c repairCluster) Ask(ctx context.Context, p repair.Peer, req, reply wire.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, memberSlow)
 	defer cancel()
+	err := c.t.l.s.cfg.RPC.Call(ctx, p.Addr, req, reply)
+	if !errors.Is(err, ashlar.NotReady) || p.Replaced || p.State != ashlar.Syncing {
+		return err
+	}
+	// A primary serves before its syncing members have recorded the epoch. One may have the last copy (I-16).
+	if err := c.awaitAdoption(ctx, p); err != nil {
+		return err
+	}
 	return c.t.l.s.cfg.RPC.Call(ctx, p.Addr, req, reply)
+}
+
+// awaitAdoption returns when a member has recorded the epoch. It fails unless this replica is the epoch's primary.
+func (c repairCluster) awaitAdoption(ctx context.Context, p repair.Peer) error {
+	t := c.t
+	t.mu.Lock()
+	cfg, primary := *t.sm.Config(), t.sm.Primary()
+	t.mu.Unlock()
+	if !primary || cfg.Epoch != c.epoch {
+		return ashlar.NotReady
+	}
+	return t.l.s.cfg.RPC.Call(ctx, p.Addr, &wire.Adopt{Disk: p.Disk, Group: cfg}, new(wire.Handover))
 }
 
 func (c repairCluster) Call(ctx context.Context, disk ashlar.DiskID, req, reply wire.Message) error {

@@ -216,7 +216,9 @@ func (r *Repairer) absent() (disks []ashlar.DiskID) {
 // unanswered returns NotReady if a replica has not answered, and the caller must not continue without it.
 func (r *Repairer) unanswered(k chunkstore.Key) error {
 	for _, p := range r.Peers {
-		if err := r.silent[p.Disk]; err != nil && (p.inSync() || p.Disk == r.Needed || r.Patient) || r.Patient && p.offline() {
+		err := r.silent[p.Disk]
+		ahead := errors.Is(err, ashlar.WrongEpoch) // it will answer in the next epoch
+		if ahead || err != nil && (p.inSync() || p.Disk == r.Needed || r.Patient) || r.Patient && p.offline() {
 			return ashlar.E("repair", ashlar.NotReady, k.String(), fmt.Errorf("disk %d may have an intact copy, and is offline or does not respond", p.Disk))
 		}
 	}
