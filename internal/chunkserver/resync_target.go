@@ -50,6 +50,9 @@ func (x *resyncTarget) catchup(ctx context.Context, m *wire.Catchup, rep *wire.C
 			return err
 		}
 		rep.Whole = slices.Concat(rep.Whole, unexplained, t.d.store.Incomplete(m.Group))
+		for _, c := range t.d.store.Unresolved().In(m.Group) { // Incomplete forgets recreated files at a restart (I-11)
+			rep.Whole = append(rep.Whole, c.ChunkKey)
+		}
 	}
 	t.step(nil, func(g *replication.Group) {
 		rep.Ranges = g.Flying()
@@ -231,6 +234,7 @@ func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 	if err == nil && m.Pass != 0 {
 		x.advanceResumePoint(m.Epoch, at, m.Done)
 		x.received(len(m.Data))
+		_ = x.t.d.store.Unresolved().Resolved(x.t.key(at)) // a chunk that stays listed is examined again
 	}
 	return err
 }
@@ -240,6 +244,10 @@ func (x *resyncTarget) receive(m *wire.Copy, store func() error) error {
 func (x *resyncTarget) checkHeader(k chunkstore.Key, m *wire.Copy) error {
 	info, ok, err := x.t.d.store.Info(k)
 	if err != nil || !ok || !info.Damaged {
+		return err
+	}
+	// The new header hides the loss, so the next resync needs a durable record of it (I-11).
+	if err := x.t.d.store.Unresolved().Add(k, nil); err != nil {
 		return err
 	}
 	if err := x.t.d.store.RestoreHeader(k, m.ChunkSize, m.Origin, m.Epoch); err != nil {
