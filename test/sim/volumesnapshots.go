@@ -202,9 +202,27 @@ func (w *worker) readInSnapshot(v *sdk.Volume, s *volumeSnapshot, name string) (
 	case !known:
 		s.files[name] = state
 	case first.String() != state.String():
-		w.wrong("%s has changed in snapshot %d of %s at %v:\nfrom %v\nto   %v", name, s.ID, s.Volume, w.c.trace.Now(), first, state)
+		var explained bool
+		if explained, err = w.ambiguityExplains(first, state); err == nil && !explained {
+			w.wrong("%s has changed in snapshot %d of %s at %v:\nfrom %v\nto   %v", name, s.ID, s.Volume, w.c.trace.Now(), first, state)
+		}
 	}
 	return state, err
+}
+
+// ambiguityExplains reports whether two readings of a file differ only in damaged blocks that the
+// product has rightly reported as ambiguous. I-14 does not cover that undecidable case.
+func (w *worker) ambiguityExplains(first, second fileState) (bool, error) {
+	if !w.c.survival.AnyAmbiguous() || !first.equalExcept(second, func(uint64) bool { return true }) {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
+	defer cancel()
+	ref, _, err := w.locate(ctx, &item{inode: first.attr.Inode, removed: true}) // the snapshot may be deleted meanwhile
+	if err != nil {
+		return false, err
+	}
+	return exAmbiguousBlock.applies(first.equalExcept(second, func(off uint64) bool { return w.c.survival.Ambiguous(blockAt(ref, off)) })), nil
 }
 
 // rereadSnapshot reads again what any client has read of a snapshot.

@@ -36,6 +36,17 @@ func (s fileState) String() string {
 	return fmt.Sprintf("%+v, attributes %q, entries %q, target %q, data %s", s.attr, s.xattrs, s.entries, s.target, describeData(s.data))
 }
 
+// equalExcept reports whether two states are equal, apart from the bytes of the ignored blocks.
+func (s fileState) equalExcept(other fileState, ignored func(off uint64) bool) bool {
+	s.data = bytes.Clone(s.data)
+	for off := 0; off < min(len(s.data), len(other.data)); off += history.BlockSize {
+		if ignored(uint64(off)) {
+			copy(s.data[off:min(off+history.BlockSize, len(s.data))], other.data[off:])
+		}
+	}
+	return s.String() == other.String()
+}
+
 // describeData lists the first value and the checksum of each block that is not a hole.
 func describeData(data []byte) string {
 	text := fmt.Sprint(len(data), " bytes")
