@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -84,6 +85,27 @@ func TestTheBudgetOfACatchUpCountsWhatIsSent(t *testing.T) {
 		}
 		c.nodes[1].start()
 		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+		c.wantEqual(t)
+	})
+}
+
+// A truncation after a snapshot zeroes the rest of a chunk. Only the states of those blocks are sent.
+func TestZeroedBlocksUseNoRepairBandwidth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.budget = 1 << 20 })
+		c.makeGroup(1, 0, 1)
+		c.nodes[1].kill()
+		c.dead(1)
+		for i := range uint32(8) { // 1 MiB of data in 8 MiB
+			c.mustWrite(1, 5, i, 0, pattern(testChunk, 1))
+			c.zero(1, 5, i, testChunk/8, testChunk-testChunk/8)
+		}
+		began := time.Now()
+		c.nodes[1].start()
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+		if took := time.Since(began); took < 800*time.Millisecond || took > 2*time.Second {
+			t.Errorf("the resynchronization of 1 MiB at 1 MiB/s took %v", took)
+		}
 		c.wantEqual(t)
 	})
 }

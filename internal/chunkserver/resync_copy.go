@@ -82,12 +82,16 @@ func (c *chunkCopier) copyChunk(ck wire.ChunkKey, need *lacks, extra []chunkstor
 	if err := c.restamp(k, need, used); err != nil {
 		return err
 	}
+	data, err := chunkstore.DataRegions(c.t.d.store, k)
+	if err != nil {
+		return err
+	}
 	for i, r := range appendAligned(regions, extra) {
 		if i < len(regions) && r.Off < c.copied {
 			done := min(c.copied-r.Off, r.Len)
 			r.Off, r.Len = r.Off+done, r.Len-done
 		}
-		refused, err := c.copyRegion(k, r, used, i < len(regions))
+		refused, err := c.copyRegion(k, r, data, i < len(regions))
 		if refused && !need.repeated { // its header was damaged
 			c.copied = 0
 			return c.copyChunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
@@ -110,20 +114,20 @@ func (c *chunkCopier) restamp(k chunkstore.Key, need *lacks, used []chunkstore.R
 	return c.touchUnlessNewer(k, used, since)
 }
 
-// copyRegion sends a region in units. used are the regions of the chunk that hold anything. inOrder
+// copyRegion sends a region in units. data are the regions that count against the bandwidth. inOrder
 // says that the chunk is done up to the end of each unit. refused is as in copyRange.
-func (c *chunkCopier) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
+func (c *chunkCopier) copyRegion(k chunkstore.Key, r chunkstore.Region, data []chunkstore.Region, inOrder bool) (refused bool, err error) {
 	for off, end := r.Off, r.Off+r.Len; off < end; {
 		n := min(end-off, c.unit)
-		if hole := min(end-off, ashlar.IOMax); n < hole && overlap(used, off, hole) == 0 {
+		if hole := min(end-off, ashlar.IOMax); n < hole && overlap(data, off, hole) == 0 {
 			n = hole
 		}
 		if err := c.limitBacklog(); err != nil {
 			return false, err
 		}
 		began := c.t.l.s.clk.Now()
-		// What is sent counts: a small file in a large chunk is mostly holes.
-		if err := c.t.d.spend(c.ctx, c.pool, int(overlap(used, off, n))); err != nil {
+		// What is sent counts: a small file in a large chunk is mostly holes or zeroed blocks.
+		if err := c.t.d.spend(c.ctx, c.pool, int(overlap(data, off, n))); err != nil {
 			return false, err
 		}
 		busy := c.t.d.serving.Load() > 0

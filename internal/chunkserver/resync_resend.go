@@ -99,8 +99,12 @@ func (c *resync) resend(k chunkstore.Key) error {
 	if err != nil {
 		return err
 	}
+	data, err := chunkstore.DataRegions(c.t.d.store, k)
+	if err != nil {
+		return err
+	}
 	for _, r := range regions {
-		if _, err := c.copier.copyRegion(k, r, regions, false); err != nil {
+		if _, err := c.copier.copyRegion(k, r, data, false); err != nil {
 			return err
 		}
 	}

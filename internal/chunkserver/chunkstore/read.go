@@ -365,6 +365,20 @@ func ReadableSums(d *Disk, k Key) (states []byte, sums []uint32, err error) {
 	return states, sums, err
 }
 
+// DataRegions returns the regions of a chunk that have a block which is neither absent nor zeroed.
+func DataRegions(d *Disk, k Key) (out []Region, err error) {
+	regs, err := readableRecords(d, k)
+	for i := range regs {
+		for b := range perRegion {
+			if s := regs[i].state(b); s == Data || s == Lost {
+				out = addRegion(out, uint32(i)*ashlar.RegionSize, ashlar.RegionSize)
+				break
+			}
+		}
+	}
+	return out, err
+}
+
 // ReadableHoles returns the absent blocks under the readable pages of a chunk's records.
 func ReadableHoles(d *Disk, k Key) ([]Region, error) {
 	regs, err := readableRecords(d, k)
