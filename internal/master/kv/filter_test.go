@@ -60,6 +60,7 @@ func TestBloomFiltersAnswerForMissingKeys(t *testing.T) {
 	}
 	defer cursor.Close()
 	for name, get := range map[string]func([]byte) ([]byte, bool, error){"store": s.Get, "view": view.Get, "cursor": cursor.Get} {
+		clear(s.cur.keys.entries) // the previous reader has cached these keys
 		before := s.cur.db.Metrics().Filter.Hits
 		for i := range 4000 {
 			if _, found, err := get(numbered(i)); err != nil || found != (i%2 == 0) {
