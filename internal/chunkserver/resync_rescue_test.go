@@ -223,6 +223,29 @@ func TestTheOnlyCopyOfALostFileIsReportedIfItMayBeTorn(t *testing.T) {
 	}
 }
 
+// The syncing replica has the same file as if the last write had created the chunk. I-15
+func TestTheHolesOfASyncingReplicaDoNotReplaceAFileThatWasLostWithItsCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+		c.makeGroup(1, 0, 1)
+		c.leave(1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		c.mustSync(5)
+		primary, syncing := c.nodes[0], c.nodes[1]
+		waiting := syncing.refuse(isMessage[*wire.Catchup])
+		syncing.start()
+		c.eventually("a write has created the chunk", func() bool {
+			c.mustWrite(1, 5, 0, 4096, pattern(4096, 2))
+			return len(chunkFiles(t, syncing.fs, "disk/chunks")) > 0
+		})
+		primary.losePower()
+		primary.loseFileAndCatalog(t)
+		waiting.Store(false)
+		c.rejoin(0, 2)
+		c.wantUnreadable(5, 0)
+	})
+}
+
 // I-11, I-15
 func TestAWriteDuringAResyncDoesNotHideAFileThatWasLostWithItsCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -166,8 +166,8 @@ func (t *Tracker) onlyInSync(g ashlar.PGID, d Disk) bool {
 	return slices.Contains(t.inSync[g], d) && !slices.ContainsFunc(t.inSync[g], elsewhere)
 }
 
-// noteOneSided counts the files as lost that an interrupted write has created only on another in-sync
-// replica. Without its catalog, a disk cannot tell these from files that it has lost.
+// noteOneSided counts the files as lost that an interrupted write has created only on another replica, which is
+// in sync or syncing. Without its catalog, a disk cannot tell these from files that it has lost.
 func (t *Tracker) noteOneSided(d Disk) error {
 	own, err := t.inSyncFiles(d)
 	groups := map[ashlar.PGID]bool{}
@@ -176,9 +176,18 @@ func (t *Tracker) noteOneSided(d Disk) error {
 		groups[p.group] = true
 	}
 	for _, other := range t.disks() {
-		theirs, lerr := listChunks(other, func(g ashlar.PGID) bool { return groups[g] && slices.Contains(t.inSync[g], other) })
+		theirs, lerr := listChunks(other, func(g ashlar.PGID) bool { return groups[g] })
 		for _, name := range theirs {
-			if p, ok := placeOf(name); ok && !slices.Contains(own, name) {
+			p, ok := placeOf(name)
+			if !ok || slices.Contains(own, name) {
+				continue
+			}
+			received := slices.Contains(t.inSync[p.group], other)
+			if !received && t.onlyInSync(p.group, d) {
+				changed, readErr := changedEpoch(other, name)
+				received, err = changed >= t.left[member{p.group, other}], errors.Join(err, readErr)
+			}
+			if received {
 				t.lostRecords = append(t.lostRecords, replica{chunkFile: new(chunkFile), place: p, disk: d, name: name})
 			}
 		}

@@ -169,6 +169,8 @@ func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
 		"a zeroed header":                {"ab", current, []step{zeroHeader}, [2]bool{}, false},
 		"a file on one disk":             {"ab", current, []step{onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
 		"the same, and that one leaves":  {"ab", current, []step{onlySecondHasIt, loseCatalog(0), secondLeaves}, [2]bool{true, true}, true},
+		"a file on a syncing disk":       {"ab", current, []step{secondLeftEarlier, onlySecondHasIt, loseCatalog(0)}, [2]bool{true, true}, true},
+		"an old file on that disk":       {"ab", current, []step{secondLeaves, onlySecondHasIt, loseCatalog(0)}, [2]bool{}, true},
 		"a record and another catalog":   {"ab", current, []step{rot(0, recordsStart), loseCatalog(1)}, [2]bool{}, false},
 		"a record and a power loss":      {"ab", current, []step{rot(0, recordsStart), losePower(1)}, [2]bool{}, false},
 		"the same without digests":       {"ab", current, []step{noDigests, rot(0, recordsStart), losePower(1)}, [2]bool{true, true}, true},
