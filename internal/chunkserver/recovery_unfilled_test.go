@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -23,15 +22,7 @@ func loseTwoBlocks(t *testing.T) (c *testbed, data []byte) {
 	c, data = newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond }), pattern(4096, 1)
 	c.makeGroup(1, 0, 1)
 	for _, block := range slices.Concat([]uint32{0}, lostBlocks) {
-		seq := c.nextSeq()
-		err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
-			w := c.makeWrite(g, 5, 0, block*4096, data, seq)
-			w.ChunkSize = 4 << 20
-			return c.client.Call(ctx, addr, w, nil)
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		c.writeLargeChunk(block, data)
 		if block == 0 {
 			c.mustSync(5)
 		}

@@ -126,7 +126,7 @@ func (c *chunkCopier) copyRegion(k chunkstore.Key, r chunkstore.Region, data []c
 			return false, err
 		}
 		began := c.t.l.s.clk.Now()
-		// What is sent counts: a small file in a large chunk is mostly holes or zeroed blocks.
+		// Only data blocks use bandwidth. The chunk of a small file is mostly holes or zeroed blocks.
 		if err := c.t.d.spend(c.ctx, c.pool, int(overlap(data, off, n))); err != nil {
 			return false, err
 		}

@@ -17,12 +17,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// RestoreHeader writes the header of a chunk anew if it is damaged, by what
-// another member says of the chunk. Its records and data stay. A record that
-// is damaged too makes its blocks Lost, as ever, and so does a blank one
-// that may have been written. Of a chunk whose file is gone all blocks that may have been
-// written are Lost. The chunk counts as changed in epoch. It may be done at
-// any time: writes to the chunk fail until then.
+// RestoreHeader rewrites a damaged header, or recreates a missing file. Records and data stay. The blocks of
+// a damaged record are Lost afterwards, and so are those of a blank or missing one that may have been written.
+// The chunk counts as changed in epoch. The caller need not keep writes out, because they fail until then.
 func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashlar.Epoch) error {
 	if !validChunkSize(size) {
 		return ashlar.E("restore header of", ashlar.Invalid, k.String(), errors.New("invalid chunk size"))
@@ -40,6 +37,10 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	}
 	if h := origin.Hint; len(h) > HintMax {
 		origin.Hint = h[len(h)-HintMax:]
+	}
+	// The new header hides the loss from the audit, so a restart needs a record of it (I-11).
+	if err := d.unresolved.addPending(k); err != nil {
+		return err
 	}
 	if err := d.markDirty(c); err != nil {
 		return err

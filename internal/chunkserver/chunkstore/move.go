@@ -97,7 +97,7 @@ func checkReadable(d *Disk, k Key, in *wire.Blocks) error {
 func DelayMergeOver(d *Disk, page *Damage) error {
 	k, r, known := page.Key, page.Regions[0], d.catalog.about(page.Key)
 	first, end := int(r.Off/block), int(min(r.Off+r.Len, ashlar.ChunkSizeMax)/block)
-	if blocksWhere(first, end, func(b int) bool { return known.mayHave(b / perRegion) }) == nil {
+	if !awaitsResurvey(d, k.Group) && blocksWhere(first, end, func(b int) bool { return known.mayHave(b / perRegion) }) == nil {
 		return nil
 	}
 	if awaited := d.unresolved.Awaited(k); awaited != nil && !page.Header {

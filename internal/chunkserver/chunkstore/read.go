@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
@@ -491,24 +492,31 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 		return 0, nil, nil
 	}
 	regs, err := d.everyRecord(c)
-	var damage *Damage
-	if errors.As(err, &damage) {
-		return 0, c.lostByPage(d, damage.Regions), nil
+	if damage, ok := errors.AsType[*Damage](err); ok {
+		return c.verifyByPage(d, damage.Regions)
 	} else if err != nil {
 		return 0, nil, err
 	}
+	if n, bad, err = c.verifyRegions(d, 0, regs); err == nil && len(bad) == 0 {
+		d.healed.Add(d.rot.filled(k))
+	}
+	return n, bad, err
+}
+
+// verifyRegions is Verify for the regions from first on, whose records are regs.
+func (c *chunk) verifyRegions(d *Disk, first int, regs []region) (n uint64, bad []Region, err error) {
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	s.strict = true
 	buf := s.bytes(int(min(verifyStep, c.hdr.size)))
-	for off := uint32(0); off < c.hdr.size; off += uint32(len(buf)) {
-		first := int(off / ashlar.RegionSize)
-		held := dataBytes(regs[first : first+len(buf)/ashlar.RegionSize])
+	for step := range slices.Chunk(regs, len(buf)/ashlar.RegionSize) {
+		off, size, held := uint32(first)*ashlar.RegionSize, uint32(len(step))*ashlar.RegionSize, dataBytes(step)
+		first += len(step)
 		if n += held; held == 0 {
 			continue // absent or zero throughout: most of a small file's chunk
 		}
-		_, err := d.view(c, off, uint32(len(buf)), buf, s)
-		if errors.As(err, &damage) {
+		_, err := d.view(c, off, size, buf[:size], s)
+		if damage, ok := errors.AsType[*Damage](err); ok {
 			for _, r := range damage.Regions {
 				bad = addRegion(bad, r.Off, r.Len)
 			}
@@ -516,26 +524,28 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 			return n, bad, err
 		}
 	}
-	if len(bad) == 0 {
-		d.healed.Add(d.rot.filled(k))
-	}
 	return n, bad, nil
 }
 
-// lostByPage returns the range of an unreadable page of records, and the Lost blocks of all other pages. A repair
-// must look for these too, before a replaced replica is deleted (I-16). The ranges of different pages are not
+// verifyByPage is Verify for a chunk with an unreadable page of records. A repair must find the damage under the
+// other pages too, before a replaced replica is deleted (I-16). The ranges of different pages are not
 // joined, because a repair rewrites an unreadable page if any block of its range has a source.
-func (c *chunk) lostByPage(d *Disk, unreadable []Region) (lost []Region) {
+func (c *chunk) verifyByPage(d *Disk, unreadable []Region) (n uint64, bad []Region, err error) {
 	for page := range c.pageCount() {
-		first, n, _ := pageRegions(page)
-		end := min(first+n, c.regions())
-		regs, err := d.records(c, first, end-1, nil)
-		failed := err != nil || Clip(unreadable, uint32(first)*ashlar.RegionSize, uint32(end)*ashlar.RegionSize) != nil
-		lost = append(lost, blocksWhere(first*perRegion, end*perRegion, func(b int) bool {
-			return failed || regs[b/perRegion-first].state(b%perRegion) == Lost
-		})...)
+		first, count, _ := pageRegions(page)
+		count = min(count, c.regions()-first)
+		all := Region{uint32(first) * ashlar.RegionSize, uint32(count) * ashlar.RegionSize}
+		regs, err := d.records(c, first, first+count-1, nil)
+		if err != nil || Clip(unreadable, all.Off, all.Off+all.Len) != nil {
+			bad = append(bad, all)
+			continue
+		}
+		read, found, err := c.verifyRegions(d, first, regs)
+		if n, bad = n+read, append(bad, found...); err != nil {
+			return n, bad, err
+		}
 	}
-	return lost
+	return n, bad, nil
 }
 
 // dataBytes returns how many bytes of regions are neither absent nor zero.

@@ -29,6 +29,8 @@ type Unresolved struct {
 	unsaved map[Key]bool // chunks whose files a full disk has refused; writing guards it
 	mu      sync.Mutex
 	groups  map[ashlar.PGID]map[Key][]ashlar.DiskID // sorted, so disk 0 is the first
+	// pending has the chunks that only the files list. Their repair has begun, and has not failed.
+	pending map[Key]bool
 }
 
 // UnresolvedChunk is an entry of the list.
@@ -44,7 +46,7 @@ func (u *Unresolved) dir() string { return path.Join(u.d.dir, unresolvedName) }
 
 func (u *Unresolved) load(d *Disk) error {
 	u.d, u.groups = d, map[ashlar.PGID]map[Key][]ashlar.DiskID{}
-	u.unsaved = map[Key]bool{}
+	u.unsaved, u.pending = map[Key]bool{}, map[Key]bool{}
 	names, err := d.fs.List(u.dir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -75,6 +77,7 @@ func (u *Unresolved) get(k Key) []ashlar.DiskID {
 func (u *Unresolved) set(k Key, disks []ashlar.DiskID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	delete(u.pending, k)
 	if disks == nil {
 		delete(u.groups[k.Group], k)
 		return
@@ -119,8 +122,31 @@ func (u *Unresolved) Add(k Key, awaited []ashlar.DiskID) error {
 	return u.change(k, func(have []ashlar.DiskID) []ashlar.DiskID { return withDisks(have, awaited...) })
 }
 
+// addPending has a chunk listed after a restart, unless it is resolved first. Add would report the chunk
+// as unreadable before any replica was asked for its blocks.
+func (u *Unresolved) addPending(k Key) error {
+	u.writing.Lock()
+	defer u.writing.Unlock()
+	if u.Has(k) {
+		return nil
+	}
+	u.mu.Lock()
+	u.pending[k] = true
+	u.mu.Unlock()
+	return u.save(k, nil, withDisks(nil))
+}
+
+func (u *Unresolved) isPending(k Key) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.pending[k]
+}
+
 // Asked records that disks were asked for all unresolved blocks of a chunk.
 func (u *Unresolved) Asked(k Key, disks []ashlar.DiskID) error {
+	if !u.Has(k) {
+		return nil
+	}
 	return u.change(k, func(have []ashlar.DiskID) []ashlar.DiskID {
 		return slices.DeleteFunc(slices.Clone(have), func(d ashlar.DiskID) bool { return slices.Contains(disks, d) })
 	})
@@ -128,7 +154,7 @@ func (u *Unresolved) Asked(k Key, disks []ashlar.DiskID) error {
 
 // Resolved takes a chunk off the list, unless its records still have Lost blocks.
 func (u *Unresolved) Resolved(k Key) error {
-	if !u.Has(k) {
+	if !u.isPending(k) && !u.Has(k) {
 		return nil
 	}
 	c, err := u.d.lockForWrite(k)
@@ -145,7 +171,7 @@ func (u *Unresolved) Resolved(k Key) error {
 }
 
 func (u *Unresolved) remove(k Key) error {
-	if !u.Has(k) {
+	if !u.isPending(k) && !u.Has(k) {
 		return nil
 	}
 	return u.change(k, func([]ashlar.DiskID) []ashlar.DiskID { return nil })
@@ -153,23 +179,31 @@ func (u *Unresolved) remove(k Key) error {
 
 // renaming lists the next name of a listed chunk.
 func (u *Unresolved) renaming(from, to Key) error {
+	if u.isPending(from) {
+		return u.addPending(to)
+	}
 	if !u.Has(from) {
 		return nil
 	}
 	return u.Add(to, u.Awaited(from))
 }
 
-// change replaces the files of a chunk. On a full disk, the change stays in memory until the next call, and
-// the chunk becomes suspect. After a restart it is then opened, and listed again.
+// change replaces the entry of a chunk.
 func (u *Unresolved) change(k Key, f func([]ashlar.DiskID) []ashlar.DiskID) error {
 	u.writing.Lock()
 	defer u.writing.Unlock()
 	have := u.get(k)
 	want := f(have)
-	if slices.Equal(have, want) && !u.unsaved[k] {
+	if slices.Equal(have, want) && !u.unsaved[k] && !u.isPending(k) {
 		return nil
 	}
 	u.set(k, want)
+	return u.save(k, have, want)
+}
+
+// save replaces the files of a chunk. On a full disk, the change stays in memory until the next call, and
+// the chunk becomes suspect. After a restart it is then opened, and listed again. u.writing must be held.
+func (u *Unresolved) save(k Key, have, want []ashlar.DiskID) error {
 	err := u.write(k, have, want)
 	if delete(u.unsaved, k); isNoSpace(err) {
 		if u.unsaved[k] = true; want != nil {

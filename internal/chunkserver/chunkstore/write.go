@@ -53,7 +53,7 @@ type Damage struct {
 	Records bool
 	// Unreadable says that the disk could not read the page of records that describes Regions.
 	Unreadable bool
-	Err        error // what was found, if more is known
+	Err        error // the cause, or nil
 }
 
 // Error implements error.
