@@ -202,12 +202,23 @@ func (w *worker) readInSnapshot(v *sdk.Volume, s *volumeSnapshot, name string) (
 	case !known:
 		s.files[name] = state
 	case first.String() != state.String():
-		var explained bool
-		if explained, err = w.ambiguityExplains(first, state); err == nil && !explained {
-			w.wrong("%s has changed in snapshot %d of %s at %v:\nfrom %v\nto   %v", name, s.ID, s.Volume, w.c.trace.Now(), first, state)
+		if change := unexplainedChange(first, state, w.ambiguityExplains); change != nil {
+			w.wrong("%s has changed in snapshot %d of %s at %v:\n%w", name, s.ID, s.Volume, w.c.trace.Now(), change)
 		}
 	}
 	return state, err
+}
+
+// unexplainedChange describes two different readings of a file, unless explains accepts them.
+// A failed lookup excuses nothing, because the next reading may be right again.
+func unexplainedChange(first, second fileState, explains func(first, second fileState) (bool, error)) error {
+	explained, err := explains(first, second)
+	if err != nil {
+		err = fmt.Errorf("cannot look up whether the changed blocks are ambiguous: %w", err)
+	} else if explained {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("from %v\nto   %v", first, second), err)
 }
 
 // ambiguityExplains reports whether two readings of a file differ only in damaged blocks that the

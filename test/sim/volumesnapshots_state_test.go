@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"slices"
 	"testing"
 
@@ -22,6 +23,18 @@ func TestAnAmbiguousBlockExcusesOnlyItsOwnBytesInASnapshot(t *testing.T) {
 	} {
 		if equal := first.equalExcept(c.second, func(off uint64) bool { return off == history.BlockSize }); equal != c.equal {
 			t.Errorf("after a change of %s, the comparison returns %v", name, equal)
+		}
+	}
+}
+
+func TestAFailedLookupDoesNotExcuseAChangedSnapshot(t *testing.T) {
+	for _, c := range []struct {
+		explained bool
+		lookup    error
+	}{{true, nil}, {false, nil}, {false, context.DeadlineExceeded}} {
+		err := unexplainedChange(fileState{}, fileState{}, func(_, _ fileState) (bool, error) { return c.explained, c.lookup })
+		if (err == nil) != c.explained {
+			t.Errorf("%+v: the check returns %v", c, err)
 		}
 	}
 }
