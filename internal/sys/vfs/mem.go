@@ -57,6 +57,8 @@ type memNode struct {
 	stale    map[int64][]byte
 	flushed  map[int64]bool // of old: written, and not durable
 	failures int
+
+	hadBadSector bool // only such a file is searched for badSector
 }
 
 // memOp is one atomic change of names: node appears as to and, for a rename,
@@ -145,7 +147,7 @@ func (c *crashCloner) clone(n *memNode, used *uint64) *memNode {
 	if done := c.clones[n]; done != nil {
 		return done
 	}
-	out := &memNode{mtime: n.mtime, links: n.links}
+	out := &memNode{mtime: n.mtime, links: n.links, hadBadSector: n.hadBadSector}
 	c.clones[n] = out
 	if n.dir != nil {
 		out.dir = map[string]*memNode{}
@@ -176,7 +178,7 @@ func (c *crashCloner) clone(n *memNode, used *uint64) *memNode {
 			continue
 		}
 		page = bytes.Clone(page)
-		if over := (i+1)*memPage - out.size; over > 0 {
+		if over := (i+1)*memPage - out.size; over > 0 && !n.unreadable(page) {
 			clear(page[memPage-over:])
 		}
 		out.pages[i] = page

@@ -41,7 +41,9 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 	n := int(min(int64(len(p)), f.n.size-off))
-	f.n.read(p[:n], off)
+	if done := f.n.read(p[:n], off); done < n {
+		return done, pathErr("read", f.name, syscall.EIO)
+	}
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -87,7 +89,9 @@ func (f *memFile) Preallocate(size int64) error {
 	if f.m.used+uint64(size) > f.m.total() {
 		return pathErr("fallocate", f.name, syscall.ENOSPC)
 	}
-	f.m.punch(f.n, 0, min(size, f.n.size))
+	if err := f.zeroRange(0, size); err != nil {
+		return err
+	}
 	if f.n.size < size {
 		f.m.resize(f.n, size)
 	}
@@ -101,7 +105,19 @@ func (f *memFile) PunchHole(off, n int64) error {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.punch(f.n, off, min(off+n, f.n.size))
+	return f.zeroRange(off, off+n)
+}
+
+// zeroRange zeroes the part of [off, end) that is within the file. Mem.mu must be held.
+func (f *memFile) zeroRange(off, end int64) error {
+	if off < min(end, f.n.size) && (f.n.splitsBadPage(off) || f.n.splitsBadPage(end)) {
+		return pathErr("fallocate", f.name, syscall.EIO)
+	}
+	limit := f.n.size
+	if off < limit && f.n.splitsBadPage(limit) {
+		limit += memPage - limit%memPage
+	}
+	f.m.punch(f.n, off, min(end, limit))
 	return nil
 }
 
@@ -111,6 +127,9 @@ func (f *memFile) Truncate(size int64) error {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
+	if size < f.n.size && f.n.splitsBadPage(size) {
+		return pathErr("truncate", f.name, syscall.EIO)
+	}
 	f.m.resize(f.n, size)
 	return nil
 }
@@ -144,18 +163,22 @@ func (f *memFile) Close() error {
 	return nil
 }
 
-// read fills p, which lies within the file. Mem.mu must be held.
-func (n *memNode) read(p []byte, off int64) {
+// read fills p, which lies within the file, up to the first unreadable page. Mem.mu must be held.
+func (n *memNode) read(p []byte, off int64) (done int) {
 	for len(p) > 0 {
 		i, at := off/memPage, int(off%memPage)
 		c := min(memPage-at, len(p))
-		if page := n.pages[i]; page != nil {
-			copy(p[:c], page[at:])
-		} else {
+		switch page := n.pages[i]; {
+		case page == nil:
 			clear(p[:c])
+		case n.unreadable(page):
+			return done
+		default:
+			copy(p[:c], page[at:])
 		}
-		p, off = p[c:], off+int64(c)
+		p, off, done = p[c:], off+int64(c), done+c
 	}
+	return done
 }
 
 // write stores p. m.mu must be held.
@@ -167,6 +190,9 @@ func (m *Mem) write(n *memNode, p []byte, off int64) (int, error) {
 		c := min(memPage-at, len(p)-done)
 		if n.pages[i] == nil && i*memPage >= n.reserved && m.used+memPage > m.total() {
 			return done, syscall.ENOSPC
+		}
+		if c < memPage && n.unreadable(n.pages[i]) {
+			return done, syscall.EIO
 		}
 		copy(m.touch(n, i)[at:], p[done:done+c])
 		done, off = done+c, off+int64(c)
