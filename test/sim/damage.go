@@ -109,7 +109,7 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 		}
 	case f.Kind == journals:
 		dir, keep = d.path, func(name string) bool { return !inChunks(name) }
-		if f.Kind = fileDamages[d.rng.IntN(len(fileDamages))]; f.Kind != stale {
+		if f.Kind = silentDamages[d.rng.IntN(len(silentDamages))]; f.Kind != stale {
 			earlier = nil
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path"
 	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/test/sim/survival"
 )
 
 const (
@@ -77,7 +77,7 @@ func walkFiles(m *vfs.Mem, dir string, visit func(name string) error) error {
 	return err
 }
 
-// scanFile calls visit for each sector of a file that is not all zeros.
+// scanFile calls visit for each readable sector of a file that is not all zeros.
 func scanFile(m *vfs.Mem, name string, visit func(off int64, b []byte) error) error {
 	f, err := m.Open(name)
 	if err != nil {
@@ -86,8 +86,8 @@ func scanFile(m *vfs.Mem, name string, visit func(off int64, b []byte) error) er
 	defer f.Close()
 	b := make([]byte, scanSize)
 	for off := int64(0); ; off += scanSize {
-		n, err := f.ReadAt(b, off)
-		if err != nil && !errors.Is(err, io.EOF) {
+		n, err := survival.ReadAround(f, b, off, 0)
+		if err != nil {
 			return err
 		}
 		for at := 0; at < n && !bytes.Equal(b[at:n], zeros[at:n]); at += sectorSize {
@@ -114,7 +114,7 @@ type sector struct {
 func readSector(m *vfs.Mem, name string, s sector) []byte {
 	b := make([]byte, len(s.data))
 	if f, err := m.Open(name); err == nil {
-		_, _ = f.ReadAt(b, s.off) // zeros beyond its end
+		_, _ = f.ReadAt(b, s.off) // zeros beyond its end, and in an unreadable page
 		_ = f.Close()
 	}
 	return b
@@ -154,7 +154,10 @@ func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where stri
 		if !ok {
 			continue
 		}
+		fault := func() error { return d.mem.Overwrite(name, s.data, s.off) }
 		switch kind {
+		case unreadable:
+			fault = func() error { return d.mem.MakeUnreadable(name, s.off) }
 		case rot:
 			s.data[d.rng.IntN(len(s.data))] ^= 1 << d.rng.IntN(8)
 		case zero:
@@ -165,7 +168,7 @@ func (d *Disk) Damage(kind string, names []string, earlier *vfs.Mem) (where stri
 			s.data = readSector(d.mem, names[(i+1)%len(names)], s)
 		}
 		where += fmt.Sprintf("%s at %d; ", name, s.off)
-		if err := d.survival.Damage(d, name, func() error { return d.mem.Overwrite(name, s.data, s.off) }); err != nil {
+		if err := d.survival.Damage(d, name, fault); err != nil {
 			return "", err
 		}
 		if left--; left == 0 {

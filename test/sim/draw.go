@@ -64,7 +64,7 @@ var drawers = map[string]struct {
 	onDisk: {3, ofDisk}, stuckDisks: {1, stuckDisk}, alone: {3, deposedLeader},
 	clientKills: {3, killedClient}, clientPauses: {3, pausedClient}, failover: {1, pausedActiveHost},
 
-	rot: {1, ofChunks}, zero: {1, ofChunks}, misdirect: {1, ofChunks}, stale: {1, ofChunks}, vanish: {1, ofChunks},
+	rot: {1, ofChunks}, zero: {1, ofChunks}, misdirect: {1, ofChunks}, stale: {1, ofChunks}, unreadable: {1, ofChunks}, vanish: {1, ofChunks},
 	lose: {1, ofChunks}, rollback: {1, ofChunks}, journals: {1, ofChunks}, decay: {4, badSectors}, decayInOutage: {2, badSectorsInOutage},
 	masterDamage: {1, ofMaster}, masterLoss: {1, ofMaster}, masterRestore: {1, ofMaster},
 	absent: {1, absentMachine}, restore: {1, ofAllMasters}, refound: {1, ofAllMasters},
@@ -172,7 +172,7 @@ func ofChunks(d dice, kind string) Schedule {
 
 // badSectors draws damage of chunks that restarts no node.
 func badSectors(d dice, _ string) Schedule {
-	kind := d.oneOf(rot, rot, zero, zero, misdirect, vanish)
+	kind := d.oneOf(rot, rot, zero, zero, unreadable, unreadable, misdirect, vanish)
 	return Schedule{{At: d.at(), Kind: kind, Who: d.chunkserver(), Disk: 1 + d.IntN(d.conf.DisksEach), Arg: whileRunning}}
 }
 

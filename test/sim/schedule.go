@@ -58,14 +58,15 @@ const (
 // The kinds of fault that destroy data on one disk (damage.go). Disk 0 stands for the
 // master's directory. Arg is the state of the machine: one of damageStates.
 const (
-	rot       = "rot"       // one bit flips
-	zero      = "zero"      // one sector is zeroed
-	misdirect = "misdirect" // one sector gets the content of another
-	stale     = "stale"     // one sector gets the content that it had For earlier
-	vanish    = "vanish"    // one, some or all files are removed
-	journals  = "journals"  // one of the above hits the files of a chunk disk that are not chunks
-	lose      = "lose"      // everything is gone
-	rollback  = "rollback"  // everything is as it was For earlier
+	rot        = "rot"        // one bit flips
+	zero       = "zero"       // one sector is zeroed
+	misdirect  = "misdirect"  // one sector gets the content of another
+	stale      = "stale"      // one sector gets the content that it had For earlier
+	vanish     = "vanish"     // one, some or all files are removed
+	journals   = "journals"   // one of the above hits the files of a chunk disk that are not chunks
+	unreadable = "unreadable" // reads of one page fail until all of it is replaced
+	lose       = "lose"       // everything is gone
+	rollback   = "rollback"   // everything is as it was For earlier
 )
 
 // The kinds of fault that come when clients have finished.
@@ -78,8 +79,12 @@ const (
 // leader stands for the machine that leads when a fault begins.
 const leader = "leader"
 
-// fileDamages are the kinds of fault that damage single files.
-var fileDamages = []string{rot, zero, misdirect, stale, vanish}
+var (
+	// silentDamages are the kinds of fault that damage single files without a read error.
+	silentDamages = []string{rot, zero, misdirect, stale, vanish}
+	// fileDamages are all kinds of fault that damage single files.
+	fileDamages = append([]string{unreadable}, silentDamages...)
+)
 
 // destroys reports whether the fault destroys data on one disk.
 func (f Fault) destroys() bool {
@@ -147,7 +152,7 @@ var words = map[string]int{
 	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, unseen: 1, adrift: 1, caught: 1,
 	move: 1, bounce: 1, darkAfter: 0, failover: 0, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0, survive: 1,
 	shareRack: 2,
-	rot:       3, zero: 3, misdirect: 3, stale: 3, vanish: 3, journals: 3, lose: 3, rollback: 3,
+	rot:       3, zero: 3, misdirect: 3, stale: 3, unreadable: 3, vanish: 3, journals: 3, lose: 3, rollback: 3,
 	addDisk: 1, plugDisk: 1, swapDisk: 1, swapFailed: 1, removeDisk: 1, moveDisk: 2, addNode: 0, removeNode: 1, addMaster: 1, removeMaster: 1, setRack: 2, setPool: 2, disaster: 0,
 }
 

@@ -59,7 +59,7 @@ var percent = map[string]int{
 	shareRack: 15, crawl: 12,
 
 	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
-	journals: 12, decay: 25, decayInOutage: 25, absent: 15, restore: 10, refound: 10, survive: 10,
+	unreadable: 20, journals: 12, decay: 25, decayInOutage: 25, absent: 15, restore: 10, refound: 10, survive: 10,
 }
 
 // Force overrides the draw of a seed. Both fields are lists of features and faults, separated

@@ -43,3 +43,19 @@ func TestForceOverridesTheDraw(t *testing.T) {
 		t.Error("an unknown name was accepted")
 	}
 }
+
+func TestDecayAlsoDrawsUnreadablePages(t *testing.T) {
+	for _, name := range []string{unreadable, decay, decayInOutage} {
+		var faults Schedule
+		for seed := range uint64(20) {
+			conf, err := Shape(seed, Force{With: name, Without: "all"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			faults = append(faults, draw(conf)...)
+		}
+		if !slices.ContainsFunc(faults, func(f Fault) bool { return f.Kind == unreadable && f.destroys() && !f.isolated() }) {
+			t.Errorf("%s draws no unreadable page that overlaps with other faults", name)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -84,6 +85,28 @@ func hasChecksum(b []byte, seed uint32) bool {
 	return crc32.Update(seed, castagnoli, b[:n]) == le.Uint32(b[n:])
 }
 
+// unreadableByte fills a page that returns a read error, so that the page is judged like any wrong bytes.
+// Zeros would look like a page that was never written.
+const unreadableByte = 0xe1
+
+// ReadAround reads up to the end of a file, and returns fill for each byte of an unreadable page.
+func ReadAround(f io.ReaderAt, b []byte, off int64, fill byte) (done int, err error) {
+	for done < len(b) && err == nil {
+		var n int
+		n, err = f.ReadAt(b[done:], off+int64(done))
+		if done += n; errors.Is(err, syscall.EIO) {
+			end := min(len(b), done+blockSize-int((off+int64(done))%blockSize))
+			for err = nil; done < end; done++ {
+				b[done] = fill
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return done, err
+}
+
 // decoder reuses its buffer, because a simulation runs without the garbage collector.
 type decoder struct{ buf [metadataSize]byte }
 
@@ -95,7 +118,7 @@ func (d *decoder) decode(fsys vfs.FS, name string, p place) (*chunkFile, error) 
 	defer f.Close()
 	c := &chunkFile{records: map[int64]record{}, blocks: map[int64]content{}}
 	for off, n := int64(0), metadataSize; n == metadataSize; off += metadataSize {
-		if n, err = f.ReadAt(d.buf[:], off); err != nil && !errors.Is(err, io.EOF) {
+		if n, err = ReadAround(f, d.buf[:], off, unreadableByte); err != nil {
 			return nil, err
 		}
 		clear(d.buf[n:])

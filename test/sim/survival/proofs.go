@@ -2,7 +2,6 @@ package survival
 
 import (
 	"errors"
-	"io"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -77,7 +76,7 @@ func (t *Tracker) noteAlone(d Disk) error {
 	return err
 }
 
-// changedEpoch returns the epoch in the header of a chunk file.
+// changedEpoch returns the epoch in the header of a chunk file. An unreadable header counts as zeroed.
 func changedEpoch(d Disk, name string) (ashlar.Epoch, error) {
 	fsys, dir := d.Chunks()
 	f, err := fsys.Open(dir + "/" + name)
@@ -85,9 +84,7 @@ func changedEpoch(d Disk, name string) (ashlar.Epoch, error) {
 		return 0, err
 	}
 	var b [8]byte
-	if _, err = f.ReadAt(b[:], changedAt); errors.Is(err, io.EOF) {
-		err = nil
-	}
+	_, err = ReadAround(f, b[:], changedAt, 0)
 	return ashlar.Epoch(le.Uint64(b[:])), errors.Join(err, f.Close())
 }
 

@@ -66,6 +66,13 @@ func rot(disk int, off int64) step {
 	}
 }
 
+func makeUnreadable(disk int, off int64) step {
+	return func(t *Tracker, disks []Disk) error {
+		d := disks[disk].(memDisk)
+		return t.Damage(d, chunkName, func() error { return d.MakeUnreadable(chunkName, off) })
+	}
+}
+
 func productDeletes(disk int) step {
 	return func(_ *Tracker, disks []Disk) error { return disks[disk].(memDisk).Remove(chunkName) }
 }
@@ -129,7 +136,11 @@ func loseCatalog(disk int) step {
 	return func(t *Tracker, disks []Disk) error { return t.LoseCatalog(disks[disk]) }
 }
 
-func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) {
+func TestOnlyAFaultThatHitsTheLastCopyDestroysABlock(t *testing.T) { testLastCopy(t, rot) }
+
+func TestAnUnreadablePageIsJudgedLikeWrongBytes(t *testing.T) { testLastCopy(t, makeUnreadable) }
+
+func testLastCopy(t *testing.T, rot func(disk int, off int64) step) {
 	const current, outdated = 2, 1 // epochs
 	for name, c := range map[string]struct {
 		second    string // the first disk has "ab"
@@ -217,6 +228,7 @@ func TestLostRecordsDestroyNoChunkThatADigestOrANewerReplicaRepairs(t *testing.T
 		"a file with a longer copy":    {"abc", []step{vanish}, true, true},
 		"a record over intact bytes":   {"ax", []step{rot(0, recordsStart)}, false, true},
 		"a header over intact bytes":   {"ax", []step{zeroHeader}, false, true},
+		"an unreadable header":         {"ax", []step{makeUnreadable(0, 0)}, false, true},
 		"a record, and then its bytes": {"ax", []step{rot(0, recordsStart), rot(0, firstBlock+blockSize)}, true, true},
 		"bytes, and then their record": {"ax", []step{rot(0, firstBlock+blockSize), rot(0, recordsStart)}, true, true},
 		"a file, and then its copy":    {"ab", []step{vanish, lose(1)}, true, true},
