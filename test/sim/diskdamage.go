@@ -121,12 +121,15 @@ func readSector(m *vfs.Mem, name string, s sector) []byte {
 }
 
 // pickSector picks a sector of a file that is not all zeros and, if there is an earlier image,
-// has changed since. Half of the time it is one of the first page, which holds metadata.
+// has changed since. Half of the time it is in the metadata at the file's start.
 func (d *Disk) pickSector(name string, earlier *vfs.Mem) (s sector, ok bool, err error) {
-	const firstPage = 4096
+	metadataEnd := int64(4096)
+	if inChunks(name) {
+		metadataEnd = 64 << 10 // the header and the pages of records
+	}
 	seen, early := 0, d.rng.IntN(2) == 0
 	err = scanFile(d.mem, name, func(off int64, b []byte) error {
-		if early && ok && off >= firstPage || earlier != nil && bytes.Equal(b, readSector(earlier, name, sector{off, b})) {
+		if early && ok && off >= metadataEnd || earlier != nil && bytes.Equal(b, readSector(earlier, name, sector{off, b})) {
 			return nil
 		}
 		if seen++; d.rng.IntN(seen) == 0 { // reservoir sampling
