@@ -325,6 +325,27 @@ func (w *why) printNode(e *ashlar.Explanation, name string) {
 	}
 }
 
+// damageIfLost names the remaining disks whose damage the lost disks may be needed to repair.
+func damageIfLost(e *ashlar.Explanation) (lines []string) {
+	lost := func(id uint32) bool {
+		d := diskIn(e, id)
+		return slices.Contains(e.Lost.Disks, id) || d != nil && slices.Contains(e.Lost.Nodes, d.Node)
+	}
+	for _, d := range e.Disks {
+		needsLost := func(g ashlar.GroupWhy) bool {
+			member, affected := false, false
+			for _, m := range g.Members {
+				member, affected = member || m.Disk == d.ID, affected || lost(m.Disk)
+			}
+			return member && affected
+		}
+		if d.Damaged > d.Repaired && !lost(d.ID) && slices.ContainsFunc(e.Groups, needsLost) {
+			lines = append(lines, fmt.Sprintf("data could be lost: disk %d on %s has damaged blocks or missing files that are not repaired yet", d.ID, d.Node))
+		}
+	}
+	return lines
+}
+
 // printLost says what would become of everything asked about.
 func (w *why) printLost(e *ashlar.Explanation) {
 	l := e.Lost
@@ -353,6 +374,9 @@ func (w *why) printLost(e *ashlar.Explanation) {
 		if line.n > 0 {
 			w.g.sayf("  %d %s", line.n, line.text)
 		}
+	}
+	for _, line := range damageIfLost(e) {
+		w.g.sayf("  %s", line)
 	}
 	switch {
 	case !l.Majority:

@@ -1,0 +1,20 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+func TestIfLostWarnsOfDamageOnTheRemainingReplica(t *testing.T) {
+	e := &ashlar.Explanation{
+		Disks:  []ashlar.DiskStatus{{ID: 1, Node: "n1", Damaged: 3, Repaired: 2}, {ID: 2, Node: "n2"}, {ID: 3, Node: "n3"}},
+		Groups: []ashlar.GroupWhy{{GroupStatus: ashlar.GroupStatus{Members: []ashlar.MemberStatus{{Disk: 1}, {Disk: 2}}}}},
+	}
+	for node, want := range map[string]int{"n1": 0, "n2": 1, "n3": 0} {
+		e.Lost = &ashlar.LossWhy{Nodes: []string{node}}
+		if got := damageIfLost(e); len(got) != want {
+			t.Errorf("without %s: %q", node, got)
+		}
+	}
+}
