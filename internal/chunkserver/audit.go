@@ -10,24 +10,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A chunkserver that finds deleted chunk files registers again. Its replicas then leave the in-sync
-// sets, and the missing chunks are restored as they are after a restart.
+// A deleted chunk file is ordinary damage. Its replica stays in sync, and repairs it in place (I-17).
 
 const (
 	// auditDefault is how often each disk continues its search for deleted chunk files.
 	auditDefault = time.Second
-	// auditPause is the number of these periods between two registrations for one disk. Deleting a
-	// large directory takes a while.
-	auditPause = 10
 	// auditRest is how many times as long as its last step the search pauses, at least.
 	auditRest = 9
 )
 
-// These errors end an incarnation.
-var (
-	errFilesMissing   = errors.New("the chunkserver is registering again to restore deleted chunk files")
-	errCatalogDropped = errors.New("the chunkserver is registering again to compare a rebuilt chunk catalog with the other replicas")
-)
+// errCatalogDropped ends an incarnation.
+var errCatalogDropped = errors.New("the chunkserver is registering again to compare a rebuilt chunk catalog with the other replicas")
 
 // catalogDropped reports whether an error has started a rebuild of the catalog since the registration.
 // A missing file would now look like a hole, so the disk answers no client in this incarnation.
@@ -42,27 +35,33 @@ func (d *disk) audit(store *chunkstore.Disk) (int, error) {
 	return n, err
 }
 
-// auditLoop searches a disk for deleted chunk files, and ends the incarnation when it finds any.
+// auditLoop searches a disk for deleted chunk files, and has them restored.
 func (l *incarnation) auditLoop(d *disk) {
-	pause := l.s.cfg.audit
-	if n := d.vanished.Swap(0); n > 0 {
-		l.logEvent(wire.Event{
-			Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.number())),
-			What: fmt.Sprintf("is missing %d chunk files, which are restored from other replicas", n),
-		})
-		pause *= auditPause
-	}
-	for clock.Sleep(l.ctx, l.s.clk, pause) {
+	warned := false
+	for pause := l.s.cfg.audit; clock.Sleep(l.ctx, l.s.clk, pause); {
 		began := l.s.clk.Now()
-		n, err := d.audit(d.store)
+		missing, err := d.audit(d.store)
 		pause = max(l.s.cfg.audit, auditRest*l.s.clk.Now().Sub(began))
 		if err != nil { // the disk has failed
 			return
 		}
-		if n > 0 {
-			d.vanished.Add(int64(n))
-			l.cancel(errFilesMissing)
-			return
+		if missing > 0 {
+			l.logEvent(wire.Event{
+				Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.number())),
+				What: fmt.Sprintf("is missing %d chunk files, which are restored from other replicas", missing),
+			})
+		}
+		restored, err := chunkstore.RestoreUnlinked(l.ctx, d.store)
+		if err != nil && !warned && l.ctx.Err() == nil {
+			l.s.log.Warn("cannot restore deleted chunk files that are still open; retrying", "disk", d.path, "err", err)
+		}
+		if warned = err != nil; missing+restored == 0 {
+			continue
+		}
+		for _, t := range l.all() {
+			if t.d == d {
+				t.repairs.addIncomplete()
+			}
 		}
 	}
 }

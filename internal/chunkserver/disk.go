@@ -42,8 +42,8 @@ type disk struct {
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.
 	diverged atomic.Bool
-	// vanished counts the deleted chunk files that ended the previous incarnation.
-	vanished atomic.Int64
+	// restoring is a semaphore for the missing files that are being copied from other replicas.
+	restoring chan struct{}
 	// catalogDrops is the store's CatalogDrops at the last registration.
 	catalogDrops atomic.Int32
 	// rebuilding says that the current rebuild of the catalog has its event.
@@ -82,7 +82,6 @@ func (d *disk) lookNow() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.store.CloseMissing()
 		_ = d.store.BeginLife() // an error has lost the disk, or there is no room and the last number does
 		d.look(d.store)
 	}()
@@ -164,7 +163,7 @@ func (s *Server) openDisk(c DiskConfig) (*disk, error) {
 
 func (d *disk) take(w *watch) {
 	d.store, d.watch, d.broken, d.opened = w.store, w, nil, nil
-	d.slots.t = w.store.Inflight()
+	d.slots.t, d.restoring = w.store.Inflight(), make(chan struct{}, restoringMax)
 }
 
 // errEmpty is why an empty directory is not opened later: what was there when

@@ -109,7 +109,8 @@ func TestADownwardMergeKeepsItsSourceIfTheOpenTargetHasVanished(t *testing.T) {
 		if err := c.mergeDownOnce(); err == nil {
 			t.Error("the merge has not noticed the missing file")
 		}
-		c.nodes[0].close(t)
+		c.nodes[0].stop() // closes the deleted file before the audit copies it
+		c.nodes[0].start()
 		c.mustRead(1, 20, 0, 0, want[:12*4096])
 		c.rejoin(1, 2)
 		c.mergeDown(5, 10)

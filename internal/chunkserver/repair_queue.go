@@ -14,29 +14,42 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Unresolved blocks are retried in each new epoch, and after a pause. The pause is retryShare times
-// as long as the last attempt, within these bounds.
+// Unresolved blocks and incomplete chunks are retried in each new epoch, and after a pause. The pause is
+// retryShare times as long as the last failed attempts, within these bounds.
 const (
 	retryShare         = 100
 	unresolvedRetryMin = 5 * time.Second
 	unresolvedRetryMax = 10 * time.Minute
 )
 
+// restoringMax is how many missing files a disk copies from other replicas at once.
+const restoringMax = 4
+
 // repairQueue repairs the known damage of an in-sync replica in the background, one chunk at a time.
 type repairQueue struct {
 	t          *replica
 	readErrors readErrors
 
-	mu      sync.Mutex
-	pending map[wire.ChunkKey]bool // chunks with more damage than a request has met
-	running bool
-	epoch   ashlar.Epoch // of the last run
-	due     clock.Time   // of the next retry
+	mu         sync.Mutex
+	pending    map[wire.ChunkKey]bool // chunks with more damage than a request has met
+	running    bool
+	unfinished bool         // the last run has left incomplete chunks
+	epoch      ashlar.Epoch // of the last run
+	due        clock.Time   // of the next retry
 }
 
 func (q *repairQueue) add(k chunkstore.Key) {
 	q.mu.Lock()
 	q.pending[wire.ChunkKey{Layer: k.Layer, Index: k.Index}] = true
+	q.mu.Unlock()
+	q.poll()
+}
+
+// addIncomplete adds the chunks that have lost their files or records.
+func (q *repairQueue) addIncomplete() {
+	keys := setOf(q.t.d.store.Incomplete(q.t.group))
+	q.mu.Lock()
+	maps.Copy(q.pending, keys)
 	q.mu.Unlock()
 	q.poll()
 }
@@ -53,18 +66,20 @@ func (q *repairQueue) poll() {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	retry := e != q.epoch || t.d.store.Unresolved().Count(t.group) > 0 && !t.l.s.clk.Now().Before(q.due)
+	retry := e != q.epoch || (q.unfinished || t.d.store.Unresolved().Count(t.group) > 0) && !t.l.s.clk.Now().Before(q.due)
 	if !ready || q.running || !retry && len(q.pending) == 0 {
 		return
 	}
 	pending, newEpoch := q.pending, e != q.epoch
 	q.pending, q.epoch = map[wire.ChunkKey]bool{}, e
 	q.running = t.l.spawn(func() {
+		recorded := func(k wire.ChunkKey) bool { return t.d.store.Unresolved().Has(t.key(k)) }
 		if newEpoch {
 			maps.Copy(pending, setOf(t.d.store.Incomplete(t.group)))
+		} else if retry {
+			maps.Copy(pending, setOf(slices.DeleteFunc(t.d.store.Incomplete(t.group), recorded)))
 		}
 		if newEpoch && phase == replication.Serving { // only the previous primary may have recorded them as unresolved
-			recorded := func(k wire.ChunkKey) bool { return t.d.store.Unresolved().Has(t.key(k)) }
 			maps.Copy(pending, setOf(slices.DeleteFunc(chunkstore.DamagedChunks(t.d.store, t.group), recorded)))
 		}
 		q.run(e, pending, retry)
@@ -73,7 +88,7 @@ func (q *repairQueue) poll() {
 
 func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry bool) {
 	t, clk := q.t, q.t.l.s.clk
-	ctx, began := t.localJob(e), clk.Now()
+	ctx := t.localJob(e)
 	keys := slices.Collect(maps.Keys(pending))
 	for _, c := range t.d.store.Unresolved().In(t.group) {
 		if retry && !pending[c.ChunkKey] {
@@ -81,18 +96,57 @@ func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry 
 		}
 	}
 	sortKeys(keys)
+	for _, k := range keys { // the audit does not report the files that were missing before a restart
+		chunkstore.CountMissing(t.d.store, t.key(k))
+	}
+	var wasted time.Duration
 	for _, k := range keys {
 		if ctx.Err() != nil {
 			break
 		}
-		if err := unlessDamage(q.repair(ctx, t.key(k), e, pending[k])); err != nil && ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
+		done, err := q.throttle(ctx, t.key(k))
+		began := clk.Now()
+		if err == nil {
+			err = q.repair(ctx, t.key(k), e, pending[k])
+			done()
+		}
+		if err != nil {
+			wasted += clk.Now().Sub(began)
+		}
+		if unlessDamage(err) != nil && ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
 			t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", t.key(k).String(), "disk", t.d.path, "err", err)
 		}
 	}
+	unfinished := len(t.d.store.Incomplete(t.group)) > 0
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.running = false; retry && len(keys) > 0 {
-		q.due = clk.Now().Add(min(max(retryShare*clk.Now().Sub(began), unresolvedRetryMin), unresolvedRetryMax))
+	firstFailure := unfinished && !q.unfinished && t.d.store.Unresolved().Count(t.group) == 0
+	if q.running, q.unfinished = false, unfinished; retry && len(keys) > 0 || firstFailure {
+		q.due = clk.Now().Add(min(max(retryShare*wasted, unresolvedRetryMin), unresolvedRetryMax))
+	}
+}
+
+// throttle applies the limits of a resync to a chunk whose file is missing, because a disk can lose all its
+// files. The only in-sync replica does not wait, so that it records its unresolved blocks early.
+func (q *repairQueue) throttle(ctx context.Context, k chunkstore.Key) (done func(), err error) {
+	t := q.t
+	t.mu.Lock()
+	pool, alone := t.sm.Config().Pool, t.sm.Config().Count(ashlar.InSync) < 2
+	t.mu.Unlock()
+	size := int(chunkstore.MissingBytes(t.d.store, k))
+	if size == 0 || alone {
+		return func() {}, nil
+	}
+	for ; size > 0; size -= ashlar.IOMax { // the pace adapts only between calls
+		if err := t.d.spend(ctx, pool, min(size, ashlar.IOMax)); err != nil {
+			return nil, err
+		}
+	}
+	select {
+	case t.d.restoring <- struct{}{}:
+		return func() { <-t.d.restoring }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }
 

@@ -104,8 +104,13 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	if _, err := (chunkRescue{t: t, repairer: r, source: m.Disk, skip: skip}).restore(ctx, unlisted); err != nil {
 		return nil, err
 	}
+	damaged := t.d.store.Incomplete(t.group) // the repair queue may not have reached them
 	for _, c := range t.d.store.Unresolved().In(t.group) {
-		k := t.key(c.ChunkKey)
+		damaged = append(damaged, c.ChunkKey)
+	}
+	sortKeys(damaged)
+	for _, name := range slices.Compact(damaged) {
+		k := t.key(name)
 		if err := unlessDamage(t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })); err != nil {
 			return nil, err
 		}

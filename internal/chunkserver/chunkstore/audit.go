@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"sync"
@@ -49,7 +48,7 @@ type listing struct {
 
 // Audit does a bounded amount of work to find deleted chunk files. If it finds one, it checks many
 // more directories at once. It returns the number of files that are newly known to be missing. Incomplete
-// lists them. The caller must call CloseMissing before it has them repaired.
+// lists them, and each counts as a damaged block. The caller must call RestoreUnlinked before it has them repaired.
 //
 // If the disk's own records are gone too, the disk was emptied or unmounted, and fails.
 func (d *Disk) Audit() (missing int, err error) {
@@ -200,6 +199,16 @@ func (d *Disk) noteStray(k Key) {
 // markMissing marks a chunk that must have a file and has none. It reports whether that is new. The
 // disk's own removals do not count, because they release the entry before they remove the file.
 func (d *Disk) markMissing(k Key) bool {
+	if !markIfGone(d, k) {
+		return false
+	}
+	d.handles.keepUnlinked(k)
+	CountMissing(d, k)
+	return true
+}
+
+// markIfGone is the part of markMissing that changes the catalog.
+func markIfGone(d *Disk, k Key) bool {
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
 	nd.mu.Lock() // no file is created meanwhile
 	defer nd.mu.Unlock()
@@ -237,25 +246,31 @@ func (d *Disk) requireFiles(keys []Key) error {
 	return nil
 }
 
-// CloseMissing closes the chunks whose files were deleted while they were open. They would otherwise
-// still be read and written, and look intact. No request may be in progress.
-func (d *Disk) CloseMissing() {
-	h, v := &d.handles, d.catalog
-	h.mu.Lock()
-	open := slices.Collect(maps.Keys(h.m))
-	h.mu.Unlock()
-	for _, e := range v.entries(open) {
-		v.mu.Lock()
-		missing := e.missing
-		v.mu.Unlock()
-		if !missing {
-			continue
-		}
-		if c := h.acquireNow(e.key); c != nil {
-			h.mu.Lock()
-			h.remove(c) // a background sync that still uses it closes it afterwards
-			h.mu.Unlock()
-			h.release(c)
-		}
+// CountMissing counts a chunk as one damaged block if its file is known to be missing. The cluster's health
+// then shows the loss until the chunk is repaired or deleted. A power loss may explain a suspect chunk.
+func CountMissing(d *Disk, k Key) {
+	if d.IsSuspect(k) {
+		return
 	}
+	e, _ := d.catalog.lock(k) // the caller's next step reports a failed disk
+	defer d.catalog.unlock(e)
+	if e.isLive() && e.missing {
+		d.damaged.Add(d.rot.fileLost(k))
+	}
+}
+
+// MissingBytes returns the size of a chunk's data and header if its file is known to be missing, and otherwise 0.
+func MissingBytes(d *Disk, k Key) uint64 {
+	if !d.catalog.isMissing(k) {
+		return 0
+	}
+	return pageSize + blocksOf(d.catalog.about(k).bounds)*block
+}
+
+// isMissing reports whether the file of a chunk is known to be missing. Such entries stay in memory.
+func (v *catalog) isMissing(k Key) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := v.find(k)
+	return e.isLive() && e.missing
 }

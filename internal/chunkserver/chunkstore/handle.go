@@ -31,15 +31,15 @@ type chunk struct {
 	refs  int           // handles.mu
 	state atomic.Int32  // changed under wmu
 
-	wmu      sync.Mutex // one writer at a time
-	f        vfs.File   // set before state becomes opened
-	entry    *entry     // in the catalog; set with f
-	bulk     *bulkSync  // wmu: covers all its changes; nil if none does
-	dirty    bool       // wmu: in unsynced, and marked
-	marked   extents    // wmu: likewise
-	headless bool       // wmu: its file has no header yet
-	unclean  bool       // wmu: it may have leftovers of a power loss
-	restated bool       // wmu: what hdr says of the file is not in its file yet
+	wmu      sync.Mutex       // one writer at a time
+	f        *replaceableFile // set before state becomes opened
+	entry    *entry           // in the catalog; set with f
+	bulk     *bulkSync        // wmu: covers all its changes; nil if none does
+	dirty    bool             // wmu: in unsynced, and marked
+	marked   extents          // wmu: likewise
+	headless bool             // wmu: its file has no header yet
+	unclean  bool             // wmu: it may have leftovers of a power loss
+	restated bool             // wmu: what hdr says of the file is not in its file yet
 	// wmu: bytes written to each writebackRun of the chunk and not given to
 	// Writeback; nil before the first write
 	unbacked []uint32
@@ -66,18 +66,19 @@ type handles struct {
 	lose   func(error) error // Disk.lose
 	closed func(*chunk)      // is called for each chunk whose file was closed
 
-	mu      sync.Mutex
-	m       map[Key]*chunk
-	leaving map[Key]chan struct{} // being closed, until the channel is
-	lru     *list.List            // front: most recent
-	max     atomic.Int64
-	holes   holeCache    // of chunks that are not in m
-	pages   atomic.Int64 // cached pages of records, of all chunks
+	mu       sync.Mutex
+	m        map[Key]*chunk
+	leaving  map[Key]chan struct{} // being closed, until the channel is
+	unlinked map[Key]bool          // chunks in m whose files are missing; they are not evicted
+	lru      *list.List            // front: most recent
+	max      atomic.Int64
+	holes    holeCache    // of chunks that are not in m
+	pages    atomic.Int64 // cached pages of records, of all chunks
 }
 
 func (h *handles) init(lose func(error) error) {
 	h.m, h.leaving, h.lru, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), lose
-	h.holes.m = map[Key]holeMap{}
+	h.holes.m, h.unlinked = map[Key]holeMap{}, map[Key]bool{}
 }
 
 // acquire returns the chunk's handle, not opened yet if it is new. One that is being closed
@@ -179,7 +180,7 @@ func (h *handles) evict() (out []*chunk) {
 	for e := h.lru.Back(); e != nil && (len(h.m) > limit || over > 0); {
 		c := e.Value.(*chunk)
 		e = e.Prev()
-		if c.refs > 0 {
+		if c.refs > 0 || h.unlinked[c.key] {
 			continue
 		}
 		if c.dirty {
@@ -235,6 +236,7 @@ func (c *chunk) cachedPages() (n int64) {
 func (h *handles) remove(c *chunk) {
 	if h.m[c.key] == c {
 		delete(h.m, c.key)
+		delete(h.unlinked, c.key)
 		h.lru.Remove(c.elem)
 	}
 }
@@ -243,7 +245,7 @@ func (h *handles) remove(c *chunk) {
 func (h *handles) evictIfSole(c *chunk) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if c.refs == 1 {
+	if c.refs == 1 && !h.unlinked[c.key] {
 		h.remove(c)
 	}
 }
@@ -374,7 +376,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	if err != nil {
 		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {
-			c.f, c.entry = f, entry
+			c.f, c.entry = replaceable(f), entry
 			c.state.Store(absent)
 			return nil
 		}
@@ -385,7 +387,7 @@ func (d *Disk) open(c *chunk) error {
 		return d.headerDamage(c, err)
 	}
 	d.sound(c.key, headerBlock, headerBlock+1)
-	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
+	c.f, c.entry, c.hdr, c.salt = replaceable(f), entry, hdr, recordSalt(hdr.key)
 	known := d.catalog.about(c.key)
 	c.correctEpoch(known)
 	if partial, unread := d.catalog.needsSurvey(entry); !known.exact || unread {

@@ -264,28 +264,71 @@ func (d *Disk) MarkUnreadable(k Key, epoch ashlar.Epoch) error {
 
 // place makes the file of a chunk, which has its name once it is whole.
 func (d *Disk) place(k Key, b []byte) error {
-	nd := d.nameDir(k.Group, slotOf(k.Layer))
+	f, err := placeFile(d, k, func(f vfs.File) error {
+		_, err := f.WriteAt(b, 0)
+		return err
+	})
+	if err == nil {
+		_ = f.Close() // it is synced
+	}
+	return err
+}
+
+// placeAttempts is how often a file is written if it disappears before it has its name. A recursive
+// deletion that is still running can remove the file, and then each of its three directories.
+const placeAttempts = 5
+
+// placeFile is place for a file that fill writes. It returns the open file. NotReady from fill does not
+// fail the disk. The chunk's wmu must be held.
+func placeFile(d *Disk, k Key, fill func(vfs.File) error) (vfs.File, error) {
+	f, err := tryPlace(d, k, fill)
+	for i := 1; i < placeAttempts && errors.Is(err, fs.ErrNotExist) && d.checkPresent() == nil; i++ {
+		f, err = tryPlace(d, k, fill)
+	}
+	if err != nil && !errors.Is(err, ashlar.NotReady) {
+		return nil, d.ioErr("recreate file of", k, err)
+	}
+	return f, err
+}
+
+func tryPlace(d *Disk, k Key, fill func(vfs.File) error) (_ vfs.File, err error) {
+	nd, name := d.nameDir(k.Group, slotOf(k.Layer)), d.chunkPath(k)
+	nd.mu.Lock()
+	nd.newParents = true
+	nd.changes++
+	err = d.fs.MkdirAll(nd.path)
+	nd.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	f, err := d.fs.Create(name + remadeSuffix)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_, _ = f.Close(), d.fs.Remove(name+remadeSuffix) // the next attempt overwrites a leftover
+		}
+	}()
+	if err := fill(f); err != nil {
+		return nil, err
+	}
+	if err := f.Sync(); err != nil {
+		return nil, err
+	}
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
-	name := nd.path + "/" + chunkName(k)
-	err := d.fs.MkdirAll(nd.path)
-	if err == nil {
-		nd.newParents = true
-		err = d.writeFile(name+remadeSuffix, b)
-	}
-	if err == nil {
-		err = d.fs.Rename(name+remadeSuffix, name)
-	}
-	if err != nil {
-		return d.ioErr("recreate file of", k, err)
+	if err := d.fs.Rename(name+remadeSuffix, name); err != nil {
+		return nil, err
 	}
 	nd.changes++
 	d.unborn.Delete(k)
 	e, err := d.catalog.present(k, false)
-	if err == nil {
-		d.catalog.unpin(e)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	d.catalog.unpin(e)
+	return f, nil
 }
 
 // writeFile makes a file durable, but for its name.

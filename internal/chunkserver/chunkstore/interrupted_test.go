@@ -70,7 +70,7 @@ func TestAFailedSyncOfALostRecordFailsTheDisk(t *testing.T) {
 	}).Open(x.name())
 	must(t, err)
 	defer f.Close()
-	if err := (&chunk{key: x.key, f: f}).loseRecord(x.d, 40); err == nil || x.d.Failed() == nil {
+	if err := (&chunk{key: x.key, f: replaceable(f)}).loseRecord(x.d, 40); err == nil || x.d.Failed() == nil {
 		t.Errorf("it returns %v, and the disk has the failure %v", err, x.d.Failed())
 	}
 }

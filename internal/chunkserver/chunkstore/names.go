@@ -11,7 +11,6 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // Chunk (group, layer, index) is the file
@@ -92,7 +91,7 @@ func (d *Disk) nameDir(g ashlar.PGID, slot uint8) *nameDir {
 
 // createFile makes the file of a chunk, and returns it with its entry in the catalog. An
 // existing file is opened if the catalog lists it, and replaced otherwise.
-func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
+func (d *Disk) createFile(k Key) (*replaceableFile, *entry, error) {
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
 	nd.mu.Lock()
 	defer nd.mu.Unlock()
@@ -120,7 +119,7 @@ func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	d.catalog.setNew(e)
-	return f, e, nil
+	return replaceable(f), e, nil
 }
 
 // removeFile removes the file of a chunk; durable after syncDir. Callers that remove many

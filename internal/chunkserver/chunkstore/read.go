@@ -488,6 +488,11 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 		return 0, nil, err
 	}
 	defer d.handles.release(c)
+	defer func() {
+		if err == nil && len(bad) == 0 && !d.catalog.isMissing(k) { // a deleted file may still be open
+			d.healed.Add(d.rot.filled(k))
+		}
+	}()
 	if c.state.Load() != opened {
 		return 0, nil, nil
 	}
@@ -497,10 +502,7 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 	} else if err != nil {
 		return 0, nil, err
 	}
-	if n, bad, err = c.verifyRegions(d, 0, regs); err == nil && len(bad) == 0 {
-		d.healed.Add(d.rot.filled(k))
-	}
-	return n, bad, err
+	return c.verifyRegions(d, 0, regs)
 }
 
 // verifyRegions is Verify for the regions from first on, whose records are regs.

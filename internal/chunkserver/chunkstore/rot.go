@@ -85,7 +85,7 @@ func (r *rot) found(c *chunk, regions []Region) (fresh uint64) {
 				continue
 			}
 			fresh++
-			if r.known.Load() >= rotMax {
+			if r.known.Load() >= rotMax && b != headerBlock {
 				continue
 			}
 			if of == nil {
@@ -146,6 +146,23 @@ func (r *rot) emptied(k Key) {
 		r.hollow = map[Key]struct{}{}
 	}
 	r.hollow[k] = struct{}{}
+}
+
+// fileLost notes that a chunk has no file, and returns 1 unless it already counts as damaged. rotMax does
+// not apply, because each file must count as repaired later.
+func (r *rot) fileLost(k Key) uint64 {
+	r.emptied(k)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.at[k]) > 0 {
+		return 0
+	}
+	if r.at == nil {
+		r.at = map[Key]map[uint32]struct{}{}
+	}
+	r.at[k] = map[uint32]struct{}{headerBlock: {}}
+	r.known.Add(1)
+	return 1
 }
 
 // filled notes that nothing is wrong with a chunk, and returns how many of its blocks
