@@ -91,12 +91,12 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			l.info.LogFailure("cannot look up a pending truncation or snapshot of a file", err)
 			return
 		}
-		if need.Op != nil { // the record lacks the precondition, so a clone must not replace a file
+		if need.Op != nil { // the record lacks the precondition, so the operation must not replace a file
 			need.Op.If = &wire.Precondition{}
 		}
 	} else {
 		need.Op = o
-		err := l.Change(l.ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+		err := l.changeFor(l.ctx, o.Session, func(tx meta.Tx, _ *meta.Env) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
 			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
@@ -152,7 +152,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 				return layer == need.Layer && gen == need.Gen
 			}
-			_, said, err := l.leasing.Evaluate(tx, &done, o)
+			_, said, err := l.preconditions.EvaluateAfterCut(tx, &done, o)
 			switch k := ashlar.KindOf(err); {
 			case leasing.AsRecall(err) != nil:
 				return nil, "", err
@@ -170,11 +170,11 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 	return err
 }
 
-// replacesLate reports whether a freeze is for a superseded or outdated clone over another file. It stops
-// only the writes to the source, so the target may have newer data (I-7).
+// replacesLate reports whether a cut is for a superseded or outdated operation that replaces another file
+// or an object. It stops only the writes to its own file, so the target may have newer data (I-7).
 func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedCut) bool {
 	_, _, discards := wire.Discards(need.Op.Body)
-	return need.Freeze && discards && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
+	return (need.Freeze && discards || wire.UsesPosition(need.Op.Body)) && (l.superseded(need.Op) || leasing.Outdated(tx, need.Op))
 }
 
 // pendingCut returns the cut of a layer that is logged and not done, nil if

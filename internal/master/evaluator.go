@@ -48,6 +48,8 @@ type request struct {
 	watch *watched
 	// abandoned, if set, is closed when the caller of lead.do stops waiting. The request is then not evaluated (I-7).
 	abandoned <-chan struct{}
+	// session is the client for which eval writes, or 0.
+	session ashlar.SessionID
 }
 
 type answer struct {
@@ -98,7 +100,12 @@ func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
 
 // Change implements leader.Leader.
 func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
-	_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+	return l.changeFor(ctx, 0, eval)
+}
+
+// changeFor is Change for a step of a session's operation.
+func (l *lead) changeFor(ctx context.Context, session ashlar.SessionID, eval leader.Transaction) error {
+	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		env.Opens = l.leasing.OpenFiles() // an earlier operation of the batch has left its session's view there
 		note, err := eval(tx, env)
 		if err != nil {
@@ -106,7 +113,9 @@ func (l *lead) Change(ctx context.Context, eval leader.Transaction) error {
 			env.Locks.Discard()
 		}
 		return nil, note, err
-	}))
+	})
+	r.session = session
+	_, err := l.do(ctx, r)
 	return err
 }
 
@@ -318,6 +327,11 @@ func (e *evaluator) one(r *request, env *meta.Env) {
 			e.notes.WriteByte('\n')
 		}
 		e.notes.WriteString(note)
+	}
+	for _, op := range e.tx.ops[e.tx.mark:] {
+		if op.Key != nil && !op.Delete {
+			e.l.preconditions.Changes.Note(r.session, op.Key)
+		}
 	}
 	if err == nil && r.settled != nil {
 		r.settled(reply)

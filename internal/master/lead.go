@@ -106,7 +106,8 @@ func newLead(m *Master, term, previous uint64) *lead {
 	l.opens.init()
 	l.locks.init()
 	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
-	l.preconditions = leasing.Preconditions{Tables: &l.leasing, Clock: m.clk, Timeout: m.cfg.Dead}
+	l.preconditions = leasing.Preconditions{Tables: &l.leasing, Clock: m.clk, Timeout: m.cfg.Dead, Changes: leasing.Changes{Term: term}}
+	l.leases.OnExclusiveEnd = l.preconditions.Changes.NoteWriter
 	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
 

@@ -103,7 +103,7 @@ type Operation struct {
 	For Tenancy
 	// S3Client is nil unless an S3 gateway changes a bucket for a client.
 	S3Client *S3Client
-	// If is the precondition of a body that Discards data (I-7). Older clients send none.
+	// If is the precondition of a body that Discards data or UsesPosition (I-7). Older clients send none.
 	If   *Precondition
 	Body Message
 	// By is not sent. The leader notes here the key that has asked, unless that administers.

@@ -10,7 +10,7 @@ import (
 const kindPrecondition Kind = 1490 // not a message, see codePrecondition
 
 // Precondition names the version of a file whose data an operation may discard, since 0.14.0.
-// The zero value matches no file.
+// The zero value matches no file. If the operation UsesPosition, the fields hold a position instead.
 type Precondition struct {
 	Inode   ashlar.Inode
 	Version uint64
@@ -51,6 +51,26 @@ func Discards(body Message) (ino ashlar.Inode, name string, ok bool) {
 	}
 	return 0, "", false
 }
+
+// UsesPosition reports whether an operation discards data whose versions its client cannot know. Its
+// precondition is a position in the leader's changes, since which the data must be unchanged.
+func UsesPosition(body Message) bool {
+	switch m := body.(type) {
+	case *PutObject, *DeleteObject, *RestoreObject, *CommitPart, *AbortUpload, *DeleteBucket, *EraseVolume:
+		return true
+	case *DeleteVolume:
+		return m.Force
+	}
+	return false
+}
+
+// AtPosition returns the precondition for a position in a leader's term. It is opaque to clients.
+func AtPosition(term, position uint64) Precondition {
+	return Precondition{Inode: ashlar.Inode(term), Version: position}
+}
+
+// Position returns the arguments of AtPosition.
+func (p Precondition) Position() (term, position uint64) { return uint64(p.Inode), p.Version }
 
 // These strings are part of the protocol.
 const (

@@ -47,6 +47,9 @@ const (
 
 // Table is the leases of all sessions.
 type Table struct {
+	// OnExclusiveEnd, unless nil, is called with the table locked when an exclusive lease ends.
+	OnExclusiveEnd func(ashlar.SessionID, ashlar.Inode)
+
 	ended atomic.Uint64 // see ExclusiveEnded
 
 	mu       sync.Mutex
@@ -183,6 +186,9 @@ func (t *Table) lower(ino ashlar.Inode, h *hold, mode ashlar.LeaseMode) {
 		return
 	}
 	t.ended.Add(1)
+	if t.OnExclusiveEnd != nil {
+		t.OnExclusiveEnd(h.session, ino)
+	}
 	if !t.inodes[ino].heldAbove(ashlar.LeaseShared) {
 		delete(t.exclusive, ino)
 	}

@@ -24,7 +24,8 @@ type Tables struct {
 	Leases *lease.Table
 	Opens  meta.OpenTable // of the files that were registered as open
 
-	pauses pauses
+	pauses    pauses // for snapshots
+	deletions pauses // for the reservations of volumes
 }
 
 // Tx is what an operation is evaluated on.

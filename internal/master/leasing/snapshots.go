@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Pause keeps the clients of a volume from getting exclusive leases, while a snapshot waits for the last ones.
+// Pause keeps the clients of a volume from getting exclusive leases, while a snapshot or deletion waits for the last ones.
 type Pause struct {
 	all    *pauses
 	volume ashlar.VolumeID
@@ -27,10 +27,12 @@ type pauses struct {
 }
 
 // Pause begins a pause. A volume must not have two at a time.
-func (t *Tables) Pause(volume ashlar.VolumeID) *Pause {
-	p := &Pause{all: &t.pauses, volume: volume, ended: make(chan struct{})}
-	t.pauses.byVolume.Store(volume, p)
-	t.pauses.count.Add(1)
+func (t *Tables) Pause(volume ashlar.VolumeID) *Pause { return t.pauses.begin(volume) }
+
+func (all *pauses) begin(volume ashlar.VolumeID) *Pause {
+	p := &Pause{all: all, volume: volume, ended: make(chan struct{})}
+	all.byVolume.Store(volume, p)
+	all.count.Add(1)
 	return p
 }
 
@@ -46,11 +48,14 @@ func (p *Pause) End() {
 
 // limits returns what snapshots allow of an exclusive lease on an inode, and the pause of its volume or nil.
 func (t *Tables) limits(tx meta.Tx, ino ashlar.Inode) (namespace.LeaseLimits, *Pause) {
-	if _, used := tx.Get(key.Snapshotting()); !used && t.pauses.count.Load() == 0 {
+	if _, used := tx.Get(key.Snapshotting()); !used && t.pauses.count.Load()+t.deletions.count.Load() == 0 {
 		return namespace.LeaseLimits{}, nil
 	}
 	limits := namespace.LeaseLimitsOf(tx, ino)
-	p, _ := t.pauses.byVolume.Load(limits.Volume)
+	p, ok := t.pauses.byVolume.Load(limits.Volume)
+	if !ok {
+		p, _ = t.deletions.byVolume.Load(limits.Volume)
+	}
 	pause, _ := p.(*Pause)
 	return limits, pause
 }

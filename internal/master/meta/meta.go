@@ -57,6 +57,8 @@ type Env struct {
 	Opens  OpenTable
 	Placer Placer
 	Space  Space
+	// Discarded is as in namespace.Env.
+	Discarded *namespace.Discarded
 	// CutDone tells whether every group of a layer has recorded a generation
 	// and cut; nil for no.
 	CutDone func(ashlar.LayerID, ashlar.Generation) bool
@@ -157,7 +159,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
 		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Term: env.Term, Summarize: env.Summarize,
 		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
-		TrashRetention: env.TrashRetention,
+		TrashRetention: env.TrashRetention, Discarded: env.Discarded,
 	}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals, OldSnapshotReader: o.OldSnapshotReader, OldCloser: o.OldCloser}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {

@@ -20,20 +20,28 @@ func VersionOf(ctx context.Context) wire.Precondition {
 	return known
 }
 
-// send makes an attempt at an operation. An operation that discards data names the file's version,
-// and is resent if the leader reports another one. An abandoned operation is not resent, so it
-// cannot discard later writes (I-7).
+// send makes an attempt at an operation. An operation that discards data names the file's version or the
+// leader's position, and is resent if the leader reports another one. An abandoned operation is not resent,
+// so it cannot discard later writes (I-7).
 func (c *Conn) send(ctx context.Context, v *view, m *wire.Operation, reply wire.Message) error {
-	if _, _, ok := wire.Discards(m.Body); !ok {
+	byPosition := wire.UsesPosition(m.Body)
+	if _, _, ok := wire.Discards(m.Body); !ok && !byPosition {
 		return c.leader.attempt(ctx, v, m, reply)
 	}
-	version := VersionOf(ctx)
+	var version wire.Precondition
+	if !byPosition {
+		version = VersionOf(ctx)
+	} else if known := v.position.Load(); known != nil && ctx.Err() == nil { // it must predate a cancellation
+		version = *known
+	}
 	for !v.noPreconditions.Load() {
 		conditional := *m
 		conditional.If = new(version)
 		err := c.leader.attempt(ctx, v, &conditional, reply)
 		if current, ok := wire.AsPreconditionFailed(err); ok && ctx.Err() == nil {
-			version = current
+			if version = current; byPosition {
+				v.position.Store(new(current))
+			}
 		} else if OldLeader(err) {
 			v.noPreconditions.Store(true)
 		} else {

@@ -49,6 +49,7 @@ func (b *bucketOp) purge() error {
 	switch {
 	case b.Uploads > 0:
 		for _, e := range b.firstEntries(key.KindUpload, b.steps(purgeUploadsMax)) {
+			b.env.Discarded.addKey(b.uploadKey(e.key, ashlar.Inode(e.number)))
 			if err := b.endUpload(e.key, ashlar.Inode(e.number), reapPartsMax/purgeUploadsMax); err != nil {
 				return err
 			}
@@ -69,7 +70,9 @@ func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*versio
 	for _, e := range b.firstEntries(kind, b.steps(purgeEntriesMax)) {
 		v, err := decode(e)
 		if err == nil {
-			err = b.erase(&slot{key: e.key}, v, false)
+			s := &slot{key: e.key}
+			b.env.Discarded.addVersions(s, v)
+			err = b.erase(s, v, false)
 		}
 		if err != nil {
 			return err

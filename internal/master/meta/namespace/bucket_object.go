@@ -247,6 +247,7 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 		return b.reject(ashlar.Conflict, "the request applies only to a noncurrent version or to an object's only version, and this version no longer qualifies")
 	}
 	out.Marker = v.inode == nil
+	b.env.Discarded.addVersions(s, v)
 	if err := b.erase(s, v, m.Bypass); err != nil {
 		return err
 	}

@@ -217,6 +217,12 @@ func (b *bucketOp) newVersionID(name string) (wire.VersionID, error) {
 // the current object becomes an old version. Otherwise the null version is deleted.
 func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error) {
 	enabled := b.Settings.Versioning == wire.VersioningEnabled
+	// The list must be complete before a freeze. Otherwise an outdated attempt would repeat the freeze forever.
+	b.env.Discarded.addVersions(s, current...)
+	if !enabled {
+		null, _ := b.oldVersion(s.key, wire.NullVersion) // it is read again below
+		b.env.Discarded.addVersions(s, null)
+	}
 	for _, v := range slices.Backward(current) {
 		err := b.checkVersion(s, v, mayWrite)
 		if err != nil {

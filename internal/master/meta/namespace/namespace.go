@@ -119,6 +119,8 @@ type Env struct {
 	TrashRetention int64
 	// PutDocument writes a configuration record in the same transaction. Only a rollback uses it.
 	PutDocument func(wire.Document) error
+	// Discarded, unless nil, collects the data that the operation discards.
+	Discarded *Discarded
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).

@@ -63,6 +63,7 @@ func (o trashOp) eraseDeletedVolume(m *wire.EraseVolume) (wire.Message, error) {
 		return nil, err
 	}
 	o.say(o.name).say(d.Name)
+	o.env.Discarded.addKey(key.DeletedVolume(m.Volume)) // it may have been restored and deleted again
 	return &wire.Empty{}, o.eraseFromTrash(m.Volume, d)
 }
 

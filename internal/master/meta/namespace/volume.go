@@ -213,6 +213,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if !m.Force && !o.snapshots().isEmptyVolume(v, root) {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
+	o.env.Discarded.addVolume(id, v.Root)
 	o.quota().noteVolumeQuotas(root, v)
 	o.tx.Delete(key.Volume(id))
 	o.tx.Delete(key.VolumeName(v.Name))
