@@ -93,11 +93,7 @@ func (o snapshotOp) isEmptyVolume(v *Volume, root *Inode) bool {
 
 // inScheduledClone reports whether a name of i in dir belongs to a clone that a schedule has made
 // in /.snapshots, or is building or removing there. Other files in /.snapshots do not count.
-func (o snapshotOp) inScheduledClone(dir *Inode, name string, i *Inode) bool {
-	v, err := o.volumeOf(dir)
-	if err != nil {
-		return false
-	}
+func (o snapshotOp) inScheduledClone(v *Volume, dir *Inode, name string, i *Inode) bool {
 	home := o.findSnapshotsDir(v)
 	if home == nil || home.Entries == uint64(o.snapshotsOf(dir.Volume).state.Entries) {
 		return false // the usual case needs no walk to the root

@@ -119,10 +119,11 @@ func (o trashOp) deleteName(dir *Inode, name string, d Dentry, i *Inode) {
 // trashName adds the entry for a name that unlink is about to take from an inode. mtime is the
 // modification time that dir had with the name.
 func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
-	if !o.admits(i) || o.holdOf(i).Entries > 0 { // a bucket keeps the file as an old version
+	v, ok := o.admittingVolume(i)
+	if !ok || o.holdOf(i).Entries > 0 { // a bucket keeps the file as an old version
 		return
 	}
-	if o.snapshots().inScheduledClone(dir, name, i) { // deleted snapshots do not go to the trash
+	if o.snapshots().inScheduledClone(v, dir, name, i) { // deleted snapshots do not go to the trash
 		return
 	}
 	e := &trashEntry{Parent: dir.Attr.Inode, Name: name, MtimeBefore: mtime, MtimeAfter: dir.Attr.Mtime}
@@ -142,20 +143,26 @@ func (b *bucketOp) trashKey(object string, i *Inode) {
 
 // admits reports whether the trash takes a name of an inode.
 func (o trashOp) admits(i *Inode) bool {
+	_, ok := o.admittingVolume(i)
+	return ok
+}
+
+// admittingVolume is admits, and also returns the inode's volume.
+func (o trashOp) admittingVolume(i *Inode) (*Volume, bool) {
 	if o.known != nil || o.trashOf(i.Volume).Retention == 0 {
-		return false
+		return nil, false
 	}
 	if o.predicted && !o.trashWork.splitsJournals { // the journal must fit, because its client has reported it as done
 		if o.trashWork.bytes += variableBytes(i); o.trashWork.bytes > trashBytesMax {
-			return false
+			return nil, false
 		}
 	}
 	v, err := o.volumeOf(i)
 	if err != nil || !isImageVolume(v) {
-		return err == nil
+		return v, err == nil
 	}
 	_, marked := o.tx.Get(key.Xattr(i.Attr.Inode, wire.TrashImageXattr))
-	return marked
+	return v, marked
 }
 
 func (o trashOp) addDeletion(i *Inode, e *trashEntry, lastName bool) {
