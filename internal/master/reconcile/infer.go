@@ -17,6 +17,7 @@ import (
 const (
 	overParent   = iota // a file looks over the parent of its layer
 	overAncestor        // a file looks further down
+	overNewer           // a file looks over a layer that names a newer file
 	lastHolders         // a holder takes what the files have left
 )
 
@@ -76,7 +77,7 @@ func (r *Run) matchFile(i *namespace.Inode) {
 	}
 	switch below := r.layer(r.liveAncestor(id)); {
 	case below.owner > ino: // a clone was merged down, so the new layers are probably the clone's
-		r.postpone(i, overAncestor)
+		r.postpone(i, overNewer)
 	case merged || below.owner == ino && below.touched(): // its tombstone may have expired
 		r.update(i, r.successor(i, namespace.StackMax))
 	default:
@@ -116,7 +117,7 @@ func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.Layer
 	if len(children) == 0 || r.unfinishedFreeze(id, l) != nil {
 		return id
 	}
-	if r.sourceWasMergedUp(children) {
+	if r.cloneBranch(children) == children[0] {
 		slices.Reverse(children)
 	}
 	for _, c := range children {
@@ -127,12 +128,23 @@ func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.Layer
 	return 0
 }
 
-// sourceWasMergedUp reports whether the first of two children was the higher layer of their freeze. The
-// source's layer has then left a tombstone, and the second child has replaced it.
-func (r *Run) sourceWasMergedUp(children []ashlar.LayerID) bool {
+// cloneBranch returns the child that leads to the clone or snapshot of a freeze, or 0 if that is unknown. It is the
+// higher of two consecutive layers. If an upward merge has replaced one of them, its tombstone shows which.
+func (r *Run) cloneBranch(children []ashlar.LayerID) ashlar.LayerID {
+	if len(children) != wire.HeadsMax {
+		return 0
+	}
 	merged := func(id ashlar.LayerID) bool { return r.layer(id).gen() == wire.GenerationMerged }
-	first := children[0]
-	return len(children) == wire.HeadsMax && children[1] != first+1 && merged(first-1) && !merged(first+1)
+	switch first, second := children[0], children[1]; {
+	case second == first+1:
+		return second
+	case merged(first-1) == merged(first+1):
+		return 0
+	case merged(first - 1):
+		return first
+	default:
+		return second
+	}
 }
 
 // mayHaveOtherVersion reports whether a changed layer in another branch may be a file's real top layer.
@@ -157,7 +169,7 @@ func (r *Run) mayHaveOtherVersion(i *namespace.Inode, top ashlar.LayerID) bool {
 // that was rewritten from the start, or whose layer was merged.
 func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
 	for _, id := range slices.Backward(r.linked(ownerTable, uint64(i.Attr.Inode))) {
-		if r.isClone(id, i.Object.Layer) || r.hasCopiedName(id) {
+		if r.isClone(i, id) {
 			continue
 		}
 		if top := r.follow(id, i.Attr.Inode, true); top != 0 {
@@ -167,37 +179,28 @@ func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
 	return 0
 }
 
-// isClone reports whether a layer belongs to a clone of the file that had the layer source. The
-// chunks of a clone can name its source.
-func (r *Run) isClone(id, source ashlar.LayerID) bool {
-	branched := false
-	for id > source {
-		parent := r.layer(id).parent()
-		if parent >= id || r.storedLayer(id).Parent != 0 {
-			return false
-		}
-		branched = branched || slices.Contains(r.children(parent), id-1)
-		id = parent
-	}
-	if l := r.layer(source); source > id && (l.gen() == wire.GenerationMerged || !r.live(source, l)) { // its children are on a lower layer now
-		source = r.liveAncestor(source)
-	}
-	return id == source && branched
-}
-
-// hasCopiedName reports whether a truncation has probably copied the name in a layer's chunks from below.
-// That is the case if a lower layer names a newer file.
-func (r *Run) hasCopiedName(id ashlar.LayerID) bool {
-	l := r.layer(id)
-	if !r.wasTruncated(id) {
-		return false
-	}
-	for below := l; below.parent() != 0 && below.parent() < id; {
-		if id, below = below.parent(), r.layer(below.parent()); below.owner > l.owner {
+// isClone reports whether a layer that names a file belongs to a clone of the file. A truncation or an upward merge
+// can inherit the name from a lower layer. The stack shows a clone if it leaves the file's branch, or names a newer file.
+func (r *Run) isClone(i *namespace.Inode, id ashlar.LayerID) bool {
+	l, source := r.layer(id), i.Object.Layer
+	inherited := r.wasTruncated(id) || l.written == 0 && l.noted <= i.Attr.Mtime
+	// An upward merge drops the generation of a truncation, but keeps the hidden range.
+	hides := slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked && p.hidden != wire.HiddenNone })
+	branched, base := false, id // base follows the stack down to the first layer of the metadata
+	for parent := l.parent(); parent != 0 && parent < id && (inherited || base == id); id, parent = parent, l.parent() {
+		if l = r.layer(parent); inherited && l.owner > i.Attr.Inode {
 			return true
 		}
+		if base == id && id > source && r.storedLayer(id).Parent == 0 {
+			siblings := r.children(parent)
+			branched = branched || slices.Contains(siblings, id-1) || (inherited || hides) && r.cloneBranch(siblings) == id
+			base = parent
+		}
 	}
-	return false
+	if l := r.layer(source); source > base && (l.gen() == wire.GenerationMerged || !r.live(source, l)) { // its children are on a lower layer now
+		source = r.liveAncestor(source)
+	}
+	return base == source && branched
 }
 
 // wasTruncated reports whether a new layer has a higher generation than its freeze explains.

@@ -422,3 +422,67 @@ func TestAFileThatTakesItsTruncatedCloneLosesNoDataWithItsSnapshot(t *testing.T)
 	h.deleteAndMerge(s)
 	h.restoreAndCheck()
 }
+
+// The merge has moved an old chunk with the source's name into the clone's new layer.
+func TestARemovedSourceDoesNotTakeALayerThatAnUpwardMergeNamedAfterIt(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(2, 4)
+	older := h.clone(source)
+	h.write(source, 2)
+	f := h.clone(source)
+	h.removeAndMerge(older)
+	h.takeBackup()
+	h.write(f, 0)
+	newer := h.clone(f)
+	h.removeAndMerge(source)
+	h.write(h.clone(f), 1)
+	h.remove(newer)
+	h.upwards = func() bool { return true }
+	h.cleanUp(1)
+	h.restoreAndCheck()
+}
+
+func TestASourceDoesNotTakeItsTruncatedCloneAfterAnUpwardMerge(t *testing.T) {
+	h := newHistory(t)
+	h.upwards = func() bool { return true }
+	f := h.create(0, 1)
+	h.takeBackup()
+	clone := h.clone(f)
+	h.resize(clone, 1)
+	newer := h.clone(clone)
+	h.clone(clone)
+	h.removeAndMerge(newer)
+	h.restoreAndCheck()
+}
+
+// The clone has lost its top layer and that layer's parent, so it must search as far down as the source.
+func TestARemovedSourceChoosesLastIfTheRemainingLayerNamesANewerFile(t *testing.T) {
+	h := newHistory(t)
+	source := h.create(0, 2)
+	between := h.clone(source)
+	h.write(between, 0)
+	f := h.clone(between)
+	h.removeAndMerge(between)
+	h.takeBackup()
+	h.write(h.clone(f), 1)
+	h.removeAndMerge(source)
+	h.expireTombstones()
+	h.restoreAndCheck()
+}
+
+// replace gives a file the content of another file, and removes that file.
+func (h *history) replace(ino, source ashlar.Inode) {
+	h.step("clone %s over %s", h.names[source], h.names[ino])
+	h.operate(&wire.CloneInto{Source: source, Target: ino})
+	h.change(ino, h.files[source])
+	h.removeAndMerge(source)
+}
+
+func TestAWriteIdentifiesAFileThatWasReplacedByANewerFile(t *testing.T) {
+	h := newHistory(t)
+	f := h.create(0)
+	h.takeBackup()
+	h.replace(f, h.create(0, 2))
+	h.write(f, 1)
+	h.restoreAndCheck()
+}
