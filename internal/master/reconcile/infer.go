@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -109,23 +110,41 @@ func (r *Run) frozenTop(i *namespace.Inode) ashlar.LayerID {
 // of its two new layers to the source. Unless own is set, the layer's chunks must not name a newer file.
 // They can name an older file, because a truncation copies the name from the chunk below.
 func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.LayerID {
+	top, _ := r.search(id, ino, own)
+	return top
+}
+
+// search implements follow. If it finds no layer, it also returns the lowest inode number that may find one.
+// A taken layer never becomes free, so that bound is memoized for the other clones of the stack.
+func (r *Run) search(id ashlar.LayerID, ino ashlar.Inode, own bool) (top ashlar.LayerID, lowest uint64) {
 	l := r.layer(id)
-	if !r.isFree(id, l) || !own && l.owner > ino {
-		return 0
+	if !r.isFree(id, l) {
+		return 0, math.MaxUint64
+	}
+	if !own && l.owner > ino {
+		return 0, uint64(l.owner)
 	}
 	children := r.children(id)
 	if len(children) == 0 || r.unfinishedFreeze(id, l) != nil {
-		return id
+		return id, 0
+	}
+	lowest, _, err := key.LoadNumber(r.Scratch, searchedTable.key(uint64(id)))
+	if r.check(err); uint64(ino) < lowest {
+		return 0, lowest
 	}
 	if r.cloneBranch(children) == children[0] {
 		slices.Reverse(children)
 	}
+	lowest = math.MaxUint64
 	for _, c := range children {
-		if top := r.follow(c, ino, false); top != 0 {
-			return top
+		top, bound := r.search(c, ino, false)
+		if top != 0 {
+			return top, 0
 		}
+		lowest = min(lowest, bound)
 	}
-	return 0
+	key.StoreNumber(r.Scratch, searchedTable.key(uint64(id)), lowest)
+	return 0, lowest
 }
 
 // cloneBranch returns the child that leads to the clone or snapshot of a freeze, or 0 if that is unknown. It is the
@@ -241,12 +260,10 @@ func (r *Run) newBranches(id ashlar.LayerID) []ashlar.LayerID {
 	return append(unused, used...)
 }
 
-// leadsToFile reports whether a file other than a holder has taken a layer, or a layer over it.
+// leadsToFile reports whether a file other than a holder has taken a new layer, or a layer over it.
 func (r *Run) leadsToFile(id ashlar.LayerID) bool {
-	if ino := r.takenBy(id); ino != 0 {
-		return !namespace.IsHolder(r.inode(ino))
-	}
-	return slices.ContainsFunc(r.children(id), r.leadsToFile)
+	_, ok := r.Scratch.Get(branchTable.key(uint64(id)))
+	return ok
 }
 
 // trail is what happened on the way from a file's old top layer to its new one.
@@ -301,6 +318,9 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	c := &namespace.Content{Object: wire.Object{Layer: top, Gen: l.gen(), Layout: i.Object.Layout}, Size: i.Attr.Size}
 	r.continueFreeze(c, l)
 	r.take(top, i.Attr.Inode)
+	for id := top; id >= r.FirstNew && !r.leadsToFile(id); id = r.layer(id).parent() {
+		key.StoreMark(r.Scratch, branchTable.key(uint64(id)))
+	}
 	if top == i.Object.Layer {
 		c.Object.Gen = max(c.Object.Gen, i.Object.Gen)
 	}

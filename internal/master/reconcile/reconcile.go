@@ -159,6 +159,8 @@ const (
 	childTable    table = 'k' // layer, a layer over it
 	ownerTable    table = 'o' // inode, a layer whose chunks name it; one of the two is new
 	takenTable    table = 't' // top layer -> the inode that has it
+	branchTable   table = 'b' // new layer in the stack of a matched file
+	searchedTable table = 's' // layer -> the lowest inode that may find a free top layer over it
 	deferredTable table = 'd' // pass, inode whose top layer is gone
 	peerTable     table = 'p' // layer with a pending cut, group, generation -> the number of peers that record it
 	reservedTable table = 'r' // head of a pending freeze, whose record can name a pending copy

@@ -22,7 +22,15 @@ const (
 	backedUp  = int64(time.Hour) // the time of the metadata
 )
 
-type memTx struct{ metatest.Mem }
+type memTx struct {
+	metatest.Mem
+	gets int
+}
+
+func (m *memTx) Get(k []byte) ([]byte, bool) {
+	m.gets++
+	return m.Mem.Get(k)
+}
 
 func (m *memTx) Flush() error {
 	m.Commit()
@@ -33,6 +41,7 @@ func (m *memTx) Flush() error {
 type world struct {
 	*testing.T
 	meta     memTx
+	scratch  *memTx // of the last run
 	root     ashlar.Inode
 	groups   []placement.GroupSource
 	firstNew ashlar.LayerID
@@ -128,7 +137,8 @@ func (w *world) stack(g ashlar.PGID, parent ashlar.LayerID, over ...ashlar.Layer
 // run reconciles the metadata, and returns the counts of changes.
 func (w *world) run() map[string]uint64 {
 	w.Helper()
-	r := New(Config{Meta: &w.meta, Scratch: new(memTx), Groups: w.groups, FirstNew: w.firstNew, Behind: true, Now: 2 * backedUp, Dir: []string{"found"}, Progress: func(uint64) {},
+	w.scratch = new(memTx)
+	r := New(Config{Meta: &w.meta, Scratch: w.scratch, Groups: w.groups, FirstNew: w.firstNew, Behind: true, Now: 2 * backedUp, Dir: []string{"found"}, Progress: func(uint64) {},
 		Exact: w.exact, ContentEnd: func(_ *placement.GroupSource, c *wire.ChunkSummary) (uint32, error) {
 			return cmp.Or(w.contentEnd, c.End), nil
 		}})
