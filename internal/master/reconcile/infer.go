@@ -203,10 +203,9 @@ func (r *Run) ownedTop(i *namespace.Inode) ashlar.LayerID {
 func (r *Run) isClone(i *namespace.Inode, id ashlar.LayerID) bool {
 	l, source := r.layer(id), i.Object.Layer
 	inherited := r.wasTruncated(id) || l.written == 0 && l.noted <= i.Attr.Mtime
-	// An upward merge drops the generation of a truncation, but keeps the hidden range.
-	hides := slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked && p.hidden != wire.HiddenNone })
+	hides := l.hides()
 	branched, base := false, id // base follows the stack down to the first layer of the metadata
-	for parent := l.parent(); parent != 0 && parent < id && (inherited || base == id); id, parent = parent, l.parent() {
+	for parent := l.parent(); parent < id && (inherited || base == id); id, parent = parent, l.parent() {
 		if l = r.layer(parent); inherited && l.owner > i.Attr.Inode {
 			return true
 		}
@@ -281,11 +280,13 @@ type trail struct {
 func (t trail) inDoubt() bool { return !t.complete || t.mergedDown }
 
 func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
+	hidden := false // by a new layer
 	for id := top; id >= i.Object.Layer; {
 		l, gen := r.layer(id), ashlar.Generation(1)
 		if t.complete = id == i.Object.Layer; t.complete {
-			gen = i.Object.Gen
+			gen, t.truncated = i.Object.Gen, t.truncated || hidden
 		}
+		hidden = hidden || l.hides()
 		if len(r.children(id)) > 0 {
 			gen, t.frozen = gen+1, true
 		}

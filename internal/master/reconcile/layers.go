@@ -104,6 +104,11 @@ func (l *layer) stacked() bool {
 	return slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
 }
 
+// hides reports whether a truncation has hidden lower chunks. An upward merge keeps this record, but not the generation.
+func (l *layer) hides() bool {
+	return slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked && p.hidden != wire.HiddenNone })
+}
+
 // touched reports whether a chunk file has changed after the metadata, for any reason.
 func (l *layer) touched() bool { return l.written != 0 || l.noted != 0 }
 

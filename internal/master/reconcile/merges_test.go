@@ -486,3 +486,25 @@ func TestAWriteIdentifiesAFileThatWasReplacedByANewerFile(t *testing.T) {
 	h.write(f, 1)
 	h.restoreAndCheck()
 }
+
+func TestASourceDoesNotTakeItsTruncatedCloneIfAllOldLayersWereMergedUp(t *testing.T) {
+	h := newHistory(t)
+	h.upwards = func() bool { return true }
+	f := h.create(0, 1)
+	h.takeBackup()
+	h.removeAndMerge(h.clone(f))
+	h.resize(h.clone(f), 1)
+	h.restoreAndCheck()
+}
+
+// The merge drops the generation of the truncation, so only the hidden range shows it.
+func TestASnapshotSurvivesATruncationThatWasMergedUp(t *testing.T) {
+	h := newHistory(t)
+	h.upwards = func() bool { return true }
+	f := h.create(0, 4)
+	h.takeSnapshot()
+	h.takeBackup()
+	h.resize(f, 4)
+	h.removeAndMerge(h.clone(f))
+	h.restoreAndCheck()
+}
