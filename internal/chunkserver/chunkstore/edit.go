@@ -240,7 +240,7 @@ func (d *Disk) commit(e *edit) error {
 	case fresh:
 		b = e.s.bytes(recordsOff)
 		hdr.encode(b)
-		if _, err := c.f.WriteAt(b, 0); err != nil {
+		if err := c.writeAt(d, b, 0); err != nil {
 			return d.ioErr("write header of", c.key, err)
 		}
 		fallthrough
@@ -255,7 +255,7 @@ func (d *Disk) commit(e *edit) error {
 	for i := range e.regs {
 		e.regs[i].encode(recs[i*recordSize:], c.salt, e.r0+i)
 	}
-	if _, err := c.f.WriteAt(b, at); err != nil {
+	if err := c.writeAt(d, b, at); err != nil {
 		return d.ioErr("write records of", c.key, err)
 	}
 	c.headless, c.restated = false, false

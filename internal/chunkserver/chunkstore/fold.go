@@ -190,7 +190,7 @@ func (d *Disk) foldRegion(from Key, off uint32, upper *region, data []byte, epoc
 		e.regs[0].hashes[i] = upper.hashes[i]
 	}
 	for _, r := range runs {
-		if _, err := c.f.WriteAt(data[:r.Len], c.at(int(r.Off/block))); err != nil {
+		if err := c.writeAt(d, data[:r.Len], c.at(int(r.Off/block))); err != nil {
 			return d.ioErr("write", from, err)
 		}
 		data = data[r.Len:]

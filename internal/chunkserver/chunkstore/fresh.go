@@ -76,7 +76,7 @@ func (d *Disk) harden(e *edit) error {
 		for ; i < end; i++ {
 			list[i].encode(b[(i-first)*recordSize:], c.salt, list[i].index)
 		}
-		if _, err := c.f.WriteAt(b, recordOff(list[first].index)); err != nil {
+		if err := c.writeAt(d, b, recordOff(list[first].index)); err != nil {
 			return d.ioErr("write records of", c.key, err)
 		}
 	}

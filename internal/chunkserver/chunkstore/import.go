@@ -198,7 +198,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 		if err := d.removeLeftovers(c, first, first+int(r.Len/block)); err != nil {
 			return 0, err
 		}
-		if _, err := c.f.WriteAt(joined(in.List[first-e.b0:][:r.Len/block], e.s), c.at(first)); err != nil {
+		if err := c.writeAt(d, joined(in.List[first-e.b0:][:r.Len/block], e.s), c.at(first)); err != nil {
 			return 0, d.writeFailed(e, runs[:i+1], err)
 		}
 	}

@@ -35,7 +35,7 @@ func (d *Disk) SetOrigin(k Key, origin *wire.Origin) error {
 	}
 	b := make([]byte, recordsOff)
 	c.hdr.encode(b)
-	if _, err := c.f.WriteAt(b, 0); err != nil {
+	if err := c.writeAt(d, b, 0); err != nil {
 		return d.ioErr("write header of", k, err)
 	}
 	c.restated = false

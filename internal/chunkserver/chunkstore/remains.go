@@ -30,7 +30,7 @@ func StoreRemains(d *Disk, k Key, off uint32, remains []byte) error {
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
-	if _, err := c.f.WriteAt(remains, c.at(b)); err != nil {
+	if err := c.writeAt(d, remains, c.at(b)); err != nil {
 		return d.ioErr("write", k, err)
 	}
 	return nil

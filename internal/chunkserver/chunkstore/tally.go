@@ -108,7 +108,7 @@ func (d *Disk) storeLost(c *chunk, first, end int) error {
 		start, n, _ := pageRegions(page)
 		b := make([]byte, n*recordSize) // all of the page, which may be unreadable
 		p.encode(b, c.salt, start)
-		if _, err := c.f.WriteAt(b, recordOff(start)); err != nil {
+		if err := c.writeAt(d, b, recordOff(start)); err != nil {
 			return d.ioErr("write records of", c.key, err)
 		}
 		p.stale = false

@@ -215,7 +215,7 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 		if len(p) == 0 {
 			continue
 		}
-		if _, err := c.f.WriteAt(p, at); err != nil {
+		if err := c.writeAt(d, p, at); err != nil {
 			return d.writeFailed(e, []Region{{Off: uint32(e.b0 * block), Len: uint32((e.b1 - e.b0) * block)}}, err)
 		}
 		at += int64(len(p))
@@ -371,7 +371,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 			if err := d.removeLeftovers(e.c, x.b, x.b+1); err != nil {
 				return err
 			}
-			if _, err := e.c.f.WriteAt(x.p, e.c.at(x.b+1)-int64(len(x.p))); err != nil {
+			if err := e.c.writeAt(d, x.p, e.c.at(x.b+1)-int64(len(x.p))); err != nil {
 				return d.ioErr("write", e.c.key, err)
 			}
 		}

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"syscall"
 )
@@ -33,13 +34,17 @@ func (m *Mem) Overwrite(name string, p []byte, off int64) error {
 	return nil
 }
 
+// ErrBadSector is the EIO of a page that MakeUnreadable has damaged.
+var ErrBadSector = fmt.Errorf("%w", syscall.EIO)
+
 // badSector is stored in place of an unreadable sector. Syncs, clones and power losses therefore treat
 // the error like any other content. No read returns these bytes.
 var badSector = bytes.Repeat([]byte("\x00vfs: bad sector"), memSector/16)
 
 // MakeUnreadable gives the 4 KiB page at an offset a latent sector error, as if the page had left the cache.
 // Reads fail with EIO until the whole page is overwritten, punched or truncated away. A change of a part
-// of the page also fails, because Linux must first read the rest.
+// of the page also fails, because Linux must first read the rest. So does a write beyond a file that ends
+// inside the page, because XFS zeroes the rest.
 func (m *Mem) MakeUnreadable(name string, off int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -73,7 +73,7 @@ func TestOnlyADurableChangeOfTheWholePageEndsASectorError(t *testing.T) {
 		ends   bool
 	}{
 		"write":              {write(memPage, memPage), nil, true},
-		"write elsewhere":    {write(2*memPage, 10), nil, false},
+		"write elsewhere":    {write(0, 10), nil, false},
 		"partial write":      {write(memPage, memSector), syscall.EIO, false},
 		"punch":              {func(f File) error { return f.PunchHole(memPage, memPage) }, nil, true},
 		"partial punch":      {func(f File) error { return f.PunchHole(memPage, 10) }, syscall.EIO, false},

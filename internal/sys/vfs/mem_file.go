@@ -42,7 +42,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	}
 	n := int(min(int64(len(p)), f.n.size-off))
 	if done := f.n.read(p[:n], off); done < n {
-		return done, pathErr("read", f.name, syscall.EIO)
+		return done, pathErr("read", f.name, ErrBadSector)
 	}
 	if n < len(p) {
 		return n, io.EOF
@@ -61,6 +61,9 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
+	if off > f.n.size && f.n.splitsBadPage(f.n.size) {
+		return 0, pathErr("write", f.name, ErrBadSector)
+	}
 	n, err := f.m.write(f.n, p, off)
 	if err != nil {
 		return n, pathErr("write", f.name, err)
@@ -111,7 +114,7 @@ func (f *memFile) PunchHole(off, n int64) error {
 // zeroRange zeroes the part of [off, end) that is within the file. Mem.mu must be held.
 func (f *memFile) zeroRange(off, end int64) error {
 	if off < min(end, f.n.size) && (f.n.splitsBadPage(off) || f.n.splitsBadPage(end)) {
-		return pathErr("fallocate", f.name, syscall.EIO)
+		return pathErr("fallocate", f.name, ErrBadSector)
 	}
 	limit := f.n.size
 	if off < limit && f.n.splitsBadPage(limit) {
@@ -128,7 +131,7 @@ func (f *memFile) Truncate(size int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if size < f.n.size && f.n.splitsBadPage(size) {
-		return pathErr("truncate", f.name, syscall.EIO)
+		return pathErr("truncate", f.name, ErrBadSector)
 	}
 	f.m.resize(f.n, size)
 	return nil
@@ -192,7 +195,7 @@ func (m *Mem) write(n *memNode, p []byte, off int64) (int, error) {
 			return done, syscall.ENOSPC
 		}
 		if c < memPage && n.unreadable(n.pages[i]) {
-			return done, syscall.EIO
+			return done, ErrBadSector
 		}
 		copy(m.touch(n, i)[at:], p[done:done+c])
 		done, off = done+c, off+int64(c)
