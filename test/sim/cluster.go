@@ -116,6 +116,7 @@ type Cluster struct {
 	clockJumped bool      // some wall clock was set ahead
 
 	findings        scrubFindings
+	diskFailure     error // from diskFailureLog
 	survival        *survival.Tracker
 	recoveredLayers []ashlar.LayerID             // of the files that an inexact restore has put into lost+found
 	epochs          map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned

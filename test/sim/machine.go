@@ -83,7 +83,7 @@ func (m *Machine) start() {
 
 func (p *process) start() error {
 	m, c := p.m, p.m.c
-	log := slog.New(scrubLog{c.logger(m.name).Handler(), &c.findings})
+	log := slog.New(scrubLog{diskFailureLog{c.logger(m.name).Handler(), &c.diskFailure}, &c.findings})
 	id := rpc.Identity{
 		Features: wire.FeatureSnapshots,
 		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,

@@ -138,6 +138,9 @@ func (c *Cluster) unlessDamaged(err error) error {
 func (r *run) checkRecovery() error {
 	c := r.c
 	c.recovered = true
+	if c.diskFailure != nil {
+		return c.diskFailure
+	}
 	if !c.survival.AnyDamaged() {
 		if n := exIntactCopyAway.hits.Load(); n > 0 && !c.disksFailed && !c.outageSince(0) {
 			return fmt.Errorf("%d requests have reported damage, but no fault has caused any", n)
