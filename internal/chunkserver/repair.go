@@ -52,10 +52,15 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 // supersedes a digest. The only in-sync replica needs these to repair lost records, so it first repairs
 // their blocks or records them as unresolved (I-16). A failure does not stop the change (I-17), but a
 // cancellation does. The change is then repeated in the next epoch.
+//
+// A damaged header is returned as an error, so each attempt of the change must begin with this call.
 func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) error {
-	lost := chunkstore.LostRecords(t.d.store, k, off, n)
-	if lost == nil || len(t.peers(e)) > 0 {
+	lost, err := chunkstore.LostRecords(t.d.store, k, off, n)
+	if lost == nil && err == nil || len(t.peers(e)) > 0 {
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	ctx, r := t.localJob(e), t.repairer(e)
 	r.Patient = false

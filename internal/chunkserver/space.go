@@ -119,7 +119,7 @@ func (g *spaceGate) retryWrite(a *replication.Action, err error) error {
 		}
 		t.l.s.sleep(ctx, fullFor/2)
 		g.setFull()
-		err = t.store(a.Op.Write, a.Epoch, chunkstore.Ordered)
+		err = storeAfterRepair(t, a.Op.Write, a.Epoch, chunkstore.Ordered)
 	}
 	return err
 }

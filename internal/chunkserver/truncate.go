@@ -66,10 +66,7 @@ func (m truncation) apply() error {
 	}
 	if m.Truncate {
 		for _, c := range m.Cuts {
-			if err := repairRecords(t, chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, 0, c.Len, m.Epoch); err != nil {
-				return err
-			}
-			if err := m.repairEdge(c); err != nil {
+			if err := m.repairKept(c); err != nil {
 				return err
 			}
 		}
@@ -92,15 +89,19 @@ func (m truncation) apply() error {
 	return nil
 }
 
-// repairEdge repairs the block in which a truncation ends. An unresolved block is truncated by its repair.
-func (m truncation) repairEdge(c wire.ChunkCut) error {
+// repairKept repairs the records that a truncation keeps, and the block in which it ends. An unresolved block
+// is truncated by its repair.
+func (m truncation) repairKept(c wire.ChunkCut) error {
 	t := m.t
-	if c.Len%ashlar.BlockSize == 0 {
+	if c.Len == 0 {
 		return nil
 	}
 	k, buf := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, make([]byte, ashlar.BlockSize)
 	ctx := t.localJob(m.Epoch)
 	err := t.withRepair(ctx, m.Epoch, func() error {
+		if err := repairRecords(t, k, 0, c.Len, m.Epoch); err != nil || c.Len%ashlar.BlockSize == 0 {
+			return err
+		}
 		_, _, err := t.d.store.Read(k, c.Len-c.Len%ashlar.BlockSize, ashlar.BlockSize, buf)
 		return err
 	})

@@ -254,10 +254,7 @@ func (c *clientWrite) applyOwn(mine []replication.Action) {
 // apply stores the ordered write on the primary's disk.
 func (c *clientWrite) apply(a *replication.Action) {
 	t, w := c.t, c.op.Write
-	err := repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, a.Epoch)
-	if err == nil {
-		err = t.store(w, a.Epoch, chunkstore.Fresh)
-	}
+	err := storeAfterRepair(t, w, a.Epoch, chunkstore.Fresh)
 	if errors.Is(err, ashlar.NoSpace) { // other members may have applied it
 		t.space.setFull()
 		err = t.space.retryWrite(a, t.store(w, a.Epoch, chunkstore.Ordered))
@@ -278,11 +275,19 @@ func (c *clientWrite) apply(a *replication.Action) {
 func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 	r := t.repairer(e)
 	r.Write, r.Patient = w, false
-	err := r.Do(t.localJob(e), func() error { return t.store(w, e, chunkstore.Ordered) })
+	err := r.Do(t.localJob(e), func() error { return storeAfterRepair(t, w, e, chunkstore.Ordered) })
 	if r.Primary && ashlar.KindOf(err) == ashlar.Corrupt {
-		return changeOverBadSectors(t, r, func() error { return t.store(w, e, chunkstore.Forced) })
+		return changeOverBadSectors(t, r, func() error { return storeAfterRepair(t, w, e, chunkstore.Forced) })
 	}
 	return err
+}
+
+// storeAfterRepair runs repairRecords, and then stores a write.
+func storeAfterRepair(t *replica, w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) error {
+	if err := repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, e); err != nil {
+		return err
+	}
+	return t.store(w, e, claim)
 }
 
 // store writes to the local disk, durably if asked to.

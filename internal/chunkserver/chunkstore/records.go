@@ -126,11 +126,15 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 }
 
 // LostRecords returns the regions with damaged records that no repair has seen. It looks at the pages of
-// records that describe [off, off+n). The caller's next step meets any error again.
-func LostRecords(d *Disk, k Key, off, n uint32) (lost []Region) {
+// records that describe [off, off+n). It fails only if a damaged header hides them. The caller's next step
+// meets any other error again.
+func LostRecords(d *Disk, k Key, off, n uint32) (lost []Region, err error) {
 	c, err := d.get(k)
 	if err != nil {
-		return nil
+		if !HeaderDamaged(err) {
+			err = nil
+		}
+		return nil, err
 	}
 	defer d.handles.release(c)
 	lo, _ := metaPageOf(int(off / ashlar.RegionSize))
@@ -149,7 +153,7 @@ func LostRecords(d *Disk, k Key, off, n uint32) (lost []Region) {
 		}
 		c.mu.RUnlock()
 	}
-	return lost
+	return lost, nil
 }
 
 // hasRecords tells whether the records of regions [first, last] are cached.

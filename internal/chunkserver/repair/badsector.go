@@ -60,8 +60,13 @@ func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, del
 		return err
 	}
 	defer r.Cluster.Schedule(k)
-	// The change outdates the proofs of the blocks, so they are first repaired or recorded as unresolved.
-	lost := chunkstore.LostRecords(r.Store, k, 0, ashlar.ChunkSizeMax)
+	return r.lostRecords(ctx, k)
+}
+
+// lostRecords repairs the blocks of a chunk's damaged records, or records them as unresolved. It must precede
+// a change of the chunk, which outdates their proofs (I-16).
+func (r *Repairer) lostRecords(ctx context.Context, k chunkstore.Key) error {
+	lost, _ := chunkstore.LostRecords(r.Store, k, 0, ashlar.ChunkSizeMax) // the change meets the error again
 	if err := r.Blocks(ctx, k, lost); !errors.Is(err, errNoCopy) {
 		return err
 	}

@@ -256,7 +256,7 @@ func (r *Repairer) Read(ctx context.Context, k chunkstore.Key, at chunkstore.Reg
 		lost := chunkstore.LostIn(own)
 		switch {
 		case lost != nil && own.ChunkSize == 0:
-			err = r.Header(ctx, k)
+			err = r.headerAndRecords(ctx, k)
 			defer r.Cluster.Schedule(k)
 		case lost == nil || slices.Equal(lost, searched):
 			return own, nil

@@ -25,6 +25,18 @@ func (r *Repairer) Header(ctx context.Context, k chunkstore.Key) error {
 	return r.header(ctx, k, false)
 }
 
+// headerAndRecords is Header for an operation that may change the chunk next. The primary also repairs the
+// records that the header has hidden. Only a cancellation of that repair fails the operation (I-17).
+func (r *Repairer) headerAndRecords(ctx context.Context, k chunkstore.Key) error {
+	if err := r.Header(ctx, k); err != nil {
+		return err
+	}
+	if r.Primary {
+		_ = r.lostRecords(ctx, k) // the caller schedules another attempt
+	}
+	return ctx.Err()
+}
+
 // header implements Header. With overBadSector, it replaces an unreadable header that no replica has.
 func (r *Repairer) header(ctx context.Context, k chunkstore.Key, overBadSector bool) error {
 	_, _, cause := r.Store.Sums(k)

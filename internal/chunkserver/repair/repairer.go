@@ -111,7 +111,7 @@ func (r *Repairer) Do(ctx context.Context, op func() error) error {
 			break
 		}
 		if d.Header {
-			err = r.Header(ctx, d.Key)
+			err = r.headerAndRecords(ctx, d.Key)
 		} else {
 			err = r.Blocks(ctx, d.Key, d.Regions)
 		}
