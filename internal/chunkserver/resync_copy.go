@@ -54,8 +54,8 @@ func (c *chunkCopier) copyChunk(ck wire.ChunkKey, need *lacks, extra []chunkstor
 		need = &lacks{behind: lack{whole: true}, missing: need.missing, repeated: need.repeated}
 	}
 	if info.Damaged {
-		err := c.t.guarded(c.epoch, func() error { return c.repairer().Header(c.ctx, k) })
-		if _, _, cause := c.t.d.store.Sums(k); errors.Is(err, ashlar.Corrupt) && c.waited(k, chunkstore.HeaderUnreadable(cause)) {
+		lost, err := c.repairHeader(k)
+		if lost {
 			return c.sendUnreadable(k)
 		}
 		if err != nil {
@@ -101,6 +101,22 @@ func (c *chunkCopier) copyChunk(ck wire.ChunkKey, need *lacks, extra []chunkstor
 		}
 	}
 	return nil
+}
+
+// repairHeader repairs a chunk's header, and replaces it if it is a bad sector. lost says that the chunk must be
+// sent as unreadable. That is the last resort, because the member then gets neither data nor proofs (I-16).
+func (c *chunkCopier) repairHeader(k chunkstore.Key) (lost bool, err error) {
+	r := c.repairer()
+	open := func() error { _, _, err := c.t.d.store.Sums(k); return err }
+	err = c.t.guarded(c.epoch, func() error {
+		if chunkstore.HeaderUnreadable(open()) {
+			return r.OverBadSectors(c.ctx, c.awaitReadError, open)
+		}
+		return r.Header(c.ctx, k)
+	})
+	cause := open()
+	lost = errors.Is(err, ashlar.Corrupt) && !errors.Is(err, repair.ErrLeaderSilent) && chunkstore.HeaderDamaged(cause)
+	return lost && c.waited(k, chunkstore.HeaderUnreadable(cause)), err
 }
 
 // restamp labels a chunk that the member does not have as changed in this epoch, unless all of it
@@ -154,9 +170,9 @@ func (c *chunkCopier) copyRegion(k chunkstore.Key, r chunkstore.Region, data []c
 // sendUnreadable makes reads of a chunk fail on the member, as they do here.
 func (c *chunkCopier) sendUnreadable(k chunkstore.Key) error {
 	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
-	err := c.call(&wire.Copy{
-		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
-	}, nil)
+	m := &wire.Copy{Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost}}
+	m.SetContentEpoch(c.t.d.store.ContentEpoch(k))
+	err := c.call(m, nil)
 	if err == nil {
 		c.sentAsLost = append(c.sentAsLost, k)
 	}
@@ -261,6 +277,14 @@ func (c *chunkCopier) waited(k chunkstore.Key, readError bool) bool {
 	return w.expired
 }
 
+// awaitReadError fails the attempt until the read error of a page has had time to pass.
+func (c *chunkCopier) awaitReadError(page *chunkstore.Damage) error {
+	if c.waited(page.Key, true) {
+		return nil
+	}
+	return ashlar.E("resynchronize", ashlar.Corrupt, page.Key.String(), page)
+}
+
 // copyDamaged is the part of copyRange for a range with damage.
 func (c *chunkCopier) copyDamaged(k chunkstore.Key, at chunkstore.Region, done uint32) (refused bool, err error) {
 	var own *wire.Blocks
@@ -361,13 +385,7 @@ func (c *chunkCopier) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Regio
 		}
 		return c.t.d.store.Touch(k, c.epoch, nil)
 	}
-	delay := func(page *chunkstore.Damage) error {
-		if c.waited(k, true) {
-			return nil
-		}
-		return ashlar.E("resynchronize", ashlar.Corrupt, k.String(), page)
-	}
 	return c.withChunks([]wire.ChunkKey{{Layer: k.Layer, Index: k.Index}}, true, func() error {
-		return c.t.guarded(c.epoch, func() error { return c.repairer().OverBadSectors(c.ctx, delay, touch) })
+		return c.t.guarded(c.epoch, func() error { return c.repairer().OverBadSectors(c.ctx, c.awaitReadError, touch) })
 	})
 }

@@ -200,7 +200,7 @@ func (x *resyncTarget) storeCopy(m *wire.Copy) error {
 	case len(m.States) == 0 && !m.Replace:
 		return x.t.d.store.SetOrigin(k, &m.Origin)
 	case m.ChunkSize == 0 && !m.Replace:
-		return x.receive(m, func() error { return x.t.d.store.MarkUnreadable(k, m.Epoch) })
+		return x.receive(m, func() error { return x.t.d.store.MarkUnreadable(k, m.Epoch, m.ContentEpoch()) })
 	}
 	return x.receive(m, func() error { return x.t.d.store.Import(k, m, m.Epoch) })
 }

@@ -348,6 +348,22 @@ type Copy struct {
 // Kind implements Message.
 func (*Copy) Kind() Kind { return kindCopy }
 
+// SetContentEpoch stores the epoch in which an unreadable chunk last changed, unless it is 0. End holds its
+// distance from Epoch. Older releases send 0 there, and ignore it.
+func (m *Copy) SetContentEpoch(e ashlar.Epoch) {
+	if e != 0 && e < m.Epoch {
+		m.End = uint32(m.Epoch - e) // an overflow names a later epoch, which is safe
+	}
+}
+
+// ContentEpoch returns the epoch in which an unreadable chunk last changed, or a later one.
+func (m *Copy) ContentEpoch() ashlar.Epoch {
+	if age := ashlar.Epoch(m.End); age < m.Epoch {
+		return m.Epoch - age
+	}
+	return m.Epoch
+}
+
 // Fields implements Message.
 func (m *Copy) Fields(c *Codec) {
 	U32(c, &m.Disk)

@@ -321,6 +321,20 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 	return true
 }
 
+// raiseEpoch durably raises the content epoch of a chunk that has changed on another replica.
+func (v *catalog) raiseEpoch(k Key, epoch ashlar.Epoch) error {
+	e, err := v.lock(k)
+	newer := e.isLive() && epoch > e.epoch
+	if newer {
+		e.epoch, e.opening = epoch, v.d.id.owner
+		v.enqueue(e)
+	}
+	if v.unlock(e); !newer {
+		return err
+	}
+	return v.syncProofs()
+}
+
 // lowerEpoch lowers the content epoch after a truncation or a merge. Their records have the epoch
 // after the one in which they are made. A replica that was in sync then has the merge. It also
 // has the truncation, or that is repeated.

@@ -38,6 +38,16 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	if h := origin.Hint; len(h) > HintMax {
 		origin.Hint = h[len(h)-HintMax:]
 	}
+	var pages []byte
+	f, err := d.fs.Open(d.chunkPath(k))
+	if err == nil {
+		defer f.Close()
+		if pages, err = readRecordPages(f, size); err != nil { // the error may pass, so the catalog keeps its proofs
+			return headerError(k, err)
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return d.ioErr("open", k, err)
+	}
 	// The new header hides the loss from the audit, so a restart needs a record of it (I-11).
 	if err := d.unresolved.addPending(k); err != nil {
 		return err
@@ -49,15 +59,10 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 		return err
 	}
 	h := chunkHeader{cluster: d.id.cluster, key: k, size: size, origin: origin, changed: epoch}
-	f, err := d.fs.Open(d.chunkPath(k))
-	if errors.Is(err, fs.ErrNotExist) {
+	if pages == nil {
 		return d.remake(c, &h)
 	}
-	if err != nil {
-		return d.ioErr("open", k, err)
-	}
-	defer f.Close()
-	if err := d.loseZeros(c, f, size, epoch); err != nil {
+	if err := d.loseZeros(c, f, pages, size, epoch); err != nil {
 		return err
 	}
 	b := make([]byte, recordsOff)
@@ -83,10 +88,8 @@ func (d *Disk) lostWithHeader(k Key, epoch ashlar.Epoch) region {
 	return lost
 }
 
-// loseZeros makes the blocks Lost whose records may have been zeroed, durably: the
-// header must not be there before. c.wmu must be held.
-func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) error {
-	// Whole pages are written, because writing a part of a bad sector's page would have to read it.
+// readRecordPages reads the pages with the header and the records. A bad sector becomes a page of damaged records.
+func readRecordPages(f vfs.File, size uint32) ([]byte, error) {
 	end := recordOff(int(size / ashlar.RegionSize))
 	pages := make([]byte, (end+pageSize-1)/pageSize*pageSize)
 	for page := range len(pages) / pageSize {
@@ -94,10 +97,17 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 		if err := readPage(f, page, p); errors.Is(err, errBadSector) {
 			copy(p, bytes.Repeat([]byte{0xff}, pageSize)) // fails all checksums
 		} else if err != nil {
-			return headerError(c.key, err)
+			return nil, err
 		}
 	}
-	b := pages[recordsOff:end]
+	return pages, nil
+}
+
+// loseZeros makes the blocks Lost whose records may have been zeroed, durably: the
+// header must not be there before. c.wmu must be held.
+// It writes whole pages, because writing a part of a bad sector's page would have to read it.
+func (d *Disk) loseZeros(c *chunk, f vfs.File, pages []byte, size uint32, epoch ashlar.Epoch) error {
+	b := pages[recordsOff:recordOff(int(size/ashlar.RegionSize))]
 	if _, stacked := d.Stacked(c.key.Group, c.key.Layer); stacked {
 		c.adoptRenamedRecords(f, b, size)
 	}
@@ -233,13 +243,14 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 
 // MarkUnreadable makes all reads of a chunk fail, because the primary cannot read its header. A chunk
 // that exists keeps its bytes. Any other gets a header that counts as damaged, until RestoreHeader.
-func (d *Disk) MarkUnreadable(k Key, epoch ashlar.Epoch) error {
+// content is the chunk's content epoch on the primary, or 0. It decides which replicas can repair the chunk (I-15, I-16).
+func (d *Disk) MarkUnreadable(k Key, epoch, content ashlar.Epoch) error {
 	if err := d.unresolved.Add(k, nil); err != nil {
 		return err
 	}
 	c, err := d.lockForWrite(k)
 	if HeaderDamaged(err) {
-		return nil
+		return d.catalog.raiseEpoch(k, content)
 	}
 	if err != nil {
 		return err
@@ -259,7 +270,7 @@ func (d *Disk) MarkUnreadable(k Key, epoch ashlar.Epoch) error {
 		return err
 	}
 	d.handles.forget(c) // the next user reads the file
-	return d.catalog.changing(k, epoch, false)
+	return cmp.Or(d.catalog.changing(k, epoch, false), d.catalog.raiseEpoch(k, content))
 }
 
 // place makes the file of a chunk, which has its name once it is whole.

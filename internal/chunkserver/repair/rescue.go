@@ -80,7 +80,7 @@ func (r *Repairer) RecordUnfilled(ctx context.Context, k chunkstore.Key, awaited
 		return err
 	}
 	if header == nil {
-		return cmp.Or(r.Store.Unresolved().Add(k, awaited), r.Store.MarkUnreadable(k, r.Before))
+		return cmp.Or(r.Store.Unresolved().Add(k, awaited), r.Store.MarkUnreadable(k, r.Before, 0))
 	}
 	lost := []wire.Block{{State: chunkstore.Lost, Flags: wire.BlockTorn, Since: r.Before}}
 	for _, h := range chunkstore.Clip(holes, 0, header.ChunkSize) {
