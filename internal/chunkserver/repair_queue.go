@@ -79,6 +79,9 @@ func (q *repairQueue) poll() {
 		} else if retry {
 			maps.Copy(pending, setOf(slices.DeleteFunc(t.d.store.Incomplete(t.group), recorded)))
 		}
+		if retry {
+			maps.Copy(pending, setOf(t.d.store.Unresolved().Pending(t.group)))
+		}
 		if newEpoch && phase == replication.Serving { // only the previous primary may have recorded them as unresolved
 			maps.Copy(pending, setOf(slices.DeleteFunc(chunkstore.DamagedChunks(t.d.store, t.group), recorded)))
 		}
@@ -117,7 +120,7 @@ func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry 
 			t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", t.key(k).String(), "disk", t.d.path, "err", err)
 		}
 	}
-	unfinished := len(t.d.store.Incomplete(t.group)) > 0
+	unfinished := len(t.d.store.Incomplete(t.group)) > 0 || len(t.d.store.Unresolved().Pending(t.group)) > 0
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	firstFailure := unfinished && !q.unfinished && t.d.store.Unresolved().Count(t.group) == 0

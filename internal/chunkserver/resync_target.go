@@ -246,7 +246,8 @@ func (x *resyncTarget) checkHeader(k chunkstore.Key, m *wire.Copy) error {
 	if err != nil || !ok || !info.Damaged {
 		return err
 	}
-	// The new header hides the loss, so the next resync needs a durable record of it (I-11).
+	// The new header hides the loss, so the next resync needs a record of it (I-11). RestoreHeader alone would
+	// list the chunk only after a restart.
 	if err := x.t.d.store.Unresolved().Add(k, nil); err != nil {
 		return err
 	}

@@ -136,6 +136,20 @@ func (u *Unresolved) addPending(k Key) error {
 	return u.save(k, nil, withDisks(nil))
 }
 
+// Pending returns the chunks of a group whose header was restored, and whose repair has not ended. After a
+// merge, it has both names of such a chunk.
+func (u *Unresolved) Pending(g ashlar.PGID) (out []wire.ChunkKey) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for k := range u.pending {
+		if k.Group == g {
+			out = append(out, k.inGroup())
+		}
+	}
+	slices.SortFunc(out, compareChunkKeys)
+	return out
+}
+
 func (u *Unresolved) isPending(k Key) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
