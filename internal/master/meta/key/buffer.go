@@ -1,6 +1,10 @@
 package key
 
-import "github.com/tidwall/btree"
+import (
+	"unsafe"
+
+	"github.com/tidwall/btree"
+)
 
 // Buffer is a Tx that holds its writes back until Flush. It makes an operation of many steps
 // atomic: if a step fails, the caller drops the Buffer.
@@ -14,7 +18,7 @@ func NewBuffer(tx Tx) *Buffer { return &Buffer{tx: tx} }
 
 // Get implements Tx.
 func (b *Buffer) Get(k []byte) ([]byte, bool) {
-	if v, ok := b.writes.Get(string(k)); ok {
+	if v, ok := b.writes.Get(unsafe.String(unsafe.SliceData(k), len(k))); ok { // only compared during the call
 		return v, v != nil
 	}
 	return b.tx.Get(k)

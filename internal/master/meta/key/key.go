@@ -372,7 +372,7 @@ func Inode(ino ashlar.Inode) []byte { return u64key(KindInode, ino, 0) }
 
 // InodeOf returns whose record a key is of, false if it is of no inode's.
 func InodeOf(k []byte) (ashlar.Inode, bool) {
-	want := len(Inode(0))
+	const want = head + 8
 	if len(k) != want || Kind(k[want-9]) != KindInode {
 		return 0, false
 	}

@@ -95,9 +95,13 @@ func (b *bucketOp) applySummary(name string, v *version) error {
 	return err
 }
 
+func (o summaryOp) mayHaveSummary(i *Inode) bool {
+	return o.known == nil && hasOneName(i) && (i.Xattrs > 0 || o.isSummarized(i.Parent))
+}
+
 // dropSummary deletes the summary of a file, if it has one. It comes before a change of its name.
 func (o summaryOp) dropSummary(i *Inode) {
-	if o.known != nil || !hasOneName(i) || i.Xattrs == 0 && !o.isSummarized(i.Parent) {
+	if !o.mayHaveSummary(i) {
 		return
 	}
 	if k := o.summaryKey(i); k != nil {

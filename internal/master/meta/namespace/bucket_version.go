@@ -344,7 +344,9 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		if err := b.mayDelete(dir, i); err != nil {
 			return err
 		}
-		b.summaries().dropSummary(i)
+		if b.summaries().mayHaveSummary(i) { // dropSummary would look up the name and the summary
+			b.tx.Delete(key.Summary(dir.Attr.Inode, s.name))
+		}
 		b.trash().deleteName(dir, s.name, s.entry, i)
 		b.put(dir)
 		return nil
