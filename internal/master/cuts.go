@@ -141,7 +141,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 // is evaluated in the same batch: between the two others would see the file
 // cut and could make it longer, and it would be cut a second time (I-3).
 func (l *lead) finishCut(need *meta.NeedCut) error {
-	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+	r := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		now, err := pendingCut(tx, need.Layer)
 		if err != nil || now == nil || now.Gen != need.Gen {
 			return nil, "", err
@@ -166,7 +166,11 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			tx.Rollback()
 		}
 		return nil, note, err
-	}))
+	})
+	if need.Op != nil {
+		r.session = need.Op.Session
+	}
+	_, err := l.do(l.ctx, r)
 	return err
 }
 

@@ -45,6 +45,9 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 		return func() {}, l.Wait(ctx, n.Paused, leader.Forever)
 	}
 	defer l.countRecall(meter.Now())
+	if n.OnWait != nil {
+		defer n.OnWait()()
+	}
 	if n.Optional { // a delegation is optional, and not worth a long wait
 		var cancel func()
 		ctx, cancel = l.info.WithTimeout(ctx, delegateWait)

@@ -254,6 +254,7 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 	if err := l.lowerWriteOnce(q.Leases); err != nil {
 		return nil, err
 	}
+	l.preconditions.ReleaseAbandoned(q.Session, q.Lowest)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(q.Session)

@@ -25,7 +25,31 @@ func TestAnotherSessionsChangeIsNeverMissed(t *testing.T) {
 			t.Fatalf("wrong result after %d unrelated changes", n)
 		}
 	}
-	if n := len(c.newer) + len(c.older); n > 2*generationKeys {
+	if n := len(c.written.newer) + len(c.written.older); n > 2*generationKeys {
 		t.Errorf("%d keys are remembered", n)
+	}
+}
+
+// I-7
+func TestAWatchMissesNoForgottenChange(t *testing.T) {
+	c := &Changes{Term: 1}
+	file := func(ino ashlar.Inode) *namespace.Discarded { return &namespace.Discarded{Inodes: []ashlar.Inode{ino}} }
+	overflow := func() {
+		for n := range ashlar.Inode(3 * generationKeys) {
+			c.NoteWriter(8, 10+n)
+		}
+	}
+	o := &wire.Operation{Session: 7, Seq: 1, If: new(c.report())}
+	overflow()
+	if c.watch(idOf(o), file(1)); !c.since(o, file(1)) {
+		t.Error("the watch made an older position valid")
+	}
+	o.If = new(c.report())
+	if overflow(); c.since(o, file(1)) || !c.since(o, file(2)) {
+		t.Error("the position must stay valid exactly for the watched file")
+	}
+	c.NoteWriter(8, 1)
+	if overflow(); !c.since(o, file(1)) {
+		t.Error("a change of the watched file was missed")
 	}
 }

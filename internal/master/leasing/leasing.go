@@ -54,6 +54,8 @@ type Recall struct {
 	Optional bool
 	// Paused, unless nil, is waited for instead of any lease. It is closed when a Pause or a reservation ends.
 	Paused <-chan struct{}
+	// OnWait, unless nil, is called when the wait for the leases begins. Its result is called when the wait ends.
+	OnWait func() (done func())
 }
 
 // Error implements error.

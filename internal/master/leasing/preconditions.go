@@ -40,14 +40,18 @@ type Preconditions struct {
 	discarded namespace.Discarded // by the operation that the evaluator is running
 
 	mu       sync.Mutex
-	reserved map[ashlar.Inode]*reservation
+	reserved []*reservation // at most one for each operation
 }
 
-// reservation delays all other changes of a file, and the leases of other sessions.
+// flushTimeout replaces Preconditions.Timeout while a request waits for the writers of a volume to flush.
+const flushTimeout = time.Minute
+
+// reservation delays all other changes of some files and an S3 object, and the leases of other sessions.
 type reservation struct {
-	session   ashlar.SessionID
-	seq       uint64
-	leases    *lease.Wait
+	operationID
+	inodes    []ashlar.Inode
+	object    namespace.ObjectName
+	leases    []*lease.Wait
 	stopTimer func() bool
 	ended     chan struct{}
 
@@ -57,7 +61,7 @@ type reservation struct {
 	stoppedAt *wire.Precondition
 }
 
-func (r *reservation) isFor(o *wire.Operation) bool { return r.session == o.Session && r.seq == o.Seq }
+func (r *reservation) isFor(o *wire.Operation) bool { return r.operationID == idOf(o) }
 
 // Outdated reports whether an operation would discard another version than its precondition names.
 func Outdated(tx meta.Tx, o *wire.Operation) bool { return mismatch(o, discarded(tx, o.Body)) }
@@ -92,36 +96,52 @@ func (p *Preconditions) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.
 	if current.Inode != 0 {
 		p.discarded.Inodes, outdated = append(p.discarded.Inodes, current.Inode), mismatch(o, current)
 	}
+	if refusal := p.admit(tx, o, current, outdated, err); refusal != nil {
+		tx.Rollback()
+		return nil, "", refusal
+	}
+	p.noteResult(o, err)
+	return reply, note, err
+}
 
+// admit returns a *Recall or a refusal if an evaluated attempt must not take effect. err is the evaluation's error.
+func (p *Preconditions) admit(tx Tx, o *wire.Operation, current wire.Precondition, outdated bool, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.reserved) == 0 && !outdated && p.discarded.Volume == 0 {
-		return reply, note, err
+	d := &p.discarded
+	if len(p.reserved) == 0 && !outdated && d.Volume == 0 {
+		return nil
 	}
 	p.release(func(r *reservation) bool { return r.session == o.Session && r.seq < o.Lowest })
 	_, atime := o.Body.(*wire.Accessed)
 	cut := meta.AsNeedCut(err)
 	if o.Seq == 0 || atime || AsRecall(err) != nil || cut != nil && cut.Pending {
-		return reply, note, err
+		return nil
 	}
-	if touched := tx.Touched(); len(touched) > 0 || cut != nil || err == nil && len(p.discarded.Keys) > 0 {
-		refusal := p.checkReservations(tx, o, append(touched, p.discarded.Inodes...), cut)
+	if touched := tx.Touched(); len(touched) > 0 || cut != nil || err == nil && (len(d.Keys) > 0 || d.Object.Bucket != 0) {
+		refusal := p.checkReservations(tx, o, append(touched, d.Inodes...), cut)
 		switch {
 		case refusal != nil:
-		case p.discarded.Volume != 0:
-			refusal = p.checkVolume(tx, o, p.discarded.Volume, p.discarded.Inodes[0])
+		case d.Volume != 0:
+			refusal = p.checkVolume(tx, o, d.Volume, d.Inodes[0])
 		case outdated:
 			refusal = p.refuse(o, current)
 		}
 		if refusal != nil {
-			tx.Rollback()
-			return nil, "", refusal
+			return refusal
 		}
 	}
 	if cut == nil {
 		p.release(func(r *reservation) bool { return r.isFor(o) })
 	}
-	return reply, note, err
+	return nil
+}
+
+// noteResult is called for an admitted attempt.
+func (p *Preconditions) noteResult(o *wire.Operation, err error) {
+	if err == nil && p.discarded.Deletes {
+		p.Changes.noteDeletion(o.Session, p.discarded.Object)
+	}
 }
 
 // EvaluateAfterCut is Tables.Evaluate for the operation that began a cut. It writes nothing if the
@@ -132,6 +152,7 @@ func (p *Preconditions) EvaluateAfterCut(tx Tx, env *meta.Env, o *wire.Operation
 		tx.Rollback()
 		return nil, "", nil
 	}
+	p.noteResult(o, err)
 	return reply, note, err
 }
 
@@ -148,20 +169,21 @@ func (p *Preconditions) collect(tx Tx, env *meta.Env, o *wire.Operation) (reply 
 	return reply, note, outdated, err
 }
 
-// checkReservations returns a *Recall if an operation changes an inode or a volume that is reserved
+// checkReservations returns a *Recall if an operation changes an inode, object or volume that is reserved
 // for another one. p.mu must be held.
 func (p *Preconditions) checkReservations(tx Tx, o *wire.Operation, inos []ashlar.Inode, cut *meta.NeedCut) error {
-	for ino, r := range p.reserved {
+	for _, r := range p.reserved {
+		isReserved := func(ino ashlar.Inode) bool { return slices.Contains(r.inodes, ino) }
 		inVolume := func(ino ashlar.Inode) bool { return namespace.VolumeOfInode(tx, ino) == r.pause.volume }
 		conflict := false
 		switch {
 		case r.isFor(o):
 		case r.pause == nil:
-			conflict = slices.Contains(inos, ino)
+			conflict = slices.ContainsFunc(inos, isReserved) || r.object.Bucket != 0 && r.object == p.discarded.Object
 		case r.stoppedAt == nil: // the writers must be able to flush
 			conflict = p.discarded.Volume == r.pause.volume
 		default:
-			conflict = slices.Contains(inos, ino) || slices.ContainsFunc(inos, inVolume) || cut != nil && inVolume(cut.Inode)
+			conflict = slices.ContainsFunc(inos, isReserved) || slices.ContainsFunc(inos, inVolume) || cut != nil && inVolume(cut.Inode)
 		}
 		if conflict {
 			return &Recall{Paused: r.ended}
@@ -170,14 +192,18 @@ func (p *Preconditions) checkReservations(tx Tx, o *wire.Operation, inos []ashla
 	return nil
 }
 
-// refuse reserves the discarded inodes, and reports the precondition for the next attempt. p.mu must be held.
+// refuse reserves the discarded data, and reports the precondition for the next attempt. p.mu must be held.
 func (p *Preconditions) refuse(o *wire.Operation, current wire.Precondition) error {
+	r := p.reserve(o)
+	r.object = p.discarded.Object
 	for _, ino := range p.discarded.Inodes {
-		if p.reserved[ino] == nil {
-			p.reserve(o, ino).leases = p.Tables.Leases.Recall(o.Session, []ashlar.Inode{ino}, ashlar.LeaseNone)
+		if !slices.Contains(r.inodes, ino) {
+			r.inodes = append(r.inodes, ino)
+			r.leases = append(r.leases, p.Tables.Leases.Recall(o.Session, []ashlar.Inode{ino}, ashlar.LeaseNone))
 		}
 	}
 	if wire.UsesPosition(o.Body) {
+		p.Changes.watch(r.operationID, &p.discarded)
 		current = p.Changes.report()
 	}
 	return wire.PreconditionFailed(current)
@@ -186,12 +212,10 @@ func (p *Preconditions) refuse(o *wire.Operation, current wire.Precondition) err
 // checkVolume admits the deletion of a volume only if a reservation has stopped all its writers ever
 // since the operation's position. p.mu must be held.
 func (p *Preconditions) checkVolume(tx Tx, o *wire.Operation, volume ashlar.VolumeID, root ashlar.Inode) error {
-	r := p.reserved[root]
-	if r == nil {
-		r = p.reserve(o, root)
-	}
+	p.release(func(r *reservation) bool { return r.isFor(o) && !slices.Contains(r.inodes, root) }) // the name may have moved
+	r := p.reserve(o)
 	if r.pause == nil {
-		r.pause = p.Tables.deletions.begin(volume)
+		r.inodes, r.pause = []ashlar.Inode{root}, p.Tables.deletions.begin(volume)
 	}
 	if r.stoppedAt != nil && *r.stoppedAt == *o.If {
 		return nil
@@ -200,7 +224,10 @@ func (p *Preconditions) checkVolume(tx Tx, o *wire.Operation, volume ashlar.Volu
 	written, _ := p.Tables.Leases.Select(lease.Selection{Volume: volume, Keep: ashlar.LeaseShared},
 		func(ino ashlar.Inode) ashlar.VolumeID { return namespace.VolumeOfInode(tx, ino) })
 	if p.Tables.Leases.Blocked(0, written, ashlar.LeaseShared) {
-		return &Recall{Inodes: written, Keep: ashlar.LeaseShared, Own: true}
+		return &Recall{Inodes: written, Keep: ashlar.LeaseShared, Own: true, OnWait: func() func() {
+			p.renew(r, max(flushTimeout, p.Timeout))
+			return func() { p.renew(r, p.Timeout) }
+		}}
 	}
 	if r.stoppedAt == nil {
 		r.stoppedAt = new(p.Changes.report())
@@ -208,34 +235,59 @@ func (p *Preconditions) checkVolume(tx Tx, o *wire.Operation, volume ashlar.Volu
 	return wire.PreconditionFailed(*r.stoppedAt)
 }
 
-// reserve adds a reservation for an operation. p.mu must be held.
-func (p *Preconditions) reserve(o *wire.Operation, ino ashlar.Inode) *reservation {
-	r := &reservation{session: o.Session, seq: o.Seq, ended: make(chan struct{})}
-	r.stopTimer = p.Clock.AfterFunc(p.Timeout, func() {
+// reserve returns the reservation of an operation, and adds it if necessary. p.mu must be held.
+func (p *Preconditions) reserve(o *wire.Operation) *reservation {
+	for _, r := range p.reserved {
+		if r.isFor(o) {
+			return r
+		}
+	}
+	r := &reservation{operationID: idOf(o), ended: make(chan struct{})}
+	p.startTimer(r, p.Timeout)
+	p.reserved = append(p.reserved, r)
+	return r
+}
+
+// startTimer makes a reservation end after d. p.mu must be held.
+func (p *Preconditions) startTimer(r *reservation, d time.Duration) {
+	r.stopTimer = p.Clock.AfterFunc(d, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.release(func(other *reservation) bool { return other == r })
 	})
-	if p.reserved == nil {
-		p.reserved = map[ashlar.Inode]*reservation{}
+}
+
+// renew restarts the timer of a reservation that has not ended.
+func (p *Preconditions) renew(r *reservation, d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r.stopTimer() {
+		p.startTimer(r, d)
 	}
-	p.reserved[ino] = r
-	return r
+}
+
+// ReleaseAbandoned ends the reservations of a session's operations below a sequence number.
+func (p *Preconditions) ReleaseAbandoned(session ashlar.SessionID, lowest uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.release(func(r *reservation) bool { return r.session == session && r.seq < lowest })
 }
 
 // release ends the matching reservations. p.mu must be held.
 func (p *Preconditions) release(match func(*reservation) bool) {
-	for ino, r := range p.reserved {
-		if match(r) {
-			delete(p.reserved, ino)
-			r.stopTimer()
-			if r.leases != nil {
-				r.leases.End()
-			}
-			if r.pause != nil {
-				r.pause.End()
-			}
-			close(r.ended)
+	p.reserved = slices.DeleteFunc(p.reserved, func(r *reservation) bool {
+		if !match(r) {
+			return false
 		}
-	}
+		r.stopTimer()
+		p.Changes.unwatch(r.operationID)
+		for _, w := range r.leases {
+			w.End()
+		}
+		if r.pause != nil {
+			r.pause.End()
+		}
+		close(r.ended)
+		return true
+	})
 }

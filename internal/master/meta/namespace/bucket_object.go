@@ -108,6 +108,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err := b.trimStaged(m); err != nil {
 		return nil, err
 	}
+	b.env.Discarded.creates(b.Root, m.Key)
 	id, err := b.supersede(s, current) // first, so that the quota counts only the difference
 	if err != nil {
 		return nil, err
@@ -201,6 +202,7 @@ func (b *bucketOp) deleteObject(m *wire.DeleteObject) (*wire.BucketObject, error
 	if err := b.may(s.dir(), mayWrite); err != nil {
 		return nil, err
 	}
+	b.env.Discarded.deletes(b.Root, m.Key)
 	b.done = true // no quota refuses a deletion
 	out := &wire.BucketObject{Key: m.Key, Version: m.Version, Versioned: b.versioned()}
 	if m.Version == wire.LatestVersion {
@@ -246,7 +248,9 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 	if m.Noncurrent && v.latest || m.OnlyVersion && len(current)+len(b.newestEntries(s.key, 2)) > 1 {
 		return b.reject(ashlar.Conflict, "the request applies only to a noncurrent version or to an object's only version, and this version no longer qualifies")
 	}
-	out.Marker = v.inode == nil
+	if out.Marker = v.inode == nil; out.Marker && v.id == wire.NullVersion { // a later marker has the same ID
+		b.env.Discarded.creates(b.Root, m.Key)
+	}
 	b.env.Discarded.addVersions(s, v)
 	if err := b.erase(s, v, m.Bypass); err != nil {
 		return err

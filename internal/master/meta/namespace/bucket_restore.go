@@ -61,6 +61,7 @@ func (o bucketsOp) restoreObject(m *wire.RestoreObject) (wire.Message, error) {
 	}
 	o.say(o.name).sayInode(m.Target)
 	if m.Name == "" || i.Attr.Type != ashlar.TypeFile {
+		o.env.Discarded.addInode(m.Target) // it has its final name, so other clients can change it
 		return &wire.BoolReply{}, nil
 	}
 	placed, err := o.replaceObject(m, i)
@@ -141,6 +142,7 @@ func (o bucketsOp) replaceObject(m *wire.RestoreObject, i *Inode) (bool, error) 
 	if err != nil {
 		return false, err
 	}
+	b.env.Discarded.creates(b.Root, s.key)
 	if r.Version, err = b.supersede(s, current); err != nil {
 		return false, err
 	}

@@ -221,6 +221,7 @@ func (b *bucketOp) commitPart(m *wire.CommitPart) (*wire.Empty, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.env.Discarded.changesUpload(b.Root, m.Key)
 	if p.Part.Modified != 0 {
 		b.env.Discarded.addKey(key.Part(m.Upload, m.Part.Number))
 	}
@@ -295,6 +296,7 @@ func (b *bucketOp) abortUpload(m *wire.AbortUpload) (*wire.Empty, error) {
 		return nil, err
 	}
 	b.sayKey(m.Key)
+	b.env.Discarded.changesUpload(b.Root, m.Key)
 	b.env.Discarded.addKey(b.uploadKey(m.Key, m.Upload))
 	return &wire.Empty{}, b.endUpload(m.Key, m.Upload, reapPartsMax)
 }

@@ -14,6 +14,34 @@ type Discarded struct {
 	Keys [][]byte
 	// Volume is set if a live volume is deleted. Inodes then has its root.
 	Volume ashlar.VolumeID
+	// Object is the S3 object whose versions or uploads the operation changes. It need not exist.
+	Object ObjectName
+	// Creates reports that the operation could undo a deletion of Object. Deletes reports that it is one.
+	Creates, Deletes bool
+}
+
+// ObjectName identifies an S3 object by its bucket's root directory and its key.
+type ObjectName struct {
+	Bucket ashlar.Inode
+	Key    string
+}
+
+func (d *Discarded) changesUpload(bucket ashlar.Inode, name string) {
+	if d != nil {
+		d.Object = ObjectName{bucket, name}
+	}
+}
+
+func (d *Discarded) creates(bucket ashlar.Inode, name string) {
+	if d != nil {
+		d.Object, d.Creates = ObjectName{bucket, name}, true
+	}
+}
+
+func (d *Discarded) deletes(bucket ashlar.Inode, name string) {
+	if d != nil {
+		d.Object, d.Deletes = ObjectName{bucket, name}, true
+	}
 }
 
 // Discardable reports whether a key can be in a Discarded.
@@ -25,6 +53,12 @@ func Discardable(k []byte) bool {
 func (d *Discarded) addKey(k []byte) {
 	if d != nil {
 		d.Keys = append(d.Keys, k)
+	}
+}
+
+func (d *Discarded) addInode(ino ashlar.Inode) {
+	if d != nil {
+		d.Inodes = append(d.Inodes, ino)
 	}
 }
 
