@@ -27,6 +27,7 @@ type Truncation struct {
 	// State is the former state of the block that contains Len.
 	State byte
 	// Before and After are the fingerprints of that block. Each is zero unless the block has data then.
+	// If its record was lost, they describe its unverified bytes.
 	Before, After Fingerprint
 }
 

@@ -65,6 +65,22 @@ func (v *catalog) describeTruncation(e *edit) *wire.Truncation {
 	return t
 }
 
+// describeZeroedTail is describeTruncation for the unverified bytes p under a lost record. A digest or another
+// replica's fingerprint can then still identify them (I-16).
+func (v *catalog) describeZeroedTail(e *edit, p []byte) *wire.Truncation {
+	if !v.truncations.Load() {
+		return nil
+	}
+	before, after := FingerprintOf(p), slices.Clone(p)
+	if last := v.d.LastTruncation(e.c.key); last.State == Lost && last.After == before {
+		before = last.Before
+	} else if last.Len != 0 { // the unresolved blocks may need that record
+		return nil
+	}
+	clear(after[e.end%block:])
+	return &wire.Truncation{Len: uint32(e.end), State: Lost, Before: before, After: FingerprintOf(after)}
+}
+
 func (r *region) dataFingerprint(i int) wire.Fingerprint {
 	if r.state(i) != Data {
 		return wire.Fingerprint{}

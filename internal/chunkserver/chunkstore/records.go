@@ -16,8 +16,6 @@ type metaPage struct {
 	// damaged says that records were unusable when the page was read. stale says that the
 	// file still has records that look valid, and are Lost here. chunk.wmu guards stale.
 	damaged, stale bool
-	// replaced says that the page stands for a bad sector, which may stay unreadable.
-	replaced bool
 }
 
 func (c *chunk) regions() int { return int(c.hdr.size / ashlar.RegionSize) }
@@ -295,7 +293,7 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 		if _, err := d.page(c, page); err == nil || !errors.Is(readPage(c.f, page, make([]byte, pageSize)), errBadSector) {
 			continue
 		}
-		p := &metaPage{damaged: true, stale: true, replaced: true}
+		p := &metaPage{damaged: true, stale: true}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			p.regions.set(i, lostRegion(1, badRecord))

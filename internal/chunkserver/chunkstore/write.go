@@ -321,6 +321,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	}
 	n := 0
 	var holes []Region
+	var zeroedTail *wire.Truncation
 	for b := e.b0; b < e.b1; b++ {
 		lo, hi := max(off, uint32(b)*block)-uint32(b)*block, min(uint64(end), uint64(b+1)*block)-uint64(b)*block
 		was := e.state(b)
@@ -333,7 +334,8 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 				if err != nil {
 					return err
 				}
-				if e.mustZeroTail(d, b, lo, p) {
+				if e.mustZeroTail(b, lo, p) {
+					zeroedTail = d.catalog.describeZeroedTail(e, p)
 					clear(p)
 					edges[n].b, edges[n].p, edges[n].late = b, p[lo:], true
 					n++
@@ -356,7 +358,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 		}
 		e.set(b, state, 0)
 	}
-	truncation := d.catalog.describeTruncation(e)
+	truncation := cmp.Or(zeroedTail, d.catalog.describeTruncation(e))
 	if err := d.prepare(e, size, origin); err != nil {
 		return err
 	}
@@ -387,17 +389,10 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
 }
 
-// mustZeroTail reports whether a truncation must zero a damaged block from keep on. p is a buffer.
-// If the record were lost again, an outdated replica would confirm the untruncated bytes (I-15). But a
-// content digest may need these bytes (I-16), which counts for more unless the page had read errors.
-func (e *edit) mustZeroTail(d *Disk, b int, keep uint32, p []byte) bool {
-	if e.sum(b) != badRecord || e.c.state.Load() != opened {
-		return false
-	}
-	page, _ := metaPageOf(b / perRegion)
-	digests := StoredDigests(d, e.c.key)
-	needed := !e.c.pages[page].replaced && page < len(digests) && digests[page] != 0
-	return !needed && e.c.readBlocks(b, p) && !isZero(p[keep:])
+// mustZeroTail reports whether a truncation must zero a damaged block from keep on, and then reads the block
+// into p. If the record were lost again, an outdated replica would confirm the untruncated bytes (I-15).
+func (e *edit) mustZeroTail(b int, keep uint32, p []byte) bool {
+	return e.sum(b) == badRecord && e.c.state.Load() == opened && e.c.readBlocks(b, p) && !isZero(p[keep:])
 }
 
 // punch gives the room of blocks that hold no data any more back.

@@ -155,6 +155,7 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 		if d.Matches(theirs.List) { // blocks may have been written here since
 			return withHoles(theirs, d)
 		}
+		candidates = append(candidates, undoTruncation(own, theirs, r.Store.LastTruncation(k))...)
 		for i, b := range own.List[:min(len(own.List), len(theirs.List))] {
 			if !unknown(b) {
 				theirs.List[i] = b

@@ -96,6 +96,29 @@ func (s *search) findUntruncated(ctx context.Context, d chunkstore.ContentDigest
 	return nil
 }
 
+// undoTruncation returns guesses of own before a truncation, which a digest must confirm. The removed blocks
+// come from another replica. The last kept block is unchanged, or is that replica's, or is as recorded in t.
+func undoTruncation(own, theirs *wire.Blocks, t wire.Truncation) []*wire.Blocks {
+	last := len(own.List) - 1
+	for last >= 0 && (own.List[last].State == chunkstore.Absent || own.List[last].State == chunkstore.Zero) {
+		last--
+	}
+	if last < 0 || last >= len(theirs.List) {
+		return nil
+	}
+	withLast := func(b wire.Block) *wire.Blocks {
+		guess := withZerosOf(own, theirs)
+		copy(guess.List[last:], theirs.List[last:])
+		guess.List[last] = b
+		return guess
+	}
+	guesses := []*wire.Blocks{withLast(own.List[last]), withLast(theirs.List[last])}
+	if t.State == chunkstore.Lost {
+		guesses = append(guesses, withLast(wire.Block{State: chunkstore.Lost, Flags: wire.BlockKnown, Fingerprint: t.Before}))
+	}
+	return guesses
+}
+
 // lowerBlock returns the bytes that the lower layer shows at an offset, or nil.
 func (s *search) lowerBlock(off uint32) []byte {
 	if !s.evidence[0].Layered {
