@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // powerLoss describes the group at the time when this replica became unverified.
@@ -50,11 +51,8 @@ func (p *powerLoss) mayHaveBeenInSync(d ashlar.DiskID) bool {
 	return p.epoch != 0 && (p.inSync == nil || slices.Contains(p.inSync, d))
 }
 
-// missedNoSync reports whether a member was in sync until the whole group stopped, and not since.
-// Either replica may have failed before it recorded the last epoch. That epoch then served no request.
-func (p *powerLoss) missedNoSync(d ashlar.DiskID, lastInSync ashlar.Epoch) bool {
-	recovery := ashlar.Epoch(p.recovery.Load())
-	return p.epoch != 0 && lastInSync < recovery && (lastInSync >= p.epoch || slices.Contains(p.inSync, d))
+func (p *powerLoss) describe() *wire.PowerLoss {
+	return &wire.PowerLoss{Epoch: p.epoch, Recovery: ashlar.Epoch(p.recovery.Load()), InSync: p.inSync}
 }
 
 // epochRecorder writes a replica's group record.

@@ -147,7 +147,7 @@ func (c repairCluster) ReportAmbiguous(ctx context.Context, k chunkstore.Key, or
 }
 
 func (c repairCluster) MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool {
-	return c.t.powerLoss.missedNoSync(disk, lastInSync)
+	return c.t.powerLoss.describe().MissedNoSync(disk, lastInSync)
 }
 
 func (c repairCluster) AwaitsRead(k chunkstore.Key, off uint32, failing bool) bool {

@@ -143,6 +143,11 @@ func (s *Server) handleReadStack(_ context.Context, r *rpc.Request) (wire.Messag
 	})
 }
 
+func (s *Server) handleReadPowerLoss(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ReadPowerLoss)
+	return s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) { return t.powerLoss.describe(), nil })
+}
+
 func (s *Server) handleReadTruncation(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadTruncation)
 	return s.asSource(&m.ReadBlocks, func(store *chunkstore.Disk) (wire.Message, error) {

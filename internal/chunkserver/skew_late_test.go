@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -117,6 +116,13 @@ func TestAMergedReplicaWithARebuiltCatalogRepairsTheLowerChunk(t *testing.T) {
 		"rename-upgraded 01 file:0:5 catalog:1")
 }
 
+// The primary changes between the recovery and the return of the intact replica. I-16
+func TestANewPrimaryRepairsFromAReplicaThatReturnsLate(t *testing.T) {
+	runSkewScenarios(t,
+		"shrink-old 101 blocks:0:10 blank:1:10 late:1:2",
+		"shrink-upgraded 110 zeros:1:10 record:2:10 late:2:0:read:advance")
+}
+
 // I-8
 func TestATornCopyOfADownwardMergeIsNotReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -164,20 +170,11 @@ func randomLateScenario(seed uint64) string {
 		events = append(events, pick("read scrub:5 scrub:10 lead:1 resync:0 resync:1 replace:0 replace:1"))
 	}
 	step := pick("rename fill fold fold take prune trim unhide copy release shrink empty") + []string{"", "-old", "-upgraded", "-idle"}[r.IntN(4)]
-	spared := r.IntN(3) > 0
-	if !spared { // reads may then fail, but must not return wrong bytes
+	if r.IntN(3) == 0 { // reads may then fail, but must not return wrong bytes
 		events = slices.Insert(events, 0, fmt.Sprintf("%s:%d:%s", pick("blocks blank header record zeros file"), intact, pick("5 10")))
 	}
-	scenario := fmt.Sprintf("%s %0*b %s", step, replicas, 1+r.IntN(1<<replicas-2), strings.Join(events, " "))
-	if spared && replicas == 3 && mayNeedSalvage.MatchString(scenario) {
-		scenario += " salvage"
-	}
-	return scenario
+	return fmt.Sprintf("%s %0*b %s", step, replicas, 1+r.IntN(1<<replicas-2), strings.Join(events, " "))
 }
-
-// A new primary cannot tell whether a returning replica has missed a sync. The failure model then allows a
-// salvage if checksums without a digest are lost, or a truncation is not recorded. It must still return the right bytes.
-var mayNeedSalvage = regexp.MustCompile(`(shrink-old|-(old|upgraded) .*(record|zeros|file):).* (late|blackout):`)
 
 func (s *skewedGroup) foldOn(n int) {
 	g := s.groupNow(1)

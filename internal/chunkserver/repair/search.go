@@ -26,10 +26,12 @@ type search struct {
 	above       chunkstore.Key
 	mergingDown bool
 	upper       *wire.Blocks
+	powerLosses []wire.PowerLoss // of the other in-sync replicas
 }
 
 type source struct {
 	end      uint32
+	gen      ashlar.Generation
 	replaced bool
 }
 
@@ -107,6 +109,9 @@ func (s *search) run(ctx context.Context) (err error) {
 		}
 	}
 	for _, inSync := range []bool{true, false} {
+		if !inSync {
+			s.readPowerLosses(ctx)
+		}
 		for _, p := range r.Peers {
 			if p.inSync() == inSync {
 				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since, s.own.List))
@@ -168,11 +173,12 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
 	ahead := s.r.isAhead(s.key, theirs)
-	s.sources = append(s.sources, source{theirs.End, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
+	s.sources = append(s.sources, source{theirs.End, theirs.Gen, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
-		c := s.r.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
-		c.Place, c.Ahead, c.OtherFile = place, ahead, place != SameLayer && theirs.Owner != s.own.Owner
+		c := s.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
+		c.Place, c.OtherFile = place, place != SameLayer && theirs.Owner != s.own.Owner
+		c.Ahead = ahead || !frozen && s.predates(e, theirs.Gen)
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]
@@ -274,7 +280,7 @@ func (s *search) markShownBelow(ctx context.Context, p Peer) {
 	}
 	released := s.r.released(s.key, theirs)
 	for i := range min(len(s.evidence), len(theirs.List)) {
-		e, c := &s.evidence[i], s.r.copyOn(p, theirs, theirs.List[i])
+		e, c := &s.evidence[i], s.copyOn(p, theirs, theirs.List[i])
 		if c.State == chunkstore.Absent && (e.current(&c) || released && !c.Is(wire.BlockUnlisted)) {
 			e.Copies[len(e.Copies)-1].Place = MergedLayer
 		}
