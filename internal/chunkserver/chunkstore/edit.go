@@ -216,6 +216,9 @@ func (d *Disk) commit(e *edit) error {
 		e.regs[i].end = e.regionEnd(i)
 		e.regs[i].version = max(1, e.regs[i].version+1)
 	}
+	if err := d.unresolved.addOutdated(c.key, outdatedIn(e.r0, e.regs)); err != nil {
+		return err
+	}
 	end := e.r0 + len(e.regs)
 	from := e.r0
 	d.fillPages(c, e.r0, end)

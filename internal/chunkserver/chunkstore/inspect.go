@@ -127,6 +127,8 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 		r := lostRegion(0, badRecord)
 		if regs, err := d.records(c, index, index, nil); err == nil {
 			r = regs[0]
+		} else {
+			d.unresolved.distrustOutdated(c.key, index, &r)
 		}
 		if at := uint32(index)*ashlar.RegionSize + r.end; r.end > 0 && at > out.Off {
 			out.End = min(at, uint32(first+end)*block)

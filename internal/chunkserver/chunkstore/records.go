@@ -183,7 +183,11 @@ func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error
 		n = min(n-slot, last-r+1)
 		c.mu.RLock()
 		out = p.regions.appendTo(out, slot, n)
+		lost := p.regions.lost != 0
 		c.mu.RUnlock()
+		for i := 0; lost && i < n; i++ {
+			d.unresolved.distrustOutdated(c.key, r+i, &out[len(out)-n+i])
+		}
 		r += n
 	}
 	return out, nil

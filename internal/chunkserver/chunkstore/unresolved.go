@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,7 +21,7 @@ const (
 	unresolvedFormat = "%08x.%016x.%08x.%08x"
 )
 
-// Unresolved lists the chunks that have blocks for which no intact copy was found. It only says where
+// Unresolved lists the chunks that have blocks for which no intact copy was found. It says where
 // to look again. The region records say which blocks these are.
 type Unresolved struct {
 	d *Disk
@@ -31,6 +32,8 @@ type Unresolved struct {
 	groups  map[ashlar.PGID]map[Key][]ashlar.DiskID // sorted, so disk 0 is the first
 	// pending has the chunks that only the files list. Their repair has begun, and has not failed.
 	pending map[Key]bool
+	// outdated has the blocks of listed chunks whose bytes may be older than their content.
+	outdated map[Key][]blockRange
 }
 
 // UnresolvedChunk is an entry of the list.
@@ -46,7 +49,7 @@ func (u *Unresolved) dir() string { return path.Join(u.d.dir, unresolvedName) }
 
 func (u *Unresolved) load(d *Disk) error {
 	u.d, u.groups = d, map[ashlar.PGID]map[Key][]ashlar.DiskID{}
-	u.unsaved, u.pending = map[Key]bool{}, map[Key]bool{}
+	u.unsaved, u.pending, u.outdated = map[Key]bool{}, map[Key]bool{}, map[Key][]blockRange{}
 	names, err := d.fs.List(u.dir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -56,6 +59,10 @@ func (u *Unresolved) load(d *Disk) error {
 		var disk ashlar.DiskID
 		if _, err := fmt.Sscanf(name, unresolvedFormat, &k.Group, &k.Layer, &k.Index, &disk); err == nil {
 			u.set(k, withDisks(u.get(k), disk))
+		}
+		var r blockRange
+		if _, err := fmt.Sscanf(name, outdatedFormat, &k.Group, &k.Layer, &k.Index, &r.first, &r.end); err == nil {
+			u.outdated[k] = append(u.outdated[k], r)
 		}
 	}
 	return err
@@ -199,7 +206,11 @@ func (u *Unresolved) renaming(from, to Key) error {
 	if !u.Has(from) {
 		return nil
 	}
-	return u.Add(to, u.Awaited(from))
+	err := u.Add(to, u.Awaited(from))
+	for _, r := range u.outdatedRanges(from) {
+		err = cmp.Or(err, u.addOutdated(to, r))
+	}
+	return err
 }
 
 // change replaces the entry of a chunk.
@@ -240,7 +251,7 @@ func (u *Unresolved) isUnsaved(k Key) bool {
 func (u *Unresolved) relist(c *chunk) error {
 	regs, _ := u.d.everyRecord(c) // the next use of an unreadable record lists the chunk
 	if slices.ContainsFunc(regs, func(r region) bool { return r.hasLost() && r.epoch != unknownEpoch }) {
-		return u.Add(c.key, nil)
+		return cmp.Or(u.Add(c.key, nil), u.addOutdated(c.key, outdatedIn(0, regs)))
 	}
 	return nil
 }
@@ -258,7 +269,7 @@ func (u *Unresolved) write(k Key, have, want []ashlar.DiskID) error {
 			err = u.d.writeFile(name, nil)
 		}
 	}
-	if err != nil {
+	if err := cmp.Or(err, u.writeOutdated(k, want != nil)); err != nil {
 		return err
 	}
 	return fsys.SyncDir(u.dir())

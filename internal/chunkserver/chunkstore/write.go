@@ -334,8 +334,8 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 				if err != nil {
 					return err
 				}
-				if e.mustZeroTail(b, lo, p) {
-					zeroedTail = d.catalog.describeZeroedTail(e, p)
+				if record, ok := e.shouldZeroTail(d, b, lo, p); ok {
+					zeroedTail = record
 					clear(p)
 					edges[n].b, edges[n].p, edges[n].late = b, p[lo:], true
 					n++
@@ -389,10 +389,16 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
 }
 
-// mustZeroTail reports whether a truncation must zero a damaged block from keep on, and then reads the block
-// into p. If the record were lost again, an outdated replica would confirm the untruncated bytes (I-15).
-func (e *edit) mustZeroTail(b int, keep uint32, p []byte) bool {
-	return e.sum(b) == badRecord && e.c.state.Load() == opened && e.c.readBlocks(b, p) && !isZero(p[keep:])
+// shouldZeroTail reports whether a truncation should zero a damaged block from keep on. p is a buffer.
+// If the record were lost again, a salvage would return the untruncated bytes. But a content digest needs
+// them (I-16), unless the catalog can store the returned record of the truncation.
+func (e *edit) shouldZeroTail(d *Disk, b int, keep uint32, p []byte) (*wire.Truncation, bool) {
+	if e.sum(b) != badRecord || e.c.state.Load() != opened || !e.c.readBlocks(b, p) || isZero(p[keep:]) {
+		return nil, false
+	}
+	page, _ := metaPageOf(b / perRegion)
+	record, digests := d.catalog.describeZeroedTail(e, p), StoredDigests(d, e.c.key)
+	return record, record != nil || page >= len(digests) || digests[page] == 0
 }
 
 // punch gives the room of blocks that hold no data any more back.
