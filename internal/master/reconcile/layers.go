@@ -105,8 +105,10 @@ func (l *layer) stacked() bool {
 }
 
 // hides reports whether a truncation has hidden lower chunks. An upward merge keeps this record, but not the generation.
+// It ignores a group that has already merged the parent up, because that group's range includes the parent's.
 func (l *layer) hides() bool {
-	return slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked && p.hidden != wire.HiddenNone })
+	parent := l.parent()
+	return slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked && p.parent == parent && p.hidden != wire.HiddenNone })
 }
 
 // touched reports whether a chunk file has changed after the metadata, for any reason.

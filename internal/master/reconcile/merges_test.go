@@ -508,3 +508,19 @@ func TestASnapshotSurvivesATruncationThatWasMergedUp(t *testing.T) {
 	h.removeAndMerge(h.clone(f))
 	h.restoreAndCheck()
 }
+
+// A group that has finished the merge shows the old layer's hidden range in the new layer.
+func TestAnUnfinishedUpwardMergeDoesNotRepeatAnOldTruncation(t *testing.T) {
+	for steps := range 6 {
+		h := newHistory(t)
+		h.upwards = func() bool { return true }
+		f := h.create(0, 2, 4)
+		h.clone(f)
+		h.resize(f, 4)
+		h.takeSnapshot()
+		h.takeBackup()
+		h.remove(h.clone(f))
+		h.cleanUp(steps)
+		h.restoreAndCheck()
+	}
+}
