@@ -151,7 +151,7 @@ name.
   snapshotted  the file was snapshotted or cloned, or written after a snapshot
   recovered    the data belonged to no file, and is now in lost+found
   incomplete   the newest data may be on a missing disk or in lost+found, the
-               file is sparse or partly deleted, or a snapshot lacks some
+               file is empty, sparse or partly deleted, or a snapshot lacks some
                files' data
 
 With -json, the command prints one JSON object for each line of the list.

@@ -12,7 +12,7 @@ import (
 )
 
 // checkAmbiguous checks that two histories leave the same disks, although a file of their backup has
-// different contents. No restore can be right for both, but it must list its error and keep the data.
+// different contents. No restore can be right for both, but it must keep the data and list each inferred file.
 func checkAmbiguous(t *testing.T, play func(h *history, second bool)) {
 	a, b := newHistory(t), newHistory(t)
 	play(a, false)

@@ -42,18 +42,27 @@ type history struct {
 	upwards func() bool // whether the next merge goes upwards
 	// ambiguous allows wrong results that the restore lists. Different histories of clones can leave the same disks.
 	ambiguous bool
+	// replacing says that clones and rollbacks replace the layers of existing files.
+	replacing bool
+
+	// These fields describe the time between the backup and the restore.
+	replaced   map[ashlar.Inode]bool // a clone or a rollback has given the file another layer
+	keptLayer  map[ashlar.Inode]bool // the disks still have the file's old layer, and have not frozen or truncated it
+	rolledBack bool
 
 	// These fields are as of the backup.
 	backup       memTx
 	oldFiles     map[ashlar.Inode]content
 	oldSnapshots []*modelSnapshot
+	saved        map[content]bool        // the contents that these snapshots still have after the restore
 	oldSizes     map[ashlar.Inode]uint64 // of the files that have not changed since
 }
 
 func newHistory(t *testing.T) *history {
 	h := &history{world: newWorld(t), disks: map[ashlar.PGID]modelGroup{1: {}, 2: {}}, names: map[ashlar.Inode]string{}, files: map[ashlar.Inode]content{}}
 	h.now, h.placer, h.versions = 0, 2, map[ashlar.Inode][]content{}
-	h.upwards = func() bool { return false }
+	h.upwards, h.saved = func() bool { return false }, map[content]bool{}
+	h.replaced, h.keptLayer = map[ashlar.Inode]bool{}, map[ashlar.Inode]bool{}
 	key.StoreNumber(&h.meta, key.Capability(), uint64(wire.CapabilityMergeDown))
 	_, err := key.NextN(&h.meta, 0, key.CounterGroup, uint64(len(h.groups)))
 	h.ok(err)
@@ -300,7 +309,7 @@ func (h *history) takeBackup() {
 		return true
 	})
 	h.now, h.oldFiles, h.oldSnapshots = backedUp, maps.Clone(h.files), slices.Clone(h.snapshots)
-	h.oldSizes = map[ashlar.Inode]uint64{}
+	h.oldSizes, h.replaced, h.rolledBack = map[ashlar.Inode]uint64{}, map[ashlar.Inode]bool{}, false
 	for ino := range h.files {
 		h.oldSizes[ino] = h.inode(ino).Attr.Size
 	}
@@ -313,6 +322,12 @@ func (h *history) restore() map[string]uint64 {
 	h.backUp()
 	for id, g := range h.disks {
 		h.layers[id], h.chunks[id] = g.contents()
+		for ino := range h.oldFiles {
+			o := h.inode(ino).Object
+			if l := g[o.Layer]; l != nil && l.gen <= o.Gen && (len(l.chunks) > 0 || l.stack.Layer != 0) {
+				h.keptLayer[ino] = true
+			}
+		}
 	}
 	return h.run()
 }
@@ -394,15 +409,15 @@ func (h *history) fail(format string, args ...any) {
 	h.Fatalf("%s, after:\n%s", fmt.Sprintf(format, args...), strings.Join(h.steps, "\n"))
 }
 
-// checkSnapshots checks the snapshots of the backup. Zeros are
-// accepted in a deleted snapshot, because its files look as if they had never been written.
+// checkSnapshots checks the snapshots of the backup.
 func (h *history) checkSnapshots() {
 	listed := h.listed()
 	for _, s := range h.oldSnapshots {
 		for ino, want := range s.files {
 			e, kept := h.inSnapshot(s.VolumeSnapshot, &wire.Entry{Attr: ashlar.Attr{Inode: ino}}), slices.Contains(h.snapshots, s)
 			got, readable := h.read(e.Object, e.Attr.Size)
-			excused := listed["v:/.snapshots/"+s.Name] && (!kept || h.ambiguous) || !kept && got == content{}
+			h.saved[got] = h.saved[got] || got == want
+			excused := listed["v:/.snapshots/"+s.Name] && (!kept || h.ambiguous)
 			if got != want && !excused {
 				h.fail("%s in snapshot %s has %v, want %v (readable: %v)", h.names[ino], s.Name, got, want, readable)
 			}
@@ -417,6 +432,7 @@ func (h *history) checkFiles() {
 		ino, name := i.Attr.Inode, h.names[i.Attr.Inode]
 		got, readable := h.read(i.Object, i.Attr.Size)
 		old, known := h.oldFiles[ino]
+		_, reported := listed["v:/"+name] // also if it is only snapshotted
 		switch want := h.files[ino]; {
 		case !readable:
 			h.fail("file %x is unreadable", ino)
@@ -425,6 +441,8 @@ func (h *history) checkFiles() {
 			if got != want && got != old && !slices.Contains(h.versions[ino], got) && !listed["v:/"+name] {
 				h.fail("%s has %v, which it never had, and is not listed", name, got)
 			}
+		case h.replacing && reported: // any inferred layer can be wrong
+		case got != want && got == old && h.replaced[ino] && h.keptLayer[ino]: // see TestTheDisksDoNotShowThatAFileWasReplacedIfASnapshotKeepsItsLayer
 		case got != want && !(h.ambiguous && listed["v:/"+name]):
 			h.fail("%s has %v, want %v", name, got, want)
 		case got == want && h.oldSizes[ino] != 0 && h.oldSizes[ino] != i.Attr.Size:
@@ -451,8 +469,27 @@ func (h *history) check() {
 		}
 	}
 	for ino, data := range h.files {
+		if h.rolledBack && h.saved[data] { // a repeated rollback brings it back
+			continue
+		}
 		if restored[ino] != data && !recovered[data] {
 			h.fail("the data %v of %s is neither in that file nor in lost+found", data, h.names[ino])
+		}
+	}
+}
+
+// checkKeptSnapshots checks that some file or snapshot has the data of each snapshot that was not deleted.
+func (h *history) checkKeptSnapshots() {
+	found := map[content]bool{{}: true}
+	for _, i := range h.namedFiles() {
+		data, _ := h.read(i.Object, i.Attr.Size)
+		found[data] = true
+	}
+	for _, s := range h.snapshots {
+		for ino, data := range s.files {
+			if !found[data] && !h.saved[data] {
+				h.fail("the data %v of %s in snapshot %s is gone", data, h.names[ino], s.Name)
+			}
 		}
 	}
 }
@@ -464,6 +501,7 @@ func (h *history) restoreAndCheck() {
 	h.check()
 	h.cleanUp(allSteps)
 	h.check()
+	h.checkKeptSnapshots()
 	h.deleteAgain()
 	h.cleanUp(allSteps)
 	h.check()
@@ -472,6 +510,9 @@ func (h *history) restoreAndCheck() {
 // rotate changes files, and takes and deletes snapshots or clones of them.
 func (h *history) rotate(rng *rand.Rand, rounds int, clones bool) {
 	for range rounds {
+		if h.replacing {
+			h.replaceAtRandom(rng)
+		}
 		files := slices.Sorted(maps.Keys(h.files))
 		if len(files) == 0 {
 			files = append(files, h.create(rng.IntN(fileBlocks)))
@@ -497,7 +538,7 @@ func (h *history) rotate(rng *rand.Rand, rounds int, clones bool) {
 		if len(h.snapshots) > rng.IntN(4) {
 			h.deleteSnapshot(h.snapshots[rng.IntN(2)*rng.IntN(len(h.snapshots))])
 		}
-		if len(files) > rng.IntN(3) && (clones || rng.IntN(4) == 0) {
+		if len(files) > rng.IntN(3) && (clones && !h.replacing || rng.IntN(4) == 0) {
 			h.remove(files[rng.IntN(len(files))])
 		}
 		if rng.IntN(3) > 0 {
@@ -523,22 +564,30 @@ func (h *history) beginDeletion(rng *rand.Rand) {
 	h.deleteInGroup(ashlar.PGID(1 + rng.IntN(2)))
 }
 
+// playAtRandom plays a random history, and checks its restore.
+func (h *history) playAtRandom(seed uint64, clones bool) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	h.upwards, h.ambiguous = func() bool { return rng.IntN(3) == 0 }, clones
+	h.create(rng.Perm(fileBlocks)[:1+rng.IntN(3)]...)
+	h.rotate(rng, rng.IntN(5), clones)
+	h.takeBackup()
+	h.rotate(rng, 1+rng.IntN(9), clones)
+	if rng.IntN(4) == 0 {
+		h.expireTombstones()
+	}
+	if rng.IntN(4) == 0 {
+		h.beginDeletion(rng)
+	}
+	h.restoreAndCheck()
+}
+
 func TestAnInexactRestoreOfARandomHistoryLosesNoDataAndListsItsErrors(t *testing.T) {
 	for seed := range uint64(*histories) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng, h, clones := rand.New(rand.NewPCG(seed, 0)), newHistory(t), seed%2 == 0
-			h.upwards, h.ambiguous = func() bool { return rng.IntN(3) == 0 }, clones
-			h.create(rng.Perm(fileBlocks)[:1+rng.IntN(3)]...)
-			h.rotate(rng, rng.IntN(5), clones)
-			h.takeBackup()
-			h.rotate(rng, 1+rng.IntN(9), clones)
-			if rng.IntN(4) == 0 {
-				h.expireTombstones()
-			}
-			if rng.IntN(4) == 0 {
-				h.beginDeletion(rng)
-			}
-			h.restoreAndCheck()
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { newHistory(t).playAtRandom(seed, seed%2 == 0) })
+		t.Run(fmt.Sprint("replacing", seed), func(t *testing.T) {
+			h := newHistory(t)
+			h.replacing = true
+			h.playAtRandom(seed, true)
 		})
 	}
 }

@@ -51,6 +51,9 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		r.take(id, ino)
 		return
 	}
+	if !namespace.IsHolder(i) && !r.isUnchanged(i) {
+		r.doubtSnapshots(i)
+	}
 	if r.staysInTrash(i, l) {
 		return
 	}
@@ -84,6 +87,14 @@ func (r *Run) matchFile(i *namespace.Inode) {
 	default:
 		r.postpone(i, overParent)
 	}
+}
+
+// isUnchanged reports whether the disks have the top layer of a file or holder as the metadata knows it.
+// In every other case its data is inferred and may be wrong, so the file and its snapshots are listed (I-14).
+func (r *Run) isUnchanged(i *namespace.Inode) bool {
+	id := i.Object.Layer
+	t := r.trailOf(i, id)
+	return r.live(id, r.layer(id)) && !t.frozen && !t.truncated && !t.inDoubt() && (t.written == 0 || i.Attr.IsWriteOnce())
 }
 
 // liveAncestor returns the nearest layer that the metadata has below a layer and that still exists, or 0.
@@ -419,7 +430,11 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 		if i.Cutting {
 			r.replaceLayer(i, size)
 		}
-		r.report(i, size, nil)
+		var changes []string
+		if size > 0 || !i.Attr.IsWriteOnce() { // a deletion or a replacing clone would have left no trace
+			changes = []string{ashlar.ChangeIncomplete}
+		}
+		r.report(i, size, changes)
 		return
 	}
 	if !r.images[i.Volume] { // zeros must not pass for the file's data

@@ -472,9 +472,7 @@ func TestARemovedSourceChoosesLastIfTheRemainingLayerNamesANewerFile(t *testing.
 
 // replace gives a file the content of another file, and removes that file.
 func (h *history) replace(ino, source ashlar.Inode) {
-	h.step("clone %s over %s", h.names[source], h.names[ino])
-	h.operate(&wire.CloneInto{Source: source, Target: ino})
-	h.change(ino, h.files[source])
+	h.cloneInto(ino, source)
 	h.removeAndMerge(source)
 }
 

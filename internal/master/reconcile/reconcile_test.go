@@ -300,7 +300,7 @@ func TestTheDataOfAnOpenFileWithoutANameIsKept(t *testing.T) {
 }
 
 func TestAFileIsEmptiedOnlyIfItsGroupHasAnswered(t *testing.T) {
-	for unavailable, want := range map[bool]map[string]uint64{true: {}, false: {ashlar.ChangeDeleted: 1}} {
+	for unavailable, want := range map[bool]map[string]uint64{true: {ashlar.ChangeIncomplete: 1}, false: {ashlar.ChangeDeleted: 1}} {
 		w := newWorld(t)
 		w.file("f", 10)
 		w.backUp()

@@ -141,10 +141,13 @@ func (r *Run) fits(i *namespace.Inode, top ashlar.LayerID) bool {
 // unless the data is surely unchanged. With top 0 the data is gone, and reads of the object fail.
 func (r *Run) snapshotObject(i *namespace.Inode, top ashlar.LayerID) wire.Object {
 	if top != 0 {
-		if t := r.trailOf(i, top); t.written != 0 || t.inDoubt() || r.mayBePartlyDeleted(i, top) {
+		if top != i.Object.Layer || r.mayBePartlyDeleted(i, top) {
 			r.doubtSnapshots(i)
 		}
 		object := wire.Object{Layer: top, Gen: r.layer(top).gen(), Layout: i.Object.Layout}
+		if !r.isUnchanged(i) { // after a rollback, the file can have grown in this layer
+			object.Layout = r.layoutOf(r.visible(top), object.Layout, r.layer(top).groups())
+		}
 		if top == i.Object.Layer {
 			object.Gen = max(object.Gen, i.Object.Gen)
 		}
@@ -170,8 +173,8 @@ func (r *Run) unreadableObject() wire.Object {
 	return wire.Object{Layer: id, Gen: 1, Layout: *r.unreadable}
 }
 
-// doubtSnapshots is called for a file whose chunks are newer than the metadata. A repair or a rebalancing makes
-// chunks newer too. A client can have written to them only if the snapshots that share them were deleted after
+// doubtSnapshots is called for a file whose layer has changed after the metadata. A repair or a rebalancing changes
+// it too. A client can have written to the layer only if the snapshots that share it were deleted after
 // the backup, so the snapshots are kept. All snapshots of the volume are listed, because a search of each
 // snapshot for each file would take too long.
 func (r *Run) doubtSnapshots(i *namespace.Inode) {
@@ -204,7 +207,10 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	i.Attr.Mtime, err = namespace.ModifiedInSnapshots(r.Meta, i)
 	r.check(err)
 	id, l := i.Object.Layer, r.layer(i.Object.Layer)
-	top := id
+	top, changed := id, !r.isUnchanged(i)
+	if changed {
+		r.doubtSnapshots(i)
+	}
 	if r.follow(id, i.Attr.Inode, true) != id {
 		top = r.snapshotTop(i, i.Parent, 0)
 	}
@@ -218,10 +224,10 @@ func (r *Run) matchHolder(i *namespace.Inode) {
 	c := &namespace.Content{Object: r.snapshotObject(i, top), Size: i.Attr.Size}
 	r.continueFreeze(c, r.layer(c.Object.Layer))
 	r.take(c.Object.Layer, i.Attr.Inode)
-	if top != id || i.Cutting || c.Heads != nil || c.Object.Gen != i.Object.Gen {
+	if top != id || changed || i.Cutting {
 		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
-	if top != id {
+	if top != id || changed { // a rollback may have given the layer to the file
 		r.keepCopy(i.Attr.Inode)
 	}
 	r.report(i, c.Size, changes)

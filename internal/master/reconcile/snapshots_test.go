@@ -59,7 +59,7 @@ func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1}) // the file and the snapshot
 	w.want(w.lookup("f"), head, 1, 20)
 	w.wantInSnapshot(s, f, head+1, 10)
 }
@@ -78,7 +78,7 @@ func TestASnapshotWhoseDataIsGoneIsKeptAndListed(t *testing.T) {
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
 	w.gen(1, written.Object.Layer, 2)
 	w.chunk(1, written.Object.Layer, 0, 20, written.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeIncomplete: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeIncomplete: 1})
 	if _, lost := w.meta.Get(key.LostGroup(w.inSnapshot(third, written).Object.Layout.AllGroups()[0])); !lost {
 		t.Error("the overwritten file is readable in the snapshot")
 	}
@@ -91,7 +91,7 @@ func TestASnapshotWhoseDataIsGoneIsKeptAndListed(t *testing.T) {
 		listed = append(listed, c.Name)
 		return true
 	})
-	if slices.Sort(listed); !slices.Equal(listed, []string{"v:/.snapshots/second/gone", "v:/.snapshots/third", "v:/written"}) {
+	if slices.Sort(listed); !slices.Equal(listed, []string{"v:/.snapshots/first", "v:/.snapshots/second", "v:/.snapshots/second/gone", "v:/.snapshots/third", "v:/written"}) {
 		t.Errorf("the restore lists %q", listed)
 	}
 	list := w.do(&wire.ListSnapshots{Volume: namespace.VolumeOfInode(&w.meta, w.root)}).(*wire.SnapshotList)
@@ -113,7 +113,7 @@ func TestCopiedChunksCostNoSnapshot(t *testing.T) {
 	w.gen(1, files[2].Object.Layer, 2)
 	w.stack(1, files[2].Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, files[2].Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1}) // the live files and the snapshot
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2}) // the live files and the snapshot
 	w.wantInSnapshot(s, files[0], files[0].Object.Layer, 10)
 	w.wantInSnapshot(s, files[1], files[1].Object.Layer, 10)
 	w.wantInSnapshot(s, files[2], head+1, 10)
@@ -134,7 +134,11 @@ func TestDataBehindTheEndOfAFileCostsNoSnapshot(t *testing.T) {
 			for _, f := range files {
 				w.chunk(1, f.Object.Layer, 0, 20, f.Attr.Inode, modified)
 			}
-			w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2}) // the live file and the snapshot
+			want := map[string]uint64{ashlar.ChangeWritten: 2} // the live file and the snapshot
+			if modified > backedUp {
+				want[ashlar.ChangeRecovered] = 1 // the deleted file may have been appended to after a rollback
+			}
+			w.reconcile(want)
 			for _, f := range files {
 				w.wantInSnapshot(s, f, f.Object.Layer, 10)
 			}
@@ -153,7 +157,7 @@ func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
 	s := w.snapshot("monday")
 	w.backUp()
 	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp-1)
-	w.reconcile(map[string]uint64{ashlar.ChangeDeleted: 1})
+	w.reconcile(map[string]uint64{ashlar.ChangeDeleted: 1, ashlar.ChangeWritten: 1})
 	w.wantInSnapshot(s, f, f.Object.Layer, 10)
 	w.wantInSnapshot(s, written, written.Object.Layer, 10)
 }
@@ -165,10 +169,9 @@ func TestASnapshotKeepsItsDataThroughAMergeAfterTheBackup(t *testing.T) {
 		f := w.file("f", 10)
 		s := w.snapshot("monday")
 		held := w.backUp() + 1
-		want := map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeRecovered: 1}
+		want := map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeTruncated: 1, ashlar.ChangeRecovered: 1}
 		if merged {
 			w.chunk(1, held, 0, 10, f.Attr.Inode, backedUp+1)
-			want[ashlar.ChangeWritten]++ // the snapshot is in doubt
 		} else {
 			w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1)
 			w.gen(1, f.Object.Layer, 2)
