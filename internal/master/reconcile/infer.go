@@ -385,16 +385,11 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	if len(changes) > 0 || i.Cutting || top != i.Object.Layer || c.Object.Gen != i.Object.Gen || !sameLayout(&c.Object.Layout, &i.Object.Layout) {
 		r.check(namespace.SetContent(r.Meta, r.Now, i.Attr.Inode, c))
 	}
-	if top != i.Object.Layer && mayBeClone(i, l) {
+	// The layer may be a clone's even if it names the file, because merges and truncations copy names from below.
+	if top != i.Object.Layer && l.stacked() {
 		r.keepCopy(i.Attr.Inode)
 	}
 	r.report(i, c.Size, changes)
-}
-
-// mayBeClone reports whether the new top layer of a file may belong to a clone instead. Merges can erase every
-// other difference, so only a write proves the owner. A truncation copies the name from the chunk below.
-func mayBeClone(i *namespace.Inode, top *layer) bool {
-	return top.stacked() && (top.owner != i.Attr.Inode || top.gen() > 1)
 }
 
 // sizeAfterCut returns the size that the last truncation gave a file, if the metadata knows it, or 0.

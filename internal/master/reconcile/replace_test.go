@@ -136,3 +136,18 @@ func TestTheDisksDoNotShowThatAFileWasReplacedIfASnapshotKeepsItsLayer(t *testin
 		})
 	})
 }
+
+// A merge into a snapshot's layer keeps the names in the chunks, so the source's write looks like a write to that layer.
+func TestACloneThatARollbackBroughtBackSurvivesTheDeletionOfItsSource(t *testing.T) {
+	h := newHistory(t)
+	h.upwards = func() bool { return true }
+	source := h.create(0)
+	h.takeBackup()
+	h.write(source, 1)
+	clone := h.clone(source)
+	h.remove(source)
+	s := h.takeSnapshot()
+	h.removeAndMerge(clone)
+	h.rollBack(s)
+	h.restoreAndCheck()
+}

@@ -22,7 +22,7 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 		return
 	}
 	r.giveToSnapshots(i, r.snapshotObject(i, old))
-	if old == i.Object.Layer && top != 0 && mayBeClone(i, r.layer(top)) { // the old layer may still be the file's
+	if old == i.Object.Layer && top != 0 && r.layer(top).stacked() { // the old layer may still be the file's
 		r.keepCopy(r.takenBy(old))
 	}
 }

@@ -59,7 +59,7 @@ func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, f.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 1}) // the file and the snapshot
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2}) // the file and the snapshot
 	w.want(w.lookup("f"), head, 1, 20)
 	w.wantInSnapshot(s, f, head+1, 10)
 }
@@ -113,7 +113,7 @@ func TestCopiedChunksCostNoSnapshot(t *testing.T) {
 	w.gen(1, files[2].Object.Layer, 2)
 	w.stack(1, files[2].Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, files[2].Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2}) // the live files and the snapshot
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 3}) // the live files and the snapshot
 	w.wantInSnapshot(s, files[0], files[0].Object.Layer, 10)
 	w.wantInSnapshot(s, files[1], files[1].Object.Layer, 10)
 	w.wantInSnapshot(s, files[2], head+1, 10)
