@@ -472,9 +472,7 @@ func TestARemovedSourceChoosesLastIfTheRemainingLayerNamesANewerFile(t *testing.
 
 // replace gives a file the content of another file, and removes that file.
 func (h *history) replace(ino, source ashlar.Inode) {
-	h.step("clone %s over %s", h.names[source], h.names[ino])
-	h.operate(&wire.CloneInto{Source: source, Target: ino})
-	h.change(ino, h.files[source])
+	h.cloneInto(ino, source)
 	h.removeAndMerge(source)
 }
 
@@ -507,4 +505,20 @@ func TestASnapshotSurvivesATruncationThatWasMergedUp(t *testing.T) {
 	h.resize(f, 4)
 	h.removeAndMerge(h.clone(f))
 	h.restoreAndCheck()
+}
+
+// A group that has finished the merge shows the old layer's hidden range in the new layer.
+func TestAnUnfinishedUpwardMergeDoesNotRepeatAnOldTruncation(t *testing.T) {
+	for steps := range 6 {
+		h := newHistory(t)
+		h.upwards = func() bool { return true }
+		f := h.create(0, 2, 4)
+		h.clone(f)
+		h.resize(f, 4)
+		h.takeSnapshot()
+		h.takeBackup()
+		h.remove(h.clone(f))
+		h.cleanUp(steps)
+		h.restoreAndCheck()
+	}
 }
