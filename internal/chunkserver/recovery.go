@@ -235,9 +235,12 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 		t.postponed.removeSource(k, m)
 		return nil
 	}
-	holes, err := suspectHoles(ctx, r, k)
+	holes, hidden, err := suspectHoles(ctx, r, k)
 	if errors.Is(err, ashlar.NoSpace) { // verify postpones the recovery, and reads use the other replicas
 		return nil
+	}
+	if err == nil {
+		err = r.RecordHidden(ctx, k, m, hidden)
 	}
 	unneeded := false
 	if err == nil {
@@ -245,6 +248,9 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 	}
 	if err == nil && !unneeded {
 		err = r.FillHoles(ctx, k, m, holes, func(written []chunkstore.Region) error { return t.postponed.recordAnswer(r, k, m, written) })
+	}
+	if ashlar.KindOf(err) == ashlar.Corrupt && r.Store.Has(k) { // the chunk has become unreadable since
+		err = r.RecordHidden(ctx, k, m, holes)
 	}
 	if errors.Is(err, ashlar.NoSpace) && t.postponed.addSource(ctx, v.epoch, k, m) == nil {
 		return nil
@@ -259,16 +265,18 @@ func (v *recovery) fillChunk(ctx context.Context, r *repair.Repairer, k chunksto
 // blocks are torn or missing (I-8, I-15).
 var errHeaderLookup = ashlar.E("repair chunk header", ashlar.Timeout, "", repair.ErrLeaderSilent)
 
-// suspectHoles returns the holes in which a chunk may have lost data. It first repairs damage that hides them (I-15).
-func suspectHoles(ctx context.Context, r *repair.Repairer, k chunkstore.Key) (holes []chunkstore.Region, err error) {
-	err = r.Do(ctx, func() (err error) { holes, err = r.Store.Holes(k); return err })
-	if errors.Is(err, repair.ErrLeaderSilent) {
-		return nil, errHeaderLookup
+// suspectHoles is chunkstore.SuspectHoles that first tries to repair the damage that hides holes (I-15).
+// It fails with NoSpace only for a missing file.
+func suspectHoles(ctx context.Context, r *repair.Repairer, k chunkstore.Key) (holes, hidden []chunkstore.Region, err error) {
+	var cause error
+	switch err := r.Do(ctx, func() error { _, cause = r.Store.Holes(k); return cause }); {
+	case errors.Is(err, repair.ErrLeaderSilent):
+		return nil, nil, errHeaderLookup
+	case errors.Is(err, ashlar.NoSpace) && !chunkstore.FileGone(cause):
+	case unlessDamage(err) != nil:
+		return nil, nil, err
 	}
-	if ashlar.KindOf(err) == ashlar.Corrupt { // one bad page of records must not hide the holes under the others
-		holes, err = chunkstore.ReadableHoles(r.Store, k)
-	}
-	return intersect(holes, r.Store.SuspectRanges(k)), err
+	return chunkstore.SuspectHoles(r.Store, k)
 }
 
 // rescue finds the chunks that a rebuilt catalog lacks, before a client takes them for holes.

@@ -318,14 +318,17 @@ func (p *postponedRecovery) recordUnfilled(ctx context.Context, r *repair.Repair
 		return nil
 	}
 	for _, m := range disks {
-		holes, err := suspectHoles(ctx, r, k)
-		if unlessDamage(err) != nil {
+		holes, hidden, err := suspectHoles(ctx, r, k)
+		if err != nil {
 			return err
 		}
-		if sources[m].written != nil {
-			holes = intersect(holes, sources[m].written)
+		if written := sources[m].written; written != nil {
+			holes, hidden = intersect(holes, written), intersect(hidden, written)
 		}
-		if err := r.RecordUnfilled(ctx, k, disks, sources[m].file, holes); err != nil {
+		if err = r.RecordUnfilled(ctx, k, disks, sources[m].file, holes); ashlar.KindOf(err) == ashlar.Corrupt {
+			err = chunkstore.MarkUndecided(r.Store, k, holes, r.Before, disks)
+		}
+		if err := cmp.Or(err, chunkstore.MarkUndecided(r.Store, k, hidden, r.Before, disks)); err != nil {
 			return err
 		}
 		p.removeSource(k, m)

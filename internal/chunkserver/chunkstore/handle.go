@@ -402,7 +402,8 @@ func (d *Disk) open(c *chunk) error {
 	c.pages = make([]*metaPage, c.pageCount())
 	c.pages[0] = c.decodePage(0, b, known.bounds)
 	d.noteDamage(c, c.pages[0])
-	if d.IsSuspect(c.key) {
+	if s, suspect := d.marks.suspicion(c.key); suspect {
+		c.loseUndecided(c.pages[0], 0, s.undecided)
 		if err := errors.Join(d.examineSuspect(c), d.unresolved.relist(c)); err != nil {
 			c.f = nil
 			return errors.Join(err, f.Close())
@@ -454,7 +455,7 @@ func hadHeader(f vfs.File) bool {
 // isUnborn tells whether a chunk without a header was cut short at birth: no write to it was
 // ever complete, and so it was not synced since. Of any other the header is damaged.
 func (d *Disk) isUnborn(k Key) bool {
-	if d.WasWritten(k) {
+	if d.WasWritten(k) || len(d.marks.undecided(k)) > 0 {
 		return false
 	}
 	if _, known := d.unborn.Load(k); !known && !d.unsynced.has(k) && !d.IsSuspect(k) {

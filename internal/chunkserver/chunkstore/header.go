@@ -80,6 +80,9 @@ func (d *Disk) lostWithHeader(k Key, epoch ashlar.Epoch) region {
 	if rec, _ := d.Group(k.Group); d.Unverified(k.Group) && lost.since != 0 && lost.since == rec.LastInSync {
 		lost.torn = 1<<perRegion - 1
 	}
+	if u := d.marks.undecided(k); len(u) > 0 && lost.since <= u[0].since { // the recovery could not repair the header
+		lost.torn, lost.since = 1<<perRegion-1, u[0].since
+	}
 	return lost
 }
 

@@ -156,7 +156,7 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 				*b = r.damaged(slot)
 			}
 			if b.State == Lost && r.epoch == unknownEpoch && r.version != 0 && !known.mayHave(index) &&
-				(!awaitsResurvey(d, c.key.Group) || c.unallocated(first+i)) {
+				(!awaitsResurvey(d, c.key.Group) || c.unallocated(first+i)) && d.marks.undecided(c.key).find(first+i) < 0 {
 				b.Flags |= wire.BlockUnwritten
 			}
 			if p == nil {

@@ -21,7 +21,7 @@ import (
 //	 8  layer     u64   (2, 4, 5), first layer (3)
 //	16  value     u64   extents (2, 4), last layer, included (3)
 //	24  index     u32   (2, 4, 5)
-//	28  source    u32   (4 with flagSource)
+//	28  source    u32   (4 with flagSource or flagUndecided)
 //
 // A record of kind 5 for group 0, which no chunk has, says that the catalog with the ID "layer" has
 // synced its log up to the frame "value". Releases before 0.9.0 ignore it. One for layer 0 and an index
@@ -50,6 +50,9 @@ const (
 	flagFrozen
 	// flagSource sets or clears the source of a suspect chunk (SetSource).
 	flagSource
+	// flagUndecided adds an undecided range to a suspect chunk. The value names no extents, and has the epoch
+	// from bit 16 on. The field source has the first block and the number of blocks, as two u16.
+	flagUndecided
 )
 
 var marksMagic = header.Magic([]byte("ASHLMARK"))
@@ -118,6 +121,19 @@ func encodeSourceMark(k Key, source ashlar.DiskID) []byte {
 	return (&mark{kind: markSuspect, flags: flagNarrow | flagSource, key: k, source: source}).encode()
 }
 
+func encodeUndecidedMark(k Key, r undecidedRange) []byte {
+	blocks := r.Off/block | r.Len/block<<16
+	return (&mark{kind: markSuspect, flags: flagNarrow | flagUndecided, key: k, value: uint64(r.since) << 16, source: ashlar.DiskID(blocks)}).encode()
+}
+
+func (m *mark) undecided() undecidedRanges {
+	if m.flags&flagUndecided == 0 {
+		return nil
+	}
+	blocks := uint32(m.source)
+	return undecidedRanges{{Region{blocks & math.MaxUint16 * block, blocks >> 16 * block}, ashlar.Epoch(m.value >> 16)}}
+}
+
 func encodeRangeMark(flags byte, first ashlar.LayerID) []byte {
 	return (&mark{kind: markLayers, flags: flagNarrow | flags, key: Key{Layer: first}, value: uint64(first + markGrain - 1)}).encode()
 }
@@ -179,7 +195,7 @@ func (l *loadedMarks) apply(m *mark) {
 		}
 		l.blanket = l.blanket || m.flags&flagNarrow == 0
 	case markSuspect:
-		s := suspicion{data: m.extents(), frozen: m.flags&flagFrozen != 0}
+		s := suspicion{data: m.extents(), frozen: m.flags&flagFrozen != 0, undecided: m.undecided()}
 		if m.flags&flagNotTorn == 0 {
 			s.torn = s.data
 		}

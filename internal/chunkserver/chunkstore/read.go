@@ -380,12 +380,6 @@ func DataRegions(d *Disk, k Key) (out []Region, err error) {
 	return out, err
 }
 
-// ReadableHoles returns the absent blocks under the readable pages of a chunk's records.
-func ReadableHoles(d *Disk, k Key) ([]Region, error) {
-	regs, err := readableRecords(d, k)
-	return blocksWhere(0, len(regs)*perRegion, func(b int) bool { return regs[b/perRegion].state(b%perRegion) == Absent }), err
-}
-
 func sumsOf(regs []region) (states []byte, sums []uint32) {
 	end := 0
 	for i := range regs {

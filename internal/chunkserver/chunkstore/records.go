@@ -18,6 +18,8 @@ type metaPage struct {
 	damaged, stale bool
 	// replaced says that the page stands for a bad sector, which may stay unreadable.
 	replaced bool
+	// undecided says that the page overlaps an undecided range. chunk.wmu guards it.
+	undecided bool
 }
 
 func (c *chunk) regions() int { return int(c.hdr.size / ashlar.RegionSize) }
@@ -118,6 +120,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 	// A writer may have read the page and changed it meanwhile: then what was
 	// read here is old, or torn.
 	if c.pages[page] == nil {
+		c.loseUndecided(p, page, d.marks.undecided(c.key))
 		c.pages[page] = p
 		d.handles.pages.Add(1)
 		d.noteDamage(c, p)
@@ -200,11 +203,13 @@ func (d *Disk) everyRecord(c *chunk) ([]region, error) {
 	out := make([]region, c.regions())
 	c.mu.RLock()
 	defer c.mu.RUnlock()
+	undecided := d.marks.undecided(c.key)
 	for page, p := range c.pages { // what was read may be torn by a writer, who keeps the page
 		if p == nil {
 			raw := b[page*pageSize : (page+1)*pageSize]
-			if boundOf(bounds, page).written != 0 || c.unsurveyed != nil || !bytes.Equal(raw, emptyPage[:]) {
+			if boundOf(bounds, page).written != 0 || c.unsurveyed != nil || len(undecided) > 0 || !bytes.Equal(raw, emptyPage[:]) {
 				p = c.decodePage(page, raw, bounds)
+				c.loseUndecided(p, page, undecided)
 				d.noteDamage(c, p)
 			}
 		}
@@ -303,6 +308,7 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 		p.enforce(boundOf(d.catalog.about(c.key).bounds, page), false)
 		c.mu.Lock()
 		if c.pages[page] == nil {
+			c.loseUndecided(p, page, d.marks.undecided(c.key))
 			c.pages[page] = p
 			d.handles.pages.Add(1)
 			d.noteDamage(c, p)

@@ -25,7 +25,9 @@ const (
 func (m *marks) worstSize() int64 {
 	n := len(m.chunks) + len(m.upToDate)
 	for _, keys := range m.suspects {
-		n += 2 * len(keys)
+		for _, s := range keys {
+			n += 2 + len(s.undecided)
+		}
 	}
 	v := m.d.catalog
 	v.mu.Lock()

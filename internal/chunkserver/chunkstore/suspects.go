@@ -13,12 +13,14 @@ type suspicion struct {
 	data extents // may differ from the other replicas
 	torn extents // the part of data in which a write may have been interrupted
 	// frozen says that a freeze had synced all writes of clients (frozen.go).
-	frozen bool
-	source ashlar.DiskID // see SetSource
+	frozen    bool
+	source    ashlar.DiskID // see SetSource
+	undecided undecidedRanges
 }
 
 func (s suspicion) plus(o suspicion) suspicion {
 	sum := suspicion{data: s.data | o.data, torn: s.torn | o.torn, source: cmp.Or(o.source, s.source)}
+	sum.undecided = slices.Concat(s.undecided, o.undecided)
 	sum.frozen = sum.data != 0 && !s.mayLackWrites() && !o.mayLackWrites()
 	return sum
 }
@@ -28,6 +30,9 @@ func (s suspicion) mayLackWrites() bool { return s.data != 0 && !s.frozen }
 func (s suspicion) appendRecords(bodies [][]byte, k Key) [][]byte {
 	if s.source != 0 {
 		bodies = append(bodies, encodeSourceMark(k, s.source))
+	}
+	for _, r := range s.undecided {
+		bodies = append(bodies, encodeUndecidedMark(k, r))
 	}
 	var flags byte
 	if s.frozen {
@@ -77,13 +82,18 @@ func (m *marks) clearTorn(k Key, x extents) error {
 	m.mu.Lock()
 	if s := m.suspects[k.Group][k]; s.torn&x != 0 {
 		s.torn &^= x
-		m.j.add(s.appendRecords([][]byte{(&mark{kind: markUnsuspect, key: k}).encode()}, k)...)
-		m.suspectMu.Lock()
-		m.suspects[k.Group][k] = s
-		m.suspectMu.Unlock()
+		m.replaceSuspicion(k, s)
 	}
 	m.mu.Unlock()
 	return m.j.waitAll() // another caller may have added the record
+}
+
+// replaceSuspicion needs m.mu, and a chunk that is suspect.
+func (m *marks) replaceSuspicion(k Key, s suspicion) {
+	m.j.add(s.appendRecords([][]byte{(&mark{kind: markUnsuspect, key: k}).encode()}, k)...)
+	m.suspectMu.Lock()
+	defer m.suspectMu.Unlock()
+	m.suspects[k.Group][k] = s
 }
 
 // ClearTorn durably empties MayBeTorn, after all blocks of a chunk were found intact or were repaired.
@@ -157,10 +167,11 @@ func (d *Disk) MayBeTorn(k Key) []Region {
 
 // ClearSuspect records that a chunk was verified. If that changed the chunk, its suspect ranges stay
 // marked until it is synced. The record becomes durable within a tick. A chunk stays suspect while a full
-// disk cannot list it as unresolved, or while its leftovers cannot be removed. It no longer counts as torn.
+// disk cannot list it as unresolved, while its leftovers cannot be removed, or while it has undecided ranges.
+// It no longer counts as torn.
 func (d *Disk) ClearSuspect(k Key) error {
 	err := d.clean(k)
-	if err == nil {
+	if err == nil && (len(d.marks.undecided(k)) == 0 || !d.Has(k)) {
 		d.dropSuspects(k)
 	}
 	return cmp.Or(d.ClearTorn(k), err)

@@ -111,7 +111,11 @@ func (d *Disk) storeLost(c *chunk, first, end int) error {
 		if _, err := c.f.WriteAt(b, recordOff(start)); err != nil {
 			return d.ioErr("write records of", c.key, err)
 		}
-		p.stale = false
+		if p.stale = false; p.undecided {
+			if err := c.clearUndecided(d, page); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

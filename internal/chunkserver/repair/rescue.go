@@ -92,6 +92,29 @@ func (r *Repairer) RecordUnfilled(ctx context.Context, k chunkstore.Key, awaited
 	return nil
 }
 
+// RecordHidden marks those blocks of some ranges as undecided for which a replica may have data. Damage hides
+// whether they are holes here (I-15).
+func (r *Repairer) RecordHidden(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, hidden []chunkstore.Region) (err error) {
+	var listed []chunkstore.Region
+	for at := range pieces(hidden) {
+		var theirs *wire.Blocks
+		if theirs, err = r.mustRead(ctx, disk, k, at, 0); err != nil {
+			if listed != nil { // the replica may have data for the rest too
+				listed = append(listed, chunkstore.Clip(hidden, at.Off, ashlar.ChunkSizeMax)...)
+			}
+			break
+		}
+		listed = append(listed, where(at.Off, min(len(theirs.List), int(at.Len/block)), func(i int) bool {
+			state := theirs.List[i].State
+			return state != chunkstore.Absent && (state != chunkstore.Lost || r.ReportsTorn(disk)) // as in FillHoles
+		})...)
+		if theirs.ChunkSize != 0 && at.Off+at.Len >= theirs.ChunkSize {
+			break
+		}
+	}
+	return cmp.Or(chunkstore.MarkUndecided(r.Store, k, listed, r.Before, []ashlar.DiskID{disk}), err)
+}
+
 // Rescue treats a chunk that only another replica has as one whose file is missing, and repairs it.
 // upToDate says that the replica has missed no change of the group. Otherwise its blocks may be outdated,
 // and then become unresolved. The caller must be the primary, and must keep other requests out.
