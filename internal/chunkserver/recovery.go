@@ -133,7 +133,7 @@ func (v *recovery) attempt(ctx context.Context, patient bool) error {
 		}
 	}
 	if full {
-		return errPostponed
+		return cmp.Or(t.guarded(e, t.postponed.keepSources), error(errPostponed))
 	}
 	return t.guarded(e, func() error { return t.epochs.recovered(e) })
 }

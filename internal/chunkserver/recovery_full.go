@@ -144,6 +144,18 @@ func (p *postponedRecovery) recordAnswer(r *repair.Repairer, k chunkstore.Key, m
 	return chunkstore.SyncSources(r.Store)
 }
 
+// keepSources saves the sources that saveSource has omitted, before clients read their data (I-15).
+func (p *postponedRecovery) keepSources() error {
+	store := p.t.d.store
+	for _, name := range store.Suspect(p.t.group) {
+		k := p.t.key(name)
+		if disks := slices.Sorted(maps.Keys(p.sources(k))); disks != nil && chunkstore.Source(store, k) == 0 {
+			chunkstore.KeepSource(store, k, disks[0])
+		}
+	}
+	return chunkstore.SyncSources(store)
+}
+
 // loadSources notes the sources that an interrupted recovery has saved.
 func (p *postponedRecovery) loadSources(ctx context.Context, cluster repair.Cluster) {
 	t, store := p.t, p.t.d.store
@@ -329,6 +341,9 @@ func (p *postponedRecovery) recordUnfilled(ctx context.Context, r *repair.Repair
 			err = chunkstore.MarkUndecided(r.Store, k, holes, r.Before, disks)
 		}
 		if err := cmp.Or(err, chunkstore.MarkUndecided(r.Store, k, hidden, r.Before, disks)); err != nil {
+			return err
+		}
+		if err := r.Store.SyncLayer(k.Group, k.Layer); err != nil { // the cancellation must not be durable first
 			return err
 		}
 		p.removeSource(k, m)

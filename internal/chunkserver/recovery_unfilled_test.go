@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -125,5 +126,38 @@ func TestAReplacedReplicaSuppliesTheBlocksBesideAnUnreadablePageOfRecords(t *tes
 			return !kept
 		})
 		c.mustRead(1, 5, 0, lostBlocks[0]*4096, data)
+	})
+}
+
+// I-15, I-16
+func TestAFullPrimaryRemembersTheSourceOfLostDataAcrossARestart(t *testing.T) {
+	runOnFullDisks(t, 5, "outage file fill boot check stop1 restart recovered unreadable free writable unreadable start1")
+}
+
+// I-15
+func TestASourceStaysRecordedUntilItsUnresolvedBlocksAreDurable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := loseTwoBlocks(t)
+		c.recoverUntilPowerLoss(readsChunk)
+		n := c.nodes[0]
+		var written, stalled atomic.Bool
+		resume := make(chan struct{})
+		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+			switch {
+			case !strings.HasSuffix(op.Path, "5.00000000"):
+			case op.Kind == errfs.Write:
+				written.Store(true)
+			case op.Kind == errfs.Sync && written.Load():
+				stalled.Store(true)
+				<-resume
+			}
+			return nil
+		})
+		n.start()
+		c.eventually("the recovery syncs the chunk", stalled.Load)
+		if chunkstore.Source(n.cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 5}) == 0 {
+			t.Error("a power loss could now leave neither the source nor the unresolved blocks")
+		}
+		close(resume)
 	})
 }

@@ -39,7 +39,18 @@ func (d *Disk) SetVerified(g ashlar.PGID) error {
 // Disk 0 cancels that, and so does ClearSuspect. SyncSources makes the change durable.
 // A full disk stores no new source. It stores a replacement or cancellation if the journal has space.
 func SetSource(d *Disk, g ashlar.PGID, source ashlar.DiskID, chunks ...wire.ChunkKey) {
-	m, fits := d.marks, d.Fits(6*uint64(len(chunks))*markSpace) // two further records end it, and the mirror grows too
+	d.marks.setSource(g, source, chunks, false)
+}
+
+// KeepSource is SetSource that also stores a new source on a full disk, if the journal has space. It is for
+// sources that stay until the disk has space again, so that retries do not use up the journal.
+func KeepSource(d *Disk, k Key, source ashlar.DiskID) {
+	d.marks.setSource(k.Group, source, []wire.ChunkKey{k.inGroup()}, true)
+}
+
+func (m *marks) setSource(g ashlar.PGID, source ashlar.DiskID, chunks []wire.ChunkKey, evenIfFull bool) {
+	d := m.d
+	fits := d.Fits(6 * uint64(len(chunks)) * markSpace) // two further records end it, and the mirror grows too
 	m.suspectMu.RLock()
 	records := len(chunks) + len(m.suspects[g]) // each suspicion still needs the record that ends it
 	m.suspectMu.RUnlock()
@@ -52,7 +63,7 @@ func SetSource(d *Disk, g ashlar.PGID, source ashlar.DiskID, chunks ...wire.Chun
 	for _, c := range chunks {
 		k := Key{g, c.Layer, c.Index}
 		s := m.suspects[g][k]
-		if s.source == source || s.source == 0 && !fits {
+		if s.source == source || s.source == 0 && !fits && (!evenIfFull || !stored) {
 			continue
 		}
 		s.source = source
