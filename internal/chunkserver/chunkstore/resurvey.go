@@ -42,7 +42,7 @@ func awaitsResurvey(d *Disk, g ashlar.PGID) bool {
 }
 
 // DistrustOlderRow makes the row of a chunk partial if it awaits the resurvey. RestoreHeader then treats the
-// unlisted records as lost too, so the caller must have a source for the chunk's holes (I-17).
+// unlisted records as lost too, so the chunk's holes need a source (I-17).
 func DistrustOlderRow(d *Disk, k Key) {
 	if !awaitsResurvey(d, k.Group) {
 		return
@@ -56,7 +56,7 @@ func DistrustOlderRow(d *Disk, k Key) {
 }
 
 // run surveys the remaining groups. The next opening continues at the first group that was not read completely.
-// That second pass is the last one: a file that is unreadable again keeps its row.
+// That second pass is the last one: the row of a file that is unreadable again becomes partial.
 func (r *resurvey) run() {
 	d, complete := r.d, true
 	d.idMu.Lock()
@@ -69,7 +69,7 @@ func (r *resurvey) run() {
 		if g < next {
 			continue
 		}
-		if complete = (r.surveyGroup(g) || retry) && complete; complete {
+		if complete = (r.surveyGroup(g, retry) || retry) && complete; complete {
 			next = g + 1
 			r.saveProgress(next, retry)
 		}
@@ -82,7 +82,7 @@ func (r *resurvey) run() {
 }
 
 // surveyGroup reports whether it has read all chunk files of a group.
-func (r *resurvey) surveyGroup(g ashlar.PGID) (complete bool) {
+func (r *resurvey) surveyGroup(g ashlar.PGID, lastPass bool) (complete bool) {
 	v := r.d.catalog
 	v.mu.Lock()
 	r.group, r.renamed, v.resurvey = g, nil, r
@@ -120,7 +120,11 @@ func (r *resurvey) surveyGroup(g ashlar.PGID) (complete bool) {
 			}
 			began := r.d.clk.Now()
 			k := Key{g, name.Layer, name.Index}
-			if err := r.surveyChunk(k); err != nil && complete { // one warning per group
+			err := r.surveyChunk(k)
+			if err != nil && lastPass {
+				DistrustOlderRow(r.d, k)
+			}
+			if err != nil && complete { // one warning per group
 				r.d.log.Warn("cannot compare a chunk file with the catalog of an older release; the file is skipped", "chunk", k, "err", err)
 				complete = false
 			}
@@ -146,7 +150,7 @@ func (r *resurvey) throttle() bool {
 	return false
 }
 
-// surveyChunk completes the row of a chunk if it lacks a valid record, or a damaged record over data.
+// surveyChunk completes the row of a chunk if it lacks a valid record, or a damaged or zeroed record over data.
 func (r *resurvey) surveyChunk(k Key) error {
 	d := r.d
 	if gone := d.requireFiles([]Key{k}) != nil; gone { // an attempt to open it would hide the loss from the audit
@@ -174,6 +178,12 @@ func (r *resurvey) surveyChunk(k Key) error {
 		return nil
 	}
 	regs, err := d.everyRecord(c)
+	if err == nil {
+		err = c.loseZeroedRecords(d, regs)
+	}
+	if err != nil {
+		return err
+	}
 	known := d.catalog.about(k)
 	for i := range regs {
 		if known.mayHave(i) || regs[i].version == 0 || regs[i].epoch == unknownEpoch && c.unallocatedRegion(i) {
@@ -183,6 +193,33 @@ func (r *resurvey) surveyChunk(k Key) error {
 			return err
 		}
 		return d.survey(c, false, false)
+	}
+	return nil
+}
+
+// loseZeroedRecords makes the blank records over data damaged, in the file and in regs. It skips the data that a
+// crash explains. c.wmu must be held.
+func (c *chunk) loseZeroedRecords(d *Disk, regs []region) error {
+	if _, killed := d.unexplained.Load(c.key); killed || d.IsSuspect(c.key) {
+		return nil
+	}
+	size, err := c.f.Size()
+	for i := 0; err == nil && i < len(regs) && c.at(i*perRegion) < size; i++ {
+		if regs[i].version != 0 || d.wasInterrupted(c.key, i) {
+			continue
+		}
+		var found bool
+		if found, err = findDataAt(c.f, c.at(i*perRegion)); !found {
+			continue
+		}
+		if _, err := d.records(c, i, i, nil); err != nil { // a concurrent reader must not cache the blank record
+			return err
+		}
+		regs[i], c.earlierHoles = lostRegion(1, badRecord), nil
+		c.mu.Lock()
+		c.cache(i, regs[i:i+1])
+		c.mu.Unlock()
+		err = c.loseRecord(d, i)
 	}
 	return err
 }

@@ -228,3 +228,26 @@ func TestDataUnderADamagedRecordThatAnOlderRowLacksCountsAsWritten(t *testing.T)
 		})
 	}
 }
+
+// I-15, I-16
+func TestTheResurveyFindsDataUnderZeroedRecordsThatAnOlderRowLacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		x.closeWithIncompleteRow()
+		x.patch(x.name(), pageSize, make([]byte, pageSize))
+		for range 2 {
+			x.open()
+			synctest.Wait()
+			got, err := x.d.Inspect(x.key, uint32(len(x.want))-block, 2*block)
+			must(t, err)
+			if b := got.List[0]; b.State != Lost || b.Is(wire.BlockUnwritten) || !bytes.Equal(b.Data, x.want[len(x.want)-block:]) {
+				t.Errorf("the last written block has the state %d and the flags %b", b.State, b.Flags)
+			}
+			if got.List[1].State != Absent {
+				t.Error("a hole has become unreadable")
+			}
+			must(t, x.d.Close())
+		}
+		x.open()
+	})
+}

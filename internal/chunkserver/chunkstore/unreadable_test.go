@@ -43,10 +43,14 @@ func TestAMergeWaitsForAnUnreadablePageThatAnOlderRowLacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newCataloged(t)
 		x.closeWithIncompleteRow()
-		x.openWatched(failSecondPage)
-		if DelayMergeOver(x.d, &Damage{Key: x.key, Regions: []Region{secondPage}, Unreadable: true}) == nil {
-			t.Error("the merge may give up a page with written records at once")
+		for start := range 3 { // the resurvey ends after the second one
+			x.openWatched(failSecondPage)
+			if DelayMergeOver(x.d, &Damage{Key: x.key, Regions: []Region{secondPage}, Unreadable: true}) == nil {
+				t.Errorf("start %d: the merge may give up a page with written records at once", start)
+			}
+			must(t, x.d.Close())
 		}
+		x.open()
 	})
 }
 

@@ -85,6 +85,7 @@ func (r *Repairer) restoreHeader(k chunkstore.Key, file *wire.LayerFile) error {
 // the current replicas do not know the chunk. This catalog has then lost the record of its deletion.
 // offered says that a replaced replica has the chunk, but cannot read its start either.
 // The header of an in-sync replica also ends the trust in a catalog row that awaits the resurvey.
+// For a missing file, so does the header of any current replica.
 func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause error) (file *wire.LayerFile, deleted, offered bool) {
 	e := Evidence{Own: wire.Block{Since: r.contentEpoch(k)}, Primary: r.Primary, Ordered: true}
 	known := false
@@ -105,6 +106,9 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 		offered = offered || p.Replaced && theirs.List[0].State == chunkstore.Lost
 		if c := r.copyOn(p, theirs, theirs.List[0]); e.current(&c) {
+			if theirs.ChunkSize != 0 && chunkstore.FileGone(cause) {
+				chunkstore.DistrustOlderRow(r.Store, k)
+			}
 			deleted, known = true, known || theirs.ChunkSize != 0 || c.State != chunkstore.Absent || r.hiddenOnlyOn(ctx, p, k)
 		}
 	}

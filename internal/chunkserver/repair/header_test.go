@@ -31,10 +31,16 @@ func (r *testReplica) resetResurvey(m *vfs.Mem) {
 }
 
 // I-15, I-17
-func TestAnInSyncReplicaRestoresTheBlocksThatAnOlderRowLacks(t *testing.T) {
+func TestACurrentReplicaRestoresTheBlocksThatAnOlderRowLacks(t *testing.T) {
+	restoreUnlistedBlock(t, ashlar.Member{Disk: 2, State: ashlar.InSync})
+	restoreUnlistedBlock(t, ashlar.Member{Disk: 2, State: ashlar.Syncing})
+}
+
+func restoreUnlistedBlock(t *testing.T, source ashlar.Member) {
 	synctest.Test(t, func(t *testing.T) {
 		m := vfs.NewMem()
 		r, other := newTestReplica(t, m), newTestReplica(t, vfs.NewMem())
+		r.check(other.store.SetGroup(chunkstore.GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 1}, LastInSync: 1}))
 		// Once the file is gone, a write that it lacked looks like a write that only its row lacked.
 		p := other.want[:block]
 		r.check(other.store.Write(truncatedChunk, &chunkstore.Write{Len: block, Data: p, Sums: checksum.Append(nil, 0, p), ChunkSize: 4 << 20, Epoch: 1}))
@@ -44,7 +50,7 @@ func TestAnInSyncReplicaRestoresTheBlocksThatAnOlderRowLacks(t *testing.T) {
 		synctest.Wait() // the resurvey passes the missing file
 		repairer := Repairer{
 			Store: r.store, Log: slog.New(slog.DiscardHandler), Cluster: other, MergeStep: new(sync.Mutex), Epoch: 2, Primary: true,
-			Peers: []Peer{{Member: ashlar.Member{Disk: 2, State: ashlar.InSync}}},
+			Peers: []Peer{{Member: source}},
 		}
 		r.check(repairer.Chunk(t.Context(), truncatedChunk))
 		want := slices.Concat(p, make([]byte, writtenAt-block), r.want)
