@@ -17,3 +17,28 @@ func TestADownwardMergeOfUpgradedDataIdentifiesItsCopy(t *testing.T) {
 		})
 	}
 }
+
+// wantBlockAfter finishes each scenario's merge, and reads one block from each replica.
+func wantBlockAfter(t *testing.T, block uint32, scenarios ...string) {
+	for _, scenario := range scenarios {
+		runInBubble(t, scenario, func(t *testing.T) {
+			s, _ := interruptOperation(t, scenario)
+			if s.finish != nil {
+				s.finish()
+			}
+			for n := range s.replicas {
+				s.lead(n)
+				s.mustRead(1, s.top, 0, block*4096, s.want[block*4096:][:4096])
+			}
+		})
+	}
+}
+
+// No read has found the damage when the merge resumes. I-16
+func TestAResumedMergeVerifiesItsEarlierCopies(t *testing.T) {
+	wantBlockAfter(t, 0,
+		"fill 11 blocks:0:10 blocks:1:10",
+		"fill-upgraded 11 lead:1 blocks:0:10 blocks:1:10",
+		"fill 01 blocks:0:5 blocks:1:10",
+		"fill 11 take:0 lead:0 blocks:0:10 blocks:1:10")
+}

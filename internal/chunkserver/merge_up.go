@@ -281,7 +281,8 @@ func (u upwardMerge) noteTake(m *wire.Merge) error {
 	return err
 }
 
-// repairUpper runs repairLost if a step merges two chunks. A hidden lower chunk is only removed, which frees space (I-17).
+// repairUpper runs repairLost if a step merges two chunks. A fill or fold also verifies the copies of an earlier attempt.
+// A hidden lower chunk is only removed, which frees space (I-17).
 func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	store := u.t.d.store
 	if upper, _ := store.Stacked(m.Group, m.Into); m.Chunk >= upper.Hidden || !store.Has(chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}) {
@@ -291,7 +292,11 @@ func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	if m.Step == wire.MergeFill {
 		locked = chunkstore.Region{Off: m.Off, Len: m.Len}
 	}
-	return u.repairLost(m.Epoch, wire.ChunkKey{Layer: m.Into, Index: m.Chunk}, locked)
+	upper, folds := wire.ChunkKey{Layer: m.Into, Index: m.Chunk}, m.Len == wire.MergeSynced && m.Until > m.Chunk
+	if err := u.repairLost(m.Epoch, upper, locked); err != nil || m.Step != wire.MergeFill && !folds {
+		return err
+	}
+	return chunkstore.VerifyFilled(store, u.t.key(upper), locked, m.Epoch+1)
 }
 
 // awaitSources delays the end of a merge while an absent disk may have an unidentified upper block. That disk

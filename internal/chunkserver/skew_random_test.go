@@ -239,6 +239,8 @@ func (s *skewedGroup) apply(event string) {
 	parts := strings.Split(event, ":")
 	number := func(i int) int { n, _ := strconv.Atoi(parts[min(i, len(parts)-1)]); return n }
 	switch name, n, layer := parts[0], number(1), ashlar.LayerID(number(2)); name {
+	case "take":
+		s.takeOn(n)
 	case "mark":
 		s.markExtent(n, layer)
 	case "late":

@@ -100,6 +100,37 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, epoch ashlar.Ep
 	return nil
 }
 
+// VerifyFilled fails if Fill has copied a block of a range before, and that copy is damaged now. The
+// merge would otherwise remove the intact original (I-16). It reads only the regions whose epoch is at most
+// newest, and only the blocks that may be equal in both chunks.
+func VerifyFilled(d *Disk, k Key, at Region, newest ashlar.Epoch) error {
+	from, ok := d.under(k)
+	if !ok {
+		return nil
+	}
+	lower, _ := d.allRecords(from) // Take reports unreadable records
+	upper, _ := d.allRecords(k)
+	filled := blocksWhere(int(at.Off/block), min(int((at.Off+at.Len)/block), min(len(lower), len(upper))*perRegion), func(b int) bool {
+		l, u, i := &lower[b/perRegion], &upper[b/perRegion], b%perRegion
+		equal := l.state(i) == Data && l.sums[i] == u.sums[i] && (l.hashes[i] == 0 || l.hashes[i] == u.hashes[i] || u.hashes[i] == 0)
+		return u.epoch <= newest && u.state(i) == Data && (equal || l.state(i) == Lost)
+	})
+	var bad []Region
+	for _, r := range filled {
+		for off := r.Off; off < r.Off+r.Len; off += fillUnit {
+			in, err := d.Inspect(k, off, min(fillUnit, r.Off+r.Len-off))
+			if err != nil {
+				return err
+			}
+			bad = append(bad, LostIn(in)...)
+		}
+	}
+	if bad == nil {
+		return nil
+	}
+	return ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})
+}
+
 // isZeroBlock reports whether a chunk's own block at an offset is in the state Zero.
 func (d *Disk) isZeroBlock(k Key, off uint32) (zero bool, err error) {
 	c, err := d.get(k)
@@ -235,6 +266,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 		return false, err
 	}
 	if _, ok, err := d.Info(into); err != nil || ok {
+		if err == nil { // a primary that has already taken the chunk repeats no Fill
+			err = VerifyFilled(d, into, Region{Len: info.ChunkSize}, epoch-1)
+		}
 		if err == nil {
 			err = d.Fill(into, 0, info.ChunkSize, epoch)
 		}
