@@ -42,3 +42,8 @@ func TestAResumedMergeVerifiesItsEarlierCopies(t *testing.T) {
 		"fill 01 blocks:0:5 blocks:1:10",
 		"fill 11 take:0 lead:0 blocks:0:10 blocks:1:10")
 }
+
+// The copy has a hash, but its original has none. I-16
+func TestARepeatedDownwardCopyKeepsTheFirstCopyOfABlockWithoutAHash(t *testing.T) {
+	wantBlockAfter(t, 1, "copy-upgraded 11 blocks:0:10 blocks:1:10", "copy-old 11 blocks:0:10 blocks:1:10 salvage")
+}

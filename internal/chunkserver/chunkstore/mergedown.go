@@ -200,7 +200,7 @@ func (m *Merger) checkLower(index uint32) error {
 func (m *Merger) storeRegion(target Key, in *wire.Blocks, old *region) error {
 	for i := range in.List {
 		// The lower bytes may be the better copy of a damaged block.
-		if b := &in.List[i]; b.State == Lost && (isZero(b.Data) || b.Is(wire.BlockKnown) && old.sums[i] == b.Sum && old.hashes[i] == b.Hash) {
+		if b := &in.List[i]; b.State == Lost && (isZero(b.Data) || b.Is(wire.BlockKnown) && old.sums[i] == b.Sum && (b.Hash == 0 || old.hashes[i] == b.Hash)) {
 			b.Data = nil
 		}
 	}

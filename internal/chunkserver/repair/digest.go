@@ -122,10 +122,10 @@ func (e *Evidence) unstoredFingerprint() (f wire.Fingerprint, ok bool) {
 	return f, !slices.ContainsFunc(e.Copies, func(c Copy) bool { return c.InSync && c.Place == SameLayer && c.Fingerprint == f })
 }
 
-// describedBy returns the unresolved blocks of a digest that have no fingerprint.
+// describedBy returns the unresolved blocks of a digest that have no complete fingerprint.
 func (s *search) describedBy(d chunkstore.ContentDigest) (out []int) {
 	for i, e := range s.evidence {
-		if s.describes(d, i) && s.choices[i].Verdict == Unresolved && unknown(e.Own) {
+		if s.describes(d, i) && s.choices[i].Verdict == Unresolved && (unknown(e.Own) || lacksHash(e.Own)) {
 			out = append(out, i)
 		}
 	}
