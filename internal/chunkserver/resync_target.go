@@ -303,6 +303,11 @@ func (x *resyncTarget) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error 
 	if err := x.announceChange(e); err != nil {
 		return err
 	}
+	for _, k := range keys { // a full disk needs the removal to continue (I-17)
+		if err := chunkstore.KeepRemainsOf(x.t.d.store, x.t.key(k)); unlessDamage(err) != nil && ashlar.KindOf(err) != ashlar.NoSpace {
+			return err
+		}
+	}
 	if n := x.copies.Load(); n != x.syncedCopies.Load() { // the copies that replace these chunks must be durable first (I-16)
 		if err := x.t.d.store.SyncMany(x.t.group); err != nil {
 			return err

@@ -234,7 +234,8 @@ func TestASalvageGivesASnapshotNoBlocksThatWereMergedUpwards(t *testing.T) {
 
 // Only node 1 has merged the chunk upwards. After its power loss, nothing proves that its blocks are the lower ones. I-16
 func TestAResyncKeepsUnprovenMergedBlocksForASalvage(t *testing.T) {
-	for _, events := range []string{"file:0:5 power:1", "both:0:5 power:1 lead:1", "both:0:5 power:1 lead:1 repair:1:10 file:0:10 scrub:5"} {
+	for _, events := range []string{"file:0:5 power:1", "both:0:5 power:1", "both:0:5 power:1 power:1",
+		"both:0:5 power:1 lead:1", "both:0:5 power:1 lead:1 repair:1:10 file:0:10 scrub:5"} {
 		for _, merged := range []bool{false, true} {
 			runInBubble(t, fmt.Sprint(events, " merged ", merged), func(t *testing.T) {
 				s, finish := interruptOperation(t, "take 01 "+events)

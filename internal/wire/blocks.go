@@ -71,6 +71,9 @@ const (
 	// BlockUnallocated means that the chunk file has a hole under a bad record, so no bad sector has caused
 	// its zeros. Only the block's own replica uses it.
 	BlockUnallocated
+	// BlockUnproven means that the bytes of a block without a fingerprint were valid in the other layer of a merge, and
+	// are probably its content. A salvage prefers them. Older releases neither set nor use it.
+	BlockUnproven
 )
 
 // Block is all that one replica has of a block.

@@ -290,6 +290,12 @@ func joined(list []wire.Block, s *scratch) []byte {
 // setUnresolved makes a block Lost, and records what is needed to recognize its content later.
 func (e *edit) setUnresolved(b int, x wire.Block) {
 	r, i := &e.regs[b/perRegion-e.r0], b%perRegion
+	var unproven uint16
+	if x.Is(wire.BlockUnproven) {
+		unproven = hashOf(x.Data)
+	} else if x.Since != 0 && x.Since <= r.damaged(i).Since { // the block has not changed
+		unproven = r.unprovenHash(i)
+	}
 	e.set(b, Lost, noData)
 	if x.Keep != 0 && r.cut != 0 { // the record has space for one truncation
 		x = wire.Block{}
@@ -302,6 +308,8 @@ func (e *edit) setUnresolved(b int, x wire.Block) {
 		r.sums[i], r.hashes[i] = x.Sum, x.Hash
 	case x.Is(wire.BlockBadRecord):
 		r.sums[i] = badRecord
+	default:
+		r.hashes[i] = unproven
 	}
 	if x.Is(wire.BlockTorn) {
 		r.torn |= 1 << i

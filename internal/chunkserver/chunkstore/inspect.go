@@ -164,6 +164,9 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			} else if b.State == Data || b.Is(wire.BlockKnown|wire.BlockBadRecord) || !isZero(p) {
 				b.Data = p
 			}
+			if r.isUnproven(slot, p) {
+				b.Flags |= wire.BlockUnproven
+			}
 			if p != nil && b.Is(wire.BlockBadRecord) && isZero(p) && c.unallocated(first+i) {
 				b.Flags |= wire.BlockUnallocated
 			}

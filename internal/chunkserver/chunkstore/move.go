@@ -171,18 +171,37 @@ func unreadableBlocks(d *Disk, k Key) (map[blockAddress]bool, error) {
 
 // keepLowerBytes precedes the removal of a lower chunk. An unresolved upper block that has neither a
 // fingerprint nor bytes may have been absent, so that the lower block is current. It gets those bytes for a
-// salvage, as in a downward merge, and stays unresolved.
+// salvage, as in a downward merge, and stays unresolved. So does a block for which sameCRC is true.
 func keepLowerBytes(d *Disk, lower, upper Key, epoch ashlar.Epoch) error {
 	regs, err := d.allRecords(upper)
 	for i := 0; i < len(regs) && err == nil; i++ {
 		if regs[i].hasLost() {
-			err = keepLowerRegion(d, lower, upper, uint32(i)*ashlar.RegionSize, epoch)
+			err = keepLowerRegion(d, lower, upper, uint32(i)*ashlar.RegionSize, &regs[i], epoch)
 		}
 	}
 	return err
 }
 
-func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) error {
+// sameCRC reports whether a damaged block has only a CRC-32C, which the lower bytes match and its own do not.
+func sameCRC(b *wire.Block, lower []byte) bool {
+	return b.Is(wire.BlockKnown) && b.Hash == 0 && !b.Is(wire.BlockTorn) && Matches(b.Fingerprint, lower) &&
+		(isZero(b.Data) || b.Sum != SelfChecked && b.Keep == 0 && !Matches(b.Fingerprint, b.Data))
+}
+
+// eraseBytes durably zeroes a range of unresolved blocks, and keeps their records.
+func eraseBytes(d *Disk, k Key, r Region) error {
+	c, err := d.lockForWrite(k)
+	if err != nil {
+		return err
+	}
+	if err = d.markDirty(c); err == nil {
+		err = d.punch(c, []Region{r})
+	}
+	d.unlock(c)
+	return cmp.Or(err, d.SyncChunk(k))
+}
+
+func keepLowerRegion(d *Disk, lower, upper Key, off uint32, record *region, epoch ashlar.Epoch) error {
 	below, err := d.Inspect(lower, off, ashlar.RegionSize)
 	if err != nil {
 		return err
@@ -193,7 +212,8 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 	}
 	var delay error
 	empty := blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
-		if b := &own.List[i]; b.State != Lost || b.Is(wire.BlockKnown) || !isZero(b.Data) {
+		b := &own.List[i]
+		if b.State != Lost || (b.Is(wire.BlockKnown) || !isZero(b.Data)) && !sameCRC(b, below.List[i].Data) {
 			return false
 		}
 		// An unreadable block in either layer may be the last copy.
@@ -201,7 +221,9 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 		case below.List[i].ReadFailed():
 			delay = cmp.Or(delay, delayMove(d, lower, blockAt(lower, below, i)))
 		case isZero(below.List[i].Data):
-		case own.List[i].ReadFailed():
+		case b.Is(wire.BlockKnown) && len(own.Awaited) > 0: // the CRC-32C can still identify their copy
+			delay = ashlar.E("merge", ashlar.Corrupt, upper.String(), &MoveDelayed{upper, own.Awaited})
+		case b.ReadFailed():
 			delay = cmp.Or(delay, delayMove(d, lower, blockAt(upper, own, i)))
 		default:
 			return true
@@ -214,15 +236,22 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, epoch ashlar.Epoch) 
 	for _, r := range empty {
 		first, run := int(r.Off/block), *own
 		run.Off, run.List = off+r.Off, own.List[first:][:r.Len/block]
+		// After a crash, damaged bytes without their CRC-32C would count as remains.
+		if slices.ContainsFunc(run.List, func(b wire.Block) bool { return !isZero(b.Data) }) {
+			if err := eraseBytes(d, upper, Region{run.Off, r.Len}); err != nil {
+				return err
+			}
+		}
 		// The records go first. Their old flags would let an outdated replica confirm the new bytes (I-15).
 		for i, b := range run.List {
-			run.List[i] = wire.Block{State: Lost, Keep: b.Keep}
+			p := below.List[first+i].Data
+			run.List[i] = wire.Block{State: Lost, Keep: b.Keep, Data: p}
+			if b.Is(wire.BlockKnown) || record.isUnproven(first+i, p) {
+				run.List[i].Flags = wire.BlockUnproven
+			}
 		}
-		if err := cmp.Or(d.Store(upper, &run, true, epoch), d.SyncChunk(upper)); err != nil {
+		if err := cmp.Or(d.Store(upper, &run, false, epoch), d.SyncChunk(upper)); err != nil {
 			return err
-		}
-		for i := range run.List {
-			run.List[i].Data = below.List[first+i].Data
 		}
 		if err := d.Store(upper, &run, true, epoch); err != nil {
 			return err

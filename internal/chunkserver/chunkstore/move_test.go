@@ -37,13 +37,13 @@ func testLowerBytes(t *testing.T) {
 	must(t, d.Store(upper, &wire.Blocks{ChunkSize: ashlar.ChunkSizeImage, List: []wire.Block{{State: Lost}, {State: Lost}}}, false, 1))
 	for _, k := range []Key{upper, lower} {
 		unreadable.Store(d.chunkPath(k))
-		if err := keepLowerRegion(d, lower, upper, 0, 2); !errors.As(err, new(*MoveDelayed)) {
+		if err := keepLowerRegion(d, lower, upper, 0, &region{}, 2); !errors.As(err, new(*MoveDelayed)) {
 			t.Errorf("with a read error in %v: got %v, want a delay", k, err)
 		}
 		<-time.After(ReadErrorPatience) // each error gets its own time
 	}
 	unreadable.Store("")
-	must(t, keepLowerRegion(d, lower, upper, 0, 2))
+	must(t, keepLowerRegion(d, lower, upper, 0, &region{}, 2))
 	got, err := d.Inspect(upper, 0, 2*block)
 	must(t, err)
 	for i, want := range []byte{2, 1} {

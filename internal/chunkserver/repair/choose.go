@@ -200,6 +200,7 @@ func (e *Evidence) matching(b *wire.Block) []byte {
 		}
 		switch p := truncated(c.Data, b.Keep); {
 		case !chunkstore.Matches(b.Fingerprint, c.Data) && !chunkstore.Matches(b.Fingerprint, p):
+		case b.Hash == 0 && c.Is(wire.BlockUnproven): // another layer's version may have the same CRC-32C
 		case (b.Hash != 0 || c.Place != OtherLayer) && differsInOneSector(c.Data, b.Data):
 			similar = append(similar, p)
 		case e.identifies(b, &c):
@@ -345,6 +346,13 @@ func (e *Evidence) salvaged() Choice {
 	best := Choice{Ambiguous, chunkstore.Data, e.Own.Data, -1}
 	// A copy that ends exactly at the truncation has very likely made it, which needs an intact block.
 	if i := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.Place == SameLayer && endsAt(c.Data, e.Own.Keep) }); i >= 0 && !endsAt(e.Own.Data, e.Own.Keep) {
+		return Choice{Ambiguous, chunkstore.Data, e.Copies[i].Data, i}
+	}
+	unproven := func(c Copy) bool {
+		return c.Is(wire.BlockUnproven) && c.Place == SameLayer && (c.InSync || c.LastInSync >= e.Own.Since) && hasRemains(&c.Block) &&
+			(unknown(e.Own) || chunkstore.Matches(e.Own.Fingerprint, c.Data))
+	}
+	if i := slices.IndexFunc(e.Copies, unproven); i >= 0 && !e.Own.Is(wire.BlockUnproven) && !endsAt(e.Own.Data, e.Own.Keep) {
 		return Choice{Ambiguous, chunkstore.Data, e.Copies[i].Data, i}
 	}
 	if hasRemains(&e.Own) {

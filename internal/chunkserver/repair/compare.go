@@ -357,9 +357,8 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 			if err := r.useLowerBlocks(ctx, r.peer(disk), k, in); err != nil {
 				return err
 			}
-			for i := range in.List { // otherwise the original would confirm the copied bytes (I-15)
-				in.List[i].Flags &^= wire.BlockBadRecord
-			}
+			r.adoptDamage(k, in)
+			r.keepShownBytes(ctx, r.peer(disk), k, in)
 			if err := r.Store.Repair(k, make([]wire.Block, len(in.List)), in, r.Epoch); err != nil {
 				return err
 			}
@@ -372,6 +371,19 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 	}
 	r.Log.Warn("restored missing blocks from another replica", "chunk", k.String(), "blocks", r.Damaged-before)
 	return r.Store.SyncLayer(k.Group, k.Layer)
+}
+
+// adoptDamage prepares another replica's damaged blocks for the holes here.
+func (r *Repairer) adoptDamage(k chunkstore.Key, theirs *wire.Blocks) {
+	stoppedTogether := r.Store.Unverified(k.Group) && theirs.LastInSync == r.Before && !r.OrderMissed
+	for i := range theirs.List {
+		b := &theirs.List[i]
+		b.Flags &^= wire.BlockBadRecord // otherwise the original would confirm the copied bytes (I-15)
+		// No client has written since the power loss. A later epoch would outdate a third replica (I-16).
+		if stoppedTogether && (b.Since == 0 || b.Since == r.Before+1) {
+			b.Since = r.Before
+		}
+	}
 }
 
 // showsBytes reports whether a hole here already shows the content of another replica's damaged block. An upward

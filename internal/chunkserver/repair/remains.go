@@ -135,6 +135,9 @@ func (r *Repairer) upperBlocks(ctx context.Context, p Peer, k chunkstore.Key, at
 	return upper.List
 }
 
+// flagsOfBytes describe the bytes of an unresolved block, and must not pass to other bytes (I-15).
+const flagsOfBytes = wire.BlockBadRecord | wire.BlockTorn | wire.BlockUnproven
+
 // KeepMergedBytes changes the unresolved blocks that a resynchronization is about to send. The replica may have
 // merged them upwards, and will get holes there. So its lower chunk gets those bytes back, for a salvage.
 func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, sent *wire.Blocks) error {
@@ -162,7 +165,10 @@ func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk a
 		b, theirs := &sent.List[i], &upper.List[i]
 		merged := own.List[i].State == chunkstore.Absent && lower.List[i].State == chunkstore.Absent && theirs.State != chunkstore.Absent
 		if merged && !theirs.Is(wire.BlockInFlight) && unknown(*b) && hasBytes(theirs) && !bytes.Equal(b.Data, theirs.Data) {
-			b.Data, b.Flags = theirs.Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn) // these flags describe the bytes here (I-15)
+			b.Data, b.Flags = theirs.Data, b.Flags&^flagsOfBytes
+			if theirs.State == chunkstore.Data {
+				b.Flags |= wire.BlockUnproven
+			}
 		}
 	}
 	return nil
@@ -171,18 +177,62 @@ func (r *Repairer) KeepMergedBytes(ctx context.Context, k chunkstore.Key, disk a
 // keepUnmergedBytes is KeepMergedBytes for a replica that has missed the merge step, and will remove its lower chunk.
 func (r *Repairer) keepUnmergedBytes(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region, sent *wire.Blocks) error {
 	if _, merging := r.halfMerged(k); !merging {
-		return nil
+		return r.keepBytesUnderHoles(ctx, k, disk, at, sent)
 	}
 	theirs := r.readMerged(ctx, r.peer(disk), k, at, 0, nil)
 	if theirs == nil {
 		return ashlar.E("resynchronize", ashlar.NotReady, k.String(), r.silent[disk])
 	}
 	for i := range min(len(sent.List), len(theirs.List)) {
-		if b := &sent.List[i]; unknown(*b) && !hasBytes(b) && theirs.List[i].State == chunkstore.Data {
-			b.Data, b.Flags = theirs.List[i].Data, b.Flags&^(wire.BlockBadRecord|wire.BlockTorn)
+		b := &sent.List[i]
+		keep := !hasBytes(b) || !b.Is(wire.BlockTorn) && !bytes.Equal(b.Data, theirs.List[i].Data)
+		if unknown(*b) && keep && theirs.List[i].State == chunkstore.Data {
+			b.Data, b.Flags = theirs.List[i].Data, b.Flags&^flagsOfBytes
 		}
 	}
 	return nil
+}
+
+// keepBytesUnderHoles is KeepMergedBytes for a replica that returns late from a power loss of the group. The recovery
+// may have copied damage from a merged chunk, which would cover the lower blocks that show through this replica's holes.
+func (r *Repairer) keepBytesUnderHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, at chunkstore.Region, sent *wire.Blocks) error {
+	below, layered := r.below(k)
+	if !layered {
+		return nil
+	}
+	theirs, err := r.mustRead(ctx, disk, k, at, 0)
+	if err != nil || r.isAhead(k, theirs) || !r.lostPowerAfter(k.Group, theirs.LastInSync) {
+		return err
+	}
+	lower, err := r.mustRead(ctx, disk, below, at, 0)
+	if err != nil {
+		return err
+	}
+	for i := range min(len(sent.List), len(theirs.List), len(lower.List)) {
+		b, hole := &sent.List[i], theirs.List[i].State == chunkstore.Absent && !theirs.List[i].Is(wire.BlockUnlisted)
+		if hole && chunkstore.Unidentified(*b) && hasBytes(b) && b.Since <= theirs.LastInSync && lower.List[i].State == chunkstore.Data {
+			*b = chunkstore.AsUnproven(*b, lower.List[i].Data)
+		}
+	}
+	return nil
+}
+
+// keepShownBytes precedes the copy of a replica's blocks into holes. If that replica has merged the chunk upwards, its
+// blocks without a fingerprint get the lower bytes here, which the merge would discard. The replica keeps its own.
+func (r *Repairer) keepShownBytes(ctx context.Context, p Peer, k chunkstore.Key, theirs *wire.Blocks) {
+	below, layered := r.below(k)
+	if !layered || theirs.Gen == wire.GenerationMerged || r.Store.InventoryRebuilt(k.Group) || !slices.ContainsFunc(theirs.List, unknown) {
+		return
+	}
+	at := chunkstore.Region{Off: theirs.Off, Len: uint32(len(theirs.List)) * block}
+	if lower := r.read(ctx, p, below, at, 0); lower == nil || lower.ChunkSize != 0 || chunkstore.LostIn(lower) != nil {
+		return
+	}
+	for i, shown := range r.inspectAll(below, at).List {
+		if b := &theirs.List[i]; unknown(*b) && hasBytes(b) && !b.Is(wire.BlockTorn|wire.BlockFromBelow) && shown.State == chunkstore.Data {
+			*b = chunkstore.AsUnproven(*b, shown.Data)
+		}
+	}
 }
 
 // addNewer adds the blocks with which a replaced replica has overwritten the bytes here, in the layers that it has not merged.

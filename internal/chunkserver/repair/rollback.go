@@ -16,6 +16,11 @@ import (
 // LossLayer has, as its generation, the epoch in which a group last resumed after a power loss.
 const LossLayer ashlar.LayerID = 0
 
+// lostPowerAfter reports whether a group has resumed from a power loss after an epoch.
+func (r *Repairer) lostPowerAfter(g ashlar.PGID, e ashlar.Epoch) bool {
+	return ashlar.Epoch(r.Store.Generation(g, LossLayer)) > e
+}
+
 // needsProof returns that field for a copy of block i. gen is the layer's generation on the copy's replica.
 func (s *search) needsProof(i int, c *Copy, gen ashlar.Generation) bool {
 	r, own := s.r, &s.evidence[i].Own
@@ -32,6 +37,6 @@ func (s *search) needsProof(i int, c *Copy, gen ashlar.Generation) bool {
 		return true
 	}
 	// Without a digest, the block needs a salvage. A power cut or an unfinished upgrade must not cause that (I-16).
-	powerCut := own.Is(wire.BlockTorn) || c.MissedNoSync || ashlar.Epoch(r.Store.Generation(s.key.Group, LossLayer)) > c.LastInSync
+	powerCut := own.Is(wire.BlockTorn) || c.MissedNoSync || r.lostPowerAfter(s.key.Group, c.LastInSync)
 	return !powerCut && chunkstore.StoresDigests(r.Store)
 }
