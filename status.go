@@ -17,7 +17,7 @@ type Status struct {
 	// Problems lists the current problems, worst first.
 	Problems []Risk `json:"problems"`
 	// Redundant reports whether all placement groups have all their replicas in sync, in
-	// different failure domains.
+	// different failure domains. It is false while missing chunk files are being restored.
 	Redundant bool `json:"redundant"`
 	// Settled reports whether the cluster is as safe as its configuration allows. Health is then "ok",
 	// or "degraded" only by the problems "pool_one_replica" and "masters_share_rack". Since 0.7.0.

@@ -1,10 +1,13 @@
 package chunkserver
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -46,6 +49,7 @@ func (l *incarnation) auditLoop(d *disk) {
 			return
 		}
 		if missing > 0 {
+			eachRepairQueue(l, d, (*repairQueue).noteMissing) // copying the open files can take a while
 			l.logEvent(wire.Event{
 				Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.number())),
 				What: fmt.Sprintf("is missing %d chunk files, which are restored from other replicas", missing),
@@ -55,13 +59,31 @@ func (l *incarnation) auditLoop(d *disk) {
 		if err != nil && !warned && l.ctx.Err() == nil {
 			l.s.log.Warn("cannot restore deleted chunk files that are still open; retrying", "disk", d.path, "err", err)
 		}
-		if warned = err != nil; missing+restored == 0 {
-			continue
+		if warned = err != nil; missing+restored > 0 {
+			eachRepairQueue(l, d, (*repairQueue).addIncomplete)
 		}
-		for _, t := range l.all() {
-			if t.d == d {
-				t.repairs.addIncomplete()
-			}
+	}
+}
+
+func eachRepairQueue(l *incarnation, d *disk, f func(*repairQueue)) {
+	for _, t := range l.all() {
+		if t.d == d {
+			f(&t.repairs)
 		}
+	}
+}
+
+// reportMissingFiles names the disks that have files to restore. It repeats the report while there are any,
+// so that a new leader learns them too.
+func reportMissingFiles(ctx context.Context, l *incarnation) {
+	m := &wire.ReportMissingFiles{Session: l.session}
+	for _, t := range l.all() {
+		if t.repairs.restoring.Load() && !slices.Contains(m.Disks, t.d.store.UUID()) {
+			m.Disks = append(m.Disks, t.d.store.UUID())
+		}
+	}
+	if len(m.Disks) > 0 || l.missingReported {
+		err := l.s.cfg.Leader.Call(ctx, m, nil)
+		l.missingReported = len(m.Disks) > 0 || err != nil && !errors.Is(err, ashlar.Unsupported)
 	}
 }

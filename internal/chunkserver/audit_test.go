@@ -219,3 +219,28 @@ func TestAnIdleDiskThatWasEmptiedFails(t *testing.T) {
 		n.kill() // a clean stop would report the disk
 	})
 }
+
+func (c *testbed) awaitRestoring(disks int) {
+	c.tb.Helper()
+	c.eventually("the leader knows which disks restore files", func() (ok bool) {
+		c.leader.locked(func() { ok = len(c.leader.health.restoring) == disks })
+		return ok
+	})
+}
+
+func TestMissingFilesAreReportedUntilTheyAreRestoredOrHaveNoSource(t *testing.T) {
+	for name, end := range map[string]func(*testbed){
+		"restored":  func(c *testbed) { c.setRule(wire.PoolRule{}) },
+		"no source": func(c *testbed) { c.wantAlone(1, pattern(4096, 1)) },
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := auditedPair(t, pattern(4096, 1))
+			c.closeFiles(c.nodes[1])
+			c.setRule(wire.PoolRule{Paused: true})
+			c.nodes[1].remove(t, auditedFile)
+			c.awaitRestoring(1)
+			end(c)
+			c.awaitRestoring(0)
+		})
+	}
+}

@@ -21,6 +21,7 @@ type fakeHealth struct {
 	last      wire.ReportHealth
 	ambiguous []wire.ReportAmbiguous
 	events    []wire.Event
+	restoring []wire.UUID
 
 	deleted, freed []ashlar.LayerID
 }
@@ -44,6 +45,8 @@ func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err erro
 		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(h.deleted, id) })
 	case *wire.FreeLayers:
 		h.freed = append(h.freed, m.Layers...)
+	case *wire.ReportMissingFiles:
+		h.restoring = m.Disks
 	case *wire.ReportHealth:
 		h.last = *m
 	case *wire.ReportAmbiguous:

@@ -60,6 +60,7 @@ type incarnation struct {
 	spaceReported spaceReport // renewLoop's
 
 	catalogsReported catalogReport // renewLoop's
+	missingReported  bool          // renewLoop's: the leader may have a report of missing files
 
 	promised     atomic.Bool // to report changes to the masters; see uptodate.go
 	promisedTerm uint64      // the leader's term that knows it; renewLoop's
@@ -330,6 +331,7 @@ func (l *incarnation) renew() bool {
 	l.reportReserve(ctx, rep.Term)
 	l.renewPromise(ctx, rep.Term)
 	l.reportCatalogs(ctx, rep.Term)
+	reportMissingFiles(ctx, l)
 	return false
 }
 

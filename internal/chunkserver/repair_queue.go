@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,6 +30,8 @@ const restoringMax = 4
 type repairQueue struct {
 	t          *replica
 	readErrors readErrors
+	// restoring says that incomplete chunks await their repair. It changes under mu.
+	restoring atomic.Bool
 
 	mu         sync.Mutex
 	pending    map[wire.ChunkKey]bool // chunks with more damage than a request has met
@@ -43,6 +46,16 @@ func (q *repairQueue) add(k chunkstore.Key) {
 	q.pending[wire.ChunkKey{Layer: k.Layer, Index: k.Index}] = true
 	q.mu.Unlock()
 	q.poll()
+}
+
+// noteMissing updates q.restoring. A chunk without a source does not count. A chunk is also listed as
+// unresolved during its repair, so a run never clears the flag before its end.
+func (q *repairQueue) noteMissing() {
+	t := q.t
+	awaited := func(k wire.ChunkKey) bool { return !t.d.store.Unresolved().Has(t.key(k)) }
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.restoring.Store(q.running && q.restoring.Load() || slices.ContainsFunc(t.d.store.Incomplete(t.group), awaited))
 }
 
 // addIncomplete adds the chunks that have lost their files or records.
@@ -66,7 +79,7 @@ func (q *repairQueue) poll() {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	retry := e != q.epoch || (q.unfinished || t.d.store.Unresolved().Count(t.group) > 0) && !t.l.s.clk.Now().Before(q.due)
+	retry := e != q.epoch || (q.unfinished || q.restoring.Load() || t.d.store.Unresolved().Count(t.group) > 0) && !t.l.s.clk.Now().Before(q.due)
 	if !ready || q.running || !retry && len(q.pending) == 0 {
 		return
 	}
@@ -102,6 +115,8 @@ func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry 
 	for _, k := range keys { // the audit does not report the files that were missing before a restart
 		chunkstore.CountMissing(t.d.store, t.key(k))
 	}
+	q.noteMissing()
+	defer q.noteMissing()
 	var wasted time.Duration
 	for _, k := range keys {
 		if ctx.Err() != nil {

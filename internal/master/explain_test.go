@@ -245,3 +245,23 @@ func TestExplanationsArePagedAndRefuseWhatIsNotThere(t *testing.T) {
 		}
 	})
 }
+
+func TestAClusterIsNotRedundantWhileADiskRestoresFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		s := c.fakeServer("s2", 1, 2)
+		c.well()
+		s.report(func(d *wire.DiskInfo) { d.Damaged = 3 })
+		for text, disks := range map[string][]wire.UUID{"has 3 missing chunk files": {s.disks[0].UUID}, "has 3 damaged blocks": nil} {
+			if err := s.leader.Call(t.Context(), &wire.ReportMissingFiles{Session: s.reg.Session, Disks: disks}, nil); err != nil {
+				t.Fatal(err)
+			}
+			c.says(placement.StateDegraded, text, "")
+			if got := c.status().Redundant; got != (disks == nil) {
+				t.Errorf("a disk %s, and redundant is %v", text, got)
+			}
+		}
+	})
+}

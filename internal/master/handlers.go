@@ -81,6 +81,7 @@ func (l *lead) coreOperations() []leader.Operation {
 		{Request: &wire.ReportReserve{}, Serve: l.reportReserve, NodesOnly: true},
 		{Request: &wire.ReportSpace{}, Serve: l.reportSpace, NodesOnly: true},
 		{Request: &wire.ReportCatalogs{}, Serve: l.reportCatalogs, NodesOnly: true},
+		{Request: &wire.ReportMissingFiles{}, Serve: l.reportMissingFiles, NodesOnly: true},
 
 		// Administrators.
 		leader.Anywhere(&wire.GetStatus{}, l.serveStatus),

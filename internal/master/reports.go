@@ -61,3 +61,16 @@ func (l *lead) reportCatalogs(_ context.Context, r *rpc.Request) (wire.Message, 
 	}
 	return &wire.Empty{}, nil
 }
+
+// reportMissingFiles serves wire.ReportMissingFiles.
+func (l *lead) reportMissingFiles(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.ReportMissingFiles)
+	l.sessMu.Lock()
+	defer l.sessMu.Unlock()
+	s, err := l.bySession(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	s.restoring = q.Disks
+	return &wire.Empty{}, nil
+}

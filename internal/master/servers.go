@@ -29,6 +29,7 @@ type server struct {
 	disks       map[wire.UUID]wire.DiskInfo
 	space       map[wire.UUID]wire.DiskSpace
 	catalogs    map[wire.UUID]ashlar.CatalogRebuild
+	restoring   []wire.UUID                          // disks with missing chunk files
 	progress    map[status.Replica]wire.SyncProgress // replaced, never changed
 	silent      []wire.Silence
 	room        placement.Usage // where its data directory is

@@ -97,7 +97,7 @@ func (l *lead) sessionFacts(f *status.Facts) {
 			DataDir: s.room, Progress: s.progress, Synced: s.synced, Speed: s.speed.Clone(), SyncTail: s.end,
 		}
 		for id, d := range s.disks {
-			f.Disks[id] = status.Disk{DiskInfo: d, Age: now.Sub(s.renewed), Space: s.space[id], Catalog: s.catalogs[id]}
+			f.Disks[id] = status.Disk{DiskInfo: d, Age: now.Sub(s.renewed), Space: s.space[id], Catalog: s.catalogs[id], Restoring: slices.Contains(s.restoring, id)}
 		}
 	}
 	for id, s := range l.sessions {

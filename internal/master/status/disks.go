@@ -109,7 +109,11 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
 			r.unreadableAdvice()+why)
 	}
-	if own > 0 {
+	if own > 0 && r.Disks[d.UUID].Restoring && r.v.Serves(d.ID) {
+		r.s.Redundant = false
+		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
+			"the files are restored automatically, unless repair is paused; stop no other node until this returns: ashlar status --wait"+why)
+	} else if own > 0 {
 		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
 	}
 }

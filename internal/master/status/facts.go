@@ -92,6 +92,8 @@ type Disk struct {
 	Age     time.Duration // of the report
 	Space   wire.DiskSpace
 	Catalog ashlar.CatalogRebuild
+	// Restoring says that the disk has missing chunk files to restore.
+	Restoring bool
 }
 
 // RefusedDisk is a disk that a running node offers, and the masters refuse.
