@@ -244,3 +244,64 @@ func TestMissingFilesAreReportedUntilTheyAreRestoredOrHaveNoSource(t *testing.T)
 		})
 	}
 }
+
+// The periodic audit has not found the deletion yet. I-16
+func TestAReplacedReplicaIsKeptWhileItHasTheOnlyIntactFile(t *testing.T) {
+	for name, damage := range map[string]func(*testing.T, *node){
+		"the primary has bit rot": func(_ *testing.T, n *node) { n.spoil(0) },
+		"the primary has no file": func(t *testing.T, n *node) { n.removeAll(t, "disk/chunks") },
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			want := pattern(4096, 1)
+			c := newTestbedWith(t, 3, func(n *node) { n.audit = 3 * time.Second })
+			c.makeGroup(1, 0, 1, 2)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.mustSync(5)
+			c.awaitCommits()
+			c.nodes[1].close(t)
+			c.nodes[1].removeAll(t, "disk/chunks")
+			damage(t, c.nodes[0])
+			c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:2] })
+			c.eventually("the replica is deleted", func() bool { return c.nodes[2].cs.disks[0].store.Chunks() == 0 })
+			for _, n := range c.nodes[:2] {
+				if have := chunkFiles(t, n.fs, "disk/chunks"); len(have) != 1 {
+					t.Errorf("%s has the files %v", n.name, have)
+				}
+			}
+			c.wantAlone(1, want)
+		})
+	}
+}
+
+// The files disappear after the replica has told the primary which chunks it needs. I-11
+func TestFilesThatAreDeletedDuringAResyncAreRestored(t *testing.T) {
+	for i, who := range []string{"the source", "the target"} {
+		runInBubble(t, who, func(t *testing.T) {
+			want := pattern(64<<10, 1)
+			c := auditedPair(t, want)
+			n, target := c.nodes[i], c.nodes[1]
+			c.closeFiles(c.nodes[0])
+			c.wantAlone(0, want)
+			c.mustWrite(1, 6, 0, 0, want)
+			var reached atomic.Bool
+			deleted := make(chan struct{})
+			target.intercept = func(m wire.Message) error {
+				if isMessage[*wire.FindChunks](m) {
+					reached.Store(true)
+					<-deleted
+				}
+				return nil
+			}
+			target.start()
+			c.eventually("the resync has begun", reached.Load)
+			n.removeAll(t, "disk/chunks")
+			close(deleted)
+			c.eventually("repaired", func() bool {
+				info := n.cs.disks[0].info()
+				return c.inSync(1) == 2 && info.Damaged >= 3 && info.Damaged == info.Repaired
+			})
+			c.wantAllAlone(i, want)
+			c.mustRead(1, 6, 0, 0, want)
+		})
+	}
+}

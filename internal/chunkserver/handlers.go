@@ -75,6 +75,7 @@ func (s *Server) registerHandlers() {
 	node((*wire.ReadStack)(nil).Kind(), s.handleReadStack)
 	node((*wire.StoreBlocks)(nil).Kind(), s.handleStoreBlocks)
 	node((*wire.OfferReplica)(nil).Kind(), s.handleOfferReplica)
+	node((*wire.AuditReplica)(nil).Kind(), s.handleAuditReplica)
 	node((*wire.SalvageLayers)(nil).Kind(), s.handleSalvageLayers)
 	node((*wire.Fetch)(nil).Kind(), s.handleFetch)
 	node((*wire.FetchIntact)(nil).Kind(), s.handleFetchIntact)

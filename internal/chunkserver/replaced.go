@@ -104,26 +104,91 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	if _, err := (chunkRescue{t: t, repairer: r, source: m.Disk, skip: skip}).restore(ctx, unlisted); err != nil {
 		return nil, err
 	}
-	damaged := t.d.store.Incomplete(t.group) // the repair queue may not have reached them
-	for _, c := range t.d.store.Unresolved().In(t.group) {
-		damaged = append(damaged, c.ChunkKey)
+	known := knownDamage(t)
+	if err := repairEverywhere(ctx, t, r, known); err != nil {
+		return nil, err
 	}
-	sortKeys(damaged)
-	for _, name := range slices.Compact(damaged) {
-		k := t.key(name)
-		if err := unlessDamage(t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })); err != nil {
+	if listErr != nil {
+		return nil, listErr
+	}
+	if len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0 {
+		return refuse("the placement group has not regained its redundancy") // copying may still find damage
+	}
+	if r.Unproven == 0 { // a replica that is kept is offered often
+		if err := auditReplicas(ctx, t, r, setOf(known)); err != nil {
 			return nil, err
 		}
 	}
-	switch {
-	case listErr != nil:
-		return nil, listErr
-	case r.Unproven > 0:
+	if r.Unproven > 0 {
 		return refuse("the replica has a version of blocks that are lost on the other replicas")
-	case len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0:
-		return refuse("the placement group has not regained its redundancy") // copying may still find damage
 	}
 	return nil, t.checkPrimary(e)
+}
+
+// knownDamage returns the incomplete and unresolved chunks of a replica, in order.
+func knownDamage(t *replica) []wire.ChunkKey {
+	keys := t.d.store.Incomplete(t.group)
+	for _, c := range t.d.store.Unresolved().In(t.group) {
+		keys = append(keys, c.ChunkKey)
+	}
+	sortKeys(keys)
+	return slices.Compact(keys)
+}
+
+// repairEverywhere repairs chunks on all in-sync replicas. Blocks without a source are no error.
+func repairEverywhere(ctx context.Context, t *replica, r *repair.Repairer, keys []wire.ChunkKey) error {
+	for _, name := range keys {
+		k := t.key(name)
+		if err := unlessDamage(t.withChunk(ctx, k, r.Epoch, func() error { return r.AllReplicas(ctx, k) })); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// auditReplicas restores the missing files of all in-sync replicas, except for the chunks that are done.
+// Being in sync does not prove that a replica has its files, and the periodic audit may be behind (I-16).
+func auditReplicas(ctx context.Context, t *replica, r *repair.Repairer, done map[wire.ChunkKey]bool) error {
+	if err := chunkstore.AuditGroup(t.d.store, t.group); err != nil {
+		return err
+	}
+	keys, more := knownDamage(t), false
+	for _, disk := range t.peers(r.Epoch) {
+		var rep wire.ChunkKeysReply
+		call, cancel := context.WithTimeout(ctx, memberPatience) // a slow answer must not take the member out of sync
+		err := t.l.s.cfg.RPC.Call(call, t.memberOn(disk).Addr, &wire.AuditReplica{Disk: disk, Group: t.group, Epoch: r.Epoch}, &rep)
+		cancel()
+		if err != nil && !errors.Is(err, ashlar.Unsupported) {
+			return err
+		}
+		keys, more = append(keys, rep.Chunks...), more || len(rep.Chunks) == wire.ChunkListMax
+	}
+	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return done[k] || !t.d.store.Has(t.key(k)) })
+	sortKeys(keys)
+	if err := repairEverywhere(ctx, t, r, slices.Compact(keys)); err != nil {
+		return err
+	}
+	// A deleted file that is still open looks intact, but would not survive a restart.
+	onlyOpen := func(k wire.ChunkKey) bool { return chunkstore.IsUnlinked(t.d.store, t.key(k)) }
+	if more || slices.ContainsFunc(t.d.store.Incomplete(t.group), onlyOpen) {
+		return ashlar.E("release replica", ashlar.Busy, t.subject(), errors.New("the other replicas still have missing chunk files"))
+	}
+	return nil
+}
+
+// handleAuditReplica lists the chunks that a member cannot supply.
+func (s *Server) handleAuditReplica(_ context.Context, req *rpc.Request) (wire.Message, error) {
+	m := req.Msg.(*wire.AuditReplica)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	if err := chunkstore.AuditGroup(t.d.store, t.group); err != nil {
+		return nil, err
+	}
+	keys := knownDamage(t)
+	return &wire.ChunkKeysReply{Chunks: keys[:min(len(keys), wire.ChunkListMax)]}, nil
 }
 
 // lastMembership returns the record with which a replica joins its group. A replaced replica counts as

@@ -36,7 +36,7 @@ type audit struct {
 	pending []slotKey // directories that the current pass has not visited
 	// seen holds the current pass's listings. before holds the previous pass's.
 	seen, before map[slotKey]listing
-	// noticed counts the missing files that requireFiles has found since the last call of Audit.
+	// noticed counts the missing files that were found outside Audit since its last call.
 	noticed atomic.Int64
 }
 
@@ -95,6 +95,20 @@ func (d *Disk) Audit() (missing int, err error) {
 		return 0, d.lose(err)
 	}
 	return missing, nil
+}
+
+// AuditGroup searches all directories of a group for deleted files. The next call of Audit reports them.
+func AuditGroup(d *Disk, g ashlar.PGID) error {
+	if err := d.checkPresent(); err != nil {
+		return err
+	}
+	for _, dir := range d.catalog.directories() {
+		if dir.group == g {
+			missing, _ := d.findMissing(dir)
+			d.audit.noticed.Add(int64(missing))
+		}
+	}
+	return d.Failed()
 }
 
 // checkPresent fails the disk if both copies of its identity or of its group records are gone.

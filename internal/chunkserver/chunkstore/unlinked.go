@@ -25,6 +25,22 @@ func (h *handles) keepUnlinked(k Key) {
 	}
 }
 
+// IsUnlinked reports whether a chunk is open although its file is known to be missing.
+func IsUnlinked(d *Disk, k Key) bool {
+	c := d.handles.peek(k)
+	if c == nil {
+		return false
+	}
+	c.wmu.Lock() // waits for a copy in progress
+	defer d.unlock(c)
+	return c.isUnlinked(d)
+}
+
+// isUnlinked implements IsUnlinked. c.wmu must be held.
+func (c *chunk) isUnlinked(d *Disk) bool {
+	return c.f != nil && c.state.Load() != gone && d.catalog.isMissing(c.key)
+}
+
 // RestoreUnlinked recreates the missing files that are still open, and returns their number. They stay
 // Incomplete until they are verified. A file that cannot be copied waits for the next call.
 func RestoreUnlinked(ctx context.Context, d *Disk) (restored int, err error) {
@@ -44,7 +60,7 @@ func RestoreUnlinked(ctx context.Context, d *Disk) (restored int, err error) {
 		delete(h.unlinked, k) // before the copy, which may be deleted too
 		h.mu.Unlock()
 		c.wmu.Lock()
-		if c.f != nil && c.state.Load() != gone && d.catalog.isMissing(k) {
+		if c.isUnlinked(d) {
 			if failure := c.restoreFile(d); failure != nil {
 				err = failure
 				h.keepUnlinked(k)
