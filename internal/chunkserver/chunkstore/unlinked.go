@@ -109,12 +109,14 @@ func copySparse(dst, src vfs.File) error {
 	buf := make([]byte, min(size, ashlar.IOMax))
 	for off := int64(0); off < size; {
 		end, err := src.DataEnd(off)
-		if err != nil {
-			end = size
+		if err == nil && end <= off {
+			if next, err := src.HoleEnd(off); err == nil && next > off {
+				off = next
+				continue
+			}
 		}
-		if end <= off {
-			off += pageSize
-			continue
+		if err != nil || end <= off {
+			end = size
 		}
 		p := buf[:min(end-off, int64(len(buf)))]
 		if _, err := src.ReadAt(p, off); err != nil && !errors.Is(err, io.EOF) {
@@ -174,4 +176,5 @@ func (r *replaceableFile) PunchHole(off, n int64) error             { return r.f
 func (r *replaceableFile) Truncate(size int64) error                { return r.file().Truncate(size) }
 func (r *replaceableFile) Size() (int64, error)                     { return r.file().Size() }
 func (r *replaceableFile) DataEnd(off int64) (int64, error)         { return r.file().DataEnd(off) }
+func (r *replaceableFile) HoleEnd(off int64) (int64, error)         { return r.file().HoleEnd(off) }
 func (r *replaceableFile) Descriptor() (int, bool)                  { return vfs.Descriptor(r.file()) }

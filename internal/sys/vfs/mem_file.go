@@ -146,6 +146,18 @@ func (f *memFile) Size() (int64, error) {
 	return f.n.size, nil
 }
 
+func (f *memFile) HoleEnd(off int64) (int64, error) {
+	if err := f.check("lseek", off); err != nil {
+		return 0, err
+	}
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	for i := off / memPage; off < f.n.size && !f.n.holds(i); i++ {
+		off = min((i+1)*memPage, f.n.size)
+	}
+	return off, nil
+}
+
 func (f *memFile) DataEnd(off int64) (int64, error) {
 	if err := f.check("lseek", off); err != nil {
 		return 0, err

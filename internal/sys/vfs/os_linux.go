@@ -93,6 +93,15 @@ func (f osFile) Flush() error {
 	return f.wrap("sync_file_range", err)
 }
 
+// HoleEnd moves the file offset, like DataEnd.
+func (f osFile) HoleEnd(off int64) (int64, error) {
+	end, err := unix.Seek(int(f.f.Fd()), off, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) { // no data follows
+		return f.Size()
+	}
+	return end, f.wrap("lseek", err)
+}
+
 // DataEnd moves the file offset, which no other method uses.
 func (f osFile) DataEnd(off int64) (int64, error) {
 	end, err := unix.Seek(int(f.f.Fd()), off, unix.SEEK_HOLE)

@@ -51,6 +51,8 @@ func (f osFile) Flush() error                 { return f.f.Sync() }
 func (f osFile) reserve(size int64) error     { return f.extend(size) }
 func (f osFile) punch(off, n int64) error     { return f.writeZeros(off, n) }
 
+func (f osFile) HoleEnd(off int64) (int64, error) { return off, nil }
+
 func (f osFile) DataEnd(off int64) (int64, error) {
 	size, err := f.Size()
 	return max(off, size), err

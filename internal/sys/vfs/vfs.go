@@ -114,6 +114,8 @@ type File interface {
 	// nothing was written there, the size if there is none. So it is in a file
 	// system without holes, and one may keep data in larger pieces than it was written.
 	DataEnd(off int64) (int64, error)
+	// HoleEnd returns the first offset from off on that is not in a hole, or the size. off must not exceed the size.
+	HoleEnd(off int64) (int64, error)
 }
 
 // Region is memory that outlives the process.

@@ -201,6 +201,12 @@ func dataEnds(t *testing.T, fsys vfs.FS, dir string) {
 	ok(t, f.Sync())
 	end(0, 4096)
 	end(far+4096, far+4096)
+	ok(t, f.Truncate(2*far))
+	for off, want := range map[int64]int64{0: 0, far / 2: far, far + far/2: 2 * far} {
+		if got := must(f.HoleEnd(off))(t); got != want {
+			t.Errorf("the hole at %d ends at %d, want %d", off, got, want)
+		}
+	}
 }
 
 func preallocateZeroes(t *testing.T, fsys vfs.FS, dir string) {

@@ -274,6 +274,11 @@ func (f *file) Size() (n int64, err error) {
 	return n, err
 }
 
+func (f *file) HoleEnd(off int64) (n int64, err error) {
+	err = f.w.do(func() (err error) { n, err = f.File.HoleEnd(off); return err })
+	return n, err
+}
+
 func (f *file) DataEnd(off int64) (n int64, err error) {
 	err = f.w.do(func() (err error) { n, err = f.File.DataEnd(off); return err })
 	return n, err
