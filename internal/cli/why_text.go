@@ -335,6 +335,9 @@ func damageIfLost(e *ashlar.Explanation) (lines []string) {
 		needsLost := func(g ashlar.GroupWhy) bool {
 			member, affected := false, false
 			for _, m := range g.Members {
+				if other := diskIn(e, m.Disk); other != nil && other.Damaged <= other.Repaired && m.Alive && m.State == ashlar.InSync.String() && !lost(m.Disk) {
+					return false // an intact replica remains
+				}
 				member, affected = member || m.Disk == d.ID, affected || lost(m.Disk)
 			}
 			return member && affected

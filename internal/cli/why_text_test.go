@@ -17,4 +17,9 @@ func TestIfLostWarnsOfDamageOnTheRemainingReplica(t *testing.T) {
 			t.Errorf("without %s: %q", node, got)
 		}
 	}
+	e.Lost.Nodes = []string{"n2"}
+	e.Groups[0].Members = append(e.Groups[0].Members, ashlar.MemberStatus{Disk: 3, State: "in-sync", Alive: true})
+	if got := damageIfLost(e); got != nil {
+		t.Errorf("with an intact third replica: %q", got)
+	}
 }
