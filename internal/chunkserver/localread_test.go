@@ -315,7 +315,8 @@ func TestADirectReaderLosesAFileThatWasDeletedAndRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.eventually("the file is closed", func() bool {
-		_, _, err := n.cs.disks[0].store.Verify(chunkstore.Key{Group: 1, Layer: 5})
+		n.evict(t)
+		_, _, err := n.cs.disks[0].store.Sums(chunkstore.Key{Group: 1, Layer: 5})
 		return chunkstore.FileGone(err)
 	})
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))

@@ -13,7 +13,13 @@ import (
 // close has a node close the files of all its chunks.
 func (n *node) close(t *testing.T) {
 	t.Helper()
-	synctest.Wait()                                 // the start of an epoch briefly uses the open chunks
+	synctest.Wait() // the start of an epoch briefly uses the open chunks
+	n.evict(t)
+}
+
+// evict has a node close the files of the chunks that are not in use.
+func (n *node) evict(t *testing.T) {
+	t.Helper()
 	for i := range chunkstore.HandlesDefault + 10 { // holes are kept open, too
 		if _, _, err := n.cs.disks[0].store.Info(chunkstore.Key{Group: 99, Layer: 1, Index: uint32(i)}); err != nil {
 			t.Fatal(err)

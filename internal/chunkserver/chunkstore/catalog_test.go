@@ -148,11 +148,12 @@ func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
 				if lose(x); how != "running" {
 					x.open()
 				}
-				if _, bad, err := x.d.Verify(x.key); len(bad) == 0 && !HeaderDamaged(err) {
-					t.Errorf("a scrub finds nothing: %v", err)
+				restored := how == "running" && x.d.isGone(x.name()) // by the scrub, from its descriptor
+				if _, bad, err := x.d.Verify(x.key); restored != (len(bad) == 0 && !HeaderDamaged(err)) {
+					t.Errorf("a scrub finds %v: %v", bad, err)
 				}
-				if x.damagedRegions() == 0 {
-					t.Error("no read fails")
+				if n := x.damagedRegions(); restored != (n == 0) || restored && x.d.Healed() != 1 {
+					t.Errorf("%d reads fail, and %d blocks count as repaired", n, x.d.Healed())
 				}
 				if n := x.d.Damaged(); n != 1 && name != "truncated file" {
 					t.Errorf("one fault counts as %d damaged blocks", n)

@@ -243,6 +243,11 @@ func (d *Disk) recheck(k Key) error {
 	if c.state.Load() != opened || c.headless || d.matchesFile(c) {
 		return nil
 	}
+	if d.markMissing(k) { // the descriptor may be the last copy (I-16)
+		d.audit.noticed.Add(1)
+		_, _ = c.restoreIfUnlinked(d) // RestoreUnlinked repeats and reports a failed copy
+		return d.Failed()
+	}
 	if c.dirty { // as before every closing: handles.leave
 		if err := c.f.Flush(); err != nil {
 			return d.lose(err)

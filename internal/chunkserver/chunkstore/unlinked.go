@@ -49,28 +49,39 @@ func RestoreUnlinked(ctx context.Context, d *Disk) (restored int, err error) {
 	keys := slices.SortedFunc(maps.Keys(h.unlinked), compareKeys)
 	h.mu.Unlock()
 	for _, k := range keys {
-		if err := cmp.Or(ctx.Err(), d.checkPresent()); err != nil {
+		if err := cmp.Or(ctx.Err(), d.Failed()); err != nil {
 			return restored, err
 		}
 		c := h.peek(k)
 		if c == nil {
 			continue
 		}
-		h.mu.Lock()
-		delete(h.unlinked, k) // before the copy, which may be deleted too
-		h.mu.Unlock()
 		c.wmu.Lock()
-		if c.isUnlinked(d) {
-			if failure := c.restoreFile(d); failure != nil {
-				err = failure
-				h.keepUnlinked(k)
-			} else {
-				restored++
-			}
-		}
+		done, failure := c.restoreIfUnlinked(d)
 		d.unlock(c)
+		if err = cmp.Or(failure, err); done {
+			restored++
+		}
 	}
 	return restored, err
+}
+
+// restoreIfUnlinked is RestoreUnlinked for one chunk. c.wmu must be held.
+func (c *chunk) restoreIfUnlinked(d *Disk) (restored bool, err error) {
+	if err := d.checkPresent(); err != nil || c.state.Load() == gone {
+		return false, err
+	}
+	h := &d.handles
+	h.mu.Lock()
+	delete(h.unlinked, c.key) // before the copy, which may be deleted too
+	h.mu.Unlock()
+	if !c.isUnlinked(d) {
+		return false, nil
+	}
+	if err = c.restoreFile(d); err != nil {
+		h.keepUnlinked(c.key)
+	}
+	return err == nil, err
 }
 
 // restoreFile durably replaces the chunk's deleted file by a copy. Reads continue meanwhile. c.wmu must be held.

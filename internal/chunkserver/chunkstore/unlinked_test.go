@@ -119,3 +119,17 @@ func TestADeletionThatIsStillRunningDoesNotFailTheDisk(t *testing.T) {
 	x.restore()
 	x.checkAfterRestart()
 }
+
+// I-16
+func TestAScrubBeforeTheAuditDoesNotCloseADeletedFile(t *testing.T) {
+	x := newUnlinkedChunk(t)
+	x.restore()
+	x.write(2)
+	check(t, x.removeAll())
+	_, _, err := x.d.Verify(x.key)
+	check(t, err)
+	if n, err := x.d.Audit(); n != 1 || err != nil {
+		t.Fatalf("the audit found %d missing files: %v", n, err)
+	}
+	x.checkAfterRestart()
+}
