@@ -85,7 +85,7 @@ func (r *rot) found(c *chunk, regions []Region) (fresh uint64) {
 				continue
 			}
 			fresh++
-			if r.known.Load() >= rotMax && b != headerBlock {
+			if r.known.Load()-int64(len(r.hollow)) >= rotMax && b != headerBlock {
 				continue
 			}
 			if of == nil {

@@ -33,3 +33,14 @@ func TestASparseCopySkipsEachHoleInOneStep(t *testing.T) {
 		t.Errorf("copied %v in %d steps: %v", got, src.seeks, err)
 	}
 }
+
+func TestABlockCountsAsRepairedWhileManyFilesAreMissing(t *testing.T) {
+	var r rot
+	for i := range uint32(rotMax) {
+		r.fileLost(Key{Layer: 1, Index: i})
+	}
+	c := &chunk{key: Key{Layer: 2}}
+	if found, repaired := r.found(c, []Region{{Len: block}}), r.sound(c.key, 0, 1); found != 1 || repaired != 1 {
+		t.Errorf("%d blocks were found, and %d repaired", found, repaired)
+	}
+}
