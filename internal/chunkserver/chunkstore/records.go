@@ -243,8 +243,10 @@ func (d *Disk) recheck(k Key) error {
 	if c.state.Load() != opened || c.headless || d.matchesFile(c) {
 		return nil
 	}
-	if d.markMissing(k) { // the descriptor may be the last copy (I-16)
+	if d.markMissing(k) {
 		d.audit.noticed.Add(1)
+	}
+	if c.isUnlinked(d) { // the descriptor may be the last copy (I-16)
 		_, _ = c.restoreIfUnlinked(d) // RestoreUnlinked repeats and reports a failed copy
 		return d.Failed()
 	}

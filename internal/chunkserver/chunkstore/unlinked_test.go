@@ -98,10 +98,16 @@ func TestADeletedFileStaysOpenUntilItCanBeCopied(t *testing.T) {
 		if _, err := chunkstore.RestoreUnlinked(t.Context(), x.d); err == nil || x.d.Failed() != nil {
 			t.Fatalf("the copy returned %v, and the disk's failure is %v", err, x.d.Failed())
 		}
-		x.fault.Store(nil)
+		x.inject(func(op errfs.Op) error {
+			if op.Kind == errfs.Write {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
 		if _, _, err := x.d.Verify(x.key); err != nil || x.d.Damaged() != 1 || x.d.Healed() != 0 {
 			t.Fatalf("after a scrub, %d blocks are damaged and %d repaired: %v", x.d.Damaged(), x.d.Healed(), err)
 		}
+		x.fault.Store(nil)
 		x.restore()
 		x.checkAfterRestart()
 	}
