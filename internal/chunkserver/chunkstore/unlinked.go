@@ -25,6 +25,22 @@ func (h *handles) keepUnlinked(k Key) {
 	}
 }
 
+// IsUnlinked reports whether a chunk is open although its file is known to be missing.
+func IsUnlinked(d *Disk, k Key) bool {
+	c := d.handles.peek(k)
+	if c == nil {
+		return false
+	}
+	c.wmu.Lock() // waits for a copy in progress
+	defer d.unlock(c)
+	return c.isUnlinked(d)
+}
+
+// isUnlinked implements IsUnlinked. c.wmu must be held.
+func (c *chunk) isUnlinked(d *Disk) bool {
+	return c.f != nil && c.state.Load() != gone && d.catalog.isMissing(c.key)
+}
+
 // RestoreUnlinked recreates the missing files that are still open, and returns their number. They stay
 // Incomplete until they are verified. A file that cannot be copied waits for the next call.
 func RestoreUnlinked(ctx context.Context, d *Disk) (restored int, err error) {
@@ -33,28 +49,39 @@ func RestoreUnlinked(ctx context.Context, d *Disk) (restored int, err error) {
 	keys := slices.SortedFunc(maps.Keys(h.unlinked), compareKeys)
 	h.mu.Unlock()
 	for _, k := range keys {
-		if err := cmp.Or(ctx.Err(), d.checkPresent()); err != nil {
+		if err := cmp.Or(ctx.Err(), d.Failed()); err != nil {
 			return restored, err
 		}
 		c := h.peek(k)
 		if c == nil {
 			continue
 		}
-		h.mu.Lock()
-		delete(h.unlinked, k) // before the copy, which may be deleted too
-		h.mu.Unlock()
 		c.wmu.Lock()
-		if c.f != nil && c.state.Load() != gone && d.catalog.isMissing(k) {
-			if failure := c.restoreFile(d); failure != nil {
-				err = failure
-				h.keepUnlinked(k)
-			} else {
-				restored++
-			}
-		}
+		done, failure := c.restoreIfUnlinked(d)
 		d.unlock(c)
+		if err = cmp.Or(failure, err); done {
+			restored++
+		}
 	}
 	return restored, err
+}
+
+// restoreIfUnlinked is RestoreUnlinked for one chunk. c.wmu must be held.
+func (c *chunk) restoreIfUnlinked(d *Disk) (restored bool, err error) {
+	if err := d.checkPresent(); err != nil || c.state.Load() == gone {
+		return false, err
+	}
+	h := &d.handles
+	h.mu.Lock()
+	delete(h.unlinked, c.key) // before the copy, which may be deleted too
+	h.mu.Unlock()
+	if !c.isUnlinked(d) {
+		return false, nil
+	}
+	if err = c.restoreFile(d); err != nil {
+		h.keepUnlinked(c.key)
+	}
+	return err == nil, err
 }
 
 // restoreFile durably replaces the chunk's deleted file by a copy. Reads continue meanwhile. c.wmu must be held.
@@ -93,12 +120,14 @@ func copySparse(dst, src vfs.File) error {
 	buf := make([]byte, min(size, ashlar.IOMax))
 	for off := int64(0); off < size; {
 		end, err := src.DataEnd(off)
-		if err != nil {
-			end = size
+		if err == nil && end <= off {
+			if next, err := src.HoleEnd(off); err == nil && next > off {
+				off = next
+				continue
+			}
 		}
-		if end <= off {
-			off += pageSize
-			continue
+		if err != nil || end <= off {
+			end = size
 		}
 		p := buf[:min(end-off, int64(len(buf)))]
 		if _, err := src.ReadAt(p, off); err != nil && !errors.Is(err, io.EOF) {
@@ -158,4 +187,5 @@ func (r *replaceableFile) PunchHole(off, n int64) error             { return r.f
 func (r *replaceableFile) Truncate(size int64) error                { return r.file().Truncate(size) }
 func (r *replaceableFile) Size() (int64, error)                     { return r.file().Size() }
 func (r *replaceableFile) DataEnd(off int64) (int64, error)         { return r.file().DataEnd(off) }
+func (r *replaceableFile) HoleEnd(off int64) (int64, error)         { return r.file().HoleEnd(off) }
 func (r *replaceableFile) Descriptor() (int, bool)                  { return vfs.Descriptor(r.file()) }

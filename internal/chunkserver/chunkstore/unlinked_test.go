@@ -98,10 +98,16 @@ func TestADeletedFileStaysOpenUntilItCanBeCopied(t *testing.T) {
 		if _, err := chunkstore.RestoreUnlinked(t.Context(), x.d); err == nil || x.d.Failed() != nil {
 			t.Fatalf("the copy returned %v, and the disk's failure is %v", err, x.d.Failed())
 		}
-		x.fault.Store(nil)
+		x.inject(func(op errfs.Op) error {
+			if op.Kind == errfs.Write {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
 		if _, _, err := x.d.Verify(x.key); err != nil || x.d.Damaged() != 1 || x.d.Healed() != 0 {
 			t.Fatalf("after a scrub, %d blocks are damaged and %d repaired: %v", x.d.Damaged(), x.d.Healed(), err)
 		}
+		x.fault.Store(nil)
 		x.restore()
 		x.checkAfterRestart()
 	}
@@ -117,5 +123,19 @@ func TestADeletionThatIsStillRunningDoesNotFailTheDisk(t *testing.T) {
 		return x.removeAll()
 	})
 	x.restore()
+	x.checkAfterRestart()
+}
+
+// I-16
+func TestAScrubBeforeTheAuditDoesNotCloseADeletedFile(t *testing.T) {
+	x := newUnlinkedChunk(t)
+	x.restore()
+	x.write(2)
+	check(t, x.removeAll())
+	_, _, err := x.d.Verify(x.key)
+	check(t, err)
+	if n, err := x.d.Audit(); n != 1 || err != nil {
+		t.Fatalf("the audit found %d missing files: %v", n, err)
+	}
 	x.checkAfterRestart()
 }
