@@ -74,7 +74,7 @@ type Repairer struct {
 	Before ashlar.Epoch
 	// OrderMissed says that a replica has missed a truncation or merge since then.
 	OrderMissed bool
-	// Write supplies a header that no replica has. It may be nil.
+	// Write is the operation, and supplies a header that no replica has. It may be nil.
 	Write *wire.Write
 
 	Counts
@@ -82,6 +82,7 @@ type Repairer struct {
 	legacy []ashlar.DiskID         // replicas that do not support wire.ReadBlocks
 	// ambiguous counts the accepted blocks. A report has a chunk's total, because the masters keep only the highest.
 	ambiguous map[chunkstore.Key]int
+	unlocked  bool // unlockedBlocks is running
 }
 
 // Counts are the blocks that a Repairer has dealt with. A header counts as one block.
@@ -110,9 +111,14 @@ func (r *Repairer) Do(ctx context.Context, op func() error) error {
 		if !errors.As(err, &d) {
 			break
 		}
-		if d.Header {
+		switch before := r.Repaired; {
+		case d.Header:
 			err = r.headerAndRecords(ctx, d.Key)
-		} else {
+		case d.Unreadable:
+			if err = r.unlockedBlocks(ctx, d.Key, d.Regions); errors.Is(err, errNoCopy) && r.Repaired > before {
+				err = nil // the page was rewritten, and the operation may not need its unresolved blocks
+			}
+		default:
 			err = r.Blocks(ctx, d.Key, d.Regions)
 		}
 		if d.Header && err == nil || d.Records && !r.Store.Unresolved().Has(d.Key) {
@@ -157,6 +163,20 @@ func (r *Repairer) Blocks(ctx context.Context, k chunkstore.Key, ranges []chunks
 		return r.unresolved(k)
 	}
 	return nil
+}
+
+// unlockedBlocks is Blocks for whole records or pages, of which the operation may have locked only a part.
+// Another write may then be applied here, and still be on its way to the other replicas (I-15).
+func (r *Repairer) unlockedBlocks(ctx context.Context, k chunkstore.Key, ranges []chunkstore.Region) error {
+	defer func(was bool) { r.unlocked = was }(r.unlocked)
+	r.unlocked = true
+	return r.Blocks(ctx, k, ranges)
+}
+
+// isOrdered returns Evidence.Ordered for the block at an offset.
+func (r *Repairer) isOrdered(b *wire.Block, off uint32) bool {
+	ownWrite := r.Write != nil && r.Write.Off < off+block && off < r.Write.Off+r.Write.Len
+	return r.Ordered && (!r.unlocked || r.Settling || ownWrite || !b.Is(wire.BlockInFlight))
 }
 
 // pieces divides ranges into parts that fit a message.

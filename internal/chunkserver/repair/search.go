@@ -51,7 +51,8 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 		case !b.Is(wire.BlockTorn) && content != 0:
 			b.Since = min(content, cmp.Or(b.Since, content))
 		}
-		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Ordered: r.Ordered, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
+		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
+		s.evidence[i].Ordered = r.isOrdered(&b, own.Off+uint32(i)*block)
 		s.evidence[i].HasDigest = slices.ContainsFunc(digests, func(d chunkstore.ContentDigest) bool { return s.describes(d, i) })
 	}
 	if i := int(own.End/block) - int(own.Off/block); i >= 0 && i < len(s.evidence) {
