@@ -37,6 +37,7 @@
 //	  nameDir.syncMu    one sync of a directory
 //	  nameDir.mu        names in one directory
 //	  unsynced.mu       which chunks were written since their last sync
+//	  Unresolved.writing   then marks.mu or Unresolved.mu
 //	  marks.expireMu
 //	  marks.mu, groups.order: held while their log is written anew
 //	    unsynced.mu
@@ -46,6 +47,6 @@
 //	  catalog.listMu
 //	  catalogLog.syncMu, catalogLog.mu
 //	  catalog.mu        then only groups.mu
-//	  chunk.mu          cached header and records
+//	  chunk.mu          cached header and records; then marks.suspectMu
 //	  handles.mu, dirs.mu, Inflight.mu, space.mu   leaves
 package chunkstore

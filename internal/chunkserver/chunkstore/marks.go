@@ -51,6 +51,8 @@ type marks struct {
 	// while the log is rewritten.
 	suspectMu sync.RWMutex
 	suspects  map[ashlar.PGID]map[Key]suspicion
+	// undecidedAdded counts the undecided ranges since the opening, so that no tick visits all suspects.
+	undecidedAdded int
 }
 
 // chunkMark is the mark of one chunk.

@@ -23,11 +23,9 @@ const (
 // worstSize returns the journal size that the next opening may need. The margin covers the marks of groups
 // and ranges, and the writes in flight. m.mu must be held.
 func (m *marks) worstSize() int64 {
-	n := len(m.chunks) + len(m.upToDate)
+	n := len(m.chunks) + len(m.upToDate) + m.undecidedAdded
 	for _, keys := range m.suspects {
-		for _, s := range keys {
-			n += 2 + len(s.undecided)
-		}
+		n += 2 * len(keys)
 	}
 	v := m.d.catalog
 	v.mu.Lock()

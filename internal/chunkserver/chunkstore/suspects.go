@@ -53,6 +53,7 @@ func (m *marks) addSuspect(k Key, s suspicion) {
 		m.suspects[k.Group] = map[Key]suspicion{}
 	}
 	m.suspects[k.Group][k] = m.suspects[k.Group][k].plus(s)
+	m.undecidedAdded += len(s.undecided)
 }
 
 // suspectRecords durably makes a chunk suspect, but none of its data.

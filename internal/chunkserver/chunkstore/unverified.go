@@ -68,7 +68,7 @@ func (m *marks) setSource(g ashlar.PGID, source ashlar.DiskID, chunks []wire.Chu
 		}
 		s.source = source
 		m.suspectMu.Lock()
-		m.addSuspect(k, s)
+		m.addSuspect(k, suspicion{})
 		m.suspects[g][k] = s
 		if m.suspectMu.Unlock(); stored {
 			m.j.add(encodeSourceMark(k, source))
