@@ -150,3 +150,65 @@ func TestALossBehindAHeaderThatAResyncCannotReadIsNoHole(t *testing.T) {
 		c.mustRead(1, 5, 0, (lostBlocks[1]+1)*4096, make([]byte, 4096))
 	})
 }
+
+// The third replica has never had the lost block. I-15, I-16
+func TestAnEmptyReplicaDoesNotConfirmALossAsAHole(t *testing.T) {
+	for _, state := range []string{"undecided", "stored", "stored damaged", "unreadable", "unfilled"} {
+		runInBubble(t, state, func(t *testing.T) {
+			c, data := loseTwoBlocksAmong(t, 3)
+			n, lost := c.nodes[0], lostBlocks[1]
+			var healed atomic.Bool
+			if state == "unfilled" {
+				c.recoverUntil(readsChunk)
+			} else {
+				n.failReadsFrom(1, &healed)
+				c.recoverUntil(isMessage[*wire.Catchup])
+			}
+			c.mustRead(1, 7, 0, 0, make([]byte, 4096)) // it waits for the recovery
+			c.mustWrite(1, 7, 0, 0, data)
+			resume := n.pauseRepairQueue()
+			if healed.Store(true); state == "stored" {
+				c.writeLargeChunk(lost+32, data)
+				c.mustSync(5)
+			}
+			n.close(t)
+			const file = "disk/chunks/00000001/00/0000000000000005.00000000"
+			if err := n.fs.Overwrite(file, pattern(128, 9), 1152+int64(lost)/16*128); err != nil {
+				t.Fatal(err)
+			}
+			if state == "stored damaged" {
+				c.wantUnreadable(5, lost+1) // its repair stores the record
+			} else if state == "unreadable" {
+				if err := n.fs.MakeUnreadable(file, 4096); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.rejoin(2, 1)
+			c.addEmptyReplica(2)
+			resume()
+			c.wantUnreadable(5, lost)
+		})
+	}
+}
+
+// I-17
+func TestAResyncEndsTheUndecidedRangesOfItsTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(*node) {})
+		c.makeGroup(1, 0, 1)
+		c.writeLargeChunk(0, pattern(4096, 1))
+		c.awaitCommits()
+		k := chunkstore.Key{Group: 1, Layer: 5}
+		c.nodes[1].pauseRepairQueue()
+		if err := chunkstore.MarkUndecided(c.nodes[1].cs.disks[0].store, k, []chunkstore.Region{{Off: 2 << 20, Len: 4 << 20}}, 1, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.leave(1)
+		c.rejoin(1, 2)
+		if c.nodes[1].cs.disks[0].store.IsSuspect(k) {
+			t.Error("the chunk is still suspect")
+		}
+		c.leave(0)
+		c.mustRead(1, 5, 0, 2<<20, make([]byte, 4096))
+	})
+}

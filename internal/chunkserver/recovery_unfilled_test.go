@@ -19,8 +19,11 @@ import (
 
 // loseTwoBlocks stops both nodes. A chunk with several pages of records has data in block 0.
 // Only node 1 also has that data in the blocks lostBlocks.
-func loseTwoBlocks(t *testing.T) (c *testbed, data []byte) {
-	c, data = newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond }), pattern(4096, 1)
+func loseTwoBlocks(t *testing.T) (c *testbed, data []byte) { return loseTwoBlocksAmong(t, 2) }
+
+// loseTwoBlocksAmong is loseTwoBlocks with further nodes, which have no replica.
+func loseTwoBlocksAmong(t *testing.T, nodes int) (c *testbed, data []byte) {
+	c, data = newTestbedWith(t, nodes, func(n *node) { n.patience = time.Millisecond }), pattern(4096, 1)
 	c.makeGroup(1, 0, 1)
 	for _, block := range slices.Concat([]uint32{0}, lostBlocks) {
 		c.writeLargeChunk(block, data)

@@ -129,6 +129,11 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			r = regs[0]
 		} else {
 			d.unresolved.distrustOutdated(c.key, index, &r)
+			for b := first + i; b < first+end; b++ {
+				if d.marks.undecided(c.key).find(b) >= 0 {
+					r.distrustHole(c, b)
+				}
+			}
 		}
 		if at := uint32(index)*ashlar.RegionSize + r.end; r.end > 0 && at > out.Off {
 			out.End = min(at, uint32(first+end)*block)

@@ -125,6 +125,17 @@ func (d *Disk) createFile(k Key) (*replaceableFile, *entry, error) {
 // removeFile removes the file of a chunk; durable after syncDir. Callers that remove many
 // files release them all in the catalog first, which takes one sync.
 func (d *Disk) removeFile(k Key) error {
+	if err := unlinkChunk(d, k); err != nil || len(d.marks.undecided(k)) == 0 && len(d.unresolved.outdatedRanges(k)) == 0 {
+		return err
+	}
+	// The file must not return without these ranges (I-15). The holes of the next file are real (I-17).
+	if err := d.syncDir(k.Group, slotOf(k.Layer)); err != nil {
+		return err
+	}
+	return d.marks.removeUndecided(k, 0, ashlar.ChunkSizeMax)
+}
+
+func unlinkChunk(d *Disk, k Key) error {
 	if err := d.catalog.release(k); err != nil {
 		return err
 	}

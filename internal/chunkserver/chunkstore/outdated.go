@@ -26,7 +26,7 @@ func outdatedIn(first int, regs []region) (out blockRange) {
 	for i := range regs {
 		r := &regs[i]
 		for j := 0; r.hasLost() && j < perRegion; j++ {
-			newest := (r.sums[j] == badRecord || r.torn>>j&1 != 0) && r.damaged(j).Keep == 0
+			newest := (r.sums[j] == badRecord || r.sums[j] != noData && r.torn>>j&1 != 0) && r.damaged(j).Keep == 0
 			if b := (first+i)*perRegion + j; r.state(j) == Lost && !newest {
 				if out.end == 0 {
 					out.first = b

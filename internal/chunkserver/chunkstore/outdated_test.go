@@ -1,6 +1,8 @@
 package chunkstore
 
 import (
+	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -47,4 +49,39 @@ func TestOutdatedBytesStayKnownWithoutTheirRecord(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wantNotNewest damages the first record of a closed disk. Block 0 must not offer old bytes as the newest then.
+func (x *cataloged) wantNotNewest(old []byte) {
+	x.t.Helper()
+	x.patch(x.name(), recordOff(0), []byte("rot"))
+	x.open()
+	found, err := x.d.Inspect(x.key, 0, block)
+	must(x.t, err)
+	if b := found.List[0]; b.Is(wire.BlockBadRecord) && bytes.Equal(b.Data, old) {
+		x.t.Error("outdated bytes count as the newest")
+	}
+}
+
+// I-15
+func TestOutdatedBytesStayKnownUntilTheirOverwriteIsDurable(t *testing.T) {
+	x := newCataloged(t)
+	old := bytes.Clone(x.want[:block])
+	must(t, x.d.Store(x.key, &wire.Blocks{ChunkSize: catalogedSize, List: []wire.Block{{State: Lost}}}, false, 3))
+	must(t, x.d.SyncGroup(1))
+	x.writeUnsynced(0)
+	must(t, x.d.Unresolved().Resolved(x.key))
+	x.fs = x.fs.CrashClone(nil)
+	must(t, x.d.Abandon())
+	x.wantNotNewest(old)
+}
+
+// I-15
+func TestRemainsInARecreatedFileCountAsOutdated(t *testing.T) {
+	x, old := newCataloged(t), bytes.Repeat([]byte{9}, block)
+	must(t, errors.Join(x.d.Close(), x.fs.Remove(x.name())))
+	x.open()
+	must(t, errors.Join(x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 3), x.d.Unresolved().Add(x.key, nil)))
+	must(t, errors.Join(StoreRemains(x.d, x.key, 0, old), x.d.Close()))
+	x.wantNotNewest(old)
 }

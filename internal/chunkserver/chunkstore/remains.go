@@ -30,6 +30,9 @@ func StoreRemains(d *Disk, k Key, off uint32, remains []byte) error {
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
+	if err := d.unresolved.addOutdated(k, outdatedIn(b/perRegion, regs)); err != nil {
+		return err
+	}
 	if err := c.writeAt(d, remains, c.at(b)); err != nil {
 		return d.ioErr("write", k, err)
 	}

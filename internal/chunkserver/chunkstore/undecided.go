@@ -112,7 +112,7 @@ func MarkUndecided(d *Disk, k Key, listed []Region, since ashlar.Epoch, awaited 
 	c.earlierHoles = nil
 	c.mu.Lock()
 	for page, p := range c.pages {
-		if p != nil {
+		if p != nil && c.state.Load() == opened {
 			c.loseUndecided(p, page, added)
 		}
 	}
@@ -138,6 +138,8 @@ func (c *chunk) loseUndecided(p *metaPage, page int, all undecidedRanges) {
 			_, slot := metaPageOf(b / perRegion)
 			r, i := *p.regions.at(slot), b%perRegion
 			if r.state(i) != Absent {
+				r.distrustHole(c, b)
+				p.regions.set(slot, r)
 				continue
 			}
 			if r.hasLost() {
@@ -151,20 +153,37 @@ func (c *chunk) loseUndecided(p *metaPage, page int, all undecidedRanges) {
 	}
 }
 
+// distrustHole changes the damaged record of an undecided block that is a hole in the file. An outdated
+// replica would otherwise confirm that hole (I-15).
+func (r *region) distrustHole(c *chunk, b int) {
+	if i := b % perRegion; r.state(i) == Lost && r.sums[i] == badRecord && c.unallocated(b) {
+		r.sums[i] = noData
+	}
+}
+
 // clearUndecided durably takes a page that storeLost has written out of the undecided ranges. Later holes
 // in that page are real. c.wmu must be held.
 func (c *chunk) clearUndecided(d *Disk, page int) error {
 	if err := c.f.Sync(); err != nil {
 		return d.lose(err)
 	}
-	m := d.marks
+	first, n, _ := pageRegions(page)
+	regs := c.pages[page].regions.appendTo(nil, 0, min(n, c.regions()-first))
+	if err := d.unresolved.addOutdated(c.key, outdatedIn(first, regs)); err != nil {
+		return err
+	}
+	c.pages[page].undecided = false
+	lo, hi := c.pageSpan(page)
+	return d.marks.removeUndecided(c.key, lo, hi)
+}
+
+// removeUndecided durably takes [lo, hi) out of a chunk's undecided ranges.
+func (m *marks) removeUndecided(k Key, lo, hi uint32) error {
 	m.mu.Lock()
-	if s, ok := m.suspects[c.key.Group][c.key]; ok {
-		lo, hi := c.pageSpan(page)
+	if s := m.suspects[k.Group][k]; len(s.undecided) > 0 {
 		s.undecided = slices.Concat(s.undecided.clip(0, lo), s.undecided.clip(hi, ashlar.ChunkSizeMax))
-		m.replaceSuspicion(c.key, s)
+		m.replaceSuspicion(k, s)
 	}
 	m.mu.Unlock()
-	c.pages[page].undecided = false
 	return m.j.waitAll()
 }

@@ -187,6 +187,11 @@ func (u *Unresolved) Resolved(k Key) error {
 		if regs, err := u.d.everyRecord(c); err != nil || slices.ContainsFunc(regs, func(r region) bool { return r.hasLost() }) {
 			return err
 		}
+		if len(u.outdatedRanges(k)) > 0 { // a power loss must not bring these bytes back (I-15)
+			if err := c.f.Sync(); err != nil {
+				return u.d.lose(err)
+			}
+		}
 	}
 	return u.remove(k)
 }
