@@ -201,11 +201,14 @@ func (t *Tracker) Resynchronized() {
 
 // canProve reports whether the disk that has lost a file's records can know that another disk is current.
 func (t *Tracker) canProve(lost replica, other Disk) bool {
-	failed := slices.Contains(t.failed, other)
+	failed, inSync := slices.Contains(t.failed, other), slices.Contains(t.inSync[lost.group], other)
 	if slices.Contains(t.noCatalog, lost.disk) {
-		return !failed && slices.Contains(t.inSync[lost.group], other)
+		return !failed && inSync
 	}
-	return !t.writtenWithout(lost, other) && (!failed || !t.upgrading && !t.undigested[lost.name])
+	// A disk that was never in sync has no epoch. It can still confirm the bytes under a lost record.
+	neverInSync := !inSync && t.left[member{lost.group, other}] == 0
+	needsDigest := failed || neverInSync && len(lost.blocks) == 0
+	return !t.writtenWithout(lost, other) && (!needsDigest || !t.upgrading && !t.undigested[lost.name])
 }
 
 // writtenWithout reports whether the disk of a lost file has crashed after it changed that file without another disk.

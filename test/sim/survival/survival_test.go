@@ -77,6 +77,10 @@ func productDeletes(disk int) step {
 	return func(_ *Tracker, disks []Disk) error { return disks[disk].(memDisk).Remove(chunkName) }
 }
 
+func vanish(t *Tracker, disks []Disk) error {
+	return t.Damage(disks[0], chunkName, func() error { return productDeletes(0)(t, disks) })
+}
+
 func lose(disk int) step {
 	return func(t *Tracker, disks []Disk) error {
 		return t.Fail(disks[disk], func() error { return productDeletes(disk)(t, disks) })
@@ -214,9 +218,6 @@ func testLastCopy(t *testing.T, rot func(disk int, off int64) step) {
 }
 
 func TestLostRecordsDestroyNoChunkThatADigestOrANewerReplicaRepairs(t *testing.T) {
-	vanish := func(t *Tracker, disks []Disk) error {
-		return t.Damage(disks[0], chunkName, func() error { return productDeletes(0)(t, disks) })
-	}
 	crash := func(t *Tracker, disks []Disk) error { return t.Crash(disks[0]) }
 	for name, c := range map[string]struct {
 		second              string // from an older epoch; the first disk has "ab"
@@ -346,5 +347,32 @@ func TestOnlyAReportedPowerLossOfTheOnlyInSyncReplicaExplainsATornBlock(t *testi
 	check("the report", true, tracker.ReportAmbiguous(9, 2))
 	if tracker.SoleCopyTorn(blockOf('b')) {
 		t.Error("the report explains a block that the chunk does not contain")
+	}
+}
+
+func TestADiskThatWasNeverInSyncReplacesALostFileOnlyByADigest(t *testing.T) {
+	thirdJoins := func(t *Tracker, disks []Disk) error { return t.SetInSync(7, 1, disks) }
+	thirdLeaves := func(t *Tracker, disks []Disk) error { return t.SetInSync(7, 2, disks[:2]) }
+	for name, c := range map[string]struct {
+		steps     []step
+		destroyed bool
+	}{
+		"no digest":               {[]step{noDigests, vanish, losePower(1)}, true},
+		"an older file":           {[]step{noDigests, finishUpgrade, losePower(1), vanish}, true},
+		"a digest":                {[]step{vanish, losePower(1)}, false},
+		"no power loss":           {[]step{noDigests, vanish}, false},
+		"the bytes remain":        {[]step{noDigests, rot(0, recordsStart), losePower(1)}, false},
+		"a disk that is in sync":  {[]step{noDigests, thirdJoins, vanish, losePower(1)}, false},
+		"a disk that was in sync": {[]step{noDigests, thirdJoins, thirdLeaves, vanish, losePower(1)}, false},
+	} {
+		disks := []Disk{newDisk(t, "ab", 1), newDisk(t, "ab", 1), newDisk(t, "ab", 1)}
+		tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
+		must(t, tracker.SetInSync(7, 0, disks[:2]))
+		for _, s := range c.steps {
+			must(t, s(tracker, disks))
+		}
+		if tracker.DestroyedInChunk(7, 2) != c.destroyed {
+			t.Errorf("%s: destroyed is %v", name, !c.destroyed)
+		}
 	}
 }
