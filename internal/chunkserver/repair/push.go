@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -18,6 +19,8 @@ type Content struct {
 	*wire.Blocks
 	// unresolved marks the holes that remain because the lower block is unresolved. It may be nil.
 	unresolved []bool
+	// upper is the range without the lower blocks. It is nil if these were not read.
+	upper *wire.Blocks
 }
 
 // ReadContent is Read for PushContent. It repairs the lower blocks too.
@@ -38,7 +41,9 @@ func (r *Repairer) ReadContent(ctx context.Context, k chunkstore.Key, at chunkst
 		return Content{}, err
 	}
 	own.List = own.List[:min(len(own.List), len(lower.List))] // only a chunk that exists limits the range
-	c := Content{own, make([]bool, len(own.List))}
+	upper := *own
+	upper.List = slices.Clone(own.List)
+	c := Content{own, make([]bool, len(own.List)), &upper}
 	for i := range own.List {
 		if lower.List[i].State == chunkstore.Lost {
 			c.unresolved[i], lower.List[i] = own.List[i].State == chunkstore.Absent, wire.Block{}
@@ -56,7 +61,40 @@ func (r *Repairer) push(ctx context.Context, k chunkstore.Key, disk ashlar.DiskI
 	if err != nil {
 		return err
 	}
+	r.restoreHoles(ctx, k, disk, c)
 	return r.PushContent(ctx, k, disk, c)
+}
+
+// restoreHoles removes from c the lower blocks that a replica still has in its lower chunk. The holes
+// remain here, so copies of these blocks would make the replicas differ. Without an answer, c stays complete.
+func (r *Repairer) restoreHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, c Content) {
+	hasLowerBlocks := func() bool {
+		return !slices.EqualFunc(c.List, c.upper.List, func(a, b wire.Block) bool { return a.State == b.State })
+	}
+	if c.upper == nil || !hasLowerBlocks() {
+		return
+	}
+	below, _ := r.below(k)
+	theirs := r.read(ctx, r.peer(disk), below, chunkstore.Region{Off: c.Off, Len: uint32(len(c.List)) * block}, 0)
+	if theirs == nil {
+		return
+	}
+	for i := range min(len(c.List), len(theirs.List)) {
+		if c.upper.List[i].State == chunkstore.Absent && sameVersion(&c.List[i], &theirs.List[i]) {
+			c.List[i] = c.upper.List[i]
+		}
+	}
+	if !hasLowerBlocks() {
+		c.End = c.upper.End
+	}
+}
+
+// sameVersion reports whether b has the content of a valid block, or has a record that proves that content.
+func sameVersion(valid, b *wire.Block) bool {
+	if b.State == chunkstore.Lost {
+		return valid.State == chunkstore.Data && b.Is(wire.BlockKnown) && b.Keep == 0 && b.Hash != 0 && chunkstore.Matches(b.Fingerprint, valid.Data)
+	}
+	return b.State == valid.State && (b.State != chunkstore.Data || bytes.Equal(b.Data, valid.Data))
 }
 
 // PushContent overwrites a range on an in-sync replica. If neither the chunk nor its lower chunk exists
