@@ -85,8 +85,11 @@ func (d *Disk) lostWithHeader(k Key, epoch ashlar.Epoch) region {
 	if rec, _ := d.Group(k.Group); d.Unverified(k.Group) && lost.since != 0 && lost.since == rec.LastInSync {
 		lost.torn = 1<<perRegion - 1
 	}
-	if u := d.marks.undecided(k); len(u) > 0 && lost.since <= u[0].since { // the recovery could not repair the header
-		lost.torn, lost.since = 1<<perRegion-1, u[0].since
+	// A recovery could not repair the header. The content epoch is 0 only if repairs alone have written the chunk.
+	for _, u := range d.marks.undecided(k) {
+		if lost.since <= u.since {
+			lost.torn, lost.since = 1<<perRegion-1, u.since
+		}
 	}
 	return lost
 }

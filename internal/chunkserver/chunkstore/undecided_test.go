@@ -35,3 +35,16 @@ func TestUndecidedRangesEndWithTheirData(t *testing.T) {
 		})
 	}
 }
+
+// A replica that left after the first power loss lacks the writes before the second. I-15
+func TestALostFileHasTheEpochOfItsLatestUndecidedRange(t *testing.T) {
+	x := newCataloged(t)
+	must(t, MarkUndecided(x.d, x.key, []Region{{60 * ashlar.RegionSize, block}}, 2, nil))
+	must(t, MarkUndecided(x.d, x.key, []Region{{0, block}}, 5, nil))
+	must(t, errors.Join(x.d.Close(), x.fs.Remove(x.name())))
+	x.open()
+	must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 6))
+	if got := x.firstBlocks()[0]; got.Since != 5 || !got.Is(wire.BlockTorn) {
+		t.Errorf("got the epoch %d and the flags %b, want a torn block of epoch 5", got.Since, got.Flags)
+	}
+}
