@@ -299,6 +299,26 @@ func (u upwardMerge) repairUpper(m *wire.Merge) error {
 	return chunkstore.VerifyFilled(store, u.t.key(upper), locked, m.Epoch+1)
 }
 
+// verifySuspects completes the recovery of the lower chunks that were unreadable then. Take refuses a suspect chunk (I-17).
+func (u upwardMerge) verifySuspects(m *wire.Merge) error {
+	t, store := u.t, u.t.d.store
+	upper, _ := store.Stacked(m.Group, m.Into)
+	if m.Step == wire.MergeFill || upper.Parent != m.Layer || store.Unverified(m.Group) {
+		return nil
+	}
+	for _, k := range store.Suspect(m.Group) {
+		if k.Layer != m.Layer || k.Index < m.Chunk || k.Index >= min(m.Until, upper.Hidden) {
+			continue
+		}
+		v, r := recovery{t, m.Epoch}, t.repairer(m.Epoch)
+		r.Patient = false
+		if err := v.verify(t.localJob(m.Epoch), r, t.key(k), nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // awaitSources delays the end of a merge while an absent disk may have an unidentified upper block. That disk
 // may have missed a step, so its copy is complete only while the lower layer exists (I-15, I-16).
 func (u upwardMerge) awaitSources(m *wire.Merge) error {
@@ -326,6 +346,9 @@ func (u upwardMerge) apply(m *wire.Merge) error {
 	discards := synced && m.Until == m.Chunk
 	// A discard frees the space for the repair. It keeps the upper chunk, and the blocks below its unresolved blocks (I-16).
 	if err := u.repairUpper(m); err != nil && (!discards || !errors.Is(err, ashlar.NoSpace)) {
+		return err
+	}
+	if err := u.verifySuspects(m); err != nil {
 		return err
 	}
 	if err := u.awaitSources(m); err != nil {

@@ -212,3 +212,37 @@ func TestAResyncEndsTheUndecidedRangesOfItsTarget(t *testing.T) {
 		c.mustRead(1, 5, 0, 2<<20, make([]byte, 4096))
 	})
 }
+
+// I-15, I-17
+func TestAMergeVerifiesAChunkThatTheRecoveryCouldNotRead(t *testing.T) {
+	for page, part := range []string{"header", "records"} {
+		for _, role := range []string{"primary", "member", "alone"} {
+			runInBubble(t, part+"/"+role, func(t *testing.T) {
+				c, data := loseTwoBlocks(t)
+				var healed atomic.Bool
+				c.nodes[0].failReadsFrom(int64(page), &healed)
+				c.recoverUntil(isMessage[*wire.Catchup])
+				c.mustWrite(1, 7, 0, 0, data) // it waits for the recovery
+				healed.Store(true)
+				c.freeze(5, 10)
+				if role == "alone" {
+					m := &wire.Merge{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Into: 10, Term: 1}
+					if err := c.asMaster(t.Context(), c.nodes[0].addr, m, new(wire.MergeReply)); err == nil || !strings.Contains(err.Error(), "waits for the disks") {
+						t.Fatalf("got %v, want a delay until the last copy returns", err)
+					}
+				}
+				c.rejoin(1, 2)
+				if role == "member" {
+					c.lead(1)
+				}
+				c.merge(5, 10)
+				for n := range c.nodes {
+					c.lead(n)
+					for _, block := range lostBlocks {
+						c.mustRead(1, 10, 0, block*4096, slices.Concat(data, make([]byte, 4096)))
+					}
+				}
+			})
+		}
+	}
+}
