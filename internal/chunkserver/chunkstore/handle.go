@@ -55,6 +55,8 @@ type chunk struct {
 
 	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
 
+	verified atomic.Pointer[verifiedFill] // nil unless a merge has found equal blocks in both layers
+
 	mu    sync.RWMutex
 	hdr   chunkHeader
 	pages []*metaPage // by page of the file, nil if not read

@@ -100,21 +100,41 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, epoch ashlar.Ep
 	return nil
 }
 
+// verifiedFill names the regions of an upper chunk that VerifyFilled has read for one merge in one epoch.
+type verifiedFill struct {
+	from    Key
+	epoch   ashlar.Epoch
+	regions [regionsMost]bool
+}
+
 // VerifyFilled fails if Fill has copied a block of a range before, and that copy is damaged now. The
-// merge would otherwise remove the intact original (I-16). It reads only the regions whose epoch is at most
-// newest, and only the blocks that may be equal in both chunks.
-func VerifyFilled(d *Disk, k Key, at Region, newest ashlar.Epoch) error {
+// merge would otherwise remove the intact original (I-16). It reads only the blocks that may be equal in both chunks.
+func VerifyFilled(d *Disk, k Key, at Region, epoch ashlar.Epoch) error {
+	return verifyFilled(d, k, at, epoch, false)
+}
+
+// verifyFilled is VerifyFilled. If once is set, it skips the regions that were filled or verified in this epoch.
+func verifyFilled(d *Disk, k Key, at Region, epoch ashlar.Epoch, once bool) error {
 	from, ok := d.under(k)
 	if !ok {
 		return nil
 	}
-	lower, _ := d.allRecords(from) // Take reports unreadable records
-	upper, _ := d.allRecords(k)
-	filled := blocksWhere(int(at.Off/block), min(int((at.Off+at.Len)/block), min(len(lower), len(upper))*perRegion), func(b int) bool {
-		l, u, i := &lower[b/perRegion], &upper[b/perRegion], b%perRegion
+	c := d.handles.acquire(k)
+	defer d.handles.release(c)
+	done := verifiedFill{from: from, epoch: epoch}
+	if last := c.verified.Load(); last != nil && last.from == from && last.epoch == epoch {
+		done = *last
+	}
+	lower, upper, first := recordsIn(d, from, at), recordsIn(d, k, at), int(at.Off/ashlar.RegionSize)
+	filled := blocksWhere(int(at.Off/block), min(int((at.Off+at.Len)/block), (first+min(len(lower), len(upper)))*perRegion), func(b int) bool {
+		l, u, i := &lower[b/perRegion-first], &upper[b/perRegion-first], b%perRegion
 		equal := l.state(i) == Data && l.sums[i] == u.sums[i] && (l.hashes[i] == 0 || l.hashes[i] == u.hashes[i] || u.hashes[i] == 0)
-		return u.epoch <= newest && u.state(i) == Data && (equal || l.state(i) == Lost)
+		skip := once && (u.epoch >= epoch || done.regions[b/perRegion])
+		return !skip && u.state(i) == Data && (equal || l.state(i) == Lost)
 	})
+	if len(filled) == 0 {
+		return nil
+	}
 	var bad []Region
 	for _, r := range filled {
 		for off := r.Off; off < r.Off+r.Len; off += fillUnit {
@@ -124,11 +144,32 @@ func VerifyFilled(d *Disk, k Key, at Region, newest ashlar.Epoch) error {
 			}
 			bad = append(bad, LostIn(in)...)
 		}
+		for i := r.Off / ashlar.RegionSize; i*ashlar.RegionSize < r.Off+r.Len; i++ {
+			done.regions[i] = true
+		}
 	}
-	if bad == nil {
+	if bad != nil {
+		return ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})
+	}
+	c.verified.Store(&done)
+	return nil
+}
+
+// recordsIn returns the records of a range. It returns none if they are unreadable, which Take reports.
+func recordsIn(d *Disk, k Key, at Region) (regs []region) {
+	c, err := d.get(k)
+	if err != nil {
 		return nil
 	}
-	return ashlar.E("merge", ashlar.Corrupt, k.String(), &Damage{Key: k, Regions: bad})
+	defer d.handles.release(c)
+	switch {
+	case c.state.Load() != opened || at.Len == 0:
+	case at.Off == 0 && at.Len >= c.hdr.size: // one read, which does not fill the cache
+		regs, _ = d.everyRecord(c)
+	default:
+		regs, _ = d.records(c, int(at.Off/ashlar.RegionSize), min(int((at.Off+at.Len-1)/ashlar.RegionSize), c.regions()-1), nil)
+	}
+	return regs
 }
 
 // isZeroBlock reports whether a chunk's own block at an offset is in the state Zero.
@@ -267,7 +308,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	}
 	if _, ok, err := d.Info(into); err != nil || ok {
 		if err == nil { // a primary that has already taken the chunk repeats no Fill
-			err = VerifyFilled(d, into, Region{Len: info.ChunkSize}, epoch-1)
+			err = verifyFilled(d, into, Region{Len: info.ChunkSize}, epoch, true)
 		}
 		if err == nil {
 			err = d.Fill(into, 0, info.ChunkSize, epoch)
