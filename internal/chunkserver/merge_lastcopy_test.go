@@ -80,6 +80,7 @@ func TestAMergeKeepsALowerBlockWithTheCRCOfADamagedOne(t *testing.T) {
 		runInBubble(t, damage, func(t *testing.T) {
 			s, finish := interruptOperation(t, "fill-old 11")
 			s.ageData() // its resynchronization adds hashes again
+			s.age = "upgraded"
 			s.ageData()
 			s.damage(0, 10, damage)
 			s.damage(1, 10, damage)

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -188,6 +189,17 @@ func sameCRC(b *wire.Block, lower []byte) bool {
 		(isZero(b.Data) || b.Sum != SelfChecked && b.Keep == 0 && !Matches(b.Fingerprint, b.Data))
 }
 
+// isTornCopy reports whether an interrupted write of p over zeros explains the stored bytes.
+func isTornCopy(stored, p []byte) bool {
+	const sector = 512
+	for at := 0; at < len(stored); at += sector {
+		if s := stored[at:][:sector]; !isZero(s) && !bytes.Equal(s, p[at:][:sector]) {
+			return false
+		}
+	}
+	return !bytes.Equal(stored, p)
+}
+
 // eraseBytes durably zeroes a range of unresolved blocks, and keeps their records.
 func eraseBytes(d *Disk, k Key, r Region) error {
 	c, err := d.lockForWrite(k)
@@ -210,10 +222,13 @@ func keepLowerRegion(d *Disk, lower, upper Key, off uint32, record *region, epoc
 	if err != nil {
 		return err
 	}
+	// A replica before 0.14.0 ignores wire.BlockUnproven, and would accept the bytes by their CRC-32C (I-15).
+	upgraded := d.catalog.fastDigests.Load()
 	var delay error
 	empty := blocksWhere(0, min(len(own.List), len(below.List)), func(i int) bool {
-		b := &own.List[i]
-		if b.State != Lost || (b.Is(wire.BlockKnown) || !isZero(b.Data)) && !sameCRC(b, below.List[i].Data) {
+		b, p := &own.List[i], below.List[i].Data
+		unproven := upgraded && sameCRC(b, p) || record.isUnproven(i, p) && isTornCopy(b.Data, p)
+		if b.State != Lost || (b.Is(wire.BlockKnown) || !isZero(b.Data)) && !unproven {
 			return false
 		}
 		// An unreadable block in either layer may be the last copy.

@@ -70,7 +70,7 @@ func KeepRemainsOf(d *Disk, lower Key) error {
 	if _, shows := d.under(upper); !shows || !d.unresolved.Has(upper) {
 		return nil
 	}
-	regs, err := d.allRecords(upper)
+	regs, err := readableRecords(d, upper)
 	if err != nil {
 		return err
 	}
