@@ -112,7 +112,7 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	if own > 0 && r.Disks[d.UUID].Restoring && r.v.Serves(d.ID) {
 		r.s.Redundant = false
 		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d missing chunk files or damaged blocks", name, own),
-			"the files are restored automatically, unless repair is paused; stop no other node until this returns: ashlar status --wait"+why)
+			"the files are restored automatically, unless repair is paused; stop no other node until `ashlar status --wait` returns"+why)
 	} else if own > 0 {
 		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
 	}
