@@ -24,13 +24,19 @@ type chunkRescue struct {
 	postpone func(wire.ChunkKey)
 }
 
-// run restores all chunks that only the source has. The source must be a member.
+// run restores all chunks that only the source has, and the blocks that recreated chunks lack. The source must be a member.
 func (c chunkRescue) run(ctx context.Context) (left []wire.ChunkKey, err error) {
 	keys, err := c.t.peer(c.source, c.repairer.Epoch).extraChunks()
 	if err != nil {
 		return keys, err
 	}
-	return c.restore(ctx, keys)
+	if left, err := c.restore(ctx, keys); err != nil {
+		return left, err
+	}
+	if keys, err = chunkstore.Recreated(c.t.d.store, c.t.group); err == nil {
+		_, err = c.restore(ctx, keys)
+	}
+	return nil, err
 }
 
 // restore restores the listed chunks, unless their layers were deleted. It returns the chunks that an error
@@ -49,10 +55,14 @@ func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []
 	for i, name := range keys {
 		k := t.key(name)
 		err := t.withChunk(ctx, k, r.Epoch, func() error {
-			if skip, err := c.skip(k); err != nil || skip || t.layers.checkNotDeleted(k.Layer) != nil || t.d.store.Has(k) {
+			if skip, err := c.skip(k); err != nil || skip || t.layers.checkNotDeleted(k.Layer) != nil {
 				return err
 			}
-			return r.Rescue(ctx, k, c.source, t.d.store.WasUpToDate(t.group, c.source))
+			upToDate := t.d.store.WasUpToDate(t.group, c.source)
+			if t.d.store.Has(k) {
+				return r.RescueHoles(ctx, k, c.source, upToDate)
+			}
+			return r.Rescue(ctx, k, c.source, upToDate)
 		})
 		switch {
 		case unlessDamage(err) == nil:

@@ -415,8 +415,10 @@ func TestAReplacedReplicaRestoresAChunkThatARebuiltCatalogLacks(t *testing.T) {
 // The primary cannot tell the lost chunk from one that was never written (docs/failure-model.md, "Undecidable
 // cases"). The zeros that it has served must not replace the last copy. I-11, I-16
 func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *testing.T) {
-	for _, other := range []string{"member", "replaced"} {
-		runInBubble(t, other, func(t *testing.T) {
+	for name, test := range map[string]struct{ replaced, written bool }{
+		"member": {}, "replaced": {replaced: true}, "member after a write": {written: true}, "replaced after a write": {true, true},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
 			c, want := damagedTestbed(t, 3, 0, 1)
 			primary, away := c.nodes[0], c.nodes[1]
 			away.losePower()
@@ -424,16 +426,21 @@ func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *
 			primary.losePower()
 			primary.loseFileAndCatalog(t)
 			primary.start()
-			if other == "replaced" {
+			if test.replaced {
 				c.change(1, func(g *ashlar.Group) {
 					g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
 				})
 				c.eventually("replaced", func() bool { return c.inSync(1) == 2 })
 			}
 			c.mustRead(1, 5, 0, 0, make([]byte, len(want)))
+			if test.written { // it recreates the file
+				copy(want, pattern(4096, 7))
+				c.mustWrite(1, 5, 0, 0, want[:4096])
+				c.mustSync(5)
+			}
 			away.start()
 			c.eventually("compared", func() bool {
-				return c.inSync(1) == 2 && (other == "member" || away.cs.disks[0].store.Chunks() == 0)
+				return c.inSync(1) == 2 && (!test.replaced || away.cs.disks[0].store.Chunks() == 0)
 			})
 			c.mustRead(1, 5, 0, 0, want)
 		})

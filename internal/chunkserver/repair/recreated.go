@@ -1,0 +1,83 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// RescueHoles is Rescue for a chunk that exists here. A write may have recreated its lost file while the other
+// replica was absent. The holes for which that replica has data then prove nothing, and count as damage (I-16).
+func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, upToDate bool) error {
+	rebuiltIn := chunkstore.RecreatedAfter(r.Store, k)
+	if rebuiltIn == 0 {
+		return nil
+	}
+	holes, err := r.Store.Holes(k)
+	if err != nil {
+		return err
+	}
+	c, err := r.compareSource(ctx, k, disk)
+	if err != nil || c.header {
+		return err
+	}
+	var differing []chunkstore.Region
+	for _, d := range c.ranges(damaged, diverged) {
+		differing = append(differing, chunkstore.Clip(holes, d.Off, d.Off+d.Len)...)
+	}
+	found := false
+	for at := range pieces(differing) {
+		theirs, err := r.mustRead(ctx, disk, k, at, 0)
+		if err != nil || theirs.LastInSync == 0 || theirs.LastInSync > rebuiltIn { // its data is from after the rebuild
+			return err
+		}
+		lost := wire.Block{State: chunkstore.Lost, Since: rebuiltIn}
+		if upToDate {
+			lost.Since = theirs.LastInSync
+		}
+		for _, run := range where(at.Off, len(theirs.List), func(i int) bool { return r.holeLacks(k, at.Off+uint32(i)*block, theirs.List[i]) }) {
+			in := part(theirs, run)
+			in.List, in.Awaited, found = slices.Repeat([]wire.Block{lost}, len(in.List)), []ashlar.DiskID{disk}, true
+			if err := r.replaceHoles(ctx, k, in); err != nil {
+				return err
+			}
+		}
+	}
+	if !found {
+		return nil
+	}
+	return r.AllReplicas(ctx, k)
+}
+
+// holeLacks reports whether another replica's block was written, and would change what a client reads at a hole here.
+func (r *Repairer) holeLacks(k chunkstore.Key, off uint32, b wire.Block) bool {
+	if !wasWritten(b) || b.Is(wire.BlockInFlight) || r.covered(k, []chunkstore.Region{{Off: off, Len: block}}) {
+		return false
+	}
+	shown := make([]byte, block)
+	if _, _, err := r.Store.Read(k, off, block, shown); err != nil {
+		return true
+	}
+	return !bytes.Equal(shown, b.Data) && (b.State != chunkstore.Zero || !isZeros(shown))
+}
+
+// replaceHoles stores unresolved blocks on all in-sync replicas, because any remaining hole would be a source
+// for their repair. This replica is the last, so that a repeated rescue finds its holes again.
+func (r *Repairer) replaceHoles(ctx context.Context, k chunkstore.Key, in *wire.Blocks) error {
+	for _, p := range r.Peers {
+		if !p.inSync() {
+			continue
+		}
+		if err := r.PushContent(ctx, k, p.Disk, Content{Blocks: in}); err != nil {
+			return err
+		}
+	}
+	if err := r.Store.Repair(k, make([]wire.Block, len(in.List)), in, r.Epoch); err != nil {
+		return err
+	}
+	return r.Store.SyncLayer(k.Group, k.Layer)
+}
