@@ -257,23 +257,33 @@ func (c *chunkCopier) whole(k chunkstore.Key, chunkSize uint32, used []chunkstor
 // damageWait delays the copy of damaged blocks. A disk that fails all reads for a while then leaves
 // few blocks unresolved.
 type damageWait struct {
-	chunk chunkstore.Key
-	until clock.Time
+	// until has the end of every wait. A later attempt can meet the same damage, and must not wait anew (I-17).
+	until map[damagedChunk]clock.Time
 	// expired says that the last wait was in vain. readable says that the disk has returned data since.
 	expired, readable bool
+}
+
+// damagedChunk identifies a wait. Other damage of a chunk does not use up the wait for a read error.
+type damagedChunk struct {
+	key       chunkstore.Key
+	readError bool
 }
 
 // waited reports whether the damage of a chunk has had time to pass. After one wait in vain, a further
 // one would only delay the redundancy, unless the disk returns nothing but read errors.
 func (c *chunkCopier) waited(k chunkstore.Key, readError bool) bool {
 	w, now := &c.damage, c.t.l.s.clk.Now()
-	if k != w.chunk {
-		if w.chunk, w.until = k, now; !w.expired || readError && !w.readable {
-			w.until = now.Add(c.t.l.s.cfg.patience)
+	until, ok := w.until[damagedChunk{k, readError}]
+	if !ok {
+		if until = now; !w.expired || readError && !w.readable {
+			until = now.Add(c.t.l.s.cfg.patience)
 		}
-		w.readable = false
+		if w.until == nil {
+			w.until = map[damagedChunk]clock.Time{}
+		}
+		w.until[damagedChunk{k, readError}], w.readable = until, false
 	}
-	w.expired = !now.Before(w.until)
+	w.expired = !now.Before(until)
 	return w.expired
 }
 
