@@ -37,6 +37,37 @@ func TestTheHolesUnderABadRecordAreRepairedBesideAnOutdatedReplica(t *testing.T)
 	}
 }
 
+// No replica has a digest. Zeros in allocated blocks may be damage, so they confirm nothing. I-15, I-16
+func TestHolesAreRepairedIfAllReplicasLoseTheirRecord(t *testing.T) {
+	for _, scenario := range []string{"in sync", "returning", "returning zeroed"} {
+		runInBubble(t, scenario, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.c.leader.unfinished.Store(true) })
+			c.makeGroup(1, 0, 1)
+			want := append(make([]byte, 8*4096), pattern(4096, 1)...)
+			c.mustWrite(1, 5, 0, 8*4096, want[8*4096:])
+			c.mustSync(5)
+			c.awaitCommits()
+			if scenario != "in sync" {
+				c.leave(1)
+			}
+			c.nodes[0].loseFirstPage(t, "unreadable")
+			c.nodes[1].damageChunk(t, 5, "zeros")
+			first := uint32(0)
+			if scenario == "returning zeroed" {
+				c.nodes[1].damageChunk(t, 5, "blank")
+				first = 2 * 4096
+			}
+			if scenario != "in sync" {
+				c.rejoin(1, 2)
+			}
+			c.mustRead(1, 5, 0, first, want[first:])
+			if first > 0 {
+				c.wantUnreadable(5, 0)
+			}
+		})
+	}
+}
+
 // missFirstBlock writes a sparse chunk and returns its content. Node 1 is down, and lacks the write of block 0.
 func missFirstBlock(t *testing.T, scenario string) (*testbed, []byte) {
 	has := func(word string) bool { return strings.Contains(scenario, word) }

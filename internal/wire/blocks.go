@@ -69,7 +69,7 @@ const (
 	// in-sync epoch. Older releases neither set nor use it.
 	BlockUnverified
 	// BlockUnallocated means that the chunk file has a hole under a bad record, so no bad sector has caused
-	// its zeros. Only the block's own replica uses it.
+	// its zeros.
 	BlockUnallocated
 	// BlockUnproven means that the bytes of a block without a fingerprint were valid in the other layer of a merge, and
 	// are probably its content. A salvage prefers them. Older releases neither set nor use it.

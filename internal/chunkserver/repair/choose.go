@@ -255,16 +255,29 @@ func (e *Evidence) withoutRecord() Choice {
 	}
 	c := e.first(func(c *Copy) bool {
 		if isZeros(e.Own.Data) && (c.State != chunkstore.Data || e.Layered) { // they may be a hole
-			return c.Place == SameLayer && c.State != chunkstore.Lost && !c.Is(wire.BlockUnlisted) && !e.Layered
+			return !e.Layered && e.confirmsHole(c)
 		}
 		cut := *c // a truncation may have zeroed the end of the bytes here
 		cut.Data = truncated(c.Data, e.Own.Keep)
 		return e.sameBytes(c) || e.sameBytes(&cut) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
 	})
-	if c.State == chunkstore.Lost {
+	switch {
+	case c.State != chunkstore.Lost:
+	case isZeros(e.Own.Data):
+		c.State, c.Data = chunkstore.Absent, nil
+	default:
 		c.State, c.Data = chunkstore.Data, e.Own.Data
 	}
 	return c
+}
+
+// confirmsHole reports whether a copy without valid data confirms a hole in this replica's file. If its record is
+// damaged too, it needs a hole in its own file. That of a recorded block may have been copied from here (I-15).
+func (e *Evidence) confirmsHole(c *Copy) bool {
+	if c.State == chunkstore.Lost {
+		return c.Is(wire.BlockUnallocated) && !c.Is(wire.BlockRecorded) && e.current(c)
+	}
+	return c.Place == SameLayer && !c.Is(wire.BlockUnlisted)
 }
 
 // interrupted accepts the bytes that an interrupted write has left (I-8).
