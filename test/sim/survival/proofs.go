@@ -40,15 +40,22 @@ type diskFile struct {
 // SetInSync records the disks that the masters count as in sync for a group. The last call was for
 // the epoch previous.
 func (t *Tracker) SetInSync(g ashlar.PGID, previous ashlar.Epoch, disks []Disk) error {
+	shrinks := false
 	for _, d := range t.inSync[g] {
 		if !slices.Contains(disks, d) {
 			t.left[member{g, d}] = previous + 1
+			shrinks = true
 		}
 	}
 	for _, d := range disks {
 		delete(t.alone, member{g, d})
 	}
 	t.inSync[g] = disks
+	if shrinks {
+		if err := t.checkOverwritten(g); err != nil {
+			return err
+		}
+	}
 	return t.checkProofsOf(func(r replica) bool { return r.group == g && slices.Contains(t.noCatalog, r.disk) })
 }
 

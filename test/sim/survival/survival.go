@@ -4,6 +4,7 @@
 // destroyed a block if it has changed bytes that no disk has any more. It has destroyed a whole chunk if
 // it has changed records that no other replica has and no content digest replaces. The product does not run
 // during the comparison, so a copy that the product deletes or overwrites never counts as destroyed.
+// A client's interrupted write can destroy one (see checkOverwritten).
 //
 // Merges move blocks between layers, so a Block names no layer. The verdict for a block therefore also
 // applies to the blocks of other files at the same position in the same placement group.
@@ -90,6 +91,8 @@ type Tracker struct {
 	garbage   map[content]bool // the bytes that damage has left in blocks
 	proofs
 	decoder decoder
+
+	lostCopies []lostCopy
 
 	soleCopies []string // files whose only in-sync replica has lost power
 	mayBeTorn  []uint64 // hashes of the blocks that these files had when the product reported them
@@ -250,6 +253,9 @@ func (t *Tracker) compare(d Disk, places []place, fault func() error, counts fun
 		for _, b := range changed {
 			switch {
 			case slices.ContainsFunc(remaining, func(r replica) bool { return r.preserves(old, b) }):
+				if b.offset != wholeChunk {
+					t.lostCopies = append(t.lostCopies, lostCopy{b, old, slices.Clone(remaining)})
+				}
 			case b.offset == wholeChunk:
 				t.loseRecords(old, remaining)
 			default:
