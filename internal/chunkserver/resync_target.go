@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -26,6 +27,9 @@ type resyncTarget struct {
 
 	// copies counts the received copies. syncedCopies is its value before the last sync that a removal has completed.
 	copies, syncedCopies atomic.Uint64
+	// deferred has the generations of applied truncations that only finish may record.
+	deferred   map[ashlar.LayerID]ashlar.Generation
+	finishedIn ashlar.Epoch
 }
 
 // catchup stores the primary's write results. In a resync it also takes layer records, and adds to rep the
@@ -71,7 +75,11 @@ func (x *resyncTarget) catchup(ctx context.Context, m *wire.Catchup, rep *wire.C
 func (x *resyncTarget) finish(e ashlar.Epoch) error {
 	t := x.t
 	t.mu.Lock()
-	gens := x.lacking
+	gens := slices.Clone(x.lacking)
+	for _, l := range slices.Sorted(maps.Keys(x.deferred)) {
+		gens = append(gens, wire.ObjectGen{Layer: l, Gen: x.deferred[l]})
+	}
+	x.finishedIn = e
 	t.mu.Unlock()
 	err := t.d.store.SetGenerations(t.group, gens)
 	if err != nil {
@@ -93,9 +101,41 @@ func (x *resyncTarget) finish(e ashlar.Epoch) error {
 	t.d.store.ConfirmInventory(t.group)
 	x.advanceResumePoint(e, lastChunk, 0)
 	t.mu.Lock()
-	t.recovered = true
+	t.recovered, x.deferred = true, nil
 	t.mu.Unlock()
 	return nil
+}
+
+// generationFor returns the generation to record after a truncation or a freeze, and whether a later one
+// has superseded it. A syncing member that has missed a generation keeps its own until finish. Otherwise a
+// rescue would take the data of the missed truncation for a loss on the primary (I-10).
+func (x *resyncTarget) generationFor(m *wire.Cut) (gen ashlar.Generation, superseded bool) {
+	t := x.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	own, cfg := t.d.store.Generation(m.Group, m.Layer), t.sm.Config()
+	if max(own, x.deferred[m.Layer]) > m.Gen {
+		return own, true
+	}
+	if at := cfg.Index(t.d.number()); m.Gen <= own+1 || at < 0 || cfg.Members[at].State != ashlar.Syncing || x.finishedIn == m.Epoch {
+		return m.Gen, false
+	}
+	return own, false
+}
+
+// recordGeneration records the generation of a completed truncation or freeze, now or in finish.
+func (x *resyncTarget) recordGeneration(m *wire.Cut, deferred bool) error {
+	x.t.mu.Lock()
+	if deferred = deferred && x.finishedIn != m.Epoch; deferred {
+		if x.deferred == nil {
+			x.deferred = map[ashlar.LayerID]ashlar.Generation{}
+		}
+		x.deferred[m.Layer] = max(x.deferred[m.Layer], m.Gen)
+	}
+	if x.t.mu.Unlock(); deferred {
+		return nil
+	}
+	return x.t.d.store.SetGeneration(m.Group, m.Layer, m.Gen)
 }
 
 // beginPass refuses earlier attempts from now on, and waits for their changes to end.

@@ -58,11 +58,15 @@ func (m truncation) run(ctx context.Context) error {
 // in-sync member that has missed the truncation.
 func (m truncation) apply() error {
 	t := m.t
-	if t.d.store.Generation(m.Group, m.Layer) > m.Gen {
+	gen, superseded := t.target.generationFor(m.Cut)
+	if superseded {
 		return nil // a later truncation has finished
 	}
 	if len(m.Heads) > 0 {
-		return t.d.store.Freeze(m.Group, m.Layer, m.Gen, m.Heads)
+		if err := t.d.store.Freeze(m.Group, m.Layer, gen, m.Heads); err != nil || gen == m.Gen {
+			return err
+		}
+		return t.target.recordGeneration(m.Cut, true)
 	}
 	if m.Truncate {
 		for _, c := range m.Cuts {
@@ -77,7 +81,7 @@ func (m truncation) apply() error {
 			return err
 		}
 	}
-	if err := t.d.store.SetGeneration(m.Group, m.Layer, m.Gen); err != nil {
+	if err := t.target.recordGeneration(m.Cut, gen != m.Gen); err != nil {
 		return err
 	}
 	t.layers.unfinished.CompareAndDelete(m.Layer, partialRemoval{m.Gen, m.From})
