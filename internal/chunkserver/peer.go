@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -176,14 +177,19 @@ func (p peer) chunks(from wire.ChunkKey) ([]wire.ChunkKey, error) {
 }
 
 // extraChunks returns the chunks that the member has and this replica does not. After an error, the list is incomplete.
-func (p peer) extraChunks() (out []wire.ChunkKey, err error) {
+func (p peer) extraChunks() ([]wire.ChunkKey, error) {
+	return p.chunksExcept(p.t.d.store.Has)
+}
+
+// chunksExcept returns the member's chunks for which omit is false. After an error, the list is incomplete.
+func (p peer) chunksExcept(omit func(chunkstore.Key) bool) (out []wire.ChunkKey, err error) {
 	for from := (wire.ChunkKey{}); ; from.Index++ {
 		keys, err := p.chunks(from)
 		if err != nil || len(keys) == 0 {
 			return out, err
 		}
 		for _, k := range keys {
-			if from = k; !p.t.d.store.Has(p.t.key(k)) {
+			if from = k; !omit(p.t.key(k)) {
 				out = append(out, k)
 			}
 		}

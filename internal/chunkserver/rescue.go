@@ -25,18 +25,17 @@ type chunkRescue struct {
 }
 
 // run restores all chunks that only the source has, and the blocks that recreated chunks lack. The source must be a member.
-func (c chunkRescue) run(ctx context.Context) (left []wire.ChunkKey, err error) {
-	keys, err := c.t.peer(c.source, c.repairer.Epoch).extraChunks()
+// lastInSync is the source's last in-sync epoch, or 0 if that is unknown.
+func (c chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []wire.ChunkKey, err error) {
+	store := c.t.d.store
+	absent := chunkstore.RebuiltWithout(store, c.t.group, lastInSync)
+	keys, err := c.t.peer(c.source, c.repairer.Epoch).chunksExcept(func(k chunkstore.Key) bool {
+		return store.Has(k) && (!absent || chunkstore.RecreatedAfter(store, k) == 0)
+	})
 	if err != nil {
 		return keys, err
 	}
-	if left, err := c.restore(ctx, keys); err != nil {
-		return left, err
-	}
-	if keys, err = chunkstore.Recreated(c.t.d.store, c.t.group); err == nil {
-		_, err = c.restore(ctx, keys)
-	}
-	return nil, err
+	return c.restore(ctx, keys)
 }
 
 // restore restores the listed chunks, unless their layers were deleted. It returns the chunks that an error

@@ -190,6 +190,6 @@ func (c *resync) rescue(need *needs) error {
 		_, truncated := need.truncated[k.Layer]
 		return truncated, nil
 	}
-	_, err := chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx)
+	_, err := chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx, need.since)
 	return err
 }

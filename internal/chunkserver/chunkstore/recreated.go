@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // RecreatedAfter returns the epoch of the catalog's last rebuild if all records of a chunk are newer, and
@@ -23,19 +22,4 @@ func RecreatedAfter(d *Disk, k Key) (rebuiltIn ashlar.Epoch) {
 		return 0
 	}
 	return rebuiltIn
-}
-
-// Recreated lists the chunks of a group for which RecreatedAfter is not 0.
-func Recreated(d *Disk, g ashlar.PGID) (out []wire.ChunkKey, err error) {
-	for from := (wire.ChunkKey{}); ; from = after(from) {
-		page, err := d.Keys(g, from, wire.ChunkListMax)
-		if err != nil || len(page) == 0 {
-			return out, err
-		}
-		for _, from = range page {
-			if RecreatedAfter(d, Key{g, from.Layer, from.Index}) != 0 {
-				out = append(out, from)
-			}
-		}
-	}
 }

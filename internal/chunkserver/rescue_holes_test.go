@@ -1,0 +1,141 @@
+package chunkserver
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// rebuildAlone takes the second replica out of sync, and has the primary rebuild its catalog.
+func (c *testbed) rebuildAlone(t *testing.T, fileLost bool) {
+	c.nodes[1].losePower()
+	c.dead(1)
+	primary := c.nodes[0]
+	primary.losePower()
+	if fileLost {
+		primary.loseFileAndCatalog(t)
+	} else {
+		primary.remove(t, "disk/catalog.log")
+	}
+	primary.start()
+	c.mustRead(1, 6, 0, 0, make([]byte, 4096))
+}
+
+func TestHolesFromAfterACatalogRebuildRemainWhenAReplicaReturns(t *testing.T) {
+	for _, history := range []string{"punched", "truncated", "pruned", "merged", "truncated again", "truncated and frozen"} {
+		runInBubble(t, history, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.rebuildAlone(t, false)
+			layer := ashlar.LayerID(5)
+			switch history {
+			case "punched":
+				c.zero(1, 5, 0, 8192, 8192)
+				clear(want[8192:16384])
+			case "truncated", "truncated again", "truncated and frozen":
+				c.truncateFirstChunk(2, 8192)
+				clear(want[8192:])
+			default:
+				c.freeze(5, 10, 11)
+				c.remove(11)
+				layer = 10
+				copy(want, pattern(8192, 7))
+				c.mustWrite(1, 10, 0, 0, want[:8192])
+				if history == "pruned" {
+					c.mergeOrPrune(5, 10, true)
+				} else {
+					c.merge(5, 10)
+				}
+			}
+			if history == "truncated again" || history == "truncated and frozen" {
+				var asked, open atomic.Bool
+				c.nodes[1].intercept = func(m wire.Message) error {
+					if isMessage[*wire.ChunkKeys](m) && !open.Load() {
+						asked.Store(true)
+						return ashlar.NotReady
+					}
+					return nil
+				}
+				c.nodes[1].start()
+				c.eventually("syncing", asked.Load)
+				if history == "truncated again" {
+					c.truncateFirstChunk(3, 32768)
+				} else {
+					c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 3, Term: 1, Heads: []ashlar.LayerID{10, 11}})
+					layer = 10
+				}
+				c.leave(1)
+				open.Store(true)
+			}
+			c.rejoin(1, 2)
+			c.mustRead(1, layer, 0, 0, want)
+		})
+	}
+}
+
+func TestARescueDoesNotCompareChunksThatItsSourceLacks(t *testing.T) {
+	runInBubble(t, "new chunks", func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.rebuildAlone(t, false)
+		for i := range uint32(10) {
+			c.mustWrite(1, 7, i, 0, pattern(4096, 7))
+		}
+		var compared atomic.Int32
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if q, ok := m.(*wire.ChunkSums); ok && q.Layer == 7 {
+				compared.Add(1)
+			}
+			return nil
+		}
+		c.rejoin(1, 2)
+		if n := compared.Load(); n != 0 {
+			t.Errorf("%d comparisons", n)
+		}
+	})
+}
+
+// I-16
+func TestARecreatedChunkIsRescuedDespiteADamagedHeader(t *testing.T) {
+	for node, name := range []string{"primary", "source"} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.rebuildAlone(t, true)
+			copy(want, pattern(4096, 7))
+			c.mustWrite(1, 5, 0, 0, want[:4096])
+			c.mustSync(5)
+			if node == 0 {
+				c.nodes[0].damageHeader(t)
+			} else {
+				c.nodes[1].overwrite(t, 81, []byte{0xee})
+			}
+			c.rejoin(1, 2)
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
+}
+
+// I-10
+func TestAResyncRecordsTheGenerationOfATruncationThatFollowsAMissedOne(t *testing.T) {
+	runInBubble(t, "one attempt", func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		c.rebuildAlone(t, false)
+		c.truncateFirstChunk(2, 8192)
+		var asked atomic.Bool
+		truncated := make(chan struct{})
+		c.nodes[1].intercept = func(m wire.Message) error {
+			if isMessage[*wire.ChunkKeys](m) && !asked.Swap(true) {
+				<-truncated
+			}
+			return nil
+		}
+		c.nodes[1].start()
+		c.eventually("syncing", asked.Load)
+		c.truncateFirstChunk(3, 32768)
+		close(truncated)
+		c.eventually("in sync", func() bool { return c.inSync(1) == 2 })
+		if gen := c.nodes[1].cs.disks[0].store.Generation(1, 5); gen != 3 {
+			t.Errorf("generation %d, want 3", gen)
+		}
+	})
+}
