@@ -71,7 +71,7 @@ case " $* " in
 		o[$name]=$2
 		shift 2
 	done
-	exec env -i GOMAXPROCS=1 GODEBUG=profstackdepth=0 "$sim" '-test.run=^TestOneSeed$' \
+	exec env -i GOMAXPROCS=1 GOGC=off GODEBUG=profstackdepth=0 "$sim" '-test.run=^TestOneSeed$' \
 		"-seed=${o[seed]}" "-dir=${o[dir]}" "-schedule=${o[schedule]}" "-log=${o[log]}" "-events=${o[events]}" \
 		"-with=${o[with]}" "-without=${o[without]}" "-commit=$commit"
 	;;

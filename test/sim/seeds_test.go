@@ -63,7 +63,7 @@ func runChild(timeout time.Duration, args ...string) (string, error) {
 	defer cancel()
 	c := exec.CommandContext(ctx, "/proc/self/exe", args...) // another build may have replaced the file
 	c.Args[0] = os.Args[0]
-	c.Env = []string{"GOMAXPROCS=1", "GODEBUG=profstackdepth=0"}
+	c.Env = []string{"GOMAXPROCS=1", "GOGC=off", "GODEBUG=profstackdepth=0"}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	c.WaitDelay = time.Minute
 	out, err := c.CombinedOutput()

@@ -36,6 +36,11 @@ func TestOneSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("run by TestSeeds, once for each seed")
 	}
+	// Package initialization allocates enough to start a collection before TestMain. The runtime's
+	// scavenger then wakes by real time during the run, which changes the order of goroutines.
+	if os.Getenv("GOGC") != "off" {
+		t.Fatal("a run is deterministic only with GOGC=off: use scripts/sim.sh -seed")
+	}
 	conf, err := Shape(*seedFlag, Force{*withFlag, *withoutFlag})
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +60,6 @@ func TestOneSeed(t *testing.T) {
 	logs, events := output(t, *logFlag), output(t, *eventsFlag)
 	conf.Log, conf.Events = logs, events
 	runtime.MemProfileRate = 0
-	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(16 << 30)
 	cryptotest.SetGlobalRandom(t, *seedFlag)
 	settleHeap()
