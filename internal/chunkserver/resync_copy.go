@@ -257,7 +257,7 @@ func (c *chunkCopier) whole(k chunkstore.Key, chunkSize uint32, used []chunkstor
 // damageWait delays the copy of damaged blocks. A disk that fails all reads for a while then leaves
 // few blocks unresolved.
 type damageWait struct {
-	// until has the end of every wait. A later attempt can meet the same damage, and must not wait anew (I-17).
+	// until has the end of every wait. A later attempt can meet the same damage, and must not wait again (I-17).
 	until map[damagedChunk]clock.Time
 	// expired says that the last wait was in vain. readable says that the disk has returned data since.
 	expired, readable bool

@@ -412,7 +412,7 @@ func TestAReplacedReplicaRestoresAChunkThatARebuiltCatalogLacks(t *testing.T) {
 	}
 }
 
-// The primary cannot tell the lost chunk from one that was never written (docs/failure-model.md, "Undecidable
+// The primary cannot tell the lost chunk from an unwritten chunk (docs/failure-model.md, "Undecidable
 // cases"). The zeros that it has served must not replace the last copy. I-11, I-16
 func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *testing.T) {
 	for name, test := range map[string]struct{ replaced, written bool }{

@@ -71,7 +71,7 @@ func (u *Unresolved) addOutdated(k Key, blocks blockRange) error {
 	return u.save(k, disks, disks)
 }
 
-// writeOutdated creates the missing files of a listed chunk's ranges, and removes those of any other chunk.
+// writeOutdated creates the missing files of a listed chunk's ranges. For an unlisted chunk, it removes them.
 // u.writing must be held.
 func (u *Unresolved) writeOutdated(k Key, listed bool) error {
 	for _, r := range u.outdatedRanges(k) {

@@ -272,7 +272,7 @@ func (e *Evidence) withoutRecord() Choice {
 }
 
 // confirmsHole reports whether a copy without valid data confirms a hole in this replica's file. If its record is
-// damaged too, it needs a hole in its own file. That of a recorded block may have been copied from here (I-15).
+// damaged too, it needs a hole in its own file. A recorded block's hole may have been copied from here (I-15).
 func (e *Evidence) confirmsHole(c *Copy) bool {
 	if c.State == chunkstore.Lost {
 		return c.Is(wire.BlockUnallocated) && !c.Is(wire.BlockRecorded) && e.current(c)
