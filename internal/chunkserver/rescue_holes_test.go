@@ -1,10 +1,12 @@
 package chunkserver
 
 import (
+	"errors"
 	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -137,5 +139,27 @@ func TestAResyncRecordsTheGenerationOfATruncationThatFollowsAMissedOne(t *testin
 		if gen := c.nodes[1].cs.disks[0].store.Generation(1, 5); gen != 3 {
 			t.Errorf("generation %d, want 3", gen)
 		}
+	})
+}
+
+// The other replica has recreated its own lost file, so it cannot tell its holes from data. I-17
+func TestAnEmptyUnresolvedBlockDoesNotReplaceAHole(t *testing.T) {
+	runInBubble(t, "member", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.truncateFirstChunk(2, 8192)
+		clear(want[8192:])
+		store, k := c.nodes[1].cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 5}
+		hole, err := store.Inspect(k, 16384, 4096)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hole.List[0] = wire.Block{State: chunkstore.Lost}
+		if err := errors.Join(store.Store(k, hole, false, c.groupNow(1).Epoch), store.SyncLayer(1, 5)); err != nil {
+			t.Fatal(err)
+		}
+		c.rebuildAlone(t, false)
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		c.rejoin(1, 2)
+		c.mustRead(1, 5, 0, 0, want)
 	})
 }

@@ -61,7 +61,8 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 
 // holeLacks reports whether another replica's block was written, and would change what a client reads at a hole here.
 func (r *Repairer) holeLacks(k chunkstore.Key, off uint32, b wire.Block) bool {
-	if !wasWritten(b) || b.Is(wire.BlockInFlight) || r.covered(k, []chunkstore.Region{{Off: off, Len: block}}) {
+	empty := unknown(b) && !hasBytes(&b) && !b.ReadFailed() // a lost file or record leaves that in place of holes too
+	if empty || !wasWritten(b) || b.Is(wire.BlockInFlight) || r.covered(k, []chunkstore.Region{{Off: off, Len: block}}) {
 		return false
 	}
 	shown := make([]byte, block)
