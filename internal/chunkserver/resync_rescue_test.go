@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -445,4 +446,28 @@ func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *
 			c.mustRead(1, 5, 0, 0, want)
 		})
 	}
+}
+
+// I-11, I-15, I-16
+func TestAChunkThatWasLostWithTheCatalogsTablesFailsUntilTheOtherReplicaReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.patience, n.checkpoint = time.Millisecond, 1 })
+		want, primary := c.makeGroupWithData(0, 1), c.nodes[0]
+		c.eventually("the mirror has the chunk", func() (found bool) {
+			_, err := chunkstore.ReadCatalogTables(pebbleenv.NewEngine(1<<20), primary.fs.CrashClone(nil), "disk/catalog.mirror", nil,
+				func(chunkstore.CatalogEntry) bool { found = true; return true })
+			return err == nil && found
+		})
+		c.leave(1)
+		primary.stop()
+		primary.start() // the new log lacks the chunk
+		primary.stop()
+		primary.removeAll(t, "disk/catalog")
+		primary.remove(t, chunkFiles(t, primary.fs, "disk/chunks")[0])
+		primary.start()
+		c.wantUnreadable(5, 0)
+		c.mustRead(1, 6, 0, 0, make([]byte, 4096))
+		c.rejoin(1, 2)
+		c.wantStored(5, want, 0, 1)
+	})
 }

@@ -46,7 +46,7 @@ func share(limit int, c *config.Serve) descriptors {
 	if len(c.Disks) > 0 || c.Chunkserver {
 		d.disks = len(c.Disks) + spareDisks
 		each := max(rest/3/d.disks, 1)
-		catalog := min(pebbleenv.OpenFiles, each/8) // only large catalogs have many tables
+		catalog := min(2*pebbleenv.OpenFiles, each/8) // only large catalogs and their mirrors have many tables
 		d.chunks = min(chunkstore.HandlesDefault, each-catalog)
 		perDisk = d.chunks + catalog
 		left -= d.disks * perDisk

@@ -26,7 +26,7 @@ type kind struct {
 const (
 	disk       = `/disk\d`
 	groupDir   = disk + `/chunks/[0-9a-f]{8}`
-	catalogDir = disk + `/catalog`
+	catalogDir = disk + `/catalog(\.mirror)?`
 	storeDir   = `/data/master/store/db-\d+`
 
 	chunkKind = "chunk"

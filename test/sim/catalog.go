@@ -15,8 +15,8 @@ import (
 )
 
 // withCatalog has the disks move their catalogs to tables after a few changes. In half of these runs the
-// tables are on the machine's first disk, as on an SSD. Tables are damaged at many starts, on any number
-// of machines, because that must cost nothing but a rebuild.
+// tables are on the machine's first disk, as on an SSD. The tables, their mirror or both are damaged at
+// many starts, on any number of machines, because that must cost nothing but a rebuild.
 const withCatalog = "catalog"
 
 // catalogDir returns the setting disk.catalog of the machine's disks.
@@ -35,28 +35,45 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	}
 	rng := newRand(run.Seed, withCatalog+m.name+m.c.trace.Now().String())
 	conf.Checkpoint = 1 + rng.IntN(8)
-	d, dir := m.disks[0], m.catalogDir()
+	ssd := m.catalogDir()
 	for i := range conf.Disks {
-		conf.Disks[i].Catalog = dir
+		conf.Disks[i].Catalog = ssd
 	}
-	if dir == "" {
-		d = m.disks[1+rng.IntN(len(m.disks)-1)]
-		dir = path.Join(d.path, chunkstore.CatalogName)
-	} else if vfs.MakeDir(d.mem, dir) != nil {
+	if ssd != "" && vfs.MakeDir(m.disks[0].mem, ssd) != nil {
 		return nil // the disk is full, and the catalogs stay on their own disks
 	}
 	if rng.IntN(2) == 0 {
 		return nil
 	}
+	d, kind := m.disks[1+rng.IntN(len(m.disks)-1)], []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
+	own := path.Join(d.path, chunkstore.CatalogName)
+	copies := []tablesCopy{{d, own}, {d, own + chunkstore.MirrorSuffix}}
+	if ssd != "" {
+		copies = []tablesCopy{{m.disks[0], ssd}, {d, own}}
+	}
+	var err error
+	for _, c := range [][]tablesCopy{copies[:1], copies[1:], copies, copies}[rng.IntN(4)] {
+		err = errors.Join(err, m.damageTables(c, kind))
+	}
+	return err
+}
+
+// tablesCopy is a directory with the tables of catalogs, or with their mirror.
+type tablesCopy struct {
+	disk *Disk
+	dir  string
+}
+
+// damageTables counts any damage as a loss of the catalog, because the other copy may be incomplete or damaged too.
+func (m *Machine) damageTables(c tablesCopy, kind string) error {
 	var names []string
-	if err := walkFiles(d.mem, dir, func(name string) error { names = append(names, name); return nil }); err != nil {
+	if err := walkFiles(c.disk.mem, c.dir, func(name string) error { names = append(names, name); return nil }); err != nil {
 		return err
 	}
-	kind := []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
-	where, err := d.Damage(kind, names, nil)
+	where, err := c.disk.Damage(kind, names, nil)
 	m.c.noteDamage("of a catalog on %s: %s %s", m.name, kind, where)
 	for _, owner := range m.disks[1:] {
-		if where != "" && (owner == d || d == m.disks[0]) {
+		if where != "" && (owner == c.disk || c.disk == m.disks[0]) {
 			err = errors.Join(err, m.c.loseCatalog(owner))
 		}
 	}

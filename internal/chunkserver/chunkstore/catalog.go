@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -30,8 +31,8 @@ import (
 //   - A removal or a rename is logged and synced before it is made. The renamed row is synced afterwards.
 //   - A dirty mark is dropped only after the log is synced.
 //
-// So after a crash only marked chunks and logged removals are in doubt (catalogopen.go). A lost or
-// damaged catalog costs no data: it is rebuilt from the files (rebuild.go).
+// So after a crash only marked chunks and logged removals are in doubt (catalogopen.go). The tables have
+// a mirror (catalogmirror.go). Without either, or without its log, a catalog is rebuilt from the files (rebuild.go).
 type catalog struct {
 	d   *Disk
 	id  uint64 // random; the disk's identity has it too
@@ -46,6 +47,9 @@ type catalog struct {
 	// retryAt is the time of the disk's clock before which tryCheckpoint does nothing.
 	retryAt atomic.Int64
 
+	// mirrorAt is the time before which no mirror is created. checkpointMu guards it.
+	mirrorAt clock.Time
+
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time
 
@@ -54,11 +58,12 @@ type catalog struct {
 	changes   *btree.BTreeG[groupChange] // of the recent entries
 	deletions *btree.BTreeG[groupChange] // that are not in the tables
 	tables    *tables                    // nil before the first checkpoint
+	mirror    *tablesMirror              // nil if there is none
 	// version rises when the tables or the set of entries that they are up to date with change. What
 	// was read from the tables is valid only if it has not risen since.
 	version uint64
-	// dropped are damaged tables that the next checkpoint removes. drops counts such events.
-	dropped *tables
+	// dropped are failed tables that the next checkpoint removes. drops counts the rebuilds that they have caused.
+	dropped []*tables
 	drops   atomic.Int32
 	// external says that new tables go to Config.CatalogDir.
 	external bool
@@ -256,7 +261,10 @@ func (v *catalog) close() error {
 	v.checkpointMu.Lock()
 	defer v.checkpointMu.Unlock()
 	v.mu.Lock()
-	open := []*tables{v.tables, v.dropped}
+	open := append([]*tables{v.tables}, v.dropped...)
+	if v.mirror != nil {
+		open = append(open, v.mirror.tables)
+	}
 	v.mu.Unlock()
 	for _, t := range open {
 		if t != nil {

@@ -59,9 +59,8 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 	o := &catalogOpening{log: log, upgrade: log != nil && v.id == 0, dirty: map[Key]extents{}}
 	if log == nil || o.upgrade {
 		v.id = randomID()
-		d.removeTables(d.ownTablesDir())
-		if v.external {
-			d.removeTables(d.externalTablesDir())
+		for _, dir := range v.tablesDirs() {
+			d.removeTables(dir)
 		}
 	} else {
 		v.log.synced.Store(marks.catalogFrame(v.id))
@@ -159,21 +158,16 @@ func (v *catalog) restore(log *replayed, upgrade bool) error {
 }
 
 func (v *catalog) restoreTables(log *replayed) error {
-	t, err := v.openTables(log)
-	if err != nil {
-		return err
+	if v.d.engine == nil {
+		return errors.New("this program cannot read the tables")
 	}
-	dirs, err := t.directories()
-	if err != nil {
-		return errors.Join(err, t.store.Close())
-	}
-	v.tables = t
+	dirs, err := v.openTables(log)
 	for dir, r := range dirs {
 		v.count(dir, r.sums)
 		g := v.group(dir.group)
 		g.top = max(g.top, r.top)
 	}
-	return nil
+	return err
 }
 
 // restoreEntries puts the entries of a log over the tables. It skips those that the tables have already.

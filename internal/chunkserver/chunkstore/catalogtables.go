@@ -60,6 +60,10 @@ func (s *tablesStamp) storedFields(c *wire.Codec) {
 	s.fields(c)
 }
 
+func (s tablesStamp) op() sorted.Op {
+	return sorted.Op{Key: []byte{keyStamp}, Value: encodeFields(s.storedFields)}
+}
+
 // matches returns an error unless tables with this stamp belong to a log.
 func (s tablesStamp) matches(log *replayed) error {
 	switch want := log.state.tables; {
@@ -179,11 +183,14 @@ func (t *tables) directories() (map[slotKey]directoryRow, error) {
 	})
 }
 
+// ErrTablesIncomplete says that tables have no stamp, as in a mirror that is still being filled.
+var ErrTablesIncomplete = errors.New("the tables are incomplete")
+
 // readStamp reads the stamp of tables that were just opened.
 func (t *tables) readStamp() error {
 	ok, err := t.get([]byte{keyStamp}, t.stamp.storedFields)
 	if err == nil && !ok {
-		return errors.New("the tables are empty")
+		return ErrTablesIncomplete
 	}
 	return err
 }
@@ -200,55 +207,35 @@ func (d *Disk) externalTablesDir() string {
 
 // checkCatalogDir returns why the tables cannot be kept in Config.CatalogDir, or nil.
 func (d *Disk) checkCatalogDir() error {
-	// The disk's own tables are removed after a move, with all that is in their directory.
-	if strings.HasPrefix(path.Clean(d.catalogDir)+"/", d.ownTablesDir()+"/") {
-		return fmt.Errorf("%s is reserved for the disk's own catalog", d.ownTablesDir())
+	// The disk's own tables can be removed, with all that is in their directory.
+	for _, own := range []string{d.ownTablesDir(), d.ownTablesDir() + MirrorSuffix} {
+		if strings.HasPrefix(path.Clean(d.catalogDir)+"/", own+"/") {
+			return fmt.Errorf("%s is reserved for the disk's own catalog", own)
+		}
 	}
 	_, err := d.fs.Stat(d.catalogDir)
 	return err
 }
 
-// openTables opens the tables that belong to a log. It moves them to the external directory if there is one.
-func (v *catalog) openTables(log *replayed) (*tables, error) {
-	own, external := v.d.ownTablesDir(), v.d.externalTablesDir()
-	t, err := v.openTablesIn(own, log)
-	switch {
-	case !v.external:
-		return t, err
-	case err != nil:
-		return v.openTablesIn(external, log)
-	}
-	_ = t.store.Close() // it has nothing unwritten
-	if err = v.d.copyDirectory(own, external); err == nil {
-		t, err = v.openTablesIn(external, log)
-	}
-	if err != nil {
-		v.d.log.Warn("cannot move the chunk catalog; it stays on the disk", "to", external, "err", err)
-		return v.openTablesIn(own, log)
-	}
-	v.d.removeTables(own)
-	return t, nil
-}
-
-func (v *catalog) openTablesIn(dir string, log *replayed) (*tables, error) {
-	if v.d.engine == nil {
-		return nil, errors.New("this program cannot read the tables")
-	}
+// openTablesIn opens the tables in a directory if they belong to a log, and returns their totals.
+func (v *catalog) openTablesIn(dir string, log *replayed) (t *tables, totals map[slotKey]directoryRow, err error) {
 	if _, err := v.d.fs.Stat(dir); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	store, err := v.d.engine.Open(v.d.fs, dir)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", dir, err)
+	t = &tables{dir: dir}
+	if t.store, err = v.d.engine.Open(v.d.fs, dir); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", dir, err)
 	}
-	t := &tables{store: store, dir: dir}
 	if err = t.readStamp(); err == nil {
 		err = t.stamp.matches(log)
 	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), store.Close())
+	if err == nil {
+		totals, err = t.directories()
 	}
-	return t, nil
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("%s: %w", dir, err), t.store.Close())
+	}
+	return t, totals, nil
 }
 
 // createTables makes empty tables in a directory, in place of what is there.
@@ -278,21 +265,6 @@ func (d *Disk) emptyDirectory(dir string) error {
 		return err
 	}
 	return vfs.MakeDir(d.fs, dir)
-}
-
-// copyDirectory durably replaces a directory by a copy of the files of another.
-func (d *Disk) copyDirectory(from, to string) error {
-	names, err := d.fs.List(from)
-	if err == nil {
-		err = d.emptyDirectory(to)
-	}
-	for i := 0; i < len(names) && err == nil; i++ {
-		err = d.copyFile(path.Join(from, names[i]), path.Join(to, names[i]))
-	}
-	if err != nil {
-		return err
-	}
-	return d.fs.SyncDir(to)
 }
 
 // randomID returns a random number other than 0.

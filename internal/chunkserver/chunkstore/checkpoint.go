@@ -147,27 +147,30 @@ func (v *catalog) evictRemoved(c *checkpoint) {
 
 // save writes a checkpoint to the tables, or to new ones if t is nil. It reports whether that succeeded.
 func (v *catalog) save(c *checkpoint, t *tables) bool {
-	first, dir := t == nil, v.d.ownTablesDir()
+	first, dir := t == nil, v.tablesDirs()[0]
 	var err error
 	if first {
-		if v.external {
-			dir = v.d.externalTablesDir()
-		}
 		t, err = v.createTables(dir)
 	} else {
 		dir = t.dir
 	}
-	frame := v.log.synced.Load()
+	var stamp tablesStamp
 	if err == nil {
-		if err = t.write(c, frame); err != nil && first {
+		if stamp = (tablesStamp{t.stamp.id, v.log.synced.Load()}); v.log.isAbsent() {
+			stamp.id = randomID() // no new frame tells this checkpoint from the last one, which a failed copy may keep
+		}
+		var ops []sorted.Op
+		if ops, err = t.write(c, stamp); err == nil {
+			v.updateMirror(ops, stamp)
+		} else if first {
 			_ = t.store.Close() // the next attempt starts again
 		}
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	switch external := dir != v.d.ownTablesDir(); {
+	switch external := dir == v.d.externalTablesDir(); {
 	case err == nil && (first || v.tables == t):
-		v.tables, t.stamp.frame, v.unwritable = t, frame, false
+		v.tables, t.stamp, v.unwritable = t, stamp, false
 		v.saved(c)
 		return true
 	case err == nil: // they were dropped meanwhile
@@ -176,6 +179,7 @@ func (v *catalog) save(c *checkpoint, t *tables) bool {
 			v.d.log.Warn("cannot write the tables of the chunk catalog; its changes stay in memory until that succeeds on the disk itself", "dir", dir, "err", err)
 		}
 		v.unwritable, v.external = true, v.external && !external
+		v.dropMirror() // the failed write may have been applied, and the next one would not repeat it
 	default:
 		v.external = v.external && !errors.Is(err, sorted.ErrWrite)
 		_ = v.dropTables(t, err) // the caller's next step reports a failed disk
@@ -206,8 +210,8 @@ func (v *catalog) saved(c *checkpoint) {
 	}
 }
 
-// write applies a checkpoint.
-func (t *tables) write(c *checkpoint, frame uint32) error {
+// write applies a checkpoint, and returns its operations without the stamp.
+func (t *tables) write(c *checkpoint, stamp tablesStamp) ([]sorted.Op, error) {
 	ops := make([]sorted.Op, 0, 2*len(c.rows)+len(c.deletions))
 	dirs := map[slotKey]*directoryRow{}
 	tops := map[slotKey]ashlar.LayerID{} // before this checkpoint
@@ -217,7 +221,7 @@ func (t *tables) write(c *checkpoint, frame uint32) error {
 		if dir == nil {
 			dir = &directoryRow{}
 			if _, err := t.get(directoryKey(e.key.dir()), dir.fields); err != nil {
-				return err
+				return nil, err
 			}
 			dirs[e.key.dir()], tops[e.key.dir()] = dir, dir.top
 		}
@@ -225,7 +229,7 @@ func (t *tables) write(c *checkpoint, frame uint32) error {
 		if e.key.Layer <= tops[e.key.dir()] {
 			var err error
 			if old, err = t.row(e.key); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		ops = replaceRow(ops, dir, old, e)
@@ -240,8 +244,7 @@ func (t *tables) write(c *checkpoint, frame uint32) error {
 	for _, k := range slices.SortedFunc(maps.Keys(dirs), compareSlots) {
 		ops = append(ops, sorted.Op{Key: directoryKey(k), Value: encodeFields(dirs[k].fields), Delete: dirs[k].chunks == 0})
 	}
-	stamp := tablesStamp{t.stamp.id, frame}
-	return t.store.Apply(append(ops, sorted.Op{Key: []byte{keyStamp}, Value: encodeFields(stamp.storedFields)}))
+	return ops, t.store.Apply(append(ops, stamp.op()))
 }
 
 // replaceRow appends the operations that replace a row, which may be nil, by an entry. It adjusts the

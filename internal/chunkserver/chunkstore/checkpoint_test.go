@@ -185,6 +185,7 @@ func TestTheCatalogFollowsRandomChangesAndCrashes(t *testing.T) {
 				must(t, m.d.Abandon())
 				m.open()
 			default:
+				m.d.catalog.mirrorStep()
 				m.d.maintain(true) // drops dirty marks
 			}
 			if !m.check(ashlar.Epoch(rng.IntN(int(m.epoch)))) {
@@ -227,7 +228,7 @@ func TestPowerMayFailAtEveryStepOfACheckpoint(t *testing.T) {
 }
 
 // I-11.
-func TestLostOrStaleTablesCostOnlyARebuild(t *testing.T) {
+func TestLostOrStaleTablesWithoutAMirrorCostOnlyARebuild(t *testing.T) {
 	overwrite := func(text string) func(*modelDisk, *vfs.Mem) {
 		return func(m *modelDisk, _ *vfs.Mem) {
 			m.eachTable(text, func(name string) { must(m.t, m.fs.Overwrite(name, []byte("damage"), 20)) })
@@ -272,6 +273,7 @@ func TestLostOrStaleTablesCostOnlyARebuild(t *testing.T) {
 			m.remove(wire.ChunkKey{Layer: 1})
 			must(t, m.d.Close())
 			lose(m, earlier)
+			must(t, m.fs.RemoveAll(mirrorDir))
 			if m.open(); m.check(0) || !m.d.InventoryRebuilt(1) || m.d.Unverified(1) {
 				t.Errorf("rebuilt %v, unverified %v, or the changes are known", m.d.InventoryRebuilt(1), m.d.Unverified(1))
 			}
@@ -349,37 +351,6 @@ func TestTheTablesAreNotMovedIntoTheirOwnDirectory(t *testing.T) {
 		if m.open(); !m.check(0) || m.d.isGone("/disk/catalog") {
 			t.Fatal("the tables were lost")
 		}
-	}
-}
-
-func TestTheTablesMoveToAnSSDAndOutliveIt(t *testing.T) {
-	m := newModelDisk(t)
-	m.fill(10)
-	checkpointNow(t, m.d)
-	for range 2 {
-		must(t, m.d.Close())
-		m.ssd = "/ssd"
-		if m.open(); !m.check(0) || !m.d.isGone("/disk/catalog") || m.d.isGone(m.d.externalTablesDir()) {
-			t.Fatal("the tables were not moved")
-		}
-	}
-	m.watch(func(op errfs.Op) error {
-		if strings.HasPrefix(op.Path, "/ssd") {
-			return syscall.EIO
-		}
-		return nil
-	})
-	m.write(wire.ChunkKey{Layer: 9})
-	for range 2 { // the first drops the tables, and the second finds that the SSD takes no new ones
-		v := m.d.catalog
-		v.checkpointMu.Lock()
-		v.removeDropped()
-		v.save(v.collect())
-		v.checkpointMu.Unlock()
-	}
-	m.check(0)
-	if checkpointNow(t, m.d); m.d.isGone("/disk/catalog") {
-		t.Error("the disk has no tables of its own")
 	}
 }
 
@@ -479,7 +450,7 @@ func TestAnInterruptedRebuildContinues(t *testing.T) {
 	m.fill(100)
 	checkpointNow(t, m.d)
 	must(t, m.d.Close())
-	must(t, m.fs.RemoveAll("/disk/catalog"))
+	must(t, cmp.Or(m.fs.RemoveAll("/disk/catalog"), m.fs.RemoveAll(mirrorDir)))
 	var opened atomic.Int64
 	halfway := make(chan struct{})
 	m.watch(func(op errfs.Op) error {

@@ -381,27 +381,3 @@ func HeaderUnreadable(err error) bool {
 	var damage *Damage
 	return errors.As(err, &damage) && damage.Header && errors.Is(damage.Err, syscall.EIO)
 }
-
-// copyFile makes a sparse copy of a file durable, but for its name. Unreadable parts become zeros.
-func (d *Disk) copyFile(from, to string) error {
-	src, err := d.fs.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := d.fs.Create(to)
-	if err != nil {
-		return err
-	}
-	size, err := src.Size()
-	b := make([]byte, ashlar.RegionSize)
-	for off := int64(0); off < size && err == nil; off += int64(len(b)) {
-		if n, _ := src.ReadAt(b, off); !bytes.Equal(b[:n], emptyRegion[:n]) {
-			_, err = dst.WriteAt(b[:n], off)
-		}
-	}
-	if err == nil {
-		err = dst.Sync()
-	}
-	return errors.Join(err, dst.Close())
-}

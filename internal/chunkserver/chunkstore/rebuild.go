@@ -80,15 +80,15 @@ func (v *catalog) forgetHistory() {
 	}
 }
 
-// dropTables starts a rebuild after an error of the tables. The entries in memory are kept. It returns an
-// error only if the disk has failed or is closed. v.mu must be held.
+// dropTables handles an error of the tables. Without a mirror it starts a rebuild, and keeps the entries in
+// memory. It returns an error only if the disk has failed or is closed. v.mu must be held.
 func (v *catalog) dropTables(t *tables, cause error) error {
-	if err := v.d.Failed(); err != nil || v.tables != t {
+	if err := v.d.Failed(); err != nil || v.tables != t || v.failOver(cause) {
 		return err
 	}
 	v.d.log.Warn("the chunk catalog is unusable and is rebuilt from the chunk files; the disk continues to serve", "dir", t.dir, "err", cause)
 	v.beginRebuild(slices.Collect(maps.Keys(v.dirs)))
-	v.tables, v.dropped, v.queue.state = nil, t, true
+	v.tables, v.dropped, v.queue.state = nil, append(v.dropped, t), true
 	v.version++
 	v.drops.Add(1)
 	v.total, v.dirs = sums{}, map[slotKey]sums{}
@@ -106,14 +106,14 @@ func (v *catalog) dropTables(t *tables, cause error) error {
 // removeDropped removes dropped tables, and reports whether there were any. v.checkpointMu must be held.
 func (v *catalog) removeDropped() bool {
 	v.mu.Lock()
-	t := v.dropped
+	dropped := v.dropped
 	v.dropped = nil
 	v.mu.Unlock()
-	if t != nil {
+	for _, t := range dropped {
 		_ = t.store.Close() // it is damaged
 		v.d.removeTables(t.dir)
 	}
-	return t != nil
+	return dropped != nil
 }
 
 // listLayers lists those unlisted directories of a group that hold a range of layers.

@@ -62,13 +62,16 @@ func (d *Disk) syncCatalog() {
 	}
 }
 
-// maintainCatalog makes checkpoints and continues a rebuild.
+// maintainCatalog makes checkpoints, fills a new mirror and continues a rebuild.
 func (d *Disk) maintainCatalog() {
 	var at Key
 	var worked time.Duration
 	for least := d.checkpointMin; !d.closed(); {
 		began := d.clk.Now()
 		busy, err := d.catalog.tryCheckpoint(least)
+		if err == nil && !busy {
+			busy = d.catalog.mirrorStep()
+		}
 		if err == nil && !busy {
 			busy, err = d.catalog.rebuildStep(&at)
 		}

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"regexp"
@@ -18,7 +19,7 @@ const (
 	// catalogLogMax is the largest log or inventory that is read: some 100 million chunks.
 	catalogLogMax = 8 << 30
 	catalogCache  = 8 << 20
-	catalogAdvice = "no data is lost, because the node rebuilds the catalog from the chunk files"
+	catalogAdvice = "no data is lost, because the node restores the catalog from its mirror or from the chunk files"
 )
 
 var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
@@ -62,7 +63,7 @@ func describeEntry(e chunkstore.CatalogEntry) string {
 // catalogTables looks at the tables of a catalog as one thing. They are in a directory of their disk,
 // or in one that is named after the disk's UUID.
 func (w *Walker) catalogTables(ctx context.Context, dir string, names []string) (done bool) {
-	base := path.Base(dir)
+	base := strings.TrimSuffix(path.Base(dir), chunkstore.MirrorSuffix)
 	var log *chunkstore.CatalogLogFile
 	if base == chunkstore.CatalogName {
 		if b, err := ReadFile(w.FS, path.Join(path.Dir(dir), chunkstore.CatalogLogName), catalogLogMax); err == nil {
@@ -90,7 +91,10 @@ func (w *Walker) readCatalogTables(ctx context.Context, dir string, log *chunkst
 		}
 		return ctx.Err() == nil
 	})
-	if err != nil {
+	if errors.Is(err, chunkstore.ErrTablesIncomplete) {
+		r.note("the tables are an unfinished copy, and are not used")
+		return
+	} else if err != nil {
 		r.damage("%v; %s", err, catalogAdvice)
 		return
 	}
