@@ -168,7 +168,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 		return nil, note, err
 	})
 	if need.Op != nil {
-		r.session = need.Op.Session
+		r.session, r.namesObject = need.Op.Session, leasing.NamesObject(need.Op)
 	}
 	_, err := l.do(l.ctx, r)
 	return err

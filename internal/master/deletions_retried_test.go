@@ -92,31 +92,33 @@ func TestADelayedS3RequestDoesNotRecreateADeletedObject(t *testing.T) {
 	})
 }
 
+// prepareRestore returns a request that restores the object "f" from a snapshot.
+func (d *delayedClient) prepareRestore() *wire.RestoreObject {
+	d.makeBucket(wire.BucketSettings{Versioning: wire.VersioningEnabled})
+	d.c.do(d.other, putTagged("f", "old"), nil)
+	source := d.snapshotOf(d.get("f").Inode)
+	var e wire.Entry
+	d.c.do(d.Conn, &wire.Clone{Source: source, Parent: d.root, Name: "copy"}, &e)
+	d.refresh()
+	return &wire.RestoreObject{Source: source, Target: e.Attr.Inode, Dir: d.root, Temp: "copy", Name: "f"}
+}
+
 // I-7
 func TestADelayedRestoreDoesNotUndoALaterS3Request(t *testing.T) {
-	prepare := func(d *delayedClient) *wire.RestoreObject {
-		d.makeBucket(wire.BucketSettings{Versioning: wire.VersioningEnabled})
-		d.c.do(d.other, putTagged("f", "old"), nil)
-		source := d.snapshotOf(d.get("f").Inode)
-		var e wire.Entry
-		d.c.do(d.Conn, &wire.Clone{Source: source, Parent: d.root, Name: "copy"}, &e)
-		d.refresh()
-		return &wire.RestoreObject{Source: source, Target: e.Attr.Inode, Dir: d.root, Temp: "copy", Name: "f"}
-	}
 	testDelayed(t, "write", func(_ *testing.T, d *delayedClient) {
-		deliver := d.abandon(prepare(d))
+		deliver := d.abandon(d.prepareRestore())
 		d.c.do(d.other, putTagged("f", "later"), nil)
 		deliver()
 		d.wantLater("f")
 	})
 	testDelayed(t, "deletion", func(_ *testing.T, d *delayedClient) {
-		deliver := d.abandon(prepare(d))
+		deliver := d.abandon(d.prepareRestore())
 		d.c.do(d.other, deleteKey("f"), nil)
 		deliver()
 		d.wantDeleted("f")
 	})
 	testDelayed(t, "tags", func(t *testing.T, d *delayedClient) {
-		m := prepare(d)
+		m := d.prepareRestore()
 		deliver := d.abandon(&wire.RestoreObject{Source: m.Source, Target: m.Target})
 		d.c.do(d.other, &wire.SetObject{BucketRef: testBucket, Key: "copy", SetTags: true, Tags: []wire.Pair{{Name: "later"}}}, nil)
 		if deliver(); len(d.get("copy").Info.Tags) == 0 {

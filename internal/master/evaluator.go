@@ -50,6 +50,8 @@ type request struct {
 	abandoned <-chan struct{}
 	// session is the client for which eval writes, or 0.
 	session ashlar.SessionID
+	// namesObject is leasing.NamesObject of the operation that eval runs.
+	namesObject bool
 }
 
 type answer struct {
@@ -331,6 +333,9 @@ func (e *evaluator) one(r *request, env *meta.Env) {
 	for _, op := range e.tx.ops[e.tx.mark:] {
 		if op.Key != nil && !op.Delete {
 			e.l.preconditions.Changes.Note(r.session, op.Key)
+		}
+		if op.Key != nil && !r.namesObject {
+			e.l.preconditions.Changes.NotePath(op.Key)
 		}
 	}
 	if err == nil && r.settled != nil {

@@ -191,7 +191,7 @@ func (l *lead) request(o *wire.Operation) *request {
 		fresh = !wire.Changes(o.Body) || len(tx.Touched()) > 0
 		return reply, note, err
 	})
-	r.session = o.Session
+	r.session, r.namesObject = o.Session, leasing.NamesObject(o)
 	r.settled = func(reply wire.Message) {
 		for _, ino := range leasing.Opened(o.Body, reply) {
 			l.opens.add(o.Session, ino)

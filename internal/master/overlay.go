@@ -1,6 +1,7 @@
 package master
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -165,6 +166,11 @@ func (t *layered) Touched() (inos []ashlar.Inode) {
 		}
 	}
 	return inos
+}
+
+// Changed implements leasing.CheckedTx.
+func (t *layered) Changed(k []byte) bool {
+	return slices.ContainsFunc(t.ops[t.mark:], func(op kv.Op) bool { return bytes.Equal(op.Key, k) })
 }
 
 func (t *layered) note(it item) {

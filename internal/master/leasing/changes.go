@@ -26,6 +26,9 @@ type Changes struct {
 	position uint64 // the last one reported, or 0
 	// Deletions are separate, so that writes never outdate the position for a new object.
 	written, deleted history
+	// paths has the changes of directory entries and rollback records, except by S3 writes and deletions.
+	// They count for every session. The inode number of a directory stands for all of its entries.
+	paths history
 }
 
 // history has the recent changes of keys, by their hashes.
@@ -56,7 +59,7 @@ type change struct {
 }
 
 func (c change) followedBy(s ashlar.SessionID, at uint64) change {
-	return change{by: s, at: at, other: c.lastExcept(s)}
+	return change{by: s, at: max(c.at, at), other: c.lastExcept(s)}
 }
 
 func (c change) lastExcept(s ashlar.SessionID) uint64 {
@@ -124,6 +127,49 @@ func appendWritten(keys []uint64, d *namespace.Discarded) []uint64 {
 	return keys
 }
 
+func appendPath(keys []uint64, d *namespace.Discarded) []uint64 {
+	for _, k := range d.Path {
+		keys = append(keys, hashKey(k))
+	}
+	return keys
+}
+
+// NamesObject reports whether an operation is an S3 write or deletion that Changes tracks by the
+// object's name. Its directory entries are not passed to NotePath, so that gateways can create and
+// prune a shared directory without outdating each other's positions.
+func NamesObject(o *wire.Operation) bool {
+	switch o.Body.(type) {
+	case *wire.PutObject, *wire.DeleteObject:
+		return o.If != nil
+	}
+	return false
+}
+
+// NotePath records that a key was written or deleted, if it can be on the path of an object.
+func (c *Changes) NotePath(k []byte) {
+	if !namespace.OnPath(k) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.addPath(k, c.position)
+}
+
+// notePruned passes the last change in a removed directory on to its entry, because paths now end there.
+func (c *Changes) notePruned(id operationID, dir namespace.PrunedDirectory) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.addPath(dir.Entry, c.paths.last(id, []uint64{uint64(dir.Inode)}))
+}
+
+// addPath records a change of a key, and of its directory. c.mu must be held.
+func (c *Changes) addPath(k []byte, at uint64) {
+	c.paths.add(hashKey(k), 0, at)
+	if dir, ok := key.DirectoryOf(k); ok {
+		c.paths.add(uint64(dir), 0, at)
+	}
+}
+
 // Note records that a session has written a key. The leader's own changes have the session 0.
 func (c *Changes) Note(by ashlar.SessionID, k []byte) {
 	if !namespace.Discardable(k) {
@@ -158,6 +204,7 @@ func (c *Changes) watch(id operationID, d *namespace.Discarded) {
 	defer c.mu.Unlock()
 	c.written.watch(id, appendWritten(nil, d))
 	c.deleted.watch(id, []uint64{hashObject(d.Object)})
+	c.paths.watch(id, appendPath(nil, d))
 }
 
 func (c *Changes) unwatch(id operationID) {
@@ -165,13 +212,29 @@ func (c *Changes) unwatch(id operationID) {
 	defer c.mu.Unlock()
 	delete(c.written.watches, id)
 	delete(c.deleted.watches, id)
+	delete(c.paths.watches, id)
+}
+
+// pathChanged reports whether an operation's position is of this term, and d.Path may have changed since.
+func (c *Changes) pathChanged(o *wire.Operation, d *namespace.Discarded) bool {
+	term, position := o.If.Position()
+	if len(d.Path) == 0 || term != c.Term {
+		return false
+	}
+	keys := appendPath(make([]uint64, 0, 8), d)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return position <= c.paths.last(idOf(o), keys)
 }
 
 // since reports whether another session may have changed the discarded data since an operation's position.
 // The session's own changes do not count: after it abandons an operation, its hello precedes them.
 func (c *Changes) since(o *wire.Operation, d *namespace.Discarded) bool {
+	if c.pathChanged(o, d) {
+		return true
+	}
 	keys := appendWritten(make([]uint64, 0, 8), d)
-	if len(keys) == 0 && !d.Creates {
+	if len(keys) == 0 && len(d.Path) == 0 && !d.Creates {
 		return false
 	}
 	c.mu.Lock()

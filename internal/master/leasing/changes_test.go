@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -51,5 +52,34 @@ func TestAWatchMissesNoForgottenChange(t *testing.T) {
 	c.NoteWriter(8, 1)
 	if overflow(); !c.since(o, file(1)) {
 		t.Error("a change of the watched file was missed")
+	}
+}
+
+// I-7
+func TestAPrunedDirectoryPassesOnAForgottenChange(t *testing.T) {
+	c, entry := &Changes{Term: 1}, key.Dentry(1, "d")
+	overflow := func() {
+		for n := range ashlar.Inode(2 * generationKeys) {
+			c.NotePath(key.Dentry(10+n, "f"))
+		}
+	}
+	missing := &namespace.Discarded{Path: [][]byte{entry}}
+	prune := func() { c.notePruned(operationID{8, 1}, namespace.PrunedDirectory{Inode: 2, Entry: entry}) }
+	o := &wire.Operation{Session: 7, Seq: 1, If: new(c.report())}
+	c.watch(idOf(o), missing)
+	c.NotePath(key.Dentry(2, "f"))
+	if overflow(); c.since(o, missing) {
+		t.Error("unrelated changes outdated a watched path")
+	}
+	if prune(); !c.since(o, missing) {
+		t.Error("the change in the pruned directory was missed")
+	}
+	o.If = new(c.report())
+	if prune(); c.since(o, missing) {
+		t.Error("pruning outdated a position that is newer than all changes")
+	}
+	c.NotePath(entry)
+	if prune(); !c.since(o, missing) {
+		t.Error("pruning hid a newer change of the entry")
 	}
 }

@@ -26,7 +26,8 @@ import (
 // The version is replicated and never falls, so delayed messages and leader changes do not matter.
 //
 // An S3 gateway caches no versions. Its attempts name a position in Changes instead (wire.UsesPosition).
-// One position serves for all objects that no other session has changed since.
+// One position serves for all objects that no other session has changed since. An attempt that creates an
+// object also requires that no other protocol has changed its path, because a removed file leaves no version.
 //
 // A refusal reserves the file for the next attempt, which writers could otherwise starve.
 // A reservation can safely end at any time.
@@ -43,6 +44,13 @@ type Preconditions struct {
 	reserved []*reservation // at most one for each operation
 }
 
+// CheckedTx is the transaction of an operation that reservations can delay.
+type CheckedTx interface {
+	Tx
+	// Changed reports whether the operation has written or deleted a key.
+	Changed(k []byte) bool
+}
+
 // flushTimeout replaces Preconditions.Timeout while a request waits for the writers of a volume to flush.
 const flushTimeout = time.Minute
 
@@ -51,6 +59,7 @@ type reservation struct {
 	operationID
 	inodes    []ashlar.Inode
 	object    namespace.ObjectName
+	path      [][]byte // as in namespace.Discarded, if a change of it caused a refusal
 	leases    []*lease.Wait
 	stopTimer func() bool
 	ended     chan struct{}
@@ -90,7 +99,7 @@ func discarded(tx meta.Tx, body wire.Message) wire.Precondition {
 
 // Evaluate is Tables.Evaluate with preconditions and reservations. These apply only to an attempt that
 // would take effect, so recalls, errors and the stored result of an earlier attempt come first.
-func (p *Preconditions) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
+func (p *Preconditions) Evaluate(tx CheckedTx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
 	current := discarded(tx, o.Body)
 	reply, note, outdated, err := p.collect(tx, env, o)
 	if current.Inode != 0 {
@@ -105,7 +114,7 @@ func (p *Preconditions) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.
 }
 
 // admit returns a *Recall or a refusal if an evaluated attempt must not take effect. err is the evaluation's error.
-func (p *Preconditions) admit(tx Tx, o *wire.Operation, current wire.Precondition, outdated bool, err error) error {
+func (p *Preconditions) admit(tx CheckedTx, o *wire.Operation, current wire.Precondition, outdated bool, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := &p.discarded
@@ -139,8 +148,18 @@ func (p *Preconditions) admit(tx Tx, o *wire.Operation, current wire.Preconditio
 
 // noteResult is called for an admitted attempt.
 func (p *Preconditions) noteResult(o *wire.Operation, err error) {
-	if err == nil && p.discarded.Deletes {
-		p.Changes.noteDeletion(o.Session, p.discarded.Object)
+	if err != nil {
+		return
+	}
+	d := &p.discarded
+	if d.Deletes {
+		p.Changes.noteDeletion(o.Session, d.Object)
+	}
+	for _, dir := range d.Pruned {
+		p.Changes.notePruned(idOf(o), dir)
+	}
+	if d.FormerBucket != nil { // an outer bucket gets its files, but has other names for its deleted objects
+		p.Changes.NotePath(d.FormerBucket)
 	}
 }
 
@@ -159,7 +178,7 @@ func (p *Preconditions) EvaluateAfterCut(tx Tx, env *meta.Env, o *wire.Operation
 // collect is Tables.Evaluate. If the operation has a position, it also fills p.discarded and checks it.
 func (p *Preconditions) collect(tx Tx, env *meta.Env, o *wire.Operation) (reply wire.Message, note string, outdated bool, err error) {
 	d := &p.discarded
-	*d = namespace.Discarded{Inodes: d.Inodes[:0], Keys: d.Keys[:0]}
+	*d = namespace.Discarded{Inodes: d.Inodes[:0], Keys: d.Keys[:0], Path: d.Path[:0]}
 	if o.If != nil && wire.UsesPosition(o.Body) {
 		env.Discarded = d
 	}
@@ -171,7 +190,7 @@ func (p *Preconditions) collect(tx Tx, env *meta.Env, o *wire.Operation) (reply 
 
 // checkReservations returns a *Recall if an operation changes an inode, object or volume that is reserved
 // for another one. p.mu must be held.
-func (p *Preconditions) checkReservations(tx Tx, o *wire.Operation, inos []ashlar.Inode, cut *meta.NeedCut) error {
+func (p *Preconditions) checkReservations(tx CheckedTx, o *wire.Operation, inos []ashlar.Inode, cut *meta.NeedCut) error {
 	for _, r := range p.reserved {
 		isReserved := func(ino ashlar.Inode) bool { return slices.Contains(r.inodes, ino) }
 		inVolume := func(ino ashlar.Inode) bool { return namespace.VolumeOfInode(tx, ino) == r.pause.volume }
@@ -179,7 +198,8 @@ func (p *Preconditions) checkReservations(tx Tx, o *wire.Operation, inos []ashla
 		switch {
 		case r.isFor(o):
 		case r.pause == nil:
-			conflict = slices.ContainsFunc(inos, isReserved) || r.object.Bucket != 0 && r.object == p.discarded.Object
+			conflict = slices.ContainsFunc(inos, isReserved) || r.object.Bucket != 0 && r.object == p.discarded.Object ||
+				!NamesObject(o) && slices.ContainsFunc(r.path, tx.Changed)
 		case r.stoppedAt == nil: // the writers must be able to flush
 			conflict = p.discarded.Volume == r.pause.volume
 		default:
@@ -203,10 +223,24 @@ func (p *Preconditions) refuse(o *wire.Operation, current wire.Precondition) err
 		}
 	}
 	if wire.UsesPosition(o.Body) {
+		if p.Changes.pathChanged(o, &p.discarded) {
+			p.reservePath(r)
+		}
 		p.Changes.watch(r.operationID, &p.discarded)
 		current = p.Changes.report()
 	}
 	return wire.PreconditionFailed(current)
+}
+
+// reservePath adds the discarded path to a reservation. It denies leases on the path's directories,
+// because the retry would wait for a buffered change that the reservation delays. p.mu must be held.
+func (p *Preconditions) reservePath(r *reservation) {
+	r.path = slices.Clone(p.discarded.Path)
+	for _, k := range r.path {
+		if dir, ok := key.DirectoryOf(k); ok {
+			r.leases = append(r.leases, p.Tables.Leases.Recall(r.session, []ashlar.Inode{dir}, ashlar.LeaseShared))
+		}
+	}
 }
 
 // checkVolume admits the deletion of a volume only if a reservation has stopped all its writers ever

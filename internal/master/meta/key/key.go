@@ -387,6 +387,14 @@ func Dentry(dir ashlar.Inode, name string) []byte {
 	return append(u64key(KindDentry, dir, len(name)), name...)
 }
 
+// DirectoryOf returns the directory of a Dentry key, or false for any other key.
+func DirectoryOf(k []byte) (ashlar.Inode, bool) {
+	if KindOf(k) != KindDentry {
+		return 0, false
+	}
+	return ashlar.Inode(Tail64(k, 0)), true
+}
+
 // Cookie is a name in a directory by its cookie.
 func Cookie(dir ashlar.Inode, cookie uint64) []byte {
 	return binary.BigEndian.AppendUint64(u64key(KindCookie, dir, 8), cookie)

@@ -32,10 +32,8 @@ func (b *bucketOp) deleteBucket(m *wire.DeleteBucket) (*wire.DeleteBucketReply, 
 	h.BucketRoot = false
 	b.setHold(b.root, h)
 	b.put(b.root)
-	if b.OwnsDirectory && b.root.Entries == 0 {
-		if err := b.removeRoot(); err != nil {
-			return nil, err
-		}
+	if err := b.releaseRoot(); err != nil {
+		return nil, err
 	}
 	if err := b.dropBucketCopy(&b.Bucket); err != nil {
 		return nil, err
@@ -88,14 +86,18 @@ func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*versio
 	return nil
 }
 
-// removeRoot removes the empty directory of the bucket.
-func (b *bucketOp) removeRoot() error {
-	parent, err := b.inode(b.root.Parent)
-	if err != nil {
-		return err
-	}
+// releaseRoot removes the directory of a deleted bucket, if the bucket owns it and it is empty.
+func (b *bucketOp) releaseRoot() error {
 	var l Listed
 	if _, err := key.Load(b.tx, key.Cookie(b.root.Parent, b.root.Cookie), &l); err != nil {
+		return err
+	}
+	b.env.Discarded.deletesBucket(b.root.Parent, l.Name)
+	if !b.OwnsDirectory || b.root.Entries > 0 {
+		return nil
+	}
+	parent, err := b.inode(b.root.Parent)
+	if err != nil {
 		return err
 	}
 	b.removeDirectory(parent, l.Name, b.root)

@@ -108,7 +108,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err := b.trimStaged(m); err != nil {
 		return nil, err
 	}
-	b.env.Discarded.creates(b.Root, m.Key)
+	b.env.Discarded.creates(s)
 	id, err := b.supersede(s, current) // first, so that the quota counts only the difference
 	if err != nil {
 		return nil, err
@@ -249,7 +249,7 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 		return b.reject(ashlar.Conflict, "the request applies only to a noncurrent version or to an object's only version, and this version no longer qualifies")
 	}
 	if out.Marker = v.inode == nil; out.Marker && v.id == wire.NullVersion { // a later marker has the same ID
-		b.env.Discarded.creates(b.Root, m.Key)
+		b.env.Discarded.creates(s)
 	}
 	b.env.Discarded.addVersions(s, v)
 	if err := b.erase(s, v, m.Bypass); err != nil {

@@ -142,7 +142,7 @@ func (o bucketsOp) replaceObject(m *wire.RestoreObject, i *Inode) (bool, error) 
 	if err != nil {
 		return false, err
 	}
-	b.env.Discarded.creates(b.Root, s.key)
+	b.env.Discarded.creates(s)
 	if r.Version, err = b.supersede(s, current); err != nil {
 		return false, err
 	}

@@ -224,6 +224,7 @@ func (b *bucketOp) prune(s *slot) error {
 		if _, explicit, err := b.buckets().loadRecord(dir); err != nil || explicit {
 			return err
 		}
+		b.env.Discarded.prunes(parent.Attr.Inode, s.names[n-1], dir.Attr.Inode)
 		b.removeDirectory(parent, s.names[n-1], dir)
 	}
 	return nil

@@ -386,6 +386,7 @@ func (b *bucketOp) promote(s *slot) error {
 	if err != nil || v.inode == nil {
 		return err
 	}
+	b.env.Discarded.setPath(s)
 	if h := b.holdOf(v.inode); h.Frozen {
 		h.Frozen, v.inode.Attr.Flags = false, v.inode.Attr.Flags&^ashlar.WriteOnce
 		b.setHold(v.inode, h)

@@ -18,6 +18,19 @@ type Discarded struct {
 	Object ObjectName
 	// Creates reports that the operation could undo a deletion of Object. Deletes reports that it is one.
 	Creates, Deletes bool
+	// Path is set if the operation could bring back a file that another protocol has removed. It has the
+	// directory entries that lead to the object, up to the first missing one, and the volume's rollback record.
+	Path [][]byte
+	// Pruned has the implicit directories that the operation removes, the deepest first.
+	Pruned []PrunedDirectory
+	// FormerBucket is the directory entry of a bucket that the operation deletes.
+	FormerBucket []byte
+}
+
+// PrunedDirectory is a directory that was removed with its last object.
+type PrunedDirectory struct {
+	Inode ashlar.Inode
+	Entry []byte
 }
 
 // ObjectName identifies an S3 object by its bucket's root directory and its key.
@@ -32,9 +45,37 @@ func (d *Discarded) changesUpload(bucket ashlar.Inode, name string) {
 	}
 }
 
-func (d *Discarded) creates(bucket ashlar.Inode, name string) {
+func (d *Discarded) creates(s *slot) {
 	if d != nil {
-		d.Object, d.Creates = ObjectName{bucket, name}, true
+		d.Object, d.Creates = ObjectName{s.dirs[0].Attr.Inode, s.key}, true
+		d.setPath(s)
+	}
+}
+
+// setPath must be called before fit adds directories to the slot.
+func (d *Discarded) setPath(s *slot) {
+	if d == nil {
+		return
+	}
+	d.Path = append(d.Path[:0], key.Rollback(s.dirs[0].Volume)) // a rollback also removes objects that have no entry
+	for n, dir := range s.dirs {
+		name := s.name
+		if n < len(s.names) {
+			name = s.names[n]
+		}
+		d.Path = append(d.Path, key.Dentry(dir.Attr.Inode, name))
+	}
+}
+
+func (d *Discarded) prunes(parent ashlar.Inode, name string, dir ashlar.Inode) {
+	if d != nil {
+		d.Pruned = append(d.Pruned, PrunedDirectory{dir, key.Dentry(parent, name)})
+	}
+}
+
+func (d *Discarded) deletesBucket(parent ashlar.Inode, name string) {
+	if d != nil {
+		d.FormerBucket = key.Dentry(parent, name)
 	}
 }
 
@@ -44,7 +85,13 @@ func (d *Discarded) deletes(bucket ashlar.Inode, name string) {
 	}
 }
 
-// Discardable reports whether a key can be in a Discarded.
+// OnPath reports whether a key can be in Discarded.Path.
+func OnPath(k []byte) bool {
+	kind := key.KindOf(k)
+	return kind == key.KindDentry || kind == key.KindRollback
+}
+
+// Discardable reports whether a key can be in Discarded.Keys, or belongs to an inode.
 func Discardable(k []byte) bool {
 	kind := key.KindOf(k)
 	return kind == key.KindInode || kind == key.KindDentry || kind == key.KindUpload || kind == key.KindPart || kind == key.KindDeletedVolume
