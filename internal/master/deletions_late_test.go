@@ -86,3 +86,21 @@ func TestCompetingRenamesDoNotWaitForAReservationToExpire(t *testing.T) {
 		}
 	})
 }
+
+// I-7
+func TestADelayedRenameDoesNotRecreateTheFileThatItWasToReplace(t *testing.T) {
+	testDelayed(t, "rename", func(t *testing.T, d *delayedClient) {
+		d.c.makeFile(d.other, d.root, "new")
+		late := &discard{cluster: d.c, writer: d.other, file: d.c.makeFile(d.other, d.root, "f")}
+		late.op = wire.Operation{Session: d.Session(), Generation: 1, Seq: 1, Lowest: 1, Cred: root,
+			If:   &wire.Precondition{Inode: late.file.Attr.Inode, Version: late.file.Attr.Version},
+			Body: &wire.Rename{OldParent: d.root, OldName: "new", NewParent: d.root, NewName: "f"}}
+		d.c.do(d.other, &wire.Remove{Parent: d.root, Name: "f"}, nil)
+		late.op.If = late.refused()
+		for range 2 { // I-3
+			if err := late.deliver(); err != nil {
+				t.Errorf("the retry of a client that still waits returned %v", err)
+			}
+		}
+	})
+}

@@ -75,8 +75,10 @@ func (r *reservation) isFor(o *wire.Operation) bool { return r.operationID == id
 // Outdated reports whether an operation would discard another version than its precondition names.
 func Outdated(tx meta.Tx, o *wire.Operation) bool { return mismatch(o, discarded(tx, o.Body)) }
 
+// mismatch also holds if the file has lost its name, because a rename or clone would bring the name back.
 func mismatch(o *wire.Operation, current wire.Precondition) bool {
-	return o.If != nil && current.Inode != 0 && current != *o.If
+	_, _, discards := wire.Discards(o.Body)
+	return discards && o.If != nil && current != *o.If
 }
 
 // discarded returns the file whose data an operation would discard, or the zero value.
@@ -103,9 +105,9 @@ func (p *Preconditions) Evaluate(tx CheckedTx, env *meta.Env, o *wire.Operation)
 	current := discarded(tx, o.Body)
 	reply, note, outdated, err := p.collect(tx, env, o)
 	if current.Inode != 0 {
-		p.discarded.Inodes, outdated = append(p.discarded.Inodes, current.Inode), mismatch(o, current)
+		p.discarded.Inodes = append(p.discarded.Inodes, current.Inode)
 	}
-	if refusal := p.admit(tx, o, current, outdated, err); refusal != nil {
+	if refusal := p.admit(tx, o, current, outdated || mismatch(o, current), err); refusal != nil {
 		tx.Rollback()
 		return nil, "", refusal
 	}
