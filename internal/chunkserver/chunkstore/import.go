@@ -137,18 +137,8 @@ func (p *importer) begin(c *chunk) (*edit, error) {
 	}
 	lost := LostIn(in)
 	if p.was != nil {
-		now := &wire.Blocks{Off: in.Off, List: make([]wire.Block, len(in.List))}
-		if c.state.Load() == opened {
-			c.inspect(d, now)
-		}
-		same := func(a, b wire.Block) bool {
-			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep && a.Since == b.Since
-		}
-		if !slices.EqualFunc(p.was, now.List, same) {
-			return nil, ashlar.E("repair chunk", ashlar.NotReady, p.key.String(), ErrChanged)
-		}
-		if Size(lost) < uint64(len(in.List))*block && c.state.Load() == opened {
-			c.replaceUnreadablePages(d, in.Off, uint32(len(in.List))*block)
+		if err := p.checkUnchanged(c, Size(lost) < uint64(len(in.List))*block); err != nil {
+			return nil, err
 		}
 	}
 	if p.overBadSectors && c.state.Load() == opened {
@@ -160,6 +150,38 @@ func (p *importer) begin(c *chunk) (*edit, error) {
 		}
 	}
 	return d.edit(c, in.Off, uint32(len(in.List))*block, p.epoch)
+}
+
+// checkUnchanged fails unless a repair will replace exactly the blocks that it has inspected. If it has a
+// source, it also gives up their unreadable pages of records. c.wmu must be held.
+func (p *importer) checkUnchanged(c *chunk, hasSource bool) error {
+	off, n := p.in.Off, uint32(len(p.in.List))*block
+	compare := func() error {
+		now := &wire.Blocks{Off: off, List: make([]wire.Block, len(p.in.List))}
+		if c.state.Load() == opened {
+			c.inspect(p.d, now)
+		}
+		same := func(a, b wire.Block) bool {
+			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep && a.Since == b.Since
+		}
+		if !slices.EqualFunc(p.was, now.List, same) {
+			return ashlar.E("repair chunk", ashlar.NotReady, p.key.String(), ErrChanged)
+		}
+		return nil
+	}
+	first, last := int(off/ashlar.RegionSize), int((off+n-1)/ashlar.RegionSize)
+	cached := c.state.Load() != opened || c.hasRecords(first, last)
+	if err := compare(); err != nil || cached {
+		return err
+	}
+	if hasSource {
+		c.replaceUnreadablePages(p.d, off, n)
+	}
+	// A read error may have passed since the comparison, and the page may have intact records (I-16).
+	if _, err := p.d.records(c, first, last, nil); err != nil {
+		return err
+	}
+	return compare()
 }
 
 // store writes the data and then the records. It returns the size of the data. c.wmu must be held.

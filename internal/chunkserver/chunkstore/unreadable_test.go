@@ -1,7 +1,11 @@
 package chunkstore
 
 import (
+	"bytes"
+	"errors"
+	"math"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -79,6 +83,35 @@ func TestARestartListsARecreatedFileUntilItIsRepaired(t *testing.T) {
 			x.open()
 			if got := x.d.Unresolved().Has(x.key); got != test.listed {
 				t.Errorf("listed after the restart: %v, want %v", got, test.listed)
+			}
+		})
+	}
+}
+
+// I-16
+func TestARepairDoesNotOverwriteRecordsWhoseReadErrorHasJustPassed(t *testing.T) {
+	for failures := range int32(4) {
+		synctest.Test(t, func(t *testing.T) {
+			x := newCataloged(t)
+			must(t, x.d.Close())
+			var left atomic.Int32
+			left.Store(math.MaxInt32)
+			x.openWatched(func(op errfs.Op) error {
+				if err := failSecondPage(op); err != nil && left.Add(-1) >= 0 {
+					return err
+				}
+				return nil
+			})
+			was, err := x.d.Inspect(x.key, secondPage.Off, block)
+			must(t, err)
+			left.Store(failures)
+			if err := x.d.Repair(x.key, was.List, was, 1); !errors.Is(err, ErrChanged) && ashlar.KindOf(err) != ashlar.Corrupt {
+				t.Errorf("after %d more read errors, recording the block as unresolved returns %v", failures, err)
+			}
+			left.Store(0)
+			got := make([]byte, block)
+			if _, _, err := x.d.Read(x.key, secondPage.Off, block, got); err != nil || !bytes.Equal(got, x.want[secondPage.Off:][:block]) {
+				t.Errorf("wrong data after %d more read errors: %v", failures, err)
 			}
 		})
 	}
