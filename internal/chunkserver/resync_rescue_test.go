@@ -281,6 +281,9 @@ func TestACatalogThatFailsInServiceHidesNoMissingFile(t *testing.T) {
 				if failing.Load() && n.name == "n1" && strings.HasPrefix(op.Path, "ssd/") && op.Kind&errfs.Write != 0 {
 					return syscall.EIO
 				}
+				if strings.HasPrefix(op.Path, "disk/catalog/") && !failing.Load() { // there is no mirror
+					return syscall.EIO
+				}
 				return nil
 			})
 		})
@@ -423,8 +426,8 @@ func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *
 			c, want := damagedTestbed(t, 3, 0, 1)
 			primary, away := c.nodes[0], c.nodes[1]
 			away.losePower()
+			primary.losePower() // first, or it might accept the next epoch, in which the other replica is not current
 			c.dead(1)
-			primary.losePower()
 			primary.loseFileAndCatalog(t)
 			primary.start()
 			if test.replaced {
