@@ -7,15 +7,16 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // rebuildAlone takes the second replica out of sync, and has the primary rebuild its catalog.
 func (c *testbed) rebuildAlone(t *testing.T, fileLost bool) {
 	c.nodes[1].losePower()
-	c.dead(1)
 	primary := c.nodes[0]
-	primary.losePower()
+	primary.losePower() // first, or it might accept the next epoch, in which the other replica is not current
+	c.dead(1)
 	if fileLost {
 		primary.loseFileAndCatalog(t)
 	} else {
@@ -161,5 +162,47 @@ func TestAnEmptyUnresolvedBlockDoesNotReplaceAHole(t *testing.T) {
 		c.mustWrite(1, 5, 0, 0, want[:4096])
 		c.rejoin(1, 2)
 		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// All records of the chunk are newer than the rebuild, but its file has survived. I-7
+func TestAnUnacknowledgedWriteDoesNotFillAHoleOfAChunkThatSurvivedARebuild(t *testing.T) {
+	runInBubble(t, "member", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.truncateFirstChunk(2, 8192)
+		clear(want[8192:])
+		late := pattern(4096, 9)
+		w := &chunkstore.Write{Off: 16384, Len: 4096, Data: late, Sums: checksum.Append(nil, 16384, late), ChunkSize: testChunk, Epoch: c.groupNow(1).Epoch}
+		if store := c.nodes[1].cs.disks[0].store; errors.Join(store.Write(chunkstore.Key{Group: 1, Layer: 5}, w), store.SyncLayer(1, 5)) != nil {
+			t.Fatal("cannot write to the second replica")
+		}
+		c.rebuildAlone(t, false)
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		c.mustRead(1, 5, 0, 0, want)
+		c.rejoin(1, 2)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// I-16
+func TestAChunkIsRescuedIfAMergeHasRenamedAnotherIntoItsPlace(t *testing.T) {
+	runInBubble(t, "member", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.truncateFirstChunk(2, 8192)
+		clear(want[8192:])
+		c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 3, Term: 1, Heads: []ashlar.LayerID{10, 11}})
+		c.remove(11)
+		copy(want[16384:], pattern(4096, 9))
+		c.mustWrite(1, 10, 0, 16384, want[16384:20480])
+		c.mustSync(10)
+		c.leave(1)
+		c.mustWrite(1, 6, 0, 0, want) // the merge would wait for an up-to-date replica
+		primary := c.nodes[0]
+		primary.stop()
+		primary.remove(t, "disk/catalog.log", chunkFiles(t, primary.fs, "disk/chunks")[2])
+		primary.start()
+		c.merge(5, 10)
+		c.rejoin(1, 2)
+		c.wantUnreadable(10, 4) // the other replica may have missed a write to the block
 	})
 }

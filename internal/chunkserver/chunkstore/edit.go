@@ -180,8 +180,9 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	if err != nil {
 		return d.ioErr("create", c.key, err)
 	}
+	hdr := newHeader(d, c.key, size, e.epoch)
 	c.mu.Lock()
-	c.hdr = chunkHeader{cluster: d.id.cluster, key: c.key, size: size, changed: e.epoch}
+	c.hdr = hdr
 	if origin != nil {
 		c.hdr.origin = *origin
 		c.hdr.origin.Hint = origin.Hint[max(0, len(origin.Hint)-HintMax):]

@@ -16,7 +16,7 @@ import (
 
 // A chunk file, version 1 (docs/internals/format/chunk.md). Integers are little-endian.
 //
-//	   0  file header    64 bytes, vfs/header, magic "ASHLCHNK"
+//	   0  file header    64 bytes, vfs/header, magic "ASHLCHNK"; Extra names a rebuild (recreated.go)
 //	  64  group          u32
 //	  68  index          u32
 //	  72  layer          u64
@@ -121,12 +121,13 @@ type chunkHeader struct {
 	size    uint32
 	changed ashlar.Epoch
 	origin  wire.Origin
+	rebuild uint32 // the low half of catalog.rebuiltIn when the file got its name
 }
 
 // encode fills b, recordsOff bytes.
 func (h *chunkHeader) encode(b []byte) {
 	clear(b[:recordsOff])
-	copy(b, header.Header{Magic: chunkMagic, Version: chunkVersion, Cluster: h.cluster}.Encode())
+	copy(b, header.Header{Magic: chunkMagic, Version: chunkVersion, Extra: h.rebuild, Cluster: h.cluster}.Encode())
 	le := binary.LittleEndian
 	le.PutUint32(b[64:], uint32(h.key.Group))
 	le.PutUint32(b[68:], h.key.Index)
@@ -185,7 +186,7 @@ func decodeChunkHeader(b []byte, cluster ashlar.ClusterID, name string) (chunkHe
 	if got, want := checksum.Of(b[fixedOff:124]), le.Uint32(b[124:]); got != want {
 		return bad("the chunk header is damaged: checksum mismatch: found %08x, expected %08x", got, want)
 	}
-	h.cluster = fh.Cluster
+	h.cluster, h.rebuild = fh.Cluster, fh.Extra
 	h.key = Key{Group: ashlar.PGID(le.Uint32(b[64:])), Index: le.Uint32(b[68:]), Layer: ashlar.LayerID(le.Uint64(b[72:]))}
 	h.size = le.Uint32(b[80:])
 	h.decodeOrigin(b)

@@ -25,7 +25,7 @@ func TestAnIdentityOfVersion1IsRead(t *testing.T) {
 }
 
 func TestAChunkHeaderReadsBack(t *testing.T) {
-	h := chunkHeader{cluster: testCluster, key: Key{1, 2, 3}, size: 64 << 20, changed: 8,
+	h := chunkHeader{cluster: testCluster, key: Key{1, 2, 3}, size: 64 << 20, changed: 8, rebuild: 7,
 		origin: wire.Origin{Owner: 9, UID: 1000, GID: 100, Mode: 0o644, Width: 4, Unit: 1 << 20, First: 5, Hint: "main:/x/y"}}
 	b := make([]byte, recordsOff)
 	h.encode(b)

@@ -58,7 +58,8 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	if err := cmp.Or(d.catalog.clearSuperseded(k), d.catalog.changing(k, epoch, true)); err != nil {
 		return err
 	}
-	h := chunkHeader{cluster: d.id.cluster, key: k, size: size, origin: origin, changed: epoch}
+	h := newHeader(d, k, size, epoch)
+	h.origin = origin
 	if pages == nil {
 		return d.remake(c, &h)
 	}

@@ -253,6 +253,11 @@ func (d *Disk) takeChunks(g ashlar.PGID, from, into ashlar.LayerID, list []uint3
 // moveUp durably renames the files of chunks from one layer to another. It replaces the files that
 // the other layer has.
 func (d *Disk) moveUp(g ashlar.PGID, from, into ashlar.LayerID, moving []uint32) error {
+	for _, i := range moving {
+		if err := recordRebuild(d, Key{g, from, i}); err != nil {
+			return err
+		}
+	}
 	// A clean file needs no mark under its next name.
 	if err := d.syncOne(g, from); err != nil {
 		return err

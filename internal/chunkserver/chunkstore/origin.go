@@ -19,6 +19,11 @@ func (c *chunk) restate(origin *wire.Origin) {
 // owner, mode and the time of its last change. Nothing else of the chunk
 // changes. One that is not there is no error.
 func (d *Disk) SetOrigin(k Key, origin *wire.Origin) error {
+	return changeHeader(d, k, func(c *chunk) { c.restate(origin) })
+}
+
+// changeHeader calls change for a chunk that has a header, and writes the header if c.restated is set then.
+func changeHeader(d *Disk, k Key, change func(*chunk)) error {
 	c, err := d.lockForWrite(k)
 	if err != nil {
 		return err
@@ -27,7 +32,7 @@ func (d *Disk) SetOrigin(k Key, origin *wire.Origin) error {
 	if c.state.Load() != opened || c.headless {
 		return nil
 	}
-	if c.restate(origin); !c.restated {
+	if change(c); !c.restated {
 		return nil
 	}
 	if err := d.markDirty(c); err != nil {

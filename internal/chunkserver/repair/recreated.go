@@ -45,7 +45,7 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 		if upToDate {
 			lost.Since = theirs.LastInSync
 		}
-		for _, run := range where(at.Off, len(theirs.List), func(i int) bool { return r.holeLacks(k, at.Off+uint32(i)*block, theirs.List[i]) }) {
+		for _, run := range where(at.Off, len(theirs.List), func(i int) bool { return r.holeLacks(ctx, k, at.Off+uint32(i)*block, theirs.List[i]) }) {
 			in := part(theirs, run)
 			in.List, in.Awaited, found = slices.Repeat([]wire.Block{lost}, len(in.List)), []ashlar.DiskID{disk}, true
 			if err := r.replaceHoles(ctx, k, in); err != nil {
@@ -60,13 +60,13 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 }
 
 // holeLacks reports whether another replica's block was written, and would change what a client reads at a hole here.
-func (r *Repairer) holeLacks(k chunkstore.Key, off uint32, b wire.Block) bool {
+func (r *Repairer) holeLacks(ctx context.Context, k chunkstore.Key, off uint32, b wire.Block) bool {
 	empty := unknown(b) && !hasBytes(&b) && !b.ReadFailed() // a lost file or record leaves that in place of holes too
 	if empty || !wasWritten(b) || b.Is(wire.BlockInFlight) || r.covered(k, []chunkstore.Region{{Off: off, Len: block}}) {
 		return false
 	}
 	shown := make([]byte, block)
-	if _, _, err := r.Store.Read(k, off, block, shown); err != nil {
+	if r.Do(ctx, func() error { _, _, err := r.Store.Read(k, off, block, shown); return err }) != nil {
 		return true
 	}
 	return !bytes.Equal(shown, b.Data) && (b.State != chunkstore.Zero || !isZeros(shown))

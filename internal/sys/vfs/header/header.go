@@ -4,7 +4,7 @@
 //
 //	 0  magic       8 bytes, names the kind of file
 //	 8  version     u32, the format's
-//	12  reserved    u32, zero
+//	12  extra       u32, defined by the kind of file
 //	16  cluster     16 bytes, the cluster's UUID
 //	32  compat      u64, features any reader may ignore
 //	40  rocompat    u64, features a writer must know
@@ -35,6 +35,7 @@ type Magic [8]byte
 type Header struct {
 	Magic    Magic
 	Version  uint32
+	Extra    uint32 // defined by the kind of file; older readers ignore it
 	Cluster  ashlar.ClusterID
 	Compat   uint64
 	ROCompat uint64
@@ -46,6 +47,7 @@ func (h Header) Encode() []byte {
 	b := make([]byte, Size)
 	copy(b, h.Magic[:])
 	binary.LittleEndian.PutUint32(b[8:], h.Version)
+	binary.LittleEndian.PutUint32(b[12:], h.Extra)
 	copy(b[16:], h.Cluster[:])
 	binary.LittleEndian.PutUint64(b[32:], h.Compat)
 	binary.LittleEndian.PutUint64(b[40:], h.ROCompat)
@@ -74,6 +76,7 @@ func Decode(b []byte, want Header, name string) (Header, error) {
 		return bad(ashlar.Corrupt, "checksum mismatch: found %08x, expected %08x", got, stored)
 	}
 	h.Version = binary.LittleEndian.Uint32(b[8:])
+	h.Extra = binary.LittleEndian.Uint32(b[12:])
 	copy(h.Cluster[:], b[16:])
 	h.Compat = binary.LittleEndian.Uint64(b[32:])
 	h.ROCompat = binary.LittleEndian.Uint64(b[40:])
