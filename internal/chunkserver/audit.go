@@ -49,7 +49,10 @@ func (l *incarnation) auditLoop(d *disk) {
 			return
 		}
 		if missing > 0 {
-			eachRepairQueue(l, d, (*repairQueue).noteMissing) // copying the open files can take a while
+			eachRepairQueue(l, d, func(q *repairQueue) { // copying the open files can take a while
+				q.noteMissing()
+				q.t.peerSync.request(q.t)
+			})
 			l.logEvent(wire.Event{
 				Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.number())),
 				What: fmt.Sprintf("is missing %d chunk files, which are restored from other replicas", missing),

@@ -555,6 +555,7 @@ func (l *incarnation) commitLoop() {
 			t.notices.poll()
 			t.renewal.poll()
 			t.repairs.poll()
+			t.peerSync.poll(t)
 		}
 	}
 }

@@ -56,6 +56,7 @@ type replica struct {
 	target    resyncTarget
 	merger    merger
 	repairs   repairQueue
+	peerSync  peerSync
 	scrubs    scrub.Tracker
 }
 

@@ -79,7 +79,7 @@ func (*StepReply) Kind() Kind { return kindStepReply }
 func (m *StepReply) Fields(c *Codec) { U32(c, &m.Done) }
 
 // SyncCopies makes a member sync the group in the background, and waits a limited time for that.
-// It promises no durability, which is the job of CatchupEnd. Answer: StepReply, with Done 1 if
+// It joins a sync that is already running. Answer: StepReply, with Done 1 if that sync has ended and
 // little is left to sync.
 type SyncCopies struct{ Attempt }
 
@@ -342,7 +342,7 @@ func (m *RemoveLayerRecords) Fields(c *Codec) {
 	U64s(c, &m.Layers, LayerPageMax)
 }
 
-// RenewEpoch is a primary's request to raise the epoch of a group whose members are all in sync,
+// RenewEpoch is an in-sync replica's request to raise the epoch of its group,
 // and to change nothing else. Answer: Empty, or WrongEpoch if the group has changed.
 type RenewEpoch struct {
 	Session ashlar.SessionID

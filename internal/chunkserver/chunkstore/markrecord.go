@@ -147,6 +147,7 @@ type loadedMarks struct {
 	blanket  bool
 	suspects map[Key]suspicion
 	upToDate map[Key]ashlar.Epoch
+	synced   []mark
 	damaged  bool // marks are missing
 	catalog  mark // the last one about the catalog
 }
@@ -209,6 +210,8 @@ func (l *loadedMarks) apply(m *mark) {
 			l.catalog = *m
 		} else if m.key.Layer == 0 && m.key.Index != 0 {
 			l.upToDate[m.key] = ashlar.Epoch(m.value)
+		} else if m.key.Layer == syncedEpochLayer {
+			l.synced = append(l.synced, *m)
 		}
 	}
 }

@@ -46,6 +46,7 @@ type marks struct {
 	notedFrame  uint32
 	notedTicket uint64
 	upToDate    map[Key]ashlar.Epoch // see uptodate.go
+	synced      map[ashlar.PGID]mark // see SetSyncedEpoch
 
 	// Changing suspects needs both mu and suspectMu. Readers take only suspectMu, because mu is held
 	// while the log is rewritten.
@@ -310,6 +311,11 @@ func (m *marks) records() [][]byte {
 	for k, rebuiltIn := range m.upToDate {
 		if m.wasUpToDate(k) || m.unchangedSinceRecord(k) {
 			bodies = append(bodies, encodeUpToDate(k, rebuiltIn))
+		}
+	}
+	for g, r := range m.synced {
+		if _, ok := m.d.Group(g); ok {
+			bodies = append(bodies, r.encode())
 		}
 	}
 	return append(bodies, m.catalogMark())

@@ -17,7 +17,7 @@ import (
 // loadMarks reads the log.
 func (d *Disk) loadMarks() (*loadedMarks, error) {
 	m := &marks{d: d, chunks: map[Key]chunkMark{}, grains: map[ashlar.LayerID]uint64{}, tokens: growthBurst, suspects: map[ashlar.PGID]map[Key]suspicion{}}
-	d.marks = m
+	d.marks, m.synced = m, map[ashlar.PGID]mark{}
 	m.j = d.mirroredJournal(marksName, header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, mirrorUnsynced)
 	m.j.compact = m.rewrite
 	var loaded *loadedMarks
@@ -80,6 +80,9 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	d.rebooted = boot != "" && loaded.memory != "" && !strings.HasPrefix(loaded.memory, boot+" ")
 	if m.upToDate = loaded.upToDate; m.upToDate == nil || loaded.damaged {
 		m.upToDate = map[Key]ashlar.Epoch{}
+	}
+	for _, r := range loaded.synced {
+		m.synced[r.key.Group] = r
 	}
 	for k, s := range loaded.suspects {
 		m.addSuspect(k, s)

@@ -23,7 +23,7 @@ const (
 // worstSize returns the journal size that the next opening may need. The margin covers the marks of groups
 // and ranges, and the writes in flight. m.mu must be held.
 func (m *marks) worstSize() int64 {
-	n := len(m.chunks) + len(m.upToDate) + m.undecidedAdded
+	n := len(m.chunks) + len(m.upToDate) + len(m.synced) + m.undecidedAdded
 	for _, keys := range m.suspects {
 		n += 2 * len(keys)
 	}

@@ -18,7 +18,8 @@ type Copy struct {
 	Disk       ashlar.DiskID
 	InSync     bool
 	LastInSync ashlar.Epoch
-	// MissedNoSync says that the replica stayed in sync until the damaged one lost power.
+	// MissedNoSync says that the replica stayed in sync until the damaged one lost power, or has synced the
+	// group since the block last changed.
 	MissedNoSync bool
 	// Proven says that the copy matches a content digest of the damaged replica, or is its own lower block.
 	Proven bool

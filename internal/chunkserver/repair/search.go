@@ -173,13 +173,14 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	released := frozen && s.r.released(s.key, theirs)
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
-	ahead := s.r.isAhead(s.key, theirs)
+	ahead, synced := s.r.isAhead(s.key, theirs), chunkstore.SyncedEpoch(s.r.Store, s.key.Group)
 	s.sources = append(s.sources, source{theirs.End, theirs.Gen, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
 		c := s.copyOn(p, theirs, wire.Block{State: chunkstore.Lost})
 		c.Place, c.OtherFile = place, place != SameLayer && theirs.Owner != s.own.Owner
 		c.Ahead = ahead || !frozen && s.predates(e, theirs.Gen)
+		c.MissedNoSync = c.MissedNoSync || !e.HasDigest && e.Own.Since < synced && synced <= c.LastInSync
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
 		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
 			c.Block = theirs.List[i]

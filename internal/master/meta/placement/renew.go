@@ -2,24 +2,23 @@ package placement
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 )
 
-// RenewEpoch raises the epoch of a group at its primary's request, and changes nothing else. All
-// members must be in sync. They are then in sync past everything that was changed so far.
+// RenewEpoch raises the epoch of a group at the request of an in-sync member, and changes nothing else.
+// The in-sync members are then in sync past everything that was changed so far.
 func RenewEpoch(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) error {
 	g, ok, err := getGroup(tx, id)
 	if err != nil {
 		return err
 	}
-	if !ok || g.Epoch != epoch || len(g.Members) == 0 || g.Count(ashlar.InSync) < len(g.Members) || g.Members[g.Primary()].Node != reporter {
+	inSync := func(m ashlar.Member) bool { return m.Node == reporter && m.State == ashlar.InSync }
+	if !ok || g.Epoch != epoch || !slices.ContainsFunc(g.Members, inSync) {
 		return fail("renew epoch", ashlar.WrongEpoch, fmt.Sprintf("pg %d", id), "")
 	}
-	c := edit(g, now)
-	c.hit = true
-	c.save(tx)
-	return nil
+	return EndEpoch(tx, now, id, epoch)
 }
 
 // EndEpoch raises the epoch of a group that is still in the given epoch, and changes nothing else.

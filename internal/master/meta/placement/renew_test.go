@@ -7,7 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-func TestOnlyThePrimaryOfAGroupInSyncRenewsItsEpoch(t *testing.T) {
+func TestOnlyAnInSyncMemberRenewsTheEpochOfItsGroup(t *testing.T) {
 	r := newRig(t, 2, 2)
 	g := r.view().Groups[0]
 	primary, other := g.Members[0].Node, g.Members[1].Node
@@ -17,12 +17,14 @@ func TestOnlyThePrimaryOfAGroupInSyncRenewsItsEpoch(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	refused("another member", other, g.Epoch)
-	r.ok(RenewEpoch(&r.mem, r.now, primary, g.ID, g.Epoch))
+	refused("no member", primary+other, g.Epoch)
+	r.ok(RenewEpoch(&r.mem, r.now, other, g.ID, g.Epoch))
 	if now := r.view().Group(g.ID); now.Epoch != g.Epoch+1 || !slices.Equal(now.Members, g.Members) {
 		t.Errorf("the group is %+v, and was %+v", now, g)
 	}
 	refused("a repeated request", primary, g.Epoch)
 	r.stop(int(other))
-	refused("a member is offline", primary, r.view().Group(g.ID).Epoch)
+	degraded := r.view().Group(g.ID).Epoch
+	refused("an offline member", other, degraded)
+	r.ok(RenewEpoch(&r.mem, r.now, primary, g.ID, degraded))
 }
