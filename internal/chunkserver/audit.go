@@ -62,7 +62,7 @@ func (l *incarnation) auditLoop(d *disk) {
 		if err != nil && !warned && l.ctx.Err() == nil {
 			l.s.log.Warn("cannot restore deleted chunk files that are still open; retrying", "disk", d.path, "err", err)
 		}
-		if warned = err != nil; missing+restored > 0 {
+		if warned = err != nil; chunkstore.TakeRewritten(d.store) || missing+restored > 0 {
 			eachRepairQueue(l, d, (*repairQueue).addIncomplete)
 		}
 	}

@@ -3,8 +3,10 @@ package chunkserver
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -229,5 +231,33 @@ func TestAChangeKeepsAPageWhoseReadErrorPasses(t *testing.T) {
 		time.AfterFunc(time.Second, func() { c.remapped.Store(true) })
 		c.put(c.first+2, pattern(4096, 4))
 		c.mustRead(1, 5, 0, c.first*4096, c.want[c.first])
+	})
+}
+
+// The file ends in the unreadable page, so a write that extends it must replace that page. Nobody reads
+// or scrubs the page's blocks. I-11
+func TestAPageThatAWriteGivesUpIsRepairedInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 2, func(n *node) { n.audit = 20 * time.Millisecond })
+		c.makeGroup(1, 0, 1)
+		const off = 2 << 20
+		err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+			w := c.makeWrite(g, 5, 0, off, nil, c.nextSeq())
+			w.Flags, w.Len, w.Sums, w.ChunkSize = wire.WriteZero, 4096, nil, 4<<20
+			return c.client.Call(ctx, addr, w, nil)
+		})
+		c.mustSync(5)
+		n := c.nodes[1]
+		n.close(t)
+		if err := errors.Join(err, n.fs.MakeUnreadable(chunkFiles(t, n.fs, "disk/chunks")[0], 4096)); err != nil {
+			t.Fatal(err)
+		}
+		c.writeLargeChunk(0, pattern(4096, 1))
+		c.eventually("the page is repaired", func() bool {
+			info := n.cs.disks[0].info()
+			return info.Damaged > 0 && info.Damaged == info.Repaired
+		})
+		c.wantAlone(1, pattern(4096, 1))
+		c.mustRead(1, 5, 0, off, make([]byte, 4096))
 	})
 }

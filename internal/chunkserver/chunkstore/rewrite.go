@@ -1,6 +1,10 @@
 package chunkstore
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // writeAt writes to the file of an opened chunk. c.wmu must be held.
 //
@@ -34,11 +38,11 @@ func (c *chunk) writeAt(d *Disk, b []byte, off int64) error {
 	return err
 }
 
-// rewriteIfUnreadable writes a whole page from memory if the disk cannot read it, so that the drive
+// rewriteIfUnreadable writes a whole page from memory if it has a bad sector, so that the drive
 // remaps the sector. If the page is not cached, its records become Lost. c.wmu must be held.
 func (c *chunk) rewriteIfUnreadable(d *Disk, page int) (done bool, err error) {
 	b := make([]byte, pageSize)
-	if readPage(c.f, page, b) == nil {
+	if !errors.Is(readPage(c.f, page, b), errBadSector) {
 		return false, nil
 	}
 	first, _, at := pageRegions(page)
@@ -54,9 +58,15 @@ func (c *chunk) rewriteIfUnreadable(d *Disk, page int) (done bool, err error) {
 	if _, err := c.f.WriteAt(b, int64(page)*pageSize); err != nil {
 		return false, err
 	}
-	if !p.damaged { // otherwise it is counted already, and still needs a repair
+	if p.damaged { // it is counted already
+		d.rot.rewritten.Store(true)
+	} else {
 		d.damaged.Add(1)
 		d.healed.Add(1)
 	}
 	return true, nil
 }
+
+// TakeRewritten reports whether a write has stored a page of lost records since the last call. No
+// request has met that damage, so the caller must have the Incomplete chunks repaired.
+func TakeRewritten(d *Disk) bool { return d.rot.rewritten.Swap(false) }

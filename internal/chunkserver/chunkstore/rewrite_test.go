@@ -86,3 +86,25 @@ func TestAWriteErrorOnAReadablePageFailsTheDisk(t *testing.T) {
 		}
 	})
 }
+
+// The retry of the write would succeed, but no bad sector explains its error. I-8
+func TestAWriteErrorFailsTheDiskIfNoPageIsReadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		must(t, x.d.Close())
+		failed := false
+		x.openWatched(func(op errfs.Op) error {
+			first := op.Kind == errfs.Write && op.Off < pageSize && !failed
+			if op.Path == x.name() && (first || failed && op.Kind == errfs.Read) {
+				failed = true
+				return syscall.EIO
+			}
+			return nil
+		})
+		p := x.want[:block]
+		err := x.d.Write(x.key, &Write{Len: block, Data: p, Sums: []uint32{checksum.Of(p)}, ChunkSize: catalogedSize, Epoch: 2})
+		if !failed || err == nil || x.d.Failed() == nil {
+			t.Errorf("the write returns %v, and the disk's failure is %v", err, x.d.Failed())
+		}
+	})
+}

@@ -25,6 +25,8 @@ type rot struct {
 	known atomic.Int64 // of blocks, so that good reads of a good disk take no lock
 	// losses counts the calls of emptied.
 	losses atomic.Uint64
+	// rewritten is the next result of TakeRewritten.
+	rewritten atomic.Bool
 
 	mu sync.Mutex
 	at map[Key]map[uint32]struct{}
