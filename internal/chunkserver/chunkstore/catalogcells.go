@@ -10,11 +10,12 @@ import (
 // A cell holds the bound of one page in shared memory, from a write until the chunk is next logged. Further
 // writes update it in place. Each slot of the table of writes in flight has a cell in its unused bytes:
 //
-//	88  group u32, layer u64, chunk u32, page u32, 4 unused bytes
+//	88  group u32, layer u64, chunk u32, page u32, intent u32
 //	112 written u32, versions u32, both 0 in a free cell
 const (
-	cellOff      = 88
-	cellBoundOff = 24
+	cellOff       = 88
+	cellIntentOff = 20
+	cellBoundOff  = 24
 	// cellBatch is the number of cells whose chunks are logged when no cell is free.
 	cellBatch = 128
 )
@@ -24,8 +25,9 @@ func (t *table) cell(i uint16) []byte {
 	return t.b[slotsOff+(slotCount-1-int(i))*slotSize:][cellOff:slotSize]
 }
 
-// setCell stores the bound last and in one word, so that a kill leaves no partial cell.
-func (t *table) setCell(i uint16, k Key, page int, bound tally) {
+// setCell stores the bound after the name and in one word, so that a kill leaves no partial cell.
+// The intent follows, because the previous one is valid with both bounds.
+func (t *table) setCell(i uint16, k Key, page int, bound tally, in intent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.b != nil {
@@ -35,6 +37,7 @@ func (t *table) setCell(i uint16, k Key, page int, bound tally) {
 		le.PutUint32(b[12:], k.Index)
 		le.PutUint32(b[16:], uint32(page))
 		le.PutUint64(b[cellBoundOff:], uint64(bound.versions)<<32|uint64(bound.written))
+		le.PutUint32(b[cellIntentOff:], uint32(in))
 	}
 }
 
@@ -42,7 +45,9 @@ func (t *table) clearCells(cells ...uint16) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := 0; i < len(cells) && t.b != nil; i++ {
-		binary.LittleEndian.PutUint64(t.cell(cells[i])[cellBoundOff:], 0)
+		b := t.cell(cells[i])
+		binary.LittleEndian.PutUint32(b[cellIntentOff:], 0)
+		binary.LittleEndian.PutUint64(b[cellBoundOff:], 0)
 	}
 }
 
@@ -81,8 +86,11 @@ func (p *cellPool) cellOf(e *entry, page uint16) (cell uint16, ok bool) {
 	return cell, true
 }
 
-// retire takes the cells from an entry that is being logged.
+// retire takes the cells from an entry that is being logged, unless they have intents.
 func (p *cellPool) retire(e *entry) {
+	if e.writing && e.isLive() {
+		return
+	}
 	for _, c := range e.cells {
 		p.owners[c.cell], p.retired = nil, append(p.retired, c.cell)
 	}
@@ -91,10 +99,10 @@ func (p *cellPool) retire(e *entry) {
 
 // shareBound stores the bound of a page in its cell. If it returns false, the caller must flush the log
 // instead. v.mu must be held.
-func (v *catalog) shareBound(e *entry, page int) bool {
+func (v *catalog) shareBound(e *entry, page int, in intent) bool {
 	p := &v.cells
 	if cell, ok := p.cellOf(e, uint16(page)); ok {
-		v.d.table.setCell(cell, e.key, page, boundOf(e.latest, page))
+		v.d.table.setCell(cell, e.key, page, boundOf(e.bounds(), page), in)
 		return true
 	}
 	v.enqueue(e)
@@ -119,8 +127,8 @@ func (v *catalog) freeCells() {
 
 // replay adds the cells of the last process to bounds, or clears them if they are not valid.
 // The disk is not shared yet.
-func (p *cellPool) replay(t *table, bounds map[Key][]tally, valid bool) {
-	le := binary.LittleEndian
+func (p *cellPool) replay(d *Disk, bounds map[Key][]tally, valid bool) {
+	le, t := binary.LittleEndian, d.table
 	valid = valid && le.Uint32(t.b[tableCellStampOff:]) == t.cellStamp()
 	used := uint16(0)
 	for i := range uint16(slotCount) {
@@ -130,6 +138,9 @@ func (p *cellPool) replay(t *table, bounds map[Key][]tally, valid bool) {
 		case bound.written == 0:
 		case valid && page < pagesMost:
 			k := Key{ashlar.PGID(le.Uint32(b)), ashlar.LayerID(le.Uint64(b[4:])), le.Uint32(b[12:])}
+			if in := intent(le.Uint32(b[cellIntentOff:])); in != 0 {
+				bound.versions += in.stored(d, k, int(page), bound)
+			}
 			bounds[k], used = raised(bounds[k], int(page), []tally{bound}), i+1
 		default:
 			t.clearCells(i)

@@ -51,7 +51,8 @@ type entry struct {
 	state  entryState
 	age    age
 
-	cells []pageCell // of the bounds that were raised since the entry was logged
+	cells   []pageCell // of the bounds that were raised since the entry was logged
+	writing bool       // the cells have intents
 
 	stored bool // the tables have this state
 	saving bool // a checkpoint is writing this state
@@ -293,6 +294,7 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 	if !e.isLive() {
 		return false
 	}
+	e.writing = false
 	for page := first; page < first+len(pages); page++ {
 		if boundOf(e.bounds(), page).written == 0 { // the logged row would prove a blank page (catalogblank.go)
 			v.enqueue(e)
@@ -300,7 +302,7 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 	}
 	v.raise(e, first, pages)
 	for page := first; page < first+len(pages); page++ {
-		flush = !v.shareBound(e, page) || flush
+		flush = !v.shareBound(e, page, 0) || flush
 		if c.undigested |= 1 << page; !same {
 			v.outdateDigest(e, page, othersSame && c.hasLost(page))
 		}

@@ -64,7 +64,7 @@ func (v *catalog) replayPendingBounds(o *catalogOpening, survived bool) error {
 		}
 	}
 	copy(ringFrame, frame)
-	v.cells.replay(t, written, survived && !o.upgrade)
+	v.cells.replay(v.d, written, survived && !o.upgrade)
 	for _, k := range slices.SortedFunc(maps.Keys(written), compareKeys) {
 		// The opening has synced the marked chunks (cacheSurvived).
 		if err := v.restorePendingBounds(k, written[k], survived && v.d.unsynced.has(k)); err != nil {

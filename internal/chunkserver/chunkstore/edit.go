@@ -258,7 +258,11 @@ func (d *Disk) commit(e *edit) error {
 	for i := range e.regs {
 		e.regs[i].encode(recs[i*recordSize:], c.salt, e.r0+i)
 	}
+	if err := d.catalog.beginRecords(e); err != nil {
+		return err
+	}
 	if err := c.writeAt(d, b, at); err != nil {
+		d.catalog.abortRecords(c)
 		return d.ioErr("write records of", c.key, err)
 	}
 	c.headless, c.restated = false, false
