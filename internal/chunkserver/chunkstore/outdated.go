@@ -11,7 +11,8 @@ import (
 // through a resynchronization, a partial write or a truncation (I-16). Their records say so, but can be
 // damaged next. The list of unresolved chunks therefore names these blocks too (I-15).
 
-// outdatedFormat extends the name for disk 0 by a blockRange. Older releases ignore the extension.
+// outdatedFormat extends the name for disk 0 by a blockRange. Releases 0.12.0 and 0.13.0 read such a name
+// as an entry, and never remove it. They verify the chunk after each start, and then unlist it in memory.
 const outdatedFormat = "%08x.%016x.%08x.00000000.%x.%x"
 
 // blockRange is the blocks [first, end) of a chunk.
