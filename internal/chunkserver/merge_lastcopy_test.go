@@ -172,3 +172,13 @@ func TestAMergedBlockLooksLikeAnUnfinishedWriteAfterAPowerLoss(t *testing.T) {
 		return s
 	})
 }
+
+// I-16
+func TestALostUpperChunkIsRepairedFromALowerChunkThatAScrubHasCopiedBack(t *testing.T) {
+	runSkewScenarios(t, "rename 10 file:0:10 scrub:5 power:1 scrub:5 repair:1:5")
+}
+
+// I-16
+func TestADamagedUpperHeaderDoesNotHideBlocksThatAnotherReplicaHasMerged(t *testing.T) {
+	runSkewScenarios(t, "take-idle 10 header:1:10 file:0:5 read file:1:5 blackout:1")
+}

@@ -307,6 +307,8 @@ func (s *skewedGroup) damage(n int, l ashlar.LayerID, kind string) {
 	}
 	if kind != "blocks" {
 		s.nodes[n].damageChunk(s.t, l, kind)
+	} else if st, _ := fs.Stat(path); st.Size() < testDataOff+8192 { // a recreated file may have no data
+		return
 	} else if err := fs.Overwrite(path, pattern(8192, byte(100+n)+byte(l)), testDataOff); err != nil {
 		s.t.Fatal(err)
 	}

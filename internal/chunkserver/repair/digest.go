@@ -138,10 +138,10 @@ func (s *search) describes(d chunkstore.ContentDigest, i int) bool {
 	return at >= d.Off && at < d.Off+d.Len && d.Describes(&s.evidence[i].Own)
 }
 
-// hasRemains reports whether a block has bytes or a copy.
+// hasRemains reports whether a block has bytes or a copy, or a lower layer that a merge may have taken it from.
 func (s *search) hasRemains(i int) bool {
 	e := &s.evidence[i]
-	return len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) || len(c.Data) > 0 })
+	return e.Layered || len(e.Own.Data) > 0 || slices.ContainsFunc(e.Copies, func(c Copy) bool { return !unknown(c.Block) || len(c.Data) > 0 })
 }
 
 // findContent returns blocks that match a digest, or nil. For the blocks

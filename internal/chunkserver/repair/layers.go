@@ -144,6 +144,9 @@ func (s *search) readAbove(ctx context.Context) {
 		if lower == nil || lower.ChunkSize != 0 || len(lower.List) == 0 || chunkstore.LostIn(lower) != nil {
 			continue
 		}
+		counts := r.Counts
+		_ = r.Header(ctx, upper) // it hides the holes, and Holes reports a failure
+		r.Counts = counts        // they are of this chunk
 		theirs := r.read(ctx, p, upper, at, 0)
 		holes, err := r.Store.Holes(upper) // after the read, which may show a write that has just completed
 		if theirs == nil || theirs.ChunkSize == 0 || err != nil {
