@@ -372,7 +372,8 @@ func (d *Disk) open(c *chunk) error {
 		return d.headerDamage(c, err)
 	}
 	clear(b[n:])
-	hdr, err := decodeChunkHeader(b[:n], d.id.cluster, name)
+	var hdr chunkHeader
+	confirmPage(f, 0, b, func() bool { hdr, err = decodeChunkHeader(b[:n], d.id.cluster, name); return err == nil })
 	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
 		err = fmt.Errorf("the chunk file is misplaced or damaged: its header belongs to a different chunk, %v", hdr.key)
 	}

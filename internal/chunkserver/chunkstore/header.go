@@ -105,6 +105,8 @@ func readRecordPages(f vfs.File, size uint32) ([]byte, error) {
 			copy(p, bytes.Repeat([]byte{0xff}, pageSize)) // fails all checksums
 		} else if err != nil {
 			return nil, err
+		} else {
+			confirmPage(f, page, p, func() bool { return false }) // the page is written back
 		}
 	}
 	return pages, nil

@@ -31,24 +31,25 @@ func (c *chunk) pageCount() int {
 func (c *chunk) hasLost(page int) bool { return c.pages[page].regions.lost != 0 }
 
 // decodePage reads the records in a page of the file, and checks them against the bounds
-// that the catalog had before the page was read. A page that fails is read once more, as a block is.
-// Otherwise one wrong read would lose intact blocks, because their records are later stored as Lost.
-func (c *chunk) decodePage(page int, b []byte, bounds []tally) *metaPage {
-	p := c.checkPage(page, b, bounds)
-	if !p.damaged {
-		return p
-	}
-	b = make([]byte, pageSize)
-	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
-		return p
-	}
-	if again := c.checkPage(page, b, bounds); !again.damaged {
-		return again
-	}
+// that the catalog had before the page was read.
+func (c *chunk) decodePage(page int, b []byte, bounds []tally) (p *metaPage) {
+	confirmPage(c.f, page, b, func() bool { p = c.checkPage(page, b, bounds); return !p.damaged })
 	return p
 }
 
-// checkPage is decodePage without the second read.
+// confirmPage reads a page of a chunk file into b again, until valid accepts b or two reads agree. One wrong
+// read would otherwise lose intact blocks, because their records are later stored as Lost (I-16).
+func confirmPage(f io.ReaderAt, page int, b []byte, valid func() bool) {
+	for reads := 0; !valid() && reads < badSectorReads; reads++ {
+		again, err := readPages(io.NewSectionReader(f, int64(page)*pageSize, pageSize), make([]byte, pageSize))
+		if err != nil || bytes.Equal(again, b[:pageSize]) {
+			return
+		}
+		copy(b, again)
+	}
+}
+
+// checkPage is decodePage without further reads.
 func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	p := &metaPage{}
 	sound := p.decode(b, page, c.regions(), c.salt)

@@ -196,7 +196,8 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 	var mayBeHoles uint64 // a bit for each page
 	for page := range pages {
 		var p metaPage
-		if p.decode(raw[page*pageSize:], page, c.regions(), c.salt); p.regions.mayBeHoles() {
+		b := raw[page*pageSize:]
+		if confirmPage(c.f, page, b, func() bool { p = metaPage{}; return p.decode(b, page, c.regions(), c.salt) }); p.regions.mayBeHoles() {
 			mayBeHoles |= 1 << page
 		}
 		if pages[page] = p.tally(); pages[page].written != 0 && partial && !d.IsSuspect(c.key) {
