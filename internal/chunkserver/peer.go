@@ -155,6 +155,10 @@ func (p peer) reportFailure(cause error) {
 	if t.isClosing() { // a hung disk may delay the close, and the reports would then repeat without a pause
 		return
 	}
+	// The masters keep the last in-sync replica. Damage must not stop its group, and a new epoch lets it serve again (I-17).
+	if p.disk == t.d.number() && ashlar.KindOf(cause) == ashlar.Corrupt && ctx.Err() == nil {
+		_ = l.s.cfg.Leader.Call(ctx, &wire.RenewEpoch{Session: l.session, Group: t.group, Epoch: p.epoch}, nil) // the next report asks again
+	}
 	t.step(nil, func(g *replication.Group) { g.Reportable(p.disk, p.epoch) })
 }
 

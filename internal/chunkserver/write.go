@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -269,13 +270,25 @@ func (c *clientWrite) apply(a *replication.Action) {
 	t.step(nil, func(g *replication.Group) { g.Applied(a.Op, a.Epoch, err) })
 }
 
+// edgeRetries is how often an ordered write reads a partly written block again before it gives the block up.
+const edgeRetries = 6
+
 // storeOverDamage applies an ordered write that has met damage. Another replica's block may be from
 // before or after the write, and either will do. If a partly written block has no source, the primary
 // leaves that block unresolved, because a failure would stop the group (I-17).
 func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 	r := t.repairer(e)
 	r.Write, r.Patient = w, false
-	err := r.Do(t.localJob(e), func() error { return storeAfterRepair(t, w, e, chunkstore.Ordered) })
+	ctx, store := t.localJob(e), func() error { return storeAfterRepair(t, w, e, chunkstore.Ordered) }
+	err := r.Do(ctx, store)
+	// verifyEdges has just read the partly written blocks, so their errors may pass (I-16).
+	partial := (w.Off|w.Len)%ashlar.BlockSize != 0
+	for i := 0; i < edgeRetries && partial && r.Primary && ashlar.KindOf(err) == ashlar.Corrupt; i++ {
+		if !clock.Sleep(ctx, t.l.s.clk, badSectorWait/edgeRetries) {
+			return ctx.Err()
+		}
+		err = r.Do(ctx, store)
+	}
 	if r.Primary && ashlar.KindOf(err) == ashlar.Corrupt {
 		return changeOverBadSectors(t, r, func() error { return storeAfterRepair(t, w, e, chunkstore.Forced) })
 	}

@@ -23,26 +23,25 @@ func (r *Repairer) OverBadSectors(ctx context.Context, delay func(*chunkstore.Da
 	for {
 		err := change()
 		page, ok := errors.AsType[*chunkstore.Damage](err)
-		if !ok || !r.isUnreadable(page) {
+		if !ok || !page.Header && !page.Unreadable {
 			return err
 		}
 		key := pageKey{page.Key, page.Regions[0].Off}
 		if attempts[key]++; attempts[key] > attemptsMax {
 			return err
 		}
+		if page.Header {
+			switch _, _, cause := r.Store.Sums(page.Key); { // page may lack its cause
+			case !chunkstore.HeaderDamaged(cause): // the read error has passed
+				continue
+			case !chunkstore.HeaderUnreadable(cause):
+				return err
+			}
+		}
 		if err := r.replacePage(ctx, page, delay); err != nil {
 			return err
 		}
 	}
-}
-
-// isUnreadable reports whether damage is a read error of a header or a page of records.
-func (r *Repairer) isUnreadable(d *chunkstore.Damage) bool {
-	if !d.Header {
-		return d.Unreadable
-	}
-	_, _, cause := r.Store.Sums(d.Key) // d may lack its cause
-	return chunkstore.HeaderUnreadable(cause)
 }
 
 // replacePage repairs an unreadable page, or else gives it up.

@@ -1,0 +1,327 @@
+package chunkserver
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// transientErrors fails random reads of chunk files. The files themselves stay intact.
+type transientErrors struct {
+	kind string // "errors", "bursts" of errors, or "flips" of a bit
+
+	mu    sync.Mutex
+	rng   *rand.Rand
+	oneIn int // 0 ends the errors
+	// counts has the consecutive failures of each read, or the rest of each node's burst.
+	counts map[string]int
+}
+
+// transientMax is too few consecutive failures for a bad sector.
+const transientMax = 4
+
+// attach makes a stopped node use the errors.
+func (e *transientErrors) attach(n *node) {
+	n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error { return e.inject(n.name, op) })
+}
+
+func (e *transientErrors) inject(node string, op errfs.Op) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.oneIn == 0 || op.Kind != errfs.Read || !strings.HasPrefix(op.Path, "disk/chunks/") {
+		return nil
+	}
+	if e.kind == "bursts" {
+		if e.counts[node]--; e.counts[node] >= 0 {
+			return syscall.EIO
+		}
+		if e.rng.IntN(4*e.oneIn) == 0 {
+			e.counts[node] = e.rng.IntN(3 * transientMax)
+		}
+		return nil
+	}
+	read := fmt.Sprint(node, op.Path, op.Off)
+	if e.counts[read]++; e.counts[read] > transientMax || e.rng.IntN(e.oneIn) != 0 {
+		delete(e.counts, read)
+		return nil
+	}
+	if e.kind == "flips" {
+		return errfs.FlipBit(e.rng.Uint64())
+	}
+	return syscall.EIO
+}
+
+func (e *transientErrors) set(oneIn int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.oneIn = oneIn
+}
+
+// transientRun changes one chunk of a file on two replicas, and knows its content.
+type transientRun struct {
+	*testbed
+	t    *testing.T
+	errs *transientErrors
+	rng  *rand.Rand
+	top  ashlar.LayerID
+	want []byte
+	away int // the node that is down, or -1
+}
+
+// transientBlocks lie in several regions, and under two pages of records.
+var transientBlocks = []uint32{0, 1, 2, 16, 17, 368, 369, 400}
+
+const transientChunk = 2 << 20
+
+// I-16, I-17
+func TestTheOnlyReplicaOutlastsAFewBadReadsDuringAWrite(t *testing.T) {
+	fail, flipRecord := func(int32) error { return syscall.EIO }, func(read int32) error { return errfs.FlipBit(8*1160 + read) }
+	for name, test := range map[string]struct {
+		err             func(read int32) error
+		firsts, lengths int32  // of the runs of bad reads
+		off             uint32 // the write ends at 4096
+		damagedHeader   bool
+	}{
+		"errors, whole block":   {err: fail, firsts: 1, lengths: 20},
+		"errors, partial block": {err: fail, firsts: 4, lengths: 16, off: 100},
+		"flips in a record":     {err: flipRecord, firsts: 1, lengths: 3},
+		"flips in a repair":     {err: flipRecord, firsts: 8, lengths: 2, damagedHeader: true},
+	} {
+		for length := int32(1); length <= test.lengths; length++ {
+			for first := range test.firsts {
+				runInBubble(t, fmt.Sprintf("%s/%d from %d", name, length, first), func(t *testing.T) {
+					c := newTestbedWith(t, 1, func(n *node) { n.patience = time.Millisecond; n.c.leader.unfinished.Store(true) })
+					c.leader.describesLayers.Store(true)
+					c.leader.locked(func() { c.leader.renews = true })
+					want, n := c.makeGroupWithData(0), c.nodes[0]
+					if n.stop(); test.damagedHeader {
+						n.overwrite(t, 81, []byte{0xee})
+					}
+					var reads atomic.Int32
+					n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+						if op.Kind == errfs.Read && strings.HasPrefix(op.Path, "disk/chunks/") {
+							if read := reads.Add(1) - 1 - first; read >= 0 && read < length {
+								return test.err(read)
+							}
+						}
+						return nil
+					})
+					n.start()
+					data := pattern(int(4096-test.off), 9)
+					if err := c.write(1, 5, 0, test.off, data); err == nil {
+						copy(want[test.off:], data)
+					} else if test.off == 0 || ashlar.KindOf(err) != ashlar.Corrupt {
+						t.Fatal(err)
+					}
+					reads.Store(first + length)
+					c.mustRead(1, 5, 0, 0, want)
+				})
+			}
+		}
+	}
+}
+
+// Read errors that pass must leave no trace. I-15, I-16, I-17
+func TestTransientReadErrorsLoseNothing(t *testing.T) {
+	seeds := *skewSeeds / 5
+	if testing.Short() {
+		seeds = 8
+	}
+	for seed := *skewFrom; seed < *skewFrom+seeds; seed++ {
+		runInBubble(t, fmt.Sprint(seed), func(t *testing.T) {
+			errs := &transientErrors{rng: rand.New(rand.NewPCG(seed, 2)), kind: []string{"errors", "bursts", "flips"}[seed%3], counts: map[string]int{}}
+			r := &transientRun{t: t, errs: errs, rng: rand.New(rand.NewPCG(seed, 1)), top: 5, want: make([]byte, transientChunk), away: -1}
+			r.testbed = newTestbedWith(t, 2, func(n *node) {
+				n.patience, n.log = time.Millisecond, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", n.name)
+				n.c.leader.unfinished.Store(seed%8 >= 6)
+				errs.attach(n)
+			})
+			r.leader.describesLayers.Store(true)
+			r.leader.locked(func() { r.leader.renews = true })
+			r.truncations = map[ashlar.LayerID]ashlar.Generation{}
+			r.makeGroup(1, 0, 1)
+			for _, b := range transientBlocks[1:] {
+				r.writeRandom(b*4096, 4096)
+			}
+			errs.set(2 + r.rng.IntN(3))
+			for range 14 {
+				r.step()
+			}
+			errs.set(0)
+			if r.away >= 0 {
+				r.toggle()
+			}
+			for n := range r.nodes {
+				r.awaitInSync()
+				r.lead(n)
+				r.check(false)
+			}
+		})
+	}
+}
+
+func (r *transientRun) step() {
+	off := transientBlocks[r.rng.IntN(len(transientBlocks))] * 4096
+	switch n := r.rng.IntN(14); {
+	case n < 2:
+		r.writeRandom(off, 4096)
+	case n < 4:
+		r.writeRandom(off+100, 200)
+	case n < 5:
+		r.truncate(off + 300*r.rng.Uint32N(2))
+	case n < 6:
+		r.rotate()
+	case n < 7:
+		r.t.Log("read")
+		r.check(true)
+	case n < 8:
+		r.t.Log("sync")
+		r.mustSync(r.top)
+	case n < 9:
+		r.t.Log("scrub")
+		for _, node := range r.nodes {
+			if g := r.groupNow(1); node.cs != nil && node.addr == g.Members[g.Primary()].Addr {
+				_ = node.scrubLayer(r.top) // it may meet the errors
+			}
+		}
+	case n < 11:
+		r.toggle()
+	default:
+		r.restart()
+	}
+}
+
+// writeRandom writes random bytes. A write that reports damage was not ordered.
+func (r *transientRun) writeRandom(off, n uint32) {
+	data, seq := pattern(int(n), byte(r.rng.Uint32())), r.nextSeq()
+	err := r.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, again bool) error {
+		w := r.makeWrite(g, r.top, 0, off, data, seq)
+		if w.ChunkSize = transientChunk; again {
+			w.Flags |= wire.WriteRetry
+		}
+		err := r.client.Call(ctx, addr, w, nil)
+		if errors.Is(err, ashlar.OutcomeUnknown) { // a power loss has taken the results, and there is no other writer
+			w.Seq, w.Flags = r.nextSeq(), 0
+			err = r.client.Call(ctx, addr, w, nil)
+		}
+		return err
+	})
+	if r.t.Logf("write %d bytes to block %d: %v", n, off/4096, err); err == nil {
+		copy(r.want[off:], data)
+	} else if ashlar.KindOf(err) != ashlar.Corrupt {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *transientRun) cut(m wire.Cut) {
+	r.truncations[r.top]++
+	m.Group, m.Layer, m.Gen, m.Term = 1, r.top, 1+r.truncations[r.top], 1
+	r.cutBy(slices.IndexFunc(r.nodes, func(n *node) bool { return n.cs != nil }), &m)
+}
+
+func (r *transientRun) truncate(size uint32) {
+	size = max(size, 1)
+	r.t.Logf("truncate to block %d + %d", size/4096, size%4096)
+	r.cut(wire.Cut{Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: size}}})
+	clear(r.want[size:])
+}
+
+// rotate takes a snapshot, changes a block, and merges the layers again.
+func (r *transientRun) rotate() {
+	if r.away >= 0 { // a merge may wait for that node
+		return
+	}
+	r.awaitInSync()
+	lower := r.top
+	r.cut(wire.Cut{Heads: []ashlar.LayerID{lower + 1}})
+	r.top++
+	r.writeRandom(transientBlocks[r.rng.IntN(len(transientBlocks))]*4096, 4096)
+	if r.rng.IntN(2) == 0 {
+		r.t.Log("merge upwards")
+		r.merge(lower, r.top)
+		return
+	}
+	r.t.Log("merge downwards")
+	r.cut(wire.Cut{Heads: []ashlar.LayerID{lower + 2}})
+	r.top++
+	r.mergeDown(lower, lower+1)
+}
+
+// toggle stops one of two nodes, or starts it again.
+func (r *transientRun) toggle() {
+	if r.away >= 0 {
+		r.t.Log("rejoin")
+		r.nodes[r.away].start()
+		r.away = -1
+		r.awaitInSync()
+		return
+	}
+	r.awaitInSync()
+	r.away = r.rng.IntN(2)
+	r.t.Log("leave", r.away)
+	r.leave(r.away)
+}
+
+// awaitInSync lets the replicas return that have failed a request, as the masters do.
+func (r *transientRun) awaitInSync() {
+	r.eventually("in sync", func() bool {
+		for i, n := range r.nodes {
+			if n.cs.incarnation.Load() == nil {
+				return false
+			}
+			if g := r.groupNow(1); g.Members[g.Index(n.cs.disks[0].number())].State == ashlar.Offline {
+				r.state(1, i, ashlar.Syncing)
+			}
+		}
+		return r.inSync(1) == 2
+	})
+}
+
+// restart empties the caches of a node.
+func (r *transientRun) restart() {
+	i := r.rng.IntN(2)
+	if i == r.away {
+		i = 1 - i
+	}
+	n := r.nodes[i]
+	switch how := r.rng.IntN(3); how {
+	case 0:
+		r.t.Log("kill", i)
+		n.kill()
+	case 1:
+		r.t.Log("stop", i)
+		n.stop()
+	default:
+		r.t.Log("sync, and power loss", i)
+		r.mustSync(r.top)
+		n.losePower()
+		r.errs.attach(n)
+	}
+	n.start()
+	r.eventually("registered", func() bool { return n.cs.incarnation.Load() != nil })
+}
+
+func (r *transientRun) check(mayFail bool) {
+	for _, b := range transientBlocks {
+		switch got, err := r.read(1, r.top, 0, b*4096, 4096); {
+		case err == nil && !bytes.Equal(got, r.want[b*4096:][:4096]):
+			r.t.Fatalf("wrong data in block %d", b)
+		case err != nil && (!mayFail || ashlar.KindOf(err) != ashlar.Corrupt):
+			r.t.Fatalf("block %d is unreadable: %v", b, err)
+		}
+	}
+}
