@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -309,4 +310,32 @@ func TestADelayedVolumeDeletionDoesNotRemoveLaterWrites(t *testing.T) {
 		deliver()
 		d.c.do(d.other, restore, nil)
 	})
+}
+
+// I-7
+func TestADelayedChangeOfTagsOrOfAnACLDoesNotUndoALaterOne(t *testing.T) {
+	setTag := func(value string) *wire.SetObject {
+		return &wire.SetObject{BucketRef: testBucket, Key: "d/f", SetTags: true, Tags: []wire.Pair{{Name: "tag", Value: value}}}
+	}
+	for name, test := range map[string]struct{ late, later wire.Message }{
+		"tags":           {setTag("late"), setTag("later")},
+		"ACL":            {&wire.SetObjectACL{BucketRef: testBucket, Key: "d/f", Public: true}, &wire.SetObjectACL{BucketRef: testBucket, Key: "d/f"}},
+		"another object": {&wire.SetObjectACL{BucketRef: testBucket, Key: "d/f", Public: true}, putTagged("d/f", "later")},
+	} {
+		testDelayed(t, name, func(t *testing.T, d *delayedClient) {
+			d.makeBucket(wire.BucketSettings{})
+			d.c.do(d.Conn, putTagged("d/f", "first"), nil)
+			deliver := d.abandon(test.late)
+			d.c.do(d.other, test.later, nil)
+			want := d.get("d/f").Info
+			deliver()
+			if got := d.get("d/f").Info; !reflect.DeepEqual(got, want) {
+				t.Errorf("the object has %+v, want %+v", got, want)
+			}
+			d.hold(false)
+			if d.c.do(d.Conn, test.late, nil); reflect.DeepEqual(d.get("d/f").Info, want) {
+				t.Error("a new request has no effect")
+			}
+		})
+	}
 }

@@ -56,7 +56,7 @@ func Discards(body Message) (ino ashlar.Inode, name string, ok bool) {
 // precondition is a position in the leader's changes, since which the data must be unchanged.
 func UsesPosition(body Message) bool {
 	switch m := body.(type) {
-	case *PutObject, *DeleteObject, *RestoreObject, *CommitPart, *AbortUpload, *DeleteBucket, *EraseVolume:
+	case *PutObject, *DeleteObject, *RestoreObject, *SetObject, *SetObjectACL, *CommitPart, *AbortUpload, *DeleteBucket, *EraseVolume:
 		return true
 	case *DeleteVolume:
 		return m.Force

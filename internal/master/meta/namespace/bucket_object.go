@@ -315,6 +315,7 @@ func (b *bucketOp) changeVersion(name string, id wire.VersionID, change func(*sl
 		if err := b.may(v.inode, mayWrite); err != nil {
 			return nil, err
 		}
+		b.env.Discarded.addVersions(s, v)
 		changed, err := change(s, v)
 		if err != nil {
 			return nil, err
