@@ -523,3 +523,18 @@ func TestAKilledPrimaryDoesNotTakeTheZeroedRecordOfANewChunkForAHole(t *testing.
 		})
 	}
 }
+
+// The write outdates the digest of the lost records, so the other replica is their only proof. I-16
+func TestAWriteThatMeetsLostRecordsHasThemRepaired(t *testing.T) {
+	for i, name := range []string{"primary", "member"} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.audit = auditDefault })
+			want, n := c.makeGroupWithData(0, 1), c.nodes[i]
+			n.close(t)
+			n.overwrite(t, 1152, make([]byte, 128)) // the first record
+			copy(want, pattern(4096, 2))
+			c.mustWrite(1, 5, 0, 0, want[:4096])
+			c.wantStored(5, want, 0, 1)
+		})
+	}
+}

@@ -103,6 +103,22 @@ func (e *edit) pages() (first, last int) {
 	return first, last
 }
 
+// meetsLostRecords reports whether the edit's pages have damaged records that no repair has seen. They must be cached.
+func (e *edit) meetsLostRecords() bool {
+	first, last := e.pages()
+	for _, p := range e.c.pages[first : last+1] {
+		if !p.damaged {
+			continue
+		}
+		for _, r := range p.regions.written() {
+			if r.epoch == unknownEpoch {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // setData records that a block has the content p, whose CRC-32C is sum.
 func (e *edit) setData(b int, sum uint32, p []byte) {
 	e.set(b, Data, sum)
@@ -223,6 +239,9 @@ func (d *Disk) commit(e *edit) error {
 	end := e.r0 + len(e.regs)
 	from := e.r0
 	d.fillPages(c, e.r0, end)
+	if !e.repair && e.meetsLostRecords() {
+		defer d.rot.rewritten.Store(true)
+	}
 	if err := d.storeLost(c, e.r0, end); err != nil {
 		return err
 	}

@@ -67,6 +67,6 @@ func (c *chunk) rewriteIfUnreadable(d *Disk, page int) (done bool, err error) {
 	return true, nil
 }
 
-// TakeRewritten reports whether a write has stored a page of lost records since the last call. No
-// request has met that damage, so the caller must have the Incomplete chunks repaired.
+// TakeRewritten reports whether a write has changed a page with lost records since the last call. That
+// outdates their proofs without failing a request (I-16). The caller must have the Incomplete chunks repaired.
 func TakeRewritten(d *Disk) bool { return d.rot.rewritten.Swap(false) }
