@@ -26,8 +26,8 @@ const (
 	// For ten times the chunks, the counts of a job may rise by one of these factors.
 	linearGrowth, constantGrowth = 12, 1.5
 	// Smaller counts are raised to these. They are dominated by heartbeats and by fixed costs, such as
-	// opening the tables of a catalog, which only disks with many chunks have.
-	callsNoise, bytesNoise = 1000, 256 << 10
+	// opening the tables of a catalog and their mirror, which only disks with many chunks have.
+	callsNoise, bytesNoise = 1200, 320 << 10
 )
 
 // probePause is the time between two requests of a client that works during a job.
