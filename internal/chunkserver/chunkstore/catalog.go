@@ -58,7 +58,8 @@ type catalog struct {
 	changes   *btree.BTreeG[groupChange] // of the recent entries
 	deletions *btree.BTreeG[groupChange] // that are not in the tables
 	tables    *tables                    // nil before the first checkpoint
-	mirror    *tablesMirror              // nil if there is none
+	mirror    *tables                    // complete, or nil
+	filling   *tablesCopy                // nil if there is none
 	// version rises when the tables or the set of entries that they are up to date with change. What
 	// was read from the tables is valid only if it has not risen since.
 	version uint64
@@ -261,10 +262,8 @@ func (v *catalog) close() error {
 	v.checkpointMu.Lock()
 	defer v.checkpointMu.Unlock()
 	v.mu.Lock()
-	open := append([]*tables{v.tables}, v.dropped...)
-	if v.mirror != nil {
-		open = append(open, v.mirror.tables)
-	}
+	v.dropFilling()
+	open := append([]*tables{v.tables, v.mirror}, v.dropped...)
 	v.mu.Unlock()
 	for _, t := range open {
 		if t != nil {

@@ -14,8 +14,8 @@ import (
 // file is missing, and only their rows identify another replica's copy of it. A rebuild from the files
 // cannot restore these facts, so the mirror takes over when the tables fail (I-11, I-16).
 //
-// A checkpoint applies the same operations to both. A new mirror is filled in the background. It gets its
-// stamp last, so an incomplete mirror never belongs to a log.
+// A checkpoint applies the same operations to both. A new copy is filled in the background. It gets its
+// stamp last, so an incomplete copy never belongs to a log.
 
 const (
 	// mirrorStepBytes is about how much one step copies to a new mirror.
@@ -26,15 +26,11 @@ const (
 	warnOneCopy = "cannot use one copy of the chunk catalog; it is restored from the other copy"
 )
 
-// tablesMirror is the second copy of a catalog's tables.
-type tablesMirror struct {
+// tablesCopy is a copy of a catalog's tables that is being filled.
+type tablesCopy struct {
 	*tables
-	// next is the first key that was not copied yet, or nil if the mirror is complete. It changes under
-	// catalog.checkpointMu and catalog.mu.
-	next []byte
+	next []byte // the first key that was not copied yet; guarded by catalog.checkpointMu
 }
-
-func (m *tablesMirror) complete() bool { return m != nil && m.next == nil }
 
 // tablesDirs returns the directories that may hold tables, in order of preference. The first two are for
 // the tables and their mirror.
@@ -49,7 +45,7 @@ func (v *catalog) tablesDirs() []string {
 // openTables opens the first usable copy of the tables that belong to a log, and its mirror. It returns
 // their totals, and removes the other copies.
 func (v *catalog) openTables(log *replayed) (totals map[slotKey]directoryRow, failure error) {
-	for i, dir := range v.tablesDirs() {
+	for _, dir := range v.tablesDirs() {
 		t, dirs, err := v.openTablesIn(dir, log)
 		switch {
 		case err != nil && v.d.isGone(dir), errors.Is(err, ErrTablesIncomplete):
@@ -58,8 +54,8 @@ func (v *catalog) openTables(log *replayed) (totals map[slotKey]directoryRow, fa
 		case v.tables == nil:
 			v.tables, totals = t, dirs
 			continue
-		case i < 2 && t.stamp == v.tables.stamp: // a crash during a checkpoint leaves different stamps
-			v.mirror = &tablesMirror{tables: t}
+		case v.mirror == nil && t.stamp == v.tables.stamp: // a crash during a checkpoint leaves different stamps
+			v.mirror = t
 			continue
 		default:
 			_ = t.store.Close() // it has nothing unwritten
@@ -77,13 +73,11 @@ func (v *catalog) openTables(log *replayed) (totals map[slotKey]directoryRow, fa
 
 // failOver replaces failed tables by their mirror, and reports whether that is possible. v.mu must be held.
 func (v *catalog) failOver(cause error) bool {
-	t, m := v.tables, v.mirror
-	if !m.complete() {
-		v.dropMirror()
+	if v.dropFilling(); v.mirror == nil {
 		return false
 	}
-	v.d.log.Warn(warnOneCopy, "dir", t.dir, "err", cause)
-	v.tables, v.mirror, v.dropped = m.tables, nil, append(v.dropped, t)
+	v.d.log.Warn(warnOneCopy, "dir", v.tables.dir, "err", cause)
+	v.tables, v.mirror, v.dropped = v.mirror, nil, append(v.dropped, v.tables)
 	v.version++
 	return true
 }
@@ -91,16 +85,27 @@ func (v *catalog) failOver(cause error) bool {
 // dropMirror has the mirror removed, if there is one. v.mu must be held.
 func (v *catalog) dropMirror() {
 	if v.mirror != nil {
-		v.mirror, v.dropped = nil, append(v.dropped, v.mirror.tables)
+		v.mirror, v.dropped = nil, append(v.dropped, v.mirror)
 	}
 }
 
-// mirrorFailed drops the mirror in a directory after an error. v.checkpointMu and v.mu must be held.
-func (v *catalog) mirrorFailed(dir string, cause error) {
+// dropFilling is dropMirror for an incomplete copy.
+func (v *catalog) dropFilling() {
+	if v.filling != nil {
+		v.filling, v.dropped = nil, append(v.dropped, v.filling.tables)
+	}
+}
+
+// copyFailed drops the mirror or the incomplete copy in a directory. v.checkpointMu and v.mu must be held.
+func (v *catalog) copyFailed(dir string, cause error) {
 	if v.d.Failed() == nil {
 		v.d.log.Warn("cannot write the mirror of the chunk catalog; retrying on the disk itself", "dir", dir, "err", cause)
 	}
-	v.dropMirror()
+	if v.mirror != nil && v.mirror.dir == dir {
+		v.dropMirror()
+	} else {
+		v.dropFilling()
+	}
 	if dir == v.d.externalTablesDir() {
 		v.external = false
 	} else {
@@ -108,80 +113,90 @@ func (v *catalog) mirrorFailed(dir string, cause error) {
 	}
 }
 
-// updateMirror applies a checkpoint that the tables have taken. v.checkpointMu must be held.
-func (v *catalog) updateMirror(ops []sorted.Op, stamp tablesStamp) {
+// updateCopies applies a checkpoint that the tables have taken. v.checkpointMu must be held.
+func (v *catalog) updateCopies(ops []sorted.Op, stamp tablesStamp) {
 	v.mu.Lock()
-	m := v.mirror
+	if v.unwritable { // the tables may have taken the failed checkpoint, and ops would not repeat it
+		v.dropMirror()
+		v.dropFilling()
+	}
+	mirror, filling := v.mirror, v.filling
 	v.mu.Unlock()
-	if m == nil {
-		return
+	apply := func(t *tables, ops []sorted.Op) {
+		err := t.store.Apply(ops)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		if err == nil {
+			t.stamp = stamp
+		} else {
+			v.copyFailed(t.dir, err)
+		}
 	}
-	if m.complete() {
-		ops = append(ops, stamp.op())
+	if filling != nil {
+		apply(filling.tables, ops)
 	}
-	err := m.store.Apply(ops)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if err == nil {
-		m.stamp = stamp
-	} else if v.mirror == m {
-		v.mirrorFailed(m.dir, err)
+	if mirror != nil {
+		apply(mirror, append(ops, stamp.op()))
 	}
 }
 
-// mirrorStep copies a part of the tables to a new mirror, and reports whether there was any work.
+// mirrorStep copies a part of the tables to a preferred directory, and reports whether there was any work.
 func (v *catalog) mirrorStep() (worked bool) {
 	v.checkpointMu.Lock()
 	defer v.checkpointMu.Unlock()
 	v.mu.Lock()
-	t, m, waiting := v.tables, v.mirror, len(v.dropped) > 0 || v.unwritable
+	t, mirror, c, waiting := v.tables, v.mirror, v.filling, len(v.dropped) > 0 || v.unwritable
 	v.mu.Unlock()
-	switch {
-	case t == nil || m.complete() || waiting || v.d.clk.Now() < v.mirrorAt:
-		return false
-	case m == nil:
-		return v.createMirror(t)
-	case !v.hasSpaceIn(m.dir):
+	if t == nil || waiting || v.d.clk.Now() < v.mirrorAt {
 		return false
 	}
-	ops, next, err := t.copyFrom(m.next)
+	if c != nil {
+		return v.hasSpaceIn(c.dir) && v.fill(c, t)
+	}
+	for _, dir := range v.tablesDirs()[:2] {
+		if dir != t.dir && (mirror == nil || dir != mirror.dir) {
+			return v.hasSpaceIn(dir) && v.startCopy(dir, t)
+		}
+	}
+	return false
+}
+
+// startCopy creates an empty copy of the tables.
+func (v *catalog) startCopy(dir string, t *tables) bool {
+	created, err := v.createTables(dir)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if err != nil {
+		v.copyFailed(dir, err)
+	} else if v.filling = (&tablesCopy{created, []byte{0}}); v.tables != t {
+		v.dropFilling()
+	}
+	return true
+}
+
+// fill does one step of a copy. At its end, the two copies in the best directories stay.
+func (v *catalog) fill(c *tablesCopy, t *tables) bool {
+	ops, next, err := t.copyFrom(c.next)
 	if err != nil {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		return v.dropTables(t, err) == nil
 	}
-	if next == nil {
+	if c.next = next; next == nil {
 		ops = append(ops, t.stamp.op())
 	}
-	err = m.store.Apply(ops)
+	err = c.store.Apply(ops)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.mirror != m: // the tables were dropped meanwhile
+	case v.filling != c: // the tables have failed meanwhile
 	case err != nil:
-		v.mirrorFailed(m.dir, err)
-	default:
-		m.next, m.stamp = next, t.stamp
-		if dirs := v.tablesDirs(); m.complete() && slices.Index(dirs, m.dir) < slices.Index(dirs, t.dir) {
-			v.tables, v.mirror = m.tables, &tablesMirror{tables: t}
-		}
-	}
-	return true
-}
-
-// createMirror starts an empty mirror in the best directory that the tables do not use.
-func (v *catalog) createMirror(t *tables) bool {
-	dir := slices.DeleteFunc(v.tablesDirs(), func(dir string) bool { return dir == t.dir })[0]
-	if !v.hasSpaceIn(dir) {
-		return false
-	}
-	created, err := v.createTables(dir)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if err != nil {
-		v.mirrorFailed(dir, err)
-	} else if v.mirror = (&tablesMirror{created, []byte{0}}); v.tables != t {
-		v.dropMirror()
+		v.copyFailed(c.dir, err)
+	case next == nil:
+		c.stamp = t.stamp
+		dirs, copies := v.tablesDirs(), slices.DeleteFunc([]*tables{t, v.mirror, c.tables}, func(t *tables) bool { return t == nil })
+		slices.SortFunc(copies, func(a, b *tables) int { return slices.Index(dirs, a.dir) - slices.Index(dirs, b.dir) })
+		v.tables, v.mirror, v.filling, v.dropped = copies[0], copies[1], nil, append(v.dropped, copies[2:]...)
 	}
 	return true
 }

@@ -31,7 +31,7 @@ func (m *modelDisk) mirrorAll() (tables, mirror string) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if !v.mirror.complete() {
+	if v.mirror == nil || v.filling != nil {
 		m.t.Fatal("the catalog has no complete mirror")
 	}
 	return v.tables.dir, v.mirror.dir
@@ -193,7 +193,7 @@ func TestCheckpointsContinueWhileALargeMirrorIsFilled(t *testing.T) {
 		})
 		m.open()
 		<-full
-		if synctest.Wait(); m.d.catalog.mirror.complete() {
+		if synctest.Wait(); m.d.catalog.mirror != nil {
 			t.Fatal("the mirror was filled in one step")
 		}
 		for _, i := range []int{0, n - 1} { // their changes lie before and behind the position of the copy
@@ -245,6 +245,49 @@ func TestTheTablesMoveToAnSSDAndOutliveIt(t *testing.T) {
 	want(m.d.externalTablesDir(), "/disk/catalog")
 	reopen("")
 	want("/disk/catalog", mirrorDir)
+}
+
+// I-11
+func TestAFailedWriteOfTheTablesKeepsTheirMirror(t *testing.T) {
+	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
+		m := newModelDisk(t)
+		m.fill(10)
+		m.mirrorAll()
+		m.fail(errfs.Write, "/disk/catalog", cause)
+		for i := range uint32(2) {
+			m.remove(wire.ChunkKey{Layer: 1, Index: 4 * i})
+			_, err := m.d.catalog.checkpoint(1)
+			must(t, err)
+		}
+		must(t, cmp.Or(m.d.Close(), m.fs.RemoveAll("/disk/catalog")))
+		m.hook.Store(nil)
+		if m.open(); !m.check(0) {
+			t.Errorf("after %v, the catalog was rebuilt", cause)
+		}
+	}
+}
+
+// I-11
+func TestTheMirrorStaysUntilTheTablesAreOnTheSSD(t *testing.T) {
+	m := newModelDisk(t)
+	m.fill(10)
+	m.mirrorAll()
+	must(t, m.d.Close())
+	m.ssd = "/ssd"
+	external := m.ssd + "/" + FormatUUID(m.d.UUID())
+	m.watch(func(op errfs.Op) error { // only the copy to the SSD meets the damage
+		if _, err := m.fs.Stat(external); err == nil && op.Kind == errfs.Read && strings.HasPrefix(op.Path, "/disk/catalog/") {
+			return syscall.EIO
+		}
+		return nil
+	})
+	m.open()
+	for range 2 { // it creates the copy, and fills it
+		m.d.catalog.mirrorStep()
+	}
+	if !m.check(0) || m.d.CatalogDrops() != 0 {
+		t.Error("the catalog was rebuilt")
+	}
 }
 
 func TestAMirrorDoesNotUseTheReserve(t *testing.T) {

@@ -161,7 +161,7 @@ func (v *catalog) save(c *checkpoint, t *tables) bool {
 		}
 		var ops []sorted.Op
 		if ops, err = t.write(c, stamp); err == nil {
-			v.updateMirror(ops, stamp)
+			v.updateCopies(ops, stamp)
 		} else if first {
 			_ = t.store.Close() // the next attempt starts again
 		}
@@ -174,12 +174,11 @@ func (v *catalog) save(c *checkpoint, t *tables) bool {
 		v.saved(c)
 		return true
 	case err == nil: // they were dropped meanwhile
-	case first || errors.Is(err, sorted.ErrWrite) && !external:
+	case first || errors.Is(err, sorted.ErrWrite) && !external && (v.mirror == nil || v.unwritable || isNoSpace(err)):
 		if !v.unwritable && v.d.Failed() == nil {
 			v.d.log.Warn("cannot write the tables of the chunk catalog; its changes stay in memory until that succeeds on the disk itself", "dir", dir, "err", err)
 		}
 		v.unwritable, v.external = true, v.external && !external
-		v.dropMirror() // the failed write may have been applied, and the next one would not repeat it
 	default:
 		v.external = v.external && !errors.Is(err, sorted.ErrWrite)
 		_ = v.dropTables(t, err) // the caller's next step reports a failed disk
