@@ -55,7 +55,7 @@ var jobs = []job{
 	{"listing", nil, (*bench).list, true, bothFiles},
 	{"merge", (*bench).snapshotAndChange, (*bench).removeSnapshot, true, bothFiles},
 	{"restart after merge", (*bench).rest, (*bench).restartMembers, false, noClients},
-	{"rebuild", nil, (*bench).rebuild, true, bothFiles},
+	{"rebuild", (*bench).rest, (*bench).rebuild, true, bothFiles},
 	{"catch-up, truncated", (*bench).missTruncation, (*bench).resume, true, bothFiles},
 	{"truncation", nil, (*bench).truncate, true, otherFile},
 	{"deletion", (*bench).refill, (*bench).remove, true, otherFile},
