@@ -246,7 +246,7 @@ func TestANewLeaderEndsTheLockWithItsFreeze(t *testing.T) {
 		g := newS3Gateway(t, 1, nil)
 		was := g.put("f", wire.ObjectLock{})
 		set := &wire.SetObject{BucketRef: testBucket, Key: "f", SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}}
-		o := &wire.Operation{Session: g.Session(), Seq: 500, Lowest: 400, Cred: root, Body: set}
+		o := &wire.Operation{Session: g.Session(), Seq: 500, Lowest: 400, Cred: root, If: new(wire.Precondition), Body: set}
 		need := &meta.NeedCut{Inode: was.Inode, Layer: was.Data.Layer, Gen: was.Data.Gen + 1, Freeze: true, Op: o}
 		if err := g.lead().Change(g.c.ctx(), func(tx meta.Tx, _ *meta.Env) (string, error) { return "", namespace.BeginCut(tx, need) }); err != nil {
 			t.Fatal(err)

@@ -147,7 +147,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			return nil, "", err
 		}
 		note := fmt.Sprintf("cut of layer %d is done", need.Layer)
-		if o := need.Op; o != nil && !l.replacesLate(tx, need) {
+		if o := need.Op; o != nil && (leasing.LocksObject(o) || !l.replacesLate(tx, need)) {
 			done := *env
 			done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 				return layer == need.Layer && gen == need.Gen

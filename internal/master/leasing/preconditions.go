@@ -165,11 +165,18 @@ func (p *Preconditions) noteResult(o *wire.Operation, err error) {
 	}
 }
 
+// LocksObject reports whether the operation that began a cut locks an object. Its position was checked then,
+// and it changes only the frozen file. The lock therefore takes effect with the end of the freeze (I-13).
+func LocksObject(o *wire.Operation) bool {
+	_, ok := o.Body.(*wire.SetObject)
+	return ok
+}
+
 // EvaluateAfterCut is Tables.Evaluate for the operation that began a cut. It writes nothing if the
 // position has become outdated. The next Evaluate then refuses the attempt.
 func (p *Preconditions) EvaluateAfterCut(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
 	reply, note, outdated, err := p.collect(tx, env, o)
-	if outdated {
+	if outdated && !LocksObject(o) {
 		tx.Rollback()
 		return nil, "", nil
 	}
