@@ -35,6 +35,7 @@ import (
 // a mirror (catalogmirror.go). Without either, or without its log, a catalog is rebuilt from the files (rebuild.go).
 type catalog struct {
 	d   *Disk
+	fs  rereadFS
 	id  uint64 // random; the disk's identity has it too
 	log catalogLog
 	// started says that the disk is open. No checkpoint is made before.
@@ -138,7 +139,7 @@ func newCatalog(d *Disk) *catalog {
 		return a.group < b.group || a.group == b.group && compareChanges(a.Change, b.Change) < 0
 	}
 	v := &catalog{
-		d: d, groups: map[ashlar.PGID]*catalogGroup{}, dirs: map[slotKey]sums{},
+		d: d, fs: rereadFS{d.fs, d}, groups: map[ashlar.PGID]*catalogGroup{}, dirs: map[slotKey]sums{},
 		recent:    btree.NewBTreeGOptions(func(a, b keyed) bool { return compareKeys(a.key, b.key) < 0 }, options),
 		changes:   btree.NewBTreeGOptions(byChange, options),
 		deletions: btree.NewBTreeGOptions(byChange, options),

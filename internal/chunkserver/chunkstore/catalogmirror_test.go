@@ -2,13 +2,14 @@ package chunkstore
 
 import (
 	"cmp"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
@@ -104,21 +105,7 @@ func TestPowerMayFailAtEveryStepOfMirroring(t *testing.T) {
 		for range 2 * syncTicks { // the marks expire, so a start changes no row
 			m.d.maintain(true)
 		}
-		var mu sync.Mutex
-		var images []*vfs.Mem
-		rng := rand.New(rand.NewPCG(1, 1))
-		m.watch(func(op errfs.Op) error {
-			mu.Lock()
-			defer mu.Unlock()
-			if op.Kind&errfs.Mutation != 0 {
-				images = append(images, m.fs.CrashClone(rng))
-			}
-			return nil
-		})
-		m.mirrorAll()
-		m.hook.Store(nil)
-		mu.Lock()
-		for i, image := range images {
+		for i, image := range m.crashImages(func() { m.mirrorAll() }) {
 			// The mirror alone may be unusable, but never wrong.
 			c := &modelDisk{t: t, fs: image.CrashClone(nil), chunks: m.chunks, deleted: m.deleted}
 			must(t, c.fs.RemoveAll("/disk/catalog"))
@@ -135,7 +122,6 @@ func TestPowerMayFailAtEveryStepOfMirroring(t *testing.T) {
 			}
 			must(t, c.d.Abandon())
 		}
-		mu.Unlock()
 		m.nextEpoch()
 		m.remove(wire.ChunkKey{Layer: 1})
 		m.write(wire.ChunkKey{Layer: 1, Index: 4})
@@ -300,4 +286,82 @@ func TestAMirrorDoesNotUseTheReserve(t *testing.T) {
 	if checkpointNow(t, d); d.catalog.mirrorStep() || !d.isGone(mirrorDir) {
 		t.Error("a full disk has created a mirror")
 	}
+}
+
+// failReads fails the next n reads of each file, as a bad cable or controller does.
+func (m *modelDisk) failReads(n int) {
+	var mu sync.Mutex
+	failed := map[string]int{}
+	m.watch(func(op errfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if op.Kind == errfs.Read && strings.HasPrefix(op.Path, "/disk/catalog") && failed[op.Path] < n {
+			failed[op.Path]++
+			return syscall.EIO
+		}
+		return nil
+	})
+}
+
+// I-16
+func TestReadErrorsThatPassCostNoCopyOfTheCatalog(t *testing.T) {
+	for _, serving := range []bool{false, true} {
+		m := newModelDisk(t)
+		m.fill(400) // the rows fill several blocks, of which the opening reads few
+		m.mirrorAll()
+		if must(t, m.d.Close()); serving {
+			m.open()
+		}
+		if m.failReads(badSectorReads - 1); !serving {
+			m.open()
+		}
+		if !m.check(0) || !m.hasMirror() {
+			t.Errorf("serving %v: a copy of the catalog was given up", serving)
+		}
+	}
+}
+
+// I-16
+func TestADiskThatReadsNothingKeepsItsCatalog(t *testing.T) {
+	for _, c := range []struct {
+		from   string // the outage begins with the first read of this path
+		length time.Duration
+	}{
+		{"/disk/catalog.log", time.Second}, {"/disk/catalog.log", time.Hour},
+		{"/disk/catalog/", time.Second}, {"/disk/catalog/", time.Hour},
+		{mirrorDir, time.Second}, {mirrorDir, time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newModelDisk(t)
+			m.fill(10)
+			m.mirrorAll()
+			must(t, m.d.Close())
+			var end atomic.Pointer[time.Time]
+			m.watch(func(op errfs.Op) error {
+				if op.Kind == errfs.Read && strings.HasPrefix(op.Path, c.from) {
+					end.CompareAndSwap(nil, new(time.Now().Add(c.length)))
+				}
+				if end := end.Load(); op.Kind == errfs.Read && end != nil && time.Now().Before(*end) {
+					return syscall.EIO
+				}
+				return nil
+			})
+			m.clock = clocktest.Bubble
+			if err := m.tryOpen(); (err != nil) != (c.length > outageWait) {
+				t.Fatalf("%+v: the opening returns %v", c, err)
+			} else if m.hook.Store(nil); err != nil {
+				m.open()
+			}
+			if !m.check(0) || !m.hasMirror() {
+				t.Errorf("%+v: a copy of the catalog was given up", c)
+			}
+		})
+	}
+}
+
+func (m *modelDisk) hasMirror() bool {
+	v := m.d.catalog
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.mirror != nil
 }

@@ -44,6 +44,8 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 	var known []Key
 	log, err := d.readCatalogLog(marks)
 	switch {
+	case d.Failed() != nil:
+		return nil, d.Failed()
 	case ashlar.KindOf(err) == ashlar.Version:
 		return nil, err
 	case err != nil:
@@ -90,7 +92,7 @@ func (d *Disk) readCatalogLog(marks *loadedMarks) (*replayed, error) {
 		}
 	}
 	name = path.Join(d.dir, name)
-	b, err := readWhole(d.fs, name, math.MaxInt)
+	b, err := readWhole(d.catalog.fs, name, math.MaxInt)
 	if errors.Is(err, fs.ErrNotExist) && d.id.owner == 1 {
 		return nil, nil
 	} else if err != nil {
@@ -131,7 +133,10 @@ func (v *catalog) restore(log *replayed, upgrade bool) error {
 			}
 		}
 		if log.state.tables.id != 0 {
-			if err := v.restoreTables(log); err != nil {
+			err := v.restoreTables(log)
+			if failure := v.d.Failed(); failure != nil {
+				return failure
+			} else if err != nil {
 				v.d.log.Warn("the chunk catalog is unusable and is rebuilt from the chunk files; the disk continues to serve", "err", err)
 				complete = false
 			}

@@ -219,11 +219,11 @@ func (d *Disk) checkCatalogDir() error {
 
 // openTablesIn opens the tables in a directory if they belong to a log, and returns their totals.
 func (v *catalog) openTablesIn(dir string, log *replayed) (t *tables, totals map[slotKey]directoryRow, err error) {
-	if _, err := v.d.fs.Stat(dir); err != nil {
+	if _, err := v.fs.Stat(dir); err != nil {
 		return nil, nil, err
 	}
 	t = &tables{dir: dir}
-	if t.store, err = v.d.engine.Open(v.d.fs, dir); err != nil {
+	if t.store, err = v.d.engine.Open(v.fs, dir); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	if err = t.readStamp(); err == nil {
@@ -243,22 +243,25 @@ func (v *catalog) createTables(dir string) (*tables, error) {
 	if err := v.d.emptyDirectory(dir); err != nil {
 		return nil, err
 	}
-	store, err := v.d.engine.Open(v.d.fs, dir)
+	store, err := v.d.engine.Open(v.fs, dir)
 	if err != nil {
 		return nil, err
 	}
 	return &tables{store: store, dir: dir, stamp: tablesStamp{id: randomID()}}, nil
 }
 
-// removeTables frees the space of tables that no log refers to. A leftover does no harm.
+// removeTables frees the space of tables that are outdated or damaged. A leftover does no harm.
 func (d *Disk) removeTables(dir string) {
+	if d.Failed() != nil { // its errors prove no damage
+		return
+	}
 	if err := d.fs.RemoveAll(dir); err != nil {
 		d.log.Warn("cannot remove an outdated chunk catalog", "dir", dir, "err", err)
 	}
 }
 
 func (d *Disk) emptyDirectory(dir string) error {
-	if _, err := d.fs.Stat(path.Dir(dir)); err != nil { // an unmounted file system is not made anew
+	if _, err := d.fs.Stat(path.Dir(dir)); err != nil { // do not create an unmounted file system's directories
 		return err
 	}
 	if err := d.fs.RemoveAll(dir); err != nil {

@@ -49,18 +49,24 @@ func newModelDisk(t *testing.T) *modelDisk {
 
 func (m *modelDisk) open() {
 	m.t.Helper()
+	must(m.t, m.tryOpen())
+}
+
+func (m *modelDisk) tryOpen() error {
 	fsys := errfs.Wrap(m.fs, func(op errfs.Op) error {
 		if hook := m.hook.Load(); hook != nil {
 			return (*hook)(op)
 		}
 		return nil
 	})
-	var err error
-	m.d, err = Open(Config{
+	d, err := Open(Config{
 		FS: fsys, Dir: "/disk", Cluster: testCluster, BootID: "b", Reserve: 1, Descriptors: NewDescriptorPool(4), Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.ssd,
 		Clock: m.clock,
 	})
-	must(m.t, err)
+	if err == nil {
+		m.d = d
+	}
+	return err
 }
 
 func (m *modelDisk) watch(hook func(errfs.Op) error) { m.hook.Store(&hook) }
@@ -195,32 +201,37 @@ func TestTheCatalogFollowsRandomChangesAndCrashes(t *testing.T) {
 	}
 }
 
+// crashImages returns the disk as a power loss leaves it before each change that an action makes.
+func (m *modelDisk) crashImages(action func()) []*vfs.Mem {
+	var mu sync.Mutex
+	var images []*vfs.Mem
+	rng := rand.New(rand.NewPCG(1, 1))
+	m.watch(func(op errfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if op.Kind&errfs.Mutation != 0 {
+			images = append(images, m.fs.CrashClone(rng))
+		}
+		return nil
+	})
+	action()
+	m.hook.Store(nil)
+	mu.Lock()
+	defer mu.Unlock()
+	return images
+}
+
 func TestPowerMayFailAtEveryStepOfACheckpoint(t *testing.T) {
 	m := newModelDisk(t)
 	m.fill(6)
 	for range 2 { // it creates the tables, and then changes them
-		var mu sync.Mutex
-		var images []*vfs.Mem
-		rng := rand.New(rand.NewPCG(1, 1))
-		m.watch(func(op errfs.Op) error {
-			mu.Lock()
-			defer mu.Unlock()
-			if op.Kind&errfs.Mutation != 0 {
-				images = append(images, m.fs.CrashClone(rng))
-			}
-			return nil
-		})
-		checkpointNow(t, m.d)
-		m.hook.Store(nil)
-		mu.Lock()
-		for i, image := range images {
+		for i, image := range m.crashImages(func() { checkpointNow(t, m.d) }) {
 			c := &modelDisk{t: t, fs: image, chunks: m.chunks, deleted: m.deleted}
 			if c.open(); !c.check(0) {
 				t.Errorf("step %d: the catalog was rebuilt", i)
 			}
 			must(t, c.d.Abandon())
 		}
-		mu.Unlock()
 		m.nextEpoch()
 		m.remove(wire.ChunkKey{Layer: 1})
 		m.write(wire.ChunkKey{Layer: 7})

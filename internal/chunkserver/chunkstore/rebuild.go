@@ -103,14 +103,14 @@ func (v *catalog) dropTables(t *tables, cause error) error {
 	return nil
 }
 
-// removeDropped removes dropped tables, and reports whether there were any. v.checkpointMu must be held.
+// removeDropped removes the failed and the surplus copies of the tables, and reports whether there were any. v.checkpointMu must be held.
 func (v *catalog) removeDropped() bool {
 	v.mu.Lock()
 	dropped := v.dropped
 	v.dropped = nil
 	v.mu.Unlock()
 	for _, t := range dropped {
-		_ = t.store.Close() // it is damaged
+		_ = t.store.Close() // it has nothing unwritten
 		v.d.removeTables(t.dir)
 	}
 	return dropped != nil

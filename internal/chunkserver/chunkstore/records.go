@@ -345,26 +345,14 @@ func ReplaceBadSector(d *Disk, page *Damage) error {
 	return nil
 }
 
-// badSectorReads is how often a page is read before its content is given up.
-const badSectorReads = 6
-
-var errBadSector = errors.New("the disk cannot read one page of the file, although it reads others")
-
 // readPage reads a page of a chunk file. It distinguishes a bad sector from errors that may pass.
 func readPage(f io.ReaderAt, page int, p []byte) error {
 	read := func(distance int64) error {
 		_, err := readPages(io.NewSectionReader(f, int64(page)*pageSize+distance, pageSize), p)
 		return err
 	}
-	for range badSectorReads {
-		if read(0) == nil {
-			return nil
-		}
-		if err := read(dataAlign); err != nil && read(2*dataAlign) != nil { // one control page may be a bad sector too
-			return err
-		}
-	}
-	return errBadSector
+	control := func() bool { return read(dataAlign) == nil || read(2*dataAlign) == nil } // one may be a bad sector too
+	return reread(func() error { return read(0) }, control)
 }
 
 // readableRecords is allRecords in which an unreadable page has damaged records.
