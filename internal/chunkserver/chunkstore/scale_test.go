@@ -35,11 +35,15 @@ func generatedKey(g ashlar.PGID, i int) Key { return Key{g, ashlar.LayerID(1 + 5
 func generate(t *testing.T, fsys vfs.FS, dir string, groups ashlar.PGID, each int) {
 	must(t, Format(fsys, dir, testCluster))
 	d := openIn(t, fsys, dir)
-	checkpointNow(t, d)
+	(&modelDisk{t: t, d: d}).mirrorAll() // an opening would otherwise read all tables to create the mirror
+	apply := func(ops []sorted.Op) {
+		must(t, d.catalog.tables.store.Apply(ops))
+		must(t, d.catalog.mirror.store.Apply(ops))
+	}
 	var ops []sorted.Op
 	add := func(op sorted.Op) {
 		if ops = append(ops, op); len(ops) == 1<<18 {
-			must(t, d.catalog.tables.store.Apply(ops))
+			apply(ops)
 			ops = ops[:0]
 		}
 	}
@@ -68,7 +72,7 @@ func generate(t *testing.T, fsys vfs.FS, dir string, groups ashlar.PGID, each in
 	for dir, r := range dirs {
 		add(sorted.Op{Key: directoryKey(dir), Value: encodeFields(r.fields)})
 	}
-	must(t, d.catalog.tables.store.Apply(ops))
+	apply(ops)
 	must(t, d.Close())
 }
 
