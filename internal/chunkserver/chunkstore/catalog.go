@@ -9,7 +9,6 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -48,9 +47,6 @@ type catalog struct {
 	// retryAt is the time of the disk's clock before which tryCheckpoint does nothing.
 	retryAt atomic.Int64
 
-	// mirrorAt is the time before which no mirror is created. checkpointMu guards it.
-	mirrorAt clock.Time
-
 	checkpointMu sync.Mutex // one checkpoint at a time
 	listMu       sync.Mutex // one listing of a directory at a time
 
@@ -59,8 +55,7 @@ type catalog struct {
 	changes   *btree.BTreeG[groupChange] // of the recent entries
 	deletions *btree.BTreeG[groupChange] // that are not in the tables
 	tables    *tables                    // nil before the first checkpoint
-	mirror    *tables                    // complete, or nil
-	filling   *tablesCopy                // nil if there is none
+	mirror    tablesMirror
 	// version rises when the tables or the set of entries that they are up to date with change. What
 	// was read from the tables is valid only if it has not risen since.
 	version uint64
@@ -144,7 +139,7 @@ func newCatalog(d *Disk) *catalog {
 		changes:   btree.NewBTreeGOptions(byChange, options),
 		deletions: btree.NewBTreeGOptions(byChange, options),
 	}
-	v.log.d, v.log.absent = d, true
+	v.log.d, v.log.absent, v.mirror.v = d, true, v
 	return v
 }
 
@@ -263,8 +258,8 @@ func (v *catalog) close() error {
 	v.checkpointMu.Lock()
 	defer v.checkpointMu.Unlock()
 	v.mu.Lock()
-	v.dropFilling()
-	open := append([]*tables{v.tables, v.mirror}, v.dropped...)
+	v.mirror.dropFilling()
+	open := append([]*tables{v.tables, v.mirror.complete}, v.dropped...)
 	v.mu.Unlock()
 	for _, t := range open {
 		if t != nil {

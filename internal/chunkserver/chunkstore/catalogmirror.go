@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
 )
 
@@ -25,6 +26,16 @@ const (
 
 	warnOneCopy = "cannot use one copy of the chunk catalog; it is restored from the other copy"
 )
+
+// tablesMirror maintains the mirror of a catalog's tables.
+type tablesMirror struct {
+	v *catalog
+	// v.mu guards these two fields. Either may be nil.
+	complete *tables
+	filling  *tablesCopy
+	// retryAt is the time before which no copy is started. v.checkpointMu guards it.
+	retryAt clock.Time
+}
 
 // tablesCopy is a copy of a catalog's tables that is being filled.
 type tablesCopy struct {
@@ -54,8 +65,8 @@ func (v *catalog) openTables(log *replayed) (totals map[slotKey]directoryRow, fa
 		case v.tables == nil:
 			v.tables, totals = t, dirs
 			continue
-		case v.mirror == nil && t.stamp == v.tables.stamp: // a crash during a checkpoint leaves different stamps
-			v.mirror = t
+		case v.mirror.complete == nil && t.stamp == v.tables.stamp: // a crash during a checkpoint leaves different stamps
+			v.mirror.complete = t
 			continue
 		default:
 			_ = t.store.Close() // it has nothing unwritten
@@ -72,55 +83,58 @@ func (v *catalog) openTables(log *replayed) (totals map[slotKey]directoryRow, fa
 }
 
 // failOver replaces failed tables by their mirror, and reports whether that is possible. v.mu must be held.
-func (v *catalog) failOver(cause error) bool {
-	if v.dropFilling(); v.mirror == nil {
+func (m *tablesMirror) failOver(cause error) bool {
+	v := m.v
+	if m.dropFilling(); m.complete == nil {
 		return false
 	}
 	v.d.log.Warn(warnOneCopy, "dir", v.tables.dir, "err", cause)
-	v.tables, v.mirror, v.dropped = v.mirror, nil, append(v.dropped, v.tables)
+	v.tables, m.complete, v.dropped = m.complete, nil, append(v.dropped, v.tables)
 	v.version++
 	return true
 }
 
-// dropMirror has the mirror removed, if there is one. v.mu must be held.
-func (v *catalog) dropMirror() {
-	if v.mirror != nil {
-		v.mirror, v.dropped = nil, append(v.dropped, v.mirror)
+// drop has the mirror removed, if there is one. v.mu must be held.
+func (m *tablesMirror) drop() {
+	if m.complete != nil {
+		m.complete, m.v.dropped = nil, append(m.v.dropped, m.complete)
 	}
 }
 
-// dropFilling is dropMirror for an incomplete copy.
-func (v *catalog) dropFilling() {
-	if v.filling != nil {
-		v.filling, v.dropped = nil, append(v.dropped, v.filling.tables)
+// dropFilling is drop for an incomplete copy.
+func (m *tablesMirror) dropFilling() {
+	if m.filling != nil {
+		m.filling, m.v.dropped = nil, append(m.v.dropped, m.filling.tables)
 	}
 }
 
-// copyFailed drops the mirror or the incomplete copy in a directory. v.checkpointMu and v.mu must be held.
-func (v *catalog) copyFailed(dir string, cause error) {
+// failed drops the mirror or the incomplete copy in a directory. v.checkpointMu and v.mu must be held.
+func (m *tablesMirror) failed(dir string, cause error) {
+	v := m.v
 	if v.d.Failed() == nil {
 		v.d.log.Warn("cannot write the mirror of the chunk catalog; retrying on the disk itself", "dir", dir, "err", cause)
 	}
-	if v.mirror != nil && v.mirror.dir == dir {
-		v.dropMirror()
+	if m.complete != nil && m.complete.dir == dir {
+		m.drop()
 	} else {
-		v.dropFilling()
+		m.dropFilling()
 	}
 	if dir == v.d.externalTablesDir() {
 		v.external = false
 	} else {
-		v.mirrorAt = v.d.clk.Now().Add(mirrorRetry)
+		m.retryAt = v.d.clk.Now().Add(mirrorRetry)
 	}
 }
 
-// updateCopies applies a checkpoint that the tables have taken. v.checkpointMu must be held.
-func (v *catalog) updateCopies(ops []sorted.Op, stamp tablesStamp) {
+// update applies a checkpoint that the tables have taken. v.checkpointMu must be held.
+func (m *tablesMirror) update(ops []sorted.Op, stamp tablesStamp) {
+	v := m.v
 	v.mu.Lock()
 	if v.unwritable { // the tables may have taken the failed checkpoint, and ops would not repeat it
-		v.dropMirror()
-		v.dropFilling()
+		m.drop()
+		m.dropFilling()
 	}
-	mirror, filling := v.mirror, v.filling
+	mirror, filling := m.complete, m.filling
 	v.mu.Unlock()
 	apply := func(t *tables, ops []sorted.Op) {
 		err := t.store.Apply(ops)
@@ -129,7 +143,7 @@ func (v *catalog) updateCopies(ops []sorted.Op, stamp tablesStamp) {
 		if err == nil {
 			t.stamp = stamp
 		} else {
-			v.copyFailed(t.dir, err)
+			m.failed(t.dir, err)
 		}
 	}
 	if filling != nil {
@@ -140,42 +154,45 @@ func (v *catalog) updateCopies(ops []sorted.Op, stamp tablesStamp) {
 	}
 }
 
-// mirrorStep copies a part of the tables to a preferred directory, and reports whether there was any work.
-func (v *catalog) mirrorStep() (worked bool) {
+// step copies a part of the tables to a preferred directory, and reports whether there was any work.
+func (m *tablesMirror) step() (worked bool) {
+	v := m.v
 	v.checkpointMu.Lock()
 	defer v.checkpointMu.Unlock()
 	v.mu.Lock()
-	t, mirror, c, waiting := v.tables, v.mirror, v.filling, len(v.dropped) > 0 || v.unwritable
+	t, mirror, c, waiting := v.tables, m.complete, m.filling, len(v.dropped) > 0 || v.unwritable
 	v.mu.Unlock()
-	if t == nil || waiting || v.d.clk.Now() < v.mirrorAt {
+	if t == nil || waiting || v.d.clk.Now() < m.retryAt {
 		return false
 	}
 	if c != nil {
-		return v.hasSpaceIn(c.dir) && v.fill(c, t)
+		return m.hasSpaceIn(c.dir) && m.fill(c, t)
 	}
 	for _, dir := range v.tablesDirs()[:2] {
 		if dir != t.dir && (mirror == nil || dir != mirror.dir) {
-			return v.hasSpaceIn(dir) && v.startCopy(dir, t)
+			return m.hasSpaceIn(dir) && m.start(dir, t)
 		}
 	}
 	return false
 }
 
-// startCopy creates an empty copy of the tables.
-func (v *catalog) startCopy(dir string, t *tables) bool {
+// start creates an empty copy of the tables.
+func (m *tablesMirror) start(dir string, t *tables) bool {
+	v := m.v
 	created, err := v.createTables(dir)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err != nil {
-		v.copyFailed(dir, err)
-	} else if v.filling = (&tablesCopy{created, []byte{0}}); v.tables != t {
-		v.dropFilling()
+		m.failed(dir, err)
+	} else if m.filling = (&tablesCopy{created, []byte{0}}); v.tables != t {
+		m.dropFilling()
 	}
 	return true
 }
 
 // fill does one step of a copy. At its end, the two copies in the best directories stay.
-func (v *catalog) fill(c *tablesCopy, t *tables) bool {
+func (m *tablesMirror) fill(c *tablesCopy, t *tables) bool {
+	v := m.v
 	ops, next, err := t.copyFrom(c.next)
 	if err != nil {
 		v.mu.Lock()
@@ -189,21 +206,21 @@ func (v *catalog) fill(c *tablesCopy, t *tables) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.filling != c: // the tables have failed meanwhile
+	case m.filling != c: // the tables have failed meanwhile
 	case err != nil:
-		v.copyFailed(c.dir, err)
+		m.failed(c.dir, err)
 	case next == nil:
 		c.stamp = t.stamp
-		dirs, copies := v.tablesDirs(), slices.DeleteFunc([]*tables{t, v.mirror, c.tables}, func(t *tables) bool { return t == nil })
+		dirs, copies := v.tablesDirs(), slices.DeleteFunc([]*tables{t, m.complete, c.tables}, func(t *tables) bool { return t == nil })
 		slices.SortFunc(copies, func(a, b *tables) int { return slices.Index(dirs, a.dir) - slices.Index(dirs, b.dir) })
-		v.tables, v.mirror, v.filling, v.dropped = copies[0], copies[1], nil, append(v.dropped, copies[2:]...)
+		v.tables, m.complete, m.filling, v.dropped = copies[0], copies[1], nil, append(v.dropped, copies[2:]...)
 	}
 	return true
 }
 
 // hasSpaceIn reports whether a mirror may grow in a directory. It must not use up the disk's reserve.
-func (v *catalog) hasSpaceIn(dir string) bool {
-	return dir == v.d.externalTablesDir() || v.d.Fits(mirrorStepBytes)
+func (m *tablesMirror) hasSpaceIn(dir string) bool {
+	return dir == m.v.d.externalTablesDir() || m.v.d.Fits(mirrorStepBytes)
 }
 
 // copyFrom returns the operations that copy the next keys, except the stamp. next is nil at the end.

@@ -26,16 +26,16 @@ func (m *modelDisk) mirrorAll() (tables, mirror string) {
 	m.t.Helper()
 	v := m.d.catalog
 	checkpointNow(m.t, m.d)
-	for v.mirrorStep() {
+	for v.mirror.step() {
 		_, err := v.checkpoint(checkpointMax) // it removes failed copies
 		must(m.t, err)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.mirror == nil || v.filling != nil {
+	if v.mirror.complete == nil || v.mirror.filling != nil {
 		m.t.Fatal("the catalog has no complete mirror")
 	}
-	return v.tables.dir, v.mirror.dir
+	return v.tables.dir, v.mirror.complete.dir
 }
 
 // fail makes some kinds of operation fail below a directory.
@@ -179,7 +179,7 @@ func TestCheckpointsContinueWhileALargeMirrorIsFilled(t *testing.T) {
 		})
 		m.open()
 		<-full
-		if synctest.Wait(); m.d.catalog.mirror != nil {
+		if synctest.Wait(); m.d.catalog.mirror.complete != nil {
 			t.Fatal("the mirror was filled in one step")
 		}
 		for _, i := range []int{0, n - 1} { // their changes lie before and behind the position of the copy
@@ -269,7 +269,7 @@ func TestTheMirrorStaysUntilTheTablesAreOnTheSSD(t *testing.T) {
 	})
 	m.open()
 	for range 2 { // it creates the copy, and fills it
-		m.d.catalog.mirrorStep()
+		m.d.catalog.mirror.step()
 	}
 	if !m.check(0) || m.d.CatalogDrops() != 0 {
 		t.Error("the catalog was rebuilt")
@@ -283,7 +283,7 @@ func TestAMirrorDoesNotUseTheReserve(t *testing.T) {
 	d, err := Open(Config{FS: m.fs, Dir: "/disk", Cluster: testCluster, Reserve: 1 << 62, Engine: pebbleenv.NewEngine(1 << 20)})
 	must(t, err)
 	m.d = d
-	if checkpointNow(t, d); d.catalog.mirrorStep() || !d.isGone(mirrorDir) {
+	if checkpointNow(t, d); d.catalog.mirror.step() || !d.isGone(mirrorDir) {
 		t.Error("a full disk has created a mirror")
 	}
 }
@@ -363,5 +363,5 @@ func (m *modelDisk) hasMirror() bool {
 	v := m.d.catalog
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.mirror != nil
+	return v.mirror.complete != nil
 }

@@ -161,7 +161,7 @@ func (v *catalog) save(c *checkpoint, t *tables) bool {
 		}
 		var ops []sorted.Op
 		if ops, err = t.write(c, stamp); err == nil {
-			v.updateCopies(ops, stamp)
+			v.mirror.update(ops, stamp)
 		} else if first {
 			_ = t.store.Close() // the next attempt starts again
 		}
@@ -174,7 +174,7 @@ func (v *catalog) save(c *checkpoint, t *tables) bool {
 		v.saved(c)
 		return true
 	case err == nil: // they were dropped meanwhile
-	case first || errors.Is(err, sorted.ErrWrite) && !external && (v.mirror == nil || v.unwritable || isNoSpace(err)):
+	case first || errors.Is(err, sorted.ErrWrite) && !external && (v.mirror.complete == nil || v.unwritable || isNoSpace(err)):
 		if !v.unwritable && v.d.Failed() == nil {
 			v.d.log.Warn("cannot write the tables of the chunk catalog; its changes stay in memory until that succeeds on the disk itself", "dir", dir, "err", err)
 		}

@@ -191,7 +191,7 @@ func TestTheCatalogFollowsRandomChangesAndCrashes(t *testing.T) {
 				must(t, m.d.Abandon())
 				m.open()
 			default:
-				m.d.catalog.mirrorStep()
+				m.d.catalog.mirror.step()
 				m.d.maintain(true) // drops dirty marks
 			}
 			if !m.check(ashlar.Epoch(rng.IntN(int(m.epoch)))) {

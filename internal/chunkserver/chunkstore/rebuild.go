@@ -83,7 +83,7 @@ func (v *catalog) forgetHistory() {
 // dropTables handles an error of the tables. Without a mirror it starts a rebuild, and keeps the entries in
 // memory. It returns an error only if the disk has failed or is closed. v.mu must be held.
 func (v *catalog) dropTables(t *tables, cause error) error {
-	if err := v.d.Failed(); err != nil || v.tables != t || v.failOver(cause) {
+	if err := v.d.Failed(); err != nil || v.tables != t || v.mirror.failOver(cause) {
 		return err
 	}
 	v.d.log.Warn("the chunk catalog is unusable and is rebuilt from the chunk files; the disk continues to serve", "dir", t.dir, "err", cause)

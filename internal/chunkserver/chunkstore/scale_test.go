@@ -38,7 +38,7 @@ func generate(t *testing.T, fsys vfs.FS, dir string, groups ashlar.PGID, each in
 	(&modelDisk{t: t, d: d}).mirrorAll() // an opening would otherwise read all tables to create the mirror
 	apply := func(ops []sorted.Op) {
 		must(t, d.catalog.tables.store.Apply(ops))
-		must(t, d.catalog.mirror.store.Apply(ops))
+		must(t, d.catalog.mirror.complete.store.Apply(ops))
 	}
 	var ops []sorted.Op
 	add := func(op sorted.Op) {

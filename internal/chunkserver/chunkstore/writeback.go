@@ -70,7 +70,7 @@ func (d *Disk) maintainCatalog() {
 		began := d.clk.Now()
 		busy, err := d.catalog.tryCheckpoint(least)
 		if err == nil && !busy {
-			busy = d.catalog.mirrorStep()
+			busy = d.catalog.mirror.step()
 		}
 		if err == nil && !busy {
 			busy, err = d.catalog.rebuildStep(&at)
