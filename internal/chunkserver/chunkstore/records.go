@@ -42,7 +42,10 @@ func (c *chunk) decodePage(page int, b []byte, bounds []tally) (p *metaPage) {
 func confirmPage(f io.ReaderAt, page int, b []byte, valid func() bool) {
 	for reads := 0; !valid() && reads < badSectorReads; reads++ {
 		again, err := readPages(io.NewSectionReader(f, int64(page)*pageSize, pageSize), make([]byte, pageSize))
-		if err != nil || bytes.Equal(again, b[:pageSize]) {
+		if err != nil {
+			continue
+		}
+		if bytes.Equal(again, b[:pageSize]) {
 			return
 		}
 		copy(b, again)
