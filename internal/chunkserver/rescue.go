@@ -22,6 +22,9 @@ type chunkRescue struct {
 	skip func(chunkstore.Key) (bool, error)
 	// postpone, if set, receives the chunks whose data does not fit. Reads treat them as damaged.
 	postpone func(wire.ChunkKey)
+	// quick leaves the chunks that were recreated before the last rebuild to the source's resynchronization.
+	// Only their headers show that, and clients must not wait until all headers are read.
+	quick bool
 }
 
 // run restores all chunks that only the source has, and the blocks that recreated chunks lack. The source must be a member.
@@ -29,8 +32,12 @@ type chunkRescue struct {
 func (c chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []wire.ChunkKey, err error) {
 	store := c.t.d.store
 	absent := chunkstore.RebuiltWithout(store, c.t.group, lastInSync)
+	since := lastInSync
+	if c.quick {
+		since = chunkstore.LastRebuild(store, c.t.group)
+	}
 	keys, err := c.t.peer(c.source, c.repairer.Epoch).chunksExcept(func(k chunkstore.Key) bool {
-		return store.Has(k) && (!absent || chunkstore.RecreatedAfter(store, k) == 0)
+		return store.Has(k) && (!absent || chunkstore.RecreatedAfter(store, k, since) == 0)
 	})
 	if err != nil {
 		return keys, err

@@ -118,6 +118,27 @@ func TestARecreatedChunkIsRescuedDespiteADamagedHeader(t *testing.T) {
 	}
 }
 
+// I-16
+func TestARecreatedChunkIsRescuedAfterASecondRebuild(t *testing.T) {
+	runInBubble(t, "member", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		c.rebuildAlone(t, true)
+		copy(want, pattern(4096, 7))
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		c.mustSync(5)
+		primary := c.nodes[0]
+		primary.stop()
+		primary.remove(t, "disk/catalog.log")
+		primary.start()
+		c.mustRead(1, 5, 0, 0, want[:4096])
+		c.rejoin(1, 2)
+		// The second rebuild has forgotten that the other replica missed only the last write.
+		c.wantUnreadable(5, 1)
+		c.salvage(5)
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
 // I-10
 func TestAResyncRecordsTheGenerationOfATruncationThatFollowsAMissedOne(t *testing.T) {
 	runInBubble(t, "one attempt", func(t *testing.T) {

@@ -121,7 +121,7 @@ type chunkHeader struct {
 	size    uint32
 	changed ashlar.Epoch
 	origin  wire.Origin
-	rebuild uint32 // the low half of catalog.rebuiltIn when the file got its name
+	rebuild uint32 // the low half of LastRebuild when the file got its name
 }
 
 // encode fills b, recordsOff bytes.

@@ -5,8 +5,9 @@ import "github.com/ashlarfs/ashlar"
 // A rebuilt catalog lacks the files that were already lost, so a write or a merge can create such a chunk
 // again. A chunk's header therefore records the catalog's last rebuild when the file gets its name (I-11).
 
-// rebuiltIn returns the epoch of a group's last rebuild, or 0.
-func (v *catalog) rebuiltIn(g ashlar.PGID) ashlar.Epoch {
+// LastRebuild returns the epoch of a group's last rebuild, or 0.
+func LastRebuild(d *Disk, g ashlar.PGID) ashlar.Epoch {
+	v := d.catalog
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if s := v.groups[g]; s != nil {
@@ -17,12 +18,12 @@ func (v *catalog) rebuiltIn(g ashlar.PGID) ashlar.Epoch {
 
 // newHeader returns the header for a new file, or for one whose own header is lost.
 func newHeader(d *Disk, k Key, size uint32, epoch ashlar.Epoch) chunkHeader {
-	return chunkHeader{cluster: d.id.cluster, key: k, size: size, changed: epoch, rebuild: uint32(d.catalog.rebuiltIn(k.Group))}
+	return chunkHeader{cluster: d.id.cluster, key: k, size: size, changed: epoch, rebuild: uint32(LastRebuild(d, k.Group))}
 }
 
 // recordRebuild updates the header of a chunk that is about to be renamed. The caller syncs the chunk.
 func recordRebuild(d *Disk, k Key) error {
-	rebuild := uint32(d.catalog.rebuiltIn(k.Group))
+	rebuild := uint32(LastRebuild(d, k.Group))
 	if rebuild == 0 {
 		return nil
 	}
@@ -33,22 +34,34 @@ func recordRebuild(d *Disk, k Key) error {
 	})
 }
 
-// RecreatedAfter returns the epoch of the catalog's last rebuild if a chunk's file got its name after that,
-// or if its header is damaged. Otherwise it returns 0.
-func RecreatedAfter(d *Disk, k Key) ashlar.Epoch {
-	rebuiltIn := d.catalog.rebuiltIn(k.Group)
-	if rebuiltIn == 0 || d.ContentEpoch(k) <= rebuiltIn {
+// RecreatedAfter returns the epoch of the last rebuild before a chunk's file got its name. It returns 0 if the
+// chunk has not changed since, or if that epoch is below since. It opens the chunks that may have changed after since.
+func RecreatedAfter(d *Disk, k Key, since ashlar.Epoch) ashlar.Epoch {
+	last := LastRebuild(d, k.Group)
+	if last == 0 || d.ContentEpoch(k) <= since {
 		return 0
 	}
+	recorded := recordedRebuild(d, k, last)
+	if recorded < since || d.ContentEpoch(k) <= recorded {
+		return 0
+	}
+	return recorded
+}
+
+// recordedRebuild returns the epoch of the rebuild in a chunk's header, or last if the header is unreadable.
+func recordedRebuild(d *Disk, k Key, last ashlar.Epoch) ashlar.Epoch {
 	c, err := d.get(k)
 	if err != nil { // the caller's next step meets the error again
-		return rebuiltIn
+		return last
 	}
 	defer d.handles.release(c)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.state.Load() == opened && c.hdr.rebuild != uint32(rebuiltIn) {
+	switch {
+	case c.state.Load() != opened:
+		return last
+	case c.hdr.rebuild == 0:
 		return 0
 	}
-	return rebuiltIn
+	return last - min(last, ashlar.Epoch(uint32(last)-c.hdr.rebuild)) // the header has the low half of the epoch
 }

@@ -13,7 +13,7 @@ import (
 // RescueHoles is Rescue for a chunk that exists here. A write may have recreated its lost file while the other
 // replica was absent. The holes for which that replica has data then prove nothing, and count as damage (I-16).
 func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, upToDate bool) error {
-	rebuiltIn := chunkstore.RecreatedAfter(r.Store, k)
+	rebuiltIn := chunkstore.RecreatedAfter(r.Store, k, 0)
 	if rebuiltIn == 0 {
 		return nil
 	}

@@ -29,7 +29,7 @@ func (r *Repairer) Unlisted(ctx context.Context, g ashlar.PGID, disk ashlar.Disk
 			return out, err
 		}
 		for _, from = range page.Chunks {
-			if k := (chunkstore.Key{Group: g, Layer: from.Layer, Index: from.Index}); !r.Store.Has(k) || chunkstore.RecreatedAfter(r.Store, k) != 0 {
+			if k := (chunkstore.Key{Group: g, Layer: from.Layer, Index: from.Index}); !r.Store.Has(k) || chunkstore.RecreatedAfter(r.Store, k, theirs.LastInSync) != 0 {
 				out = append(out, from)
 			}
 		}
