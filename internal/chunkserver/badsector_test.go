@@ -111,6 +111,32 @@ func (c *badSector) wantData(layer ashlar.LayerID) {
 }
 
 // I-15, I-16, I-17
+// I-17
+func TestAScrubRepairsABadSectorAmongTheRecords(t *testing.T) {
+	for i, name := range []string{"primary", "member"} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := &badSector{testbed: newTestbed(t, 2), first: 1000, want: map[uint32][]byte{}}
+			c.makeGroup(1, 0, 1)
+			c.put(0, pattern(4096, 1))
+			c.put(c.first, pattern(4096, 2))
+			c.mustSync(5)
+			n := c.nodes[i]
+			c.leave(i)
+			remapped := n.failPageUntilWritten(2)
+			c.rejoin(i, 2)
+			c.lead(0)
+			if c.mustRead(1, 5, 0, 0, c.want[0]); remapped.Load() {
+				t.Fatal("the page was repaired before the scrub")
+			}
+			if err := c.nodes[0].scrubLayer(5); err != nil || !remapped.Load() {
+				t.Fatalf("the scrub returns %v; the page was rewritten: %v", err, remapped.Load())
+			}
+			c.leave(1 - i)
+			c.wantData(5)
+		})
+	}
+}
+
 func TestAWritePassesABadSectorWithoutASource(t *testing.T) {
 	withBadSectors(t, func(_ *testing.T, c *badSector) {
 		c.put(c.first+2, pattern(4096, 4))

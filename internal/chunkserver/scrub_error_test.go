@@ -39,7 +39,17 @@ func TestAScrubCountsAChunkThatAMemberCannotRepairAsDamaged(t *testing.T) {
 		}
 	}
 	runInBubble(t, "unreadable records", func(t *testing.T) {
-		wantDamage(t, refusingPair[*wire.ChunkSums](t, func() error { return ashlar.Corrupt }))
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.writeLargeChunk(1000, pattern(4096, 1))
+		c.leave(1)
+		c.nodes[1].failPage(2) // also after it was rewritten
+		c.rejoin(1, 2)
+		c.mustRead(1, 5, 0, 0, make([]byte, 4096))
+		r := c.nodes[0].onlyReplica()
+		if got, err := r.scrubChunk(r.key(wire.ChunkKey{Layer: 5}), r.epoch()); err != nil || got.Damaged <= got.Repaired {
+			t.Fatalf("%d blocks are damaged and %d repaired: %v", got.Damaged, got.Repaired, err)
+		}
 	})
 	runInBubble(t, "full disk", func(t *testing.T) {
 		c := refusingPair[*wire.Copy](t, func() error { return ashlar.NoSpace })

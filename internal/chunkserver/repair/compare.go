@@ -64,9 +64,9 @@ func (r *Repairer) Compare(ctx context.Context, k chunkstore.Key, disk ashlar.Di
 	return r.compareSums(ctx, k, disk, &rep)
 }
 
-// compareSource is Compare for a replica that may have the last copy. One unreadable page of records fails
-// its ChunkSums, so it is then asked for the blocks themselves (I-16). An error may come with a partial result.
-func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
+// compareForRepair is Compare for a repair. One unreadable page of records fails a replica's ChunkSums,
+// so it is then asked for the blocks themselves (I-16). An error may come with a partial result.
+func (r *Repairer) compareForRepair(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
 	if c, err := r.Compare(ctx, k, disk); c == nil || ashlar.KindOf(err) != ashlar.Corrupt {
 		return c, err
 	}
@@ -88,16 +88,16 @@ func (r *Repairer) compareSource(ctx context.Context, k chunkstore.Key, disk ash
 	return r.compareSums(ctx, k, disk, &rep)
 }
 
-// compareWithHeader is compareSource that has the replica repair a damaged header, which may hide the last copy (I-16).
+// compareWithHeader is compareForRepair that has the replica repair a damaged header, which may hide the last copy (I-16).
 func (r *Repairer) compareWithHeader(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (*Comparison, error) {
-	c, err := r.compareSource(ctx, k, disk)
+	c, err := r.compareForRepair(ctx, k, disk)
 	if p := r.peer(disk); err != nil || !c.header || p.inSync() { // AllReplicas repairs the headers of in-sync replicas
 		return c, err
 	}
 	if err := r.SourceHeader(ctx, k, disk); err != nil {
 		return nil, err
 	}
-	return r.compareSource(ctx, k, disk)
+	return r.compareForRepair(ctx, k, disk)
 }
 
 // SourceHeader has a replica repair the header of a chunk. It fails with NotReady if a later attempt may still
@@ -213,7 +213,7 @@ func (r *Repairer) AllReplicas(ctx context.Context, k chunkstore.Key) error {
 
 // overwrite durably gives a replica the valid blocks that it lacks.
 func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) error {
-	c, err := r.Compare(ctx, k, disk)
+	c, err := r.compareForRepair(ctx, k, disk)
 	if err == nil && c.header && r.absentFromStack(k) && !r.onlyBelow(k) { // the replica may need its chunk until it makes the same step (I-11)
 		return nil
 	}
@@ -222,7 +222,7 @@ func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.
 		if err = r.push(ctx, k, disk, chunkstore.Region{Len: block}); err == nil {
 			r.Repaired++
 			r.Log.Warn("repaired a damaged chunk header", "chunk", k.String(), "replica", disk)
-			c, err = r.Compare(ctx, k, disk)
+			c, err = r.compareForRepair(ctx, k, disk)
 		}
 	}
 	if err != nil || c.Equal() {

@@ -22,10 +22,10 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 	if err != nil {
 		return err
 	}
-	c, err := r.compareSource(ctx, k, disk)
+	c, err := r.compareForRepair(ctx, k, disk)
 	if err == nil && c.header { // a read has a member repair it, and does not fail if that is impossible (I-17)
 		if _, err = r.mustRead(ctx, disk, k, chunkstore.Region{Len: block}, 0); err == nil {
-			c, err = r.compareSource(ctx, k, disk)
+			c, err = r.compareForRepair(ctx, k, disk)
 		}
 	}
 	if err != nil || c.header {

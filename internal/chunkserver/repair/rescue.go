@@ -139,7 +139,7 @@ func (r *Repairer) Rescue(ctx context.Context, k chunkstore.Key, disk ashlar.Dis
 // hasVisibleData reports whether a replica's chunk has blocks that a client could read if they were
 // here. A chunk that an unfinished merge has moved up has none.
 func (r *Repairer) hasVisibleData(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
-	c, err := r.compareSource(ctx, k, disk)
+	c, err := r.compareForRepair(ctx, k, disk)
 	if err != nil || c.header {
 		return err == nil, err
 	}
