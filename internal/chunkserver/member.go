@@ -64,7 +64,7 @@ func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Mess
 		case replication.Refused:
 			return nil, ashlar.E("replicate", ashlar.KindOf(err), t.subject(), nil)
 		case replication.Do:
-			if err = t.store(&m.Write, m.Write.Epoch, claim); damage(err) != nil {
+			if err = storeAfterRepair(t, &m.Write, m.Write.Epoch, claim); damage(err) != nil {
 				err = storeOverDamage(t, &m.Write, m.Write.Epoch)
 			}
 			t.step(nil, func(g *replication.Group) { g.NoteApplied(note, err) })

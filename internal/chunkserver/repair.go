@@ -48,26 +48,35 @@ func (t *replica) repairer(e ashlar.Epoch) *repair.Repairer {
 	return r
 }
 
-// repairRecords runs before a change of [off, off+n). The change raises the chunk's content epoch and
-// supersedes a digest. The only in-sync replica needs these to repair lost records, so it first repairs
-// their blocks or records them as unresolved (I-16). A failure does not stop the change (I-17), but a
-// cancellation does. The change is then repeated in the next epoch.
+// repairRecords runs before a change of a range, which is the write w or a truncation. The change raises the
+// chunk's content epoch and supersedes a digest. An in-sync replica needs these to repair lost records once the
+// others are gone, so it first repairs their blocks or records them as unresolved (I-16). A failure does not
+// stop the change (I-17), but a cancellation does. The change is then repeated in the next epoch.
 //
-// A damaged header is returned as an error, so each attempt of the change must begin with this call.
-func repairRecords(t *replica, k chunkstore.Key, off, n uint32, e ashlar.Epoch) error {
-	lost, err := chunkstore.LostRecords(t.d.store, k, off, n)
-	if lost == nil && err == nil || len(t.peers(e)) > 0 {
-		return nil
-	}
-	if err != nil {
+// Without another in-sync replica, a damaged header is an error. So each attempt must begin with this call.
+func repairRecords(t *replica, k chunkstore.Key, at chunkstore.Region, w *wire.Write, e ashlar.Epoch) error {
+	lost, err := chunkstore.LostRecords(t.d.store, k, at.Off, at.Len)
+	if err != nil && len(t.peers(e)) == 0 {
 		return err
 	}
+	if lost == nil || t.isSyncing() {
+		return nil
+	}
 	ctx, r := t.localJob(e), t.repairer(e)
-	r.Patient = false
-	if err := unlessDamage(r.Blocks(ctx, k, lost)); err != nil && ctx.Err() == nil {
+	r.Write, r.Patient = w, false
+	if err := unlessDamage(r.UnlockedBlocks(ctx, k, lost)); err != nil && ctx.Err() == nil {
 		r.Log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
 	}
 	return ctx.Err()
+}
+
+// isSyncing reports whether this replica is being resynchronized.
+func (t *replica) isSyncing() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cfg := t.sm.Config()
+	at := cfg.Index(t.d.number())
+	return at >= 0 && cfg.Members[at].State == ashlar.Syncing
 }
 
 // repairChunk repairs a chunk on all in-sync replicas. Requests to the chunk wait meanwhile.

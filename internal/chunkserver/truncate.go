@@ -103,7 +103,7 @@ func (m truncation) repairKept(c wire.ChunkCut) error {
 	k, buf := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: c.Chunk}, make([]byte, ashlar.BlockSize)
 	ctx := t.localJob(m.Epoch)
 	err := t.withRepair(ctx, m.Epoch, func() error {
-		if err := repairRecords(t, k, 0, c.Len, m.Epoch); err != nil || c.Len%ashlar.BlockSize == 0 {
+		if err := repairRecords(t, k, chunkstore.Region{Len: c.Len}, nil, m.Epoch); err != nil || c.Len%ashlar.BlockSize == 0 {
 			return err
 		}
 		_, _, err := t.d.store.Read(k, c.Len-c.Len%ashlar.BlockSize, ashlar.BlockSize, buf)

@@ -538,3 +538,38 @@ func TestAWriteThatMeetsLostRecordsHasThemRepaired(t *testing.T) {
 		})
 	}
 }
+
+// The replica with the lost record continues alone, before its background repair has run. I-16
+func TestAWriteBesideLostRecordsKeepsTheProofOfTheOtherBlocks(t *testing.T) {
+	for i, role := range []string{"primary", "member"} {
+		for how, stop := range map[string]func(*node){"stop": (*node).stop, "kill": (*node).kill} {
+			for _, answers := range []bool{true, false} {
+				if !answers && how == "kill" { // a killed replica must match a digest, and the first write has outdated that
+					continue
+				}
+				runInBubble(t, fmt.Sprint(role, " ", how, " answers=", answers), func(t *testing.T) {
+					c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+					want, other := c.makeGroupWithData(0, 1), c.nodes[1-i]
+					c.nodes[i].close(t)
+					c.nodes[i].overwrite(t, 1152, make([]byte, 128))           // the first record
+					c.nodes[i].overwrite(t, testDataOff+4096, pattern(512, 9)) // its bytes do not replace the record
+					other.intercept = func(m wire.Message) error {
+						if isMessage[*wire.ReadBlocks](m) && !answers {
+							return ashlar.NotReady
+						}
+						return nil
+					}
+					c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+					c.mustSync(5)
+					stop(other)
+					c.dead(1 - i)
+					other.intercept = nil
+					copy(want, pattern(4096, 3))
+					c.mustWrite(1, 5, 0, 0, want[:4096])
+					c.rejoin(1-i, 2)
+					c.mustRead(1, 5, 0, 0, want)
+				})
+			}
+		}
+	}
+}

@@ -297,7 +297,8 @@ func storeOverDamage(t *replica, w *wire.Write, e ashlar.Epoch) error {
 
 // storeAfterRepair runs repairRecords, and then stores a write.
 func storeAfterRepair(t *replica, w *wire.Write, e ashlar.Epoch, claim chunkstore.Claim) error {
-	if err := repairRecords(t, chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}, w.Off, w.Len, e); err != nil {
+	k := chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}
+	if err := repairRecords(t, k, chunkstore.Region{Off: w.Off, Len: w.Len}, w, e); err != nil {
 		return err
 	}
 	return t.store(w, e, claim)

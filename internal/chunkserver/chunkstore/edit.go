@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -229,6 +230,8 @@ func (d *Disk) commit(e *edit) error {
 			}
 		}
 		e.regs[i].epoch = e.epoch
+		// Later writes to the region must not make its lost blocks look newer (I-16).
+		e.regs[i].since = cmp.Or(e.regs[i].since, e.epoch)
 		e.regs[i].setAge(e.regs[i].age()) // as it is stored
 		e.regs[i].end = e.regionEnd(i)
 		e.regs[i].version = max(1, e.regs[i].version+1)

@@ -50,7 +50,7 @@ func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, del
 	if page.Header {
 		err = r.Header(ctx, k)
 	} else {
-		err = r.unlockedBlocks(ctx, k, page.Regions)
+		err = r.UnlockedBlocks(ctx, k, page.Regions)
 	}
 	if errors.Is(err, errNoCopy) {
 		err = r.giveUpPage(ctx, page, delay)
@@ -66,7 +66,7 @@ func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, del
 // a change of the chunk, which outdates their proofs (I-16).
 func (r *Repairer) lostRecords(ctx context.Context, k chunkstore.Key) error {
 	lost, _ := chunkstore.LostRecords(r.Store, k, 0, ashlar.ChunkSizeMax) // the change meets the error again
-	if err := r.unlockedBlocks(ctx, k, lost); !errors.Is(err, errNoCopy) {
+	if err := r.UnlockedBlocks(ctx, k, lost); !errors.Is(err, errNoCopy) {
 		return err
 	}
 	return nil

@@ -82,7 +82,7 @@ type Repairer struct {
 	legacy []ashlar.DiskID         // replicas that do not support wire.ReadBlocks
 	// ambiguous counts the accepted blocks. A report has a chunk's total, because the masters keep only the highest.
 	ambiguous map[chunkstore.Key]int
-	unlocked  bool // unlockedBlocks is running
+	unlocked  bool // UnlockedBlocks is running
 }
 
 // Counts are the blocks that a Repairer has dealt with. A header counts as one block.
@@ -115,7 +115,7 @@ func (r *Repairer) Do(ctx context.Context, op func() error) error {
 		case d.Header:
 			err = r.headerAndRecords(ctx, d.Key)
 		case d.Unreadable:
-			if err = r.unlockedBlocks(ctx, d.Key, d.Regions); errors.Is(err, errNoCopy) && r.Repaired > before {
+			if err = r.UnlockedBlocks(ctx, d.Key, d.Regions); errors.Is(err, errNoCopy) && r.Repaired > before {
 				err = nil // the page was rewritten, and the operation may not need its unresolved blocks
 			}
 		default:
@@ -165,9 +165,9 @@ func (r *Repairer) Blocks(ctx context.Context, k chunkstore.Key, ranges []chunks
 	return nil
 }
 
-// unlockedBlocks is Blocks for whole records or pages, of which the operation may have locked only a part.
+// UnlockedBlocks is Blocks for whole records or pages, of which the operation may have locked only a part.
 // Another write may then be applied here, and still be on its way to the other replicas (I-15).
-func (r *Repairer) unlockedBlocks(ctx context.Context, k chunkstore.Key, ranges []chunkstore.Region) error {
+func (r *Repairer) UnlockedBlocks(ctx context.Context, k chunkstore.Key, ranges []chunkstore.Region) error {
 	defer func(was bool) { r.unlocked = was }(r.unlocked)
 	r.unlocked = true
 	return r.Blocks(ctx, k, ranges)
