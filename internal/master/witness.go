@@ -64,7 +64,7 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 		return nil, err
 	}
 	q := *r.Msg.(*wire.Witness)
-	if m.cfg.NoWitness || r.Peer.Local || r.Peer.Incarnation == 0 {
+	if m.cfg.NoWitness || q.From == "" || r.Peer.Local || r.Peer.Incarnation == 0 {
 		return &wire.Empty{}, nil
 	}
 	if !sameAddr(q.From, r.Peer.Addr) {

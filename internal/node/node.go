@@ -258,9 +258,10 @@ func (n *Node) start(ctx context.Context) error {
 func (n *Node) openWitnesses(ctx context.Context) {
 	if n.conf.Timing.NoWitness {
 		n.process = 0
-		return
 	}
-	c := masterconn.WitnessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, Logger: n.log}
+	c := masterconn.WitnessConfig{
+		RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, NoProof: n.conf.Timing.NoWitness, Logger: n.log,
+	}
 	n.witnesses = masterconn.KeepWitnesses(c)
 	select {
 	case <-n.witnesses.Tried():

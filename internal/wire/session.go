@@ -265,9 +265,8 @@ func (m *Ticket) Signed(c *Codec) {
 type Witness struct {
 	// Addr is where the process listens until it ends.
 	Addr string
-	// From is the connection's address at the process. A master that sees
-	// another has something between itself and the process, and learns nothing
-	// from this connection.
+	// From is the connection's address at the process. If it is empty, or the master sees another
+	// address, the end of the connection proves nothing.
 	From string
 	// Member and Life are which member of the consensus group the process is,
 	// 0 for none, and how often that was started.

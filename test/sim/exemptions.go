@@ -96,9 +96,6 @@ var (
 	exIdleClusterOnly = knownFault("idle-cluster-only",
 		"Rollbacks of masters, lost groups, and losses during a shutdown wait until clients and merges have finished.",
 		"Recovery infers the state of unfinished operations from the disks.")
-	exRefoundOnlyChunkservers = knownFault("refound-only-chunkservers",
-		"Only masters that also have chunk disks are started with empty directories.",
-		"A majority of empty masters without chunk disks would create a new cluster.")
 	exPartialReplicaContent = knownFault("partial-replica-content",
 		"After an accepted loss with a partly resynchronized replica, a file that is listed as outdated may have any content.",
 		"Such a replica serves a mixture of versions.")

@@ -56,7 +56,7 @@ type process struct {
 	master      *master.Role
 	chunkserver *chunkserver.Server
 	gateway     *gatewayRole
-	witnesses   *masterconn.Witnesses // nil where the configuration has none
+	witnesses   *masterconn.Witnesses
 }
 
 // start runs a new process on the machine. It comes up by itself.
@@ -110,14 +110,12 @@ func (p *process) start() error {
 		}
 	}
 	leader := masterconn.NewLeader(p.client, c.masterAddrs(), m.clock, log)
-	if !c.conf.NoWitness {
-		w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
-		if p.master != nil {
-			w.Member = p.master.Member
-		}
-		p.witnesses = masterconn.KeepWitnesses(w)
-		<-p.witnesses.Tried()
+	w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, NoProof: c.conf.NoWitness, Clock: m.clock, Logger: log}
+	if p.master != nil {
+		w.Member = p.master.Member
 	}
+	p.witnesses = masterconn.KeepWitnesses(w)
+	<-p.witnesses.Tried()
 	if m.roles.chunkserver {
 		conf := chunkserver.Config{
 			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,

@@ -165,10 +165,7 @@ func readHole(v *sdk.Volume, name string) ([]byte, error) {
 // emptyMostMasters starts a majority of the masters with empty directories, before the others.
 // They must not found a new cluster.
 func (r *run) emptyMostMasters(f Fault) error {
-	// A master without chunk disks cannot know that there was a cluster, so those that
-	// are emptied are the last: they are also chunkservers.
-	ms := r.c.masters()[r.c.conf.Masters/2:]
-	exRefoundOnlyChunkservers.count()
+	ms := r.c.masters()[:r.c.conf.Masters/2+1] // the first masters may have no chunk disks
 	return r.withWrongMasters(ms, make([]*vfs.Mem, len(ms)), func() (wrong error) {
 		if err := startAndWait(ms, f.For); err != nil {
 			return err

@@ -29,8 +29,11 @@ type WitnessConfig struct {
 	// Member returns which member of the consensus group the process is, and
 	// how often that was started; nil for none, and zeros while it is none.
 	Member func() (ashlar.MemberID, uint64)
-	Clock  clock.Clock
-	Logger *slog.Logger
+	// NoProof keeps the masters from taking the end of a connection as proof of death. They still learn
+	// of the node, which an empty master needs to find the cluster's disks and backups.
+	NoProof bool
+	Clock   clock.Clock
+	Logger  *slog.Logger
 }
 
 // Witnesses keeps a witness connection to every master, by whose end they
@@ -140,7 +143,10 @@ func (w *Witnesses) open(tried *sync.WaitGroup) {
 }
 
 func (w *Witnesses) message(from string) *wire.Witness {
-	m := &wire.Witness{Addr: w.cfg.Addr, From: from}
+	m := &wire.Witness{Addr: w.cfg.Addr}
+	if !w.cfg.NoProof {
+		m.From = from
+	}
 	if w.cfg.Member != nil {
 		m.Member, m.Life = w.cfg.Member()
 	}

@@ -60,3 +60,29 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	mount(client)
 	inMount(`sha256sum -c /root/sums; cmp link /root/data; test -f empty; test $(wc -c <sparse) = 1073741824; test ! -s deleted; echo again >>appended; sync appended`)
 }
+
+// Only the liveness connections tell an empty master where the data disks are.
+func TestAMasterWithoutDisksFindsTheBackupsWithoutProofsOfDeath(t *testing.T) {
+	t.Parallel()
+	noWitness := func(m *harness.Machine) { m.Sh(`printf '[timing]\nwitness = false\n' >>/etc/ashlar/ashlar.toml`) }
+	c := &cluster{Site: harness.NewSite(t), layout: layout{prepare: noWitness}}
+	master := c.addMachine()
+	master.Sh("ashlar install --name n1 --masters n1=10.0.0.1:9500")
+	noWitness(master)
+	master.Serve()
+	c.join(c.addMachine(), "--addr 10.0.0.2:9500")
+	c.join(c.addMachine(), "--addr 10.0.0.3:9500")
+	master.Sh(`until ashlar status -json | grep -q '"name": "n3"' && ashlar volume create main; do sleep 0.1; done`)
+	c.addClient("c", "10.0.0.9/24").Sh("echo data >%[1]s/f; sync %[1]s/f; umount %[1]s", mountDir)
+	master.Sh("ashlar metadata backup")
+
+	master.Stop()
+	master.Sh("rm -r /var/lib/ashlar/master")
+	master.Serve()
+	master.Admin().Problem(wire.RiskMasterWaiting, "ashlar metadata restore")
+	master.Sh("until ashlar metadata restore | grep -q '2 responded'; do sleep 0.1; done")
+	if list := master.Sh("ashlar metadata list"); !strings.Contains(list, "n2") {
+		t.Errorf("the list lacks the backup on n2:\n%s", list)
+	}
+	master.Sh("ashlar metadata restore --accept-data-loss; until ashlar fs cat main:/f | grep -x data; do sleep 0.1; done")
+}
