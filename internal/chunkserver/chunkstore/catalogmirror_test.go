@@ -173,7 +173,7 @@ func TestCheckpointsContinueWhileALargeMirrorIsFilled(t *testing.T) {
 		var once sync.Once
 		m.watch(func(op errfs.Op) error { // the background rests after its first copy
 			if strings.HasPrefix(op.Path, mirrorDir) && strings.HasSuffix(op.Path, ".sst") {
-				once.Do(func() { m.d.rest(rebuildBurst); close(full) })
+				once.Do(func() { <-time.After(rebuildBurst); close(full) })
 			}
 			return nil
 		})
