@@ -573,3 +573,36 @@ func TestAWriteBesideLostRecordsKeepsTheProofOfTheOtherBlocks(t *testing.T) {
 		}
 	}
 }
+
+// Without a record of that write on the member, no takeover would copy the block to a third replica. I-4
+func TestAMemberRepairsNoRecordFromAWriteThatHasNotReachedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		arrived, release := make(chan struct{}, 1), make(chan struct{})
+		c := newTestbedWith(t, 2, func(n *node) {
+			n.intercept = func(m wire.Message) error {
+				if q, ok := m.(*wire.Replicate); ok && q.Write.Off == 8192 {
+					arrived <- struct{}{}
+					<-release
+				}
+				return nil
+			}
+		})
+		want, member := c.makeGroupWithData(0, 1), c.nodes[1]
+		member.close(t)
+		member.overwrite(t, 1152, make([]byte, 128)) // the first record
+		late, done := pattern(4096, 7), make(chan error)
+		go func() { done <- c.write(1, 5, 0, 8192, late) }()
+		<-arrived
+		c.mustWrite(1, 5, 0, 0, want[:4096])
+		got, err := chunkstoretest.Read(member.cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 5}, 8192, 4096)
+		if err == nil && bytes.Equal(got, late) {
+			t.Error("the member has the block of a write that it has not received")
+		}
+		close(release)
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		copy(want[8192:], late)
+		c.wantStored(5, want, 0, 1)
+	})
+}

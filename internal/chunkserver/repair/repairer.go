@@ -166,7 +166,7 @@ func (r *Repairer) Blocks(ctx context.Context, k chunkstore.Key, ranges []chunks
 }
 
 // UnlockedBlocks is Blocks for whole records or pages, of which the operation may have locked only a part.
-// Another write may then be applied here, and still be on its way to the other replicas (I-15).
+// Another write may then be applied here, and still be on its way to the other replicas, or the reverse (I-15).
 func (r *Repairer) UnlockedBlocks(ctx context.Context, k chunkstore.Key, ranges []chunkstore.Region) error {
 	defer func(was bool) { r.unlocked = was }(r.unlocked)
 	r.unlocked = true
@@ -176,7 +176,7 @@ func (r *Repairer) UnlockedBlocks(ctx context.Context, k chunkstore.Key, ranges 
 // isOrdered returns Evidence.Ordered for the block at an offset.
 func (r *Repairer) isOrdered(b *wire.Block, off uint32) bool {
 	ownWrite := r.Write != nil && r.Write.Off < off+block && off < r.Write.Off+r.Write.Len
-	return r.Ordered && (!r.unlocked || r.Settling || ownWrite || !b.Is(wire.BlockInFlight))
+	return r.Ordered && (!r.unlocked || r.Settling || ownWrite || r.Primary && !b.Is(wire.BlockInFlight))
 }
 
 // pieces divides ranges into parts that fit a message.
