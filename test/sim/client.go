@@ -264,8 +264,6 @@ type worker struct {
 	// loose is what it does, or has done, and does not know yet whether that stays: so
 	// much is unknown if it is killed.
 	loose []history.Op
-	// unconfirmed are the values of its writes to shared files that ended with an error.
-	unconfirmed []uint64
 
 	owed   []*asked // locks that are to be given up
 	image  *ownedImage

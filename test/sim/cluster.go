@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/model/names"
 	"github.com/ashlarfs/ashlar/test/sim/harddisk"
 	"github.com/ashlarfs/ashlar/test/sim/limits"
@@ -69,24 +70,25 @@ type Cluster struct {
 	errs []error
 	torn []torn
 
-	unanswered unanswered
-	holders    holders
-	lockUses   atomic.Int64
-	volume     wire.VolumeReply
-	before     map[string][]int // processes that had a lock, until it is granted to another
-	deaths     []death
-	shared     []*item      // files that clients cache
-	delegated  []*item      // files that NFS clients cache
-	leased     []names.Tree // directories that clients cache
-	own        []names.Tree // cached directories that only one host changes
-	documents  []*document
-	journal    journal
-	image      image
-	reserved   reservation
-	takeovers  takeovers
-	lan        lan
-	s3         s3State
-	afresh     atomic.Int64 // reads of names answered by a leader new to the client
+	unanswered    unanswered
+	holders       holders
+	lockUses      atomic.Int64
+	volume        wire.VolumeReply
+	before        map[string][]int // processes that had a lock, until it is granted to another
+	deaths        []death
+	bufferedReads []history.Op // of shared files for which their mounts had buffered writes
+	shared        []*item      // files that clients cache
+	delegated     []*item      // files that NFS clients cache
+	leased        []names.Tree // directories that clients cache
+	own           []names.Tree // cached directories that only one host changes
+	documents     []*document
+	journal       journal
+	image         image
+	reserved      reservation
+	takeovers     takeovers
+	lan           lan
+	s3            s3State
+	afresh        atomic.Int64 // reads of names answered by a leader new to the client
 
 	items       []*item                 // of the oracle
 	archive     ashlar.Inode            // the directory of stored files and snapshots

@@ -157,12 +157,30 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 	if err == nil && n < len(p) {
 		w.wrong("%s: a file that is never cut has %d bytes of the block", o.Key, n)
 	}
-	// A write whose fsync or close has timed out stays buffered, and may yet be lost with the session.
-	if v, _ := history.Value(p); err == nil && buffered && exUnacknowledgedWrite.applies(slices.Contains(w.unconfirmed, v)) {
-		return nil
+	if buffered {
+		w.c.mu.Lock()
+		w.c.bufferedReads = append(w.c.bufferedReads, o)
+		w.c.mu.Unlock()
 	}
 	w.answerRead(&o, p, err)
 	return err
+}
+
+// withoutUnconfirmedReads removes the reads in which a mount has seen its own buffered write before that
+// write counted. The mount can still lose the write, or send it later, if its session expires.
+func (c *Cluster) withoutUnconfirmedReads(ops []history.Op) []history.Op {
+	writes := map[uint64]history.Op{}
+	for _, o := range ops {
+		if o.Kind == history.BlockWrite {
+			writes[o.Value] = o
+		}
+	}
+	return slices.DeleteFunc(ops, func(o history.Op) bool {
+		w, written := writes[o.Value]
+		same := func(b history.Op) bool { return b.Client == o.Client && b.Call == o.Call && b.Key == o.Key }
+		return exUnacknowledgedWrite.applies(o.Kind == history.BlockRead && written && w.Process == o.Process && o.Return < w.Return &&
+			slices.ContainsFunc(c.bufferedReads, same))
+	})
 }
 
 // writeShared writes a random block of a shared file.
@@ -207,7 +225,6 @@ func (w *worker) writeBlock(f *item, b int) {
 	}
 	if tolerate(err) {
 		o.Return, o.GaveUp = history.Never, w.now()
-		w.unconfirmed = append(w.unconfirmed, o.Value)
 	} else if exExpiredOrder.applies(session == 0 || w.files.conn.Session() != session) {
 		o.Return = w.now()
 	}

@@ -39,3 +39,32 @@ func TestWhatWasBufferedIsLostForGood(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAMountsOwnBufferMayShowAWriteThatIsLost(t *testing.T) {
+	const writer, other = 3, 5
+	read := func(process int, call int64, v uint64) history.Op {
+		return history.Op{Kind: history.BlockRead, Key: "f/0", Client: process, Process: process, Call: call, Return: call + 1, Value: v}
+	}
+	for _, c := range []struct {
+		name         string
+		reader       int
+		buffered, ok bool
+		returned     int64
+	}{
+		{"its buffer", writer, true, true, history.Never},
+		{"its buffer, before the write is sent again", writer, true, true, 20},
+		{"the chunkservers", writer, false, false, history.Never},
+		{"another mount", other, true, false, history.Never},
+		{"a write that counts", writer, true, false, 2},
+	} {
+		x, seen := &Cluster{}, read(c.reader, 4, 8)
+		if c.buffered {
+			x.bufferedReads = []history.Op{seen}
+		}
+		write := history.Op{Kind: history.BlockWrite, Key: "f/0", Process: writer, Call: 1, Return: c.returned, Value: 8}
+		ops := x.withoutUnconfirmedReads([]history.Op{write, seen, read(other, 10, 0)})
+		if err := history.Check(ops, time.Minute, ""); (err == nil) != c.ok {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}

@@ -105,7 +105,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	}
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
-	ops = r.c.boundBuffered(ops)
+	ops = r.c.boundBuffered(r.c.withoutUnconfirmedReads(ops))
 	for i := range r.c.torn {
 		x := &r.c.torn[i]
 		outage := func(o history.Op) bool { return o.Kind == history.PowerLoss && strings.HasPrefix(x.key, o.Key) }
