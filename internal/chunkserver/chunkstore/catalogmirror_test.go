@@ -327,9 +327,9 @@ func TestADiskThatReadsNothingKeepsItsCatalog(t *testing.T) {
 		from   string // the outage begins with the first read of this path
 		length time.Duration
 	}{
-		{"/disk/catalog.log", time.Second}, {"/disk/catalog.log", time.Hour},
-		{"/disk/catalog/", time.Second}, {"/disk/catalog/", time.Hour},
-		{mirrorDir, time.Second}, {mirrorDir, time.Hour},
+		{"/disk/catalog.log", outageWait / 2}, {"/disk/catalog.log", time.Hour},
+		{"/disk/catalog/", outageWait / 2}, {"/disk/catalog/", time.Hour},
+		{mirrorDir, outageWait / 2}, {mirrorDir, time.Hour},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newModelDisk(t)

@@ -14,10 +14,11 @@ import (
 const (
 	// badSectorReads is how often a read must fail before its content is given up.
 	badSectorReads = 6
-	// outageWait is how long a read of the catalog waits for a disk that reads nothing.
-	outageWait = 3 * time.Second
+	// outageWait is how long a read of the catalog waits for a disk that reads nothing. It is short,
+	// because it delays the failover of a dead disk.
+	outageWait = 100 * time.Millisecond
 	// outagePause is the time between two attempts of such a read.
-	outagePause = 100 * time.Millisecond
+	outagePause = 10 * time.Millisecond
 )
 
 var errBadSector = errors.New("the disk cannot read one page of the file, although it reads others")
