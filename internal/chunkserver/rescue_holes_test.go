@@ -227,3 +227,31 @@ func TestAChunkIsRescuedIfAMergeHasRenamedAnotherIntoItsPlace(t *testing.T) {
 		c.wantUnreadable(10, 4) // the other replica may have missed a write to the block
 	})
 }
+
+// Only the length and the allocation of the primary's file show that it had data. I-15, I-16
+func TestAZeroedRecordOverZeroedDataIsNoHoleAfterACatalogRebuild(t *testing.T) {
+	for name, stop := range map[string]func(*node){"stop": (*node).stop, "power loss": (*node).losePower} {
+		runInBubble(t, name, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.leave(1)
+			c.mustWrite(1, 6, 0, 0, want[:4096])
+			primary := c.nodes[0]
+			stop(primary)
+			primary.overwrite(t, 1152, make([]byte, 128))
+			primary.overwrite(t, testDataOff, make([]byte, len(want)))
+			primary.remove(t, "disk/catalog.log")
+			primary.start()
+			c.wantUnreadable(5, 0)
+			c.rejoin(1, 2)
+			if name == "power loss" { // the zeros may also be a torn write that the other replica has missed
+				if len(c.health().ambiguous) == 0 {
+					t.Error("the file is not reported")
+				}
+				return
+			}
+			c.wantUnreadable(5, 0) // without the catalog, nothing proves that the other replica is current
+			c.salvage(5)
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
+}

@@ -308,3 +308,16 @@ func TestARenamedChunkStaysUnexplained(t *testing.T) {
 		}
 	})
 }
+
+// A power loss has kept the zeros of an unsynced write, but not their record. I-17
+func TestLeftoverZerosAreAHoleAfterARebuild(t *testing.T) {
+	const region = 40
+	x := newCataloged(t)
+	must(t, errors.Join(x.d.MarkSuspect(1, []wire.ChunkKey{x.key.inGroup()}), x.d.Close()))
+	x.patch(x.name(), dataOff(catalogedSize)+region*ashlar.RegionSize, make([]byte, block))
+	x.open()
+	must(t, x.readRegion(region))
+	must(t, errors.Join(x.d.ClearSuspect(x.key), x.d.Close(), x.fs.Remove("/disk/catalog.log")))
+	x.open()
+	must(t, x.readRegion(region))
+}

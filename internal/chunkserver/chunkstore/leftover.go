@@ -36,8 +36,12 @@ func (c *chunk) leftovers(regs []region, b0, b1 int) ([]Region, error) {
 	size, err := c.f.Size()
 	p := make([]byte, block)
 	return blocksWhere(b0, b1, func(b int) bool {
-		s := regs[b/perRegion-b0/perRegion].state(b % perRegion)
-		return c.at(b) < size && (s == Absent || s == Zero) && !c.holds(b, checksum.Zero, p)
+		r := &regs[b/perRegion-b0/perRegion]
+		if s := r.state(b % perRegion); c.at(b) >= size || s != Absent && s != Zero {
+			return false
+		}
+		// A rebuild would take even zeros at the end of the file for a zeroed record.
+		return !c.holds(b, checksum.Zero, p) || r.version == 0 && c.at(b+1) >= size && endsIn(c.f, c.at(b), block)
 	}), err
 }
 

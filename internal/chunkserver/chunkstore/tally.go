@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -170,7 +171,8 @@ func (c *chunk) loseUnsurveyed(p *metaPage, page int) {
 		if !c.unsurveyed[first+i] || p.regions.at(i).version != 0 {
 			continue
 		}
-		if found, err := findDataAt(c.f, c.at((first+i)*perRegion)); found || err != nil {
+		at := c.at((first + i) * perRegion)
+		if found, err := findDataAt(c.f, at); found || err != nil || endsIn(c.f, at, ashlar.RegionSize) {
 			p.regions.set(i, lostRegion(1, badRecord))
 			p.damaged, p.stale = true, true
 		}
@@ -212,7 +214,7 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 			switch found, err := findDataAt(c.f, at); {
 			case err != nil && (clean || unread):
 				return err
-			case err == nil && !found:
+			case err == nil && !found && !(unread && endsIn(c.f, at, ashlar.RegionSize)):
 			case clean: // without a crash, data is never left under a blank record: the record was zeroed
 				pages[page].written |= 1 << i
 			case unread && !d.wasInterrupted(c.key, first+i): // the row cannot show that the data was never synced
@@ -320,10 +322,22 @@ func (c *chunk) loseRecord(d *Disk, region int) error {
 
 var emptyRegion [ashlar.RegionSize]byte
 
-// hasDataAt is findDataAt for which an unreadable region is no evidence of data.
-func hasDataAt(f io.ReaderAt, at int64) bool {
+// hasDataAt reports whether the file shows a write to the region at an offset. An unreadable region is no evidence.
+func hasDataAt(f vfs.File, at int64) bool {
 	found, _ := findDataAt(f, at)
-	return found
+	return found || endsIn(f, at, ashlar.RegionSize)
+}
+
+// endsIn reports whether the file's last byte lies in [at, at+n) and is allocated. Only a write extends a chunk file,
+// so that range was written even if it reads as zeros (I-11). Allocation alone proves nothing, because file
+// systems also allocate the gaps between writes.
+func endsIn(f vfs.File, at, n int64) bool {
+	size, err := f.Size()
+	if err != nil || size <= at || size > at+n {
+		return false
+	}
+	end, err := f.DataEnd(size - 1)
+	return err == nil && end >= size
 }
 
 // findDataAt reports whether the region at an offset of the file holds anything but zeros.
