@@ -495,12 +495,17 @@ func (d *Disk) eachUnborn(f func(Key)) {
 	})
 }
 
-// ioErr turns an error of the file system into one of the disk: no space is
-// an answer, anything else loses the disk.
+// ioErr handles an error of a chunk file. Any error but a lack of space takes the disk out of service.
 func (d *Disk) ioErr(op string, k Key, err error) error {
 	if isNoSpace(err) {
 		d.space.exhausted()
 		return ashlar.E(op+" chunk", ashlar.NoSpace, k.String(), err)
+	}
+	// A stalled disk refuses the reads that would identify a bad sector, so it stays merely stalled (I-17).
+	// The error may also report a lost write, so the disk is reopened as after a power loss (I-8).
+	if stall := d.Failed(); IsStalled(stall) && !IsStalled(err) {
+		d.table.forget()
+		return stall
 	}
 	return d.lose(fmt.Errorf("%s %v: %w", op, k, err))
 }

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
@@ -105,6 +106,32 @@ func TestAWriteErrorFailsTheDiskIfNoPageIsReadable(t *testing.T) {
 		err := x.d.Write(x.key, &Write{Len: block, Data: p, Sums: []uint32{checksum.Of(p)}, ChunkSize: catalogedSize, Epoch: 2})
 		if !failed || err == nil || x.d.Failed() == nil {
 			t.Errorf("the write returns %v, and the disk's failure is %v", err, x.d.Failed())
+		}
+	})
+}
+
+// A drive can retry a bad sector for so long that the disk counts as stalled. I-8, I-17
+func TestABadSectorThatStallsAWriteDoesNotFailTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCataloged(t)
+		must(t, x.d.Close())
+		var stall error
+		x.openWatched(func(op errfs.Op) error {
+			if stall == nil && op.Kind == errfs.Write && op.Off < pageSize {
+				stall = Stalled(10 * time.Second)
+				x.d.GiveUp(stall)
+				return syscall.EIO
+			}
+			return stall
+		})
+		p := x.want[:block]
+		err := x.d.Write(x.key, &Write{Len: block, Data: p, Sums: []uint32{checksum.Of(p)}, ChunkSize: catalogedSize, Epoch: 2})
+		if !IsStalled(err) || !IsStalled(x.d.Failed()) {
+			t.Errorf("the write returns %v, and the disk's failure is %v", err, x.d.Failed())
+		}
+		must(t, x.d.Abandon())
+		if x.open(); !x.d.IsSuspect(x.key) {
+			t.Error("the chunk is not suspect, although the error may have reported a lost write")
 		}
 	})
 }
