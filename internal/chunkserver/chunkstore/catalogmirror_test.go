@@ -365,3 +365,26 @@ func (m *modelDisk) hasMirror() bool {
 	defer v.mu.Unlock()
 	return v.mirror.complete != nil
 }
+
+// I-11
+func TestLatentDamageOfOneCopyOfTheTablesIsRepaired(t *testing.T) {
+	for damaged, other := range map[string]string{"/disk/catalog": mirrorDir, mirrorDir: "/disk/catalog"} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newModelDisk(t)
+			m.fill(400) // the rows fill several blocks, of which the opening reads few
+			m.mirrorAll()
+			must(t, m.d.Close())
+			names, err := m.fs.List(damaged)
+			must(t, err)
+			first := slices.IndexFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") })
+			must(t, m.fs.Overwrite(damaged+"/"+names[first], []byte("bit rot"), 100))
+			m.clock = clocktest.Bubble
+			m.open()
+			<-time.After(tablesScrubFirst + 2*mirrorRetry)
+			must(t, cmp.Or(m.d.Close(), m.fs.RemoveAll(other)))
+			if m.open(); !m.check(0) || m.d.CatalogDrops() != 0 {
+				t.Errorf("the catalog was rebuilt, because %s was still damaged", damaged)
+			}
+		})
+	}
+}

@@ -62,15 +62,16 @@ func (d *Disk) syncCatalog() {
 	}
 }
 
-// maintainCatalog makes checkpoints, fills a new mirror and continues a rebuild.
+// maintainCatalog makes checkpoints, fills a new mirror, scrubs the tables and continues a rebuild.
 func (d *Disk) maintainCatalog() {
 	var at Key
 	var worked time.Duration
+	scrub := tablesScrub{v: d.catalog, due: d.clk.Now().Add(tablesScrubFirst)}
 	for least := d.checkpointMin; !d.closed(); {
 		began := d.clk.Now()
 		busy, err := d.catalog.tryCheckpoint(least)
 		if err == nil && !busy {
-			busy = d.catalog.mirror.step()
+			busy = d.catalog.mirror.step() || scrub.step()
 		}
 		if err == nil && !busy {
 			busy, err = d.catalog.rebuildStep(&at)

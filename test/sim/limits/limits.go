@@ -48,6 +48,7 @@ var All = []Limit{
 	{"chunkserver/chunkstore", "rotMax", "int64", 1, 8},
 	{"chunkserver/chunkstore", "scanPage", "int", 2, 8},
 	{"chunkserver/chunkstore", "syncAllFrom", "int", 1, 2},
+	{"chunkserver/chunkstore", "tablesScrubFirst", duration, second, 10 * second},
 	{"chunkserver/chunkstore", "unsyncedMax", "int", 1, 16},
 	{"gateway/s3", "clientTimeout", duration, second, 10 * second},
 	{"gateway/s3", "clusterTimeout", duration, second, 10 * second},
