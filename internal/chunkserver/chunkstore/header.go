@@ -313,12 +313,7 @@ func placeFile(d *Disk, k Key, fill func(vfs.File) error) (vfs.File, error) {
 
 func tryPlace(d *Disk, k Key, fill func(vfs.File) error) (_ vfs.File, err error) {
 	nd, name := d.nameDir(k.Group, slotOf(k.Layer)), d.chunkPath(k)
-	nd.mu.Lock()
-	nd.newParents = true
-	nd.changes++
-	err = d.fs.MkdirAll(nd.path)
-	nd.mu.Unlock()
-	if err != nil {
+	if err := nd.create(d.fs); err != nil {
 		return nil, err
 	}
 	f, err := d.fs.Create(name + remadeSuffix)

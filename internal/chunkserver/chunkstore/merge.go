@@ -266,6 +266,9 @@ func (d *Disk) moveUp(g ashlar.PGID, from, into ashlar.LayerID, moving []uint32)
 	for _, i := range moving {
 		lower, upper = append(lower, Key{g, from, i}), append(upper, Key{g, into, i})
 	}
+	if err := prepareRenames(d, upper[0]); err != nil {
+		return err
+	}
 	if err := d.requireFiles(lower); err != nil {
 		return err
 	}

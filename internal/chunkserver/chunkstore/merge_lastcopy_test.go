@@ -171,3 +171,24 @@ func TestAnUnreadablePageDoesNotDiscardTheRemainsOfOtherPages(t *testing.T) {
 		t.Errorf("the upper block lacks the lower bytes: %v", err)
 	}
 }
+
+// I-8
+func TestAPowerLossKeepsAChunkThatMovesToANewDirectory(t *testing.T) {
+	const lower, upper = 1, fanout
+	for _, exists := range []bool{false, true} {
+		m := newModelDisk(t)
+		m.write(wire.ChunkKey{Layer: lower})
+		must(t, m.d.Freeze(1, lower, 2, []ashlar.LayerID{upper}))
+		if exists { // as after an unsynced write to another file
+			must(t, m.fs.MkdirAll(m.d.slotDir(1, slotOf(upper))))
+		}
+		for i, image := range m.crashImages(func() { must(t, m.d.Take(1, lower, upper, 0, 1, 2, nil)) }) {
+			c, p := &modelDisk{t: t, fs: image}, make([]byte, block)
+			c.open()
+			if _, zero, err := c.d.Read(Key{1, upper, 0}, 0, block, p); err != nil || zero || !bytes.HasPrefix(p, []byte("data")) {
+				t.Errorf("directory exists %v, step %d: wrong data %q, error %v", exists, i, p[:4], err)
+			}
+			must(t, c.d.Abandon())
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // Chunk (group, layer, index) is the file
@@ -154,8 +155,32 @@ func unlinkChunk(d *Disk, k Key) error {
 	return nil
 }
 
+// create creates the directory if it is missing. It is durable after syncDir.
+func (nd *nameDir) create(fsys vfs.FS) error {
+	nd.mu.Lock()
+	defer nd.mu.Unlock()
+	nd.newParents = true
+	nd.changes++
+	return fsys.MkdirAll(nd.path)
+}
+
+// prepareRenames makes the directory of a chunk durable before files move into it. A power loss could
+// otherwise keep a rename and lose the directory, and with it the file (I-8).
+func prepareRenames(d *Disk, to Key) error {
+	nd := d.nameDir(to.Group, slotOf(to.Layer))
+	nd.mu.Lock()
+	durable := !nd.newParents
+	if nd.mu.Unlock(); durable {
+		return nil
+	}
+	if err := nd.create(d.fs); err != nil {
+		return d.ioErr("create directory of", to, err)
+	}
+	return d.syncDir(to.Group, slotOf(to.Layer))
+}
+
 // moveFile gives the file of a chunk the name of another, and replaces that chunk's file. It is
-// durable after syncDir of both.
+// durable after syncDir of both. prepareRenames must precede it.
 func (d *Disk) moveFile(from, to Key) error {
 	if err := d.catalog.release(from, to); err != nil {
 		return err
@@ -164,12 +189,12 @@ func (d *Disk) moveFile(from, to Key) error {
 	src, dst := a.path+"/"+chunkName(from), b.path+"/"+chunkName(to)
 	err := d.fs.Rename(src, dst)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.fs.MkdirAll(b.path); err == nil {
+		if err = b.create(d.fs); err == nil { // the directory was deleted meanwhile
+			err = d.syncDir(to.Group, slotOf(to.Layer))
+		}
+		if err == nil {
 			err = d.fs.Rename(src, dst)
 		}
-		b.mu.Lock()
-		b.newParents = true
-		b.mu.Unlock()
 	}
 	if err != nil {
 		return err
