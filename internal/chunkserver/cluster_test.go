@@ -32,7 +32,8 @@ var (
 type fakeLeader struct {
 	restores ashlar.History // of the metadata
 
-	describesLayers atomic.Bool // it answers FindLayerFile
+	describesLayers atomic.Bool   // it answers FindLayerFile
+	chunkSize       atomic.Uint32 // of those answers, or 0 for testChunk
 	// layerTimeouts is the number of FindLayerFile requests that will get no answer.
 	layerTimeouts atomic.Int32
 	unfinished    atomic.Bool // the upgrade is not finished, so disks store no content digests
@@ -184,7 +185,7 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		return nil
 	}
 	if file, ok := reply.(*wire.LayerFile); ok && f.describesLayers.Load() {
-		file.ChunkSize = testChunk
+		file.ChunkSize = cmp.Or(f.chunkSize.Load(), testChunk)
 		return nil
 	}
 	if found, ok := reply.(*wire.UpToDateDisks); ok {

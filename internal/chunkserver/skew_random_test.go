@@ -388,9 +388,9 @@ func (s *skewedGroup) replace(n int) {
 	<-time.After(2 * offerEvery)
 }
 
-func (s *skewedGroup) primaryNode() *node {
-	g := s.groupNow(1)
-	return s.nodes[slices.IndexFunc(s.nodes, func(n *node) bool { return n.addr == g.Members[g.Primary()].Addr })]
+func (c *testbed) primaryNode() *node {
+	g := c.groupNow(1)
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.addr == g.Members[g.Primary()].Addr })]
 }
 
 // awaitIdle waits until all members are in sync, and the primary serves.

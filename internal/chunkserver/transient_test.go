@@ -2,12 +2,8 @@ package chunkserver
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -71,21 +67,12 @@ func (e *transientErrors) set(oneIn int) {
 	e.oneIn = oneIn
 }
 
-// transientRun changes one chunk of a file on two replicas, and knows its content.
+// transientRun changes a file on two replicas.
 type transientRun struct {
-	*testbed
-	t    *testing.T
+	*modelFile
 	errs *transientErrors
-	rng  *rand.Rand
-	top  ashlar.LayerID
-	want []byte
 	away int // the node that is down, or -1
 }
-
-// transientBlocks lie in several regions, and under two pages of records.
-var transientBlocks = []uint32{0, 1, 2, 16, 17, 368, 369, 400}
-
-const transientChunk = 2 << 20
 
 // I-16, I-17
 func TestTheOnlyReplicaOutlastsAFewBadReadsDuringAWrite(t *testing.T) {
@@ -144,19 +131,10 @@ func TestTransientReadErrorsLoseNothing(t *testing.T) {
 	for seed := *skewFrom; seed < *skewFrom+seeds; seed++ {
 		runInBubble(t, fmt.Sprint(seed), func(t *testing.T) {
 			errs := &transientErrors{rng: rand.New(rand.NewPCG(seed, 2)), kind: []string{"errors", "bursts", "flips"}[seed%3], counts: map[string]int{}}
-			r := &transientRun{t: t, errs: errs, rng: rand.New(rand.NewPCG(seed, 1)), top: 5, want: make([]byte, transientChunk), away: -1}
-			r.testbed = newTestbedWith(t, 2, func(n *node) {
-				n.patience, n.log = time.Millisecond, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", n.name)
+			r := &transientRun{errs: errs, away: -1, modelFile: newModelFile(t, seed, 2, func(n *node) {
 				n.c.leader.unfinished.Store(seed%8 >= 6)
 				errs.attach(n)
-			})
-			r.leader.describesLayers.Store(true)
-			r.leader.locked(func() { r.leader.renews = true })
-			r.truncations = map[ashlar.LayerID]ashlar.Generation{}
-			r.makeGroup(1, 0, 1)
-			for _, b := range transientBlocks[1:] {
-				r.writeRandom(b*4096, 4096)
-			}
+			})}
 			errs.set(2 + r.rng.IntN(3))
 			for range 14 {
 				r.step()
@@ -175,7 +153,7 @@ func TestTransientReadErrorsLoseNothing(t *testing.T) {
 }
 
 func (r *transientRun) step() {
-	off := transientBlocks[r.rng.IntN(len(transientBlocks))] * 4096
+	off := modelBlocks[r.rng.IntN(len(modelBlocks))] * 4096
 	switch n := r.rng.IntN(14); {
 	case n < 2:
 		r.writeRandom(off, 4096)
@@ -205,41 +183,6 @@ func (r *transientRun) step() {
 	}
 }
 
-// writeRandom writes random bytes. A write that reports damage was not ordered.
-func (r *transientRun) writeRandom(off, n uint32) {
-	data, seq := pattern(int(n), byte(r.rng.Uint32())), r.nextSeq()
-	err := r.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, again bool) error {
-		w := r.makeWrite(g, r.top, 0, off, data, seq)
-		if w.ChunkSize = transientChunk; again {
-			w.Flags |= wire.WriteRetry
-		}
-		err := r.client.Call(ctx, addr, w, nil)
-		if errors.Is(err, ashlar.OutcomeUnknown) { // a power loss has taken the results, and there is no other writer
-			w.Seq, w.Flags = r.nextSeq(), 0
-			err = r.client.Call(ctx, addr, w, nil)
-		}
-		return err
-	})
-	if r.t.Logf("write %d bytes to block %d: %v", n, off/4096, err); err == nil {
-		copy(r.want[off:], data)
-	} else if ashlar.KindOf(err) != ashlar.Corrupt {
-		r.t.Fatal(err)
-	}
-}
-
-func (r *transientRun) cut(m wire.Cut) {
-	r.truncations[r.top]++
-	m.Group, m.Layer, m.Gen, m.Term = 1, r.top, 1+r.truncations[r.top], 1
-	r.cutBy(slices.IndexFunc(r.nodes, func(n *node) bool { return n.cs != nil }), &m)
-}
-
-func (r *transientRun) truncate(size uint32) {
-	size = max(size, 1)
-	r.t.Logf("truncate to block %d + %d", size/4096, size%4096)
-	r.cut(wire.Cut{Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: size}}})
-	clear(r.want[size:])
-}
-
 // rotate takes a snapshot, changes a block, and merges the layers again.
 func (r *transientRun) rotate() {
 	if r.away >= 0 { // a merge may wait for that node
@@ -249,7 +192,7 @@ func (r *transientRun) rotate() {
 	lower := r.top
 	r.cut(wire.Cut{Heads: []ashlar.LayerID{lower + 1}})
 	r.top++
-	r.writeRandom(transientBlocks[r.rng.IntN(len(transientBlocks))]*4096, 4096)
+	r.writeRandom(modelBlocks[r.rng.IntN(len(modelBlocks))]*4096, 4096)
 	if r.rng.IntN(2) == 0 {
 		r.t.Log("merge upwards")
 		r.merge(lower, r.top)
@@ -274,21 +217,6 @@ func (r *transientRun) toggle() {
 	r.away = r.rng.IntN(2)
 	r.t.Log("leave", r.away)
 	r.leave(r.away)
-}
-
-// awaitInSync lets the replicas return that have failed a request, as the masters do.
-func (r *transientRun) awaitInSync() {
-	r.eventually("in sync", func() bool {
-		for i, n := range r.nodes {
-			if n.cs.incarnation.Load() == nil {
-				return false
-			}
-			if g := r.groupNow(1); g.Members[g.Index(n.cs.disks[0].number())].State == ashlar.Offline {
-				r.state(1, i, ashlar.Syncing)
-			}
-		}
-		return r.inSync(1) == 2
-	})
 }
 
 // restart empties the caches of a node.
@@ -316,7 +244,7 @@ func (r *transientRun) restart() {
 }
 
 func (r *transientRun) check(mayFail bool) {
-	for _, b := range transientBlocks {
+	for _, b := range modelBlocks {
 		switch got, err := r.read(1, r.top, 0, b*4096, 4096); {
 		case err == nil && !bytes.Equal(got, r.want[b*4096:][:4096]):
 			r.t.Fatalf("wrong data in block %d", b)

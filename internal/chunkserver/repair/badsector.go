@@ -59,13 +59,15 @@ func (r *Repairer) replacePage(ctx context.Context, page *chunkstore.Damage, del
 		return err
 	}
 	defer r.Cluster.Schedule(k)
-	return r.lostRecords(ctx, k)
+	return r.lostRecords(ctx, k, wholeChunk)
 }
 
-// lostRecords repairs the blocks of a chunk's damaged records, or records them as unresolved. It must precede
-// a change of the chunk, which outdates their proofs (I-16).
-func (r *Repairer) lostRecords(ctx context.Context, k chunkstore.Key) error {
-	lost, _ := chunkstore.LostRecords(r.Store, k, 0, ashlar.ChunkSizeMax) // the change meets the error again
+var wholeChunk = chunkstore.Region{Len: ashlar.ChunkSizeMax}
+
+// lostRecords repairs the blocks of the damaged records in the pages that describe a range, or records them as
+// unresolved. It must precede a change of the chunk, which outdates their proofs (I-16).
+func (r *Repairer) lostRecords(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
+	lost, _ := chunkstore.LostRecords(r.Store, k, at.Off, at.Len) // the change meets the error again
 	if err := r.UnlockedBlocks(ctx, k, lost); !errors.Is(err, errNoCopy) {
 		return err
 	}
@@ -80,4 +82,13 @@ func (r *Repairer) giveUpPage(ctx context.Context, page *chunkstore.Damage, dela
 		return r.header(ctx, page.Key, true)
 	}
 	return chunkstore.ReplaceBadSector(r.Store, page)
+}
+
+// givesUpHeader notes the result of opening a chunk, and reports whether to replace its unreadable header without
+// a source. The header would otherwise fail the reads of all blocks (I-17). The error must have had time to pass,
+// no replica may be absent, and a digest must be able to restore the records in the header's page.
+func (r *Repairer) givesUpHeader(k chunkstore.Key, cause error) bool {
+	unreadable := chunkstore.HeaderUnreadable(cause)
+	mayPass := r.Cluster.AwaitsRead(k, ashlar.ChunkSizeMax, unreadable) // no block has this offset
+	return unreadable && !mayPass && r.Primary && r.absent() == nil && chunkstore.IdentifiesFirstPage(r.Store, k)
 }

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -165,6 +166,7 @@ func (r *Repairer) findContent(ctx context.Context, k chunkstore.Key, d chunksto
 			return withHoles(theirs, d)
 		}
 		candidates = append(candidates, theirs, withZerosOf(own, theirs))
+		candidates = append(candidates, withOneBlockOf(own, theirs)...)
 	}
 	for _, blocks := range candidates {
 		if rebuildRecords(blocks, d) {
@@ -184,6 +186,23 @@ func withZerosOf(own, theirs *wire.Blocks) *wire.Blocks {
 		}
 	}
 	return &wire.Blocks{Off: own.Off, End: max(own.End, theirs.End), List: list}
+}
+
+// substitutionsMax bounds the results of withOneBlockOf. Each costs the checksums of up to 2 MiB.
+const substitutionsMax = 16
+
+// withOneBlockOf returns guesses of own with one block from a replica that has missed some writes. A bad sector
+// under a lost record looks like another such write, unless it is unreadable.
+func withOneBlockOf(own, theirs *wire.Blocks) (guesses []*wire.Blocks) {
+	unreadable := slices.ContainsFunc(own.List, func(b wire.Block) bool { return unknown(b) && b.ReadFailed() })
+	for i, b := range theirs.List[:min(len(own.List), len(theirs.List))] {
+		if o := &own.List[i]; unknown(*o) && o.ReadFailed() == unreadable && len(b.Data) > 0 && !bytes.Equal(o.Data, b.Data) && len(guesses) < substitutionsMax {
+			guess := withZerosOf(own, theirs)
+			guess.List[i] = b
+			guesses = append(guesses, guess)
+		}
+	}
+	return guesses
 }
 
 // withHoles extends blocks that match a digest to its whole range. The match proves that the rest is absent,

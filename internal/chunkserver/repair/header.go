@@ -32,7 +32,7 @@ func (r *Repairer) headerAndRecords(ctx context.Context, k chunkstore.Key) error
 		return err
 	}
 	if r.Primary {
-		_ = r.lostRecords(ctx, k) // the caller schedules another attempt
+		_ = r.lostRecords(ctx, k, wholeChunk) // the caller schedules another attempt
 	}
 	return ctx.Err()
 }

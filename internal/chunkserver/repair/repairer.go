@@ -32,7 +32,7 @@ type Cluster interface {
 	ReportAmbiguous(ctx context.Context, k chunkstore.Key, origin wire.Origin, blocks int) error
 	// MissedNoSync returns that field of a Copy.
 	MissedNoSync(disk ashlar.DiskID, lastInSync ashlar.Epoch) bool
-	// AwaitsRead notes whether a copy of a torn block is failing with a read error, and reports whether that error may still pass.
+	// AwaitsRead notes whether a header, or a copy of a torn block, is failing with a read error, and reports whether that error may still pass.
 	AwaitsRead(k chunkstore.Key, off uint32, failing bool) bool
 	// Schedule has all of a chunk repaired in the background.
 	Schedule(k chunkstore.Key)
@@ -119,6 +119,10 @@ func (r *Repairer) Do(ctx context.Context, op func() error) error {
 				err = nil // the page was rewritten, and the operation may not need its unresolved blocks
 			}
 		default:
+			// A repair of one block would record the rest of its record as unresolved, and a write could then outdate the proofs.
+			for i := 0; d.Records && r.Primary && i < len(d.Regions); i++ {
+				_ = r.lostRecords(ctx, d.Key, d.Regions[i]) // the operation may not need the other blocks
+			}
 			err = r.Blocks(ctx, d.Key, d.Regions)
 		}
 		if d.Header && err == nil || d.Records && !r.Store.Unresolved().Has(d.Key) {
@@ -264,8 +268,8 @@ func (r *Repairer) contentEpoch(k chunkstore.Key) ashlar.Epoch {
 // Chunk verifies and repairs all of a chunk on this replica.
 func (r *Repairer) Chunk(ctx context.Context, k chunkstore.Key) error {
 	_, bad, err := r.Store.Verify(k)
-	if chunkstore.HeaderDamaged(err) {
-		if err = r.Header(ctx, k); err == nil {
+	if overBadSector := r.givesUpHeader(k, err); chunkstore.HeaderDamaged(err) {
+		if err = r.header(ctx, k, overBadSector); err == nil {
 			_, bad, err = r.Store.Verify(k)
 		}
 	}
@@ -302,7 +306,7 @@ func (r *Repairer) LostBlocksIn(ctx context.Context, k chunkstore.Key, at chunks
 }
 
 func (r *Repairer) lostRanges(k chunkstore.Key) []chunkstore.Region {
-	states, _, _ := r.Store.Sums(k) // the caller's next step meets any error again
+	states, _, _ := chunkstore.ReadableSums(r.Store, k) // the caller's next step meets any error again
 	return where(0, len(states), func(b int) bool { return states[b] == chunkstore.Lost })
 }
 
