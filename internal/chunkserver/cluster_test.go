@@ -395,6 +395,9 @@ type node struct {
 
 // testbed is a cluster of chunkservers, and a client of them.
 type testbed struct {
+	// onRetry, if set, runs whenever hard or eventually is about to try again.
+	onRetry func()
+
 	environment
 	tb     testing.TB
 	leader *fakeLeader
@@ -535,7 +538,13 @@ func (c *testbed) eventually(what string, ok func() bool) {
 			c.explain()
 			c.tb.Fatalf("never happened: %s", what)
 		}
-		<-tick
+		c.awaitRetry(tick)
+	}
+}
+
+func (c *testbed) awaitRetry(tick <-chan time.Time) {
+	if <-tick; c.onRetry != nil {
+		c.onRetry()
 	}
 }
 
@@ -623,10 +632,11 @@ func (c *testbed) hard(id ashlar.PGID, try func(ctx context.Context, g *ashlar.G
 			err = try(ctx, &g, g.Members[p].Addr, again)
 			cancel()
 		}
-		if err == nil || !retryable(err) || time.Now().After(deadline) {
+		powerless := c.onRetry != nil && ashlar.KindOf(err) == ashlar.IO // see powerCut
+		if err == nil || !retryable(err) && !powerless || time.Now().After(deadline) {
 			return err
 		}
-		<-tick
+		c.awaitRetry(tick)
 	}
 }
 

@@ -45,22 +45,29 @@ func newModelFile(t *testing.T, seed uint64, replicas int, tune func(*node)) *mo
 	return r
 }
 
-// writeRandom writes random bytes. A write that reports damage was not ordered.
 func (r *modelFile) writeRandom(off, n uint32) (written bool) {
-	data, seq := pattern(int(n), byte(r.rng.Uint32())), r.nextSeq()
+	return r.store(off, pattern(int(n), byte(r.rng.Uint32())), false)
+}
+
+// store writes data. With punch, it must be zeros, and takes no space. A write that reports damage was not ordered.
+func (r *modelFile) store(off uint32, data []byte, punch bool) (written bool) {
+	seq := r.nextSeq()
 	err := r.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, again bool) error {
 		w := r.makeWrite(g, r.top, 0, off, data, seq)
+		if punch {
+			w.Flags, w.Data, w.Sums = wire.WriteZero, nil, nil
+		}
 		if w.ChunkSize = modelChunk; again {
 			w.Flags |= wire.WriteRetry
 		}
 		err := r.client.Call(ctx, addr, w, nil)
 		if errors.Is(err, ashlar.OutcomeUnknown) { // a power loss has taken the results, and there is no other writer
-			w.Seq, w.Flags = r.nextSeq(), 0
+			w.Seq, w.Flags = r.nextSeq(), w.Flags&^wire.WriteRetry
 			err = r.client.Call(ctx, addr, w, nil)
 		}
 		return err
 	})
-	if r.t.Logf("write %d bytes to block %d: %v", n, off/4096, err); err == nil {
+	if r.t.Logf("write %d bytes to block %d: %v", len(data), off/4096, err); err == nil {
 		copy(r.want[off:], data)
 	} else if ashlar.KindOf(err) != ashlar.Corrupt {
 		r.t.Fatal(err)
@@ -81,10 +88,13 @@ func (r *modelFile) truncate(size uint32) {
 	clear(r.want[size:])
 }
 
-// stateOf returns the state of a running node's replica.
-func (r *modelFile) stateOf(n *node) ashlar.MemberState {
-	g := r.groupNow(1)
-	return g.Members[g.Index(n.cs.disks[0].number())].State
+// stateOf returns the state of a node's replica.
+func (r *modelFile) stateOf(n *node) (state ashlar.MemberState) {
+	r.leader.locked(func() {
+		g := r.leader.groups[1]
+		state = g.Members[g.Index(r.leader.byName[n.name].disks[0])].State
+	})
+	return state
 }
 
 // awaitInSync waits for the running nodes. It lets the replicas return that have failed a request, as the masters do.
@@ -95,7 +105,7 @@ func (r *modelFile) awaitInSync() {
 			if n.cs == nil {
 				continue
 			}
-			if running++; n.cs.incarnation.Load() == nil {
+			if running++; n.cs.incarnation.Load() == nil || n.cs.disks[0].number() == 0 {
 				return false
 			}
 			if r.stateOf(n) == ashlar.Offline {

@@ -245,15 +245,18 @@ func (x *resyncTarget) storeCopy(m *wire.Copy) error {
 	return x.receive(m, func() error { return x.t.d.store.Import(k, m, m.Epoch) })
 }
 
-// storeBlocks carries out a StoreBlocks. A resynchronization replaces an unreadable page of records that no
+// storeBlocks carries out a StoreBlocks. It replaces an unreadable page of records that no
 // repair can restore (I-17). It cannot skip the page, because outdated records may become readable again (I-15).
 func (x *resyncTarget) storeBlocks(m *wire.StoreBlocks) error {
 	k, store := x.t.key(m.Chunk), x.t.d.store
 	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: k.Layer, Chunk: k.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
 	var cause error
 	err := x.receive(head, func() error { cause = store.Store(k, &m.Blocks, m.Moved, m.Epoch); return cause })
-	if m.Pass == 0 || m.Moved || ashlar.KindOf(err) != ashlar.Corrupt || damage(cause) == nil {
+	if m.Moved || ashlar.KindOf(err) != ashlar.Corrupt || damage(cause) == nil {
 		return err
+	}
+	if m.Pass == 0 { // a new epoch may be waiting. Unlike a resync, it has not given the error time to pass.
+		return changeOverBadSectors(x.t, x.t.repairer(m.Epoch), func() error { return store.Store(k, &m.Blocks, false, m.Epoch) })
 	}
 	return x.receive(head, func() error { return chunkstore.StoreOverBadSectors(store, k, &m.Blocks, m.Epoch) })
 }

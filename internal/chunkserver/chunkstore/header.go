@@ -95,6 +95,9 @@ func (d *Disk) lostWithHeader(k Key, epoch ashlar.Epoch) region {
 	return lost
 }
 
+// badPage stands for a page with a bad sector. It fails all checksums.
+var badPage = bytes.Repeat([]byte{0xff}, pageSize)
+
 // readRecordPages reads the pages with the header and the records. A bad sector becomes a page of damaged records.
 func readRecordPages(f vfs.File, size uint32) ([]byte, error) {
 	end := recordOff(int(size / ashlar.RegionSize))
@@ -102,7 +105,7 @@ func readRecordPages(f vfs.File, size uint32) ([]byte, error) {
 	for page := range len(pages) / pageSize {
 		p := pages[page*pageSize:][:pageSize]
 		if err := readPage(f, page, p); errors.Is(err, errBadSector) {
-			copy(p, bytes.Repeat([]byte{0xff}, pageSize)) // fails all checksums
+			copy(p, badPage)
 		} else if err != nil {
 			return nil, err
 		} else {
@@ -131,11 +134,12 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, pages []byte, size uint32, epoch 
 			lost.sums = lostRegion(1, badRecord).sums
 		}
 	}
-	// A valid record beside the header shows that the page was not zeroed. Blank records are then no
-	// more doubtful than under an intact header, unless they have data.
+	// A bad sector, or a valid record beside the header, shows that the page was not zeroed. Blank records are
+	// then no more doubtful than under an intact header, unless they have data.
 	var first metaPage
 	first.decode(pages, 0, int(size/ashlar.RegionSize), c.salt)
-	pageKept := slices.ContainsFunc(first.regions.stored, func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
+	pageKept := bytes.HasPrefix(pages, badPage) ||
+		slices.ContainsFunc(first.regions.stored, func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
 	for i := range len(b) / recordSize {
 		record := b[i*recordSize:][:recordSize]
 		if isZero(record) && known.mayHave(i) && (!pageKept || known.lists(i) || hasDataAt(f, dataOff(size)+int64(i)*ashlar.RegionSize)) {

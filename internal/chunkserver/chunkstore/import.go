@@ -353,8 +353,8 @@ func (e *edit) truncateDamaged(d *Disk, b int, keep uint16, cause error) error {
 		x = e.regs[b/perRegion-e.r0].damaged(b % perRegion)
 		x.Since = cmp.Or(x.Since, d.ContentEpoch(e.c.key))
 	} else {
-		lower, err := d.allRecords(damage.Key)
-		if err != nil || b/perRegion >= len(lower) {
+		lower, err := readableRecords(d, damage.Key)
+		if err != nil || damage.Unreadable || b/perRegion >= len(lower) {
 			return cause
 		}
 		x = lower[b/perRegion].damaged(b % perRegion)

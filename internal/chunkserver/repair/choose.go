@@ -234,7 +234,6 @@ func (e *Evidence) identifies(b *wire.Block, c *Copy) bool {
 // differsInOneSector reports whether at most one bad sector separates two blocks. Versions of a block
 // with a checksum of its own nearly always differ in more: in the changed bytes and in that checksum.
 func differsInOneSector(a, b []byte) bool {
-	const sector = 512
 	differing := 0
 	for at := 0; at < len(a) && len(a) == len(b); at += sector {
 		if !bytes.Equal(a[at:at+sector], b[at:at+sector]) {
@@ -258,6 +257,9 @@ func (e *Evidence) withoutRecord() Choice {
 		if isZeros(e.Own.Data) && (c.State != chunkstore.Data || e.Layered) { // they may be a hole
 			return !e.Layered && e.confirmsHole(c)
 		}
+		if e.sameBytes(c) && mayHaveLostSector(&c.Block) { // both disks may have lost the same one
+			return false
+		}
 		cut := *c // a truncation may have zeroed the end of the bytes here
 		cut.Data = truncated(c.Data, e.Own.Keep)
 		return e.sameBytes(c) || e.sameBytes(&cut) || c.Place == SameLayer && c.Is(wire.BlockKnown) && c.Hash != 0 && chunkstore.Matches(c.Fingerprint, e.Own.Data)
@@ -270,6 +272,20 @@ func (e *Evidence) withoutRecord() Choice {
 		c.State, c.Data = chunkstore.Data, e.Own.Data
 	}
 	return c
+}
+
+// mayHaveLostSector reports whether the bytes of a damaged block contradict its reliable fingerprint, or have
+// no fingerprint and a sector of zeros.
+func mayHaveLostSector(b *wire.Block) bool {
+	if b.Is(wire.BlockKnown) {
+		return !b.Is(wire.BlockTorn|wire.BlockInterrupted) && !chunkstore.Matches(b.Fingerprint, b.Data)
+	}
+	for p := range slices.Chunk(b.Data, sector) {
+		if b.State == chunkstore.Lost && bytes.Equal(p, zeros[:sector]) {
+			return true
+		}
+	}
+	return false
 }
 
 // confirmsHole reports whether a copy without valid data confirms a hole in this replica's file. If its record is
@@ -404,6 +420,8 @@ func (e *Evidence) mayBeCurrent(c *Copy) bool {
 	}
 	return c.State == chunkstore.Data || c.State == chunkstore.Lost && len(c.Data) > 0 && !isZeros(c.Data) && !bytes.Equal(c.Data, e.Own.Data)
 }
+
+const sector = 512
 
 var zeros [ashlar.BlockSize]byte
 

@@ -329,6 +329,7 @@ func (r *Repairer) FillHoles(ctx context.Context, k chunkstore.Key, disk ashlar.
 
 func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, missing []chunkstore.Region) error {
 	whole, before := !r.Store.Has(k), r.Damaged
+	_, layered := r.below(k)
 	for at := range pieces(missing) {
 		theirs := r.read(ctx, r.peer(disk), k, at, 0)
 		if theirs == nil || theirs.ChunkSize == 0 {
@@ -344,7 +345,8 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 		wanted := make([]bool, len(theirs.List))
 		for i, b := range theirs.List {
 			wanted[i] = b.State != chunkstore.Lost
-			if !wanted[i] && wasWritten(b) && (whole || b.Is(wire.BlockKnown)) {
+			lastCopy := whole && !layered && hasDataWithoutRecord(&b) // over a lower layer, a torn write must be undone (I-8)
+			if !wanted[i] && (lastCopy || wasWritten(b) && (whole || b.Is(wire.BlockKnown))) {
 				shown, err := r.showsBytes(ctx, k, at.Off+uint32(i)*block, &b)
 				if err != nil {
 					return err

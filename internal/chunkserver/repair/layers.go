@@ -166,6 +166,28 @@ func (s *search) readAbove(ctx context.Context) {
 	}
 }
 
+// withoutMergedHoles returns a replica's blocks without the holes that only its own upper chunk covers, or nil. It may have
+// merged those blocks upwards, and a scrub may have copied only a part of the lower chunk back so far (I-15).
+func (s *search) withoutMergedHoles(ctx context.Context, p Peer, lower *wire.Blocks) *wire.Blocks {
+	isHole := func(b wire.Block) bool { return b.State == chunkstore.Absent }
+	upper, ok := s.r.above(s.key)
+	if !ok || s.mergingDown || lower == nil || lower.ChunkSize == 0 || !slices.ContainsFunc(lower.List, isHole) {
+		return lower
+	}
+	theirs := s.r.read(ctx, p, upper, s.region(), 0)
+	if theirs == nil {
+		return nil
+	}
+	own := s.r.inspectAll(upper, s.region()) // after the read, which may show a write that has just completed
+	for i := range min(len(lower.List), len(theirs.List), len(own.List)) {
+		b := &theirs.List[i]
+		if isHole(lower.List[i]) && isHole(own.List[i]) && (b.State == chunkstore.Data || b.Is(wire.BlockKnown)) && !b.Is(wire.BlockInFlight) {
+			lower.List[i] = wire.Block{State: chunkstore.Lost}
+		}
+	}
+	return lower
+}
+
 // readMerged is read for a replica that may have missed a step of such a merge. Its absent blocks then
 // stand for its lower blocks, and would read as zeros here. own are the damaged blocks, if they are known.
 func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at chunkstore.Region, since ashlar.Epoch, own []wire.Block) *wire.Blocks {

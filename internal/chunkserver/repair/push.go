@@ -125,7 +125,10 @@ func (r *Repairer) blocksToKeep(ctx context.Context, k chunkstore.Key, disk ashl
 	}
 	below, _ := r.below(k)
 	var theirs wire.ChunkSumsReply
-	if err := r.Cluster.Call(ctx, disk, &wire.ChunkSums{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: below.Layer, Chunk: k.Index}, &theirs); err != nil || theirs.Header {
+	switch err := r.Cluster.Call(ctx, disk, &wire.ChunkSums{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: below.Layer, Chunk: k.Index}, &theirs); {
+	case theirs.Header, ashlar.KindOf(err) == ashlar.Corrupt: // it still has the lower chunk, with unusable records (I-17)
+		return nil, nil
+	case err != nil:
 		return nil, err
 	}
 	kept := slices.Clone(c.unresolved)

@@ -195,3 +195,9 @@ func wasWritten(b wire.Block) bool {
 	fileLost := b.Is(wire.BlockRecorded) && !b.Is(wire.BlockKnown|wire.BlockBadRecord) // no torn write explains that
 	return fileLost || b.State != chunkstore.Absent && !b.Is(wire.BlockTorn|wire.BlockInterrupted|wire.BlockUnwritten)
 }
+
+// hasDataWithoutRecord reports whether a block has bytes under a damaged record that no repair has seen. A torn
+// write does not explain that record, so the bytes may be the last copy of a file that another replica has lost (I-16).
+func hasDataWithoutRecord(b *wire.Block) bool {
+	return b.Is(wire.BlockBadRecord) && !b.Is(wire.BlockRecorded|wire.BlockUnwritten) && hasBytes(b)
+}

@@ -115,7 +115,8 @@ func (s *search) run(ctx context.Context) (err error) {
 		}
 		for _, p := range r.Peers {
 			if p.inSync() == inSync {
-				s.add(p, SameLayer, r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since, s.own.List))
+				theirs := r.readMerged(ctx, p, s.key, s.region(), s.evidence[0].Own.Since, s.own.List)
+				s.add(p, SameLayer, s.withoutMergedHoles(ctx, p, theirs))
 			}
 		}
 		if s.choose() {
@@ -182,7 +183,8 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 		c.Ahead = ahead || !frozen && s.predates(e, theirs.Gen)
 		c.MissedNoSync = c.MissedNoSync || !e.HasDigest && e.Own.Since < synced && synced <= c.LastInSync
 		// A missing chunk stands for holes only if it was released, or if its first write may not have arrived (I-11).
-		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && e.Own.Is(wire.BlockTorn|wire.BlockInterrupted)) {
+		firstWrite := e.Own.Is(wire.BlockInterrupted) || e.Own.Is(wire.BlockTorn) && (e.Layered || !hasDataWithoutRecord(&e.Own))
+		if i < len(theirs.List) && (theirs.ChunkSize != 0 || released || theirs.List[i].State == chunkstore.Lost || !frozen && firstWrite) {
 			c.Block = theirs.List[i]
 		}
 		if untruncated {
