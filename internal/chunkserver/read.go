@@ -92,9 +92,22 @@ func (m clientRead) readLocked() (sums []uint32, zero bool, err error) {
 	return sums, zero, err
 }
 
-// readRepaired repairs the damaged blocks of a read while writes wait, and reads
-// again.
+// readRepaired reads blocks of which some are damaged. A disk that fails all reads takes no repair, and stays
+// in service until a write fails. The blocks then come from the other in-sync replicas (I-16).
 func (m clientRead) readRepaired(ctx context.Context) (sums []uint32, zero bool, err error) {
+	sums, zero, err = m.repairAndRead(ctx)
+	if ashlar.KindOf(err) != ashlar.Corrupt || len(m.t.peers(m.Epoch)) == 0 {
+		return sums, zero, err
+	}
+	sums, remoteErr := m.readUnrepaired(ctx)
+	if errors.Is(remoteErr, ashlar.NoSpace) { // they lack the blocks too
+		return nil, false, err
+	}
+	return sums, false, remoteErr
+}
+
+// repairAndRead repairs the damaged blocks of a read while writes wait, and reads again.
+func (m clientRead) repairAndRead(ctx context.Context) (sums []uint32, zero bool, err error) {
 	t := m.t
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, false)
 	if err := t.lock(ctx, m.Epoch, s); err != nil {
@@ -108,7 +121,7 @@ func (m clientRead) readRepaired(ctx context.Context) (sums []uint32, zero bool,
 	return sums, zero, err
 }
 
-// readUnrepaired reads damaged blocks from the other replicas, because this disk has no space for their repair (I-16).
+// readUnrepaired reads damaged blocks from the other replicas, because this disk cannot store their repair (I-16).
 func (m clientRead) readUnrepaired(ctx context.Context) (sums []uint32, err error) {
 	t, buf := m.t, m.buf[:m.Len]
 	s := span(m.Layer, m.Chunk, m.Off, m.Len, false)

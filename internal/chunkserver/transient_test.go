@@ -122,6 +122,39 @@ func TestTheOnlyReplicaOutlastsAFewBadReadsDuringAWrite(t *testing.T) {
 	}
 }
 
+// Only a failed write takes a disk out of service, so a dead disk can stay the primary's for a while. I-16
+func TestRequestsSucceedWhileThePrimaryReadsNothing(t *testing.T) {
+	for name, cached := range map[string][]uint32{"nothing cached": nil, "header cached": {0}, "records cached": {0, 368}} {
+		runInBubble(t, name, func(t *testing.T) {
+			var dead atomic.Bool
+			r := &transientRun{modelFile: newModelFile(t, 0, 2, func(n *node) {
+				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+					if n.name == "n1" && op.Kind == errfs.Read && dead.Load() {
+						return syscall.EIO
+					}
+					return nil
+				})
+			})}
+			r.nodes[0].close(t)
+			for _, b := range cached {
+				r.mustRead(1, r.top, 0, b*4096, r.want[b*4096:][:4096])
+			}
+			dead.Store(true)
+			r.check(false)
+			if !r.writeRandom(369*4096+100, 200) {
+				t.Fatal("the write of a part of a block has failed")
+			}
+			r.check(false)
+			dead.Store(false)
+			r.awaitInSync()
+			for n := range r.nodes {
+				r.lead(n)
+				r.check(false)
+			}
+		})
+	}
+}
+
 // Read errors that pass must leave no trace. I-15, I-16, I-17
 func TestTransientReadErrorsLoseNothing(t *testing.T) {
 	seeds := *skewSeeds / 5

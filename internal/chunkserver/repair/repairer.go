@@ -102,13 +102,21 @@ var errNoCopy = errors.New("no replica has an intact copy of the data")
 // attemptsMax bounds the repairs of one operation. Each can reveal more damage, also in a lower layer.
 const attemptsMax = 2 * ashlar.IOMax / block
 
+// repeatsMax bounds the consecutive repairs of the same blocks. A failing disk can accept writes, and never read them back.
+const repeatsMax = 16
+
 // Do runs an operation on the local disk, and repeats it after repairing the damage that it meets.
 // If that is not possible, the blocks are recorded as unresolved and the error is Corrupt (I-17).
 func (r *Repairer) Do(ctx context.Context, op func() error) error {
-	err := op()
+	err, last, repeats := op(), new(chunkstore.Damage), 0
 	for range attemptsMax {
 		var d *chunkstore.Damage
 		if !errors.As(err, &d) {
+			break
+		}
+		if repeats++; d.Key != last.Key || !slices.Equal(d.Regions, last.Regions) {
+			last, repeats = d, 0
+		} else if repeats == repeatsMax {
 			break
 		}
 		switch before := r.Repaired; {
