@@ -222,7 +222,8 @@ func (r *Run) isClone(i *namespace.Inode, id ashlar.LayerID) bool {
 		}
 		if base == id && id > source && r.storedLayer(id).Parent == 0 {
 			siblings := r.children(parent)
-			branched = branched || slices.Contains(siblings, id-1) || (inherited || hides) && r.cloneBranch(siblings) == id
+			// The order alone proves nothing, because merges can leave consecutive layers of two freezes as siblings.
+			branched = branched || (inherited || hides) && (slices.Contains(siblings, id-1) || r.cloneBranch(siblings) == id)
 			base = parent
 		}
 	}

@@ -242,12 +242,26 @@ func TestASourceDoesNotTakeTheLayerOfItsTruncatedClone(t *testing.T) {
 	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, head, head+1)
+	w.gen(1, head+1, 2)
 	w.chunk(1, head+1, 0, 3, f.Attr.Inode, backedUp+1)
 	w.reconcile(map[string]uint64{ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
 	w.want(w.lookup("f"), head, 1, 10)
 	if got := w.lookup("found", "files", "dir", "name").Object.Layer; got != head+1 {
 		t.Fatalf("the clone has layer %x", got)
 	}
+}
+
+// A snapshot and its file were frozen one after the other. Upward merges have left one layer of each freeze.
+func TestAFileKeepsAWrittenLayerWhoseSiblingHasThePrecedingNumber(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("f", 10)
+	snapshot := w.backUp() + 3
+	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, 1)
+	w.gen(1, f.Object.Layer, 2)
+	w.stack(1, f.Object.Layer, snapshot, snapshot+1)
+	w.chunk(1, snapshot+1, 0, 3, f.Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeRecovered: 2})
+	w.want(w.lookup("f"), snapshot+1, 1, 10)
 }
 
 func TestANewFileKeepsItsInodeSoThatItsCreationCannotBeRepeated(t *testing.T) {
