@@ -57,8 +57,26 @@ func child(seed uint64, dir, schedule string) (string, error) {
 		"-with="+*withFlag, "-without="+*withoutFlag, "-commit="+*commitFlag)
 }
 
-// runChild runs this test binary in the environment that a deterministic run needs.
+// machineMemory is locked by a run that needs all of it.
+var machineMemory sync.RWMutex
+
+// runChild runs this test binary. A run collects no garbage, so two long ones can exhaust the memory. The run
+// that the kernel then kills has no result, and is repeated alone.
 func runChild(timeout time.Duration, args ...string) (string, error) {
+	machineMemory.RLock()
+	out, err := runProcess(timeout, args)
+	machineMemory.RUnlock()
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		return out, err
+	}
+	fmt.Printf("the run %s was killed, probably for lack of memory; repeating it alone\n", args[1])
+	machineMemory.Lock()
+	defer machineMemory.Unlock()
+	return runProcess(timeout, args)
+}
+
+// runProcess runs this test binary in the environment that a deterministic run needs.
+func runProcess(timeout time.Duration, args []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, "/proc/self/exe", args...) // another build may have replaced the file
