@@ -215,8 +215,13 @@ func (r *run) readItems() error {
 		it.unreadable = false
 	}
 	return r.eachItem(func(ctx context.Context, w *worker, it *item) error {
-		_, err := w.readItem(ctx, it)
-		return err
+		for {
+			// A working client can clone the item after its lookup. A mount then repeats the lookup too.
+			if _, err := w.readItem(ctx, it); r.idle || !errors.Is(err, ashlar.WrongGeneration) || ctx.Err() != nil {
+				return err
+			}
+			<-time.After(100 * time.Millisecond)
+		}
 	})
 }
 
