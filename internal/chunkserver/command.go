@@ -115,6 +115,9 @@ func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashl
 	errs[len(members)] = t.execute(e, local)
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
+		if _, truncates := remote(0).(*wire.Cut); truncates { // a merge may wait for damage, but a client must not
+			reportUnreadable(t, e, members, errs)
+		}
 		kind := ashlar.Busy // every member has made a step
 		if slices.ContainsFunc(errs, func(err error) bool { return err != nil && ashlar.KindOf(err) != ashlar.Busy }) {
 			kind = ashlar.NotReady
@@ -122,6 +125,24 @@ func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashl
 		return ashlar.E("change object", kind, t.subject(), err)
 	}
 	return t.checkPrimary(e)
+}
+
+// reportUnreadable reports the replicas on which damage has failed a change that an in-sync replica has made, as
+// after a write. Their disks may fail all reads (I-17). errs has the results of the members, and then the local one.
+func reportUnreadable(t *replica, e ashlar.Epoch, members []ashlar.DiskID, errs []error) {
+	local := errs[len(members)]
+	for i, d := range members {
+		switch {
+		case local == nil && ashlar.KindOf(errs[i]) == ashlar.Corrupt:
+			t.peer(d, e).fail(errs[i])
+		case errs[i] == nil && ashlar.KindOf(local) == ashlar.Corrupt && slices.Contains(t.peers(e), d):
+			t.step(nil, func(g *replication.Group) {
+				if g.Epoch() == e {
+					g.Broken(local)
+				}
+			})
+		}
+	}
 }
 
 // noteOrder is called before a truncation or a step of a merge in epoch e.

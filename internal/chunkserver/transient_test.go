@@ -126,16 +126,7 @@ func TestTheOnlyReplicaOutlastsAFewBadReadsDuringAWrite(t *testing.T) {
 func TestRequestsSucceedWhileThePrimaryReadsNothing(t *testing.T) {
 	for name, cached := range map[string][]uint32{"nothing cached": nil, "header cached": {0}, "records cached": {0, 368}} {
 		runInBubble(t, name, func(t *testing.T) {
-			var dead atomic.Bool
-			r := &transientRun{modelFile: newModelFile(t, 0, 2, func(n *node) {
-				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
-					if n.name == "n1" && op.Kind == errfs.Read && dead.Load() {
-						return syscall.EIO
-					}
-					return nil
-				})
-			})}
-			r.nodes[0].close(t)
+			r, dead := newRunWithDeadDisk(t, 0)
 			for _, b := range cached {
 				r.mustRead(1, r.top, 0, b*4096, r.want[b*4096:][:4096])
 			}
@@ -146,13 +137,38 @@ func TestRequestsSucceedWhileThePrimaryReadsNothing(t *testing.T) {
 			}
 			r.check(false)
 			dead.Store(false)
-			r.awaitInSync()
-			for n := range r.nodes {
-				r.lead(n)
-				r.check(false)
-			}
+			r.checkAllReplicas()
 		})
 	}
+}
+
+// I-17
+func TestATruncationFinishesWhileAReplicaReadsNothing(t *testing.T) {
+	for victim, name := range []string{"primary", "member"} {
+		runInBubble(t, name, func(t *testing.T) {
+			r, dead := newRunWithDeadDisk(t, victim)
+			dead.Store(true)
+			r.truncate(368*4096 + 300)
+			r.check(false)
+			dead.Store(false)
+			r.checkAllReplicas()
+		})
+	}
+}
+
+// newRunWithDeadDisk returns a run in which one node has no open chunk, and fails all reads while dead is set.
+func newRunWithDeadDisk(t *testing.T, victim int) (r *transientRun, dead *atomic.Bool) {
+	dead = new(atomic.Bool)
+	r = &transientRun{modelFile: newModelFile(t, 0, 2, func(n *node) {
+		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+			if op.Kind == errfs.Read && dead.Load() && n == n.c.nodes[victim] {
+				return syscall.EIO
+			}
+			return nil
+		})
+	})}
+	r.nodes[victim].close(t)
+	return r, dead
 }
 
 // Read errors that pass must leave no trace. I-15, I-16, I-17
@@ -176,11 +192,7 @@ func TestTransientReadErrorsLoseNothing(t *testing.T) {
 			if r.away >= 0 {
 				r.toggle()
 			}
-			for n := range r.nodes {
-				r.awaitInSync()
-				r.lead(n)
-				r.check(false)
-			}
+			r.checkAllReplicas()
 		})
 	}
 }
@@ -284,5 +296,13 @@ func (r *transientRun) check(mayFail bool) {
 		case err != nil && (!mayFail || ashlar.KindOf(err) != ashlar.Corrupt):
 			r.t.Fatalf("block %d is unreadable: %v", b, err)
 		}
+	}
+}
+
+func (r *transientRun) checkAllReplicas() {
+	for n := range r.nodes {
+		r.awaitInSync()
+		r.lead(n)
+		r.check(false)
 	}
 }
