@@ -249,7 +249,7 @@ func fromNow(n int64) time.Time { return time.Now().Add(-time.Duration(now() - n
 
 // allowed tells whether the failure model allows an error: any while the mount
 // is dead; what a lost session does to unsent data, locks and open files; no
-// space where a disk has none.
+// space where a disk has none; a failed sync after both replicas have failed.
 func (r *round) allowed(e *appError, lost []time.Time) bool {
 	for _, w := range slices.Concat(r.earlier, r.windows) {
 		dead := w.Kind == "kill" && w.Args[0] == mountName
@@ -264,12 +264,26 @@ func (r *round) allowed(e *appError, lost []time.Time) bool {
 			return true
 		}
 	}
+	if e.Errno == syscall.EIO && strings.HasPrefix(e.Error, "sync ") && r.twoDisksFailed(e) {
+		return true
+	}
 	for _, at := range lost {
 		if n := toNow(at); n <= e.Return && n+int64(errorSlack) >= e.Call {
 			return e.Errno == syscall.EIO || e.Errno == syscall.ESTALE
 		}
 	}
 	return false
+}
+
+// twoDisksFailed reports whether the chunk disks of two nodes failed writes at the same time during an operation.
+// All replicas of its unsynced data may then be lost, which its sync must report (I-8).
+func (r *round) twoDisksFailed(e *appError) bool {
+	failing := slices.DeleteFunc(slices.Clone(r.windows), func(w window) bool {
+		return w.Kind != "disk" || w.Args[1] != "chunks" || !diskFaults[w.Args[2]].mend || w.Args[2] == "read" || w.from > e.Return || w.to < e.Call
+	})
+	return slices.ContainsFunc(failing, func(a window) bool {
+		return slices.ContainsFunc(failing, func(b window) bool { return a.Args[0] != b.Args[0] && a.from <= b.from && b.from <= a.to })
+	})
 }
 
 // mayLoseSession tells whether a fault stood between the mount and a leader, or

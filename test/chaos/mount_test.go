@@ -71,3 +71,29 @@ func TestErrorsOfApplicationsAreJudged(t *testing.T) {
 		}
 	}
 }
+
+func TestASyncMayFailOnlyIfTwoDisksFailTogether(t *testing.T) {
+	for second, want := range map[string]bool{
+		"4s disk n1 chunks full 1s": true,
+		"9s disk n1 chunks full 1s": false,
+		"4s disk n2 chunks full 1s": false,
+		"4s disk n1 chunks read 1s": false,
+		"4s disk n1 data write 1s":  false,
+		"4s kill n1 1s":             false,
+	} {
+		r := new(round)
+		for _, line := range []string{"3s disk n2 chunks flaky 3s", second} {
+			f, err := parseFault(strings.Fields(line))
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.windows = append(r.windows, window{f, int64(f.At), int64(f.At + f.For)})
+		}
+		for _, call := range []string{"sync", "read"} {
+			e := &appError{Error: call + " file: input/output error", Errno: syscall.EIO, Return: int64(time.Minute)}
+			if got := r.allowed(e, nil); got != (want && call == "sync") {
+				t.Errorf("with %q, a failed %s is allowed: %v", second, call, got)
+			}
+		}
+	}
+}
