@@ -110,7 +110,6 @@ func (c *badSector) wantData(layer ashlar.LayerID) {
 	}
 }
 
-// I-15, I-16, I-17
 // I-17
 func TestAScrubRepairsABadSectorAmongTheRecords(t *testing.T) {
 	for i, name := range []string{"primary", "member"} {
@@ -137,6 +136,22 @@ func TestAScrubRepairsABadSectorAmongTheRecords(t *testing.T) {
 	}
 }
 
+// A failing disk can accept every repair, and never read it back. I-17
+func TestRepairsOfTheSameBlockEndSoon(t *testing.T) {
+	runInBubble(t, "primary", func(t *testing.T) {
+		c, _ := damagedTestbed(t, 2, 0, 1)
+		r, attempts := c.nodes[0].onlyReplica(), 0
+		err := r.repairer(r.epoch()).Do(t.Context(), func() error {
+			attempts++
+			return &chunkstore.Damage{Key: r.key(wire.ChunkKey{Layer: 5}), Regions: []chunkstore.Region{{Len: 4096}}}
+		})
+		if err == nil || attempts < 2 || attempts > 20 {
+			t.Errorf("the result after %d attempts is %v", attempts, err)
+		}
+	})
+}
+
+// I-15, I-16, I-17
 func TestAWritePassesABadSectorWithoutASource(t *testing.T) {
 	withBadSectors(t, func(_ *testing.T, c *badSector) {
 		c.put(c.first+2, pattern(4096, 4))
