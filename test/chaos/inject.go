@@ -264,7 +264,7 @@ func (r *round) onRules(n *node, f *Fault) (*effect, error) {
 	}
 	n.proc.suffered = n.proc.suffered || d.ends
 	e, err := r.rule(n, &n.disk, rule, func() error {
-		if n.down > 0 || !d.mend && !n.proc.Exited() {
+		if n.down > 0 || !d.failsDisk && !n.proc.Exited() {
 			return nil
 		}
 		r.c.kill(n)

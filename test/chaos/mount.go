@@ -279,7 +279,7 @@ func (r *round) allowed(e *appError, lost []time.Time) bool {
 // All replicas of its unsynced data may then be lost, which its sync must report (I-8).
 func (r *round) twoDisksFailed(e *appError) bool {
 	failing := slices.DeleteFunc(slices.Clone(r.windows), func(w window) bool {
-		return w.Kind != "disk" || w.Args[1] != "chunks" || !diskFaults[w.Args[2]].mend || w.Args[2] == "read" || w.from > e.Return || w.to < e.Call
+		return w.Kind != "disk" || w.Args[1] != "chunks" || !diskFaults[w.Args[2]].failsDisk || w.Args[2] == "read" || w.from > e.Return || w.to < e.Call
 	})
 	return slices.ContainsFunc(failing, func(a window) bool {
 		return slices.ContainsFunc(failing, func(b window) bool { return a.Args[0] != b.Args[0] && a.from <= b.from && b.from <= a.to })

@@ -61,9 +61,10 @@ type Schedule []Fault
 // and what comes of it.
 type diskFault struct {
 	rule string
-	// A process may end by itself (ends), and one whose disk had such errors is
-	// started again when the disk is mended (mend), as an administrator would.
-	ends, mend bool
+	// ends says that the process may exit by itself.
+	ends bool
+	// failsDisk says that the disk may go out of service. The node is restarted after the fault.
+	failsDisk bool
 }
 
 var diskFaults = map[string]diskFault{
