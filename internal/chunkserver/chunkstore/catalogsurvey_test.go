@@ -121,6 +121,7 @@ func (x *cataloged) zeroAndRebuild(region int, bad int64) (endFault func()) {
 	var healed atomic.Bool
 	x.d = openIn(x.t, errfs.Wrap(x.fs, failReadsAt(name, bad, &healed)), "/disk")
 	finishRebuild(x.t, x.d)
+	synctest.Wait() // the background rebuild must not open the chunk after the fault has ended
 	return func() { healed.Store(true) }
 }
 
