@@ -123,7 +123,6 @@ type Cluster struct {
 	recoveredLayers []ashlar.LayerID             // of the files that an inexact restore has put into lost+found
 	epochs          map[ashlar.PGID]ashlar.Epoch // the newest that a chunkserver has learned
 	damages         []string                     // where stored data was damaged
-	readsFailed     bool                         // some disk has failed reads, or returned wrong bits
 	recovered       bool                         // the cluster has recovered from the faults that met working clients
 }
 

@@ -189,6 +189,9 @@ var (
 	exIntactCopyAway = permitted("intact-copy-away",
 		"While faults are injected, a request for a damaged block may fail.",
 		"Reading the damaged blocks fails with `EIO` until a disk with an intact copy returns")
+	exTornBlockWaits = permitted("torn-block-waits",
+		"If all in-sync replicas have lost power, a torn block may be unreadable until all replicas are in sync again.",
+		"Reads fail until all its disks have returned or were removed.")
 	exLastCopyDestroyed = permitted("last-copy-destroyed",
 		"A block may stay unreadable if the faults have destroyed its last copy, or the last record that identifies it.",
 		"If any disk still has a block's current content, Ashlar keeps it")

@@ -225,7 +225,9 @@ func (r *run) links(f Fault) func() {
 func (r *run) onDisk(m *Machine, f Fault) func() {
 	d := m.disks[f.Disk%len(m.disks)]
 	d.SetTrouble(r.c.conf.diskTrouble(f.Arg))
-	r.c.readsFailed = r.c.readsFailed || f.Arg == "read" || f.Arg == "flip"
+	if f.Arg == "read" || f.Arg == "flip" {
+		r.c.survival.FailReads(d)
+	}
 	r.c.disksFailed = r.c.disksFailed || f.Arg != "stall" && f.Arg != "hang" && f.Arg != stuck
 	return func() {
 		d.SetTrouble(Trouble{})

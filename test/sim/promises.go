@@ -102,7 +102,7 @@ func (c *Cluster) mayBeUnreadable(b survival.Block) bool {
 	case c.allReachable():
 		return false
 	}
-	return exIntactCopyAway.applies(c.survival.Damaged(b) || c.readsFailed)
+	return exIntactCopyAway.applies(c.survival.Damaged(b) || c.survival.ReadsFailed(b)) || exTornBlockWaits.applies(c.survival.Torn(b))
 }
 
 // damageExplains is mayBeUnreadable for a failed request whose blocks are unknown.

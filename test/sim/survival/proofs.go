@@ -51,6 +51,7 @@ func (t *Tracker) SetInSync(g ashlar.PGID, previous ashlar.Epoch, disks []Disk) 
 		delete(t.alone, member{g, d})
 	}
 	t.inSync[g] = disks
+	t.noteFailing(g)
 	if shrinks {
 		if err := t.checkOverwritten(g); err != nil {
 			return err
@@ -132,7 +133,7 @@ func (t *Tracker) LosePower(d Disk, fault func() error) error {
 			t.vanished = append(t.vanished, replica{chunkFile: new(chunkFile), place: p, disk: d, name: name})
 		}
 	}
-	return errors.Join(err, lerr, t.noteSoleCopies(d, after))
+	return errors.Join(err, lerr, t.noteTornBlocks(d), t.noteSoleCopies(d, after))
 }
 
 // noteSoleCopies records the files of a disk that has lost power, unless another in-sync replica has them.
@@ -204,6 +205,7 @@ func (t *Tracker) noteOneSided(d Disk) error {
 func (t *Tracker) Resynchronized() {
 	t.failed, t.noCatalog, t.vanished, t.digestsInDoubt = nil, nil, nil, nil
 	clear(t.alone)
+	clear(t.torn)
 }
 
 // canProve reports whether the disk that has lost a file's records can know that another disk is current.

@@ -90,6 +90,7 @@ type Tracker struct {
 	ambiguous blockSet
 	garbage   map[content]bool // the bytes that damage has left in blocks
 	proofs
+	unavailable
 	decoder decoder
 
 	lostCopies []lostCopy
@@ -106,7 +107,8 @@ type Tracker struct {
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
 	return &Tracker{
 		disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{},
-		proofs: proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, alone: map[member]map[diskFile]bool{}},
+		unavailable: unavailable{torn: blockSet{}, failingHosts: map[string]bool{}, failing: map[ashlar.PGID]bool{}},
+		proofs:      proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, alone: map[member]map[diskFile]bool{}},
 	}
 }
 
