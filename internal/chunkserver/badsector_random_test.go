@@ -98,6 +98,19 @@ func TestAnUnreadableHeaderCostsNoBlankPage(t *testing.T) {
 	runSectorScenarios(t, "2 upgrading snapshot leave:0 zero:1 wait records:1:1:eio power:1")
 }
 
+// The zeroed record has no data that would reveal it to the rebuild. I-10, I-15
+func TestACatalogRebuildDoesNotUncoverALowerLayer(t *testing.T) {
+	const older = "lead:1 lead:0 lead:1 lead:0" // a resync compares the chunks of the last epoch anyway
+	runSectorScenarios(t,
+		"2 snapshot truncate:1 "+older+" records:1:368:zeros catalog:1",
+		"2 snapshot zero:368 "+older+" records:1:368:zeros catalog:1 down",
+		"2 snapshot zero:17 write:400 "+older+" records:1:17:zeros catalog:1",
+		"2 snapshot truncate:1 "+older+" leave:1 records:0:368:zeros catalog:0",
+		"2 snapshot zero:368 "+older+" leave:1 records:0:368:zeros catalog:0",
+		"2 snapshot zero:17 write:400 "+older+" leave:1 records:0:17:zeros catalog:0",
+	)
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
@@ -292,6 +305,8 @@ func (r *sectorRun) apply(event string) {
 			r.power.attach(r.nodes[n])
 			r.nodes[n].start()
 		}
+	case "catalog":
+		r.loseCatalog(n)
 	case "read":
 		r.check(true)
 	case "scrub":
@@ -304,6 +319,19 @@ func (r *sectorRun) apply(event string) {
 	default:
 		r.t.Fatalf("unknown event %q", event)
 	}
+}
+
+// loseCatalog makes a node rebuild its catalog. It stays the primary only if no other node is running.
+func (r *sectorRun) loseCatalog(i int) {
+	n := r.nodes[i]
+	if n.cs == nil {
+		return
+	}
+	r.outdated |= 1 << i
+	n.stop()
+	n.remove(r.t, "disk/catalog.log")
+	r.power.attach(n)
+	n.start()
 }
 
 func (r *sectorRun) writeBlock(b uint32) {

@@ -94,6 +94,26 @@ func (v inventory) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.L
 	}
 }
 
+// eachPageOf is eachPage for the chunks of some layers.
+func (v inventory) eachPageOf(layers []ashlar.LayerID, f func([]wire.ChunkKey) error) error {
+	for _, l := range layers {
+		if err := v.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// upperLayers returns the layers that lie over another one.
+func (v inventory) upperLayers() (layers []ashlar.LayerID) {
+	for rec := range v.layerRecords(allLayers) {
+		if rec.Stack.Parent != 0 {
+			layers = append(layers, rec.Layer)
+		}
+	}
+	return layers
+}
+
 // unknownLayers returns the layers of which this replica has nothing, or only a tombstone.
 func (v inventory) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err error) {
 	d := v.store

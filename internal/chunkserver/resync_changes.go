@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -67,14 +66,16 @@ func (c *resync) candidates(need *needs, namesDiffer bool) (keys []wire.ChunkKey
 			keys = append(keys, wire.ChunkKey{Layer: over[1], Index: k.Index})
 		}
 	}
-	for _, l := range slices.Sorted(maps.Keys(need.truncated)) {
-		err := t.inventory.eachPage(wire.ChunkKey{Layer: l}, wire.ChunkKey{Layer: l, Index: math.MaxUint32}, func(page []wire.ChunkKey) error {
-			keys = append(keys, page...)
-			return nil
-		})
-		if err != nil {
-			return nil, false, err
-		}
+	layers := slices.Sorted(maps.Keys(need.truncated))
+	if need.rebuilt {
+		layers = append(layers, t.inventory.upperLayers()...)
+	}
+	err = t.inventory.eachPageOf(layers, func(page []wire.ChunkKey) error {
+		keys = append(keys, page...)
+		return nil
+	})
+	if err != nil {
+		return nil, false, err
 	}
 	if namesDiffer {
 		keys = append(keys, c.mergeSources(keys)...)

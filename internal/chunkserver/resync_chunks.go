@@ -20,6 +20,11 @@ func (c *resync) updateChunks(rep *wire.CatchupReply) (err error) {
 	if need.unverified, err = c.mustCompare(need); err != nil {
 		return err
 	}
+	if need.unverified {
+		if need.rebuilt, err = c.repairer().HasRebuiltCatalog(c.ctx, t.group, c.member); err != nil {
+			return err
+		}
+	}
 	if c.memberFull && !c.older {
 		if err := c.remover.makeSpace(need); err != nil {
 			return err
@@ -179,7 +184,7 @@ func (c *resync) markDone(k wire.ChunkKey) {
 	}
 }
 
-// rescue finds the chunks that only the returning member has, before the resync would delete them. It does
+// rescue finds the chunks and records that only the returning member has, before the resync would delete them. It does
 // so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
 // A member that counts as new may have such chunks too, for example from before it was replaced (I-16).
 func (c *resync) rescue(need *needs) error {
@@ -190,6 +195,14 @@ func (c *resync) rescue(need *needs) error {
 		_, truncated := need.truncated[k.Layer]
 		return truncated, nil
 	}
-	_, err := chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}.run(c.ctx, need.since)
+	rescue := chunkRescue{t: c.t, repairer: c.repairer(), source: c.member, skip: skip}
+	_, err := rescue.run(c.ctx, need.since)
+	if err != nil || c.older || need.since == 0 || !chunkstore.RebuiltWithout(c.t.d.store, c.t.group, need.since) {
+		return err
+	}
+	keys, err := c.differingUpperChunks()
+	if err == nil {
+		_, err = rescue.restore(c.ctx, keys)
+	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -15,6 +16,8 @@ import (
 // from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
 // So for an unverified member the chunks of that epoch are compared by their digests (I-11).
 // The same applies to a member with a rebuilt catalog, on which a write may have recreated a lost file.
+// A rebuild also misses a zeroed record that has no data. Such a record matters only if it covers
+// another layer, so upper chunks are compared at any age after either replica's rebuild (I-15).
 
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -60,9 +63,17 @@ func (c *resync) mustCompare(need *needs) (bool, error) {
 // can make a chunk differ, which only costs a copy.
 func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	store := c.t.d.store
+	anyAge := func(k wire.ChunkKey) bool { return need.rebuilt && chunkstore.IsUpper(store, c.t.key(k)) }
 	var doubtful []wire.ChunkKey
 	for _, k := range keys {
-		if epoch, known := store.ChangedEpoch(c.t.key(k)); missing[k] || need.whole[k] || known && epoch < need.since {
+		if missing[k] || need.whole[k] {
+			continue
+		}
+		if anyAge(k) {
+			doubtful = append(doubtful, k)
+			continue
+		}
+		if epoch, known := store.ChangedEpoch(c.t.key(k)); known && epoch < need.since {
 			continue
 		}
 		info, ok, err := store.Info(c.t.key(k))
@@ -75,7 +86,7 @@ func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]b
 	}
 	for batch := range slices.Chunk(doubtful, digestsPerStep) {
 		err := c.eachDiffering(batch, func(k wire.ChunkKey, damaged bool) {
-			if damaged {
+			if damaged || anyAge(k) {
 				need.whole[k] = true
 			} else {
 				need.differs[k] = true
@@ -86,6 +97,20 @@ func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]b
 		}
 	}
 	return nil
+}
+
+// differingUpperChunks returns the chunks that lie over another layer, and differ on the member.
+func (c *resync) differingUpperChunks() (keys []wire.ChunkKey, err error) {
+	v := c.t.inventory
+	err = v.eachPageOf(v.upperLayers(), func(page []wire.ChunkKey) error {
+		for batch := range slices.Chunk(page, digestsPerStep) {
+			if err := c.eachDiffering(batch, func(k wire.ChunkKey, _ bool) { keys = append(keys, k) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return keys, err
 }
 
 // digestsPerStep is the number of chunks in one ChunkDigests. A hard disk seeks up to three times for each.

@@ -36,6 +36,8 @@ type needs struct {
 	ranges map[wire.ChunkKey][]chunkstore.Region
 	// unverified says that the member may lack writes of the epoch since itself.
 	unverified bool
+	// rebuilt says that the member's catalog was rebuilt from its files.
+	rebuilt bool
 }
 
 func newNeeds(rep *wire.CatchupReply) *needs {

@@ -178,6 +178,12 @@ func (d *Disk) hide(g ashlar.PGID, l ashlar.LayerID, from uint32) error {
 	})
 }
 
+// IsUpper reports whether the holes of a chunk show another layer.
+func IsUpper(d *Disk, k Key) bool {
+	_, stacked := d.under(k)
+	return stacked
+}
+
 // below returns what the header of the nearest chunk under one says, false if
 // there is none: then nothing shows through.
 func (d *Disk) below(k Key) (ChunkInfo, bool, error) {

@@ -12,8 +12,13 @@ import (
 
 // RescueHoles is Rescue for a chunk that exists here. A write may have recreated its lost file while the other
 // replica was absent. The holes for which that replica has data then prove nothing, and count as damage (I-16).
+// In a file that has survived, the rebuild can only have missed a zeroed record without data.
 func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, upToDate bool) error {
 	rebuiltIn := chunkstore.RecreatedAfter(r.Store, k, 0)
+	recreated := rebuiltIn != 0
+	if !recreated && chunkstore.IsUpper(r.Store, k) {
+		rebuiltIn = chunkstore.LastRebuild(r.Store, k.Group)
+	}
 	if rebuiltIn == 0 {
 		return nil
 	}
@@ -45,7 +50,10 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 		if upToDate {
 			lost.Since = theirs.LastInSync
 		}
-		for _, run := range where(at.Off, len(theirs.List), func(i int) bool { return r.holeLacks(ctx, k, at.Off+uint32(i)*block, theirs.List[i]) }) {
+		lacks := func(i int) bool {
+			return (recreated || isSyncedZeros(&theirs.List[i])) && r.holeLacks(ctx, k, at.Off+uint32(i)*block, theirs.List[i])
+		}
+		for _, run := range where(at.Off, len(theirs.List), lacks) {
 			in := part(theirs, run)
 			in.List, in.Awaited, found = slices.Repeat([]wire.Block{lost}, len(in.List)), []ashlar.DiskID{disk}, true
 			if err := r.replaceHoles(ctx, k, in); err != nil {
@@ -57,6 +65,11 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 		return nil
 	}
 	return r.AllReplicas(ctx, k)
+}
+
+// isSyncedZeros reports whether a block is valid and all zeros, and is not from an unsynced write before a power loss.
+func isSyncedZeros(b *wire.Block) bool {
+	return !b.Is(wire.BlockSuspect) && (b.State == chunkstore.Zero || b.State == chunkstore.Data && isZeros(b.Data))
 }
 
 // holeLacks reports whether another replica's block was written, and would change what a client reads at a hole here.

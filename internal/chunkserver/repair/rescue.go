@@ -36,6 +36,12 @@ func (r *Repairer) Unlisted(ctx context.Context, g ashlar.PGID, disk ashlar.Disk
 	}
 }
 
+// HasRebuiltCatalog reports whether another replica has rebuilt its catalog, and was not resynchronized since.
+func (r *Repairer) HasRebuiltCatalog(ctx context.Context, g ashlar.PGID, disk ashlar.DiskID) (bool, error) {
+	theirs, err := r.mustRead(ctx, disk, chunkstore.Key{Group: g}, chunkstore.Region{Len: block}, 0) // layer 0 has no chunks
+	return err == nil && len(theirs.List) > 0 && theirs.List[0].Is(wire.BlockUnlisted), err
+}
+
 // MissedTruncation reports whether a truncation or a merge may have removed a chunk here, and not from
 // another replica.
 func (r *Repairer) MissedTruncation(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID) (bool, error) {
