@@ -111,6 +111,14 @@ func TestACatalogRebuildDoesNotUncoverALowerLayer(t *testing.T) {
 	)
 }
 
+// The outdated record says that block 0 is a hole. I-15, I-16
+func TestACatalogRebuildFindsAnOutdatedRecordByItsData(t *testing.T) {
+	const written = "2 write:0 lead:1 lead:0 lead:1 lead:0 "
+	runSectorScenarios(t,
+		written+"records:1:0:stale catalog:1 lead:1 scrub",
+		written+"leave:0 records:1:0:stale catalog:1 read")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
@@ -119,11 +127,11 @@ func randomSectorScenario(seed uint64) string {
 	replicas := 2 + r.IntN(4)/3
 	var events []string
 	for range 4 + r.IntN(7) {
-		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub")
+		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog")
 		switch event {
 		case "write", "patch", "zero", "interrupt", "takeover", "truncate":
 			event += ":" + block()
-		case "leave", "lead", "restart", "kill", "power":
+		case "leave", "lead", "restart", "kill", "power", "catalog":
 			events = append(events, fmt.Sprint(event, ":", r.IntN(replicas)))
 			continue
 		}
@@ -143,7 +151,7 @@ func randomSectorScenario(seed uint64) string {
 	scenario := strings.Join(events, " ")
 	if r.IntN(4) == 0 {
 		scenario = "upgrading " + scenario
-	} else if faults > 1 || regexp.MustCompile("zero:|file|power|@").MatchString(scenario) {
+	} else if faults > 1 || regexp.MustCompile("zero:|file|power|catalog|@").MatchString(scenario) {
 		scenario = "no-digests " + scenario
 	}
 	return fmt.Sprint(replicas, " ", scenario)

@@ -486,6 +486,30 @@ func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
 	}
 }
 
+// A full disk also rebuilds its catalog. The bytes would then look like data under an outdated record. I-17
+func TestAWriteWithoutSpaceLeavesNoDataInAHole(t *testing.T) {
+	x := newCataloged(t)
+	x.writeUnsynced(40)
+	must(t, x.d.Close())
+	const off = 40*ashlar.RegionSize + block
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if op.Kind == errfs.Write && op.Path == x.name() && op.Off > dataOff(catalogedSize)+off {
+			return syscall.ENOSPC
+		}
+		return nil
+	}), "/disk")
+	data := bytes.Repeat([]byte{7}, 2*block)
+	in := &wire.Copy{ChunkSize: catalogedSize, Off: off, States: []byte{Data, Absent, Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
+	if err := x.d.Import(x.key, in, 2); !errors.Is(err, ashlar.NoSpace) {
+		t.Fatalf("import: %v", err)
+	}
+	must(t, errors.Join(x.d.Close(), x.fs.Remove("/disk/catalog.log")))
+	x.open()
+	if _, zero, err := x.d.Read(x.key, off, block, make([]byte, block)); err != nil || !zero {
+		t.Errorf("got hole %v and error %v, want a hole", zero, err)
+	}
+}
+
 // I-16
 func TestAWriteWithoutSpaceKeepsTheLeftoversOfOtherBlocks(t *testing.T) {
 	x := newCataloged(t)

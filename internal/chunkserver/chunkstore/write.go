@@ -224,11 +224,15 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 }
 
 // writeFailed returns the error of an edit that has written some of the given ranges. It punches their
-// blocks that stay without a record, because data under a blank record counts as damage (Disk.survey).
+// blocks that stay without data, because bytes in such a block count as damage (Disk.survey).
 // Other blocks keep their leftovers (I-16).
 func (d *Disk) writeFailed(e *edit, written []Region, cause error) error {
 	err := d.ioErr("write", e.c.key, cause)
-	blank := func(b int) bool { return e.regs[b/perRegion-e.r0].version == 0 }
+	stored, _ := d.records(e.c, e.r0, e.r0+len(e.regs)-1, nil) // the edit has cached them, unless they are blank
+	blank := func(b int) bool {
+		i := b/perRegion - e.r0
+		return e.regs[i].version == 0 || i < len(stored) && (stored[i].state(b%perRegion) == Absent || stored[i].state(b%perRegion) == Zero)
+	}
 	for _, r := range written {
 		if d.Failed() == nil {
 			_ = d.punch(e.c, blocksWhere(int(r.Off/block), int((r.Off+r.Len)/block), blank)) // the first error is reported
