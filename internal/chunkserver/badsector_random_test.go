@@ -54,7 +54,8 @@ func TestAChangeFollowsTheRepairOfAllRecordsOfItsPage(t *testing.T) {
 
 // I-16, I-17
 func TestAChunkIsReadableAlthoughAllItsHeadersAreBadSectors(t *testing.T) {
-	runSectorScenarios(t, "2 records:0:0:eio records:1:0:eio", "1 records:0:0:eio")
+	runSectorScenarios(t, "2 records:0:0:eio records:1:0:eio", "1 records:0:0:eio",
+		"2 upgrading records:0:0:eio records:1:0:eio", "1 upgrading records:0:0:eio")
 }
 
 // I-16
@@ -119,6 +120,16 @@ func TestACatalogRebuildFindsAnOutdatedRecordByItsData(t *testing.T) {
 		written+"leave:0 records:1:0:stale catalog:1 read")
 }
 
+// The resync creates the chunk on node 0 before it has sent the unresolved block 368. I-15
+func TestAPartlyCopiedChunkIsNoSourceOfHolesAfterACatalogRebuild(t *testing.T) {
+	runSectorScenarios(t, "2 upgrading wait records:1:369:file records:0:369:file catalog:0")
+}
+
+// I-16, I-17
+func TestAPrimaryIsASourceAlthoughItsChunkStaysSuspect(t *testing.T) {
+	runSectorScenarios(t, "2 upgrading wait records:1:368:cached wait records:0:368:eio leave:1 write:368@all:0")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
@@ -146,6 +157,9 @@ func randomSectorScenario(seed uint64) string {
 			at = r.IntN(len(events))
 		}
 		damage := fmt.Sprintf("%s:%d:%s:%s", pick("records records data"), r.IntN(replicas), block(), pick("eio eio eio eio eio cached zeros rot stale file"))
+		if r.IntN(6) == 0 {
+			damage += fmt.Sprint(" catalog:", r.IntN(replicas))
+		}
 		events = slices.Insert(events, at, "wait "+damage)
 	}
 	scenario := strings.Join(events, " ")
@@ -169,6 +183,10 @@ type sectorRun struct {
 	unproven  map[uint32]bool
 	outdated  int
 	noDigests bool
+	// traceless has a bit for each node on which only the catalog shows the loss of a block's record. The block is
+	// forgotten if that catalog is lost while no other node runs. The failure model lists that as undecidable too.
+	traceless map[uint32]int
+	forgotten map[uint32]bool
 	before    []*vfs.Mem // the disks at the start
 	// held delays the writes to the members until it is closed.
 	held  atomic.Pointer[chan struct{}]
@@ -178,7 +196,7 @@ type sectorRun struct {
 func runSectorScenarios(t *testing.T, scenarios ...string) {
 	for _, scenario := range scenarios {
 		runInBubble(t, scenario, func(t *testing.T) {
-			r := &sectorRun{layerOf: map[uint32]ashlar.LayerID{}, intact: map[uint32]int{}, unproven: map[uint32]bool{}}
+			r := &sectorRun{layerOf: map[uint32]ashlar.LayerID{}, intact: map[uint32]int{}, unproven: map[uint32]bool{}, traceless: map[uint32]int{}, forgotten: map[uint32]bool{}}
 			r.modelFile = newModelFile(t, 0, int(scenario[0]-'0'), func(n *node) {
 				n.c.leader.unfinished.Store(strings.Contains(scenario, "upgrading"))
 				n.intercept = r.hold
@@ -337,6 +355,10 @@ func (r *sectorRun) loseCatalog(i int) {
 	}
 	r.outdated |= 1 << i
 	n.stop()
+	alone := !slices.ContainsFunc(r.nodes, func(n *node) bool { return n.cs != nil })
+	for b, nodes := range r.traceless {
+		r.forgotten[b] = r.forgotten[b] || alone && r.noDigests && nodes>>i&1 != 0
+	}
 	n.remove(r.t, "disk/catalog.log")
 	r.power.attach(n)
 	n.start()
@@ -437,9 +459,10 @@ func (r *sectorRun) damage(i int, b uint32, record bool, kind string) {
 	}
 	for _, other := range modelBlocks {
 		lostRecord := kind == "file" || record && recordAt(other)/4096 == at/4096
-		// A known fault: without a digest, only a change replaces a header that no replica can read.
-		header := at < 4096 && (kind == "eio" || kind == "cached") && r.leader.unfinished.Load() && r.outdated == 0
-		if other == b || lostRecord || header {
+		if lostRecord && (kind == "file" || kind == "stale") {
+			r.traceless[other] |= 1 << i
+		}
+		if other == b || lostRecord {
 			r.intact[other] &^= 1 << i
 		}
 		r.unproven[other] = r.unproven[other] || lostRecord && r.noDigests
@@ -468,6 +491,7 @@ func (r *sectorRun) check(mayFail bool) (readable bool) {
 		}
 		switch got, err := r.read(1, r.top, 0, b*4096, 4096); {
 		case err == nil && bytes.Equal(got, r.want[b*4096:][:4096]):
+		case err == nil && r.forgotten[b]:
 		case err == nil && r.intact[b] == 0 && len(r.health().ambiguous) > 0: // torn or rotted, and reported
 		case err == nil:
 			r.t.Fatalf("wrong data in block %d from %s", b, r.primaryNode().name)

@@ -93,19 +93,34 @@ func (s *Server) asSource(m *wire.ReadBlocks, f func(*chunkstore.Disk) (wire.Mes
 
 func (s *Server) handleReadBlocks(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReadBlocks)
-	if m.ChunkSize != 0 && m.Epoch != 0 { // the header is damaged here
-		return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *replica) (wire.Message, error) {
-			// A request for no blocks asks only for the repair. Any other still gets the bytes after a failure.
-			k := t.key(m.Chunk)
-			if err := repairSourceHeader(t, k, m.Epoch); err != nil && m.Len == 0 {
-				return nil, ashlar.E("repair chunk header", ashlar.Corrupt, k.String(), err)
-			}
-			return chunkstore.InspectAsSource(t.d.store, m)
-		})
+	if m.Epoch == 0 {
+		return s.asSource(m, func(store *chunkstore.Disk) (wire.Message, error) { return chunkstore.InspectAsSource(store, m) })
 	}
-	return s.asSource(m, func(store *chunkstore.Disk) (wire.Message, error) {
-		return chunkstore.InspectAsSource(store, m)
-	})
+	return s.asSyncing(&wire.Attempt{Disk: m.Disk, Group: m.Group, Epoch: m.Epoch}, func(t *replica) (wire.Message, error) { return readMemberBlocks(t, m) })
+}
+
+// readMemberBlocks answers a ReadBlocks for a member of the group.
+func readMemberBlocks(t *replica, m *wire.ReadBlocks) (*wire.Blocks, error) {
+	if k := t.key(m.Chunk); m.ChunkSize != 0 { // the header is damaged here
+		// A request for no blocks asks only for the repair. Any other still gets the bytes after a failure.
+		if err := repairSourceHeader(t, k, m.Epoch); err != nil && m.Len == 0 {
+			return nil, ashlar.E("repair chunk header", ashlar.Corrupt, k.String(), err)
+		}
+	}
+	t.mu.Lock()
+	serving := t.recovered && t.sm.Primary()
+	t.mu.Unlock()
+	out, err := chunkstore.InspectAsSource(t.d.store, m)
+	if err != nil || !serving {
+		return out, err
+	}
+	// Damage can leave a chunk suspect after the recovery. Clients read its valid blocks, so these are current (I-16).
+	for i := range out.List {
+		if b := &out.List[i]; b.State != chunkstore.Lost {
+			b.Flags &^= wire.BlockSuspect
+		}
+	}
+	return out, nil
 }
 
 // repairSourceHeader repairs a header that hides readable records. They may be the only proof of the last copy (I-16).

@@ -61,7 +61,7 @@ const (
 	BlockRecorded
 	// BlockFromBelow means that the content is the first Keep bytes of what the lower layer shows.
 	BlockFromBelow
-	// BlockUnlisted means that the chunk is absent from a rebuilt catalog, so its file may have been lost.
+	// BlockUnlisted means that the chunk was absent from a rebuilt catalog, so its file may have been lost.
 	BlockUnlisted
 	// BlockReadError means that the disk could not read the bytes. Releases before 0.14.0 neither set nor use it.
 	BlockReadError

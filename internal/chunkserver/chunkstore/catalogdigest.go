@@ -118,11 +118,11 @@ func StoredDigests(d *Disk, k Key) []uint64 {
 	return slices.Clone(e.digests)
 }
 
-// IdentifiesFirstPage reports whether the catalog has a digest of the records beside a chunk's header, or shows
-// that they are blank.
-func IdentifiesFirstPage(d *Disk, k Key) bool {
+// UsableWithoutFirstPage reports whether a chunk may have readable blocks after a loss of the page with its header.
+// That needs a digest of that page, or records in other pages.
+func UsableWithoutFirstPage(d *Disk, k Key) bool {
 	known, sums := d.catalog.about(k), StoredDigests(d, k)
-	return known.exact && boundOf(known.bounds, 0).written == 0 || len(sums) > 0 && sums[0] != 0 && sums[0]&superseded == 0
+	return !known.exact || len(known.bounds) > 1 || len(sums) > 0 && sums[0] != 0 && sums[0]&superseded == 0
 }
 
 // DecodeDigests decodes the result of StoredDigests, which may come from another replica.

@@ -61,6 +61,7 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	defer d.unlock(c)
 	if c.state.Load() == opened {
 		c.inspect(d, out)
+		c.flagRecreated(d, out)
 	} else {
 		flagAbsentChunk(d, k, out)
 	}

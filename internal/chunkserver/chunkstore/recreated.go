@@ -1,6 +1,9 @@
 package chunkstore
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
 
 // A rebuilt catalog lacks the files that were already lost, so a write or a merge can create such a chunk
 // again. A chunk's header therefore records the catalog's last rebuild when the file gets its name (I-11).
@@ -64,4 +67,17 @@ func recordedRebuild(d *Disk, k Key, last ashlar.Epoch) ashlar.Epoch {
 		return 0
 	}
 	return last - min(last, ashlar.Epoch(uint32(last)-c.hdr.rebuild)) // the header has the low half of the epoch
+}
+
+// flagRecreated flags the holes of a file that was created after a rebuild, if the replica has not been in sync
+// since. A write or an unfinished copy may have put it in the place of a lost file (I-15). c.wmu must be held.
+func (c *chunk) flagRecreated(d *Disk, out *wire.Blocks) {
+	if c.hdr.rebuild == 0 || precedes(c.hdr.rebuild, uint32(out.LastInSync)) || !d.InventoryRebuilt(c.key.Group) {
+		return
+	}
+	for i := range out.List {
+		if b := &out.List[i]; b.State == Absent {
+			b.Flags |= wire.BlockUnlisted
+		}
+	}
 }

@@ -108,7 +108,7 @@ func Choose(e *Evidence) Choice {
 // current reports whether a copy's replica has missed no acknowledged change of the block.
 func (e *Evidence) current(c *Copy) bool {
 	switch {
-	case c.Place != SameLayer, c.Is(wire.BlockUnlisted):
+	case c.Place != SameLayer, c.Is(wire.BlockUnlisted) && !c.Proven:
 		return false
 	case c.Proven:
 		return true
