@@ -171,6 +171,7 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 		if r.Local != nil {
 			r.server.host.Local = r.Local
 		}
+		r.Network.At(ctx, func(_ context.Context, at netip.Addr) { r.server.host.FenceAddress(at) })
 		r.server.v3.off, r.server.tls = !r.Version3, r.TLS
 		r.server.meter, r.server.delegating.disabled = r.Meter, r.NoDelegations
 		if r.Meter != nil {

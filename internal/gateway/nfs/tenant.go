@@ -59,7 +59,7 @@ func (c *request) leave() oncrpc.Status {
 	if answer {
 		return oncrpc.Success
 	}
-	if !c.s.host.Local(c.call.Conn.Local.Addr()) {
+	if !c.s.host.HasAddress(c.call.Conn.Local.Addr()) {
 		select {
 		case <-time.After(farewell):
 		case <-c.ctx.Done():

@@ -1,7 +1,7 @@
 // Package host has a gateway act for tenants: clients whose locks and open files are in the masters' log, so that
 // they outlive it (docs/internals/protocol/tenants.md). It knows no version of NFS.
 //
-// Nobody tells a host that an address has moved. It takes a tenant when that calls, and the masters have the
+// A host is not notified when an address leaves. It takes a tenant when that calls, and the masters have the
 // last host leave it, or wait until that is fenced:
 //
 //	Enter --> take, read notes --> calls --> wanted by another --> calls end, last notes, leave
@@ -76,6 +76,8 @@ type Host struct {
 	floor   uint64 // connections of earlier epochs serve no tenant
 	closed  bool
 	volumes []*file.FS
+	// minEpochs has the lowest epoch of the connections that are served, by local address.
+	minEpochs map[netip.Addr]uint64
 }
 
 // term is what there is in one session with the masters. Host.mu guards its maps.
@@ -104,7 +106,7 @@ type name struct {
 // New returns a host without tenants, to which every address is local.
 func New(m masterconn.Sessions, log *slog.Logger) *Host {
 	return &Host{
-		Local: func(netip.Addr) bool { return true }, masters: m, log: log,
+		Local: func(netip.Addr) bool { return true }, masters: m, log: log, minEpochs: map[netip.Addr]uint64{},
 		taking: fair.NewPool[netip.Addr](takingLimits), waits: fair.NewPool[string](waitLimits), leaving: make(gate, movesMax),
 	}
 }
@@ -189,7 +191,7 @@ func (h *Host) Tick() {
 	local := map[netip.Addr]bool{}
 	for _, t := range h.Tenants() {
 		if _, known := local[t.name.at]; !known {
-			local[t.name.at] = h.Local(t.name.at)
+			local[t.name.at] = h.HasAddress(t.name.at)
 		}
 		hasState := t.hasState()
 		h.mu.Lock()

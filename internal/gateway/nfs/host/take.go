@@ -98,7 +98,7 @@ func (h *Host) enter(ctx context.Context, m *term, who *Who) (*Tenant, error) {
 	defer h.mu.Unlock()
 	t, a, mine := m.byName[n], m.coming[n], false
 	switch {
-	case h.now != m || h.closed || who.Epoch < max(h.floor, m.floors[n]):
+	case h.now != m || h.closed || who.Epoch < max(h.floor, m.floors[n], h.minEpochs[who.At]):
 		return nil, ErrMoved
 	case t != nil && who.ID != 0 && t.ID() != who.ID:
 		return nil, errUnknown
@@ -174,7 +174,7 @@ func (h *Host) take(m *term, who *Who) (*Tenant, error) {
 		return nil, ErrMoved
 	}
 	defer h.taking.Give(who.machine(), 1)
-	for at := who.At.String(); h.Local(who.At); {
+	for at := who.At.String(); h.HasAddress(who.At); {
 		var r wire.Tenant
 		err := h.ask(m.ctx, m, &wire.FindTenant{At: at, Name: who.Name, Want: true}, &r)
 		switch {
@@ -198,7 +198,7 @@ func (h *Host) take(m *term, who *Who) (*Tenant, error) {
 		switch {
 		case err != nil:
 			return t, err
-		case !h.Local(who.At):
+		case !h.HasAddress(who.At):
 			return t, ErrMoved
 		}
 		t.Guest = who.Load(t, notes)

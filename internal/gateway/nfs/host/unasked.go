@@ -35,7 +35,7 @@ func (t *Tenant) Sure() bool { return t.h.masters.LeaseLeft() > 0 && !background
 
 // Fetch waits until who.At is this machine's, and takes the tenants there whose names begin with who.Name.
 func (h *Host) Fetch(ctx context.Context, who Who) error {
-	for !h.Local(who.At) {
+	for !h.HasAddress(who.At) {
 		if !sleep(ctx, 20*pause) {
 			return ctx.Err()
 		}
