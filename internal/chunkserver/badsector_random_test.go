@@ -135,14 +135,14 @@ func randomSectorScenario(seed uint64) string {
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
 	blocks := []string{"0 1 16 368 368 369 369 400", "368 368 369", "368 369", "1 1 2"}[r.IntN(4)]
 	block := func() string { return pick(blocks) }
-	replicas := 2 + r.IntN(4)/3
+	replicas := 2 + r.IntN(3)/2
 	var events []string
 	for range 4 + r.IntN(7) {
-		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog")
+		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace finish")
 		switch event {
 		case "write", "patch", "zero", "interrupt", "takeover", "truncate":
 			event += ":" + block()
-		case "leave", "lead", "restart", "kill", "power", "catalog":
+		case "leave", "lead", "restart", "kill", "power", "catalog", "blackout", "rebuild", "replace":
 			events = append(events, fmt.Sprint(event, ":", r.IntN(replicas)))
 			continue
 		}
@@ -158,14 +158,14 @@ func randomSectorScenario(seed uint64) string {
 		}
 		damage := fmt.Sprintf("%s:%d:%s:%s", pick("records records data"), r.IntN(replicas), block(), pick("eio eio eio eio eio cached zeros rot stale file"))
 		if r.IntN(6) == 0 {
-			damage += fmt.Sprint(" catalog:", r.IntN(replicas))
+			damage += fmt.Sprint(" ", pick("catalog: rebuild:"), r.IntN(replicas))
 		}
 		events = slices.Insert(events, at, "wait "+damage)
 	}
 	scenario := strings.Join(events, " ")
 	if r.IntN(4) == 0 {
 		scenario = "upgrading " + scenario
-	} else if faults > 1 || regexp.MustCompile("zero:|file|power|catalog|@").MatchString(scenario) {
+	} else if faults > 1 || regexp.MustCompile("zero:|file|power|catalog|rebuild|blackout|@").MatchString(scenario) {
 		scenario = "no-digests " + scenario
 	}
 	return fmt.Sprint(replicas, " ", scenario)
@@ -197,7 +197,7 @@ func runSectorScenarios(t *testing.T, scenarios ...string) {
 	for _, scenario := range scenarios {
 		runInBubble(t, scenario, func(t *testing.T) {
 			r := &sectorRun{layerOf: map[uint32]ashlar.LayerID{}, intact: map[uint32]int{}, unproven: map[uint32]bool{}, traceless: map[uint32]int{}, forgotten: map[uint32]bool{}}
-			r.modelFile = newModelFile(t, 0, int(scenario[0]-'0'), func(n *node) {
+			r.modelFile = newModelFile(t, 0, int(scenario[0]-'0'), strings.Count(scenario, "replace"), func(n *node) {
 				n.c.leader.unfinished.Store(strings.Contains(scenario, "upgrading"))
 				n.intercept = r.hold
 				r.power.attach(n)
@@ -207,7 +207,7 @@ func runSectorScenarios(t *testing.T, scenarios ...string) {
 			for _, n := range r.nodes {
 				r.before = append(r.before, n.fs.CrashClone(nil))
 			}
-			for _, event := range append(strings.Fields(scenario)[1:], "return") {
+			for _, event := range append(strings.Fields(scenario)[1:], "return", "return") {
 				t.Log(event)
 				if event, cut, ok := strings.Cut(event, "@"); ok {
 					r.applyWithPowerCut(event, cut)
@@ -310,7 +310,7 @@ func (r *sectorRun) apply(event string) {
 			r.mergeLowest(name)
 		}
 	case "leave":
-		if away < 0 {
+		if r.nodes[n].cs != nil && len(r.running()) > 1 {
 			r.leave(n)
 			r.outdated |= 1 << n
 		}
@@ -326,13 +326,26 @@ func (r *sectorRun) apply(event string) {
 		if name == "power" {
 			r.outdated |= 1 << n
 		}
-		if n != away {
+		if r.nodes[n].cs != nil {
 			map[string]func(*node){"restart": (*node).stop, "kill": (*node).kill, "power": (*node).losePower}[name](r.nodes[n])
 			r.power.attach(r.nodes[n])
 			r.nodes[n].start()
 		}
-	case "catalog":
-		r.loseCatalog(n)
+	case "catalog", "rebuild", "blackout":
+		if r.nodes[n].cs != nil {
+			r.restartWithLoss(name, n)
+		}
+	case "replace":
+		if r.nodes[n].cs != nil && len(r.running()) > 1 {
+			r.replace(n)
+		}
+	case "finish":
+		r.leader.unfinished.Store(false)
+		<-time.After(capabilityEvery + time.Second)
+	case "empty":
+		r.cut(wire.Cut{Truncate: true})
+		clear(r.want)
+		r.changed(modelBlocks...)
 	case "read":
 		r.check(true)
 	case "scrub":
@@ -347,21 +360,51 @@ func (r *sectorRun) apply(event string) {
 	}
 }
 
-// loseCatalog makes a node rebuild its catalog. It stays the primary only if no other node is running.
-func (r *sectorRun) loseCatalog(i int) {
-	n := r.nodes[i]
-	if n.cs == nil {
-		return
-	}
-	r.outdated |= 1 << i
-	n.stop()
-	alone := !slices.ContainsFunc(r.nodes, func(n *node) bool { return n.cs != nil })
+func (r *sectorRun) running() []*node {
+	return slices.DeleteFunc(slices.Clone(r.nodes), func(n *node) bool { return n.cs == nil })
+}
+
+// restartWithLoss takes the catalog of node i, or in a blackout the power of all nodes. A rebuild and a blackout
+// stop all nodes, and leave only that node in sync.
+func (r *sectorRun) restartWithLoss(event string, i int) {
+	last, stopped := r.nodes[i], r.running()
 	for b, nodes := range r.traceless {
-		r.forgotten[b] = r.forgotten[b] || alone && r.noDigests && nodes>>i&1 != 0
+		r.forgotten[b] = r.forgotten[b] || event != "blackout" && len(stopped) == 1 && r.noDigests && nodes>>i&1 != 0
 	}
-	n.remove(r.t, "disk/catalog.log")
-	r.power.attach(n)
-	n.start()
+	if event == "catalog" {
+		stopped = []*node{last}
+	}
+	for _, n := range stopped {
+		if event == "blackout" {
+			n.losePower()
+		} else {
+			n.stop()
+		}
+	}
+	if event != "blackout" {
+		r.outdated |= 1 << i
+		last.remove(r.t, "disk/catalog.log")
+	}
+	for _, n := range stopped {
+		if n != last {
+			r.dead(slices.Index(r.nodes, n))
+		}
+	}
+	for _, n := range stopped {
+		r.power.attach(n)
+		n.start()
+	}
+}
+
+// replace gives the place of node i to an empty node. The old node keeps running, and offers its replica.
+func (r *sectorRun) replace(i int) {
+	old, empty := r.nodes[i], r.spares[0]
+	r.nodes[i], r.spares = empty, append(r.spares[1:], old)
+	r.change(1, func(g *ashlar.Group) {
+		g.Members[g.Index(old.cs.disks[0].number())] = ashlar.Member{Disk: empty.cs.disks[0].number(), State: ashlar.Syncing}
+	})
+	r.awaitIdle()
+	<-time.After(2 * offerEvery)
 }
 
 func (r *sectorRun) writeBlock(b uint32) {

@@ -20,6 +20,8 @@ type modelFile struct {
 	rng  *rand.Rand
 	top  ashlar.LayerID
 	want []byte
+	// spares are running nodes outside the group.
+	spares []*node
 }
 
 // modelBlocks lie in several regions, and under two pages of records.
@@ -28,12 +30,14 @@ var modelBlocks = []uint32{0, 1, 2, 16, 17, 368, 369, 400}
 const modelChunk = 2 << 20
 
 // newModelFile writes all modelBlocks but the first.
-func newModelFile(t *testing.T, seed uint64, replicas int, tune func(*node)) *modelFile {
+func newModelFile(t *testing.T, seed uint64, replicas, spares int, tune func(*node)) *modelFile {
 	r := &modelFile{t: t, rng: rand.New(rand.NewPCG(seed, 1)), top: 5, want: make([]byte, modelChunk)}
-	r.testbed = newTestbedWith(t, replicas, func(n *node) {
+	r.testbed = newTestbedWith(t, replicas+spares, func(n *node) {
 		n.patience, n.log = time.Millisecond, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", n.name)
 		tune(n)
 	})
+	r.nodes, r.spares = slices.Clip(r.nodes[:replicas]), r.nodes[replicas:]
+	t.Cleanup(func() { r.nodes = append(r.nodes, r.spares...) }) // the testbed stops them
 	r.leader.describesLayers.Store(true)
 	r.leader.chunkSize.Store(modelChunk)
 	r.leader.locked(func() { r.leader.renews = true })

@@ -159,7 +159,7 @@ func TestATruncationFinishesWhileAReplicaReadsNothing(t *testing.T) {
 // newRunWithDeadDisk returns a run in which one node has no open chunk, and fails all reads while dead is set.
 func newRunWithDeadDisk(t *testing.T, victim int) (r *transientRun, dead *atomic.Bool) {
 	dead = new(atomic.Bool)
-	r = &transientRun{modelFile: newModelFile(t, 0, 2, func(n *node) {
+	r = &transientRun{modelFile: newModelFile(t, 0, 2, 0, func(n *node) {
 		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
 			if op.Kind == errfs.Read && dead.Load() && n == n.c.nodes[victim] {
 				return syscall.EIO
@@ -180,7 +180,7 @@ func TestTransientReadErrorsLoseNothing(t *testing.T) {
 	for seed := *skewFrom; seed < *skewFrom+seeds; seed++ {
 		runInBubble(t, fmt.Sprint(seed), func(t *testing.T) {
 			errs := &transientErrors{rng: rand.New(rand.NewPCG(seed, 2)), kind: []string{"errors", "bursts", "flips"}[seed%3], counts: map[string]int{}}
-			r := &transientRun{errs: errs, away: -1, modelFile: newModelFile(t, seed, 2, func(n *node) {
+			r := &transientRun{errs: errs, away: -1, modelFile: newModelFile(t, seed, 2, 0, func(n *node) {
 				n.c.leader.unfinished.Store(seed%8 >= 6)
 				errs.attach(n)
 			})}

@@ -460,6 +460,22 @@ func FuzzCatalogLog(f *testing.F) {
 	})
 }
 
+// The older file has as many writes as the new one, or more. I-15
+func TestAFileFromBeforeATruncationDoesNotPassForItsSuccessor(t *testing.T) {
+	x := newCataloged(t)
+	old := x.file(x.name())
+	must(t, errors.Join(x.d.Cut(1, 5, 0, nil, 2, NoTimeLimit), x.d.SetGeneration(1, 5, 2)))
+	x.write(0, 2<<20, 3)
+	must(t, x.d.Close())
+	if x.open(); x.damagedRegions() != 0 {
+		t.Fatal("the new file counts as damaged")
+	}
+	must(t, errors.Join(x.d.Close(), vfs.ReplaceFile(x.fs, x.name(), old)))
+	if x.open(); x.damagedRegions() != len(x.want)/ashlar.RegionSize {
+		t.Error("the older file is readable")
+	}
+}
+
 // A write runs out of space after a part of its data. That part is not taken for data whose record
 // was zeroed, when the catalog is built again.
 func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {

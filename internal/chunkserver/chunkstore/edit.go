@@ -242,6 +242,7 @@ func (d *Disk) commit(e *edit) error {
 	end := e.r0 + len(e.regs)
 	from := e.r0
 	d.fillPages(c, e.r0, end)
+	e.startVersions(d)
 	if !e.repair && e.meetsLostRecords() {
 		defer d.rot.rewritten.Store(true)
 	}

@@ -109,6 +109,27 @@ func (d *Disk) storeLost(c *chunk, first, end int) error {
 	return nil
 }
 
+// A page's versions start versionsPerGeneration higher in each generation of its layer. The start repeats after
+// generationCycle generations, so that it stays far below half the range of a sum.
+const (
+	versionsPerGeneration = 1 << 20
+	generationCycle       = 1 << 10
+)
+
+// startVersions raises the version of an edit's first record in each blank page. A truncation may have removed
+// an earlier file of the chunk, and a restored copy of that file must not meet the bounds (I-15).
+func (e *edit) startVersions(d *Disk) {
+	lo, hi := e.pages()
+	for page := lo; page <= hi; page++ {
+		if e.c.pages[page].tally().written != 0 {
+			continue
+		}
+		first, _, _ := pageRegions(page)
+		gen := d.Generation(e.c.key.Group, e.c.key.Layer)
+		e.regs[max(first-e.r0, 0)].version += uint32((gen-1)%generationCycle) * versionsPerGeneration
+	}
+}
+
 // noteWritten raises the bounds of the pages that an edit has written. c.wmu must be held.
 func (d *Disk) noteWritten(e *edit) error {
 	lo, hi := e.pages()
