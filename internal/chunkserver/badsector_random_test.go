@@ -130,6 +130,15 @@ func TestAPrimaryIsASourceAlthoughItsChunkStaysSuspect(t *testing.T) {
 	runSectorScenarios(t, "2 upgrading wait records:1:368:cached wait records:0:368:eio leave:1 write:368@all:0")
 }
 
+// Node 0 sends its damaged bytes to the empty node 1. One of them has no record that says so. I-15
+func TestDamagedBytesThatAResyncHasCopiedDoNotConfirmThemselves(t *testing.T) {
+	const rotted = "2 no-digests empty leave:1 write:368 data:0:368:rot "
+	runSectorScenarios(t,
+		rotted+"records:0:368:eio",
+		rotted+"records:0:368:zeros return records:1:368:zeros read",
+		rotted+"records:0:368:zeros return lead:1 records:0:368:rot read")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }

@@ -240,6 +240,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 			if !e.repair && !writes(b) && x.Hash == 0 && x.Is(wire.BlockKnown) && c.holds(b, x.Sum, make([]byte, block)) { // the sender has rejected these bytes
 				x.Flags &^= wire.BlockKnown
 			}
+			if !e.repair && !p.moved && writes(b) && !x.Is(wire.BlockTorn) { // the sender might confirm this copy of its bytes (I-15)
+				x.Flags &^= wire.BlockBadRecord
+			}
 			if flags, ok := stillTorn[b]; ok {
 				x.Flags = flags
 			}

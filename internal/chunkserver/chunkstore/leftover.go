@@ -139,6 +139,7 @@ func InspectAsSource(d *Disk, q *wire.ReadBlocks) (*wire.Blocks, error) {
 		eachBlock(out, Region{q.Off, q.Len}, func(b *wire.Block) { b.Flags |= wire.BlockUnverified })
 	}
 	trustFrozen(d, k, out)
+	d.unresolved.flagOutdated(k, out)
 	size := out.ChunkSize
 	if size == 0 && LostIn(out) != nil {
 		size = q.ChunkSize

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"path"
 	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A repair accepts the bytes under a damaged record if another replica has them too, because they are
@@ -101,5 +103,17 @@ func (u *Unresolved) distrustOutdated(k Key, index int, r *region) {
 		if b := index*perRegion + j; u.isOutdated(k, blockRange{b, b + 1}) {
 			r.sums[j] = noData
 		}
+	}
+}
+
+// flagOutdated tells another replica which blocks were unresolved before they lost their records. Their bytes
+// may have come from that replica, and then confirm nothing (I-15).
+func (u *Unresolved) flagOutdated(k Key, out *wire.Blocks) {
+	for _, r := range u.outdatedRanges(k) {
+		eachBlock(out, Region{uint32(r.first) * block, uint32(r.end-r.first) * block}, func(b *wire.Block) {
+			if b.State == Lost && !b.Is(wire.BlockKnown) && len(b.Data) > 0 {
+				b.Flags |= wire.BlockRecorded
+			}
+		})
 	}
 }
