@@ -139,13 +139,25 @@ func TestDamagedBytesThatAResyncHasCopiedDoNotConfirmThemselves(t *testing.T) {
 		rotted+"records:0:368:zeros return lead:1 records:0:368:rot read")
 }
 
+// The first power loss takes the catalog's record of the new chunk. I-15
+func TestAChunkStaysInTheCatalogThroughTwoPowerLosses(t *testing.T) {
+	runSectorScenarios(t,
+		"2 no-digests blackout:0 wait records:0:368:zeros leave:1 power:0",
+		"2 no-digests blackout:0 wait records:0:368:file leave:1 power:0")
+}
+
+// The cache of holes still describes the lost file. An acknowledged write would be unreadable. I-17
+func TestAPartialWriteToALostUpperChunkFails(t *testing.T) {
+	runSectorScenarios(t, "2 no-digests snapshot leave:1 write:369 wait records:0:369:file patch:368")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
 	blocks := []string{"0 1 16 368 368 369 369 400", "368 368 369", "368 369", "1 1 2"}[r.IntN(4)]
 	block := func() string { return pick(blocks) }
 	replicas := 2 + r.IntN(3)/2
-	var events []string
+	events := strings.Fields([]string{"", "", "snapshot", "leave:1", "snapshot leave:1 write:" + block()}[r.IntN(5)])
 	for range 4 + r.IntN(7) {
 		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace finish")
 		switch event {
@@ -160,12 +172,17 @@ func randomSectorScenario(seed uint64) string {
 		}
 		events = append(events, event)
 	}
+	kinds := []string{"eio eio eio eio eio cached zeros rot stale file", "eio zeros rot rot stale"}[r.IntN(2)]
 	faults, at := 1+r.IntN(5), r.IntN(len(events))
 	for range faults {
 		if r.IntN(4) == 0 { // otherwise no repair can come between two faults
 			at = r.IntN(len(events))
 		}
-		damage := fmt.Sprintf("%s:%d:%s:%s", pick("records records data"), r.IntN(replicas), block(), pick("eio eio eio eio eio cached zeros rot stale file"))
+		place := fmt.Sprintf(":%d:%s:", r.IntN(replicas), block())
+		damage := pick("records records data") + place + pick(kinds)
+		if r.IntN(3) == 0 {
+			damage += " data" + place + pick(kinds)
+		}
 		if r.IntN(6) == 0 {
 			damage += fmt.Sprint(" ", pick("catalog: rebuild:"), r.IntN(replicas))
 		}
@@ -174,7 +191,7 @@ func randomSectorScenario(seed uint64) string {
 	scenario := strings.Join(events, " ")
 	if r.IntN(4) == 0 {
 		scenario = "upgrading " + scenario
-	} else if faults > 1 || regexp.MustCompile("zero:|file|power|catalog|rebuild|blackout|@").MatchString(scenario) {
+	} else if strings.Count(scenario, "records:")+strings.Count(scenario, "data:") > 1 || regexp.MustCompile("zero:|file|power|catalog|rebuild|blackout|@").MatchString(scenario) {
 		scenario = "no-digests " + scenario
 	}
 	return fmt.Sprint(replicas, " ", scenario)

@@ -197,6 +197,9 @@ func (c *clientWrite) verifyEdges(ctx context.Context) error {
 		if !partial[i] {
 			continue
 		}
+		if chunkstore.IsUpper(t.d.store, k) {
+			_, _, _ = t.d.store.Info(k) // opens the chunk, because a read may skip it and miss its damage
+		}
 		buf := rpc.GetBuffer(b)
 		_, _, err := t.d.store.Read(k, off, b, buf)
 		damaged := damage(err) != nil

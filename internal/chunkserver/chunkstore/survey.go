@@ -111,7 +111,7 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 		modified = info.ModTime()
 	}
 	if !clean {
-		if err := c.persistRecords(d, raw, pages); err != nil {
+		if err := errors.Join(c.persistRecords(d, raw, pages), c.persistName(d)); err != nil {
 			return err
 		}
 	}
@@ -189,6 +189,18 @@ func (c *chunk) persistRecords(d *Disk, raw []byte, pages []tally) error {
 		listed[page].written = t.written
 	}
 	return errors.Join(writeErr, d.catalog.restorePendingBounds(c.key, listed, true))
+}
+
+// persistName records that a file which has survived a power loss is durable. The power loss may have taken the
+// record of its sync, and the next one would otherwise discard its row (I-15).
+func (c *chunk) persistName(d *Disk) error {
+	if !d.IsSuspect(c.key) || d.Failed() != nil {
+		return nil
+	}
+	if err := d.syncDir(c.key.Group, slotOf(c.key.Layer)); err != nil {
+		return err
+	}
+	return d.catalog.syncedNames([]*entry{c.entry})
 }
 
 // Unexplained returns the chunks of a group that a killed process has left with data under a blank record.
