@@ -151,6 +151,11 @@ func TestAPartialWriteToALostUpperChunkFails(t *testing.T) {
 	runSectorScenarios(t, "2 no-digests snapshot leave:1 write:369 wait records:0:369:file patch:368")
 }
 
+// I-17
+func TestAHeaderIsRepairedAlthoughTheFollowingSectorsAreBadToo(t *testing.T) {
+	runSectorScenarios(t, "2 write:0 leave:0 write:1 records:0:0:eio data:0:0:eio data:0:16:eio")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // metaPage is a page of region records.
@@ -349,13 +350,20 @@ func ReplaceBadSector(d *Disk, page *Damage) error {
 }
 
 // readPage reads a page of a chunk file. It distinguishes a bad sector from errors that may pass.
-func readPage(f io.ReaderAt, page int, p []byte) error {
-	read := func(distance int64) error {
-		_, err := readPages(io.NewSectionReader(f, int64(page)*pageSize+distance, pageSize), p)
+func readPage(f vfs.File, page int, p []byte) error {
+	read := func(off int64) error {
+		_, err := readPages(io.NewSectionReader(f, off, pageSize), p)
 		return err
 	}
-	control := func() bool { return read(dataAlign) == nil || read(2*dataAlign) == nil } // one may be a bad sector too
-	return reread(func() error { return read(0) }, control)
+	at := int64(page) * pageSize
+	control := func() bool { // bad sectors are often adjacent
+		if read(at+dataAlign) == nil || read(at+2*dataAlign) == nil {
+			return true
+		}
+		size, err := f.Size()
+		return err == nil && size > at+2*dataAlign+pageSize && read(size-pageSize) == nil
+	}
+	return reread(func() error { return read(at) }, control)
 }
 
 // readableRecords is allRecords in which an unreadable page has damaged records.
