@@ -14,6 +14,7 @@ type openTable struct {
 	by      map[ashlar.SessionID]map[ashlar.Inode]struct{}
 	of      map[ashlar.Inode]map[ashlar.SessionID]struct{}
 	awaited map[ashlar.SessionID]bool
+	pending pendingOpens
 }
 
 func (t *openTable) init() {

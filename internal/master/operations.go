@@ -111,7 +111,11 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 
 // release serves wire.Release.
 func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error) {
-	if err := l.admitted(o, func() { l.opens.release(o.Session, m.Inodes) }); err != nil {
+	release := func() {
+		l.opens.pending.release(o.Session, m.Inodes)
+		l.opens.release(o.Session, m.Inodes)
+	}
+	if err := l.admitted(o, release); err != nil {
 		return nil, err
 	}
 	l.wakeups.Closed.Notify()
@@ -122,6 +126,9 @@ func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error)
 // a cut, that is made first, and the operation evaluated again (I-10); so it is
 // when it had to wait for leases.
 func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+	if m, ok := o.Body.(*wire.Open); ok && !wire.Changes(m) {
+		return serveOpen(ctx, l, o, m.Inode)
+	}
 	return l.evaluatedAs(ctx, o, l.request)
 }
 

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,4 +67,28 @@ func TestOrphansOfALostSessionAreRemovedAfterTheGraceTime(t *testing.T) {
 		c, _ := pausedWithOrphans(t, 100*time.Millisecond)
 		eventually(t, "the orphans are removed", func() bool { return c.orphansLeft() == 0 })
 	})
+}
+
+func TestAnOpenThatAReleaseOvertakesCountsOnlyIfItsClientStillWaits(t *testing.T) {
+	for _, abandoned := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, h, other, _, file := leased(t)
+			ino, opened := file.Attr.Inode, make(chan error, 1)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go func() { opened <- other.Do(ctx, ashlar.Cred{Checked: true}, &wire.Open{Inode: ino}, &wire.Entry{}) }()
+			eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
+			if abandoned {
+				cancel()
+				synctest.Wait()
+			}
+			c.do(other, &wire.Release{Inodes: []ashlar.Inode{ino}}, nil)
+			h.give(ino, ashlar.LeaseShared, false)
+			err := <-opened
+			synctest.Wait()
+			if open := c.leader().master.lead.Load().opens.has(other.Session(), ino); open == abandoned || (err != nil) != abandoned {
+				t.Errorf("abandoned %v: open %v, error %v", abandoned, open, err)
+			}
+		})
+	}
 }

@@ -574,6 +574,34 @@ func TestAReopenedFileSurvivesItsEarlierRelease(t *testing.T) {
 	}
 }
 
+func TestACanceledOpenIsReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := filetest.New()
+		fs, cl := newFS(c)
+		other, _ := newFS(c)
+		defer other.Close(ctx)
+		defer fs.Close(ctx)
+		ino := create(t, other, "f").Inode()
+		opening, cancel := context.WithCancel(ctx)
+		defer cancel()
+		var released atomic.Bool
+		cl.SetFault(func(op string) error {
+			if op == "Open" { // the leader may have received it
+				cancel()
+				return opening.Err()
+			}
+			released.CompareAndSwap(false, op == "Release")
+			return nil
+		})
+		if _, err := fs.Open(opening, ashlar.Cred{}, ino, rw); err == nil {
+			t.Fatal("the open has succeeded")
+		}
+		if <-time.After(time.Second); !released.Load() {
+			t.Error("the file was not released")
+		}
+	})
+}
+
 func TestClosingAVolumeReleasesItsOpenFiles(t *testing.T) {
 	c := filetest.New()
 	fs, _ := newFS(c)

@@ -92,13 +92,13 @@ func (i *inode) open(ctx context.Context, cred ashlar.Cred, flags Flags) error {
 }
 
 func (fs *FS) openAtLeader(ctx context.Context, i *inode, cred ashlar.Cred, m *wire.Open, e *wire.Entry) error {
-	if err := fs.Do(ctx, cred, m, e); err != nil {
-		return err
+	err := fs.Do(ctx, cred, m, e)
+	if err == nil || ctx.Err() != nil { // an abandoned request needs a release too
+		fs.files.mu.Lock()
+		i.opens.registered = true
+		fs.files.mu.Unlock()
 	}
-	fs.files.mu.Lock()
-	i.opens.registered = true
-	fs.files.mu.Unlock()
-	return nil
+	return err
 }
 
 // Create makes a regular file and opens it, or without m.Exclusive opens the
