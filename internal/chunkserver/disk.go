@@ -44,6 +44,8 @@ type disk struct {
 	diverged atomic.Bool
 	// restoring is a semaphore for the missing files that are being copied from other replicas.
 	restoring chan struct{}
+	// retiring is a semaphore for the scrubs that precede the deletion of replicas.
+	retiring chan struct{}
 	// catalogDrops is the store's CatalogDrops at the last registration.
 	catalogDrops atomic.Int32
 	// rebuilding says that the current rebuild of the catalog has its event.
@@ -163,7 +165,7 @@ func (s *Server) openDisk(c DiskConfig) (*disk, error) {
 
 func (d *disk) take(w *watch) {
 	d.store, d.watch, d.broken, d.opened = w.store, w, nil, nil
-	d.slots.t, d.restoring = w.store.Inflight(), make(chan struct{}, restoringMax)
+	d.slots.t, d.restoring, d.retiring = w.store.Inflight(), make(chan struct{}, restoringMax), make(chan struct{}, 1)
 }
 
 // errEmpty is why an empty directory is not opened later: what was there when

@@ -477,7 +477,7 @@ func (l *incarnation) dropUnlisted(listed map[replicaKey]bool, sent clock.Time) 
 				l.mu.Unlock()
 				continue
 			}
-			old := &replaced{l: l, d: d, group: k.group}
+			old := &replaced{l: l, d: d, group: k.group, copiedRecently: t != nil && copiedRecently(t)}
 			old.ctx, old.cancel = context.WithCancel(l.ctx)
 			l.deleting[k] = old
 			l.mu.Unlock()

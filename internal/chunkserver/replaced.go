@@ -29,6 +29,9 @@ type replaced struct {
 	// ctx ends when the masters give the group to the disk again.
 	ctx    context.Context
 	cancel context.CancelFunc
+
+	copiedRecently bool
+	scrubbed       chan struct{} // nil until a scrub is needed
 }
 
 // retire deletes the replica as soon as it is no longer needed.
@@ -67,9 +70,14 @@ func (r *replaced) offer() error {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, memberPatience)
 	defer cancel()
+	verified := r.hasSuccessor(g) || r.isScrubbed() // first, because this offer must repair all that the scrub has found
 	err := s.cfg.RPC.Call(ctx, g.Members[g.Primary()].Addr, &wire.OfferReplica{Disk: r.d.number(), Group: r.group, Addr: s.cfg.Addr}, nil)
 	if errors.Is(err, ashlar.Unsupported) { // a primary before 0.12.0 cannot use it
 		return nil
+	}
+	if err == nil && !verified {
+		r.startScrub()
+		return errUnverified
 	}
 	return err
 }

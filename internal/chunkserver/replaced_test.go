@@ -174,3 +174,54 @@ func TestAReplacedReplicaThatRejoinsIsASourceForARebuiltCatalog(t *testing.T) {
 		})
 	}
 }
+
+// Nothing has read the bad sector, because no new replica needs a copy. I-16
+func TestASurplusReplicaRepairsUnnoticedDamageBeforeItIsDeleted(t *testing.T) {
+	for _, state := range []string{"running", "absent"} {
+		runInBubble(t, state, func(t *testing.T) {
+			c, want := damagedTestbed(t, 2, 0, 1)
+			c.awaitCommits()
+			c.nodes[0].spoil(3)
+			if state == "absent" {
+				c.leave(1)
+			}
+			c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+			if state == "absent" {
+				c.nodes[1].start()
+			}
+			c.eventually("deleted", func() bool {
+				return c.nodes[1].cs.incarnation.Load() != nil && c.nodes[1].cs.disks[0].store.Chunks() == 0
+			})
+			c.mustRead(1, 5, 0, 0, want)
+		})
+	}
+}
+
+func TestAMovedReplicaIsDeletedWithoutAScrub(t *testing.T) {
+	for leaving, role := range []string{"primary", "member"} {
+		runInBubble(t, role, func(t *testing.T) {
+			var scrubs atomic.Int32
+			c := newTestbedWith(t, 3, func(n *node) {
+				n.intercept = func(m wire.Message) error {
+					if isMessage[*wire.ContinueScrub](m) {
+						scrubs.Add(1)
+					}
+					return nil
+				}
+			})
+			c.makeGroupWithData(0, 1)
+			c.change(1, func(g *ashlar.Group) {
+				g.Members = append(g.Members, ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing})
+			})
+			if role == "primary" { // the masters drop any other replica before it learns of its successor's state
+				c.eventually("copied", func() bool { return c.inSync(1) == 3 })
+				c.mustRead(1, 98, 0, 0, make([]byte, 4096))
+			}
+			c.change(1, func(g *ashlar.Group) { g.Members = slices.Delete(g.Members, leaving, leaving+1) })
+			c.eventually("deleted", func() bool { return c.nodes[leaving].cs.disks[0].store.Chunks() == 0 })
+			if n := scrubs.Load(); n != 0 {
+				t.Errorf("%d scrubs", n)
+			}
+		})
+	}
+}

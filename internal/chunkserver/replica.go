@@ -28,6 +28,8 @@ type replica struct {
 	before    ashlar.Epoch // the result of lastActiveEpoch at that time
 	// orderMissed says that an offline member has missed a truncation or merge since that time.
 	orderMissed atomic.Bool
+	// copiedAt is the clock.Time at which this replica last sent all its data to another one, or 0.
+	copiedAt atomic.Int64
 
 	mu        sync.Mutex
 	sm        *replication.Group

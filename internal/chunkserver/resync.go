@@ -121,6 +121,9 @@ func (c *resync) runAttempt() error {
 	if err := c.syncCopies(); err != nil {
 		return err
 	}
+	if totals, _ := t.d.store.Totals(t.group); rep.Since == 0 && totals.Chunks > 0 {
+		t.copiedAt.Store(int64(t.l.s.clk.Now()))
+	}
 	return c.call(&wire.CatchupEnd{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass}, nil)
 }
 

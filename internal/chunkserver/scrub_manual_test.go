@@ -95,6 +95,9 @@ func TestAManualScrubContinuesOnTheNewPrimary(t *testing.T) {
 func TestAManualScrubContinuesAfterItsReplicaWasDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newInterruptedScrub(t)
+		// A real drain copies the group first, and then needs no second scrub.
+		n1 := c.nodes[0].cs
+		n1.incarnation.Load().primary(1).copiedAt.Store(int64(n1.clk.Now()) + 1)
 		drain := func() { c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] }) }
 		c.wantComplete(t, c.run(t, drain, accept), 2, 3)
 	})

@@ -157,6 +157,23 @@ func (g *pendingGroup) finish(ctx context.Context, n *Node, c *counts) bool {
 	return true
 }
 
+// Verify scrubs one group on its primary, and returns when every chunk was compared.
+func (n *Node) Verify(ctx context.Context, group ashlar.PGID) error {
+	var c counts
+	for g := (&pendingGroup{id: group}); ctx.Err() == nil; clock.Sleep(ctx, n.Clock, retryPause) {
+		handled := c.handled()
+		switch finished := g.finish(ctx, n, &c); {
+		case finished && !g.skipped:
+			return nil
+		case finished:
+			return errNotCompared
+		case c.handled() == handled:
+			return g.err
+		}
+	}
+	return ctx.Err()
+}
+
 // runLocally scrubs a group at full speed from a chunk on, for as long as more returns true. It fails
 // only if it has made no progress. The result has no counts.
 func (n *Node) runLocally(ctx context.Context, g Group, from wire.ChunkKey, c *counts, more func() bool) (*wire.ScrubProgress, error) {
