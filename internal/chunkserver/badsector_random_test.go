@@ -156,6 +156,18 @@ func TestAHeaderIsRepairedAlthoughTheFollowingSectorsAreBadToo(t *testing.T) {
 	runSectorScenarios(t, "2 write:0 leave:0 write:1 records:0:0:eio data:0:0:eio data:0:16:eio")
 }
 
+// The rebuilt catalog dates every chunk after node 1 has left, but the masters know that nothing has changed. I-16
+func TestAnUpToDateReplicaRestoresRecordsAfterACatalogRebuild(t *testing.T) {
+	runSectorScenarios(t, "2 snapshot write:1 leave:1 records:0:1:zeros catalog:0")
+}
+
+// Node 1 misses a write before or after the rebuild. I-15
+func TestAnOutdatedReplicaRestoresNoRecordsAfterACatalogRebuild(t *testing.T) {
+	runSectorScenarios(t,
+		"2 no-digests snapshot write:1 leave:1 write:2 records:0:1:zeros catalog:0",
+		"2 no-digests snapshot write:1 leave:1 catalog:0 write:2 records:0:1:file")
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }

@@ -175,6 +175,10 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 	// A truncation that was made here may still be on its way to the replica (I-10).
 	untruncated := !frozen && theirs.Gen != 0 && theirs.Gen < s.r.Cluster.Generation(s.key.Layer)
 	ahead, synced := s.r.isAhead(s.key, theirs), chunkstore.SyncedEpoch(s.r.Store, s.key.Group)
+	var upToDateIn ashlar.Epoch // a rebuilt catalog gives this epoch to all chunks
+	if theirs.LastInSync != 0 && s.r.Store.WasUpToDate(s.key.Group, p.Disk) {
+		upToDateIn = chunkstore.LastRebuild(s.r.Store, s.key.Group)
+	}
 	s.sources = append(s.sources, source{theirs.End, theirs.Gen, p.Replaced && p.Disk != 0}) // disk 0 stands for this replica
 	for i := range s.evidence {
 		e := &s.evidence[i]
@@ -197,6 +201,9 @@ func (s *search) add(p Peer, place Place, theirs *wire.Blocks) {
 			c.Place = OtherLayer // only a fingerprint can select it
 		default:
 			c.Block, from.end = s.upper.List[i], max(from.end, s.upper.End)
+		}
+		if !c.Is(wire.BlockSuspect) { // an up-to-date replica may still have missed a sync
+			c.LastInSync = max(c.LastInSync, min(e.Own.Since, upToDateIn))
 		}
 		c.NeedsProof = s.needsProof(i, &c, theirs.Gen)
 		e.Copies = append(e.Copies, c)
