@@ -3,12 +3,21 @@ package chunkserver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// renewRefusedFor is how long a replica waits for the new epoch that a refused renewal implies.
+const renewRefusedFor = 3 * time.Second
+
+// errRenewalRefused ends an incarnation.
+var errRenewalRefused = errors.New("the chunkserver is registering again to restore missing chunk files, because the leader runs an older release")
 
 // peerSync protects the remaining copies of missing files until their repair. A replica that loses power
 // may have missed a sync, and without content digests nothing proves its copy. So the other replicas sync
@@ -46,15 +55,27 @@ func (s *peerSync) poll(t *replica) {
 			return
 		case len(peers) == 0, uint64(chunkstore.SyncedEpoch(store, t.group)) >= wanted, len(store.Incomplete(t.group)) == 0:
 		case uint64(e) < wanted:
-			// A new epoch ends the pause. After an error, the next step asks again.
-			_ = t.l.s.cfg.Leader.Call(ctx, &wire.RenewEpoch{Session: t.l.session, Group: t.group, Epoch: e}, nil)
-			t.l.s.sleep(ctx, retryMax)
+			endEpoch(ctx, t, e)
 			return
 		case syncPeers(ctx, t, peers, e) != nil, chunkstore.SetSyncedEpoch(store, t.group, e) != nil:
 			return
 		}
 		s.wanted.CompareAndSwap(wanted, 0)
 	})
+}
+
+// endEpoch asks for the end of an epoch, which cancels ctx. After an error, the next step asks again.
+//
+// An older leader renews only the epoch of a complete group, and only for its primary. The chunkserver then
+// registers again, as that release did. This replica leaves the in-sync set, so the remaining copy is current.
+func endEpoch(ctx context.Context, t *replica, e ashlar.Epoch) {
+	l := t.l
+	err := l.s.cfg.Leader.Call(ctx, &wire.RenewEpoch{Session: l.session, Group: t.group, Epoch: e}, nil)
+	if !errors.Is(err, ashlar.WrongEpoch) && !errors.Is(err, ashlar.Unsupported) {
+		l.s.sleep(ctx, retryMax)
+	} else if clock.Sleep(ctx, l.s.clk, renewRefusedFor) {
+		l.cancel(errRenewalRefused)
+	}
 }
 
 // syncPeers makes the writes of all epochs before e durable on some replicas.

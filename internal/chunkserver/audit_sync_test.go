@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -69,6 +70,22 @@ func TestAMissingFileIsRestoredFromAReplicaThatLosesPowerBeforeTheRepair(t *test
 			})
 		}
 	}
+}
+
+// I-16
+func TestAReplicaWithAMissingFileLeavesIfAnOlderLeaderRenewsNoEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, want := unfinishedGroup(t, 0, 1)
+		c.leader.locked(func() { c.leader.oldRenew = true })
+		c.awaitCommits()
+		c.loseFile(t, c.nodes[1])
+		<-time.After(renewRefusedFor + retryMax)
+		c.nodes[0].losePower()
+		c.dead(0)
+		c.setRule(wire.PoolRule{})
+		c.rejoin(0, 2)
+		c.wantStored(5, want, 0, 1)
+	})
 }
 
 // The replica loses a write in its power loss, and the client's sync then succeeds without it. I-15

@@ -61,6 +61,7 @@ type fakeLeader struct {
 
 	released bool                // it is of a release that does not track changes
 	renews   bool                // it raises epochs on request
+	oldRenew bool                // it refuses to, as 0.11.0 does for a member that is not the primary
 	refuse   bool                // reports of changes fail
 	changes  []wire.ReportChange // that were received
 
@@ -294,6 +295,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	case *wire.ReportChange:
 		return f.reportChange(m)
 	case *wire.RenewEpoch:
+		if f.oldRenew {
+			return ashlar.WrongEpoch
+		}
 		if g := f.groups[m.Group]; f.renews && g != nil && g.Epoch == m.Epoch {
 			g.Epoch++
 			f.bump()
