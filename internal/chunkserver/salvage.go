@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -68,7 +70,7 @@ func (v *salvage) group(t *replica) error {
 			v.noteFailure(err)
 			break
 		}
-		err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
+		err := t.withChunk(ctx, k, e, func() error { return salvageChunk(ctx, r, k) })
 		v.noteFailure(err)
 		if v.result.More = r.Repaired > before && !t.l.s.clk.Now().Before(v.end); v.result.More {
 			break
@@ -76,4 +78,15 @@ func (v *salvage) group(t *replica) error {
 	}
 	v.result.Blocks += r.Accepted
 	return nil
+}
+
+// salvageChunk accepts the unresolved blocks of a chunk. It first gives up the unreadable pages of its header
+// and records, which records their blocks as unresolved.
+func salvageChunk(ctx context.Context, r *repair.Repairer, k chunkstore.Key) error {
+	atOnce := func(*chunkstore.Damage) error { return nil }
+	readRecords := func() error { _, _, err := r.Store.Sums(k); return err }
+	if err := unlessDamage(r.OverBadSectors(ctx, atOnce, readRecords)); err != nil {
+		return err
+	}
+	return r.AllReplicas(ctx, k)
 }

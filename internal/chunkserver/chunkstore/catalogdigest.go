@@ -119,10 +119,10 @@ func StoredDigests(d *Disk, k Key) []uint64 {
 }
 
 // UsableWithoutFirstPage reports whether a chunk may have readable blocks after a loss of the page with its header.
-// That needs a digest of that page, or records in other pages.
+// That needs a digest of that page, records in other pages, or a lower layer.
 func UsableWithoutFirstPage(d *Disk, k Key) bool {
 	known, sums := d.catalog.about(k), StoredDigests(d, k)
-	return !known.exact || len(known.bounds) > 1 || len(sums) > 0 && sums[0] != 0 && sums[0]&superseded == 0
+	return !known.exact || len(known.bounds) > 1 || IsUpper(d, k) || len(sums) > 0 && sums[0] != 0 && sums[0]&superseded == 0
 }
 
 // DecodeDigests decodes the result of StoredDigests, which may come from another replica.

@@ -86,9 +86,9 @@ func (r *Repairer) giveUpPage(ctx context.Context, page *chunkstore.Damage, dela
 
 // givesUpHeader notes the result of opening a chunk, and reports whether to replace its unreadable header without
 // a source. The header would otherwise fail the reads of all blocks (I-17). The error must have had time to pass,
-// no replica may be absent, and some blocks must become readable.
+// and some blocks must become readable. An absent replica is not awaited, because its header would cost the same records.
 func (r *Repairer) givesUpHeader(k chunkstore.Key, cause error) bool {
 	unreadable := chunkstore.HeaderUnreadable(cause)
 	mayPass := r.Cluster.AwaitsRead(k, ashlar.ChunkSizeMax, unreadable) // no block has this offset
-	return unreadable && !mayPass && r.Primary && r.absent() == nil && chunkstore.UsableWithoutFirstPage(r.Store, k)
+	return unreadable && !mayPass && r.Primary && chunkstore.UsableWithoutFirstPage(r.Store, k)
 }
