@@ -88,7 +88,8 @@ func TestASectorThatIsZeroedOnBothReplicasIsNotConfirmed(t *testing.T) {
 // The merge succeeds only on node 0, and a repair then copies the lower chunk back in several parts. I-15
 func TestAPartlyRestoredLowerChunkIsNoSourceOfHoles(t *testing.T) {
 	runSectorScenarios(t,
-		"2 lead:1 snapshot data:1:368:eio data:0:368:cached records:1:368:eio up")
+		"2 lead:1 snapshot data:1:368:eio data:0:368:cached records:1:368:eio up",
+		"2 no-digests snapshot wait records:0:400:eio data:0:400:eio records:1:1:file up")
 }
 
 // I-17

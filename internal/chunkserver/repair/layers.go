@@ -181,7 +181,7 @@ func (s *search) withoutMergedHoles(ctx context.Context, p Peer, lower *wire.Blo
 	own := s.r.inspectAll(upper, s.region()) // after the read, which may show a write that has just completed
 	for i := range min(len(lower.List), len(theirs.List), len(own.List)) {
 		b := &theirs.List[i]
-		if isHole(lower.List[i]) && isHole(own.List[i]) && (b.State == chunkstore.Data || b.Is(wire.BlockKnown)) && !b.Is(wire.BlockInFlight) {
+		if isHole(lower.List[i]) && isHole(own.List[i]) && !isHole(*b) && !b.Is(wire.BlockInFlight) {
 			lower.List[i] = wire.Block{State: chunkstore.Lost}
 		}
 	}
