@@ -63,6 +63,16 @@ func TestASalvageReplacesAPageThatNoReplicaCanRead(t *testing.T) {
 		"1 upgrading records:0:368:eio")
 }
 
+// The rebuilt catalog does not know the version of the damaged record. I-15
+func TestAnOlderSectorDoesNotReplaceARecordThatWasLostWithTheCatalog(t *testing.T) {
+	runSectorScenarios(t, "2 no-digests leave:1 write:1 wait records:0:1:rot rebuild:0 read wait records:0:1:stale")
+}
+
+// The sector has a record of the file that the truncation has removed. Node 1 still has that data. I-15
+func TestARecordThatTheCatalogLacksIdentifiesNoCopy(t *testing.T) {
+	runSectorScenarios(t, "2 leave:1 empty write:1 wait records:0:400:stale", "2 upgrading leave:1 empty write:1 wait records:0:400:stale")
+}
+
 // I-16
 func TestADigestIdentifiesOneBlockOfAnOutdatedReplica(t *testing.T) {
 	runSectorScenarios(t,

@@ -228,6 +228,7 @@ func (d *Disk) commit(e *edit) error {
 			if err := d.catalog.clearSuperseded(c.key); err != nil {
 				return err
 			}
+			e.regs[i].version += versionsAfterLoss
 		}
 		e.regs[i].epoch = e.epoch
 		// Later writes to the region must not make its lost blocks look newer (I-16).

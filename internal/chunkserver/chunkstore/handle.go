@@ -392,7 +392,7 @@ func (d *Disk) open(c *chunk) error {
 	d.sound(c.key, headerBlock, headerBlock+1)
 	c.f, c.entry, c.hdr, c.salt = replaceable(f), entry, hdr, recordSalt(hdr.key)
 	known := d.catalog.about(c.key)
-	c.correctEpoch(known)
+	c.correctEpoch(d, known)
 	if partial, unread := d.catalog.needsSurvey(entry); !known.exact || unread {
 		holes = nil
 		c.surveyOrDefer(d, partial, unread)
@@ -403,7 +403,7 @@ func (d *Disk) open(c *chunk) error {
 		known = d.catalog.about(c.key)
 	}
 	c.pages = make([]*metaPage, c.pageCount())
-	c.pages[0] = c.decodePage(0, b, known.bounds)
+	c.pages[0] = c.decodePage(d, 0, b, known)
 	d.noteDamage(c, c.pages[0])
 	if s, suspect := d.marks.suspicion(c.key); suspect {
 		c.loseUndecided(c.pages[0], 0, s.undecided)
@@ -421,7 +421,7 @@ func (d *Disk) open(c *chunk) error {
 // correctEpoch raises the epoch of a header that the disk has returned in an older version. Otherwise a
 // resynchronization would skip the chunk. The catalog has an upper bound, and the records have the exact
 // epoch. c.wmu must be held.
-func (c *chunk) correctEpoch(known knowledge) {
+func (c *chunk) correctEpoch(d *Disk, known knowledge) {
 	if known.exact && known.header <= c.hdr.changed {
 		return
 	}
@@ -433,7 +433,7 @@ func (c *chunk) correctEpoch(known knowledge) {
 		epoch = max(epoch, bound)
 	}
 	for page := range len(raw) / pageSize {
-		p := c.decodePage(page, raw[page*pageSize:], known.bounds)
+		p := c.decodePage(d, page, raw[page*pageSize:], known)
 		if p.damaged {
 			epoch = max(epoch, bound)
 			continue

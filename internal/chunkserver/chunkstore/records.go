@@ -33,8 +33,8 @@ func (c *chunk) hasLost(page int) bool { return c.pages[page].regions.lost != 0 
 
 // decodePage reads the records in a page of the file, and checks them against the bounds
 // that the catalog had before the page was read.
-func (c *chunk) decodePage(page int, b []byte, bounds []tally) (p *metaPage) {
-	confirmPage(c.f, page, b, func() bool { p = c.checkPage(page, b, bounds); return !p.damaged })
+func (c *chunk) decodePage(d *Disk, page int, b []byte, known knowledge) (p *metaPage) {
+	confirmPage(c.f, page, b, func() bool { p = c.checkPage(d, page, b, known); return !p.damaged })
 	return p
 }
 
@@ -54,11 +54,14 @@ func confirmPage(f io.ReaderAt, page int, b []byte, valid func() bool) {
 }
 
 // checkPage is decodePage without further reads.
-func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
-	p := &metaPage{}
+func (c *chunk) checkPage(d *Disk, page int, b []byte, known knowledge) *metaPage {
+	p, bound := &metaPage{}, boundOf(known.bounds, page)
 	sound := p.decode(b, page, c.regions(), c.salt)
-	blank := boundOf(bounds, page).written &^ p.tally().written
-	p.damaged = !p.enforce(boundOf(bounds, page), sound) || !sound
+	blank := bound.written &^ p.tally().written
+	if unlisted := p.tally().written &^ bound.written; known.exact && c.isFromEarlierFile(d, p, page, unlisted) {
+		p.loseAll(bound)
+	}
+	p.damaged = !p.enforce(bound, sound) || !sound
 	// Data under a blank record shows that records were lost, and that the file is not an older one.
 	first, _, _ := pageRegions(page)
 	for ; blank != 0; blank &= blank - 1 {
@@ -71,6 +74,23 @@ func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	}
 	c.loseUnsurveyed(p, page)
 	return p
+}
+
+// isFromEarlierFile reports whether one of a page's unlisted records describes data that the file lacks. Its sector
+// is then from a file that a truncation has removed. A repair would restore that file's data by the fingerprints (I-15).
+func (c *chunk) isFromEarlierFile(d *Disk, p *metaPage, page int, unlisted uint32) bool {
+	first, _, _ := pageRegions(page)
+	for ; unlisted != 0; unlisted &= unlisted - 1 {
+		slot := bits.TrailingZeros32(unlisted)
+		if r := p.regions.at(slot); r.states&dataBits == 0 || r.hasLost() {
+			continue
+		}
+		at := c.at((first + slot) * perRegion)
+		if found, err := findDataAt(c.f, at); err == nil && !found && !endsIn(c.f, at, ashlar.RegionSize) {
+			return !awaitsResurvey(d, c.key.Group)
+		}
+	}
+	return false
 }
 
 // noteDamage counts a damaged page as one damaged block, however many blocks it describes.
@@ -106,7 +126,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 	if p != nil {
 		return p, nil
 	}
-	bounds := d.catalog.about(c.key).bounds
+	known := d.catalog.about(c.key)
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b := s.bytes(pageSize)
@@ -117,7 +137,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 		return nil, ashlar.E("read records of", ashlar.Corrupt, c.key.String(),
 			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Unreadable: true, Err: err})
 	}
-	p = c.decodePage(page, b, bounds)
+	p = c.decodePage(d, page, b, known)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// A writer may have read the page and changed it meanwhile: then what was
@@ -204,7 +224,7 @@ func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error
 // everyRecord returns the records of all regions. It reads the pages at one go
 // and keeps none: most pages of a small file's chunk are a hole.
 func (d *Disk) everyRecord(c *chunk) ([]region, error) {
-	bounds := d.catalog.about(c.key).bounds
+	known := d.catalog.about(c.key)
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b, err := readPages(c.f, s.bytes(c.pageCount()*pageSize))
@@ -218,8 +238,8 @@ func (d *Disk) everyRecord(c *chunk) ([]region, error) {
 	for page, p := range c.pages { // what was read may be torn by a writer, who keeps the page
 		if p == nil {
 			raw := b[page*pageSize : (page+1)*pageSize]
-			if boundOf(bounds, page).written != 0 || c.unsurveyed != nil || len(undecided) > 0 || !bytes.Equal(raw, emptyPage[:]) {
-				p = c.decodePage(page, raw, bounds)
+			if boundOf(known.bounds, page).written != 0 || c.unsurveyed != nil || len(undecided) > 0 || !bytes.Equal(raw, emptyPage[:]) {
+				p = c.decodePage(d, page, raw, known)
 				c.loseUndecided(p, page, undecided)
 				d.noteDamage(c, p)
 			}

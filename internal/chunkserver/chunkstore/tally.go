@@ -64,12 +64,7 @@ func (p *metaPage) tally() tally { return p.regions.tally }
 func (p *metaPage) enforce(bound tally, sound bool) bool {
 	found := p.tally()
 	if bound.written&^found.written != 0 || sound && found.shortfall(bound) > 0 {
-		p.stale = true
-		for i := range perPage {
-			if (bound.written|found.written)>>i&1 != 0 {
-				p.regions.set(i, lostRegion(max(1, p.regions.at(i).version), noData))
-			}
-		}
+		p.loseAll(bound)
 	}
 	// The page must meet its bound once the lost records are written again.
 	for i, r := range p.regions.written() {
@@ -81,6 +76,17 @@ func (p *metaPage) enforce(bound tally, sound bool) bool {
 		}
 	}
 	return !p.stale
+}
+
+// loseAll makes the records Lost that the page has, or that its bound lists.
+func (p *metaPage) loseAll(bound tally) {
+	p.stale = true
+	written := bound.written | p.tally().written
+	for i := range perPage {
+		if written>>i&1 != 0 {
+			p.regions.set(i, lostRegion(max(1, p.regions.at(i).version), noData))
+		}
+	}
 }
 
 // storeLost writes the stale pages among those of regions [first, end), with their records as
@@ -115,6 +121,10 @@ const (
 	versionsPerGeneration = 1 << 20
 	generationCycle       = 1 << 10
 )
+
+// versionsAfterLoss are skipped when a damaged record is replaced. A rebuilt catalog does not know how far that
+// record had counted, and its older sector must not meet the new bound (I-15).
+const versionsAfterLoss = versionsPerGeneration / (2 * perPage)
 
 // startVersions raises the version of an edit's first record in each blank page. A truncation may have removed
 // an earlier file of the chunk, and a restored copy of that file must not meet the bounds (I-15).
