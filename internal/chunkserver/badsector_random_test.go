@@ -73,6 +73,11 @@ func TestARecordThatTheCatalogLacksIdentifiesNoCopy(t *testing.T) {
 	runSectorScenarios(t, "2 leave:1 empty write:1 wait records:0:400:stale", "2 upgrading leave:1 empty write:1 wait records:0:400:stale")
 }
 
+// I-15
+func TestASectorThatIsZeroedOnBothReplicasIsReportedAfterAPowerLoss(t *testing.T) {
+	runSectorScenarios(t, "2 no-digests wait data:0:368:zeros data:1:368:zeros blackout:1")
+}
+
 // I-16
 func TestADigestIdentifiesOneBlockOfAnOutdatedReplica(t *testing.T) {
 	runSectorScenarios(t,

@@ -5,6 +5,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -280,8 +281,13 @@ func mayHaveLostSector(b *wire.Block) bool {
 	if b.Is(wire.BlockKnown) {
 		return !b.Is(wire.BlockTorn|wire.BlockInterrupted) && !chunkstore.Matches(b.Fingerprint, b.Data)
 	}
-	for p := range slices.Chunk(b.Data, sector) {
-		if b.State == chunkstore.Lost && bytes.Equal(p, zeros[:sector]) {
+	return b.State == chunkstore.Lost && hasZeroSector(b.Data)
+}
+
+// hasZeroSector reports whether a sector of p is all zeros. The last sector may be incomplete.
+func hasZeroSector(p []byte) bool {
+	for s := range slices.Chunk(p, sector) {
+		if bytes.Equal(s, zeros[:len(s)]) {
 			return true
 		}
 	}
@@ -306,8 +312,8 @@ func (e *Evidence) interrupted() Choice {
 	case own.Is(wire.BlockInterrupted):
 	case !own.Is(wire.BlockTorn) || !e.Complete:
 		return Choice{}
-	// Two disks do not rot alike, but both can lose a block and return zeros.
-	case isZeros(own.Data) || e.first(func(c *Copy) bool { return e.current(c) && e.sameBytes(c) }).Verdict == Unresolved:
+	// Two disks do not rot alike, but both can lose a sector and return zeros.
+	case hasZeroSector(own.Data[:cmp.Or(own.Keep, e.End, block)]) || e.first(func(c *Copy) bool { return e.current(c) && e.sameBytes(c) }).Verdict == Unresolved:
 		c.Verdict = Ambiguous
 	}
 	// The part that was not written must show the lower layer, so the whole write is undone.
