@@ -1,7 +1,10 @@
 package chunkserver
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -132,6 +135,30 @@ func TestACatalogRebuildDoesNotUncoverALowerLayer(t *testing.T) {
 		"2 snapshot zero:368 "+older+" leave:1 records:0:368:zeros catalog:0",
 		"2 snapshot zero:17 write:400 "+older+" leave:1 records:0:17:zeros catalog:0",
 	)
+}
+
+// Only the catalog tells these histories apart, so the case is undecidable while the other replica is absent.
+func TestADiscardWithAZeroedRecordLeavesNoTraceInItsFile(t *testing.T) {
+	var files [][]byte
+	for _, scenario := range []string{"2 snapshot write:400 leave:1", "2 snapshot write:400 zero:17 leave:1 records:0:17:zeros"} {
+		runInBubble(t, scenario, func(t *testing.T) {
+			fs := startSectorRun(t, scenario).nodes[0].fs
+			for _, name := range chunkFiles(t, fs, "disk/chunks") {
+				f, err := fs.Open(name)
+				if err != nil {
+					t.Fatal(err)
+				}
+				content, err := io.ReadAll(io.NewSectionReader(f, 0, 2*modelChunk))
+				if err := errors.Join(err, f.Close()); err != nil {
+					t.Fatal(err)
+				}
+				files = append(files, content)
+			}
+		})
+	}
+	if len(files) != 4 || !slices.EqualFunc(files[:2], files[2:], bytes.Equal) {
+		t.Fatal("the chunk files show the discard, so a rebuild of the catalog could detect its loss")
+	}
 }
 
 // The outdated record says that block 0 is a hole. I-15, I-16
