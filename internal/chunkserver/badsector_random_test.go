@@ -161,6 +161,23 @@ func TestADiscardWithAZeroedRecordLeavesNoTraceInItsFile(t *testing.T) {
 	}
 }
 
+// The merge would remove the layer in which the absent node has the last copy. I-15, I-16
+func TestAMergeWaitsForAReplicaThatARebuiltCatalogHasMissed(t *testing.T) {
+	for _, merge := range []string{"up", "down"} {
+		for _, lost := range []string{"1", "2"} { // a block of the upper and of the lower layer
+			damage := "no-digests snapshot write:1 leave:1 wait records:0:" + lost + ":file catalog:0 "
+			runSectorScenarios(t, "2 "+damage+merge, "2 "+damage+"retire:1 restart:0 "+merge, "2 "+damage+"retire:1 lead:1 "+merge)
+		}
+	}
+}
+
+// The new primary is a copy of the replica that has lost the file. I-15, I-16
+func TestACopyOfARebuiltCatalogIsComparedWithAReturningReplica(t *testing.T) {
+	runSectorScenarios(t,
+		"2 no-digests leave:1 wait records:0:1:file catalog:0 retire:1 lead:1",
+		"3 no-digests leave:1 leave:2 wait records:0:1:file records:1:1:file catalog:0 return catalog:1 lead:1")
+}
+
 // The outdated record says that block 0 is a hole. I-15, I-16
 func TestACatalogRebuildFindsAnOutdatedRecordByItsData(t *testing.T) {
 	const written = "2 write:0 lead:1 lead:0 lead:1 lead:0 "

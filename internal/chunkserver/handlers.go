@@ -70,6 +70,7 @@ func (s *Server) registerHandlers() {
 	node((*wire.ReadBlocks)(nil).Kind(), s.handleReadBlocks)
 	node((*wire.FindMovedBlocks)(nil).Kind(), s.handleFindMovedBlocks)
 	node((*wire.ReadPowerLoss)(nil).Kind(), s.handleReadPowerLoss)
+	node((*wire.InheritRebuild)(nil).Kind(), s.handleInheritRebuild)
 	node((*wire.ReadTruncation)(nil).Kind(), s.handleReadTruncation)
 	node((*wire.ReadContentDigests)(nil).Kind(), s.handleReadContentDigests)
 	node((*wire.ReadStack)(nil).Kind(), s.handleReadStack)

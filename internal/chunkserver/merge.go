@@ -31,7 +31,8 @@ type merger struct {
 	t        *replica
 	step     sync.Mutex // see repair.Repairer.MergeStep
 	stepSize takeSize
-	taken    sync.Map // the chunk indexes of the last step of an upward merge, by its upper layer
+	taken    sync.Map      // the chunk indexes of the last step of an upward merge, by its upper layer
+	warnedIn atomic.Uint64 // the last epoch in which awaitUncompared has logged a wait
 }
 
 func (s *Server) handleMeasureLayer(ctx context.Context, r *rpc.Request) (wire.Message, error) {
@@ -47,11 +48,14 @@ func (g *merger) admit(e ashlar.Epoch, removed ashlar.LayerID) error {
 	if len(t.others(e, ashlar.Syncing)) > 0 { // a resynchronization would miss data that moves behind its cursor
 		return ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("cannot merge snapshot data while a replica of the placement group is being resynchronized"))
 	}
-	if removed != 0 && g.expireTombstones() >= t.l.s.cfg.Limits.TombstonesMax && t.d.store.Generation(t.group, removed) != wire.GenerationMerged {
+	if removed == 0 {
+		return nil
+	}
+	if g.expireTombstones() >= t.l.s.cfg.Limits.TombstonesMax && t.d.store.Generation(t.group, removed) != wire.GenerationMerged {
 		return ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges of snapshot data; the"+
 			" request will be retried later"))
 	}
-	return nil
+	return awaitUncompared(t, e)
 }
 
 // repeat calls step, which advances at, for about mergeTime. It obeys the repair bandwidth.

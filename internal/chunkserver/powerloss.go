@@ -80,7 +80,10 @@ func (r *epochRecorder) record(cfg ashlar.Group, loss *powerLoss) error {
 	default:
 		rec.LastInSync = cfg.Epoch
 	}
-	return r.d.store.SetGroup(rec)
+	if err := r.d.store.SetGroup(rec); err != nil {
+		return err
+	}
+	return forgetInSync(r.d.store, &cfg)
 }
 
 // recovered records that the primary of epoch e has verified its chunks.

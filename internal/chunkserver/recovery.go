@@ -75,7 +75,7 @@ func (v *recovery) run() {
 // attempt verifies all suspect chunks. If patient is set, it fails while a replica cannot be asked.
 func (v *recovery) attempt(ctx context.Context, patient bool) error {
 	t, e := v.t, v.epoch
-	if err := v.findUpToDate(ctx); err != nil {
+	if err := cmp.Or(v.findUpToDate(ctx), noteUncompared(t, e)); err != nil {
 		return err
 	}
 	// Clients will read what is left here, so a member that kept more no longer equals it.

@@ -98,6 +98,9 @@ func (q *repairQueue) poll() {
 		if newEpoch && phase == replication.Serving { // only the previous primary may have recorded them as unresolved
 			maps.Copy(pending, setOf(slices.DeleteFunc(chunkstore.DamagedChunks(t.d.store, t.group), recorded)))
 		}
+		if newEpoch {
+			forgetGone(t, e)
+		}
 		q.run(e, pending, retry)
 	})
 }

@@ -119,6 +119,9 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	if listErr != nil {
 		return nil, listErr
 	}
+	if err := setCompared(t, e, m.Disk); err != nil {
+		return nil, err
+	}
 	if len(t.others(e, ashlar.Syncing)) > 0 || len(t.peers(e)) == 0 && len(t.others(e, ashlar.Offline)) > 0 {
 		return refuse("the placement group has not regained its redundancy") // copying may still find damage
 	}

@@ -48,7 +48,7 @@ func TestHolesFromAfterACatalogRebuildRemainWhenAReplicaReturns(t *testing.T) {
 				if history == "pruned" {
 					c.mergeOrPrune(5, 10, true)
 				} else {
-					c.merge(5, 10)
+					c.mergeWithoutWaiting(5, 10)
 				}
 			}
 			if history == "truncated again" || history == "truncated and frozen" {
@@ -222,7 +222,7 @@ func TestAChunkIsRescuedIfAMergeHasRenamedAnotherIntoItsPlace(t *testing.T) {
 		primary.stop()
 		primary.remove(t, "disk/catalog.log", chunkFiles(t, primary.fs, "disk/chunks")[2])
 		primary.start()
-		c.merge(5, 10)
+		c.mergeWithoutWaiting(5, 10)
 		c.rejoin(1, 2)
 		c.wantUnreadable(10, 4) // the other replica may have missed a write to the block
 	})

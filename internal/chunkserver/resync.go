@@ -101,6 +101,9 @@ func (c *resync) runAttempt() error {
 	if err != nil {
 		return err
 	}
+	if err := sendUncompared(c.resyncLink); err != nil {
+		return err
+	}
 	layers := layerSender{resyncLink: c.resyncLink, remover: c.remover}
 	if err := layers.sendLayers(rep); err != nil {
 		return err

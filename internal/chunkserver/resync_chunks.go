@@ -188,7 +188,7 @@ func (c *resync) markDone(k wire.ChunkKey) {
 // so only while the primary's catalog is a mere list of the files that it found, which proves no deletion.
 // A member that counts as new may have such chunks too, for example from before it was replaced (I-16).
 func (c *resync) rescue(need *needs) error {
-	if !c.t.d.store.InventoryRebuilt(c.t.group) {
+	if store, g := c.t.d.store, c.t.group; !store.InventoryRebuilt(g) && !slices.Contains(chunkstore.Uncompared(store, g), c.member) {
 		return nil
 	}
 	skip := func(k chunkstore.Key) (bool, error) {

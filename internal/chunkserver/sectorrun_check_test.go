@@ -14,30 +14,29 @@ import (
 func (r *sectorRun) check(mayFail bool) (readable bool) {
 	readable = true
 	for _, b := range modelBlocks {
-		r.dropUnproven(b)
 		switch got, err := r.read(1, r.top, 0, b*4096, 4096); {
 		case err == nil:
 			r.checkData(b, got)
-		case ashlar.KindOf(err) != ashlar.Corrupt || !mayFail && r.intact[b] != 0:
+		case ashlar.KindOf(err) != ashlar.Corrupt || !mayFail && r.proven(b) != 0:
 			r.t.Fatalf("unreadable block %d on %s, with the intact replicas %b: %v", b, r.primaryNode().name, r.intact[b], err)
-		case r.intact[b] != 0:
+		case r.proven(b) != 0:
 			readable = false
 		}
 	}
 	return readable
 }
 
-// dropUnproven stops counting the intact copies of a block that no record proves.
-func (r *sectorRun) dropUnproven(b uint32) {
+// proven returns the intact replicas of a block, without those that no record proves.
+func (r *sectorRun) proven(b uint32) int {
 	if r.unproven[b] {
-		r.intact[b] &^= r.outdated
+		return r.intact[b] &^ r.outdated
 	}
+	return r.intact[b]
 }
 
 func (r *sectorRun) checkData(b uint32, got []byte) {
-	r.dropUnproven(b)
-	reported := r.intact[b] == 0 && len(r.health().ambiguous) > 0 // torn or rotted
-	undecidable := r.forgotten[b] || r.uncovered[b] && len(r.running()) < len(r.nodes)
+	reported := r.proven(b) == 0 && len(r.health().ambiguous) > 0 // torn or rotted
+	undecidable := r.forgotten[b] && (r.anyAbsent() || r.intact[b] == 0 || r.overtaken[b]) || r.uncovered[b] && r.anyAbsent()
 	if !bytes.Equal(got, r.want[b*4096:][:4096]) && !undecidable && !reported {
 		r.t.Fatalf("wrong data in block %d from %s", b, r.primaryNode().name)
 	}
@@ -46,8 +45,7 @@ func (r *sectorRun) checkData(b uint32, got []byte) {
 // intactOnPrimary reports whether the primary needs no other disk for a block.
 func (r *sectorRun) intactOnPrimary(b uint32) bool {
 	i := slices.Index(r.nodes, r.primaryNode())
-	r.dropUnproven(b)
-	return r.intact[b]>>i&1 != 0 && r.replaced>>i&1 == 0 && !r.torn[b]
+	return r.proven(b)>>i&1 != 0 && r.replaced>>i&1 == 0 && !r.torn[b]
 }
 
 // checkPrimary reads all blocks. Those that are intact on the primary must need neither another replica nor space (I-17).

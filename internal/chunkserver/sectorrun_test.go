@@ -33,9 +33,11 @@ type sectorRun struct {
 	outdated  int
 	noDigests bool
 	// traceless has a bit for each node on which only the catalog shows the loss of a block's record. The block is
-	// forgotten if that catalog is lost while no other node runs. The failure model lists that as undecidable too.
+	// forgotten if that catalog is lost while no other node runs. The failure model lists that as undecidable too,
+	// until a node returns with the block.
 	traceless map[uint32]int
 	forgotten map[uint32]bool
+	overtaken map[uint32]bool
 	// dataless is traceless for the zeroed record of a discard or truncation. The lower layer then shows in the
 	// uncovered blocks, but only while a node is absent.
 	dataless  map[uint32]int
@@ -72,7 +74,7 @@ func runSectorScenarios(t *testing.T, scenarios ...string) {
 func startSectorRun(t *testing.T, scenario string) *sectorRun {
 	r := &sectorRun{
 		layerOf: map[uint32]ashlar.LayerID{}, intact: map[uint32]int{}, unproven: map[uint32]bool{}, traceless: map[uint32]int{},
-		forgotten: map[uint32]bool{}, dataless: map[uint32]int{}, uncovered: map[uint32]bool{}, torn: map[uint32]bool{},
+		forgotten: map[uint32]bool{}, overtaken: map[uint32]bool{}, dataless: map[uint32]int{}, uncovered: map[uint32]bool{}, torn: map[uint32]bool{},
 	}
 	r.modelFile = newModelFile(t, 0, int(scenario[0]-'0'), strings.Count(scenario, "replace")+strings.Count(scenario, "retire"), func(n *node) {
 		n.c.leader.unfinished.Store(strings.Contains(scenario, "upgrading"))
@@ -136,7 +138,6 @@ func (r *sectorRun) applyWithPowerCut(event, cut string) {
 func (r *sectorRun) apply(event string) {
 	parts := strings.Split(event, ":")
 	number := func(i int) int { n, _ := strconv.Atoi(parts[min(i, len(parts)-1)]); return n }
-	away := slices.IndexFunc(r.nodes, func(n *node) bool { return n.cs == nil })
 	switch name, n, b := parts[0], number(1), uint32(number(2)); name {
 	case "wait": // a power loss can take the catalog's last second, and lost data then looks unwritten
 		<-time.After(1100 * time.Millisecond)
@@ -164,18 +165,20 @@ func (r *sectorRun) apply(event string) {
 		}
 	case "patch":
 		if r.writeRandom(b*4096+100, 200) {
+			r.overtake(b)
 			r.changed(b)
 		}
 	case "truncate":
 		r.truncate(b*4096 + 300)
 		kept := r.intact[b]
+		r.overtake(modelBlocks...)
 		r.changed(modelBlocks[slices.Index(modelBlocks, b):]...)
 		r.intact[b] &= kept
 	case "snapshot":
 		r.cut(wire.Cut{Heads: []ashlar.LayerID{r.top + 128}}) // two layers share a directory
 		r.lower, r.top = append(r.lower, r.top), r.top+128
 	case "up", "down", "prune":
-		if away < 0 && len(r.lower) > 0 && !slices.ContainsFunc(r.spares, func(n *node) bool { return n.cs == nil }) { // a merge may wait for an absent node
+		if len(r.lower) > 0 {
 			r.mergeLowest(name)
 		}
 	case "leave":
@@ -184,7 +187,7 @@ func (r *sectorRun) apply(event string) {
 			r.outdated |= 1 << n
 		}
 	case "return":
-		r.startAbsent(away)
+		r.startAbsent()
 	case "lead":
 		r.lead(n)
 	case "restart", "kill", "power":
@@ -213,7 +216,7 @@ func (r *sectorRun) apply(event string) {
 	case "read":
 		r.check(true)
 	case "serve":
-		if away >= 0 {
+		if r.anyAbsent() {
 			r.checkPrimary()
 		}
 	case "scrub":
@@ -229,13 +232,26 @@ func (r *sectorRun) apply(event string) {
 }
 
 func (r *sectorRun) running() []*node {
-	return slices.DeleteFunc(slices.Clone(r.nodes), func(n *node) bool { return n.cs == nil })
+	return slices.DeleteFunc(slices.Clone(r.nodes), isStopped)
 }
 
-// startAbsent starts the retired nodes, and node i unless that is -1.
-func (r *sectorRun) startAbsent(i int) {
+func isStopped(n *node) bool { return n.cs == nil }
+
+// overtake notes a change after which an absent node cannot restore forgotten blocks. That is a known fault.
+func (r *sectorRun) overtake(blocks ...uint32) {
+	for _, b := range blocks {
+		r.overtaken[b] = r.overtaken[b] || r.anyAbsent()
+	}
+}
+
+func (r *sectorRun) anyAbsent() bool {
+	return slices.ContainsFunc(r.nodes, isStopped) || slices.ContainsFunc(r.spares, isStopped)
+}
+
+// startAbsent starts one stopped member, and the retired nodes.
+func (r *sectorRun) startAbsent() {
 	defer r.power.pause(r.power.pause(true))
-	if i >= 0 {
+	if i := slices.IndexFunc(r.nodes, isStopped); i >= 0 {
 		r.nodes[i].start()
 	}
 	for _, n := range r.spares {
@@ -308,6 +324,7 @@ func (r *sectorRun) restartWithLoss(event string, i int) {
 func (r *sectorRun) replace(i int) {
 	old, empty := r.nodes[i], r.spares[0]
 	r.nodes[i], r.spares, r.replaced = empty, append(r.spares[1:], old), r.replaced|1<<i
+	r.before[i] = empty.fs.CrashClone(nil)
 	r.change(1, func(g *ashlar.Group) {
 		g.Members[g.Index(r.leader.byName[old.name].disks[0])] = ashlar.Member{Disk: empty.cs.disks[0].number(), State: ashlar.Syncing}
 	})
@@ -335,7 +352,7 @@ func (r *sectorRun) changed(blocks ...uint32) {
 	}
 }
 
-// mergeLowest merges the two lowest layers. A read error may delay that, as docs/internals/protocol/layers.md says.
+// mergeLowest merges the two lowest layers. A read error or an absent node may delay that, as docs/internals/protocol/layers.md says.
 func (r *sectorRun) mergeLowest(method string) {
 	if method == "down" && len(r.lower) == 1 {
 		r.apply("snapshot")
@@ -355,12 +372,19 @@ func (r *sectorRun) mergeLowest(method string) {
 			r.t.Fatalf("the merge does not end: %v", err)
 		} else if err != nil {
 			<-time.After(20 * time.Second)
-			r.onRetry()
+			if r.onRetry(); time.Since(began) > 2*time.Minute {
+				r.startAbsent()
+			}
 			r.awaitIdle()
 		}
 	}
 	if method == "prune" {
 		return
+	}
+	for _, b := range modelBlocks {
+		if !r.forgotten[b] { // otherwise the merge must have waited
+			r.overtake(b)
+		}
 	}
 	gone, kept := lower, upper
 	if method == "down" {

@@ -257,6 +257,9 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 		return err
 	}
 	d.inflight.dropGroup(g)
+	if err := SetUncompared(d, g, false, Uncompared(d, g)...); err != nil {
+		return err
+	}
 	for more := true; more; {
 		page, err := d.Keys(g, wire.ChunkKey{}, scanPage)
 		keys := make([]Key, len(page))

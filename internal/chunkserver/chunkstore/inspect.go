@@ -82,7 +82,7 @@ func flagAbsentChunk(d *Disk, k Key, out *wire.Blocks) {
 	if d.Unverified(k.Group) {
 		flags |= wire.BlockSuspect
 	}
-	if d.InventoryRebuilt(k.Group) && !d.Has(k) {
+	if MayLackChunks(d, k.Group) && !d.Has(k) {
 		flags |= wire.BlockUnlisted
 	}
 	for i := range out.List {

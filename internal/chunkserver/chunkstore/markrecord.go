@@ -144,12 +144,13 @@ type loadedMarks struct {
 	chunks map[Key]extents
 	ranges []layerRange
 	// blanket says that the ranges cover all their chunks, and not only the new ones.
-	blanket  bool
-	suspects map[Key]suspicion
-	upToDate map[Key]ashlar.Epoch
-	synced   []mark
-	damaged  bool // marks are missing
-	catalog  mark // the last one about the catalog
+	blanket    bool
+	suspects   map[Key]suspicion
+	upToDate   map[Key]ashlar.Epoch
+	synced     []mark
+	uncompared uncomparedDisks
+	damaged    bool // marks are missing
+	catalog    mark // the last one about the catalog
 }
 
 // catalogFrame returns a frame that the log of a catalog must have, or 0.
@@ -161,7 +162,7 @@ func (l *loadedMarks) catalogFrame(id uint64) uint32 {
 }
 
 func readMarks(bodies [][]byte, damaged bool) (*loadedMarks, error) {
-	l := &loadedMarks{chunks: map[Key]extents{}, suspects: map[Key]suspicion{}, upToDate: map[Key]ashlar.Epoch{}, damaged: damaged}
+	l := &loadedMarks{chunks: map[Key]extents{}, suspects: map[Key]suspicion{}, upToDate: map[Key]ashlar.Epoch{}, uncompared: uncomparedDisks{}, damaged: damaged}
 	for _, b := range bodies {
 		m, err := decodeMark(b)
 		if err != nil {
@@ -212,6 +213,8 @@ func (l *loadedMarks) apply(m *mark) {
 			l.upToDate[m.key] = ashlar.Epoch(m.value)
 		} else if m.key.Layer == syncedEpochLayer {
 			l.synced = append(l.synced, *m)
+		} else if m.key.Layer == uncomparedLayer {
+			l.uncompared.set(m.key.Group, ashlar.DiskID(m.key.Index), m.value != 0)
 		}
 	}
 }

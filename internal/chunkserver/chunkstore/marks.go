@@ -47,6 +47,7 @@ type marks struct {
 	notedTicket uint64
 	upToDate    map[Key]ashlar.Epoch // see uptodate.go
 	synced      map[ashlar.PGID]mark // see SetSyncedEpoch
+	uncompared  uncomparedDisks
 
 	// Changing suspects needs both mu and suspectMu. Readers take only suspectMu, because mu is held
 	// while the log is rewritten.
@@ -316,6 +317,11 @@ func (m *marks) records() [][]byte {
 	for g, r := range m.synced {
 		if _, ok := m.d.Group(g); ok {
 			bodies = append(bodies, r.encode())
+		}
+	}
+	for g, disks := range m.uncompared {
+		for disk := range disks {
+			bodies = append(bodies, encodeUncompared(g, disk, true))
 		}
 	}
 	return append(bodies, m.catalogMark())

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -17,7 +18,7 @@ import (
 // loadMarks reads the log.
 func (d *Disk) loadMarks() (*loadedMarks, error) {
 	m := &marks{d: d, chunks: map[Key]chunkMark{}, grains: map[ashlar.LayerID]uint64{}, tokens: growthBurst, suspects: map[ashlar.PGID]map[Key]suspicion{}}
-	d.marks, m.synced = m, map[ashlar.PGID]mark{}
+	d.marks, m.synced, m.uncompared = m, map[ashlar.PGID]mark{}, uncomparedDisks{}
 	m.j = d.mirroredJournal(marksName, header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, mirrorUnsynced)
 	m.j.compact = m.rewrite
 	var loaded *loadedMarks
@@ -81,6 +82,7 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	if m.upToDate = loaded.upToDate; m.upToDate == nil || loaded.damaged {
 		m.upToDate = map[Key]ashlar.Epoch{}
 	}
+	maps.Copy(m.uncompared, loaded.uncompared)
 	for _, r := range loaded.synced {
 		m.synced[r.key.Group] = r
 	}

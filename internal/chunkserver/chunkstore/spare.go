@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -23,7 +24,7 @@ const (
 // worstSize returns the journal size that the next opening may need. The margin covers the marks of groups
 // and ranges, and the writes in flight. m.mu must be held.
 func (m *marks) worstSize() int64 {
-	n := len(m.chunks) + len(m.upToDate) + len(m.synced) + m.undecidedAdded
+	n := len(m.chunks) + len(m.upToDate) + len(m.synced) + ashlar.ReplicasMax*len(m.uncompared) + m.undecidedAdded
 	for _, keys := range m.suspects {
 		n += 2 * len(keys)
 	}

@@ -18,7 +18,9 @@ import (
 type Comparison struct {
 	Origin wire.Origin // in its header
 	header bool        // its header is damaged
-	blocks []difference
+	// lacksUnresolved says that it lacks the chunk, and must get the blocks that are unresolved here.
+	lacksUnresolved bool
+	blocks          []difference
 	// unanswered is the rest of the chunk if the replica has failed in the middle of its answer.
 	unanswered chunkstore.Region
 }
@@ -131,13 +133,15 @@ func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashla
 		return state, sum
 	}
 	stack, _ := r.Store.Stacked(k.Group, k.Layer)
-	recreated := len(rep.States) == 0 && slices.ContainsFunc(states, func(s byte) bool { return s == chunkstore.Data || s == chunkstore.Zero })
+	// After a rebuild, the replica may lack a chunk that was rescued here, and would serve zeros (I-15).
+	valid := func(s byte) bool { return s == chunkstore.Data || s == chunkstore.Zero }
+	recreated := len(rep.States) == 0 && (slices.ContainsFunc(states, valid) || chunkstore.LastRebuild(r.Store, k.Group) != 0)
 	c := &Comparison{Origin: rep.Origin, blocks: make([]difference, max(len(states), len(rep.States)))}
 	for i := range c.blocks {
 		own, ownSum := at(states, sums, i)
 		switch state, sum := at(rep.States, rep.Sums, i); {
 		case own == chunkstore.Lost && recreated:
-			c.blocks[i] = unfinished // a copy of only the other blocks would make this one a hole there (I-11)
+			c.blocks[i], c.lacksUnresolved = unfinished, true // a copy of only the other blocks would make this one a hole there (I-11)
 		case own == chunkstore.Lost, own == state && ownSum == sum:
 		case own == chunkstore.Absent && stack.Parent != 0 && r.shows(k, i, state, sum):
 			c.blocks[i] = merged
@@ -224,6 +228,12 @@ func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.
 			r.Log.Warn("repaired a damaged chunk header", "chunk", k.String(), "replica", disk)
 			c, err = r.compareForRepair(ctx, k, disk)
 		}
+	}
+	if err == nil && c.lacksUnresolved {
+		// The copy arrives in parts. Its missing parts must be unresolved, or a repair would take them for holes (I-15).
+		placeholder := &wire.Copy{Disk: disk, Group: k.Group, Epoch: r.Epoch, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost}}
+		placeholder.SetContentEpoch(r.Store.ContentEpoch(k))
+		err, c.blocks = r.Cluster.Call(ctx, disk, placeholder, nil), slices.Repeat([]difference{unfinished}, len(c.blocks))
 	}
 	if err != nil || c.Equal() {
 		return err

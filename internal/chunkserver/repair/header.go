@@ -125,7 +125,7 @@ func (r *Repairer) headerOfPeers(ctx context.Context, k chunkstore.Key, cause er
 		}
 	}
 	merged := r.Store.WasWritten(k) && r.Store.HasOver(k.Group, k.Layer) // the others may have it in another layer
-	rebuilt := r.Store.InventoryRebuilt(k.Group)                         // they may have been copied from this replica since
+	rebuilt := chunkstore.MayLackChunks(r.Store, k.Group)                // they may have been copied from this replica since
 	return file, deleted && !known && !merged && !rebuilt && chunkstore.FileGone(cause), offered
 }
 
