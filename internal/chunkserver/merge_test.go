@@ -124,8 +124,18 @@ func TestAScrubDoesNotBlameADiskForAnInterruptedMerge(t *testing.T) {
 		want := p.snapshotAndChange(64<<10, 5000, 3000)
 		g := p.groupNow(1)
 		p.toMember(1, 0, &wire.Merge{Disk: g.Members[0].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeFill, Len: 64 << 10, Term: 1})
-		if _, repaired := p.scrub(t); repaired == 0 {
-			t.Error("the replicas did not differ")
+		states := func(node int) string {
+			s, _, err := p.nodes[node].cs.disks[0].store.Sums(chunkstore.Key{Group: 1, Layer: 10})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return string(s)
+		}
+		if states(0) == states(1) {
+			t.Fatal("the replicas did not differ")
+		}
+		if damaged, _ := p.scrub(t); damaged > 0 || states(0) != states(1) {
+			t.Errorf("the scrub counts %d damaged blocks, or leaves the replicas different", damaged)
 		}
 		if damaged := p.nodes[0].cs.disks[0].info().Damaged; damaged > 0 {
 			t.Errorf("the primary's disk counts %d damaged blocks", damaged)

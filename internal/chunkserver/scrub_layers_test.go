@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 )
 
@@ -66,5 +67,25 @@ func TestAScrubRestoresAHoleOverARottedLowerBlock(t *testing.T) {
 		c.lead(1)
 		c.mustRead(1, 10, 0, 0, want)
 		c.wantEqual(t)
+	})
+}
+
+// The first scrub finds the upper chunk before the lower one, so node 1 gets the lower blocks as upper ones.
+func TestAScrubCountsNoCopyOfALowerBlockAsDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startSectorRun(t, "2 write:0 snapshot write:1 records:1:1:eio records:1:2:eio")
+		for _, l := range []ashlar.LayerID{r.top, r.lower[0]} {
+			if err := r.nodes[0].scrubLayer(l); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, event := range []string{"lead:0", "restart:1", "lead:1"} { // without the restart, node 1 would check the chunk at once
+			r.apply(event)
+			r.awaitIdle()
+		}
+		if damaged, _ := r.scrub(t); damaged != 0 {
+			t.Errorf("the second scrub finds %d damaged blocks", damaged)
+		}
+		r.check(false)
 	})
 }

@@ -37,10 +37,14 @@ const (
 	diverged
 	// merged is a block that is absent here, and that the other replica has copied from the lower layer.
 	merged
+	// unmerged is the reverse. The other replica gets the block too, but is not damaged.
+	unmerged
 )
 
 // Equal reports whether nothing differs.
-func (c *Comparison) Equal() bool { return !c.header && c.ranges(damaged, unfinished, diverged) == nil }
+func (c *Comparison) Equal() bool {
+	return !c.header && c.ranges(damaged, unfinished, diverged, unmerged) == nil
+}
 
 func (c *Comparison) ranges(kinds ...difference) []chunkstore.Region {
 	return where(0, len(c.blocks), func(i int) bool { return slices.Contains(kinds, c.blocks[i]) })
@@ -147,6 +151,8 @@ func (r *Repairer) compareSums(ctx context.Context, k chunkstore.Key, disk ashla
 			c.blocks[i] = merged
 		case state == chunkstore.Lost:
 			c.blocks[i] = damaged
+		case state == chunkstore.Absent && stack.Parent != 0 && r.repeatsLower(k, i):
+			c.blocks[i] = unmerged
 		case len(rep.States) == 0 || state == chunkstore.Absent && stack.Parent != 0:
 			c.blocks[i] = unfinished
 		default:
@@ -184,6 +190,22 @@ func (r *Repairer) shows(k chunkstore.Key, b int, state byte, sum uint32) bool {
 		return err == nil && state == chunkstore.Zero
 	}
 	return state == chunkstore.Data && sums[0] == sum
+}
+
+// repeatsLower reports whether a block has the bytes that the lower layer would show in its place.
+func (r *Repairer) repeatsLower(k chunkstore.Key, b int) bool {
+	read := func(k chunkstore.Key) ([]byte, bool) {
+		p := make([]byte, block)
+		_, _, err := r.Store.Read(k, uint32(b)*block, block, p)
+		return p, err == nil
+	}
+	below, layered := r.below(k)
+	if !layered || !r.Store.Has(below) {
+		return false
+	}
+	own, ownValid := read(k)
+	lower, lowerValid := read(below)
+	return ownValid && lowerValid && bytes.Equal(own, lower)
 }
 
 // AllReplicas repairs a chunk here, and then makes it equal on all in-sync replicas. The caller must be
@@ -245,6 +267,11 @@ func (r *Repairer) overwrite(ctx context.Context, k chunkstore.Key, disk ashlar.
 			return err
 		}
 		r.Repaired += uint64(at.Len / block)
+	}
+	for at := range pieces(c.ranges(unmerged)) {
+		if err := r.push(ctx, k, disk, at); err != nil {
+			return err
+		}
 	}
 	r.Differed += chunkstore.Size(c.ranges(diverged)) / block
 	if err := r.Cluster.Call(ctx, disk, &wire.ReplicaSync{Disk: disk, Address: wire.Address{Group: k.Group, Epoch: r.Epoch, Layer: k.Layer}}, nil); err != nil {
