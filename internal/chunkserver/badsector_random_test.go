@@ -202,7 +202,8 @@ func TestDamagedBytesThatAResyncHasCopiedDoNotConfirmThemselves(t *testing.T) {
 	runSectorScenarios(t,
 		rotted+"records:0:368:eio",
 		rotted+"records:0:368:zeros return records:1:368:zeros read",
-		rotted+"records:0:368:zeros return lead:1 records:0:368:rot read")
+		rotted+"records:0:368:zeros return lead:1 records:0:368:rot read",
+		"3 no-digests leave:1 wait records:2:368:eio data:2:368:rot retire:0 catalog:0") // the bytes are sent twice
 }
 
 // The first power loss takes the catalog's record of the new chunk. I-15

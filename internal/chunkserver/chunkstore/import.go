@@ -234,7 +234,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 		case Data:
 			e.setData(b, x.Sum, x.Data)
 		case Lost:
-			if !e.repair && !writes(b) && !(x.Is(wire.BlockBadRecord) && len(x.Data) > 0 && c.holds(b, checksum.Of(x.Data), make([]byte, block))) { // these flags describe the sender's bytes
+			if !e.repair && !writes(b) && !(x.Is(wire.BlockBadRecord) && e.holdsOwnCopy(b, x.Data)) { // these flags describe the sender's bytes
 				x.Flags &^= wire.BlockBadRecord | wire.BlockTorn
 			}
 			if !e.repair && !writes(b) && x.Hash == 0 && x.Is(wire.BlockKnown) && c.holds(b, x.Sum, make([]byte, block)) { // the sender has rejected these bytes
@@ -262,6 +262,13 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	}
 	d.inherited.Add(d.spoilt(c, LostIn(in)...))
 	return uint32(Size(runs)), d.punch(c, holes)
+}
+
+// holdsOwnCopy reports whether a block has the bytes p, unless an earlier import may have put them there. The
+// sender's damaged bytes would then confirm themselves (I-15).
+func (e *edit) holdsOwnCopy(b int, p []byte) bool {
+	mayBeImported := e.state(b) == Lost && e.sum(b) == noData
+	return len(p) > 0 && !mayBeImported && e.c.holds(b, checksum.Of(p), make([]byte, block))
 }
 
 // tornBlocks examines the unresolved blocks from another replica. replaced are those whose torn bytes
