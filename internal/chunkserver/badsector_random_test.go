@@ -175,7 +175,8 @@ func TestAMergeWaitsForAReplicaThatARebuiltCatalogHasMissed(t *testing.T) {
 func TestACopyOfARebuiltCatalogIsComparedWithAReturningReplica(t *testing.T) {
 	runSectorScenarios(t,
 		"2 no-digests leave:1 wait records:0:1:file catalog:0 retire:1 lead:1",
-		"3 no-digests leave:1 leave:2 wait records:0:1:file records:1:1:file catalog:0 return catalog:1 lead:1")
+		"3 no-digests leave:1 leave:2 wait records:0:1:file records:1:1:file catalog:0 return catalog:1 lead:1",
+		"3 no-digests empty leave:1 write:1 leave:2 wait records:0:1:file catalog:0 return lead:1")
 }
 
 // The outdated record says that block 0 is a hole. I-15, I-16
