@@ -102,10 +102,10 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			if l.leasing.BeforeCut(tx, o, need) != nil || l.superseded(o) || leasing.Outdated(tx, o) {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
-			return fmt.Sprintf("cut of layer %d begins", need.Layer), namespace.BeginCut(tx, need)
+			return fmt.Sprintf("cut of layer %d begins", need.Layer), meta.BeginCut(tx, need)
 		})
 		if err != nil {
-			if k := ashlar.KindOf(err); k != ashlar.WrongGeneration && k != ashlar.Busy {
+			if k := ashlar.KindOf(err); k != ashlar.WrongGeneration && k != ashlar.Busy && k != ashlar.Fenced {
 				l.info.LogFailure("cannot start a truncation or snapshot of a file", err)
 			}
 			return // the operation looks at the state again
@@ -147,11 +147,11 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 			return nil, "", err
 		}
 		note := fmt.Sprintf("cut of layer %d is done", need.Layer)
+		done := *env
+		done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
+			return layer == need.Layer && gen == need.Gen
+		}
 		if o := need.Op; o != nil && (leasing.LocksObject(o) || !l.replacesLate(tx, need)) {
-			done := *env
-			done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
-				return layer == need.Layer && gen == need.Gen
-			}
 			_, said, err := l.preconditions.EvaluateAfterCut(tx, &done, o)
 			switch k := ashlar.KindOf(err); {
 			case leasing.AsRecall(err) != nil:
@@ -162,7 +162,7 @@ func (l *lead) finishCut(need *meta.NeedCut) error {
 				note += "\n" + said
 			}
 		}
-		if err = namespace.FinishCut(tx, env.Timestamp(), need.Layer); err != nil {
+		if err = meta.FinishCut(tx, &done, need); err != nil {
 			tx.Rollback()
 		}
 		return nil, note, err
@@ -184,7 +184,7 @@ func (l *lead) replacesLate(tx meta.Tx, need *meta.NeedCut) bool {
 // pendingCut returns the cut of a layer that is logged and not done, nil if
 // there is none.
 func pendingCut(tx meta.Tx, layer ashlar.LayerID) (*meta.NeedCut, error) {
-	if _, ok := tx.Get(key.Cut(layer)); !ok {
+	if !namespace.CutIsPending(tx, layer) {
 		return nil, nil
 	}
 	all, err := namespace.Cuts(tx, key.VolumePartition)

@@ -182,18 +182,27 @@ func (c *request) changeInode(m *change, a *ashlar.Attr, open opener) status {
 		} else if a.Type != ashlar.TypeFile {
 			return errInval
 		}
-		if open != nil {
+		// A resumed call skips the checks. If they failed, the client would repeat a truncation that has taken effect.
+		_, resized := c.done(stepSize)
+		_, set := c.done(stepAttrs)
+		switch {
+		case resized || set:
+		case open == nil:
+			if st := c.undenied(wire.ShareWrite); st != ok {
+				return st
+			}
+		default:
 			_, done, st := open(true)
 			if st != ok {
 				return st
 			}
 			defer done()
+		}
+		if open != nil {
 			if st := c.resize(m.Size); st != ok {
 				return st
 			}
 			m.Valid &^= wire.SetSize | wire.SetMtimeNow // which a new size does
-		} else if st := c.undenied(wire.ShareWrite); st != ok {
-			return st
 		}
 	}
 	if m.Valid == 0 {

@@ -131,6 +131,9 @@ func (c *request) once(s step, do func() status) status {
 // setOnce sets attributes of the current file.
 func (c *request) setOnce(s step, cred ashlar.Cred, m *wire.SetAttr) status {
 	m.Inode = c.cur.ino
+	if _, done := c.done(s); done && m.Valid&wire.SetSize != 0 { // the masters record a truncation when it begins
+		return c.statusOf(c.cur.export.fs.AwaitTruncation(c.ctx, m.Inode))
+	}
 	return c.once(s, func() status {
 		_, err := c.cur.export.fs.SetAttr(c.ctx, cred, m)
 		return c.statusOf(err)

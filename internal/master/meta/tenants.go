@@ -65,12 +65,17 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 	if err != nil || len(o.For.Value) == 0 || !wire.Changes(o.Body) {
 		return reply, note, err
 	}
+	return reply, note, putProgress(t, &o.For, reply)
+}
+
+// putProgress stores the progress record of an operation, with the inode of its reply if that has one.
+func putProgress(t tenant.Table, of *wire.Tenancy, reply wire.Message) error {
 	var result [wire.ResultSize]byte
 	if e, ok := reply.(*wire.Entry); ok {
 		binary.LittleEndian.PutUint64(result[:], uint64(e.Attr.Inode))
 		binary.LittleEndian.PutUint32(result[8:], e.Attr.Gen)
 	}
-	return reply, note, t.Put(x.ID, []wire.Note{{Key: o.For.Key, Value: slices.Concat(o.For.Value, result[:])}})
+	return t.Put(of.ID, []wire.Note{{Key: of.Key, Value: slices.Concat(of.Value, result[:])}})
 }
 
 // evaluateTenants evaluates what anybody may ask about tenants.

@@ -25,27 +25,29 @@ func (t *lateTruncations) guard(ctx context.Context, ino ashlar.Inode, err error
 	known := make(chan struct{})
 	t.known.Store(ino, known)
 	t.fs.work.Go(func() {
-		t.resolve(ino)
+		_ = t.fs.AwaitTruncation(t.fs.work.Base, ino) // it fails only if the file or the mount is gone
 		t.known.CompareAndDelete(ino, known)
 		close(known)
 	})
 	return err
 }
 
-// resolve reads a file's attributes until no cut is pending. The leader evaluates this
+// AwaitTruncation reads a file's attributes until no cut is pending. The leader evaluates this
 // request in order with all changes, and begins no abandoned truncation afterwards.
-func (t *lateTruncations) resolve(ino ashlar.Inode) {
-	fs, ctx := t.fs, t.fs.work.Base
+func (fs *FS) AwaitTruncation(ctx context.Context, ino ashlar.Inode) error {
 	for pause := background.NewBackoff(); ; {
 		var e wire.Entry
 		err := fs.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAttr{Inode: ino}, &e)
 		if err == nil && !e.Unsettled {
 			fs.files.Take(&e, false)
 			fs.Doubt(ino) // the kernel may have cached the old content again
-			return
+			return nil
 		}
-		if err != nil && !names.Unsure(ctx, err) || fs.work.Pause(ctx, &pause) != nil {
-			return
+		if err != nil && !names.Unsure(ctx, err) {
+			return err
+		}
+		if err := fs.work.Pause(ctx, &pause); err != nil {
+			return err
 		}
 	}
 }

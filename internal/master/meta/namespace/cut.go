@@ -223,6 +223,12 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 	return nil
 }
 
+// CutIsPending reports whether a cut of a layer is logged and not finished.
+func CutIsPending(tx key.Tx, layer ashlar.LayerID) bool {
+	_, pending := tx.Get(key.Cut(layer))
+	return pending
+}
+
 // FinishCut sets the size and generation of a cut that every group has
 // recorded. It does nothing if none of that layer is pending.
 func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {

@@ -50,6 +50,8 @@ type Cluster struct {
 	Allowance uint64
 	full      bool
 
+	delayedCut chan<- func() error // see DelayNextCut
+
 	count         map[string]int // operations served, by type
 	writes, syncs int
 }

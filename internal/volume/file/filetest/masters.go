@@ -275,18 +275,43 @@ func (c *Cluster) unknown(body wire.Message) error {
 
 // cut makes a cut, and the change that needs it (I-10). c.mu must be held.
 func (c *Cluster) cut(n *meta.NeedCut, env *meta.Env, o *wire.Operation) error {
-	if err := namespace.BeginCut(&c.tx, n); err != nil {
+	n.Op = o
+	if err := meta.BeginCut(&c.tx, n); err != nil {
 		return err
 	}
 	c.tx.Commit()
+	if delayed := c.delayedCut; delayed != nil {
+		c.delayedCut = nil
+		delayed <- func() error { return c.finishCut(n, env) }
+		return e(ashlar.OutcomeUnknown, "cut")
+	}
+	return c.finishCut(n, env)
+}
+
+// DelayNextCut leaves the next cut pending until finish is called. The outcome of its operation is unknown.
+func (c *Cluster) DelayNextCut() (finish func() error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delayed := make(chan func() error, 1)
+	c.delayedCut = delayed
+	return func() error {
+		rest := <-delayed
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return rest()
+	}
+}
+
+// finishCut makes a logged cut and its change. c.mu must be held.
+func (c *Cluster) finishCut(n *meta.NeedCut, env *meta.Env) error {
 	c.cutObject(n)
 	done := *env
 	done.CutDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
-	_, _, err := c.leasing.Evaluate(&c.tx, &done, o)
+	_, _, err := c.leasing.Evaluate(&c.tx, &done, n.Op)
 	if leasing.AsRecall(err) != nil {
 		panic(err)
 	}
-	err = namespace.FinishCut(&c.tx, env.Now, n.Layer)
+	err = meta.FinishCut(&c.tx, &done, n)
 	c.commit()
 	return err
 }

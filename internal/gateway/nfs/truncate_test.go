@@ -1,0 +1,49 @@
+package nfs
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+)
+
+// The client resends a truncation while the chunkservers are still making it. I-3
+func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
+	eachMove(t, func(t *testing.T, s *setting, move func() *setting) {
+		s.write("f", "first")
+		p := s.client("one", 0)
+		f := p.at("f")
+		truncate := func(w *xdr.Writer) {
+			w.Uint32(opSetAttr)
+			anonymous.put(w)
+			bitsOf(attrSize, attrMode).write(w)
+			w.Uint32(12)
+			w.Uint64(2)
+			w.Uint32(0o600)
+		}
+		finish := s.here.c.DelayNextCut()
+		p.send(p.sequence(1, 1, true), putFH(f), truncate)
+		p.wantHangUp()
+
+		next := move()
+		var polls atomic.Int32
+		next.here.SetFault(func(op string) error {
+			if op == "GetAttr" && polls.Add(1) == 5 { // more than any call needs that does not wait
+				if err := finish(); err != nil {
+					t.Error(err)
+				}
+				s.write("f", "second")
+			}
+			return nil
+		})
+		p.c = next.dial(0).c
+		p.in(1, putFH(f), truncate).want(22, ok).want(opSetAttr, ok)
+		if polls.Load() < 5 {
+			t.Fatal("the truncation was acknowledged while it was pending")
+		}
+		a, err := s.mount.GetAttr(t.Context(), superuser, s.here.c.Inode("f"))
+		if got := read(t, s.mount, "f"); err != nil || got != "second" || a.Mode != 0o600 {
+			t.Errorf("the file has %q and mode %o: %v", got, a.Mode, err)
+		}
+	})
+}

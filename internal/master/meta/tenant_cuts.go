@@ -1,0 +1,39 @@
+package meta
+
+import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A truncation completes once its cut is logged, even if the NFS gateway that asked for it has lost the client.
+// The next gateway must therefore not repeat it (I-3).
+
+// BeginCut is namespace.BeginCut. For the truncation of an NFS client, it also stores the progress record.
+func BeginCut(tx Tx, n *NeedCut) error {
+	if err := namespace.BeginCut(tx, n); err != nil || !truncatesForTenant(n) {
+		return err
+	}
+	t := Tenants(tx)
+	if _, err := t.Hosted(n.Op.Session, n.Op.For.Turn); err != nil {
+		return err
+	}
+	return putProgress(t, &n.Op.For, nil)
+}
+
+// FinishCut is namespace.FinishCut. If an NFS client's truncation is still pending, because its gateway has lost the
+// client, it first applies the whole request, which may set other attributes too. env.CutDone must include the cut.
+func FinishCut(tx Tx, env *Env, n *NeedCut) error {
+	if truncatesForTenant(n) && namespace.CutIsPending(tx, n.Layer) {
+		_, _, _ = evaluateBody(tx, env, n.Op) // a refused request writes nothing, and the size is set below
+	}
+	return namespace.FinishCut(tx, env.Timestamp(), n.Layer)
+}
+
+// truncatesForTenant reports whether a cut is the truncation of a request with a progress record.
+func truncatesForTenant(n *NeedCut) bool {
+	if n.Op == nil || len(n.Op.For.Value) == 0 || n.Freeze {
+		return false
+	}
+	m, ok := n.Op.Body.(*wire.SetAttr)
+	return ok && m.Valid&wire.SetSize != 0 && m.Size == n.Size
+}
