@@ -236,6 +236,16 @@ func TestAnOutdatedReplicaRestoresNoRecordsAfterACatalogRebuild(t *testing.T) {
 		"2 no-digests snapshot write:1 leave:1 catalog:0 write:2 records:0:1:file")
 }
 
+// Only its last in-sync epoch proves that the copy of node 1 is current. I-16
+func TestAReplacedReplicaStaysCurrentWhenItIsAddedAgain(t *testing.T) {
+	for _, back := range []string{"return", "readd:1"} {
+		runInBubble(t, back, func(t *testing.T) {
+			r := startSectorRun(t, "2 upgrading lead:1 lead:0 lead:1 lead:0 leave:1 wait records:0:368:file "+back)
+			r.mustRead(1, r.top, 0, 368*4096, r.want[368*4096:][:4096])
+		})
+	}
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
@@ -244,11 +254,11 @@ func randomSectorScenario(seed uint64) string {
 	replicas := 2 + r.IntN(3)/2
 	events := strings.Fields([]string{"", "", "snapshot", "leave:1", "snapshot leave:1 write:" + block()}[r.IntN(5)])
 	for range 4 + r.IntN(7) {
-		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire full finish")
+		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire readd full finish")
 		switch event {
 		case "write", "patch", "zero", "interrupt", "takeover", "truncate":
 			event += ":" + block()
-		case "leave", "lead", "restart", "kill", "power", "catalog", "blackout", "rebuild", "replace", "retire":
+		case "leave", "lead", "restart", "kill", "power", "catalog", "blackout", "rebuild", "replace", "retire", "readd":
 			events = append(events, fmt.Sprint(event, ":", r.IntN(replicas)))
 			continue
 		case "full":

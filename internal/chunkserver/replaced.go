@@ -45,7 +45,7 @@ func (r *replaced) retire() error {
 		}
 		if rec, _ := store.Group(r.group); rec.Adopted != 0 {
 			l.s.log.Info("keeping a replaced replica as a source of repairs", "group", r.group, "disk", r.d.path, "reason", err)
-			rec.Adopted = 0
+			rec.Adopted, rec.LastInSync = 0, chunkstore.SourceEpoch(store, r.group)
 			if err := store.SetGroup(rec); err != nil {
 				return err
 			}

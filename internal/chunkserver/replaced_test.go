@@ -147,6 +147,7 @@ func TestAReplacedReplicaThatRejoinsIsASourceForARebuiltCatalog(t *testing.T) {
 			c.rejoin(1, 3)
 			c.mustRead(1, 5, 0, 0, want)
 			c.leave(2)
+			c.mustWrite(1, 7, 0, 0, want) // the masters no longer list any replica as up to date
 			m := c.replaceWhileAlone()
 			rejoin := func() {
 				c.change(1, func(g *ashlar.Group) { g.Members = append(g.Members, m) })

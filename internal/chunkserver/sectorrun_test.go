@@ -48,8 +48,9 @@ type sectorRun struct {
 	torn   map[uint32]bool
 	before []*vfs.Mem // the disks at the start
 	// held delays the writes to the members until it is closed.
-	held  atomic.Pointer[chan struct{}]
-	power powerCut
+	held         atomic.Pointer[chan struct{}]
+	refuseOffers atomic.Bool
+	power        powerCut
 }
 
 func runSectorScenarios(t *testing.T, scenarios ...string) {
@@ -102,6 +103,9 @@ func (r *sectorRun) hold(m wire.Message) error {
 	if held := r.held.Load(); held != nil && isMessage[*wire.Replicate](m) {
 		<-*held
 		return ashlar.WrongEpoch
+	}
+	if r.refuseOffers.Load() && isMessage[*wire.OfferReplica](m) {
+		return ashlar.Busy
 	}
 	return nil
 }
@@ -205,6 +209,10 @@ func (r *sectorRun) apply(event string) {
 	case "retire":
 		if r.apply("leave:" + parts[1]); r.nodes[n].cs == nil && r.stateOf(r.nodes[n]) != ashlar.InSync {
 			r.replace(n)
+		}
+	case "readd":
+		if r.apply("leave:" + parts[1]); r.nodes[n].cs == nil && r.stateOf(r.nodes[n]) != ashlar.InSync {
+			r.addAgain(r.nodes[n])
 		}
 	case "finish":
 		r.leader.unfinished.Store(false)
@@ -330,6 +338,18 @@ func (r *sectorRun) replace(i int) {
 	})
 	r.awaitIdle()
 	<-time.After(2 * offerEvery)
+}
+
+// addAgain removes a stopped node from the group, starts it, and adds it again before its offer has succeeded.
+func (r *sectorRun) addAgain(n *node) {
+	defer r.power.pause(r.power.pause(true))
+	r.refuseOffers.Store(true)
+	defer r.refuseOffers.Store(false)
+	disk := r.leader.byName[n.name].disks[0]
+	r.change(1, func(g *ashlar.Group) { g.Members = slices.Delete(g.Members, g.Index(disk), g.Index(disk)+1) })
+	n.start()
+	<-time.After(offerEvery)
+	r.change(1, func(g *ashlar.Group) { g.Members = append(g.Members, ashlar.Member{Disk: disk, State: ashlar.Syncing}) })
 }
 
 func (r *sectorRun) writeBlock(b uint32) {

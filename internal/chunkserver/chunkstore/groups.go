@@ -123,13 +123,15 @@ type groups struct {
 	layers  map[ashlar.PGID]layerIndex    // those with a generation or a stack record
 	over    map[layerKey][]ashlar.LayerID // what lies right over a layer
 	stacked atomic.Bool                   // there are any: without, reading needs no lock
+
+	rejoined map[ashlar.PGID]ashlar.Epoch // see SourceEpoch
 }
 
 func newGroups(clk clock.Clock) *groups {
 	return &groups{
 		clk:  clk,
 		recs: map[ashlar.PGID]GroupRecord{}, gens: map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation{}, merged: map[ashlar.PGID][]tombstone{}, stacks: stacks{},
-		over: map[layerKey][]ashlar.LayerID{}, layers: map[ashlar.PGID]layerIndex{},
+		over: map[layerKey][]ashlar.LayerID{}, layers: map[ashlar.PGID]layerIndex{}, rejoined: map[ashlar.PGID]ashlar.Epoch{},
 	}
 }
 
@@ -137,9 +139,11 @@ func newGroups(clk clock.Clock) *groups {
 func (s *groups) apply(e groupEntry) {
 	switch e.kind {
 	case groupSet:
+		s.noteRejoin(s.recs[e.rec.Config.ID], e.rec)
 		s.recs[e.rec.Config.ID] = e.rec
 	case groupDrop:
 		delete(s.recs, e.group)
+		delete(s.rejoined, e.group)
 		delete(s.gens, e.group)
 		delete(s.merged, e.group)
 		for l := range s.stacks[e.group] {
@@ -207,7 +211,12 @@ func (s *groups) rewrite() error {
 		bodies = append(bodies, b)
 		return err
 	}
-	for _, r := range s.recs {
+	for g, r := range s.recs {
+		if e := s.rejoined[g]; e != 0 {
+			if err := add(groupEntry{kind: groupSet, rec: GroupRecord{Config: r.Config, LastInSync: e}}); err != nil {
+				return err
+			}
+		}
 		if err := add(groupEntry{kind: groupSet, rec: r}); err != nil {
 			return err
 		}

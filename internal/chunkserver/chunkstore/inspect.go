@@ -44,8 +44,7 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	if off%block != 0 || n%block != 0 || n > ashlar.IOMax || off > ashlar.ChunkSizeMax-n {
 		return nil, ashlar.E("inspect chunk", ashlar.Invalid, k.String(), fmt.Errorf("invalid range of %d bytes at offset %d", n, off))
 	}
-	rec, _ := d.Group(k.Group)
-	out := &wire.Blocks{LastInSync: rec.LastInSync, Off: off, List: make([]wire.Block, n/block), Awaited: d.unresolved.Awaited(k)}
+	out := &wire.Blocks{LastInSync: SourceEpoch(d, k.Group), Off: off, List: make([]wire.Block, n/block), Awaited: d.unresolved.Awaited(k)}
 	c, err := d.lockForWrite(k)
 	if HeaderDamaged(err) {
 		for i := range out.List {
