@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // The chunks of the simulation have only one page of records. These scenarios leave bad sectors in a larger
@@ -244,6 +247,42 @@ func TestAReplacedReplicaStaysCurrentWhenItIsAddedAgain(t *testing.T) {
 			r.mustRead(1, r.top, 0, 368*4096, r.want[368*4096:][:4096])
 		})
 	}
+}
+
+// Node 1 could have lost a lower chunk with its catalog, but no merge can have moved that into the lost file. I-16
+func TestAReplicaWithARebuiltCatalogIsASourceOfHolesUnlessAMergeHasBegun(t *testing.T) {
+	const scenario = "2 upgrading empty snapshot write:1 lead:1 lead:0 lead:1 lead:0 leave:1 wait records:0:1:file"
+	for _, merging := range []bool{false, true} {
+		runInBubble(t, fmt.Sprint("merging ", merging), func(t *testing.T) {
+			r := startSectorRun(t, scenario)
+			r.leader.noUpwardMerge.Store(!merging)
+			r.nodes[1].remove(t, "disk/catalog.log")
+			r.apply("return")
+			if r.awaitIdle(); merging {
+				r.wantUnreadable(r.top, 2)
+			} else {
+				r.mustRead(1, r.top, 0, 0, r.want[:3*4096])
+			}
+		})
+	}
+}
+
+// After its power loss, node 1 must match the digest of node 0, which includes the old content of block 1. I-16
+func TestAWriteDoesNotReachASyncingReplicaBeforeItsRecordsAreRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startSectorRun(t, "2 write:1 wait")
+		r.nodes[1].losePower()
+		r.dead(1)
+		r.apply("wait")
+		stalled := r.nodes[1].refuse(isMessage[*wire.Catchup])
+		r.nodes[1].start()
+		r.apply("wait")
+		r.apply("records:0:1:file")
+		r.writeBlock(1)
+		stalled.Store(false)
+		r.awaitIdle()
+		r.mustRead(1, r.top, 0, 0, r.want[:3*4096])
+	})
 }
 
 func randomSectorScenario(seed uint64) string {

@@ -37,6 +37,7 @@ type fakeLeader struct {
 	// layerTimeouts is the number of FindLayerFile requests that will get no answer.
 	layerTimeouts atomic.Int32
 	unfinished    atomic.Bool // the upgrade is not finished, so disks store no content digests
+	noUpwardMerge atomic.Bool // the test sends no Merge at present
 
 	history history
 
@@ -191,6 +192,10 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	}
 	if found, ok := reply.(*wire.UpToDateDisks); ok {
 		found.Disks = f.upToDate(req.(*wire.FindUpToDate).Group)
+		return nil
+	}
+	if merge, ok := reply.(*wire.UpwardMerge); ok {
+		merge.Possible = !f.noUpwardMerge.Load()
 		return nil
 	}
 	if m, ok := req.(*wire.GetGroups); ok {

@@ -76,6 +76,12 @@ func (t *replica) others(e ashlar.Epoch, state ashlar.MemberState) []ashlar.Disk
 	return out
 }
 
+// hasOnlySyncingPeers reports whether a resync runs while no other member is in sync. t.mu must be held.
+func (t *replica) hasOnlySyncingPeers() bool {
+	cfg := t.sm.Config()
+	return cfg.Count(ashlar.InSync) == 1 && cfg.Count(ashlar.Syncing) > 0
+}
+
 // followers returns the other members that receive writes.
 func (t *replica) followers() []ashlar.DiskID {
 	t.mu.Lock()

@@ -82,6 +82,7 @@ func startSectorRun(t *testing.T, scenario string) *sectorRun {
 		n.intercept = r.hold
 		r.power.attach(n)
 	})
+	r.leader.noUpwardMerge.Store(true)
 	r.onRetry = func() { r.power.restore(r.testbed) }
 	r.changed(modelBlocks...)
 	for _, n := range r.nodes {
@@ -378,6 +379,8 @@ func (r *sectorRun) mergeLowest(method string) {
 		r.apply("snapshot")
 	}
 	lower, upper := r.lower[0], append(slices.Clip(r.lower), r.top)[1]
+	r.leader.noUpwardMerge.Store(method != "up")
+	defer r.leader.noUpwardMerge.Store(true)
 	var at wire.MergeReply
 	var epoch ashlar.Epoch
 	for began := time.Now(); !at.Done; {

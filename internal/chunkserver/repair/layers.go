@@ -225,10 +225,21 @@ func (r *Repairer) readMerged(ctx context.Context, p Peer, k chunkstore.Key, at 
 		}
 		return upper
 	}
+	if merging && slices.ContainsFunc(lower.List, isUnlisted) && r.neverMerged(ctx, k, below) {
+		return upper // the replica may have lost its lower chunk, but the chunk here never had that data (I-16)
+	}
 	if merging || keepWritten(lower, holes) {
 		underlay(upper, lower, own)
 	}
 	return upper
+}
+
+func isUnlisted(b wire.Block) bool { return b.Is(wire.BlockUnlisted) }
+
+// neverMerged reports whether the masters confirm that no upward merge of a lower chunk into k has begun.
+func (r *Repairer) neverMerged(ctx context.Context, k, lower chunkstore.Key) bool {
+	var merge wire.UpwardMerge
+	return r.Cluster.AskLeader(ctx, &wire.FindUpwardMerge{Layer: lower.Layer, Into: k.Layer}, &merge) == nil && !merge.Possible
 }
 
 // lowerHoles returns the holes of the chunk that an upward merge may have moved into k. An interrupted scrub

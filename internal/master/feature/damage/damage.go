@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/leader"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/status"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -48,6 +49,7 @@ func New(l leader.Leader) (_ leader.Feature, anyUnreadable func() bool) {
 			{Request: &wire.ReportAmbiguous{}, Serve: f.reportAmbiguous, NodesOnly: true},
 			{Request: &wire.FindRemovedDisks{}, Serve: f.findRemovedDisks, NodesOnly: true},
 			{Request: &wire.FindUpToDate{}, Serve: f.findUpToDate, NodesOnly: true},
+			{Request: &wire.FindUpwardMerge{}, Serve: f.findUpwardMerge, NodesOnly: true},
 			{Request: &wire.ListDamaged{}, Serve: f.listDamaged},
 			{Request: &wire.AcknowledgeFiles{}, Serve: f.acknowledgeFiles},
 			{Request: &wire.SalvageFiles{}, Serve: f.salvageFiles},
@@ -114,6 +116,15 @@ func (f *tracker) findUpToDate(ctx context.Context, r *rpc.Request) (wire.Messag
 	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
 		disks, err := placement.UpToDateDisks(tx, r.Msg.(*wire.FindUpToDate).Group)
 		return &wire.UpToDateDisks{Disks: disks}, err
+	})
+}
+
+// findUpwardMerge serves wire.FindUpwardMerge.
+func (f *tracker) findUpwardMerge(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.FindUpwardMerge)
+	return leader.QueryConfirmed(ctx, f.l, func(tx meta.Tx) (wire.Message, error) {
+		possible, err := namespace.MayHaveMergedUp(tx, q.Layer, q.Into)
+		return &wire.UpwardMerge{Possible: possible}, err
 	})
 }
 

@@ -154,6 +154,17 @@ func MergeOf(tx key.Tx, id ashlar.LayerID) (Merging, bool, error) {
 	return m, err == nil, err
 }
 
+// MayHaveMergedUp reports whether an upward merge of a layer into a child may have begun. It is true if the
+// masters do not know that child, because the merge may have ended.
+func MayHaveMergedUp(tx key.Tx, id, child ashlar.LayerID) (bool, error) {
+	var l Layer
+	if _, err := key.Load(tx, key.Layer(id), &l); err != nil || !slices.Contains(l.Children, child) {
+		return true, err
+	}
+	r, _, err := loadMerge(tx, id)
+	return r.Method == MergeUp, err
+}
+
 // BeginMerge records the method of a merge, and updates m. It returns false if the merge has changed
 // since m was read, or has to wait.
 func BeginMerge(tx key.Tx, m *Merging, method MergeMethod) (bool, error) {

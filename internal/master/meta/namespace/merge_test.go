@@ -64,6 +64,24 @@ func TestAMergeIsAPlainMarkUntilTheUpgradeIsFinished(t *testing.T) {
 	}
 }
 
+// I-15
+func TestAnUpwardMergeIsPossibleFromItsStartOn(t *testing.T) {
+	f := newStackFixture(t, wire.CapabilityMergeDown)
+	want := func(when string, want bool) {
+		if got, err := MayHaveMergedUp(f.tx, testLayer(1), testLayer(2)); got != want || err != nil {
+			t.Errorf("%s: got %v, %v", when, got, err)
+		}
+	}
+	want("with two children", false)
+	f.check(f.drop(testLayer(3), nil))
+	want("before a method is chosen", false)
+	m := f.wantMerges(1)[0]
+	f.begin(&m, MergeUp)
+	want("during the merge", true)
+	f.check(MergeDone(f.tx, &m, func(ashlar.PGID) bool { return false }))
+	want("after the merge", true)
+}
+
 func TestAMergeWaitsForTheDeletionOfItsSnapshot(t *testing.T) {
 	f := newStackFixture(t, wire.CapabilityMergeDown)
 	f.check(f.drop(testLayer(3), []ashlar.PGID{7}))
