@@ -151,6 +151,9 @@ func (c *request) statusOf(err error) status {
 		return errDelay
 	case errors.Is(err, names.ErrSessionLost), errors.Is(err, object.ErrUnsyncedLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
 		return errDelay
+	case kind == ashlar.Canceled: // the gateway is stopping, and a change may have taken effect
+		c.unsure = true
+		return errDelay
 	case known:
 		return st
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 )
 
@@ -80,4 +81,19 @@ func useEveryCall(ctx context.Context, c *nfstest.Client, name string) error {
 		return errors.Join(fmt.Errorf("listed %+v", all), err)
 	}
 	return errors.Join(f.Close(ctx), other.TryLock(ctx, nfstest.ReadLock, 8, 1), other.Close(ctx))
+}
+
+// The gateway is stopping, and the next one can serve the call.
+func TestACallWhoseConnectionToTheMastersIsClosedGetsNoError(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	dir := p.at()
+	s.here.SetFault(func(op string) error {
+		if op == "Make" {
+			return ashlar.Canceled
+		}
+		return nil
+	})
+	p.send(p.sequence(1, 1, true), putFH(dir), mkdir("d", 0o755))
+	p.wantHangUp()
 }

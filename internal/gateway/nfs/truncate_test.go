@@ -24,6 +24,8 @@ func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
 		finish := s.here.c.DelayNextCut()
 		p.send(p.sequence(1, 1, true), putFH(f), truncate)
 		p.wantHangUp()
+		p.c = s.dial(0).c
+		p.ask(p.sequence(0, p.seq[0]+1, true)).want(opSequence, errBadSession) // the gateway serves the client again
 
 		next := move()
 		var polls atomic.Int32
