@@ -39,7 +39,9 @@ func (r *round) startSilence(ctx context.Context) (wait func() error, err error)
 	}
 	done := make(chan error, 1)
 	go func() {
-		rival.EndSilence(s)
+		ctx, cancel := context.WithTimeout(context.Background(), 3*nfswork.Patience)
+		defer cancel()
+		rival.EndSilence(ctx, s)
 		done <- errors.Join(append(k.notes.errs, unmount(m), out.Close())...)
 	}()
 	return func() error {

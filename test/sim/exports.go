@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -32,8 +31,9 @@ type mounter struct {
 	jobs   []*nfswork.Worker
 
 	version3 bool
-	timeout  time.Duration  // of its calls
-	silence  sync.WaitGroup // of startSilence
+	timeout  time.Duration // of its calls
+	// awaitSilence waits for the clients of startSilence after the last fault. It is nil without them.
+	awaitSilence func()
 }
 
 // Recoveries is what came to pass in a run with clients of NFS.
@@ -150,7 +150,9 @@ func (c *Cluster) tolerateNoSpace() {
 // endMounts has every client of NFS read everything once more, and then all unmount.
 func (r *run) endMounts(sum *Recoveries) (err error) {
 	for _, k := range r.mounters {
-		k.silence.Wait()
+		if k.awaitSilence != nil {
+			k.awaitSilence()
+		}
 		k.jobs[0].Do((*nfswork.Worker).Last)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)

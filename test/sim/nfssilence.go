@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar/test/model/nfswork"
@@ -29,7 +30,13 @@ func (r *run) startSilence() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", k.name, err)
 	}
-	k.silence.Go(func() { rival.EndSilence(s) })
+	unlimited, abort := context.WithCancel(context.Background())
+	var ended sync.WaitGroup
+	ended.Go(func() { rival.EndSilence(unlimited, s) })
+	k.awaitSilence = func() {
+		defer time.AfterFunc(nfswork.Patience, abort).Stop()
+		ended.Wait()
+	}
 	time.Sleep(nfswork.Lease - faultsFor/2 + time.Duration(rng.Int64N(int64(faultsFor))))
 	return nil
 }

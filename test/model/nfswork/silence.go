@@ -14,10 +14,8 @@ const (
 	// Lease is for how long after its last call an NFS 4 client can rely on its locks.
 	Lease = time.Minute
 	// lapsedAfter is after how much silence a gateway has surely noticed the end of a lease.
-	lapsedAfter = Lease + 6*time.Second
-	// silencePatience allows for faults, each of which may start the masters' timeout again.
-	silencePatience = 3 * Patience
-	retryLockAfter  = time.Second
+	lapsedAfter    = Lease + 6*time.Second
+	retryLockAfter = time.Second
 )
 
 // The bytes of Work.Silent that are locked, and the blocks that those locks protect.
@@ -59,10 +57,9 @@ func (w *Worker) FallSilent(ctx context.Context, conf nfstest.Config) (*Silence,
 
 // EndSilence has the worker's own mount ask for one of the locks, and then lets both clients return.
 // That lock must pass on, but not before the lease has ended, and its former holder must not write
-// any more. The other client must still have its lock. It takes at least a lease.
-func (w *Worker) EndSilence(s *Silence) {
-	ctx, cancel := context.WithTimeout(context.Background(), silencePatience)
-	defer cancel()
+// any more. The other client must still have its lock. It takes at least a lease. Each new leader starts the
+// masters' timeout again, so ctx must last until Patience after the last fault.
+func (w *Worker) EndSilence(ctx context.Context, s *Silence) {
 	defer s.clients[wanted].Abandon()
 	defer s.clients[unwanted].Abandon()
 	ended := make(chan struct{})
