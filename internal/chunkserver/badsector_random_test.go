@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -268,21 +267,34 @@ func TestAReplicaWithARebuiltCatalogIsASourceOfHolesUnlessAMergeHasBegun(t *test
 }
 
 // After its power loss, node 1 must match the digest of node 0, which includes the old content of block 1. I-16
-func TestAWriteDoesNotReachASyncingReplicaBeforeItsRecordsAreRepaired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := startSectorRun(t, "2 write:1 wait")
-		r.nodes[1].losePower()
-		r.dead(1)
-		r.apply("wait")
-		stalled := r.nodes[1].refuse(isMessage[*wire.Catchup])
-		r.nodes[1].start()
-		r.apply("wait")
-		r.apply("records:0:1:file")
-		r.writeBlock(1)
-		stalled.Store(false)
-		r.awaitIdle()
-		r.mustRead(1, r.top, 0, 0, r.want[:3*4096])
-	})
+func TestAWriteDoesNotReachASyncingReplicaBeforeItsChunkIsRepaired(t *testing.T) {
+	for _, when := range []string{"missing", "unresolved"} {
+		runInBubble(t, when, func(t *testing.T) {
+			r := startSectorRun(t, "2 write:1 wait")
+			r.nodes[1].losePower()
+			r.dead(1)
+			r.apply("wait")
+			if when == "unresolved" {
+				r.apply("records:0:1:file")
+				r.writeBlock(1)
+				r.apply("wait")
+			}
+			stalled := r.nodes[1].refuse(isMessage[*wire.Catchup])
+			queue := &r.nodes[0].cs.incarnation.Load().primary(1).repairs
+			queue.mu.Lock()
+			queue.running = true // as if it were busy with other chunks
+			queue.mu.Unlock()
+			r.nodes[1].start()
+			r.apply("wait")
+			if when == "missing" {
+				r.apply("records:0:1:file")
+			}
+			r.writeBlock(1)
+			stalled.Store(false)
+			r.awaitIdle()
+			r.mustRead(1, r.top, 0, 0, r.want[:3*4096])
+		})
+	}
 }
 
 func randomSectorScenario(seed uint64) string {

@@ -109,7 +109,7 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	}
 	t.mu.Lock()
 	free, alone := t.sm.Free(span(w.Layer, w.Chunk, w.Off, w.Len, false))
-	ok := free && t.readyLocked(w.Epoch) == nil && t.permits.check(w) == nil && !t.hasOnlySyncingPeers() // verifyRecords may read the disk
+	ok := free && t.readyLocked(w.Epoch) == nil && t.permits.check(w) == nil && !t.hasOnlySyncingPeers() // beforeWrite may read the disk
 	t.mu.Unlock()
 	if !ok || !alone && !t.canStartAsync(w) {
 		return nil, nil, rpc.Declined

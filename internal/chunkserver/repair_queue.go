@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -35,6 +36,8 @@ type repairQueue struct {
 
 	mu         sync.Mutex
 	pending    map[wire.ChunkKey]bool // chunks with more damage than a request has met
+	written    map[wire.ChunkKey]bool // chunks that beforeWrite has repaired in writtenIn
+	writtenIn  ashlar.Epoch
 	running    bool
 	unfinished bool         // the last run has left incomplete chunks
 	epoch      ashlar.Epoch // of the last run
@@ -46,6 +49,34 @@ func (q *repairQueue) add(k chunkstore.Key) {
 	q.pending[wire.ChunkKey{Layer: k.Layer, Index: k.Index}] = true
 	q.mu.Unlock()
 	q.poll()
+}
+
+// beforeWrite repairs the damaged records and unresolved blocks of a write's chunk, while the only other copies are on
+// syncing replicas. The write would change such a copy, which could then no longer match a digest (I-16).
+func (q *repairQueue) beforeWrite(ctx context.Context, w *wire.Write) error {
+	t, name := q.t, wire.ChunkKey{Layer: w.Layer, Index: w.Chunk}
+	t.mu.Lock()
+	needed := t.hasOnlySyncingPeers()
+	if t.mu.Unlock(); !needed {
+		return nil
+	}
+	q.mu.Lock()
+	tried := q.writtenIn == w.Epoch && q.written[name]
+	q.mu.Unlock()
+	k := t.key(name)
+	if lost, err := chunkstore.LostRecords(t.d.store, k, w.Off, w.Len); lost == nil && err == nil && (tried || !t.d.store.Unresolved().Has(k)) {
+		return nil
+	}
+	if _, err := t.repairChunk(ctx, k, w.Epoch); unlessDamage(err) != nil && !errors.Is(err, ashlar.NoSpace) { // the write may use the reserve
+		return retryIfCanceled(err)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.writtenIn != w.Epoch {
+		q.written, q.writtenIn = map[wire.ChunkKey]bool{}, w.Epoch
+	}
+	q.written[name] = true
+	return nil
 }
 
 // noteMissing updates q.restoring. A chunk without a source does not count. A chunk is also listed as

@@ -156,7 +156,7 @@ func (c *clientWrite) order(ctx context.Context) (mine []replication.Action, beg
 	if err := t.checkWriteMin(); err != nil {
 		return nil, false, err
 	}
-	if err := c.verifyRecords(ctx); err != nil {
+	if err := t.repairs.beforeWrite(ctx, w); err != nil {
 		return nil, false, err
 	}
 	if err := c.verifyEdges(ctx); err != nil {
@@ -185,26 +185,6 @@ func (c *clientWrite) result() error {
 		return c.err
 	}
 	return c.t.checkWriteReply()
-}
-
-// verifyRecords repairs a chunk with damaged records around the write, while the only other copies are on syncing
-// replicas. The write would change such a copy, which could then no longer match a digest (I-16).
-func (c *clientWrite) verifyRecords(ctx context.Context) error {
-	t, w := c.t, c.op.Write
-	t.mu.Lock()
-	needed := t.hasOnlySyncingPeers()
-	if t.mu.Unlock(); !needed {
-		return nil
-	}
-	k := chunkstore.Key{Group: t.group, Layer: w.Layer, Index: w.Chunk}
-	if lost, err := chunkstore.LostRecords(t.d.store, k, w.Off, w.Len); lost == nil && err == nil {
-		return nil
-	}
-	_, err := t.repairChunk(ctx, k, w.Epoch)
-	if errors.Is(err, ashlar.NoSpace) { // the write may use the disk's reserve
-		return nil
-	}
-	return retryIfCanceled(unlessDamage(err))
 }
 
 // verifyEdges verifies and repairs the blocks that the write changes in part. If such a block has no
