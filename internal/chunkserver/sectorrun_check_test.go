@@ -34,10 +34,14 @@ func (r *sectorRun) proven(b uint32) int {
 	return r.intact[b]
 }
 
+// isAmbiguous reports whether a block without an intact replica may have been reported as torn or rotted.
+func (r *sectorRun) isAmbiguous(b uint32) bool {
+	return r.proven(b) == 0 && len(r.health().ambiguous) > 0
+}
+
 func (r *sectorRun) checkData(b uint32, got []byte) {
-	reported := r.proven(b) == 0 && len(r.health().ambiguous) > 0 // torn or rotted
 	undecidable := r.forgotten[b] && (r.anyAbsent() || r.intact[b] == 0 || r.overtaken[b]) || r.uncovered[b] && r.anyAbsent()
-	if !bytes.Equal(got, r.want[b*4096:][:4096]) && !undecidable && !reported {
+	if !bytes.Equal(got, r.want[b*4096:][:4096]) && !undecidable && !r.isAmbiguous(b) {
 		r.t.Fatalf("wrong data in block %d from %s", b, r.primaryNode().name)
 	}
 }

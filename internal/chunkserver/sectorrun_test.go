@@ -170,8 +170,11 @@ func (r *sectorRun) apply(event string) {
 		}
 	case "patch":
 		if r.writeRandom(b*4096+100, 200) {
+			ambiguous := r.isAmbiguous(b)
 			r.overtake(b)
-			r.changed(b)
+			if r.changed(b); ambiguous { // so is the rest of the block
+				r.intact[b] = 0
+			}
 		}
 	case "truncate":
 		r.truncate(b*4096 + 300)
