@@ -380,18 +380,21 @@ func DataRegions(d *Disk, k Key) (out []Region, err error) {
 	return out, err
 }
 
+// sumsOf returns the states and checksums up to the last block that is not absent.
 func sumsOf(regs []region) (states []byte, sums []uint32) {
-	end := 0
-	for i := range regs {
-		for b := range perRegion {
-			states = append(states, regs[i].state(b))
-			sums = append(sums, regs[i].sums[b])
-			if regs[i].state(b) != Absent {
-				end = len(states)
-			}
-		}
+	end := len(regs) * perRegion
+	for end > 0 && regs[(end-1)/perRegion].states == 0 {
+		end -= perRegion
 	}
-	return states[:end], sums[:end]
+	for end > 0 && regs[(end-1)/perRegion].state((end-1)%perRegion) == Absent {
+		end--
+	}
+	states, sums = slices.Grow(states, end), slices.Grow(sums, end)
+	for b := range end {
+		r := &regs[b/perRegion]
+		states, sums = append(states, r.state(b%perRegion)), append(sums, r.sums[b%perRegion])
+	}
+	return states, sums
 }
 
 // Digest returns a checksum of the states and fingerprints of a chunk's blocks,
