@@ -21,6 +21,7 @@ import (
 //
 // Node 1 of two stops. Node 0 cannot read the page with the record of block 368. A client writes block 369,
 // and node 1 returns. sectorRun.apply has the events. In "write:369@0:5", node 0 loses power after 5 changes of its disk.
+// "stall:2" starts an absent node, and holds its resync after 2 messages.
 
 // I-15, I-16, I-17
 func TestRandomBadSectorsFailOnlyTheirBlocks(t *testing.T) {
@@ -305,12 +306,24 @@ func randomSectorScenario(seed uint64) string {
 	replicas := 2 + r.IntN(3)/2
 	events := strings.Fields([]string{"", "", "snapshot", "leave:1", "snapshot leave:1 write:" + block()}[r.IntN(5)])
 	for range 4 + r.IntN(7) {
-		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire readd full finish")
+		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire readd stall stall stall full finish")
 		switch event {
 		case "write", "patch", "zero", "interrupt", "takeover", "truncate":
 			event += ":" + block()
 		case "leave", "lead", "restart", "kill", "power", "catalog", "blackout", "rebuild", "replace", "retire", "readd":
 			events = append(events, fmt.Sprint(event, ":", r.IntN(replicas)))
+			continue
+		case "stall":
+			change := func() string { return pick("write: write: patch: zero: truncate: interrupt:") + block() }
+			other := func() string { return pick("snapshot snapshot empty read " + pick("restart: kill: power:") + fmt.Sprint(r.IntN(replicas))) }
+			events = append(events, fmt.Sprint(pick("leave: crash:"), r.IntN(replicas)))
+			for i, before := 0, r.IntN(3); i < before+2+r.IntN(2); i++ {
+				if i == before {
+					events = append(events, fmt.Sprint("stall:", r.IntN(5)))
+				} else {
+					events = append(events, []func() string{change, change, other}[r.IntN(3)]())
+				}
+			}
 			continue
 		case "full":
 			events = append(events, fmt.Sprint("full:", r.IntN(replicas), ":", pick("running restart kill power")))

@@ -50,6 +50,7 @@ type sectorRun struct {
 	// held delays the writes to the members until it is closed.
 	held         atomic.Pointer[chan struct{}]
 	refuseOffers atomic.Bool
+	stall        resyncStall
 	power        powerCut
 }
 
@@ -89,7 +90,9 @@ func startSectorRun(t *testing.T, scenario string) *sectorRun {
 		r.before = append(r.before, n.fs.CrashClone(nil))
 	}
 	for _, event := range strings.Fields(scenario)[1:] {
-		t.Log(event)
+		if t.Log(event); !fitsStall.MatchString(event) && r.stall.end() {
+			r.awaitIdle()
+		}
 		if event, cut, ok := strings.Cut(event, "@"); ok {
 			r.applyWithPowerCut(event, cut)
 		} else {
@@ -108,14 +111,18 @@ func (r *sectorRun) hold(m wire.Message) error {
 	if r.refuseOffers.Load() && isMessage[*wire.OfferReplica](m) {
 		return ashlar.Busy
 	}
-	return nil
+	return r.stall.admit(m)
 }
 
 // awaitIdle waits until the running nodes are in sync, and the primary serves. A power cut can interrupt that.
 func (r *sectorRun) awaitIdle() {
 	for cuts := -1; cuts != r.power.restored; r.onRetry() {
 		cuts = r.power.restored
-		r.awaitInSync()
+		if r.stall.active.Load() {
+			<-time.After(300 * time.Millisecond) // the resync sends the messages that it may
+		} else {
+			r.awaitInSync()
+		}
 		r.mustRead(1, 98, 0, 0, make([]byte, 4096))
 		synctest.Wait()
 	}
@@ -189,11 +196,16 @@ func (r *sectorRun) apply(event string) {
 		if len(r.lower) > 0 {
 			r.mergeLowest(name)
 		}
-	case "leave":
+	case "leave", "crash":
 		if r.nodes[n].cs != nil && len(r.running()) > 1 {
-			r.leave(n)
+			map[string]func(*node){"leave": (*node).stop, "crash": (*node).losePower}[name](r.nodes[n])
+			r.power.attach(r.nodes[n])
+			r.dead(n)
 			r.outdated |= 1 << n
 		}
+	case "stall":
+		r.stall.begin(n)
+		r.startAbsent()
 	case "return":
 		r.startAbsent()
 	case "lead":
@@ -256,8 +268,9 @@ func (r *sectorRun) overtake(blocks ...uint32) {
 	}
 }
 
+// anyAbsent reports whether a node is stopped, or its resync has been held since its return.
 func (r *sectorRun) anyAbsent() bool {
-	return slices.ContainsFunc(r.nodes, isStopped) || slices.ContainsFunc(r.spares, isStopped)
+	return r.stall.active.Load() || slices.ContainsFunc(r.nodes, isStopped) || slices.ContainsFunc(r.spares, isStopped)
 }
 
 // startAbsent starts one stopped member, and the retired nodes.
