@@ -62,7 +62,7 @@ func (v *recovery) run() {
 		if postponed {
 			t.postponed.begin(v.epoch)
 		}
-		t.l.s.log.Warn("cannot verify the chunks that may have lost unsynced writes; retrying", "group", t.group, "err", err)
+		t.l.s.log.Warn("cannot verify a placement group after a power loss or a rebuild of the chunk catalog; retrying", "group", t.group, "err", err)
 	}
 	t.mu.Lock()
 	t.recovered = true

@@ -74,7 +74,7 @@ func awaitUncompared(t *replica, e ashlar.Epoch) error {
 	if t.merger.warnedIn.Swap(uint64(e)) != uint64(e) {
 		t.l.s.log.Warn("cannot merge the data of a deleted snapshot, so its space is not freed yet", "group", t.group, "err", cause)
 	}
-	return ashlar.E("merge", ashlar.NotReady, t.subject(), cause)
+	return ashlar.E("merge", ashlar.Other, t.subject(), cause) // the leader would not report a temporary error in the status
 }
 
 // sendUncompared passes the list on to the member of a resynchronization.

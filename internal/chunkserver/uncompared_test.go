@@ -28,8 +28,8 @@ func TestAMergeAfterACatalogRebuildContinuesWhenTheAbsentDiskIsRemoved(t *testin
 		merge := func() error {
 			return r.askPrimary(&wire.Merge{Group: 1, Epoch: r.groupNow(1).Epoch, Layer: r.lower[0], Into: r.top, Term: 1}, new(wire.MergeReply))
 		}
-		if err := merge(); err == nil || !strings.Contains(err.Error(), "rebuilt without disk 2") {
-			t.Fatalf("the merge does not name the absent disk: %v", err)
+		if err := merge(); err == nil || ashlar.KindOf(err).Retryable() || !strings.Contains(err.Error(), "rebuilt without disk 2") {
+			t.Fatalf("the merge does not report the absent disk as a lasting failure: %v", err)
 		}
 		r.leader.locked(func() { r.leader.health.removed = []ashlar.DiskID{2} })
 		if err := merge(); err != nil {
