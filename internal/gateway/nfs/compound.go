@@ -234,7 +234,7 @@ func (c *compound) during(o *operation) status {
 		return errRetryUncached
 	}
 	c.changed = c.changed || o.changes
-	return o.do(c)
+	return c.unlessBegun(o.do(c))
 }
 
 // mayBe tells whether an operation may be where it is.

@@ -100,6 +100,15 @@ func (c *request) begun() bool {
 	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) == c.operation })
 }
 
+// unlessBegun returns the status of an operation. It withholds the reply to one that is delayed after a step,
+// because the client would repeat that step in a new call (I-3).
+func (c *request) unlessBegun(st status) status {
+	if st == errDelay && c.begun() {
+		c.unsure = true
+	}
+	return st
+}
+
 // overtaken tells whether a step of a later operation was.
 func (c *request) overtaken() bool {
 	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) > c.operation })

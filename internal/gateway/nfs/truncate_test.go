@@ -4,8 +4,20 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 )
+
+func setSizeAndMode(id stateID) op {
+	return func(w *xdr.Writer) {
+		w.Uint32(opSetAttr)
+		id.put(w)
+		bitsOf(attrSize, attrMode).write(w)
+		w.Uint32(12)
+		w.Uint64(2)
+		w.Uint32(0o600)
+	}
+}
 
 // The client resends a truncation while the chunkservers are still making it. I-3
 func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
@@ -13,14 +25,7 @@ func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
 		s.write("f", "first")
 		p := s.client("one", 0)
 		f := p.at("f")
-		truncate := func(w *xdr.Writer) {
-			w.Uint32(opSetAttr)
-			anonymous.put(w)
-			bitsOf(attrSize, attrMode).write(w)
-			w.Uint32(12)
-			w.Uint64(2)
-			w.Uint32(0o600)
-		}
+		truncate := setSizeAndMode(anonymous)
 		finish := s.here.c.DelayNextCut()
 		p.send(p.sequence(1, 1, true), putFH(f), truncate)
 		p.wantHangUp()
@@ -48,4 +53,23 @@ func TestAPendingTruncationIsNotRepeatedAfterAMove(t *testing.T) {
 			t.Errorf("the file has %q and mode %o: %v", got, a.Mode, err)
 		}
 	})
+}
+
+// After NFS4ERR_DELAY the client would send a new call, and truncate the file again. I-3
+func TestACallThatHasTruncatedIsNotDelayed(t *testing.T) {
+	s := newSetting(t)
+	s.write("f", "first")
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	var changes atomic.Int32
+	s.here.SetFault(func(op string) error {
+		if op == "SetAttr" && changes.Add(1) > 1 {
+			return ashlar.Overloaded
+		}
+		return nil
+	})
+	p.send(p.sequence(1, 1, true), putFH(f), setSizeAndMode(id))
+	if p.wantHangUp(); read(t, s.mount, "f") != "fi" {
+		t.Error("the file was not truncated")
+	}
 }

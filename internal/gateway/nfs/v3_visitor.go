@@ -67,9 +67,5 @@ func (c *request) traced(v *visitor, id callID, do func() status) status {
 	call := binary.BigEndian.Uint64(id[:])
 	c.trace = c.tenant.TraceOf(call)
 	c.trace.Attempt = host.Attempt{Slot: uint32(slot), Call: call}
-	st := do()
-	if st == errDelay && c.begun() { // told to try later the client would make a new call of it
-		c.unsure = true
-	}
-	return st
+	return c.unlessBegun(do())
 }
