@@ -60,23 +60,37 @@ func (q *repairQueue) beforeWrite(ctx context.Context, w *wire.Write) error {
 	if t.mu.Unlock(); !needed {
 		return nil
 	}
-	q.mu.Lock()
-	tried := q.writtenIn == w.Epoch && q.written[name]
-	q.mu.Unlock()
 	k := t.key(name)
-	if lost, err := chunkstore.LostRecords(t.d.store, k, w.Off, w.Len); lost == nil && err == nil && (tried || !t.d.store.Unresolved().Has(k)) {
+	if !q.needsRepair(k, w) {
 		return nil
 	}
-	if _, err := t.repairChunk(ctx, k, w.Epoch); unlessDamage(err) != nil && !errors.Is(err, ashlar.NoSpace) { // the write may use the reserve
-		return retryIfCanceled(err)
-	}
+	err := t.withChunk(ctx, k, w.Epoch, func() error {
+		if !q.needsRepair(k, w) { // another write has been first
+			return nil
+		}
+		err := t.repairer(w.Epoch).AllReplicas(t.localJob(w.Epoch), k)
+		if unlessDamage(err) != nil && !errors.Is(err, ashlar.NoSpace) { // the write may use the reserve
+			return err
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.writtenIn != w.Epoch {
+			q.written, q.writtenIn = map[wire.ChunkKey]bool{}, w.Epoch
+		}
+		q.written[name] = true
+		return nil
+	})
+	return retryIfCanceled(err)
+}
+
+// needsRepair reports whether a write would meet damaged records, or unresolved blocks that beforeWrite has not
+// tried in its epoch.
+func (q *repairQueue) needsRepair(k chunkstore.Key, w *wire.Write) bool {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.writtenIn != w.Epoch {
-		q.written, q.writtenIn = map[wire.ChunkKey]bool{}, w.Epoch
-	}
-	q.written[name] = true
-	return nil
+	tried := q.writtenIn == w.Epoch && q.written[wire.ChunkKey{Layer: k.Layer, Index: k.Index}]
+	q.mu.Unlock()
+	lost, err := chunkstore.LostRecords(q.t.d.store, k, w.Off, w.Len)
+	return lost != nil || err != nil || !tried && q.t.d.store.Unresolved().Has(k)
 }
 
 // noteMissing updates q.restoring. A chunk without a source does not count. A chunk is also listed as

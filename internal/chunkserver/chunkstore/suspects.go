@@ -105,6 +105,7 @@ func (d *Disk) ClearTorn(k Key) error { return d.marks.clearTorn(k, allExtents) 
 func (d *Disk) suspectUnfinished() error {
 	const page = 4096
 	for _, g := range d.Groups() {
+		g.LastInSync = SourceEpoch(d, g.Config.ID)
 		for from, more := (Change{}), g.LastInSync != 0; more; {
 			changes, _, err := d.Changes(g.Config.ID, g.LastInSync, from, page) // a rebuilt catalog is compared anyway
 			if err != nil {
