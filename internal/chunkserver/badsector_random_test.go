@@ -298,6 +298,29 @@ func TestAWriteDoesNotReachASyncingReplicaBeforeItsChunkIsRepaired(t *testing.T)
 	}
 }
 
+// A client clears the rest of a file's last block before it writes beyond that block. I-17
+func TestAFileGrowsAfterATruncationInAnUnresolvedBlock(t *testing.T) {
+	for _, layers := range []string{"wait", "snapshot"} {
+		runInBubble(t, layers, func(t *testing.T) {
+			r := startSectorRun(t, "2 "+layers+" leave:1 data:0:1:rot truncate:1")
+			if r.store(4096+200, make([]byte, 4096-200), true) {
+				t.Error("zeros were written into the kept part of an unresolved block")
+			}
+			if !r.store(4096+300, make([]byte, 4096-300), true) {
+				t.Fatal("damage has failed the extension")
+			}
+			r.writeBlock(2)
+			r.wantUnreadable(r.top, 1)
+			r.apply("return")
+			for n := range r.nodes {
+				r.awaitIdle()
+				r.lead(n)
+				r.mustRead(1, r.top, 0, 0, r.want[:3*4096])
+			}
+		})
+	}
+}
+
 func randomSectorScenario(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 3))
 	pick := func(list string) string { words := strings.Fields(list); return words[r.IntN(len(words))] }
@@ -306,15 +329,15 @@ func randomSectorScenario(seed uint64) string {
 	replicas := 2 + r.IntN(3)/2
 	events := strings.Fields([]string{"", "", "snapshot", "leave:1", "snapshot leave:1 write:" + block()}[r.IntN(5)])
 	for range 4 + r.IntN(7) {
-		event := pick("write write patch zero interrupt takeover truncate snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire readd stall stall stall full finish")
+		event := pick("write write patch zero interrupt takeover truncate regrow snapshot snapshot snapshot up down prune leave leave return lead restart kill power read scrub catalog empty blackout rebuild replace retire readd stall stall stall full finish")
 		switch event {
-		case "write", "patch", "zero", "interrupt", "takeover", "truncate":
+		case "write", "patch", "zero", "interrupt", "takeover", "truncate", "regrow":
 			event += ":" + block()
 		case "leave", "lead", "restart", "kill", "power", "catalog", "blackout", "rebuild", "replace", "retire", "readd":
 			events = append(events, fmt.Sprint(event, ":", r.IntN(replicas)))
 			continue
 		case "stall":
-			change := func() string { return pick("write: write: patch: zero: truncate: interrupt:") + block() }
+			change := func() string { return pick("write: write: patch: zero: truncate: regrow: interrupt:") + block() }
 			other := func() string { return pick("snapshot snapshot empty read " + pick("restart: kill: power:") + fmt.Sprint(r.IntN(replicas))) }
 			events = append(events, fmt.Sprint(pick("leave: crash:"), r.IntN(replicas)))
 			for i, before := 0, r.IntN(3); i < before+2+r.IntN(2); i++ {

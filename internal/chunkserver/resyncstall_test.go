@@ -15,7 +15,7 @@ type resyncStall struct {
 }
 
 // fitsStall matches the events that do not need all running replicas to be in sync. Any other ends the stall.
-var fitsStall = regexp.MustCompile(`^(write|patch|zero|interrupt|truncate|empty|snapshot|wait|records|data|read|restart|kill|power)(:[^@]*)?$`)
+var fitsStall = regexp.MustCompile(`^(write|patch|zero|interrupt|truncate|regrow|empty|snapshot|wait|records|data|read|restart|kill|power)(:[^@]*)?$`)
 
 func (s *resyncStall) begin(messages int) {
 	s.left.Store(int32(messages))

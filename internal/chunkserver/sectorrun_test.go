@@ -183,8 +183,10 @@ func (r *sectorRun) apply(event string) {
 				r.intact[b] = 0
 			}
 		}
-	case "truncate":
-		r.truncate(b*4096 + 300)
+	case "truncate", "regrow":
+		if r.truncate(b*4096 + 300); name == "regrow" { // as a client does before it extends the file
+			r.store(b*4096+300, make([]byte, 4096-300), true)
+		}
 		kept := r.intact[b]
 		r.overtake(modelBlocks...)
 		r.changed(modelBlocks[slices.Index(modelBlocks, b):]...)

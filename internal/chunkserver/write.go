@@ -210,11 +210,22 @@ func (c *clientWrite) verifyEdges(ctx context.Context) error {
 			_, _, err = clientRead{t, &wire.Read{Address: w.Address, Off: off, Len: b}, buf}.readRepaired(ctx)
 		}
 		rpc.PutBuffer(buf)
-		if damaged && err != nil {
+		if damaged && err != nil && (unlessDamage(err) != nil || !c.zeroesTruncatedPart(k, off)) {
 			return err // the write meets any other error again
 		}
 	}
 	return nil
+}
+
+// zeroesTruncatedPart reports whether the write leaves the unresolved block at an offset unchanged. A client
+// sends such a write before it extends a file.
+func (c *clientWrite) zeroesTruncatedPart(k chunkstore.Key, off uint32) bool {
+	w := c.op.Write
+	if w.Flags&wire.WriteZero == 0 || w.Off < off {
+		return false
+	}
+	own, err := c.t.d.store.Inspect(k, off, ashlar.BlockSize)
+	return err == nil && len(own.List) == 1 && chunkstore.IsTruncatedBefore(own.List[0], w.Off-off)
 }
 
 // join lets a retry of the write wait for its result.

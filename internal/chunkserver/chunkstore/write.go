@@ -329,6 +329,9 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	for b := e.b0; b < e.b1; b++ {
 		lo, hi := max(off, uint32(b)*block)-uint32(b)*block, min(uint64(end), uint64(b+1)*block)-uint64(b)*block
 		was := e.state(b)
+		if was == Lost && e.how != cut && IsTruncatedBefore(e.regs[b/perRegion-e.r0].damaged(b%perRegion), lo) {
+			continue
+		}
 		if (lo > 0 || hi < block) && (was == Data || was == Lost || was == Absent && e.stacked) {
 			p := make([]byte, block) // commit uses the scratch buffer
 			if err := d.old(e, b, p); err != nil {
@@ -392,6 +395,10 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 	}
 	return cmp.Or(writeEdges(true), d.punch(e.c, holes))
 }
+
+// IsTruncatedBefore reports whether a truncation has made an unresolved block zeros from an offset on.
+// Zeroing that part needs no copy of the block (I-17).
+func IsTruncatedBefore(b wire.Block, off uint32) bool { return b.Keep != 0 && uint32(b.Keep) <= off }
 
 // shouldZeroTail reports whether a truncation should zero a damaged block from keep on. p is a buffer.
 // If the record were lost again, a salvage would return the untruncated bytes. But a content digest needs
