@@ -103,7 +103,8 @@ func TestARecoveryKeepsTheBytesUnderAnotherReplicasLostRecords(t *testing.T) {
 func TestASectorThatIsZeroedOnBothReplicasIsNotConfirmed(t *testing.T) {
 	runSectorScenarios(t,
 		"2 data:0:369:zeros records:0:369:eio data:1:369:zeros",
-		"2 data:0:369:zeros records:0:369:eio data:1:369:zeros records:1:369:eio")
+		"2 data:0:369:zeros records:0:369:eio data:1:369:zeros records:1:369:eio",
+		"3 no-digests wait records:2:368:zeros data:2:368:zeros wait data:1:368:zeros leave:0 write:369@1:5") // one copy may also be torn
 }
 
 // The merge succeeds only on node 0, and a repair then copies the lower chunk back in several parts. I-15

@@ -291,7 +291,7 @@ func (r *sectorRun) startAbsent() {
 
 // restart stops a running node by "restart", "kill" or "power", and starts it again.
 func (r *sectorRun) restart(i int, how string) {
-	if how == "power" {
+	if how == "power" || r.stall.active.Load() { // the node may then be out of sync during the next events
 		r.outdated |= 1 << i
 	}
 	n, stop := r.nodes[i], map[string]func(*node){"restart": (*node).stop, "kill": (*node).kill, "power": (*node).losePower}[how]

@@ -276,10 +276,10 @@ func (e *Evidence) withoutRecord() Choice {
 }
 
 // mayHaveLostSector reports whether the bytes of a damaged block contradict its reliable fingerprint, or have
-// no fingerprint and a sector of zeros.
+// a sector of zeros that no fingerprint confirms.
 func mayHaveLostSector(b *wire.Block) bool {
 	if b.Is(wire.BlockKnown) {
-		return !b.Is(wire.BlockTorn|wire.BlockInterrupted) && !chunkstore.Matches(b.Fingerprint, b.Data)
+		return !chunkstore.Matches(b.Fingerprint, b.Data) && (!b.Is(wire.BlockTorn|wire.BlockInterrupted) || hasZeroSector(b.Data))
 	}
 	return b.State == chunkstore.Lost && hasZeroSector(b.Data)
 }
