@@ -61,6 +61,13 @@ func TestAScheduleIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
+func TestAFaultEndsOnTimeAlthoughOthersAreOverdue(t *testing.T) {
+	queue := []event{{at: 9 * time.Second}, {at: 10 * time.Second}, {at: 26 * time.Second, ends: true}}
+	if early, due := nextEvent(queue, 25*time.Second), nextEvent(queue, 27*time.Second); early != 0 || due != 2 {
+		t.Errorf("got the events %d and %d, want 0 and 2", early, due)
+	}
+}
+
 // What was hit is a schedule that hits the same; what did nothing is not in it.
 func TestWhatWasHitIsASchedule(t *testing.T) {
 	r := &round{dir: t.TempDir(), out: io.Discard}

@@ -20,8 +20,15 @@ const lineMax = 1 << 20
 
 // event is the begin or the end of a fault.
 type event struct {
-	at time.Duration
-	do func(context.Context)
+	at   time.Duration
+	do   func(context.Context)
+	ends bool // it ends a fault
+}
+
+// nextEvent returns the index of the event to run at a time. Overdue starts wait for the ends that are due.
+// Without a quorum each start can take seconds, so they would prolong an outage by minutes.
+func nextEvent(queue []event, at time.Duration) int {
+	return max(0, slices.IndexFunc(queue, func(e event) bool { return e.ends && e.at <= at }))
 }
 
 // effect is a fault that has begun.
@@ -52,14 +59,14 @@ func (r *round) disturb(ctx context.Context) error {
 		queue = slices.Insert(queue, i, e)
 	}
 	for _, f := range r.schedule {
-		add(event{f.At, func(ctx context.Context) {
+		add(event{at: f.At, do: func(ctx context.Context) {
 			f.At, f.Args = time.Since(began).Round(time.Millisecond), slices.Clone(f.Args)
 			from := now()
 			e, err := r.begin(ctx, &f)
 			r.note(f, err)
 			if e != nil {
 				e.from = from
-				add(event{time.Since(began) + f.For, func(context.Context) { r.end(f, e) }})
+				add(event{at: time.Since(began) + f.For, do: func(context.Context) { r.end(f, e) }, ends: true})
 			}
 		}})
 	}
@@ -72,8 +79,9 @@ func (r *round) disturb(ctx context.Context) error {
 			return ctx.Err()
 		case <-t.C:
 		}
-		e := queue[0]
-		queue = queue[1:]
+		i := nextEvent(queue, time.Since(began))
+		e := queue[i]
+		queue = slices.Delete(queue, i, i+1)
 		e.do(ctx)
 		r.watchNodes()
 	}
