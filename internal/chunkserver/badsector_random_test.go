@@ -339,7 +339,9 @@ func randomSectorScenario(seed uint64) string {
 			continue
 		case "stall":
 			change := func() string { return pick("write: write: patch: zero: truncate: regrow: interrupt:") + block() }
-			other := func() string { return pick("snapshot snapshot empty read " + pick("restart: kill: power:") + fmt.Sprint(r.IntN(replicas))) }
+			other := func() string {
+				return pick("snapshot snapshot empty read " + pick("restart: kill: power:") + fmt.Sprint(r.IntN(replicas)))
+			}
 			events = append(events, fmt.Sprint(pick("leave: crash:"), r.IntN(replicas)))
 			for i, before := 0, r.IntN(3); i < before+2+r.IntN(2); i++ {
 				if i == before {
