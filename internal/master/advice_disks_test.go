@@ -81,6 +81,7 @@ func (s *diskSite) healthy() { s.Healthy(wire.RiskMastersCount, wire.RiskPoolOne
 func (s *diskSite) restart() {
 	old := s.servers[0]
 	old.stop()
+	<-time.After(time.Millisecond) // virtual time; the leader's pending connections fail before the node registers again
 	f := s.fakeServerAt(old.name, old.addr, old.inc+1, s.working...)
 	f.handle((&wire.OpenDisk{}).Kind(), s.openDisk)
 	if s.servers[0] = f; s.fault != nil && slices.Contains(s.working, 1) {
