@@ -1,7 +1,6 @@
 package chunkserver
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -11,13 +10,9 @@ import (
 // lastChunk sorts after every chunk.
 var lastChunk = wire.ChunkKey{Layer: math.MaxUint64, Index: math.MaxUint32}
 
-func compareKeys(a, b wire.ChunkKey) int {
-	return cmp.Or(cmp.Compare(a.Layer, b.Layer), cmp.Compare(a.Index, b.Index))
-}
+func keyLess(a, b wire.ChunkKey) bool { return a.Compare(b) < 0 }
 
-func keyLess(a, b wire.ChunkKey) bool { return compareKeys(a, b) < 0 }
-
-func sortKeys(keys []wire.ChunkKey) { slices.SortFunc(keys, compareKeys) }
+func sortKeys(keys []wire.ChunkKey) { slices.SortFunc(keys, wire.ChunkKey.Compare) }
 
 func keyAfter(k wire.ChunkKey) wire.ChunkKey {
 	return wire.ChunkKey{Layer: k.Layer, Index: k.Index + 1}

@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"cmp"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 const (
 	kindReplicate     Kind = 96
@@ -186,6 +190,11 @@ func (m *Handover) Fields(c *Codec) {
 type ChunkKey struct {
 	Layer ashlar.LayerID
 	Index uint32
+}
+
+// Compare orders chunks by layer and then by index.
+func (k ChunkKey) Compare(o ChunkKey) int {
+	return cmp.Or(cmp.Compare(k.Layer, o.Layer), cmp.Compare(k.Index, o.Index))
 }
 
 // CodeChunkKey codes a ChunkKey.

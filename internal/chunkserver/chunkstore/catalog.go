@@ -299,7 +299,7 @@ func (d *Disk) ChangedSinceOpen(k Key) bool { return d.catalog.about(k).changed 
 // records, and that Verify has not found whole since.
 func (d *Disk) Incomplete(g ashlar.PGID) []wire.ChunkKey {
 	out := append(d.catalog.missingIn(g), d.rot.hollowIn(g)...)
-	slices.SortFunc(out, compareChunkKeys)
+	slices.SortFunc(out, wire.ChunkKey.Compare)
 	return slices.Compact(out)
 }
 

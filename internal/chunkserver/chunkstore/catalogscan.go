@@ -79,7 +79,7 @@ func (e *entry) named() namedRow {
 // scan returns up to limit chunks of a group from one on, in layers up to last. It lists no directory.
 func (v *catalog) scan(g ashlar.PGID, from wire.ChunkKey, last ashlar.LayerID, limit int) ([]namedRow, error) {
 	return cursor[namedRow]{
-		compare: func(a, b namedRow) int { return compareChunkKeys(a.ChunkKey, b.ChunkKey) },
+		compare: func(a, b namedRow) int { return a.Compare(b.ChunkKey) },
 		stored: func(t *tables, from namedRow, f func(namedRow) bool) error {
 			end := append(chunkKey(Key{g, last, math.MaxUint32}), 0)
 			return t.rows(chunkKey(Key{g, from.Layer, from.Index}), end, func(e *entry) bool { return f(e.named()) })
@@ -157,7 +157,7 @@ func (v *catalog) keysIn(dir slotKey) (out []Key, err error) {
 		} else if from, limit = (wire.ChunkKey{Layer: last.Layer&^(stride-1) + run}), 8; from.Layer < last.Layer {
 			from.Layer += stride
 		}
-		if compareChunkKeys(from, last) <= 0 { // it has wrapped around
+		if from.Compare(last) <= 0 { // it has wrapped around
 			return out, nil
 		}
 	}

@@ -36,7 +36,7 @@ func (c Change) Next() Change {
 }
 
 func compareChanges(a, b Change) int {
-	switch c := cmp.Or(cmp.Compare(a.Epoch, b.Epoch), compareChunkKeys(a.ChunkKey, b.ChunkKey)); {
+	switch c := cmp.Or(cmp.Compare(a.Epoch, b.Epoch), a.Compare(b.ChunkKey)); {
 	case c != 0 || a.Deleted == b.Deleted:
 		return c
 	case a.Deleted:

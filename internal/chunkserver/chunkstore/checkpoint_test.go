@@ -123,7 +123,7 @@ func (m *modelDisk) changes(since ashlar.Epoch, page int) (all []Change, known b
 // check compares the catalog with the model, and reports whether it knows the changes since an epoch.
 func (m *modelDisk) check(since ashlar.Epoch) (known bool) {
 	m.t.Helper()
-	want := slices.SortedFunc(maps.Keys(m.chunks), compareChunkKeys)
+	want := slices.SortedFunc(maps.Keys(m.chunks), wire.ChunkKey.Compare)
 	var digest uint64
 	for _, k := range want { // first, so that damaged tables are found
 		got := make([]byte, block)

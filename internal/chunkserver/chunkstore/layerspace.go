@@ -77,8 +77,8 @@ type layerRows struct {
 func (r *layerRows) of(l ashlar.LayerID) (_ []namedRow, err error) {
 	r.result = r.result[:0]
 	for from := (wire.ChunkKey{Layer: l}); ; from = after(r.page[len(r.page)-1].ChunkKey) {
-		i, _ := slices.BinarySearchFunc(r.page, from, func(row namedRow, k wire.ChunkKey) int { return compareChunkKeys(row.ChunkKey, k) })
-		if compareChunkKeys(from, r.from) < 0 || i == len(r.page) && !r.isLast {
+		i, _ := slices.BinarySearchFunc(r.page, from, func(row namedRow, k wire.ChunkKey) int { return row.Compare(k) })
+		if from.Compare(r.from) < 0 || i == len(r.page) && !r.isLast {
 			if r.page, err = r.catalog.scan(r.group, from, math.MaxUint64, spacePage); err != nil {
 				return nil, err
 			}

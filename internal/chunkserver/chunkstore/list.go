@@ -1,7 +1,6 @@
 package chunkstore
 
 import (
-	"cmp"
 	"math"
 
 	"github.com/ashlarfs/ashlar"
@@ -17,10 +16,6 @@ type ChunkInfo struct {
 	// Damaged says that its header can not be read; the fields before are
 	// empty then.
 	Damaged bool
-}
-
-func compareChunkKeys(a, b wire.ChunkKey) int {
-	return cmp.Or(cmp.Compare(a.Layer, b.Layer), cmp.Compare(a.Index, b.Index))
 }
 
 // Keys returns the chunks of a group from a key on, in order of layer and

@@ -84,7 +84,7 @@ func compareKeys(a, b Key) int {
 	if a.Group != b.Group {
 		return int(int64(a.Group) - int64(b.Group))
 	}
-	return compareChunkKeys(wire.ChunkKey{Layer: a.Layer, Index: a.Index}, wire.ChunkKey{Layer: b.Layer, Index: b.Index})
+	return a.inGroup().Compare(b.inGroup())
 }
 
 // GroupsFile is the content of the log of group records.

@@ -220,7 +220,7 @@ func (d *Disk) Unexplained(g ashlar.PGID) (out []wire.ChunkKey, err error) {
 		}
 		return true
 	})
-	slices.SortFunc(out, compareChunkKeys)
+	slices.SortFunc(out, wire.ChunkKey.Compare)
 	return out, nil
 }
 

@@ -143,7 +143,7 @@ func (d *Disk) Suspect(g ashlar.PGID) []wire.ChunkKey {
 			out = append(out, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
 		}
 	}
-	slices.SortFunc(out, compareChunkKeys)
+	slices.SortFunc(out, wire.ChunkKey.Compare)
 	return out
 }
 

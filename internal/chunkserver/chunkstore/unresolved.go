@@ -120,7 +120,7 @@ func (u *Unresolved) In(g ashlar.PGID) (out []UnresolvedChunk) {
 	for k, disks := range u.groups[g] {
 		out = append(out, UnresolvedChunk{k.inGroup(), slices.Clone(disks[1:])})
 	}
-	slices.SortFunc(out, func(a, b UnresolvedChunk) int { return compareChunkKeys(a.ChunkKey, b.ChunkKey) })
+	slices.SortFunc(out, func(a, b UnresolvedChunk) int { return a.Compare(b.ChunkKey) })
 	return out
 }
 
@@ -153,7 +153,7 @@ func (u *Unresolved) Pending(g ashlar.PGID) (out []wire.ChunkKey) {
 			out = append(out, k.inGroup())
 		}
 	}
-	slices.SortFunc(out, compareChunkKeys)
+	slices.SortFunc(out, wire.ChunkKey.Compare)
 	return out
 }
 

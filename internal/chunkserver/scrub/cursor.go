@@ -1,7 +1,6 @@
 package scrub
 
 import (
-	"cmp"
 	"math"
 	"sync"
 
@@ -33,10 +32,6 @@ type cursor struct {
 
 func newCursor(from wire.ChunkKey) *cursor {
 	return &cursor{next: from, horizon: noHorizon, inherited: map[ashlar.LayerID]uint32{}}
-}
-
-func compareKeys(a, b wire.ChunkKey) int {
-	return cmp.Or(cmp.Compare(a.Layer, b.Layer), cmp.Compare(a.Index, b.Index))
 }
 
 func (c *cursor) position() wire.ChunkKey {

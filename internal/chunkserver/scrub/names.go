@@ -20,7 +20,7 @@ type nameCache struct {
 
 // fetch makes the cache cover the first count chunks of a page.
 func (c *nameCache) fetch(ctx context.Context, n *Node, g Group, page []wire.ChunkKey, count int) {
-	if compareKeys(page[count-1], c.last) <= 0 {
+	if page[count-1].Compare(c.last) <= 0 {
 		return
 	}
 	page = page[:min(len(page), namesAhead)]

@@ -49,7 +49,7 @@ func (r replicas) list(from wire.ChunkKey) ([]wire.ChunkKey, error) {
 		}
 		all = append(all, keys...)
 	}
-	slices.SortFunc(all, compareKeys)
+	slices.SortFunc(all, wire.ChunkKey.Compare)
 	all = slices.Compact(all)
 	return all[:min(len(all), wire.ChunkListMax)], nil // beyond that, a replica's list may be incomplete
 }

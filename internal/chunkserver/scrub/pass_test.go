@@ -53,7 +53,7 @@ func (g *fakeGroup) Has(k wire.ChunkKey) bool                 { _, ok := g.chunk
 func (g *fakeGroup) Layers(ashlar.DiskID, ashlar.Epoch) ([]wire.Stacked, error) { return g.stacks, nil }
 
 func (g *fakeGroup) Keys(_ ashlar.DiskID, _ ashlar.Epoch, from wire.ChunkKey) ([]wire.ChunkKey, error) {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(g.chunks)), func(k wire.ChunkKey) bool { return compareKeys(k, from) < 0 }), nil
+	return slices.DeleteFunc(slices.Collect(maps.Keys(g.chunks)), func(k wire.ChunkKey) bool { return k.Compare(from) < 0 }), nil
 }
 
 func (g *fakeGroup) Check(k wire.ChunkKey, _ ashlar.Epoch) (Result, error) {
