@@ -221,7 +221,7 @@ func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, grou
 	return context.Cause(ctx)
 }
 
-// replica reads the generations of an in-sync replica. It reads everything else only from the group's source.
+// replica reads the generations of an in-sync replica. It lists the chunks only of the group's source.
 func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, source *placement.GroupSource) error {
 	g, add := source.ID, s.run.AddLayers
 	if disk != source.Disk {
@@ -235,17 +235,18 @@ func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, 
 	if err != nil || disk != source.Disk {
 		return err
 	}
-	since := s.asOf - int64(n.lag+fileClockTick)
+	others := s.otherReplicas(source)
 	for q := (&wire.ListChunks{Disk: disk, Group: g}); ; {
 		var page wire.ChunkPage
-		err := s.page(ctx, n, q, &page, func() error {
-			if len(page.Chunks) == 0 {
-				s.done++
+		if err := s.ask(ctx, n, q, &page); err != nil {
+			return err
+		}
+		for i := range page.Chunks {
+			if err := others.replaceDamaged(ctx, &page.Chunks[i], n); err != nil {
+				return err
 			}
-			s.progress("reading the placement groups", s.done, s.total)
-			return s.run.AddChunks(g, page.Chunks, since)
-		})
-		if err != nil || len(page.Chunks) == 0 {
+		}
+		if err := s.addChunks(n, g, page.Chunks); err != nil || len(page.Chunks) == 0 {
 			return err
 		}
 		q.From = page.Chunks[len(page.Chunks)-1].ChunkKey
@@ -253,14 +254,15 @@ func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, 
 	}
 }
 
-// page asks for a page and then calls use, with s.mu held.
-func (s *diskScan) page(ctx context.Context, n *reachedNode, req, reply wire.Message, use func() error) error {
-	if err := s.ask(ctx, n, req, reply); err != nil {
-		return err
-	}
+// addChunks passes a page of a node's chunks to the run. An empty page ends the group.
+func (s *diskScan) addChunks(n *reachedNode, g ashlar.PGID, chunks []wire.ChunkSummary) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return use()
+	if len(chunks) == 0 {
+		s.done++
+	}
+	s.progress("reading the placement groups", s.done, s.total)
+	return s.run.AddChunks(g, chunks, s.asOf-int64(n.lag+fileClockTick))
 }
 
 // ask sends a request to a node. It outlasts a short outage of the node.

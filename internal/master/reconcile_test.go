@@ -98,6 +98,37 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 	}
 }
 
+// reconcileWith reconciles empty metadata with a node whose handlers serve installs.
+func reconcileWith(t *testing.T, serve func(*rpc.Server)) *reconciliation {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := newCluster(t, 1, nil)
+	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n1", Incarnation: 1, Secret: testSecret}
+	server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
+	defer server.Close()
+	defer client.Close()
+	serve(server)
+	cfg := &Config{Name: "n1", Addr: c.peers[0].Addr, Dir: c.dir, FS: c.fs, Cluster: testCluster, RPC: client, Clock: clock.Real, Logger: testLogger("n1")}
+	cfg.recovery = newRecovery()
+	ln, err := c.net.Listen(cfg.Addr)
+	must(err)
+	go server.Serve(ln)
+	store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
+	must(err)
+	t.Cleanup(func() { must(store.Close()) })
+	r := &reconciliation{c: cfg, tx: newStagedTx(t.Context(), store)}
+	r.progress = func(string, uint64, uint64) {}
+	meta.InitCluster(r.tx, &meta.Cluster{})
+	_, err = r.run(t.Context())
+	must(err)
+	return r
+}
+
 // serveHalfMadeFreeze serves two disks that are in sync in one group. Only one of them has made a freeze.
 func serveHalfMadeFreeze(server *rpc.Server, frozen wire.UUID) {
 	g := ashlar.Group{ID: 1, Pool: 1, Epoch: 5, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}}
@@ -123,33 +154,11 @@ func TestARestoreThatFindsAnUnknownFreezeComparesTheReplicas(t *testing.T) {
 	for name, frozen := range map[string]wire.UUID{"first replica": {1}, "second replica": {2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				must := func(err error) {
-					t.Helper()
-					if err != nil {
-						t.Fatal(err)
-					}
-				}
-				c := newCluster(t, 1, nil)
-				id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n1", Incarnation: 1, Secret: testSecret}
-				server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
-				defer server.Close()
-				defer client.Close()
-				serveHalfMadeFreeze(server, frozen)
-				cfg := &Config{Name: "n1", Addr: c.peers[0].Addr, Dir: c.dir, FS: c.fs, Cluster: testCluster, RPC: client, Clock: clock.Real, Logger: testLogger("n1")}
-				cfg.recovery = newRecovery()
-				ln, err := c.net.Listen(cfg.Addr)
-				must(err)
-				go server.Serve(ln)
-				store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
-				must(err)
-				defer store.Close()
-				r := &reconciliation{c: cfg, tx: newStagedTx(t.Context(), store)}
-				r.progress = func(string, uint64, uint64) {}
-				meta.InitCluster(r.tx, &meta.Cluster{})
-				_, err = r.run(t.Context())
-				must(err)
+				r := reconcileWith(t, func(s *rpc.Server) { serveHalfMadeFreeze(s, frozen) })
 				v, err := placement.Load(r.tx)
-				must(err)
+				if err != nil {
+					t.Fatal(err)
+				}
 				if g := v.Group(1); r.report.Exact || g.Count(ashlar.InSync) != 1 || v.Disks[g.Members[g.Primary()].Disk].UUID != frozen {
 					t.Errorf("exact is %v, and the members are %+v", r.report.Exact, g.Members)
 				}

@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"math"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // Messages by which a master learns what the data disks hold, in order to reconcile older metadata
 // with them. They exist since 0.7.0. A chunkserver answers them without a registration.
@@ -152,10 +156,16 @@ type ChunkSummary struct {
 	ChunkKey
 	Size     uint32 // the chunk size
 	End      uint32 // offset after the last written byte
-	Cover    uint32 // offset from which the layer below does not show
+	Cover    uint32 // offset from which the layer below does not show, or CoverUnknown
 	Modified int64  // modification time of the chunk file, nanoseconds since 1970
 	Origin   Origin
 }
+
+// CoverUnknown marks the summary of a chunk with lost records. Its End may be too high.
+const CoverUnknown = math.MaxUint32
+
+// IsDamaged reports whether the chunk's header or one of its records is lost.
+func (s *ChunkSummary) IsDamaged() bool { return s.Size == 0 || s.Cover == CoverUnknown }
 
 // CodeChunkSummary codes a ChunkSummary.
 func CodeChunkSummary(c *Codec, s *ChunkSummary) {

@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"bytes"
 	"errors"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -25,6 +26,25 @@ func (c *ChunkFile) Extent() (end, cover uint32) {
 	return end, cover
 }
 
+// markLostRecords adds the lost records that match their checksums to the broken ones. They are zeroed,
+// stale, or were stored as lost.
+func (c *ChunkFile) markLostRecords(bounds []tally) {
+	for page := 0; len(regionsOf(c.regs, page)) > 0; page++ {
+		var p metaPage
+		first, _, _ := pageRegions(page)
+		regs := regionsOf(c.regs, page)
+		for slot, r := range regs {
+			if r.version != 0 {
+				p.regions.set(slot, r)
+			}
+		}
+		p.enforce(boundOf(bounds, page), !slices.Contains(c.broken[first:][:len(regs)], true))
+		for slot := range regs {
+			c.broken[first+slot] = c.broken[first+slot] || p.regions.at(slot).epoch == unknownEpoch
+		}
+	}
+}
+
 // Summary describes a chunk of a disk that serves no writes. It has only the key if the chunk's file
 // is missing or unreadable, because another replica may still repair it. ok is false if the creation
 // of the chunk was interrupted.
@@ -45,7 +65,10 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 		return s, !errors.Is(err, ErrUnborn) || !d.IsSuspect(k)
 	}
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
-	s.End, s.Cover = c.Extent()
+	c.markLostRecords(d.catalog.about(k).bounds)
+	if s.End, s.Cover = c.Extent(); slices.Contains(c.broken, true) {
+		s.Cover = wire.CoverUnknown
+	}
 	// A merge can leave the stored end behind the zero blocks of a truncation.
 	if s.End > 0 && s.End%block == 0 && c.State(int(s.End/block)-1) == Zero {
 		s.End = c.contentEnd()

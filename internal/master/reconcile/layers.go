@@ -125,6 +125,9 @@ type chunk struct {
 	group ashlar.PGID
 }
 
+// hasEnd is false if no in-sync replica has a header for the chunk.
+func (k *chunk) hasEnd() bool { return k.End > 0 || !k.IsDamaged() }
+
 // Fields implements key.Record.
 func (k *chunk) Fields(c *wire.Codec) {
 	wire.CodeChunkSummary(c, &k.ChunkSummary)

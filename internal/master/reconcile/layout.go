@@ -29,7 +29,7 @@ func (r *Run) visible(top ashlar.LayerID) (out []chunk) {
 			}
 			if i, ok := at[c.Index]; !ok {
 				at[c.Index], out = len(out), append(out, c)
-			} else if upper := &out[i]; upper.Size != 0 {
+			} else if upper := &out[i]; upper.hasEnd() {
 				if min(c.End, upper.Cover) > upper.End {
 					upper.Layer = c.Layer
 				}
@@ -164,12 +164,12 @@ func sameLayout(a, b *ashlar.Layout) bool {
 	return a.ChunkSize == b.ChunkSize && a.Limit == b.Limit && slices.EqualFunc(a.Segments, b.Segments, ashlar.Segment.Equal)
 }
 
-// dataEnd returns the offset in a file after its last written byte. A chunk with an unreadable header
+// dataEnd returns the offset in a file after its last written byte. A chunk with an unknown end
 // counts as full, but only up to limit.
 func dataEnd(l *ashlar.Layout, chunks []chunk, limit uint64) (end uint64) {
 	for _, c := range chunks {
 		last, bound := uint64(c.End), uint64(math.MaxUint64)
-		if c.Size == 0 {
+		if !c.hasEnd() {
 			last, bound = uint64(l.ChunkSize), limit
 		}
 		s, ok := l.SegmentOf(c.Index)

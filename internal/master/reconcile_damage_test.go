@@ -1,0 +1,87 @@
+package master
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// serveChunks serves a disk for each list of chunks. They hold one group, in which the first inSync disks are in sync.
+// It returns the number of pages that were requested.
+func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *atomic.Int32 {
+	g, pages := ashlar.Group{ID: 1, Pool: 1, Epoch: 5}, new(atomic.Int32)
+	for i := range disks {
+		g.Members = append(g.Members, ashlar.Member{Disk: ashlar.DiskID(i + 1), State: ashlar.InSync})
+	}
+	node := &wire.NodeContents{Name: "n1", Disks: make([]wire.DiskContents, len(disks))}
+	for i := range node.Disks {
+		node.Disks[i].UUID, node.Disks[i].Replicas = wire.UUID{byte(i + 1)}, []wire.Replica{{Config: g, LastInSync: g.Epoch}}
+		if i >= inSync {
+			node.Disks[i].Replicas[0].LastInSync--
+		}
+	}
+	server.Handle((&wire.GetNodeContents{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return node, nil })
+	server.Handle((&wire.ListLayers{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return &wire.LayerPage{}, nil })
+	server.Handle((&wire.ListChunks{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+		m := r.Msg.(*wire.ListChunks)
+		pages.Add(1)
+		before := func(c wire.ChunkSummary) bool { return c.Compare(m.From) < 0 }
+		return &wire.ChunkPage{Chunks: slices.DeleteFunc(slices.Clone(disks[m.Disk[0]-1]), before)}, nil
+	})
+	return pages
+}
+
+// A wrong chunk size would make the file unreadable once the header is repaired. I-15, I-16
+func TestARestoreTakesADamagedChunkFromAnotherReplica(t *testing.T) {
+	t.Parallel()
+	const files, size, end = 20, 4 << 20, 5000
+	chunks := func(s wire.ChunkSummary) (all []wire.ChunkSummary) {
+		for i := range uint64(files) {
+			s.Layer = ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100+i)
+			all = append(all, s)
+		}
+		return all
+	}
+	intact, noHeader := chunks(wire.ChunkSummary{Size: size, End: end, Cover: size}), chunks(wire.ChunkSummary{})
+	lostRecords := chunks(wire.ChunkSummary{Size: size, End: ashlar.RegionSize, Cover: wire.CoverUnknown})
+	older := chunks(wire.ChunkSummary{Size: size, End: 1, Cover: size})
+	for name, c := range map[string]struct {
+		inSync int
+		disks  [][]wire.ChunkSummary
+		want   uint64
+	}{
+		"no header":                       {2, [][]wire.ChunkSummary{noHeader, intact}, end},
+		"lost records":                    {2, [][]wire.ChunkSummary{lostRecords, intact}, end},
+		"second replica intact":           {3, [][]wire.ChunkSummary{noHeader, intact, lostRecords}, end},
+		"third replica intact":            {3, [][]wire.ChunkSummary{noHeader, lostRecords, intact}, end},
+		"other replica lacks the chunks":  {2, [][]wire.ChunkSummary{lostRecords, nil}, ashlar.RegionSize},
+		"no replica intact":               {2, [][]wire.ChunkSummary{noHeader, lostRecords}, ashlar.RegionSize},
+		"header on an outdated replica":   {1, [][]wire.ChunkSummary{noHeader, older}, size},
+		"records on an outdated replica":  {1, [][]wire.ChunkSummary{lostRecords, older}, ashlar.RegionSize},
+		"in-sync and outdated are intact": {2, [][]wire.ChunkSummary{noHeader, intact, older}, end},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var pages *atomic.Int32
+				r := reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, c.disks...) })
+				all, _, _, err := namespace.ScanFiles(r.tx, nil, 1000, func(*namespace.Inode) bool { return true })
+				if err != nil || len(all) != files || int(pages.Load()) > 1+len(c.disks) {
+					t.Fatalf("the restore has found %d files in %d pages: %v", len(all), pages.Load(), err)
+				}
+				for _, f := range all {
+					if got, chunkSize := f.Inode.Attr.Size, f.Inode.Object.Layout.ChunkSize; got != c.want || chunkSize != size {
+						t.Fatalf("a file has %d bytes in chunks of %d, want %d in chunks of %d", got, chunkSize, c.want, size)
+					}
+				}
+			})
+		})
+	}
+}
