@@ -41,6 +41,20 @@ func (s *Server) handleGetNodeContents(context.Context, *rpc.Request) (wire.Mess
 	return out, nil
 }
 
+func (s *Server) handleListRebuiltGroups(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	w, err := s.workingDisk(r.Msg.(*wire.ListRebuiltGroups).Disk)
+	if err != nil {
+		return nil, err
+	}
+	out := new(wire.RebuiltGroups)
+	for _, g := range w.store.Groups() {
+		if chunkstore.MayLackChunks(w.store, g.Config.ID) {
+			out.Groups = append(out.Groups, g.Config.ID)
+		}
+	}
+	return out, nil
+}
+
 func (s *Server) handleListLayers(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ListLayers)
 	w, err := s.workingDisk(m.Disk)
@@ -83,4 +97,13 @@ func (s *Server) handleGetContentEnd(_ context.Context, r *rpc.Request) (wire.Me
 	k := chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index}
 	summary, _ := w.store.Summary(k)
 	return &wire.ContentEnd{End: w.store.ContentEnd(k), Modified: summary.Modified}, nil
+}
+
+func (s *Server) handleGetContentEpoch(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.GetContentEpoch)
+	w, err := s.workingDisk(m.Disk)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.ContentEpoch{Epoch: w.store.ContentEpoch(chunkstore.Key{Group: m.Group, Layer: m.Chunk.Layer, Index: m.Chunk.Index})}, nil
 }

@@ -71,6 +71,8 @@ type reconciliation struct {
 	nodes  []*reachedNode
 	report ashlar.MetadataRestore
 
+	replicas map[ashlar.PGID][]reachedReplica // on nodes
+
 	archive    *backupfile.LogReader
 	archiveEnd uint64 // the newest archived entry of the metadata's history, or 0
 
@@ -172,6 +174,10 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	groups, err := r.placeGroups(now, ashlar.PGID(firstGroup))
 	if err != nil || r.check {
 		return nil, errors.Join(err, tx.Flush())
+	}
+	r.replicas = replicasOf(r.nodes)
+	if err := r.avoidRebuiltSources(ctx, groups); err != nil {
+		return nil, err
 	}
 	if err := r.matchFiles(ctx, now, groups, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, firstLayer)); err != nil {
 		return nil, err

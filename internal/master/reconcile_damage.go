@@ -5,80 +5,138 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A reconciliation derives sizes and layouts from the chunks of one replica, and no repair runs before it.
-// This file asks the other replicas about a chunk that is damaged there (I-15, I-16).
+// A reconciliation derives sizes and layouts from the chunks of one replica, the source, and no repair runs
+// before it. This file keeps damage of the source out of the result (I-15, I-16).
 
-// chunkFinder looks up chunks of one replica in ascending order. It reads each chunk at most once.
-type chunkFinder struct {
-	*reconciliation
-	node   *reachedNode
-	path   string
-	inSync bool
-	query  wire.ListChunks
-	page   []wire.ChunkSummary // the chunks of the last reply that no lookup has passed
-	ended  bool
+// reachedReplica is a replica on a node that has responded.
+type reachedReplica struct {
+	*wire.Replica
+	node *reachedNode
+	disk *wire.DiskContents
 }
 
-// find returns nil if the replica lacks the chunk.
-func (f *chunkFinder) find(ctx context.Context, k wire.ChunkKey) (*wire.ChunkSummary, error) {
-	for len(f.page) > 0 && f.page[0].Compare(k) < 0 {
-		f.page = f.page[1:]
-	}
-	if len(f.page) == 0 && !f.ended {
-		var reply wire.ChunkPage
-		f.query.From = k
-		if err := f.ask(ctx, f.node, &f.query, &reply); err != nil {
-			return nil, fmt.Errorf("cannot look up a damaged chunk on disk %s:%s: %w", f.node.Name, f.path, err)
-		}
-		f.page, f.ended = reply.Chunks, len(reply.Chunks) == 0
-	}
-	if f.ended || f.page[0].ChunkKey != k {
-		return nil, nil
-	}
-	return &f.page[0], nil
-}
-
-// chunkFinders has the replicas of a group apart from its source, with the in-sync ones first.
-type chunkFinders []*chunkFinder
-
-func (r *reconciliation) otherReplicas(g *placement.GroupSource) (all chunkFinders) {
-	for _, n := range r.nodes {
-		for _, d := range n.Disks {
-			if d.UUID == g.Disk || !slices.ContainsFunc(d.Replicas, func(p wire.Replica) bool { return p.Config.ID == g.ID }) {
-				continue
-			}
-			f := &chunkFinder{reconciliation: r, node: n, path: d.Path, query: wire.ListChunks{Disk: d.UUID, Group: g.ID}}
-			if f.inSync = slices.Contains(g.Peers, d.UUID); f.inSync {
-				all = slices.Insert(all, 0, f)
-			} else {
-				all = append(all, f)
+// replicasOf returns the replicas on some nodes, by group.
+func replicasOf(nodes []*reachedNode) map[ashlar.PGID][]reachedReplica {
+	all := map[ashlar.PGID][]reachedReplica{}
+	for _, n := range nodes {
+		for i := range n.Disks {
+			d := &n.Disks[i]
+			for j := range d.Replicas {
+				p := &d.Replicas[j]
+				all[p.Config.ID] = append(all[p.Config.ID], reachedReplica{p, n, d})
 			}
 		}
 	}
 	return all
 }
 
-// replaceDamaged replaces a damaged summary from the node source by the best one of the other replicas.
-// Calls must come in the order of the chunks.
-func (all chunkFinders) replaceDamaged(ctx context.Context, c *wire.ChunkSummary, source *reachedNode) error {
-	for _, f := range all {
-		if !c.IsDamaged() || c.Size != 0 && !f.inSync {
-			break
+// replicaOn returns a group's replica on a disk, which must have one.
+func (r *reconciliation) replicaOn(g ashlar.PGID, disk wire.UUID) reachedReplica {
+	return r.replicas[g][slices.IndexFunc(r.replicas[g], func(p reachedReplica) bool { return p.disk.UUID == disk })]
+}
+
+func (p reachedReplica) isInSync(g *placement.GroupSource) bool {
+	return p.disk.UUID == g.Disk || slices.Contains(g.Peers, p.disk.UUID)
+}
+
+// isCurrent reports whether the replica has every acknowledged write to a chunk that last changed in an epoch.
+// After a power loss, an out-of-sync replica may lack writes of any epoch.
+func (p reachedReplica) isCurrent(g *placement.GroupSource, changed ashlar.Epoch) bool {
+	return p.isInSync(g) || changed != 0 && changed <= p.LastInSync && !p.Unverified
+}
+
+// lastChange returns the epoch for isCurrent, or 0 if it is unknown or not needed.
+func (r *reconciliation) lastChange(ctx context.Context, g *placement.GroupSource, k wire.ChunkKey) (ashlar.Epoch, error) {
+	if len(r.replicas[g.ID]) == 1+len(g.Peers) {
+		return 0, nil
+	}
+	var reply wire.ContentEpoch
+	err := r.ask(ctx, r.replicaOn(g.ID, g.Disk).node, &wire.GetContentEpoch{Disk: g.Disk, Group: g.ID, Chunk: k}, &reply)
+	if ashlar.KindOf(err) == ashlar.Unsupported {
+		return 0, nil
+	}
+	return reply.Epoch, err
+}
+
+// avoidRebuiltSources replaces each source that may lack chunks by an in-sync replica that cannot.
+func (r *reconciliation) avoidRebuiltSources(ctx context.Context, groups []placement.GroupSource) error {
+	rebuilt := map[ashlar.PGID][]wire.UUID{}
+	for _, n := range r.nodes {
+		for _, d := range n.Disks {
+			var reply wire.RebuiltGroups
+			if err := r.ask(ctx, n, &wire.ListRebuiltGroups{Disk: d.UUID}, &reply); err != nil && ashlar.KindOf(err) != ashlar.Unsupported {
+				return fmt.Errorf("cannot read the catalog of disk %s:%s: %w", n.Name, d.Path, err)
+			}
+			for _, g := range reply.Groups {
+				rebuilt[g] = append(rebuilt[g], d.UUID)
+			}
 		}
-		switch other, err := f.find(ctx, c.ChunkKey); {
+	}
+	for i := range groups {
+		g := &groups[i]
+		isComplete := func(disk wire.UUID) bool { return !slices.Contains(rebuilt[g.ID], disk) }
+		if peer := slices.IndexFunc(g.Peers, isComplete); peer >= 0 && !isComplete(g.Disk) {
+			g.Disk, g.Peers[peer] = g.Peers[peer], g.Disk
+			g.Node = &r.replicaOn(g.ID, g.Disk).node.NodeContents
+		}
+	}
+	return nil
+}
+
+// chunkFinder looks up chunks on the replicas of a group, in ascending order. It reads each chunk at most once.
+type chunkFinder struct {
+	*reconciliation
+	group *placement.GroupSource
+	// pages has the rest of each disk's last reply. It is empty only after the disk's last chunk.
+	pages map[wire.UUID][]wire.ChunkSummary
+}
+
+// find returns the zero value if the replica lacks the chunk.
+func (f *chunkFinder) find(ctx context.Context, p reachedReplica, k wire.ChunkKey) (wire.ChunkSummary, error) {
+	page, asked := f.pages[p.disk.UUID]
+	if !asked || len(page) > 0 && page[len(page)-1].Compare(k) < 0 {
+		var reply wire.ChunkPage
+		if err := f.ask(ctx, p.node, &wire.ListChunks{Disk: p.disk.UUID, Group: f.group.ID, From: k}, &reply); err != nil {
+			return wire.ChunkSummary{}, fmt.Errorf("cannot look up a damaged chunk on disk %s:%s: %w", p.node.Name, p.disk.Path, err)
+		}
+		page = reply.Chunks
+	}
+	i, found := slices.BinarySearchFunc(page, k, wire.ChunkSummary.Compare)
+	if f.pages[p.disk.UUID] = page[i:]; !found {
+		return wire.ChunkSummary{}, nil
+	}
+	return page[i], nil
+}
+
+// replaceDamaged replaces a damaged summary of the source by the best one of the other replicas.
+func (f *chunkFinder) replaceDamaged(ctx context.Context, c *wire.ChunkSummary) error {
+	changed, err := f.lastChange(ctx, f.group, c.ChunkKey)
+	if err != nil {
+		return err
+	}
+	source, outdated := f.replicaOn(f.group.ID, f.group.Disk), wire.ChunkSummary{}
+	for _, p := range f.replicas[f.group.ID] {
+		if p == source || !c.IsDamaged() {
+			continue
+		}
+		switch other, err := f.find(ctx, p, c.ChunkKey); {
 		case err != nil:
 			return err
-		case other == nil || other.Size == 0:
-		case !f.inSync: // its data may be outdated, but a later repair takes its header
-			c.Size, c.Origin, c.Cover = other.Size, other.Origin, wire.CoverUnknown
+		case other.Size == 0:
+		case !p.isCurrent(f.group, changed):
+			outdated = other
 		case c.Size == 0 || !other.IsDamaged():
-			*c = *other
-			c.Modified += int64(f.node.lag - source.lag) // on the source's clock
+			*c = other
+			c.Modified += int64(p.node.lag - source.node.lag) // on the source's clock
 		}
+	}
+	if c.Size == 0 && outdated.Size != 0 { // a later repair takes this header
+		c.Size, c.Origin, c.Cover = outdated.Size, outdated.Origin, wire.CoverUnknown
 	}
 	return nil
 }

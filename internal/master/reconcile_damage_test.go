@@ -10,14 +10,18 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// The replicas of serveChunks that are out of sync have left after this epoch.
+const leftIn = 4
+
 // serveChunks serves a disk for each list of chunks. They hold one group, in which the first inSync disks are in sync.
 // It returns the number of pages that were requested.
 func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *atomic.Int32 {
-	g, pages := ashlar.Group{ID: 1, Pool: 1, Epoch: 5}, new(atomic.Int32)
+	g, pages := ashlar.Group{ID: 1, Pool: 1, Epoch: leftIn + 1}, new(atomic.Int32)
 	for i := range disks {
 		g.Members = append(g.Members, ashlar.Member{Disk: ashlar.DiskID(i + 1), State: ashlar.InSync})
 	}
@@ -25,7 +29,7 @@ func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *
 	for i := range node.Disks {
 		node.Disks[i].UUID, node.Disks[i].Replicas = wire.UUID{byte(i + 1)}, []wire.Replica{{Config: g, LastInSync: g.Epoch}}
 		if i >= inSync {
-			node.Disks[i].Replicas[0].LastInSync--
+			node.Disks[i].Replicas[0].LastInSync = leftIn
 		}
 	}
 	server.Handle((&wire.GetNodeContents{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return node, nil })
@@ -37,6 +41,70 @@ func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *
 		return &wire.ChunkPage{Chunks: slices.DeleteFunc(slices.Clone(disks[m.Disk[0]-1]), before)}, nil
 	})
 	return pages
+}
+
+func filesOf(t *testing.T, r *reconciliation) []namespace.FoundFile {
+	t.Helper()
+	all, _, _, err := namespace.ScanFiles(r.tx, nil, 1000, func(*namespace.Inode) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// After an inexact restore, a file without chunks would be empty. I-16
+func TestARestoreReadsAReplicaWhoseCatalogWasNotRebuilt(t *testing.T) {
+	t.Parallel()
+	for rebuilt := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			chunk := wire.ChunkSummary{Size: ashlar.ChunkSizeFile, End: 1}
+			chunk.Layer = ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)
+			disks := make([][]wire.ChunkSummary, rebuilt, rebuilt+1)
+			reconcileWith(t, func(s *rpc.Server) {
+				serveChunks(s, rebuilt+1, append(disks, []wire.ChunkSummary{chunk})...)
+				s.Handle((&wire.ListRebuiltGroups{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+					if int(r.Msg.(*wire.ListRebuiltGroups).Disk[0]) > rebuilt {
+						return &wire.RebuiltGroups{}, nil
+					}
+					return &wire.RebuiltGroups{Groups: []ashlar.PGID{1}}, nil
+				})
+			}, func(r *reconciliation) {
+				if files := len(filesOf(t, r)); files != 1 {
+					t.Errorf("with %d rebuilt replicas, the restore has found %d files", rebuilt, files)
+				}
+			})
+		})
+	}
+}
+
+// The last node of a cluster that is stopped node by node has the only in-sync replicas. I-15, I-16
+func TestARestoreTakesASizeFromAnOutOfSyncReplicaThatHasMissedNoWrite(t *testing.T) {
+	t.Parallel()
+	const size, end = 4 << 20, 5000
+	k := wire.ChunkKey{Layer: ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)}
+	for changed, current := range map[ashlar.Epoch]bool{0: false, leftIn - 1: true, leftIn: true, leftIn + 1: false} {
+		synctest.Test(t, func(t *testing.T) {
+			reconcileWith(t, func(s *rpc.Server) {
+				serveChunks(s, 1, []wire.ChunkSummary{{ChunkKey: k}}, []wire.ChunkSummary{{ChunkKey: k, Size: size, End: end}})
+				s.Handle((&wire.GetContentEpoch{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+					return &wire.ContentEpoch{Epoch: changed}, nil
+				})
+				s.Handle((&wire.GetContentEnd{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+					return &wire.ContentEnd{End: end * uint32(r.Msg.(*wire.GetContentEnd).Disk[0]-1)}, nil
+				})
+			}, func(r *reconciliation) {
+				source := &placement.GroupSource{ID: 1, Disk: wire.UUID{1}}
+				content, err := r.contentEnd(t.Context(), source, &wire.ChunkSummary{ChunkKey: k})
+				if got := filesOf(t, r)[0].Inode.Attr.Size; err != nil || (got == end) != current || (content == end) != current {
+					t.Errorf("after a change in epoch %d, the size is %d and the content ends at %d: %v", changed, got, content, err)
+				}
+				r.replicas[1][1].Unverified = true
+				if content, err := r.contentEnd(t.Context(), source, &wire.ChunkSummary{ChunkKey: k}); err != nil || content != 0 {
+					t.Errorf("a replica that has lost power says that the content ends at %d: %v", content, err)
+				}
+			})
+		})
+	}
 }
 
 // A wrong chunk size would make the file unreadable once the header is repaired. I-15, I-16
@@ -71,16 +139,17 @@ func TestARestoreTakesADamagedChunkFromAnotherReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var pages *atomic.Int32
-				r := reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, c.disks...) })
-				all, _, _, err := namespace.ScanFiles(r.tx, nil, 1000, func(*namespace.Inode) bool { return true })
-				if err != nil || len(all) != files || int(pages.Load()) > 1+len(c.disks) {
-					t.Fatalf("the restore has found %d files in %d pages: %v", len(all), pages.Load(), err)
-				}
-				for _, f := range all {
-					if got, chunkSize := f.Inode.Attr.Size, f.Inode.Object.Layout.ChunkSize; got != c.want || chunkSize != size {
-						t.Fatalf("a file has %d bytes in chunks of %d, want %d in chunks of %d", got, chunkSize, c.want, size)
+				reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, c.disks...) }, func(r *reconciliation) {
+					all := filesOf(t, r)
+					if len(all) != files || int(pages.Load()) > 1+len(c.disks) {
+						t.Fatalf("the restore has found %d files in %d pages", len(all), pages.Load())
 					}
-				}
+					for _, f := range all {
+						if got, chunkSize := f.Inode.Attr.Size, f.Inode.Object.Layout.ChunkSize; got != c.want || chunkSize != size {
+							t.Fatalf("a file has %d bytes in chunks of %d, want %d in chunks of %d", got, chunkSize, c.want, size)
+						}
+					}
+				})
 			})
 		})
 	}

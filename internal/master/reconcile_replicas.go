@@ -18,12 +18,6 @@ func (r *reconciliation) compareReplicas(ctx context.Context, now int64, groups 
 	if err != nil {
 		return err
 	}
-	nodes := map[wire.UUID]*reachedNode{}
-	for _, n := range r.nodes {
-		for _, d := range n.Disks {
-			nodes[d.UUID] = n
-		}
-	}
 	for i := range groups {
 		g := &groups[i]
 		if r.progress("comparing the replicas", uint64(i), uint64(len(groups))); len(g.Peers) == 0 {
@@ -32,9 +26,9 @@ func (r *reconciliation) compareReplicas(ctx context.Context, now int64, groups 
 		disks := slices.Concat([]wire.UUID{g.Disk}, g.Peers)
 		var replicas []*reconcile.ReplicaLayers
 		for _, d := range disks {
-			layers := reconcile.NewReplicaLayers()
-			if err := r.listLayers(ctx, nodes[d], d, g.ID, func(page *wire.LayerPage) error { layers.Add(page); return nil }); err != nil {
-				return fmt.Errorf("cannot read pg %d on node %s: %w", g.ID, nodes[d].Name, err)
+			n, layers := r.replicaOn(g.ID, d).node, reconcile.NewReplicaLayers()
+			if err := r.listLayers(ctx, n, d, g.ID, func(page *wire.LayerPage) error { layers.Add(page); return nil }); err != nil {
+				return fmt.Errorf("cannot read pg %d on node %s: %w", g.ID, n.Name, err)
 			}
 			replicas = append(replicas, layers)
 		}
@@ -42,7 +36,7 @@ func (r *reconciliation) compareReplicas(ctx context.Context, now int64, groups 
 		for _, at := range reconcile.InSync(replicas) {
 			inSync = append(inSync, disks[at])
 		}
-		g.Node, g.Disk, g.Peers = &nodes[inSync[0]].NodeContents, inSync[0], inSync[1:]
+		g.Node, g.Disk, g.Peers = &r.replicaOn(g.ID, inSync[0]).node.NodeContents, inSync[0], inSync[1:]
 		placement.KeepInSync(r.tx, v, now, g.ID, inSync)
 	}
 	return nil

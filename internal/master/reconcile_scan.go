@@ -159,24 +159,26 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 	return err
 }
 
-// contentEnd implements reconcile.Config.ContentEnd. A write changes all in-sync replicas, and a repair only one.
+// contentEnd implements reconcile.Config.ContentEnd. A write changes all current replicas, and a repair only one.
 func (r *reconciliation) contentEnd(ctx context.Context, g *placement.GroupSource, c *wire.ChunkSummary) (end uint32, _ error) {
-	for _, n := range r.nodes {
-		for _, d := range n.Disks {
-			if d.UUID != g.Disk && !slices.Contains(g.Peers, d.UUID) {
-				continue
-			}
-			var reply wire.ContentEnd
-			switch err := r.ask(ctx, n, &wire.GetContentEnd{Disk: d.UUID, Group: g.ID, Chunk: c.ChunkKey}, &reply); {
-			case ashlar.KindOf(err) == ashlar.Unsupported: // a node before 0.12.0 knows only the stored end
-				reply.End = c.End
-			case err != nil:
-				return 0, err
-			case r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(n.lag+reconcile.CommitDelay):
-				return 0, nil
-			}
-			end = max(end, reply.End)
+	changed, err := r.lastChange(ctx, g, c.ChunkKey)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range r.replicas[g.ID] {
+		if !p.isCurrent(g, changed) {
+			continue
 		}
+		var reply wire.ContentEnd
+		switch err := r.ask(ctx, p.node, &wire.GetContentEnd{Disk: p.disk.UUID, Group: g.ID, Chunk: c.ChunkKey}, &reply); {
+		case ashlar.KindOf(err) == ashlar.Unsupported: // a node before 0.12.0 knows only the stored end
+			reply.End = c.End
+		case err != nil:
+			return 0, err
+		case r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(p.node.lag+reconcile.CommitDelay):
+			return 0, nil
+		}
+		end = max(end, reply.End)
 	}
 	return end, nil
 }
@@ -235,15 +237,17 @@ func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, 
 	if err != nil || disk != source.Disk {
 		return err
 	}
-	others := s.otherReplicas(source)
+	finder := &chunkFinder{s.reconciliation, source, map[wire.UUID][]wire.ChunkSummary{}}
 	for q := (&wire.ListChunks{Disk: disk, Group: g}); ; {
 		var page wire.ChunkPage
 		if err := s.ask(ctx, n, q, &page); err != nil {
 			return err
 		}
 		for i := range page.Chunks {
-			if err := others.replaceDamaged(ctx, &page.Chunks[i], n); err != nil {
-				return err
+			if c := &page.Chunks[i]; c.IsDamaged() {
+				if err := finder.replaceDamaged(ctx, c); err != nil {
+					return err
+				}
 			}
 		}
 		if err := s.addChunks(n, g, page.Chunks); err != nil || len(page.Chunks) == 0 {

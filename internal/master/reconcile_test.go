@@ -98,8 +98,8 @@ func TestAnExactRestoreThatLacksEntriesWarnsOfTheTrashAndOfRevokedKeys(t *testin
 	}
 }
 
-// reconcileWith reconciles empty metadata with a node whose handlers serve installs.
-func reconcileWith(t *testing.T, serve func(*rpc.Server)) *reconciliation {
+// reconcileWith reconciles empty metadata with a node whose handlers serve installs, and then calls check.
+func reconcileWith(t *testing.T, serve func(*rpc.Server), check func(*reconciliation)) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -120,13 +120,13 @@ func reconcileWith(t *testing.T, serve func(*rpc.Server)) *reconciliation {
 	go server.Serve(ln)
 	store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
 	must(err)
-	t.Cleanup(func() { must(store.Close()) })
+	defer store.Close()
 	r := &reconciliation{c: cfg, tx: newStagedTx(t.Context(), store)}
 	r.progress = func(string, uint64, uint64) {}
 	meta.InitCluster(r.tx, &meta.Cluster{})
 	_, err = r.run(t.Context())
 	must(err)
-	return r
+	check(r)
 }
 
 // serveHalfMadeFreeze serves two disks that are in sync in one group. Only one of them has made a freeze.
@@ -154,14 +154,15 @@ func TestARestoreThatFindsAnUnknownFreezeComparesTheReplicas(t *testing.T) {
 	for name, frozen := range map[string]wire.UUID{"first replica": {1}, "second replica": {2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := reconcileWith(t, func(s *rpc.Server) { serveHalfMadeFreeze(s, frozen) })
-				v, err := placement.Load(r.tx)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if g := v.Group(1); r.report.Exact || g.Count(ashlar.InSync) != 1 || v.Disks[g.Members[g.Primary()].Disk].UUID != frozen {
-					t.Errorf("exact is %v, and the members are %+v", r.report.Exact, g.Members)
-				}
+				reconcileWith(t, func(s *rpc.Server) { serveHalfMadeFreeze(s, frozen) }, func(r *reconciliation) {
+					v, err := placement.Load(r.tx)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if g := v.Group(1); r.report.Exact || g.Count(ashlar.InSync) != 1 || v.Disks[g.Members[g.Primary()].Disk].UUID != frozen {
+						t.Errorf("exact is %v, and the members are %+v", r.report.Exact, g.Members)
+					}
+				})
 			})
 		})
 	}

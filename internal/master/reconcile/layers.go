@@ -125,7 +125,7 @@ type chunk struct {
 	group ashlar.PGID
 }
 
-// hasEnd is false if no in-sync replica has a header for the chunk.
+// hasEnd is false if no current replica has a header for the chunk.
 func (k *chunk) hasEnd() bool { return k.End > 0 || !k.IsDamaged() }
 
 // Fields implements key.Record.
