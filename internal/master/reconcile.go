@@ -176,9 +176,6 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 		return nil, errors.Join(err, tx.Flush())
 	}
 	r.replicas = replicasOf(r.nodes)
-	if err := r.avoidRebuiltSources(ctx, groups); err != nil {
-		return nil, err
-	}
 	if err := r.matchFiles(ctx, now, groups, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, firstLayer)); err != nil {
 		return nil, err
 	}

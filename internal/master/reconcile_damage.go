@@ -63,26 +63,41 @@ func (r *reconciliation) lastChange(ctx context.Context, g *placement.GroupSourc
 	return reply.Epoch, err
 }
 
-// avoidRebuiltSources replaces each source that may lack chunks by an in-sync replica that cannot.
-func (r *reconciliation) avoidRebuiltSources(ctx context.Context, groups []placement.GroupSource) error {
-	rebuilt := map[ashlar.PGID][]wire.UUID{}
-	for _, n := range r.nodes {
-		for _, d := range n.Disks {
-			var reply wire.RebuiltGroups
-			if err := r.ask(ctx, n, &wire.ListRebuiltGroups{Disk: d.UUID}, &reply); err != nil && ashlar.KindOf(err) != ashlar.Unsupported {
-				return fmt.Errorf("cannot read the catalog of disk %s:%s: %w", n.Name, d.Path, err)
-			}
-			for _, g := range reply.Groups {
-				rebuilt[g] = append(rebuilt[g], d.UUID)
-			}
-		}
+// rebuiltGroups returns the groups that may lack chunks on a disk, because its catalog was rebuilt.
+func (r *reconciliation) rebuiltGroups(ctx context.Context, n *reachedNode, disk wire.UUID) ([]ashlar.PGID, error) {
+	var reply wire.RebuiltGroups
+	err := r.ask(ctx, n, &wire.ListRebuiltGroups{Disk: disk}, &reply)
+	if ashlar.KindOf(err) == ashlar.Unsupported {
+		return nil, nil
 	}
-	for i := range groups {
-		g := &groups[i]
-		isComplete := func(disk wire.UUID) bool { return !slices.Contains(rebuilt[g.ID], disk) }
-		if peer := slices.IndexFunc(g.Peers, isComplete); peer >= 0 && !isComplete(g.Disk) {
-			g.Disk, g.Peers[peer] = g.Peers[peer], g.Disk
-			g.Node = &r.replicaOn(g.ID, g.Disk).node.NodeContents
+	return reply.Groups, err
+}
+
+// addLostChunks adds the chunks that only other replicas than a rebuilt source have. The group's primary will
+// treat the same chunks as missing files.
+func (s *diskScan) addLostChunks(ctx context.Context, source reachedReplica) error {
+	own, err := s.layersOf(ctx, source)
+	if err != nil {
+		return err
+	}
+	for _, p := range s.replicas[source.Config.ID] {
+		if p == source {
+			continue
+		}
+		theirs, err := s.layersOf(ctx, p)
+		if err != nil {
+			return err
+		}
+		err = s.listChunks(ctx, p, func(chunks []wire.ChunkSummary) error {
+			s.mu.Lock()
+			chunks = slices.DeleteFunc(chunks, func(c wire.ChunkSummary) bool {
+				return s.run.HasChunk(p.Config.ID, c.ChunkKey) || own.MayHaveRemoved(c.Layer, theirs)
+			})
+			s.mu.Unlock()
+			return s.addChunks(p, chunks)
+		})
+		if err != nil {
+			return fmt.Errorf("cannot compare it with disk %s:%s: %w", p.node.Name, p.disk.Path, err)
 		}
 	}
 	return nil
@@ -115,6 +130,9 @@ func (f *chunkFinder) find(ctx context.Context, p reachedReplica, k wire.ChunkKe
 
 // replaceDamaged replaces a damaged summary of the source by the best one of the other replicas.
 func (f *chunkFinder) replaceDamaged(ctx context.Context, c *wire.ChunkSummary) error {
+	if !c.IsDamaged() {
+		return nil
+	}
 	changed, err := f.lastChange(ctx, f.group, c.ChunkKey)
 	if err != nil {
 		return err

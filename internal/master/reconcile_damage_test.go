@@ -19,8 +19,8 @@ import (
 const leftIn = 4
 
 // serveChunks serves a disk for each list of chunks. They hold one group, in which the first inSync disks are in sync.
-// It returns the number of pages that were requested.
-func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *atomic.Int32 {
+// The first disk records gens. It returns the number of pages that were requested.
+func serveChunks(server *rpc.Server, inSync int, gens []wire.ObjectGen, disks ...[]wire.ChunkSummary) *atomic.Int32 {
 	g, pages := ashlar.Group{ID: 1, Pool: 1, Epoch: leftIn + 1}, new(atomic.Int32)
 	for i := range disks {
 		g.Members = append(g.Members, ashlar.Member{Disk: ashlar.DiskID(i + 1), State: ashlar.InSync})
@@ -33,7 +33,12 @@ func serveChunks(server *rpc.Server, inSync int, disks ...[]wire.ChunkSummary) *
 		}
 	}
 	server.Handle((&wire.GetNodeContents{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return node, nil })
-	server.Handle((&wire.ListLayers{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return &wire.LayerPage{}, nil })
+	server.Handle((&wire.ListLayers{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+		if r.Msg.(*wire.ListLayers).Disk[0] > 1 {
+			return &wire.LayerPage{}, nil
+		}
+		return &wire.LayerPage{Generations: gens}, nil
+	})
 	server.Handle((&wire.ListChunks{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
 		m := r.Msg.(*wire.ListChunks)
 		pages.Add(1)
@@ -53,24 +58,30 @@ func filesOf(t *testing.T, r *reconciliation) []namespace.FoundFile {
 }
 
 // After an inexact restore, a file without chunks would be empty. I-16
-func TestARestoreReadsAReplicaWhoseCatalogWasNotRebuilt(t *testing.T) {
+func TestARestoreFindsTheChunksThatARebuiltCatalogLacks(t *testing.T) {
 	t.Parallel()
-	for rebuilt := range 3 {
+	for _, c := range []struct {
+		rebuilt, inSync, want int
+		gen                   ashlar.Generation // of the layer on the first disk
+	}{{1, 2, 1, 1}, {1, 1, 1, 1}, {2, 2, 1, 1}, {1, 1, 0, 2}, {1, 1, 0, wire.GenerationMerged}} {
 		synctest.Test(t, func(t *testing.T) {
 			chunk := wire.ChunkSummary{Size: ashlar.ChunkSizeFile, End: 1}
 			chunk.Layer = ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)
-			disks := make([][]wire.ChunkSummary, rebuilt, rebuilt+1)
+			disks := append(make([][]wire.ChunkSummary, c.rebuilt), []wire.ChunkSummary{chunk})
 			reconcileWith(t, func(s *rpc.Server) {
-				serveChunks(s, rebuilt+1, append(disks, []wire.ChunkSummary{chunk})...)
-				s.Handle((&wire.ListRebuiltGroups{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-					if int(r.Msg.(*wire.ListRebuiltGroups).Disk[0]) > rebuilt {
-						return &wire.RebuiltGroups{}, nil
-					}
+				serveChunks(s, c.inSync, []wire.ObjectGen{{Layer: chunk.Layer, Gen: c.gen}}, disks...)
+				s.Handle((&wire.GetContentEnd{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+					return &wire.ContentEnd{}, nil
+				})
+				s.Handle((&wire.ListRebuiltGroups{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 					return &wire.RebuiltGroups{Groups: []ashlar.PGID{1}}, nil
 				})
 			}, func(r *reconciliation) {
-				if files := len(filesOf(t, r)); files != 1 {
-					t.Errorf("with %d rebuilt replicas, the restore has found %d files", rebuilt, files)
+				if files := len(filesOf(t, r)); files != c.want {
+					t.Errorf("%+v: the restore has found %d files", c, files)
+				}
+				if end, err := r.contentEnd(t.Context(), &placement.GroupSource{ID: 1, Disk: wire.UUID{1}}, &chunk); err != nil || end != chunk.End {
+					t.Errorf("%+v: the content ends at %d: %v", c, end, err)
 				}
 			})
 		})
@@ -85,12 +96,12 @@ func TestARestoreTakesASizeFromAnOutOfSyncReplicaThatHasMissedNoWrite(t *testing
 	for changed, current := range map[ashlar.Epoch]bool{0: false, leftIn - 1: true, leftIn: true, leftIn + 1: false} {
 		synctest.Test(t, func(t *testing.T) {
 			reconcileWith(t, func(s *rpc.Server) {
-				serveChunks(s, 1, []wire.ChunkSummary{{ChunkKey: k}}, []wire.ChunkSummary{{ChunkKey: k, Size: size, End: end}})
+				serveChunks(s, 1, nil, []wire.ChunkSummary{{ChunkKey: k}}, []wire.ChunkSummary{{ChunkKey: k, Size: size, End: end}})
 				s.Handle((&wire.GetContentEpoch{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 					return &wire.ContentEpoch{Epoch: changed}, nil
 				})
 				s.Handle((&wire.GetContentEnd{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-					return &wire.ContentEnd{End: end * uint32(r.Msg.(*wire.GetContentEnd).Disk[0]-1)}, nil
+					return &wire.ContentEnd{End: end * uint32(r.Msg.(*wire.GetContentEnd).Disk[0]-1), Modified: 1}, nil
 				})
 			}, func(r *reconciliation) {
 				source := &placement.GroupSource{ID: 1, Disk: wire.UUID{1}}
@@ -139,7 +150,7 @@ func TestARestoreTakesADamagedChunkFromAnotherReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var pages *atomic.Int32
-				reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, c.disks...) }, func(r *reconciliation) {
+				reconcileWith(t, func(s *rpc.Server) { pages = serveChunks(s, c.inSync, nil, c.disks...) }, func(r *reconciliation) {
 					all := filesOf(t, r)
 					if len(all) != files || int(pages.Load()) > 1+len(c.disks) {
 						t.Fatalf("the restore has found %d files in %d pages", len(all), pages.Load())

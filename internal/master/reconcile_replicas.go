@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/reconcile"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -26,9 +25,9 @@ func (r *reconciliation) compareReplicas(ctx context.Context, now int64, groups 
 		disks := slices.Concat([]wire.UUID{g.Disk}, g.Peers)
 		var replicas []*reconcile.ReplicaLayers
 		for _, d := range disks {
-			n, layers := r.replicaOn(g.ID, d).node, reconcile.NewReplicaLayers()
-			if err := r.listLayers(ctx, n, d, g.ID, func(page *wire.LayerPage) error { layers.Add(page); return nil }); err != nil {
-				return fmt.Errorf("cannot read pg %d on node %s: %w", g.ID, n.Name, err)
+			layers, err := r.layersOf(ctx, r.replicaOn(g.ID, d))
+			if err != nil {
+				return err
 			}
 			replicas = append(replicas, layers)
 		}
@@ -42,14 +41,37 @@ func (r *reconciliation) compareReplicas(ctx context.Context, now int64, groups 
 	return nil
 }
 
+// layersOf reads all of a replica's records of layers.
+func (r *reconciliation) layersOf(ctx context.Context, p reachedReplica) (*reconcile.ReplicaLayers, error) {
+	layers := reconcile.NewReplicaLayers()
+	if err := r.listLayers(ctx, p, func(page *wire.LayerPage) error { layers.Add(page); return nil }); err != nil {
+		return nil, fmt.Errorf("cannot read pg %d on node %s: %w", p.Config.ID, p.node.Name, err)
+	}
+	return layers, nil
+}
+
 // listLayers calls use with each page of a replica's records of layers.
-func (r *reconciliation) listLayers(ctx context.Context, n *reachedNode, disk wire.UUID, g ashlar.PGID, use func(*wire.LayerPage) error) error {
-	for q := (&wire.ListLayers{Disk: disk, Group: g}); ; q.From += wire.LayerPageMax {
+func (r *reconciliation) listLayers(ctx context.Context, p reachedReplica, use func(*wire.LayerPage) error) error {
+	for q := (&wire.ListLayers{Disk: p.disk.UUID, Group: p.Config.ID}); ; q.From += wire.LayerPageMax {
 		var page wire.LayerPage
-		if err := r.ask(ctx, n, q, &page); err != nil {
+		if err := r.ask(ctx, p.node, q, &page); err != nil {
 			return err
 		}
 		if err := use(&page); err != nil || max(len(page.Generations), len(page.Stacks)) < wire.LayerPageMax {
+			return err
+		}
+	}
+}
+
+// listChunks calls use with each page of a replica's chunks.
+func (r *reconciliation) listChunks(ctx context.Context, p reachedReplica, use func([]wire.ChunkSummary) error) error {
+	for q := (&wire.ListChunks{Disk: p.disk.UUID, Group: p.Config.ID}); ; q.From.Index++ {
+		var page wire.ChunkPage
+		if err := r.ask(ctx, p.node, q, &page); err != nil || len(page.Chunks) == 0 {
+			return err
+		}
+		q.From = page.Chunks[len(page.Chunks)-1].ChunkKey
+		if err := use(page.Chunks); err != nil {
 			return err
 		}
 	}

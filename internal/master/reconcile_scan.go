@@ -165,6 +165,7 @@ func (r *reconciliation) contentEnd(ctx context.Context, g *placement.GroupSourc
 	if err != nil {
 		return 0, err
 	}
+	readable := false
 	for _, p := range r.replicas[g.ID] {
 		if !p.isCurrent(g, changed) {
 			continue
@@ -178,7 +179,10 @@ func (r *reconciliation) contentEnd(ctx context.Context, g *placement.GroupSourc
 		case r.report.Exact && reply.Modified != 0 && reply.Modified < r.asOf-int64(p.node.lag+reconcile.CommitDelay):
 			return 0, nil
 		}
-		end = max(end, reply.End)
+		end, readable = max(end, reply.End), readable || reply.Modified != 0
+	}
+	if !readable { // addLostChunks has found the chunk on another replica
+		return c.End, nil
 	}
 	return end, nil
 }
@@ -210,11 +214,8 @@ func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, grou
 			slots <- struct{}{}
 			wg.Go(func() {
 				defer func() { <-slots }()
-				for _, g := range byDisk[d.UUID] {
-					if err := s.replica(ctx, n, d.UUID, g); err != nil {
-						cancel(fmt.Errorf("cannot read pg %d on disk %s:%s: %w", g.ID, n.Name, d.Path, err))
-						return
-					}
+				if err := s.disk(ctx, n, d.UUID, byDisk[d.UUID]); err != nil {
+					cancel(fmt.Errorf("cannot read disk %s:%s: %w", n.Name, d.Path, err))
 				}
 			})
 		}
@@ -223,50 +224,62 @@ func (r *reconciliation) scanDisks(ctx context.Context, run *reconcile.Run, grou
 	return context.Cause(ctx)
 }
 
-// replica reads the generations of an in-sync replica. It lists the chunks only of the group's source.
-func (s *diskScan) replica(ctx context.Context, n *reachedNode, disk wire.UUID, source *placement.GroupSource) error {
-	g, add := source.ID, s.run.AddLayers
-	if disk != source.Disk {
-		add = s.run.AddPeerLayers
+// disk reads the in-sync replicas on a disk.
+func (s *diskScan) disk(ctx context.Context, n *reachedNode, disk wire.UUID, groups []*placement.GroupSource) error {
+	if len(groups) == 0 {
+		return nil
 	}
-	err := s.listLayers(ctx, n, disk, g, func(page *wire.LayerPage) error {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return add(g, page)
-	})
-	if err != nil || disk != source.Disk {
+	rebuilt, err := s.rebuiltGroups(ctx, n, disk)
+	if err != nil {
 		return err
 	}
-	finder := &chunkFinder{s.reconciliation, source, map[wire.UUID][]wire.ChunkSummary{}}
-	for q := (&wire.ListChunks{Disk: disk, Group: g}); ; {
-		var page wire.ChunkPage
-		if err := s.ask(ctx, n, q, &page); err != nil {
-			return err
+	for _, g := range groups {
+		if err := s.replica(ctx, s.replicaOn(g.ID, disk), g, slices.Contains(rebuilt, g.ID)); err != nil {
+			return fmt.Errorf("pg %d: %w", g.ID, err)
 		}
-		for i := range page.Chunks {
-			if c := &page.Chunks[i]; c.IsDamaged() {
-				if err := finder.replaceDamaged(ctx, c); err != nil {
-					return err
-				}
-			}
-		}
-		if err := s.addChunks(n, g, page.Chunks); err != nil || len(page.Chunks) == 0 {
-			return err
-		}
-		q.From = page.Chunks[len(page.Chunks)-1].ChunkKey
-		q.From.Index++
 	}
+	return nil
 }
 
-// addChunks passes a page of a node's chunks to the run. An empty page ends the group.
-func (s *diskScan) addChunks(n *reachedNode, g ashlar.PGID, chunks []wire.ChunkSummary) error {
+// replica reads the generations of an in-sync replica. It lists the chunks only of the group's source.
+func (s *diskScan) replica(ctx context.Context, p reachedReplica, g *placement.GroupSource, rebuilt bool) error {
+	isSource, add := p.disk.UUID == g.Disk, s.run.AddLayers
+	if !isSource {
+		add = s.run.AddPeerLayers
+	}
+	err := s.listLayers(ctx, p, func(page *wire.LayerPage) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return add(g.ID, page)
+	})
+	if err != nil || !isSource {
+		return err
+	}
+	finder := &chunkFinder{s.reconciliation, g, map[wire.UUID][]wire.ChunkSummary{}}
+	err = s.listChunks(ctx, p, func(chunks []wire.ChunkSummary) error {
+		for i := range chunks {
+			if err := finder.replaceDamaged(ctx, &chunks[i]); err != nil {
+				return err
+			}
+		}
+		return s.addChunks(p, chunks)
+	})
+	if err == nil && rebuilt {
+		err = s.addLostChunks(ctx, p)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(chunks) == 0 {
-		s.done++
-	}
+	s.done++
 	s.progress("reading the placement groups", s.done, s.total)
-	return s.run.AddChunks(g, chunks, s.asOf-int64(n.lag+fileClockTick))
+	return err
+}
+
+// addChunks passes chunks of a replica to the run.
+func (s *diskScan) addChunks(p reachedReplica, chunks []wire.ChunkSummary) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.progress("reading the placement groups", s.done, s.total)
+	return s.run.AddChunks(p.Config.ID, chunks, s.asOf-int64(p.node.lag+fileClockTick))
 }
 
 // ask sends a request to a node. It outlasts a short outage of the node.

@@ -221,6 +221,12 @@ func (r *Run) AddChunks(g ashlar.PGID, chunks []wire.ChunkSummary, since int64) 
 	return r.flush()
 }
 
+// HasChunk reports whether AddChunks has taken in a chunk.
+func (r *Run) HasChunk(g ashlar.PGID, k wire.ChunkKey) bool {
+	_, ok := r.Scratch.Get(chunkTable.key(uint64(k.Layer), uint64(g), uint64(k.Index)))
+	return ok
+}
+
 // chunks returns the chunks of a layer itself.
 func (r *Run) chunks(id ashlar.LayerID) (out []chunk) {
 	lo, hi := chunkTable.under(uint64(id))

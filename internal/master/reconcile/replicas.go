@@ -12,11 +12,12 @@ type ReplicaLayers struct {
 	gens   map[ashlar.LayerID]ashlar.Generation // without tombstones, which expire on each replica alone
 	merged map[ashlar.LayerID]bool
 	stacks map[ashlar.LayerID]wire.Stacked
+	frozen map[ashlar.LayerID]bool // the parents in stacks
 }
 
 // NewReplicaLayers returns empty records.
 func NewReplicaLayers() *ReplicaLayers {
-	return &ReplicaLayers{map[ashlar.LayerID]ashlar.Generation{}, map[ashlar.LayerID]bool{}, map[ashlar.LayerID]wire.Stacked{}}
+	return &ReplicaLayers{map[ashlar.LayerID]ashlar.Generation{}, map[ashlar.LayerID]bool{}, map[ashlar.LayerID]wire.Stacked{}, map[ashlar.LayerID]bool{}}
 }
 
 // Add takes in a page of records.
@@ -29,8 +30,20 @@ func (r *ReplicaLayers) Add(page *wire.LayerPage) {
 		}
 	}
 	for _, s := range page.Stacks {
-		r.stacks[s.Layer] = s
+		r.stacks[s.Layer], r.frozen[s.Parent] = s, true
 	}
+}
+
+// MayHaveRemoved reports whether a truncation, merge or deletion can explain that only another replica has
+// a chunk of a layer.
+func (r *ReplicaLayers) MayHaveRemoved(id ashlar.LayerID, other *ReplicaLayers) bool {
+	own, theirs := max(r.gens[id], 1), max(other.gens[id], 1)
+	if r.frozen[id] && !other.frozen[id] {
+		theirs++ // a freeze removes nothing
+	}
+	_, stacked := r.stacks[id]
+	_, wasStacked := other.stacks[id]
+	return r.merged[id] || own != theirs || wasStacked && !stacked
 }
 
 // isAheadOf reports whether r has made a truncation, freeze or merge that another replica has not.

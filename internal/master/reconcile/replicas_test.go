@@ -41,3 +41,29 @@ func TestOnlyReplicasThatHaveFinishedTheSameOperationsStayInSync(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARemovalExplainsAChunkThatAReplicaLacks(t *testing.T) {
+	const id = 10
+	gen := func(g ashlar.Generation) []wire.ObjectGen { return []wire.ObjectGen{{Layer: id, Gen: g}} }
+	over, under := []wire.Stacked{{Layer: id + 1, Parent: id}}, []wire.Stacked{{Layer: id, Parent: id - 1}}
+	for name, c := range map[string]struct {
+		own, other wire.LayerPage
+		removed    bool
+	}{
+		"no change":             {},
+		"same freeze":           {wire.LayerPage{Generations: gen(2), Stacks: over}, wire.LayerPage{Generations: gen(2), Stacks: over}, false},
+		"freeze":                {own: wire.LayerPage{Generations: gen(2), Stacks: over}},
+		"truncation":            {own: wire.LayerPage{Generations: gen(2)}, removed: true},
+		"truncation and freeze": {own: wire.LayerPage{Generations: gen(3), Stacks: over}, removed: true},
+		"merge":                 {own: wire.LayerPage{Generations: gen(wire.GenerationMerged)}, removed: true},
+		"deleted upper layer":   {other: wire.LayerPage{Stacks: under}, removed: true},
+		"deleted lower layer":   {other: wire.LayerPage{Generations: gen(2), Stacks: over}, removed: true},
+	} {
+		own, other := NewReplicaLayers(), NewReplicaLayers()
+		own.Add(&c.own)
+		other.Add(&c.other)
+		if got := own.MayHaveRemoved(id, other); got != c.removed {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
