@@ -232,6 +232,22 @@ func OpenChunkFile(r io.ReaderAt, name string) (*ChunkFile, error) {
 }
 
 // readPart reads up to n bytes: less at the end of the file.
+// FindLostRecords adds two kinds of lost records to the damaged ones: those that were stored as lost, and zeroed
+// ones over data. The latter can also be unfinished writes, so they count only if the chunk is synced.
+// It reports whether any record is damaged.
+func (c *ChunkFile) FindLostRecords(synced bool) bool {
+	for i := range c.regs {
+		if r := &c.regs[i]; r.version == 0 && synced {
+			found, err := findDataAt(c.r, dataOff(c.Info.ChunkSize)+int64(i)*ashlar.RegionSize)
+			if found && err == nil {
+				*r = lostRegion(1, noData)
+			}
+		}
+		c.broken[i] = c.broken[i] || c.regs[i].epoch == unknownEpoch
+	}
+	return slices.Contains(c.broken, true)
+}
+
 func readPart(r io.ReaderAt, off int64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	got, err := r.ReadAt(b, off)

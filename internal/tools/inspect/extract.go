@@ -101,6 +101,9 @@ func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open
 		}
 		*files = append(*files, r)
 		if x, err := chunkstore.OpenChunkFile(r, c.name); err == nil && x.Info.ChunkSize == f.chunkSize {
+			if c.lostRecords {
+				x.FindLostRecords(c.isSynced())
+			}
 			open = append(open, source{x, c})
 		}
 	}

@@ -464,6 +464,7 @@ func readChunk(x *file, r *Report) {
 	if c.HintDamaged {
 		r.damage("the file path recorded in the chunk header is damaged and is ignored")
 	}
+	c.FindLostRecords(x.excused != nil && excuse == "")
 	v := c.Verify()
 	r.field("blocks", "%d of data, %d of zeros", v.Data, v.Zeros)
 	x.chunkDamage(r, v, excuse)
@@ -483,7 +484,7 @@ func (x *file) chunkDamage(r *Report, v chunkstore.Check, excuse string) {
 		say("%d bytes at offset %d do not match their checksums", b.Len, b.Off)
 	}
 	for _, i := range v.BadRecords {
-		say("the record of region %d does not match its checksum", i)
+		say("the record of region %d is damaged", i)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -175,6 +176,36 @@ func TestMirrorsReplaceTheDamagedFilesOfTheNewestDisk(t *testing.T) {
 		out, _ := rebuild(t, false, old, cur)
 		if got := read(t, out+"/main/f"); string(got) != "new" {
 			t.Errorf("%s: the file holds %q", name, got)
+		}
+	}
+}
+
+// I-15, I-16
+func TestLostRecordsNeitherHideDataNorChangeASize(t *testing.T) {
+	const recordsAt, sector = 1024, 512
+	want := bytes.Repeat([]byte("a"), 100000)
+	for _, fill := range []byte{0, 1} {
+		for _, lastInSync := range []ashlar.Epoch{5, 4} {
+			damaged, intact := t.TempDir()+"/damaged", t.TempDir()+"/intact"
+			for dir, epoch := range map[string]ashlar.Epoch{damaged: 5, intact: lastInSync} {
+				d := openDisk(t, dir)
+				inSync(t, d, 1, epoch)
+				put(t, d, chunkstore.Key{Group: 1, Layer: 9}, 0, want, 4, origin(7, "main:/f"))
+				must(t, d.Close())
+			}
+			f, err := os.OpenFile(damaged+"/chunks/00000001/00/0000000000000009.00000000", os.O_RDWR, 0)
+			must(t, err)
+			_, err = f.WriteAt(bytes.Repeat([]byte{fill}, sector), recordsAt)
+			must(t, errors.Join(err, f.Close()))
+			if out, _ := rebuild(t, false, damaged, intact); !bytes.Equal(read(t, out+"/main/f"), want) {
+				t.Errorf("bytes %d, other disk in sync until %d: the file differs", fill, lastInSync)
+			}
+			if _, files := rebuild(t, false, damaged); files["main/f"].Complete() {
+				t.Errorf("bytes %d: the damaged disk alone gives a complete file", fill)
+			}
+			if _, reports := walk(t, damaged, false); !slices.ContainsFunc(reports, func(r *Report) bool { return r.Status == Damaged }) {
+				t.Errorf("bytes %d: the damaged disk has no damaged file", fill)
+			}
 		}
 	}
 }

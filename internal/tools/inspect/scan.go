@@ -30,6 +30,7 @@ type Disk struct {
 	cluster ashlar.ClusterID
 	synced  map[ashlar.PGID]ashlar.Epoch // last in-sync epoch
 	records []chunkstore.GroupRecord
+	marks   diskContext
 }
 
 // chunkCopy is one disk's copy of a chunk.
@@ -50,7 +51,12 @@ type chunkCopy struct {
 	// that is not current may hold what was deleted, cut or overwritten since,
 	// and one that was being filled may have empty regions of a later epoch.
 	current bool
+	// lostRecords says that end and cover are unreliable.
+	lostRecords bool
 }
+
+// isSynced is false if the disk records that the chunk may have unfinished writes.
+func (c *chunkCopy) isSynced() bool { return c.disk.marks.all || c.disk.marks.excused(c.key) == "" }
 
 // chunkID is a chunk, whichever group it is in.
 type chunkID struct {
@@ -123,6 +129,8 @@ func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 		return nil, err
 	}
 	d := &Disk{Dir: dir, UUID: chunkstore.FormatUUID(id.UUID), cluster: id.Cluster, synced: map[ashlar.PGID]ashlar.Epoch{}}
+	d.marks.dirty = map[chunkstore.Key]bool{}
+	d.marks.marks(s.fs, dir)
 	g, err := chunkstore.ReadDiskGroups(s.fs, dir, id)
 	if err != nil || g.Missing {
 		d.NoGroups = true
@@ -198,6 +206,7 @@ func (s *Scan) add(d *Disk, name string, k chunkstore.Key, hints map[string]stri
 	if x.mtime = x.origin.Mtime; x.mtime == 0 { // written since the masters told it
 		x.mtime = x.told
 	}
+	x.lostRecords = c.FindLostRecords(x.isSynced())
 	x.end, x.cover = c.Extent()
 	id := chunkID{k.Layer, k.Index}
 	s.copies[id] = append(s.copies[id], x)

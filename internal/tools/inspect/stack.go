@@ -100,12 +100,23 @@ func (f *File) over(below *File, g ashlar.PGID, hidden uint32) {
 	}
 }
 
-// end is where the last byte is that shows of a chunk.
+// end returns the offset after the last byte that shows in a chunk.
 func (p *Part) end() uint32 {
-	end, cover := p.copies[0].end, p.copies[0].cover
+	end, cover := p.extent()
 	for _, u := range p.under {
-		c := u.copies[0]
-		end, cover = max(end, min(c.end, cover)), min(cover, c.cover)
+		lowerEnd, lowerCover := u.extent()
+		end, cover = max(end, min(lowerEnd, cover)), min(cover, lowerCover)
 	}
 	return end
+}
+
+// extent returns the end and the cover of the best copy. If that copy has lost records, it prefers an intact copy
+// that was in sync at the chunk's last change.
+func (p *Part) extent() (end, cover uint32) {
+	best := p.copies[0]
+	i := slices.IndexFunc(p.copies, func(c *chunkCopy) bool {
+		return !c.lostRecords && c.synced >= min(best.synced, best.epoch)
+	})
+	c := p.copies[max(i, 0)]
+	return c.end, c.cover
 }
