@@ -296,7 +296,8 @@ func (v *recovery) rescue(ctx context.Context, r *repair.Repairer, m ashlar.Disk
 		return r.MissedTruncation(ctx, k, m)
 	}
 	postpone := func(k wire.ChunkKey) { t.postponed.unrescued.Store(k, nil) }
-	left, err := chunkRescue{t: t, repairer: r, source: m, skip: skip, postpone: postpone, quick: true}.run(ctx, lastInSync)
+	rescue := chunkRescue{t: t, repairer: r, source: m, skip: skip, postpone: postpone, quick: true}
+	left, err := rescue.run(ctx, lastInSync)
 	if err == nil {
 		t.postponed.unexamined.Delete(m)
 	} else if len(left) > 0 {

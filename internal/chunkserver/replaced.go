@@ -109,7 +109,7 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	lister.Peers = r.Peers
 	unlisted, listErr := lister.Unlisted(ctx, t.group, m.Disk)
 	skip := func(k chunkstore.Key) (bool, error) { return r.MissedTruncation(ctx, k, m.Disk) }
-	if _, err := (chunkRescue{t: t, repairer: r, source: m.Disk, skip: skip}).restore(ctx, unlisted); err != nil {
+	if _, err := (&chunkRescue{t: t, repairer: r, source: m.Disk, skip: skip}).restore(ctx, unlisted); err != nil {
 		return nil, err
 	}
 	known := knownDamage(t)

@@ -25,29 +25,43 @@ type chunkRescue struct {
 	// quick leaves the chunks that were recreated before the last rebuild to the source's resynchronization.
 	// Only their headers show that, and clients must not wait until all headers are read.
 	quick bool
+	// incomplete is set when a chunk has met damage or a full disk.
+	incomplete bool
 }
 
 // run restores all chunks that only the source has, and the blocks that recreated chunks lack. The source must be a member.
 // lastInSync is the source's last in-sync epoch, or 0 if that is unknown.
-func (c chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []wire.ChunkKey, err error) {
+//
+// A complete rescue is recorded and not repeated. Any data that only the source has afterwards is from an unsynced
+// or unacknowledged write, and must not count as lost (I-7, I-8).
+func (c *chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []wire.ChunkKey, err error) {
 	store := c.t.d.store
 	absent := chunkstore.RebuiltWithout(store, c.t.group, lastInSync)
+	rebuiltIn, rescued := chunkstore.LastRebuild(store, c.t.group), chunkstore.WasRescued(store, c.t.group, c.source)
 	since := lastInSync
 	if c.quick {
-		since = chunkstore.LastRebuild(store, c.t.group)
+		since = rebuiltIn
 	}
 	keys, err := c.t.peer(c.source, c.repairer.Epoch).chunksExcept(func(k chunkstore.Key) bool {
-		return store.Has(k) && (!absent || chunkstore.RecreatedAfter(store, k, since) == 0)
+		if has := store.Has(k); !has || !absent {
+			return has || rescued
+		}
+		recreated := chunkstore.RecreatedAfter(store, k, since)
+		return recreated == 0 || rescued && recreated == rebuiltIn
 	})
 	if err != nil {
 		return keys, err
 	}
-	return c.restore(ctx, keys)
+	if left, err = c.restore(ctx, keys); err != nil || c.incomplete {
+		return left, err
+	}
+	e := c.repairer.Epoch
+	return nil, c.t.guarded(e, func() error { return chunkstore.SetRescued(store, c.t.group, c.source, rebuiltIn, e) })
 }
 
 // restore restores the listed chunks, unless their layers were deleted. It returns the chunks that an error
 // has left. A full disk still lists all chunks, so that none of them reads as zeros (I-15).
-func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []wire.ChunkKey, err error) {
+func (c *chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []wire.ChunkKey, err error) {
 	t, r := c.t, c.repairer
 	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
 	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] })
@@ -70,6 +84,7 @@ func (c chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []
 			}
 			return r.Rescue(ctx, k, c.source, upToDate)
 		})
+		c.incomplete = c.incomplete || err != nil
 		switch {
 		case unlessDamage(err) == nil:
 		case !errors.Is(err, ashlar.NoSpace) || !t.d.store.Has(k):

@@ -255,3 +255,48 @@ func TestAZeroedRecordOverZeroedDataIsNoHoleAfterACatalogRebuild(t *testing.T) {
 		})
 	}
 }
+
+// A chunk that appears on the other replica after the comparison is no file that the rebuild has missed. I-7, I-8
+func TestAPowerCutAfterARescueLeavesNoChunkUnreadable(t *testing.T) {
+	for _, rescuer := range []string{"recovery", "resync"} {
+		for _, lost := range []string{"chunk", "block"} {
+			runInBubble(t, rescuer+", "+lost, func(t *testing.T) {
+				c, want := damagedTestbed(t, 2, 0, 1)
+				primary, member := c.nodes[0], c.nodes[1]
+				c.leave(1)
+				c.mustWrite(1, 5, 0, 0, want[:4096])
+				c.mustSync(5)
+				var refused, open atomic.Bool
+				member.intercept = func(m wire.Message) error {
+					if !open.Load() && (isMessage[*wire.Copy](m) || isMessage[*wire.Catchup](m) && rescuer == "recovery") {
+						refused.Store(true)
+						return ashlar.NotReady
+					}
+					return nil
+				}
+				primary.losePower()
+				if primary.remove(t, "disk/catalog.log"); rescuer == "recovery" {
+					member.start()
+				}
+				primary.start()
+				if c.mustRead(1, 5, 0, 0, want); rescuer == "resync" {
+					member.start()
+				}
+				c.eventually("the resync is under way", refused.Load)
+				if lost == "block" {
+					c.mustWrite(1, 7, 0, 0, pattern(4096, 1))
+					c.mustSync(7)
+				}
+				c.mustWrite(1, 7, 0, 1<<17, pattern(4096, 2))
+				c.mustWrite(1, 5, 0, 0, want[:4096]) // it tells the member that the last write is complete
+				if err := member.cs.disks[0].store.SyncLayer(1, 7); err != nil {
+					t.Fatal(err)
+				}
+				primary.losePower()
+				open.Store(true)
+				c.rejoin(0, 2)
+				c.mustRead(1, 7, 0, 1<<17, make([]byte, 4096))
+			})
+		}
+	}
+}

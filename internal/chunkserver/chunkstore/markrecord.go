@@ -209,7 +209,7 @@ func (l *loadedMarks) apply(m *mark) {
 		delete(l.suspects, m.key)
 		if m.key.Group == 0 {
 			l.catalog = *m
-		} else if m.key.Layer == 0 && m.key.Index != 0 {
+		} else if m.key.Layer == 0 && m.key.Index != 0 || m.key.Layer == rescuedLayer {
 			l.upToDate[m.key] = ashlar.Epoch(m.value)
 		} else if m.key.Layer == syncedEpochLayer {
 			l.synced = append(l.synced, *m)

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -36,7 +37,7 @@ func (d *Disk) AddUpToDate(g ashlar.PGID, disks []ashlar.DiskID, epoch ashlar.Ep
 	}
 	m.mu.Lock()
 	for k, earlier := range m.upToDate {
-		if k.Group == g && earlier != rebuiltIn && m.unchangedSinceRecord(k) {
+		if k.Group == g && k.Layer == 0 && earlier != rebuiltIn && m.unchangedSinceRecord(k) {
 			disks = append(slices.Clip(disks), ashlar.DiskID(k.Index))
 		}
 	}
@@ -54,6 +55,38 @@ func (d *Disk) WasUpToDate(g ashlar.PGID, disk ashlar.DiskID) bool {
 	d.marks.mu.Lock()
 	defer d.marks.mu.Unlock()
 	return d.marks.wasUpToDate(upToDateKey(g, disk))
+}
+
+// rescuedLayer identifies the records of SetRescued. They expire as those of up-to-date replicas do.
+const rescuedLayer = math.MaxUint64 - 2
+
+func rescuedKey(g ashlar.PGID, disk ashlar.DiskID) Key { return Key{g, rescuedLayer, uint32(disk)} }
+
+// SetRescued durably records that the catalog lists every chunk that a replica had after the rebuild of the epoch
+// rebuiltIn. The caller must be the primary of an epoch. A full journal omits the record, and the rescue is repeated.
+func SetRescued(d *Disk, g ashlar.PGID, disk ashlar.DiskID, rebuiltIn, epoch ashlar.Epoch) error {
+	m, k := d.marks, rescuedKey(g, disk)
+	if rebuiltIn >= epoch || rebuiltIn != d.catalog.rebuildEpoch(g) || WasRescued(d, g, disk) { // as in AddUpToDate
+		return nil
+	}
+	if err := d.catalog.sync(); err != nil || d.catalog.log.isAbsent() {
+		return err
+	}
+	if fits, err := m.haveSpace(d, 1); err != nil || !fits {
+		return err
+	}
+	m.mu.Lock()
+	m.upToDate[k] = rebuiltIn
+	m.j.add(encodeUpToDate(k, rebuiltIn))
+	m.mu.Unlock()
+	return m.j.waitAll()
+}
+
+// WasRescued reports whether SetRescued has recorded a replica for the group's current rebuild.
+func WasRescued(d *Disk, g ashlar.PGID, disk ashlar.DiskID) bool {
+	d.marks.mu.Lock()
+	defer d.marks.mu.Unlock()
+	return d.marks.wasUpToDate(rescuedKey(g, disk))
 }
 
 // wasUpToDate needs m.mu.

@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -33,8 +34,10 @@ func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashla
 			c, err = r.compareForRepair(ctx, k, disk)
 		}
 	}
-	if err != nil || c.header {
+	if err != nil {
 		return err
+	} else if c.header {
+		return ashlar.E("compare", ashlar.Corrupt, k.String(), errors.New("the other replica has no valid header for the chunk"))
 	}
 	var differing []chunkstore.Region
 	for _, d := range c.ranges(damaged, diverged) {
