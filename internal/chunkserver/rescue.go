@@ -25,7 +25,7 @@ type chunkRescue struct {
 	// quick leaves the chunks that were recreated before the last rebuild to the source's resynchronization.
 	// Only their headers show that, and clients must not wait until all headers are read.
 	quick bool
-	// incomplete is set when a chunk has met damage or a full disk.
+	// incomplete is set when a chunk has met damage or a full disk, or was left to the resynchronization.
 	incomplete bool
 }
 
@@ -52,7 +52,7 @@ func (c *chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []
 	if err != nil {
 		return keys, err
 	}
-	if left, err = c.restore(ctx, keys); err != nil || c.incomplete {
+	if left, err = c.restore(ctx, keys); err != nil || c.incomplete || !c.repairer.ReportsTorn(c.source) {
 		return left, err
 	}
 	e := c.repairer.Epoch
@@ -76,6 +76,7 @@ func (c *chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left [
 		k := t.key(name)
 		err := t.withChunk(ctx, k, r.Epoch, func() error {
 			if skip, err := c.skip(k); err != nil || skip || t.layers.checkNotDeleted(k.Layer) != nil {
+				c.incomplete = c.incomplete || skip && c.quick
 				return err
 			}
 			upToDate := t.d.store.WasUpToDate(t.group, c.source)

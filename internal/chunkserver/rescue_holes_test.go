@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"bytes"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -299,4 +300,51 @@ func TestAPowerCutAfterARescueLeavesNoChunkUnreadable(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The recovery takes every chunk of such a replica for truncated, so only the resync rescues it. I-15, I-16
+func TestAChunkIsRescuedFromAReplicaOfAnOlderRelease(t *testing.T) {
+	runInBubble(t, "0.11.0", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		primary, member := c.nodes[0], c.nodes[1]
+		c.leave(1)
+		c.mustRead(1, 5, 0, 0, want) // in the next epoch
+		primary.losePower()
+		primary.loseFileAndCatalog(t)
+		member.intercept = func(m wire.Message) error {
+			if isMessage[*wire.ReadBlocks](m) {
+				return ashlar.Unsupported
+			}
+			return nil
+		}
+		member.start()
+		c.rejoin(0, 2)
+		if got, err := c.read(1, 5, 0, 0, 4096); err == nil && !bytes.Equal(got, want[:4096]) {
+			t.Error("the block has other bytes")
+		}
+	})
+}
+
+// I-15, I-16
+func TestAChunkThatAnUnsyncedWriteHasRecreatedSurvivesAPowerCutAfterItsRescue(t *testing.T) {
+	runInBubble(t, "resync", func(t *testing.T) {
+		c, want := damagedTestbed(t, 2, 0, 1)
+		primary, member := c.nodes[0], c.nodes[1]
+		c.rebuildAlone(t, true)
+		c.mustWrite(1, 5, 0, 0, want)
+		var refused, open atomic.Bool
+		member.intercept = func(m wire.Message) error {
+			if !open.Load() && isMessage[*wire.Copy](m) {
+				refused.Store(true)
+				return ashlar.NotReady
+			}
+			return nil
+		}
+		member.start()
+		c.eventually("the resync is under way", refused.Load)
+		primary.losePower()
+		open.Store(true)
+		c.rejoin(0, 2)
+		c.mustRead(1, 5, 0, 0, want)
+	})
 }

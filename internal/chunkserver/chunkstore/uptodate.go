@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -69,7 +70,8 @@ func SetRescued(d *Disk, g ashlar.PGID, disk ashlar.DiskID, rebuiltIn, epoch ash
 	if rebuiltIn >= epoch || rebuiltIn != d.catalog.rebuildEpoch(g) || WasRescued(d, g, disk) { // as in AddUpToDate
 		return nil
 	}
-	if err := d.catalog.sync(); err != nil || d.catalog.log.isAbsent() {
+	// The comparison may have passed over a block because an unsynced write has replaced it (I-15).
+	if err := cmp.Or(d.SyncGroup(g), d.catalog.sync()); err != nil || d.catalog.log.isAbsent() {
 		return err
 	}
 	if fits, err := m.haveSpace(d, 1); err != nil || !fits {
