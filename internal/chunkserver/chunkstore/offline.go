@@ -236,11 +236,14 @@ func OpenChunkFile(r io.ReaderAt, name string) (*ChunkFile, error) {
 // ones over data. The latter can also be unfinished writes, so they count only if the chunk is synced.
 // It reports whether any record is damaged.
 func (c *ChunkFile) FindLostRecords(synced bool) bool {
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b, ended := s.bytes(ashlar.RegionSize), false
 	for i := range c.regs {
-		if r := &c.regs[i]; r.version == 0 && synced {
-			found, err := findDataAt(c.r, dataOff(c.Info.ChunkSize)+int64(i)*ashlar.RegionSize)
-			if found && err == nil {
-				*r = lostRegion(1, noData)
+		if c.regs[i].version == 0 && synced && !ended {
+			n, err := c.r.ReadAt(b, dataOff(c.Info.ChunkSize)+int64(i)*ashlar.RegionSize)
+			if ended = errors.Is(err, io.EOF); !isZero(b[:n]) {
+				c.regs[i] = lostRegion(1, noData)
 			}
 		}
 		c.broken[i] = c.broken[i] || c.regs[i].epoch == unknownEpoch
