@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +21,7 @@ type reachedReplica struct {
 	disk *wire.DiskContents
 }
 
-// replicasOf returns the replicas on some nodes, by group.
+// replicasOf returns the replicas on some nodes, by group. Those that were in sync last come first.
 func replicasOf(nodes []*reachedNode) map[ashlar.PGID][]reachedReplica {
 	all := map[ashlar.PGID][]reachedReplica{}
 	for _, n := range nodes {
@@ -31,6 +32,9 @@ func replicasOf(nodes []*reachedNode) map[ashlar.PGID][]reachedReplica {
 				all[p.Config.ID] = append(all[p.Config.ID], reachedReplica{p, n, d})
 			}
 		}
+	}
+	for _, replicas := range all {
+		slices.SortStableFunc(replicas, func(a, b reachedReplica) int { return cmp.Compare(b.LastInSync, a.LastInSync) })
 	}
 	return all
 }
@@ -75,12 +79,12 @@ func (r *reconciliation) rebuiltGroups(ctx context.Context, n *reachedNode, disk
 
 // addLostChunks adds the chunks that only other replicas than a rebuilt source have. The group's primary will
 // treat the same chunks as missing files.
-func (s *diskScan) addLostChunks(ctx context.Context, source reachedReplica) error {
+func (s *diskScan) addLostChunks(ctx context.Context, g *placement.GroupSource, source reachedReplica) error {
 	own, err := s.layersOf(ctx, source)
 	if err != nil {
 		return err
 	}
-	for _, p := range s.replicas[source.Config.ID] {
+	for _, p := range s.replicas[g.ID] {
 		if p == source {
 			continue
 		}
@@ -88,13 +92,14 @@ func (s *diskScan) addLostChunks(ctx context.Context, source reachedReplica) err
 		if err != nil {
 			return err
 		}
+		finder := s.newChunkFinder(g, p)
 		err = s.listChunks(ctx, p, func(chunks []wire.ChunkSummary) error {
 			s.mu.Lock()
 			chunks = slices.DeleteFunc(chunks, func(c wire.ChunkSummary) bool {
-				return s.run.HasChunk(p.Config.ID, c.ChunkKey) || own.MayHaveRemoved(c.Layer, theirs)
+				return !s.run.LacksChunk(g.ID, c.ChunkKey) || own.MayHaveRemoved(c.Layer, theirs)
 			})
 			s.mu.Unlock()
-			return s.addChunks(p, chunks)
+			return s.addChunks(ctx, finder, chunks)
 		})
 		if err != nil {
 			return fmt.Errorf("cannot compare it with disk %s:%s: %w", p.node.Name, p.disk.Path, err)
@@ -106,9 +111,14 @@ func (s *diskScan) addLostChunks(ctx context.Context, source reachedReplica) err
 // chunkFinder looks up chunks on the replicas of a group, in ascending order. It reads each chunk at most once.
 type chunkFinder struct {
 	*reconciliation
-	group *placement.GroupSource
+	group  *placement.GroupSource
+	lister reachedReplica // whose chunks are looked up on the others
 	// pages has the rest of each disk's last reply. It is empty only after the disk's last chunk.
 	pages map[wire.UUID][]wire.ChunkSummary
+}
+
+func (r *reconciliation) newChunkFinder(g *placement.GroupSource, lister reachedReplica) *chunkFinder {
+	return &chunkFinder{r, g, lister, map[wire.UUID][]wire.ChunkSummary{}}
 }
 
 // find returns the zero value if the replica lacks the chunk.
@@ -128,7 +138,7 @@ func (f *chunkFinder) find(ctx context.Context, p reachedReplica, k wire.ChunkKe
 	return page[i], nil
 }
 
-// replaceDamaged replaces a damaged summary of the source by the best one of the other replicas.
+// replaceDamaged replaces a damaged summary by the best one of the other replicas.
 func (f *chunkFinder) replaceDamaged(ctx context.Context, c *wire.ChunkSummary) error {
 	if !c.IsDamaged() {
 		return nil
@@ -137,9 +147,9 @@ func (f *chunkFinder) replaceDamaged(ctx context.Context, c *wire.ChunkSummary) 
 	if err != nil {
 		return err
 	}
-	source, outdated := f.replicaOn(f.group.ID, f.group.Disk), wire.ChunkSummary{}
+	var outdated wire.ChunkSummary
 	for _, p := range f.replicas[f.group.ID] {
-		if p == source || !c.IsDamaged() {
+		if p == f.lister || !c.IsDamaged() {
 			continue
 		}
 		switch other, err := f.find(ctx, p, c.ChunkKey); {
@@ -150,11 +160,11 @@ func (f *chunkFinder) replaceDamaged(ctx context.Context, c *wire.ChunkSummary) 
 			outdated = other
 		case c.Size == 0 || !other.IsDamaged():
 			*c = other
-			c.Modified += int64(p.node.lag - source.node.lag) // on the source's clock
+			c.Modified += int64(p.node.lag - f.lister.node.lag) // on the lister's clock
 		}
 	}
 	if c.Size == 0 && outdated.Size != 0 { // a later repair takes this header
-		c.Size, c.Origin, c.Cover = outdated.Size, outdated.Origin, wire.CoverUnknown
+		c.Size, c.Origin, c.LostRecords = outdated.Size, outdated.Origin, true
 	}
 	return nil
 }

@@ -32,6 +32,7 @@ func serveChunks(server *rpc.Server, inSync int, gens []wire.ObjectGen, disks ..
 			node.Disks[i].Replicas[0].LastInSync = leftIn
 		}
 	}
+	slices.Reverse(node.Disks[1:]) // the order must not matter, but the first disk becomes the primary
 	server.Handle((&wire.GetNodeContents{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return node, nil })
 	server.Handle((&wire.ListLayers{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
 		if r.Msg.(*wire.ListLayers).Disk[0] > 1 {
@@ -88,6 +89,27 @@ func TestARestoreFindsTheChunksThatARebuiltCatalogLacks(t *testing.T) {
 	}
 }
 
+// I-15
+func TestARestoreTakesALostChunkFromTheBestReplica(t *testing.T) {
+	t.Parallel()
+	k := wire.ChunkKey{Layer: ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 100)}
+	older, newer := wire.ChunkSummary{ChunkKey: k, Size: ashlar.ChunkSizeFile, End: 1}, wire.ChunkSummary{ChunkKey: k, Size: ashlar.ChunkSizeFile, End: 2}
+	for inSync, worse := range map[int]wire.ChunkSummary{2: older, 3: {ChunkKey: k}} {
+		synctest.Test(t, func(t *testing.T) {
+			reconcileWith(t, func(s *rpc.Server) {
+				serveChunks(s, inSync, nil, nil, []wire.ChunkSummary{newer}, []wire.ChunkSummary{worse})
+				s.Handle((&wire.ListRebuiltGroups{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+					return &wire.RebuiltGroups{Groups: []ashlar.PGID{1}}, nil
+				})
+			}, func(r *reconciliation) {
+				if size := filesOf(t, r)[0].Inode.Attr.Size; size != uint64(newer.End) {
+					t.Errorf("with %d replicas in sync, the file has %d bytes", inSync, size)
+				}
+			})
+		})
+	}
+}
+
 // The last node of a cluster that is stopped node by node has the only in-sync replicas. I-15, I-16
 func TestARestoreTakesASizeFromAnOutOfSyncReplicaThatHasMissedNoWrite(t *testing.T) {
 	t.Parallel()
@@ -130,7 +152,7 @@ func TestARestoreTakesADamagedChunkFromAnotherReplica(t *testing.T) {
 		return all
 	}
 	intact, noHeader := chunks(wire.ChunkSummary{Size: size, End: end, Cover: size}), chunks(wire.ChunkSummary{})
-	lostRecords := chunks(wire.ChunkSummary{Size: size, End: ashlar.RegionSize, Cover: wire.CoverUnknown})
+	lostRecords := chunks(wire.ChunkSummary{Size: size, End: ashlar.RegionSize, LostRecords: true})
 	older := chunks(wire.ChunkSummary{Size: size, End: 1, Cover: size})
 	for name, c := range map[string]struct {
 		inSync int

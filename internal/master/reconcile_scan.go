@@ -255,17 +255,10 @@ func (s *diskScan) replica(ctx context.Context, p reachedReplica, g *placement.G
 	if err != nil || !isSource {
 		return err
 	}
-	finder := &chunkFinder{s.reconciliation, g, map[wire.UUID][]wire.ChunkSummary{}}
-	err = s.listChunks(ctx, p, func(chunks []wire.ChunkSummary) error {
-		for i := range chunks {
-			if err := finder.replaceDamaged(ctx, &chunks[i]); err != nil {
-				return err
-			}
-		}
-		return s.addChunks(p, chunks)
-	})
+	finder := s.newChunkFinder(g, p)
+	err = s.listChunks(ctx, p, func(chunks []wire.ChunkSummary) error { return s.addChunks(ctx, finder, chunks) })
 	if err == nil && rebuilt {
-		err = s.addLostChunks(ctx, p)
+		err = s.addLostChunks(ctx, g, p)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -274,12 +267,17 @@ func (s *diskScan) replica(ctx context.Context, p reachedReplica, g *placement.G
 	return err
 }
 
-// addChunks passes chunks of a replica to the run.
-func (s *diskScan) addChunks(p reachedReplica, chunks []wire.ChunkSummary) error {
+// addChunks passes a page of chunks to the run, after replacing the damaged ones.
+func (s *diskScan) addChunks(ctx context.Context, f *chunkFinder, chunks []wire.ChunkSummary) error {
+	for i := range chunks {
+		if err := f.replaceDamaged(ctx, &chunks[i]); err != nil {
+			return err
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.progress("reading the placement groups", s.done, s.total)
-	return s.run.AddChunks(p.Config.ID, chunks, s.asOf-int64(p.node.lag+fileClockTick))
+	return s.run.AddChunks(f.group.ID, chunks, s.asOf-int64(f.lister.node.lag+fileClockTick))
 }
 
 // ask sends a request to a node. It outlasts a short outage of the node.

@@ -1,10 +1,6 @@
 package wire
 
-import (
-	"math"
-
-	"github.com/ashlarfs/ashlar"
-)
+import "github.com/ashlarfs/ashlar"
 
 // Messages by which a master learns what the data disks hold, in order to reconcile older metadata
 // with them. They exist since 0.7.0. A chunkserver answers them without a registration.
@@ -156,16 +152,18 @@ type ChunkSummary struct {
 	ChunkKey
 	Size     uint32 // the chunk size
 	End      uint32 // offset after the last written byte
-	Cover    uint32 // offset from which the layer below does not show, or CoverUnknown
+	Cover    uint32 // offset from which the layer below does not show
 	Modified int64  // modification time of the chunk file, nanoseconds since 1970
 	Origin   Origin
+	// LostRecords says that End may be too high, and Cover may be wrong.
+	LostRecords bool
 }
 
-// CoverUnknown marks the summary of a chunk with lost records. Its End may be too high.
-const CoverUnknown = math.MaxUint32
+// lostRecordsBit carries LostRecords in the field Cover, since 0.14.0.
+const lostRecordsBit = 1 << 31
 
 // IsDamaged reports whether the chunk's header or one of its records is lost.
-func (s *ChunkSummary) IsDamaged() bool { return s.Size == 0 || s.Cover == CoverUnknown }
+func (s *ChunkSummary) IsDamaged() bool { return s.Size == 0 || s.LostRecords }
 
 // CodeChunkSummary codes a ChunkSummary.
 func CodeChunkSummary(c *Codec, s *ChunkSummary) {
@@ -173,7 +171,13 @@ func CodeChunkSummary(c *Codec, s *ChunkSummary) {
 	U32(c, &s.Index)
 	U32(c, &s.Size)
 	U32(c, &s.End)
-	U32(c, &s.Cover)
+	cover := s.Cover
+	if s.LostRecords {
+		cover |= lostRecordsBit
+	}
+	if U32(c, &cover); c.Reading() {
+		s.Cover, s.LostRecords = cover&^lostRecordsBit, cover&lostRecordsBit != 0
+	}
 	I64(c, &s.Modified)
 	s.Origin.fields(c)
 }

@@ -66,9 +66,8 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 	}
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
 	c.markLostRecords(d.catalog.about(k).bounds)
-	if s.End, s.Cover = c.Extent(); slices.Contains(c.broken, true) {
-		s.Cover = wire.CoverUnknown
-	}
+	s.End, s.Cover = c.Extent()
+	s.LostRecords = slices.Contains(c.broken, true)
 	// A merge can leave the stored end behind the zero blocks of a truncation.
 	if s.End > 0 && s.End%block == 0 && c.State(int(s.End/block)-1) == Zero {
 		s.End = c.contentEnd()

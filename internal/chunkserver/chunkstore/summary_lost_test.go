@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A metadata restore derives a file's size from the summary. I-15
@@ -28,7 +27,7 @@ func TestASummaryReportsLostRecordsAndEndsBehindThem(t *testing.T) {
 		}
 		x.open()
 		s, _ := x.d.Summary(x.key)
-		if s.Size != catalogedSize || s.End != 2<<20 || (s.Cover == wire.CoverUnknown) != (damage != nil) {
+		if s.Size != catalogedSize || s.End != 2<<20 || s.LostRecords != (damage != nil) {
 			t.Errorf("%s: the summary is %+v", name, s)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -108,5 +109,16 @@ func TestARecoveredLayerNoLongerCountsAsDeleted(t *testing.T) {
 	}
 	if deleted, err := namespace.WasDeleted(&h.meta, layers[0]); deleted || err != nil {
 		t.Errorf("WasDeleted = %v, %v", deleted, err)
+	}
+}
+
+// An out-of-sync replica may still have the chunks of a deleted file.
+func TestARunLacksNoChunkOfADeletedLayer(t *testing.T) {
+	h := newHistory(t)
+	id := ashlar.InPartition[ashlar.LayerID](key.VolumePartition, 1000)
+	h.ok(namespace.RecordDeleted(&h.meta, []ashlar.LayerID{id}))
+	r := New(Config{Meta: &h.meta, Scratch: &newHistory(t).meta})
+	if r.LacksChunk(1, wire.ChunkKey{Layer: id}) || !r.LacksChunk(1, wire.ChunkKey{Layer: id + 1}) {
+		t.Error("only the chunk of the layer that was not deleted must be lacking")
 	}
 }

@@ -221,10 +221,14 @@ func (r *Run) AddChunks(g ashlar.PGID, chunks []wire.ChunkSummary, since int64) 
 	return r.flush()
 }
 
-// HasChunk reports whether AddChunks has taken in a chunk.
-func (r *Run) HasChunk(g ashlar.PGID, k wire.ChunkKey) bool {
-	_, ok := r.Scratch.Get(chunkTable.key(uint64(k.Layer), uint64(g), uint64(k.Index)))
-	return ok
+// LacksChunk reports whether AddChunks has not taken in a chunk, and the metadata records no deletion of its layer.
+func (r *Run) LacksChunk(g ashlar.PGID, k wire.ChunkKey) bool {
+	if _, ok := r.Scratch.Get(chunkTable.key(uint64(k.Layer), uint64(g), uint64(k.Index))); ok {
+		return false
+	}
+	deleted, err := namespace.WasDeleted(r.Meta, k.Layer)
+	r.check(err)
+	return !deleted
 }
 
 // chunks returns the chunks of a layer itself.
