@@ -155,7 +155,7 @@ type ChunkSummary struct {
 	Cover    uint32 // offset from which the layer below does not show
 	Modified int64  // modification time of the chunk file, nanoseconds since 1970
 	Origin   Origin
-	// LostRecords says that End may be too high, and Cover may be wrong.
+	// LostRecords says that End and Cover are estimates.
 	LostRecords bool
 }
 

@@ -45,6 +45,29 @@ func (c *ChunkFile) markLostRecords(bounds []tally) {
 	}
 }
 
+// endDespiteLostRecords is the end of Extent, but takes the end of a region with a lost record from its bytes.
+func (c *ChunkFile) endDespiteLostRecords() uint32 {
+	for i := range slices.Backward(c.regs) {
+		_, end, ok := c.Region(i)
+		if !ok {
+			end = c.bytesEnd(i)
+		}
+		if end > 0 {
+			return uint32(i)*ashlar.RegionSize + end
+		}
+	}
+	return 0
+}
+
+// bytesEnd returns the offset in a region after its last byte that is not zero. An unreadable region counts as full.
+func (c *ChunkFile) bytesEnd(region int) uint32 {
+	b, err := readPart(c.r, dataOff(c.Info.ChunkSize)+int64(region)*ashlar.RegionSize, ashlar.RegionSize)
+	if err != nil {
+		return ashlar.RegionSize
+	}
+	return uint32(len(bytes.TrimRight(b, "\x00")))
+}
+
 // Summary describes a chunk of a disk that serves no writes. It has only the key if the chunk's file
 // is missing or unreadable, because another replica may still repair it. ok is false if the creation
 // of the chunk was interrupted.
@@ -67,7 +90,9 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
 	c.markLostRecords(d.catalog.about(k).bounds)
 	s.End, s.Cover = c.Extent()
-	s.LostRecords = slices.Contains(c.broken, true)
+	if s.LostRecords = slices.Contains(c.broken, true); s.LostRecords {
+		s.End = c.endDespiteLostRecords()
+	}
 	// A merge can leave the stored end behind the zero blocks of a truncation.
 	if s.End > 0 && s.End%block == 0 && c.State(int(s.End/block)-1) == Zero {
 		s.End = c.contentEnd()
@@ -87,6 +112,7 @@ func (d *Disk) ContentEnd(k Key) uint32 {
 	if err != nil {
 		return 0
 	}
+	c.markLostRecords(d.catalog.about(k).bounds)
 	return c.contentEnd()
 }
 
@@ -96,6 +122,11 @@ func (c *ChunkFile) contentEnd() uint32 {
 	p := make([]byte, block)
 	for b := c.Regions()*perRegion - 1; b >= 0; b-- {
 		_, stored, ok := c.Region(b / perRegion)
+		if !ok && b%perRegion == 0 {
+			if n := c.bytesEnd(b / perRegion); n > 0 {
+				return uint32(b)*block + n
+			}
+		}
 		if state := c.State(b); !ok || state == Absent || state == Zero {
 			continue
 		}

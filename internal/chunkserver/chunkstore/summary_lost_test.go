@@ -7,13 +7,14 @@ import (
 )
 
 // A metadata restore derives a file's size from the summary. I-15
-func TestASummaryReportsLostRecordsAndEndsBehindThem(t *testing.T) {
+func TestASummaryReportsLostRecordsAndEndsWithTheData(t *testing.T) {
 	const last, sector = 2<<20/ashlar.RegionSize - 1, 512
 	for name, damage := range map[string]func(*cataloged){
 		"none":    nil,
 		"flipped": func(x *cataloged) { x.patch(x.name(), recordOff(last), []byte{^x.file(x.name())[recordOff(last)]}) },
 		"zeroed":  func(x *cataloged) { x.patch(x.name(), recordOff(last)/sector*sector, make([]byte, sector)) },
 		"stale":   func(x *cataloged) { x.patch(x.name(), 0, x.old[:pageSize]) },
+		"unused":  func(x *cataloged) { x.patch(x.name(), recordOff(last+20), []byte{1}) },
 		"stored as lost": func(x *cataloged) {
 			b, r := make([]byte, recordSize), lostRegion(100, noData)
 			r.encode(b, recordSalt(x.key), last)
@@ -27,8 +28,8 @@ func TestASummaryReportsLostRecordsAndEndsBehindThem(t *testing.T) {
 		}
 		x.open()
 		s, _ := x.d.Summary(x.key)
-		if s.Size != catalogedSize || s.End != 2<<20 || s.LostRecords != (damage != nil) {
-			t.Errorf("%s: the summary is %+v", name, s)
+		if s.Size != catalogedSize || s.End != 2<<20 || x.d.ContentEnd(x.key) != s.End || s.LostRecords != (damage != nil) {
+			t.Errorf("%s: the content ends at %d, and the summary is %+v", name, x.d.ContentEnd(x.key), s)
 		}
 	}
 }
