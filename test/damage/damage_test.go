@@ -39,7 +39,7 @@ type plan struct {
 
 func TestDamage(t *testing.T) {
 	workers := newPool(t)
-	f := workers.run(t, nil).Fixture
+	f := workers.run(t, job{}).Fixture
 	var plans []plan
 	for _, s := range scenarios {
 		cases, err := listCases(f, f.trees(s.powerLoss), *allFlag)
@@ -63,7 +63,7 @@ func TestDamage(t *testing.T) {
 			for _, c := range p.cases {
 				t.Logf("damaged: %s %s", c.name, c.paths)
 			}
-			workers.run(t, p.trial(f))
+			workers.run(t, job{Trial: p.trial(f)})
 		})
 	}
 }

@@ -102,15 +102,14 @@ func (w *worker) kill() {
 	_ = w.log.Close()
 }
 
-// run runs a trial, or builds the fixture if the trial is nil. It fails the test on any error.
-func (p *pool) run(t *testing.T, tr *trial) (r result) {
+// run runs a job. It fails the test on any error.
+func (p *pool) run(t *testing.T, j job) (r result) {
 	t.Helper()
 	w, err := p.get()
 	if err != nil {
 		t.Fatal(err)
 	}
-	j := job{Trial: tr, Level: slog.LevelWarn}
-	if *logsFlag != "" {
+	if j.Level = slog.LevelWarn; *logsFlag != "" {
 		j.Level = slog.LevelInfo
 	}
 	watchdog := time.AfterFunc(jobTimeout, func() { _ = w.cmd.Process.Signal(syscall.SIGQUIT) })

@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -194,7 +195,7 @@ func TestCheckpointsContinueWhileALargeMirrorIsFilled(t *testing.T) {
 		_, err := ReadCatalogTables(pebbleenv.NewEngine(1<<20), m.fs, dir, nil, func(e CatalogEntry) bool { copies[i] = append(copies[i], e); return true })
 		must(t, err)
 	}
-	if len(copies[0]) != n || !slices.Equal(copies[0], copies[1]) {
+	if len(copies[0]) != n || !reflect.DeepEqual(copies[0], copies[1]) {
 		t.Errorf("the tables have %d chunks, and the mirror has %d, or they differ", len(copies[0]), len(copies[1]))
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
+	"path"
 	"slices"
 	"time"
 
@@ -19,10 +21,17 @@ type CatalogEntry struct {
 	Changed  ashlar.Epoch // 0 if it is unknown
 	Bytes    uint64
 	Modified time.Time // of the last synced write; zero if it is unknown
+	Bounds   RecordBounds
 }
+
+// RecordBounds says which records a chunk file had at its last sync. The zero value says nothing.
+type RecordBounds struct{ pages []tally }
 
 func (e *entry) export() CatalogEntry {
 	out := CatalogEntry{Key: e.key, Changed: e.header, Bytes: blocksOf(e.synced) * block}
+	if e.durable { // a power loss may have taken any other file
+		out.Bounds.pages = slices.Clone(e.synced)
+	}
 	if e.modified != 0 {
 		out.Modified = time.Unix(int64(e.modified), 0)
 	}
@@ -75,6 +84,33 @@ func ReadCatalogTables(engine sorted.Engine, fsys vfs.FS, dir string, log *Catal
 		return 0, ashlar.E("read", ashlar.Corrupt, dir, err)
 	}
 	return deletions, nil
+}
+
+// ReadDiskBounds returns the bounds of the chunks of a stopped disk. It omits those that it cannot read, because
+// the catalog is damaged or its tables are in another directory.
+func ReadDiskBounds(engine sorted.Engine, fsys vfs.FS, dir string) map[Key]RecordBounds {
+	name := path.Join(dir, catalogLogName)
+	b, err := readWhole(fsys, name, math.MaxInt)
+	if err != nil {
+		return nil
+	}
+	log, err := ReadCatalogLogFile(b, catalogMagic, name)
+	if err != nil || log.Damaged { // a lost record may have replaced any row
+		return nil
+	}
+	all := map[Key]RecordBounds{}
+	if log.HasTables {
+		_, _ = ReadCatalogTables(engine, fsys, path.Join(dir, CatalogName), log, func(e CatalogEntry) bool {
+			if log.log.entries[e.Key] == nil {
+				all[e.Key] = e.Bounds
+			}
+			return true
+		})
+	}
+	for _, e := range log.Chunks {
+		all[e.Key] = e.Bounds
+	}
+	return all
 }
 
 // check compares the rows with the totals and with the list of changes.

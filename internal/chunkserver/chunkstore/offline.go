@@ -231,26 +231,50 @@ func OpenChunkFile(r io.ReaderAt, name string) (*ChunkFile, error) {
 	return c, nil
 }
 
-// readPart reads up to n bytes: less at the end of the file.
-// FindLostRecords adds two kinds of lost records to the damaged ones: those that were stored as lost, and zeroed
-// ones over data. The latter can also be unfinished writes, so they count only if the chunk is synced.
-// It reports whether any record is damaged.
-func (c *ChunkFile) FindLostRecords(synced bool) bool {
+// FindLostRecords adds the lost records that match their checksums to the damaged ones. The bounds show
+// zeroed and stale records. In a synced chunk, so does data under a blank record. It reports whether any record is damaged.
+func (c *ChunkFile) FindLostRecords(synced bool, bounds RecordBounds) bool {
+	c.markLostRecords(bounds.pages)
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b, ended := s.bytes(ashlar.RegionSize), false
-	for i := range c.regs {
-		if c.regs[i].version == 0 && synced && !ended {
+	for i := 0; i < len(c.regs) && synced && !ended; i++ {
+		if c.regs[i].version == 0 {
 			n, err := c.r.ReadAt(b, dataOff(c.Info.ChunkSize)+int64(i)*ashlar.RegionSize)
 			if ended = errors.Is(err, io.EOF); !isZero(b[:n]) {
-				c.regs[i] = lostRegion(1, noData)
+				c.regs[i], c.broken[i] = lostRegion(1, noData), true
 			}
 		}
-		c.broken[i] = c.broken[i] || c.regs[i].epoch == unknownEpoch
 	}
 	return slices.Contains(c.broken, true)
 }
 
+// markLostRecords marks the records that were stored as lost, and those of the pages that miss their bounds.
+// A record that may be stale stays readable.
+func (c *ChunkFile) markLostRecords(bounds []tally) {
+	for page := 0; len(regionsOf(c.regs, page)) > 0; page++ {
+		var p metaPage
+		first, _, _ := pageRegions(page)
+		regs := regionsOf(c.regs, page)
+		for slot, r := range regs {
+			if r.version != 0 {
+				p.regions.set(slot, r)
+			}
+		}
+		p.enforce(boundOf(bounds, page), !slices.Contains(c.broken[first:][:len(regs)], true))
+		for slot := range regs {
+			lost := p.regions.at(slot).epoch == unknownEpoch
+			if c.broken[first+slot] = c.broken[first+slot] || lost; lost && regs[slot].version == 0 {
+				regs[slot] = lostRegion(1, noData)
+			}
+		}
+	}
+}
+
+// LastChange returns the epoch in a region's record, even if the record may be stale.
+func (c *ChunkFile) LastChange(region int) ashlar.Epoch { return c.regs[region].epoch }
+
+// readPart reads up to n bytes: less at the end of the file.
 func readPart(r io.ReaderAt, off int64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	got, err := r.ReadAt(b, off)

@@ -26,25 +26,6 @@ func (c *ChunkFile) Extent() (end, cover uint32) {
 	return end, cover
 }
 
-// markLostRecords adds the lost records that match their checksums to the broken ones. They are zeroed,
-// stale, or were stored as lost.
-func (c *ChunkFile) markLostRecords(bounds []tally) {
-	for page := 0; len(regionsOf(c.regs, page)) > 0; page++ {
-		var p metaPage
-		first, _, _ := pageRegions(page)
-		regs := regionsOf(c.regs, page)
-		for slot, r := range regs {
-			if r.version != 0 {
-				p.regions.set(slot, r)
-			}
-		}
-		p.enforce(boundOf(bounds, page), !slices.Contains(c.broken[first:][:len(regs)], true))
-		for slot := range regs {
-			c.broken[first+slot] = c.broken[first+slot] || p.regions.at(slot).epoch == unknownEpoch
-		}
-	}
-}
-
 // endDespiteLostRecords is the end of Extent, but takes the end of a region with a lost record from its bytes.
 func (c *ChunkFile) endDespiteLostRecords() uint32 {
 	for i := range slices.Backward(c.regs) {

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,8 +16,8 @@ import (
 type Result struct {
 	// Lost are the bytes that no copy had whole; they read as zeros.
 	Lost []Range `json:"lost,omitempty"`
-	// Stale counts bytes taken from disks that were out of sync, because no
-	// current copy was good.
+	// Stale counts the bytes that may be outdated. They come from an out-of-sync disk
+	// or from a stale record, because no current copy was intact.
 	Stale uint64 `json:"stale_bytes"`
 	// Mended counts bytes whose best copy was damaged and another was good.
 	Mended uint64 `json:"mended_bytes"`
@@ -92,6 +93,14 @@ type source struct {
 	copy *chunkCopy
 }
 
+// currentUntil returns the last epoch in which a region of the copy is known to have been current.
+func (s source) currentUntil(region int) ashlar.Epoch {
+	if _, _, ok := s.Region(region); !ok {
+		return min(s.copy.synced, s.LastChange(region))
+	}
+	return s.copy.synced
+}
+
 // openCopies opens the copies of a chunk that can be read; the caller closes them.
 func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open []source) {
 	for _, c := range copies {
@@ -102,7 +111,7 @@ func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open
 		*files = append(*files, r)
 		if x, err := chunkstore.OpenChunkFile(r, c.name); err == nil && x.Info.ChunkSize == f.chunkSize {
 			if c.lostRecords {
-				x.FindLostRecords(c.isSynced())
+				c.findLostRecords(x)
 			}
 			open = append(open, source{x, c})
 		}
@@ -148,11 +157,8 @@ func (s *Scan) extractPart(w *runs, f *File, p *Part) error {
 func rankRegion(open []source, region int) []source {
 	out := slices.Clone(open)
 	slices.SortStableFunc(out, func(a, b source) int {
-		if a.copy.synced != b.copy.synced {
-			if a.copy.synced > b.copy.synced {
-				return -1
-			}
-			return 1
+		if order := cmp.Compare(b.currentUntil(region), a.currentUntil(region)); order != 0 {
+			return order
 		}
 		ea, _, oka := a.Region(region)
 		eb, _, okb := b.Region(region)
@@ -186,7 +192,7 @@ func (f *File) extractBlock(w *runs, p *Part, levels [][]source, b int, buf []by
 		if i > 0 {
 			f.Result.Mended += n
 		}
-		if !c.copy.current {
+		if _, _, intact := c.Region(int(off / ashlar.RegionSize)); !c.copy.current || !intact {
 			f.Result.Stale += n
 		}
 		switch c.State(b) {

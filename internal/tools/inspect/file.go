@@ -464,7 +464,7 @@ func readChunk(x *file, r *Report) {
 	if c.HintDamaged {
 		r.damage("the file path recorded in the chunk header is damaged and is ignored")
 	}
-	c.FindLostRecords(x.excused != nil && excuse == "")
+	c.FindLostRecords(x.excused != nil && excuse == "", chunkstore.RecordBounds{})
 	v := c.Verify()
 	r.field("blocks", "%d of data, %d of zeros", v.Data, v.Zeros)
 	x.chunkDamage(r, v, excuse)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -31,6 +32,7 @@ type Disk struct {
 	synced  map[ashlar.PGID]ashlar.Epoch // last in-sync epoch
 	records []chunkstore.GroupRecord
 	marks   diskContext
+	bounds  map[chunkstore.Key]chunkstore.RecordBounds
 }
 
 // chunkCopy is one disk's copy of a chunk.
@@ -55,8 +57,11 @@ type chunkCopy struct {
 	lostRecords bool
 }
 
-// isSynced is false if the disk records that the chunk may have unfinished writes.
-func (c *chunkCopy) isSynced() bool { return c.disk.marks.all || c.disk.marks.excused(c.key) == "" }
+// findLostRecords compares the copy's records with what its disk knows.
+func (c *chunkCopy) findLostRecords(f *chunkstore.ChunkFile) bool {
+	synced := c.disk.marks.all || c.disk.marks.excused(c.key) == ""
+	return f.FindLostRecords(synced, c.disk.bounds[c.key])
+}
 
 // chunkID is a chunk, whichever group it is in.
 type chunkID struct {
@@ -131,6 +136,7 @@ func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 	d := &Disk{Dir: dir, UUID: chunkstore.FormatUUID(id.UUID), cluster: id.Cluster, synced: map[ashlar.PGID]ashlar.Epoch{}}
 	d.marks.dirty = map[chunkstore.Key]bool{}
 	d.marks.marks(s.fs, dir)
+	d.bounds = chunkstore.ReadDiskBounds(pebbleenv.NewEngine(catalogCache), s.fs, dir)
 	g, err := chunkstore.ReadDiskGroups(s.fs, dir, id)
 	if err != nil || g.Missing {
 		d.NoGroups = true
@@ -150,11 +156,7 @@ func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 // eachChunk calls f for the file of every chunk on a disk.
 func (s *Scan) eachChunk(ctx context.Context, d *Disk, f func(name string, k chunkstore.Key)) error {
 	top := path.Join(d.Dir, chunkstore.ChunksName)
-	groups, err := s.fs.List(top)
-	if err != nil {
-		return err
-	}
-	for _, g := range groups {
+	for _, g := range s.list(d, top) {
 		for _, slot := range s.list(d, path.Join(top, g)) {
 			for _, n := range s.list(d, path.Join(top, g, slot)) {
 				if err := ctx.Err(); err != nil {
@@ -206,7 +208,7 @@ func (s *Scan) add(d *Disk, name string, k chunkstore.Key, hints map[string]stri
 	if x.mtime = x.origin.Mtime; x.mtime == 0 { // written since the masters told it
 		x.mtime = x.told
 	}
-	x.lostRecords = c.FindLostRecords(x.isSynced())
+	x.lostRecords = x.findLostRecords(c)
 	x.end, x.cover = c.Extent()
 	id := chunkID{k.Layer, k.Index}
 	s.copies[id] = append(s.copies[id], x)
