@@ -374,8 +374,8 @@ func (d *Disk) open(c *chunk) error {
 	clear(b[n:])
 	var hdr chunkHeader
 	confirmPage(f, 0, b, func() bool { hdr, err = decodeChunkHeader(b[:n], d.id.cluster, name); return err == nil })
-	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
-		err = fmt.Errorf("the chunk file is misplaced or damaged: its header belongs to a different chunk, %v", hdr.key)
+	if err == nil {
+		err = d.checkPlace(c.key, hdr.key)
 	}
 	if err != nil {
 		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"fmt"
 	"math"
 	"slices"
 
@@ -202,9 +203,14 @@ func (d *Disk) below(k Key) (ChunkInfo, bool, error) {
 	}
 }
 
-// took tells whether a chunk may have been made as another one: of a layer that
-// lay below its own and was merged into it. Layers are numbered upwards.
-func (d *Disk) took(k, made Key) bool {
-	_, ok := d.Stacked(k.Group, k.Layer)
-	return ok && made.Group == k.Group && made.Index == k.Index && made.Layer < k.Layer
+// checkPlace returns an error unless the file of chunk k may have a header with the key made. An upward
+// merge renames a file to a higher layer, and keeps its header.
+func (d *Disk) checkPlace(k, made Key) error {
+	if made == k {
+		return nil
+	}
+	if _, ok := d.Stacked(k.Group, k.Layer); ok && made.Group == k.Group && made.Index == k.Index && made.Layer < k.Layer {
+		return nil
+	}
+	return fmt.Errorf("the chunk file is misplaced or damaged: its header belongs to a different chunk, %v", made)
 }

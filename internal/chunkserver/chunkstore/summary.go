@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"bytes"
 	"errors"
+	"io"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -64,12 +65,11 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 		return s, true
 	}
 	defer f.Close()
-	c, err := OpenChunkFile(f, name)
+	c, err := d.readChunkFile(f, k)
 	if err != nil {
 		return s, !errors.Is(err, ErrUnborn) || !d.IsSuspect(k)
 	}
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
-	c.markLostRecords(d.catalog.about(k).bounds)
 	s.End, s.Cover = c.Extent()
 	if s.LostRecords = slices.Contains(c.broken, true); s.LostRecords {
 		s.End = c.endDespiteLostRecords()
@@ -89,12 +89,24 @@ func (d *Disk) ContentEnd(k Key) uint32 {
 		return 0
 	}
 	defer f.Close()
-	c, err := OpenChunkFile(f, d.chunkPath(k))
+	c, err := d.readChunkFile(f, k)
 	if err != nil {
 		return 0
 	}
-	c.markLostRecords(d.catalog.about(k).bounds)
 	return c.contentEnd()
+}
+
+// readChunkFile is OpenChunkFile with the checks that need the disk's records.
+func (d *Disk) readChunkFile(f io.ReaderAt, k Key) (*ChunkFile, error) {
+	c, err := OpenChunkFile(f, d.chunkPath(k))
+	if err != nil {
+		return nil, err
+	}
+	if err := d.checkPlace(k, c.Info.Key); err != nil {
+		return nil, err
+	}
+	c.markLostRecords(d.catalog.about(k).bounds)
+	return c, nil
 }
 
 // contentEnd implements ContentEnd. A damaged block counts up to the stored end if that is inside the

@@ -6,6 +6,19 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
+// The header would give the file another size and name. I-15
+func TestASummaryIgnoresTheHeaderOfAnotherChunk(t *testing.T) {
+	x := newCataloged(t)
+	must(t, x.d.Close())
+	b := make([]byte, recordsOff)
+	(&chunkHeader{key: Key{x.key.Group, x.key.Layer + 1, x.key.Index}, size: catalogedSize, cluster: x.d.id.cluster}).encode(b)
+	x.patch(x.name(), 0, b)
+	x.open()
+	if s, ok := x.d.Summary(x.key); !ok || s.Size != 0 || s.End != 0 || x.d.ContentEnd(x.key) != 0 {
+		t.Errorf("the content ends at %d, and the summary is %+v, %v", x.d.ContentEnd(x.key), s, ok)
+	}
+}
+
 // A metadata restore derives a file's size from the summary. I-15
 func TestASummaryReportsLostRecordsAndEndsWithTheData(t *testing.T) {
 	const last, sector = 2<<20/ashlar.RegionSize - 1, 512
