@@ -243,15 +243,18 @@ func (r *region) fromBelow() uint16 {
 	return r.fresh &^ r.torn & (1 << (r.cut / block))
 }
 
-// age encodes since.
-func (r *region) age() uint16 {
-	if r.since == 0 || r.since > r.epoch || r.epoch-r.since >= math.MaxUint16 || !r.hasLost() {
+// endBits is the width of a record's end. The other bits of its field are the upper part of the age.
+const endBits = 17
+
+// age encodes since. One metadata restore skips over a million epochs. An age that is too small is safe.
+func (r *region) age() uint32 {
+	if r.since == 0 || r.since > r.epoch || !r.hasLost() {
 		return 0
 	}
-	return uint16(r.epoch-r.since) + 1
+	return uint32(min(r.epoch-r.since+1, math.MaxInt32))
 }
 
-func (r *region) setAge(age uint16) {
+func (r *region) setAge(age uint32) {
 	if r.since = 0; age != 0 && ashlar.Epoch(age) <= r.epoch {
 		r.since = r.epoch - ashlar.Epoch(age) + 1
 	}
@@ -316,10 +319,10 @@ func (r *region) encode(b []byte, salt uint32, index int) {
 		le.PutUint16(b[92+2*i:], r.hashes[i])
 	}
 	le.PutUint32(b[64:], r.states)
-	le.PutUint16(b[68:], r.age())
+	le.PutUint16(b[68:], uint16(r.age()))
 	le.PutUint16(b[70:], r.cut)
 	le.PutUint64(b[72:], uint64(r.epoch))
-	le.PutUint32(b[80:], r.end)
+	le.PutUint32(b[80:], r.end|r.age()>>16<<endBits)
 	le.PutUint16(b[84:], r.fresh)
 	le.PutUint16(b[86:], r.torn)
 	le.PutUint32(b[88:], r.version)
@@ -342,8 +345,9 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	}
 	r.states = le.Uint32(b[64:])
 	r.epoch = ashlar.Epoch(le.Uint64(b[72:]))
-	r.end = r.checkedEnd(le.Uint32(b[80:]))
-	r.setAge(le.Uint16(b[68:]))
+	end := le.Uint32(b[80:])
+	r.end = r.checkedEnd(end % (1 << endBits))
+	r.setAge(uint32(le.Uint16(b[68:])) | end>>endBits<<16)
 	r.cut, r.fresh, r.torn = le.Uint16(b[70:]), le.Uint16(b[84:]), le.Uint16(b[86:])
 	r.version = max(1, le.Uint32(b[88:]))
 	return true
