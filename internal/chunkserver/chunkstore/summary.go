@@ -67,7 +67,8 @@ func (d *Disk) Summary(k Key) (s wire.ChunkSummary, ok bool) {
 	defer f.Close()
 	c, err := d.readChunkFile(f, k)
 	if err != nil {
-		return s, !errors.Is(err, ErrUnborn) || !d.IsSuspect(k)
+		interrupted := errors.Is(err, ErrUnborn) && d.IsSuspect(k) && !hadHeader(f) && d.isUnborn(k)
+		return s, !interrupted
 	}
 	s.Size, s.Origin, s.Modified = c.Info.ChunkSize, c.Info.Origin, st.ModTime().UnixNano()
 	s.End, s.Cover = c.Extent()

@@ -1,9 +1,14 @@
 package chunkstore
 
 import (
+	"errors"
+	"path"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // The header would give the file another size and name. I-15
@@ -16,6 +21,28 @@ func TestASummaryIgnoresTheHeaderOfAnotherChunk(t *testing.T) {
 	x.open()
 	if s, ok := x.d.Summary(x.key); !ok || s.Size != 0 || s.End != 0 || x.d.ContentEnd(x.key) != 0 {
 		t.Errorf("the content ends at %d, and the summary is %+v, %v", x.d.ContentEnd(x.key), s, ok)
+	}
+}
+
+// A restore empties a file whose chunk is omitted, although another replica has it. I-16
+func TestASummaryOmitsOnlyAChunkThatWasNeverWritten(t *testing.T) {
+	x := newCataloged(t)
+	x.checkpoint()
+	x.write(0, block, 3)
+	unwritten := Key{x.key.Group, x.key.Layer + 1, 0}
+	must(t, x.d.Write(unwritten, &Write{Len: block, Data: x.want[:block], Sums: checksum.Append(nil, 0, x.want[:block]), ChunkSize: catalogedSize, Epoch: 3}))
+	x.fs = x.fs.CrashClone(nil)
+	must(t, x.d.Abandon())
+	for _, k := range []Key{x.key, unwritten} {
+		must(t, errors.Join(x.fs.MkdirAll(path.Dir(x.d.chunkPath(k))), vfs.ReplaceFile(x.fs, x.d.chunkPath(k), nil)))
+	}
+	d, err := Open(Config{FS: x.fs, Dir: "/disk", Cluster: testCluster, BootID: "next", Reserve: 1, Engine: pebbleenv.NewEngine(1 << 20)})
+	must(t, err)
+	x.d = d
+	for _, k := range []Key{x.key, unwritten} {
+		if s, ok := d.Summary(k); !d.IsSuspect(k) || s.Size != 0 || ok != (k == x.key) {
+			t.Errorf("%v: suspect %v, and the summary is %+v, %v", k, d.IsSuspect(k), s, ok)
+		}
 	}
 }
 
