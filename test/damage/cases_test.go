@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 )
@@ -91,7 +92,7 @@ func listCases(f *fixture, trees []tree, separately bool) ([]*damageCase, error)
 				}
 				return (topDir(name) == topDir(chunks["clone"])) != (areaOf(name) == diskMirrors)
 			})
-			l.addFile(k.name, k, all[i], all)
+			l.addFile(k.name, k, all[max(i, 0)], all) // only one disk has the backups
 		default:
 			l.addFile(k.name, k, all[len(all)-1], all)
 			if len(all) > 1 {
@@ -153,7 +154,7 @@ func (l *caseList) addFile(prefix string, k kind, target string, siblings []stri
 	}
 	edit("whole/empty", func(g *file) { g.truncate(0) })
 	edit("whole/zero", func(g *file) { clear(g.Pages) })
-	other := l.otherFile(target, siblings)
+	other, lower := l.otherFile(target, siblings), l.lowerChunk(k, target, siblings)
 	for _, s := range k.structures(f) {
 		// A disk damages whole sectors.
 		off := s.off / sectorSize * sectorSize
@@ -164,6 +165,9 @@ func (l *caseList) addFile(prefix string, k kind, target string, siblings []stri
 		edit(s.name+"/flip", func(g *file) { i := firstNonZero(b); g.write([]byte{b[i] ^ 0x04}, s.off+int64(i)) })
 		edit(s.name+"/truncate", func(g *file) { g.truncate(s.off) })
 		edit(s.name+"/misdirected", func(g *file) { g.write(other.read(off, n), off) })
+		if lower != nil {
+			edit(s.name+"/misdirected-from-lower-layer", func(g *file) { g.write(lower.read(off, n), off) })
+		}
 		if i := slices.IndexFunc(stale, func(t tree) bool { return !bytes.Equal(t[target].read(s.off, s.len), b) }); i >= 0 {
 			edit(s.name+"/stale", func(g *file) { g.write(stale[i][target].read(off, n), off) })
 		}
@@ -180,6 +184,18 @@ func (l *caseList) otherFile(target string, siblings []string) *file {
 	}
 	t := l.trees[victim]
 	return t[slices.MaxFunc(others, func(a, b string) int { return len(t[a].Pages) - len(t[b].Pages) })]
+}
+
+// lowerChunk returns the chunk file with the same group and index in the next lower layer, or nil.
+// Its header looks like that of a file that a merge has renamed.
+func (l *caseList) lowerChunk(k kind, target string, siblings []string) (lower *file) {
+	group := path.Dir(path.Dir(target)) + "/"
+	for _, name := range siblings {
+		if k.name == chunkKind && strings.HasPrefix(name, group) && path.Ext(name) == path.Ext(target) && path.Base(name) < path.Base(target) {
+			lower = l.trees[victim][name]
+		}
+	}
+	return lower
 }
 
 // applyCases returns the files of all nodes with the damage of some cases.

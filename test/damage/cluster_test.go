@@ -90,25 +90,37 @@ var (
 	// arrives or its session expires. The last one becomes the primary of its groups.
 	victimPrimary = delays{victim: 2500 * time.Millisecond}
 	victimLate    = delays{victim: 12 * time.Second}
+	victimAlone   = delays{1: time.Minute, 2: time.Minute}
 )
 
 // start starts all nodes and connects the client.
 func (c *cluster) start(d delays) error {
+	if err := c.startNodes(d); err != nil {
+		return err
+	}
+	return c.connect()
+}
+
+func (c *cluster) startNodes(d delays) error {
 	for i, n := range c.nodes {
 		if err := n.start(d[i]); err != nil {
 			return fmt.Errorf("%s does not start: %w", n.name, err)
 		}
 	}
-	return c.connect()
+	return nil
+}
+
+func (c *cluster) clientConfig() client.Config {
+	return plumbing.WithClock(plumbing.InNode(client.Config{
+		Cluster: clusterID, Masters: c.addrs(), Secret: secret, Name: "client", Cred: &ashlar.Cred{},
+		Dial: refuse, Logger: c.log.With("of", "client"),
+	}, c.local, nil), virtualClock{clock.Real})
 }
 
 func (c *cluster) connect() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	c.client, err = client.DialConfig(ctx, plumbing.WithClock(plumbing.InNode(client.Config{
-		Cluster: clusterID, Masters: c.addrs(), Secret: secret, Name: "client", Cred: &ashlar.Cred{},
-		Dial: refuse, Logger: c.log.With("of", "client"),
-	}, c.local, nil), virtualClock{clock.Real}))
+	c.client, err = client.DialConfig(ctx, c.clientConfig())
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
@@ -109,27 +110,14 @@ func (w *content) writeImage(ctx context.Context, c *client.Client, name string,
 // verify reads every directory, file, image and event.
 func (w *content) verify(ctx context.Context, c *client.Client) error {
 	var found []string
-	for volume := range volumes {
-		v, err := c.Volume(ctx, volume)
-		if err != nil {
-			return err
+	err := eachFile(ctx, c, func(name string, got []byte) error {
+		if found = append(found, name); w.Files[name] == nil {
+			return nil
 		}
-		v = v.WithContext(ctx)
-		entries, err := fs.ReadDir(v, ".")
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			name := volume + "/" + e.Name()
-			found = append(found, name)
-			got, err := v.ReadFile(e.Name())
-			if err == nil && w.Files[name] != nil {
-				err = compare(got, w.Files[name])
-			}
-			if err != nil {
-				return fmt.Errorf("file %s: %w", name, err)
-			}
-		}
+		return compare(got, w.Files[name])
+	})
+	if err != nil {
+		return err
 	}
 	slices.Sort(found)
 	if want := slices.Sorted(maps.Keys(w.Files)); !slices.Equal(found, want) {
@@ -147,17 +135,104 @@ func (w *content) verify(ctx context.Context, c *client.Client) error {
 	return err
 }
 
+// verifyReadable reads every file and image, and ignores I/O errors.
+func (w *content) verifyReadable(ctx context.Context, c *client.Client) (err error) {
+	check := func(name string, failure error) {
+		if failure != nil && !errors.Is(failure, ashlar.IO) && !errors.Is(failure, ashlar.Corrupt) {
+			err = errors.Join(err, fmt.Errorf("%s: %w", name, failure))
+		}
+	}
+	for name, want := range w.Files {
+		volume, base, _ := strings.Cut(name, "/")
+		v, err := c.Volume(ctx, volume)
+		if err != nil {
+			return err
+		}
+		got, err := v.WithContext(ctx).ReadFile(base)
+		if err == nil {
+			err = compare(got, want)
+		}
+		check(name, err)
+	}
+	for name, want := range w.Images {
+		check(name, verifyImage(ctx, c, name, want))
+	}
+	return err
+}
+
+// eachFile reads every file of every volume.
+func eachFile(ctx context.Context, c *client.Client, f func(name string, data []byte) error) error {
+	all, err := c.Volumes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, volume := range all {
+		v, err := c.Volume(ctx, volume.Name)
+		if err != nil {
+			return err
+		}
+		v = v.WithContext(ctx)
+		err = fs.WalkDir(v, ".", func(name string, e fs.DirEntry, err error) error {
+			if err != nil || e.IsDir() {
+				return err
+			}
+			data, err := v.ReadFile(name)
+			if err == nil {
+				err = f(volume.Name+"/"+name, data)
+			}
+			if err != nil {
+				return fmt.Errorf("file %s/%s: %w", volume.Name, name, err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 var imageBuffer = make([]byte, imageSize)
 
-func verifyImage(ctx context.Context, c *client.Client, name string, want *file) error {
+// readImage reads an image into imageBuffer.
+func readImage(ctx context.Context, c *client.Client, name string) error {
 	i, err := c.OpenImage(ctx, name, client.OpenImage{ReadOnly: true})
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(i.ReadAt(ctx, imageBuffer, 0), i.Close(ctx)); err != nil {
+	return errors.Join(i.ReadAt(ctx, imageBuffer, 0), i.Close(ctx))
+}
+
+func verifyImage(ctx context.Context, c *client.Client, name string, want *file) error {
+	if err := readImage(ctx, c, name); err != nil {
 		return err
 	}
 	return compare(imageBuffer, want)
+}
+
+// readContent returns the files and images that the cluster has.
+func readContent(ctx context.Context, c *client.Client) (*content, error) {
+	w := &content{Files: map[string]*file{}, Images: map[string]*file{}}
+	err := eachFile(ctx, c, func(name string, data []byte) error {
+		w.Files[name] = emptyFile(int64(len(data)))
+		w.Files[name].write(data, 0)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	images, err := c.Images(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, i := range images {
+		if err := readImage(ctx, c, i.Name); err != nil {
+			return nil, err
+		}
+		w.Images[i.Name] = emptyFile(imageSize)
+		w.Images[i.Name].write(imageBuffer, 0)
+	}
+	return w, nil
 }
 
 var zeroPage [pageSize]byte

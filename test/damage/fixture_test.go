@@ -97,6 +97,10 @@ func (w *content) steps(c *cluster) []step {
 		{"sparse", write("wide/sparse", 8*kib, 4*kib)},
 		{"original", write("narrow/original", 0, 70*kib)},
 		{"snapshot", writeImage("image", 0)},
+		{"backup", func(ctx context.Context) error {
+			_, err := c.client.Admin().BackUpMetadata(ctx, nil)
+			return err
+		}},
 		{"pause", pause},
 		{"restart", func(ctx context.Context) error { return c.stop(ctx) }},
 		{"restart", func(ctx context.Context) error {

@@ -56,6 +56,10 @@ var kinds = []kind{
 	{"group-directory", groupDir, nil},
 	{"layer-directory", groupDir + `/[0-9A-F]{2}`, nil},
 	{chunkKind, groupDir + `/[0-9A-F]{2}/[0-9a-f]{16}\.[0-9a-f]{8}`, chunk},
+	{"backup-directory", disk + `/metadata-backups`, nil},
+	{"backup", disk + `/metadata-backups/.*\.ashlar-metadata`, opaque},
+	{"archive-directory", disk + `/metadata-log`, nil},
+	{"archive-segment", disk + `/metadata-log/.*\.ashlar-log`, archiveSegment},
 
 	{"data-directory", `/data`, nil},
 	{"trust", `/data/trust`, pemBlocks},
@@ -192,7 +196,19 @@ func segment(f *file) []structure {
 	return append([]structure{fileHeader, {"sequence", 64, 20}}, ends("frame", frames, true)...)
 }
 
-// opaque is for the files of the storage engine: it takes the first, middle and last sector.
+func archiveSegment(f *file) []structure {
+	var frames []structure
+	for off := fileHeader.len; ; {
+		n := int64(binary.LittleEndian.Uint32(f.read(off, 4)))
+		if n == 0 {
+			return append([]structure{fileHeader}, ends("frame", frames, true)...)
+		}
+		frames = append(frames, structure{off: off, len: 8 + n})
+		off += 8 + n
+	}
+}
+
+// opaque is for compressed files and those of the storage engine. It takes the first, middle and last sector.
 func opaque(f *file) []structure {
 	var sectors []structure
 	for _, off := range f.used(0, f.Size, sectorSize) {

@@ -28,20 +28,32 @@ type trial struct {
 	LostDisk string
 	// MayDrain allows the masters to drain a disk of the victim because of its damaged blocks.
 	MayDrain bool
+	// Restore is the kind of metadata restore that starts the cluster, if any.
+	Restore restoreKind
 }
 
-// run starts the cluster and checks it. It runs in a synctest bubble.
-func (t *trial) run(dir string, level slog.Level) error {
+// start starts the cluster. It runs in a synctest bubble.
+func (t *trial) start(dir string, level slog.Level) (*cluster, error) {
 	time.Sleep(time.Until(t.NotBefore))
 	c, err := newCluster(t.Trees, t.BootID, dir, level)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := c.start(t.Delays); err != nil {
+	if t.Restore != noRestore {
+		return c, t.restore(c)
+	}
+	return c, c.start(t.Delays)
+}
+
+// run starts the cluster and checks it.
+func (t *trial) run(dir string, level slog.Level) error {
+	c, err := t.start(dir, level)
+	if err != nil {
 		return err
 	}
 	verify := func(ctx context.Context) error { return t.Content.verify(ctx, c.client) }
 	steps := []step{
+		{"read from the victim alone", func(ctx context.Context) error { return t.readAlone(ctx, c) }},
 		{"first read", verify},
 		{"choice of primaries", func(ctx context.Context) error { return t.checkPrimaries(ctx, c) }},
 		{"recovery", func(ctx context.Context) error { return c.await(ctx, redundant) }},
@@ -58,7 +70,11 @@ func (t *trial) run(dir string, level slog.Level) error {
 		}},
 		{"the victim's roles", func(ctx context.Context) error { return t.checkRoles(ctx, c) }},
 		{"write", func(ctx context.Context) error {
-			return errors.Join(t.Content.writeFile(ctx, c.client, "wide/new", 0, 100), t.Content.writeImage(ctx, c.client, "clone", 512, 100*kib))
+			image := "clone"
+			if t.Restore == inexact { // the clone is newer than the backup
+				image = "image"
+			}
+			return errors.Join(t.Content.writeFile(ctx, c.client, "wide/new", 0, 100), t.Content.writeImage(ctx, c.client, image, 512, 100*kib))
 		}},
 	}
 	// Every replica is the only one of its group while one of the nodes is down. The victim stops
@@ -87,6 +103,17 @@ func (t *trial) run(dir string, level slog.Level) error {
 		}
 	}
 	return nil
+}
+
+// readAlone lets the victim find its damage before the other replicas return. Reads may fail, but must not be wrong (I-15).
+func (t *trial) readAlone(ctx context.Context, c *cluster) error {
+	if t.Delays != victimAlone {
+		return nil
+	}
+	if err := t.Content.verifyReadable(ctx, c.client); err != nil {
+		return err
+	}
+	return c.await(ctx, redundant)
 }
 
 func (t *trial) checkPrimaries(ctx context.Context, c *cluster) error {

@@ -31,12 +31,15 @@ const jobTimeout = 2 * time.Minute
 // job is a request to a worker. Without a trial, the worker builds the fixture.
 type job struct {
 	Trial *trial
+	// ReadOnly returns the content of the trial's cluster instead of checking it.
+	ReadOnly bool
 	Level slog.Level
 }
 
 // result is a worker's response.
 type result struct {
 	Fixture *fixture
+	Content *content
 	Err     string
 }
 
@@ -170,10 +173,13 @@ func work(in io.Reader, out io.Writer) {
 			return
 		}
 		var r result
-		if j.Trial != nil {
-			err = j.Trial.run(*workerFlag, j.Level)
-		} else {
+		switch {
+		case j.Trial == nil:
 			r.Fixture, err = buildFixture(*workerFlag, j.Level)
+		case j.ReadOnly:
+			r.Content, err = j.Trial.read(*workerFlag, j.Level)
+		default:
+			err = j.Trial.run(*workerFlag, j.Level)
 		}
 		if err != nil {
 			r.Err = err.Error()
