@@ -15,6 +15,9 @@ import (
 // sendChanges brings the member's chunks up to date by the list of changes. If that is not possible,
 // it returns the reason.
 func (c *resync) sendChanges(need *needs) (reason string, err error) {
+	if need.rebuilt {
+		return "the replica has rebuilt its catalog", nil
+	}
 	same, err := c.sameNames()
 	if err != nil {
 		return "", err
@@ -66,11 +69,7 @@ func (c *resync) candidates(need *needs, namesDiffer bool) (keys []wire.ChunkKey
 			keys = append(keys, wire.ChunkKey{Layer: over[1], Index: k.Index})
 		}
 	}
-	layers := slices.Sorted(maps.Keys(need.truncated))
-	if need.rebuilt {
-		layers = append(layers, t.inventory.upperLayers()...)
-	}
-	err = t.inventory.eachPageOf(layers, func(page []wire.ChunkKey) error {
+	err = t.inventory.eachPageOf(slices.Sorted(maps.Keys(need.truncated)), func(page []wire.ChunkKey) error {
 		keys = append(keys, page...)
 		return nil
 	})

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -15,9 +14,9 @@ import (
 // A resync copies what changed after the member's last in-sync epoch. A disk that was restored
 // from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
 // So for an unverified member the chunks of that epoch are compared by their digests (I-11).
-// The same applies to a member with a rebuilt catalog, on which a write may have recreated a lost file.
+// A member with a rebuilt catalog cannot tell that a file is outdated or cut short, so all its chunks are compared (I-15).
 // A rebuild also misses a zeroed record that has no data. Such a record matters only if it covers
-// another layer, so upper chunks are compared at any age after either replica's rebuild (I-15).
+// another layer, so a primary with a rebuilt catalog compares its upper chunks.
 
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -63,13 +62,12 @@ func (c *resync) mustCompare(need *needs) (bool, error) {
 // can make a chunk differ, which only costs a copy.
 func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	store := c.t.d.store
-	anyAge := func(k wire.ChunkKey) bool { return need.rebuilt && chunkstore.IsUpper(store, c.t.key(k)) }
 	var doubtful []wire.ChunkKey
 	for _, k := range keys {
 		if missing[k] || need.whole[k] {
 			continue
 		}
-		if anyAge(k) {
+		if need.rebuilt {
 			doubtful = append(doubtful, k)
 			continue
 		}
@@ -86,7 +84,7 @@ func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]b
 	}
 	for batch := range slices.Chunk(doubtful, digestsPerStep) {
 		err := c.eachDiffering(batch, func(k wire.ChunkKey, damaged bool) {
-			if damaged || anyAge(k) {
+			if damaged || need.rebuilt {
 				need.whole[k] = true
 			} else {
 				need.differs[k] = true
