@@ -173,6 +173,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
 	}
+	if _, ok := req.(*wire.TrackRebuilds); ok {
+		return nil
+	}
 	if retired, ok := reply.(*wire.RetiredDisks); ok {
 		retired.Disks = f.retired
 		return nil

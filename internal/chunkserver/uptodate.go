@@ -23,16 +23,38 @@ const introduceWait = 10 * time.Second
 // introduce promises, before the incarnation registers, that it reports changes, and names its
 // unclean disks.
 func (l *incarnation) introduce() error {
-	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}
-	for _, d := range l.present {
-		unclean := func(r chunkstore.GroupRecord) bool { return d.needsRecovery(r.Config.ID) }
-		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), unclean) {
-			m.Unclean = append(m.Unclean, d.store.UUID())
-		}
+	ctx, cancel := context.WithTimeout(l.s.ctx, introduceWait)
+	defer cancel()
+	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc, Unclean: l.disksWithGroup((*disk).needsRecovery)}
+	if err := l.promise(ctx, m); err != nil {
+		return err
+	}
+	return l.reportRebuilds()
+}
+
+// reportRebuilds lets other unclean replicas register first. Without its catalog, a replica cannot tell that a
+// chunk file is outdated or cut short, and would copy it over the intact one (I-16).
+func (l *incarnation) reportRebuilds() error {
+	rebuilt := l.disksWithGroup(func(d *disk, g ashlar.PGID) bool { return d.needsRecovery(g) && d.store.InventoryRebuilt(g) })
+	if rebuilt == nil {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(l.s.ctx, introduceWait)
 	defer cancel()
-	return l.promise(ctx, m)
+	if err := l.s.cfg.Leader.Call(ctx, &wire.TrackRebuilds{Node: l.s.id.uuid, Disks: rebuilt}, nil); !errors.Is(err, ashlar.Unsupported) {
+		return err
+	}
+	return nil
+}
+
+// disksWithGroup returns the working disks on which a group meets a condition.
+func (l *incarnation) disksWithGroup(match func(*disk, ashlar.PGID) bool) (disks []wire.UUID) {
+	for _, d := range l.present {
+		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), func(r chunkstore.GroupRecord) bool { return match(d, r.Config.ID) }) {
+			disks = append(disks, d.store.UUID())
+		}
+	}
+	return disks
 }
 
 // renewPromise repeats the promise once to each leader. The node may have been unknown

@@ -75,6 +75,7 @@ func (l *lead) coreOperations() []leader.Operation {
 		{Request: &wire.ReportMember{}, Serve: l.reportMember, NodesOnly: true},
 		{Request: &wire.ReportSynced{}, Serve: l.reportSynced, NodesOnly: true},
 		{Request: &wire.TrackChanges{}, Serve: l.trackChanges, NodesOnly: true},
+		{Request: &wire.TrackRebuilds{}, Serve: l.trackRebuilds, NodesOnly: true},
 		{Request: &wire.ReportChange{}, Serve: l.reportChange, NodesOnly: true},
 		{Request: &wire.RenewEpoch{}, Serve: l.renewEpoch, NodesOnly: true},
 		{Request: &wire.ReportDisk{}, Serve: l.reportDisk, NodesOnly: true},

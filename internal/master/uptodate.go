@@ -26,13 +26,17 @@ const cleanWait = 2500 * time.Millisecond
 // promotions is the leader's state for replacing in-sync members that do not serve.
 type promotions struct {
 	checks leader.Workers[ashlar.NodeID]
-
-	mu      sync.Mutex
-	unclean map[wire.UUID]uncleanDisk
+	// An unclean disk may have lost writes. One that has rebuilt its catalog too cannot tell which.
+	unclean, rebuilt delayedDisks
 }
 
-// uncleanDisk is a disk that may have lost writes, by its chunkserver's own report.
-type uncleanDisk struct {
+// delayedDisks are disks that register after the others, by their chunkservers' own reports.
+type delayedDisks struct {
+	mu    sync.Mutex
+	disks map[wire.UUID]delayedDisk
+}
+
+type delayedDisk struct {
 	since clock.Time
 	// before is the incarnation of its node at that time. It tells a repeated attempt to
 	// register from a later restart.
@@ -60,35 +64,44 @@ func (l *lead) trackChanges(ctx context.Context, r *rpc.Request) (wire.Message, 
 	err := l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		return "a chunkserver reports changes", placement.Track(tx, q.Node, q.Incarnation)
 	})
-	if err == nil && len(q.Unclean) > 0 {
-		err = l.awaitCleanReplicas(ctx, q)
+	if err == nil {
+		err = l.awaitCleanReplicas(ctx, &l.promotions.unclean, q.Node, q.Unclean)
 	}
 	return &wire.Empty{}, err
 }
 
-// awaitCleanReplicas delays a node with unclean disks for a bounded time, so that
-// replicas that lost nothing become the source of the catch-up.
-func (l *lead) awaitCleanReplicas(ctx context.Context, q *wire.TrackChanges) error {
+// trackRebuilds serves wire.TrackRebuilds.
+func (l *lead) trackRebuilds(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	q := r.Msg.(*wire.TrackRebuilds)
+	return &wire.Empty{}, l.awaitCleanReplicas(ctx, &l.promotions.rebuilt, q.Node, q.Disks)
+}
+
+// awaitCleanReplicas adds a node's disks to a list, and delays the node for a bounded time.
+// Unlisted replicas then become the source of the resynchronization.
+func (l *lead) awaitCleanReplicas(ctx context.Context, list *delayedDisks, node wire.UUID, disks []wire.UUID) error {
+	if len(disks) == 0 {
+		return nil
+	}
 	v, err := l.Placement()
 	if err != nil {
 		return err
 	}
 	var before ashlar.Incarnation
 	for _, n := range v.Nodes {
-		if n.UUID == q.Node {
+		if n.UUID == node {
 			before = n.Incarnation
 		}
 	}
 	wait := l.m.cfg.Dead + cleanWait
-	deadline := l.promotions.noteUnclean(q.Unclean, before, l.m.clk.Now()).Add(wait)
+	deadline := list.add(disks, before, l.m.clk.Now()).Add(wait)
 	for now := l.m.clk.Now(); now.Before(deadline); now = l.m.clk.Now() {
 		moved := l.PlacementChanged()
 		if v, err = l.Placement(); err != nil {
 			return err
 		}
 		// An old report says nothing: that disk was caught up long ago.
-		unclean := func(d wire.UUID) bool { return l.promotions.uncleanSince(d, now.Add(-2*wait)) }
-		if !slices.ContainsFunc(q.Unclean, func(d wire.UUID) bool { return v.AwaitsCleanReplica(d, l.isHeard, unclean) }) {
+		unclean := func(d wire.UUID) bool { return list.hasSince(d, now.Add(-2*wait)) }
+		if !slices.ContainsFunc(disks, func(d wire.UUID) bool { return v.AwaitsCleanReplica(d, l.isHeard, unclean) }) {
 			break
 		}
 		if err := l.Wait(ctx, moved, restartLook); err != nil {
@@ -98,28 +111,28 @@ func (l *lead) awaitCleanReplicas(ctx context.Context, q *wire.TrackChanges) err
 	return nil
 }
 
-// noteUnclean records the unclean disks of a node and returns when the node first
-// reported them.
-func (p *promotions) noteUnclean(disks []wire.UUID, before ashlar.Incarnation, now clock.Time) clock.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if u, ok := p.unclean[disks[0]]; ok && u.before == before {
-		now = u.since
+// add records the disks of a node, and returns when the node first reported them.
+func (d *delayedDisks) add(disks []wire.UUID, before ashlar.Incarnation, now clock.Time) clock.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if old, ok := d.disks[disks[0]]; ok && old.before == before {
+		now = old.since
 	}
-	if p.unclean == nil {
-		p.unclean = map[wire.UUID]uncleanDisk{}
+	if d.disks == nil {
+		d.disks = map[wire.UUID]delayedDisk{}
 	}
-	for _, d := range disks {
-		p.unclean[d] = uncleanDisk{now, before}
+	for _, id := range disks {
+		d.disks[id] = delayedDisk{now, before}
 	}
 	return now
 }
 
-func (p *promotions) uncleanSince(d wire.UUID, t clock.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	u, ok := p.unclean[d]
-	return ok && !u.since.Before(t)
+// hasSince reports whether a disk was reported at or after t.
+func (d *delayedDisks) hasSince(id wire.UUID, t clock.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	disk, ok := d.disks[id]
+	return ok && !disk.since.Before(t)
 }
 
 // isHeard tells whether a chunkserver is connected to this leader.

@@ -50,7 +50,7 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 		promotions := &c.leader().master.lead.Load().promotions
 		var asked atomic.Int64
 		s1.handle((&wire.CheckReplica{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
-			if asked.Add(1); !promotions.uncleanSince(wire.UUID{2}, 0) { // s1 confirms once s2 is waiting
+			if asked.Add(1); !promotions.unclean.hasSince(wire.UUID{2}, 0) { // s1 confirms once s2 is waiting
 				return nil, ashlar.Stale
 			}
 			return &wire.Empty{}, nil

@@ -8,12 +8,15 @@ const (
 	kindTrackChanges Kind = 187
 	kindReportChange Kind = 188
 	kindCheckReplica Kind = 189
+
+	kindTrackRebuilds Kind = 1198
 )
 
 var (
 	_ = register[TrackChanges]()
 	_ = register[ReportChange]()
 	_ = register[CheckReplica]()
+	_ = register[TrackRebuilds]()
 )
 
 // TrackChanges is a chunkserver's promise that one of its incarnations sends
@@ -36,6 +39,22 @@ func (m *TrackChanges) Fields(c *Codec) {
 	Fixed(c, m.Node[:])
 	U64(c, &m.Incarnation)
 	List(c, &m.Unclean, DisksMax, func(c *Codec, u *UUID) { Fixed(c, u[:]) })
+}
+
+// TrackRebuilds follows TrackChanges, and lists the unclean disks that have rebuilt their catalogs. The leader
+// delays its answer briefly so that the other unclean replicas register first. Since 0.14.0. Answer: Empty.
+type TrackRebuilds struct {
+	Node  UUID // of the data directory
+	Disks []UUID
+}
+
+// Kind implements Message.
+func (*TrackRebuilds) Kind() Kind { return kindTrackRebuilds }
+
+// Fields implements Message.
+func (m *TrackRebuilds) Fields(c *Codec) {
+	Fixed(c, m.Node[:])
+	List(c, &m.Disks, DisksMax, func(c *Codec, u *UUID) { Fixed(c, u[:]) })
 }
 
 // ReportChange says that a primary is making the first change of an epoch in
