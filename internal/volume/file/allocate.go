@@ -116,11 +116,13 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 				return err
 			}
 			found = true
-			err := late.note(i.fs.o.Data.Zero(ctx, ref, start, stop-start))
-			if w := (names.Span{Off: start, End: stop}); errors.Is(err, object.ErrAbandoned) && !slices.Contains(abandoned, w) {
-				abandoned = append(abandoned, w)
-			}
-			return err
+			return late.try(ctx, func() error {
+				err := i.fs.o.Data.Zero(ctx, ref, start, stop-start)
+				if w := (names.Span{Off: start, End: stop}); errors.Is(err, object.ErrAbandoned) && !slices.Contains(abandoned, w) {
+					abandoned = append(abandoned, w)
+				}
+				return err
+			})
 		}
 		// Only a later write keeps an abandoned one out of a hole (I-7). A range beyond the layout
 		// belongs to a layer that the file no longer has.
@@ -321,11 +323,7 @@ func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64
 		src.mu.Lock()
 		from := src.known.ref // as it is now: it may have grown with to
 		src.mu.Unlock()
-		err := late.note(i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n))
-		if errors.Is(err, ashlar.OutcomeUnknown) && ctx.Err() == nil { // nothing is newer than this: again
-			err = late.note(i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n))
-		}
-		return err
+		return late.try(ctx, func() error { return i.fs.o.Data.Copy(ctx, from, srcOff, to, off, n) })
 	})
 	if !errors.Is(err, ashlar.Unsupported) {
 		return err
@@ -338,7 +336,9 @@ func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64
 		if err := src.readObject(ctx, p, srcOff); err != nil {
 			return err
 		}
-		err := i.changeObject(ctx, off, k, func(to *Ref) error { return late.note(i.fs.o.Data.WriteAt(ctx, to, p, off, 0)) })
+		err := i.changeObject(ctx, off, k, func(to *Ref) error {
+			return late.try(ctx, func() error { return i.fs.o.Data.WriteAt(ctx, to, p, off, 0) })
+		})
 		if err != nil {
 			return err
 		}

@@ -32,10 +32,19 @@ type lateWrite struct {
 	abandoned bool
 }
 
-// note records the result of an attempt, and returns it.
-func (w *lateWrite) note(err error) error {
-	w.abandoned = w.abandoned || errors.Is(err, object.ErrAbandoned)
-	return err
+// outcomeTries bounds the attempts at a change whose outcome is unknown.
+const outcomeTries = 3
+
+// try makes a change, and repeats it if the chunkservers cannot tell its outcome, as after a power loss.
+// The change must be the newest of its range. ctx must end with the session that holds the lease.
+func (w *lateWrite) try(ctx context.Context, change func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := change()
+		w.abandoned = w.abandoned || errors.Is(err, object.ErrAbandoned)
+		if !errors.Is(err, ashlar.OutcomeUnknown) || ctx.Err() != nil || attempt == outcomeTries {
+			return err
+		}
+	}
 }
 
 // guard takes the final result of the change. After a failure, it keeps the exclusive lease while an abandoned

@@ -196,6 +196,8 @@ func TestOthersWaitForAnExpiredWriteOnlyIfItsLastRetryFails(t *testing.T) {
 		"write":                         {write, []error{expired}},
 		"write with an unknown outcome": {write, []error{expired, ashlar.OutcomeUnknown}},
 		"punch":                         {punch, []error{expired}},
+		"punch with an unknown outcome": {punch, []error{expired, ashlar.OutcomeUnknown}},
+		"piece with an unknown outcome": {copyRange, []error{expired, ashlar.Unsupported, ashlar.OutcomeUnknown}},
 		"copy through the client":       {copyRange, []error{expired, ashlar.Unsupported}},
 		"copy with one expired piece":   {copyRange, []error{errors.Join(ashlar.OutcomeUnknown, object.ErrAbandoned)}},
 	} {

@@ -2,9 +2,7 @@ package file
 
 import (
 	"context"
-	"errors"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -212,10 +210,6 @@ func (i *inode) take() *run {
 	return nil
 }
 
-// outcomeTries is how often a write whose outcome cannot be told is repeated:
-// the run still is the newest of its range, so writing it again is right.
-const outcomeTries = 3
-
 // send writes a run to the object, until session ends.
 // The run then waits for the end of the suspension: it may be a late write (I-7).
 // startNext must start the runs that are ready afterwards. It is called with mu held.
@@ -229,14 +223,12 @@ func (i *inode) send(session context.Context, r *run, startNext func()) {
 	}
 	var err error
 	late := lateWrite{data: names.Span{Off: r.off, End: r.end()}}
-	for try := 1; ; try++ {
+	for ; ; flags |= wire.WriteAllowed {
 		err = i.changeObject(ctx, r.off, uint64(len(r.data)), func(ref *Ref) error {
-			return late.note(i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags))
+			return late.try(ctx, func() error { return i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags) })
 		})
 		i.mu.Lock()
-		if i.refused(err, r.off) && flags&wire.WriteAllowed == 0 {
-			flags |= wire.WriteAllowed
-		} else if !errors.Is(err, ashlar.OutcomeUnknown) || ctx.Err() != nil || try == outcomeTries {
+		if !i.refused(err, r.off) || flags&wire.WriteAllowed != 0 {
 			break
 		}
 		i.mu.Unlock()
