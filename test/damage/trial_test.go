@@ -28,6 +28,8 @@ type trial struct {
 	LostDisk string
 	// MayDrain allows the masters to drain a disk of the victim because of its damaged blocks.
 	MayDrain bool
+	// ChangeFirst changes the files and images before they are read, so that the changes meet the damage.
+	ChangeFirst bool
 	// Restore is the kind of metadata restore that starts the cluster, if any.
 	Restore restoreKind
 }
@@ -53,6 +55,7 @@ func (t *trial) run(dir string, level slog.Level) error {
 	}
 	verify := func(ctx context.Context) error { return t.Content.verify(ctx, c.client) }
 	steps := []step{
+		{"changes", func(ctx context.Context) error { return t.change(ctx, c) }},
 		{"read from the victim alone", func(ctx context.Context) error { return t.readAlone(ctx, c) }},
 		{"first read", verify},
 		{"choice of primaries", func(ctx context.Context) error { return t.checkPrimaries(ctx, c) }},
@@ -71,7 +74,7 @@ func (t *trial) run(dir string, level slog.Level) error {
 		{"the victim's roles", func(ctx context.Context) error { return t.checkRoles(ctx, c) }},
 		{"write", func(ctx context.Context) error {
 			image := "clone"
-			if t.Restore == inexact { // the clone is newer than the backup
+			if t.Content.Images[image] == nil {
 				image = "image"
 			}
 			return errors.Join(t.Content.writeFile(ctx, c.client, "wide/new", 0, 100), t.Content.writeImage(ctx, c.client, image, 512, 100*kib))

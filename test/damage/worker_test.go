@@ -33,7 +33,7 @@ type job struct {
 	Trial *trial
 	// ReadOnly returns the content of the trial's cluster instead of checking it.
 	ReadOnly bool
-	Level slog.Level
+	Level    slog.Level
 }
 
 // result is a worker's response.
