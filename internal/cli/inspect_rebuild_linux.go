@@ -223,6 +223,9 @@ func printRebuild(g *global, r rebuildResult) {
 		if d.NoGroups {
 			line += "; its placement group records are unreadable, so other disks take precedence"
 		}
+		if d.NoCatalog {
+			line += "; it has no readable catalog, so outdated chunk files are not detected"
+		}
 		g.sayf("%s", line)
 		for _, e := range d.ListErrors {
 			g.sayf("disk %s: cannot list a directory of chunks: %s", d.Dir, e)

@@ -86,31 +86,66 @@ func ReadCatalogTables(engine sorted.Engine, fsys vfs.FS, dir string, log *Catal
 	return deletions, nil
 }
 
-// ReadDiskBounds returns the bounds of the chunks of a stopped disk. It omits those that it cannot read, because
-// the catalog is damaged or its tables are in another directory.
-func ReadDiskBounds(engine sorted.Engine, fsys vfs.FS, dir string) map[Key]RecordBounds {
-	name := path.Join(dir, catalogLogName)
-	b, err := readWhole(fsys, name, math.MaxInt)
+// ReadDiskBounds returns the bounds of the chunks of a stopped disk. With an error, it may still return some.
+func ReadDiskBounds(engine sorted.Engine, fsys vfs.FS, dir string, id IdentityFile) (map[Key]RecordBounds, error) {
+	log, err := readDiskCatalogLog(fsys, dir, id)
 	if err != nil {
-		return nil
-	}
-	log, err := ReadCatalogLogFile(b, catalogMagic, name)
-	if err != nil || log.Damaged { // a lost record may have replaced any row
-		return nil
+		return nil, err
 	}
 	all := map[Key]RecordBounds{}
-	if log.HasTables {
-		_, _ = ReadCatalogTables(engine, fsys, path.Join(dir, CatalogName), log, func(e CatalogEntry) bool {
+	for _, name := range []string{CatalogName, CatalogName + MirrorSuffix} {
+		if !log.HasTables {
+			break
+		}
+		clear(all)
+		_, err = ReadCatalogTables(engine, fsys, path.Join(dir, name), log, func(e CatalogEntry) bool {
 			if log.log.entries[e.Key] == nil {
 				all[e.Key] = e.Bounds
 			}
 			return true
 		})
+		if err == nil {
+			break
+		}
 	}
 	for _, e := range log.Chunks {
 		all[e.Key] = e.Bounds
 	}
-	return all
+	return all, err
+}
+
+// readDiskCatalogLog fails if the log lacks a synced record, which may have replaced any row.
+func readDiskCatalogLog(fsys vfs.FS, dir string, id IdentityFile) (*CatalogLogFile, error) {
+	name := path.Join(dir, catalogLogName)
+	b, err := readWhole(fsys, name, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	log, err := ReadCatalogLogFile(b, catalogMagic, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case log.log.state == nil || log.log.state.id != id.catalog:
+		return nil, fmt.Errorf("%s is damaged, or belongs to an earlier catalog", name)
+	}
+	if frame := syncedCatalogFrame(fsys, dir, id); frame != 0 && precedes(log.log.last, frame) {
+		return nil, fmt.Errorf("%s is damaged, or was restored from an older copy", name)
+	}
+	return log, nil
+}
+
+// syncedCatalogFrame returns the frame of the catalog's log that the journal of marks names, or 0.
+func syncedCatalogFrame(fsys vfs.FS, dir string, id IdentityFile) uint32 {
+	name := path.Join(dir, marksName)
+	b, err := readWhole(fsys, name, math.MaxInt)
+	if err != nil {
+		return 0
+	}
+	marks, err := readMarks(decodeJournal(b, header.Header{Magic: marksMagic, Version: journalVersion}, name).bodies, false)
+	if err != nil {
+		return 0
+	}
+	return marks.catalogFrame(id.catalog)
 }
 
 // check compares the rows with the totals and with the list of changes.

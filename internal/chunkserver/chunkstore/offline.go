@@ -26,12 +26,14 @@ type IdentityFile struct {
 	UUID    wire.UUID
 	History ashlar.History
 	Owner   uint64 // how often the disk was opened
+
+	catalog uint64
 }
 
 // ReadIdentityFile reads the file "disk".
 func ReadIdentityFile(b []byte, name string) (IdentityFile, error) {
 	id, err := decodeIdentity(b, ashlar.ClusterID{}, name)
-	return IdentityFile{id.cluster, id.uuid, id.history, id.owner}, err
+	return IdentityFile{id.cluster, id.uuid, id.history, id.owner, id.catalog}, err
 }
 
 // MarksFile is the content of the log of dirty marks.
@@ -112,7 +114,7 @@ func ReadGroupsFile(b []byte, name string) (*GroupsFile, error) {
 // file is missing, damaged or older.
 func ReadDiskIdentity(fsys vfs.FS, dir string) (IdentityFile, error) {
 	id, err := readIdentity(&Config{FS: fsys, Dir: dir, Logger: slog.New(slog.DiscardHandler)})
-	return IdentityFile{id.cluster, id.uuid, id.history, id.owner}, err
+	return IdentityFile{id.cluster, id.uuid, id.history, id.owner, id.catalog}, err
 }
 
 // ReadDiskGroups reads the group records of the disk in dir, from the file or its mirror as the

@@ -27,6 +27,8 @@ type Disk struct {
 	// NoGroups says that the group records can not be read: nothing on the disk
 	// is preferred to what another one has.
 	NoGroups bool `json:"no_group_records,omitempty"`
+	// NoCatalog says that the catalog cannot be read, so an outdated or shortened chunk file looks intact.
+	NoCatalog bool `json:"no_catalog,omitempty"`
 
 	cluster ashlar.ClusterID
 	synced  map[ashlar.PGID]ashlar.Epoch // last in-sync epoch
@@ -136,7 +138,8 @@ func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 	d := &Disk{Dir: dir, UUID: chunkstore.FormatUUID(id.UUID), cluster: id.Cluster, synced: map[ashlar.PGID]ashlar.Epoch{}}
 	d.marks.dirty = map[chunkstore.Key]bool{}
 	d.marks.marks(s.fs, dir)
-	d.bounds = chunkstore.ReadDiskBounds(pebbleenv.NewEngine(catalogCache), s.fs, dir)
+	d.bounds, err = chunkstore.ReadDiskBounds(pebbleenv.NewEngine(catalogCache), s.fs, dir, id)
+	d.NoCatalog = err != nil
 	g, err := chunkstore.ReadDiskGroups(s.fs, dir, id)
 	if err != nil || g.Missing {
 		d.NoGroups = true
