@@ -55,6 +55,7 @@ type replica struct {
 
 	// Components for background work.
 	inventory inventory
+	compared  comparedChunks
 	target    resyncTarget
 	merger    merger
 	repairs   repairQueue

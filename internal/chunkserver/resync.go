@@ -20,6 +20,8 @@ type resync struct {
 	copier  *chunkCopier
 	remover *chunkRemover
 
+	target ashlar.Member // as of the start
+
 	barrier uint64 // the member receives every write after this one
 	attach  uint64 // the attachment it belongs to
 	copies  int    // the group's in-sync replicas
@@ -34,13 +36,17 @@ type resync struct {
 
 func newResync(t *replica, a *replication.Action) *resync {
 	t.mu.Lock()
-	copies, pool := t.sm.Config().Count(ashlar.InSync), t.sm.Config().Pool
+	cfg := t.sm.Config()
+	copies, pool, target := cfg.Count(ashlar.InSync), cfg.Pool, ashlar.Member{Disk: a.Disk}
+	if i := cfg.Index(a.Disk); i >= 0 && cfg.Epoch == a.Epoch { // otherwise the resync ends at once
+		target = cfg.Members[i]
+	}
 	t.mu.Unlock()
 	link := &resyncLink{t: t, member: a.Disk, epoch: a.Epoch, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
 	copier := &chunkCopier{resyncLink: link, unit: copyUnit}
 	return &resync{
 		resyncLink: link, copier: copier, remover: &chunkRemover{resyncLink: link, copier: copier},
-		barrier: a.Committed, attach: a.Num, copies: copies, done: map[wire.ChunkKey]bool{},
+		target: target, barrier: a.Committed, attach: a.Num, copies: copies, done: map[wire.ChunkKey]bool{},
 	}
 }
 

@@ -115,7 +115,9 @@ func (c *resync) compareAll(need *needs) error {
 		if err := c.reconcile(slices.Compact(keys), missing, need); err != nil || last == lastChunk {
 			return err
 		}
-		from, theirs = keyAfter(last), theirs[len(held):]
+		if from, theirs = keyAfter(last), theirs[len(held):]; need.rebuilt {
+			t.compared.advance(c.target, from)
+		}
 	}
 }
 

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -17,6 +19,30 @@ import (
 // A member with a rebuilt catalog cannot tell that a file is outdated or cut short, so all its chunks are compared (I-15).
 // A rebuild also misses a zeroed record that has no data. Such a record matters only if it covers
 // another layer, so a primary with a rebuilt catalog compares its upper chunks.
+
+// comparedChunks says how far a primary has compared the members with rebuilt catalogs. The comparison can
+// take hours, so it continues there in the next epoch.
+type comparedChunks struct{ byDisk sync.Map }
+
+type comparedRange struct {
+	incarnation ashlar.Incarnation // another rebuild changes it
+	end         wire.ChunkKey
+}
+
+// end returns a chunk before which all were compared.
+func (c *comparedChunks) end(m ashlar.Member) wire.ChunkKey {
+	stored, _ := c.byDisk.Load(m.Disk)
+	if r, ok := stored.(comparedRange); ok && r.incarnation == m.Incarnation {
+		return r.end
+	}
+	return wire.ChunkKey{}
+}
+
+func (c *comparedChunks) advance(m ashlar.Member, end wire.ChunkKey) {
+	if keyLess(c.end(m), end) {
+		c.byDisk.Store(m.Disk, comparedRange{m.Incarnation, end})
+	}
+}
 
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -62,12 +88,17 @@ func (c *resync) mustCompare(need *needs) (bool, error) {
 // can make a chunk differ, which only costs a copy.
 func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	store := c.t.d.store
+	// If neither catalog shows which file is outdated, the member's copy may be the last intact one (I-16).
+	trusted, from := !chunkstore.RebuiltWithout(store, c.t.group, need.since), c.t.compared.end(c.target)
+	anyAge := func(k wire.ChunkKey) bool {
+		return need.rebuilt && !keyLess(k, from) && (trusted || chunkstore.IsUpper(store, c.t.key(k)))
+	}
 	var doubtful []wire.ChunkKey
 	for _, k := range keys {
 		if missing[k] || need.whole[k] {
 			continue
 		}
-		if need.rebuilt {
+		if anyAge(k) {
 			doubtful = append(doubtful, k)
 			continue
 		}
@@ -84,7 +115,7 @@ func (c *resync) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]b
 	}
 	for batch := range slices.Chunk(doubtful, digestsPerStep) {
 		err := c.eachDiffering(batch, func(k wire.ChunkKey, damaged bool) {
-			if damaged || need.rebuilt {
+			if damaged || anyAge(k) {
 				need.whole[k] = true
 			} else {
 				need.differs[k] = true

@@ -25,9 +25,12 @@ const introduceWait = 10 * time.Second
 func (l *incarnation) introduce() error {
 	ctx, cancel := context.WithTimeout(l.s.ctx, introduceWait)
 	defer cancel()
-	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc, Unclean: l.disksWithGroup((*disk).needsRecovery)}
-	if err := l.promise(ctx, m); err != nil {
+	unclean := l.disksWithGroup(func(d *disk, g ashlar.PGID) bool { return d.needsRecovery(g) || d.store.InventoryRebuilt(g) })
+	if err := l.promise(ctx, &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc, Unclean: unclean}); err != nil {
 		return err
+	}
+	if all := l.disksWithGroup(func(*disk, ashlar.PGID) bool { return true }); len(unclean) < len(all) {
+		return nil // other nodes may be waiting for the clean disks
 	}
 	return l.reportRebuilds()
 }
@@ -35,7 +38,7 @@ func (l *incarnation) introduce() error {
 // reportRebuilds lets other unclean replicas register first. Without its catalog, a replica cannot tell that a
 // chunk file is outdated or cut short, and would copy it over the intact one (I-16).
 func (l *incarnation) reportRebuilds() error {
-	rebuilt := l.disksWithGroup(func(d *disk, g ashlar.PGID) bool { return d.needsRecovery(g) && d.store.InventoryRebuilt(g) })
+	rebuilt := l.disksWithGroup(func(d *disk, g ashlar.PGID) bool { return d.store.InventoryRebuilt(g) })
 	if rebuilt == nil {
 		return nil
 	}

@@ -41,7 +41,7 @@ func (m *TrackChanges) Fields(c *Codec) {
 	List(c, &m.Unclean, DisksMax, func(c *Codec, u *UUID) { Fixed(c, u[:]) })
 }
 
-// TrackRebuilds follows TrackChanges, and lists the unclean disks that have rebuilt their catalogs. The leader
+// TrackRebuilds follows TrackChanges, and lists the disks that have rebuilt their catalogs. The leader
 // delays its answer briefly so that the other unclean replicas register first. Since 0.14.0. Answer: Empty.
 type TrackRebuilds struct {
 	Node  UUID // of the data directory

@@ -13,11 +13,6 @@ import (
 func TestDamageWithoutCatalogs(t *testing.T) {
 	workers := newPool(t)
 	f := workers.run(t, job{}).Fixture
-	loseCatalogs := &damageCase{edits: []func(tree){func(files tree) {
-		for _, dir := range nodeDisks[victim] {
-			delete(files, path.Join(dir, "catalog.log"))
-		}
-	}}}
 	for _, s := range scenarios {
 		if s.delays == victimAlone || s.delays == victimLate && !*allFlag { // alone, the victim cannot notice a loss
 			continue
@@ -34,7 +29,13 @@ func TestDamageWithoutCatalogs(t *testing.T) {
 				t.Parallel()
 				t.Logf("damaged: %s", c.paths)
 				tr := plan{scenario: s, cases: []*damageCase{c}}.trial(f)
-				tr.Trees = applyCases(tr.Trees, []*damageCase{loseCatalogs})
+				lost := [][]string{{"catalog.log"}, {"catalog", "catalog.mirror"}}[choose(c.name+s.name, 2)]
+				t.Logf("removed: %s", lost)
+				for _, dir := range nodeDisks[victim] {
+					for _, name := range lost {
+						tr.Trees[victim].replace(path.Join(dir, name), tree{})
+					}
+				}
 				workers.run(t, job{Trial: tr})
 			})
 		}
