@@ -355,8 +355,14 @@ func (c *chunk) replaceUnreadablePages(d *Disk, off, n uint32) {
 	}
 }
 
+// KeepOpen keeps a chunk's cached records until release is called, even if the cache is full.
+func KeepOpen(d *Disk, k Key) (release func()) {
+	c := d.handles.acquire(k)
+	return func() { d.handles.release(c) }
+}
+
 // ReplaceBadSector makes an unreadable page count as a page of damaged records, unless the error may pass.
-// The caller must then repair the page's blocks, which rewrites it.
+// The caller must use KeepOpen, and then repair the page's blocks, which rewrites it.
 func ReplaceBadSector(d *Disk, page *Damage) error {
 	c, err := d.lockForWrite(page.Key)
 	if err != nil {

@@ -37,6 +37,8 @@ func (r *Repairer) OverBadSectors(ctx context.Context, delay func(*chunkstore.Da
 			case !chunkstore.HeaderUnreadable(cause):
 				return err
 			}
+		} else {
+			defer chunkstore.KeepOpen(r.Store, page.Key)() // the replaced page exists only in the cache at first
 		}
 		if err := r.replacePage(ctx, page, delay); err != nil {
 			return err
