@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"context"
-	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -22,6 +21,7 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 		for layers := range slices.Chunk(m.Layers, spansMax) {
 			local := func() error {
 				t.layers.noteDeleted(layers)
+				defer t.layers.setDeleting(layers, true) // a member may need more steps
 				return t.deleteLayers(layers)
 			}
 			remote := func(d ashlar.DiskID) wire.Message {
@@ -32,6 +32,7 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 			if err := t.onAll(ctx, m.Epoch, layerSpans(layers...), nil, local, remote); err != nil {
 				return nil, err
 			}
+			t.layers.setDeleting(layers, false)
 		}
 		return nil, nil
 	})
@@ -46,11 +47,7 @@ func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 	}
 	for _, l := range layers {
 		t.merger.taken.Delete(l)
-		if err != nil {
-			t.layers.unfinished.Store(l, partialRemoval{gen: math.MaxUint64})
-		} else {
-			t.layers.unfinished.Delete(l)
-		}
 	}
+	t.layers.setDeleting(layers, err != nil)
 	return err
 }

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -40,6 +41,25 @@ type deletedLayer struct {
 type partialRemoval struct {
 	gen  ashlar.Generation
 	from uint32
+}
+
+// partialDeletion makes every generation too low.
+var partialDeletion = partialRemoval{gen: math.MaxUint64}
+
+// setDeleting records whether the deletion of some layers has begun and needs further steps.
+func (g *layerGate) setDeleting(layers []ashlar.LayerID, deleting bool) {
+	for _, l := range layers {
+		if deleting {
+			g.unfinished.Store(l, partialDeletion)
+		} else {
+			g.unfinished.Delete(l)
+		}
+	}
+}
+
+func (g *layerGate) isDeleting(l ashlar.LayerID) bool {
+	v, _ := g.unfinished.Load(l)
+	return v == partialDeletion
 }
 
 // minGeneration returns the lowest generation that a request for a chunk may have (I-10).

@@ -82,7 +82,12 @@ func (t *replica) isSyncing() bool {
 // repairChunk repairs a chunk on all in-sync replicas. Requests to the chunk wait meanwhile.
 func (t *replica) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
 	r := t.repairer(e)
-	err := t.withChunk(ctx, k, e, func() error { return r.AllReplicas(ctx, k) })
+	err := t.withChunk(ctx, k, e, func() error {
+		if t.layers.isDeleting(k.Layer) { // the replicas differ until the last step
+			return nil
+		}
+		return r.AllReplicas(ctx, k)
+	})
 	if !t.merger.mayDiffer(k.Layer) {
 		t.d.differed.Add(r.Differed)
 	}
