@@ -162,7 +162,7 @@ func (w *content) verifyReadable(ctx context.Context, c *client.Client) (err err
 
 // eachFile reads every file of every volume.
 func eachFile(ctx context.Context, c *client.Client, f func(name string, data []byte) error) error {
-	all, err := c.Volumes(ctx)
+	all, err := c.Admin().Volumes(ctx)
 	if err != nil {
 		return err
 	}
