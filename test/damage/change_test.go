@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // change truncates, clones and merges the damaged data. None of that may fail (I-17).
@@ -45,8 +47,38 @@ func (t *trial) change(ctx context.Context, c *cluster) error {
 	return c.await(ctx, idle)
 }
 
+// drain moves the replicas off the second node, and waits until it has deleted them. They may be the only
+// intact copies of the victim's chunks (I-16).
+func (t *trial) drain(ctx context.Context, c *cluster) error {
+	if !t.DrainFirst {
+		return nil
+	}
+	name := nodeNames[victim+1]
+	if err := c.await(ctx, func(*wire.Status) error { _, err := c.client.Admin().DrainNode(ctx, name); return err }); err != nil {
+		return err
+	}
+	return c.await(ctx, func(st *wire.Status) error {
+		for _, d := range st.Disks {
+			if d.Node == name && (d.Groups > 0 || d.Chunks > 0) {
+				return fmt.Errorf("%s still has %d groups and %d chunks", name, d.Groups, d.Chunks)
+			}
+		}
+		return redundant(st)
+	})
+}
+
 // I-15, I-16, I-17
 func TestChangesOfDamagedChunks(t *testing.T) {
+	runChunkCases(t, scenarios, func(tr *trial) { tr.ChangeFirst = true })
+}
+
+// I-15, I-16
+func TestDrainBesideDamagedChunks(t *testing.T) {
+	runChunkCases(t, scenarios[:4], func(tr *trial) { tr.DrainFirst = true })
+}
+
+// runChunkCases runs each case of chunk files and directories in one of the scenarios, or with -all in each.
+func runChunkCases(t *testing.T, scenarios []scenario, adjust func(*trial)) {
 	workers := newPool(t)
 	f := workers.run(t, job{}).Fixture
 	for i, s := range scenarios {
@@ -54,11 +86,11 @@ func TestChangesOfDamagedChunks(t *testing.T) {
 			if c.area != wholeNode || s.excludes(c) || !*allFlag && choose(c.name, len(scenarios)) != i {
 				continue
 			}
-			t.Run(fmt.Sprint(c.name, "/", s.name), func(t *testing.T) {
+			t.Run(c.name+"/"+s.name, func(t *testing.T) {
 				t.Parallel()
 				t.Logf("damaged: %s", c.paths)
 				tr := plan{scenario: s, cases: []*damageCase{c}}.trial(f)
-				tr.ChangeFirst = true
+				adjust(tr)
 				workers.run(t, job{Trial: tr})
 			})
 		}

@@ -30,6 +30,8 @@ type trial struct {
 	MayDrain bool
 	// ChangeFirst changes the files and images before they are read, so that the changes meet the damage.
 	ChangeFirst bool
+	// DrainFirst drains another node before the data is read.
+	DrainFirst bool
 	// Restore is the kind of metadata restore that starts the cluster, if any.
 	Restore restoreKind
 }
@@ -56,6 +58,7 @@ func (t *trial) run(dir string, level slog.Level) error {
 	verify := func(ctx context.Context) error { return t.Content.verify(ctx, c.client) }
 	steps := []step{
 		{"changes", func(ctx context.Context) error { return t.change(ctx, c) }},
+		{"drain", func(ctx context.Context) error { return t.drain(ctx, c) }},
 		{"read from the victim alone", func(ctx context.Context) error { return t.readAlone(ctx, c) }},
 		{"first read", verify},
 		{"choice of primaries", func(ctx context.Context) error { return t.checkPrimaries(ctx, c) }},
