@@ -149,8 +149,8 @@ func (t *Tracker) noteSoleCopies(d Disk, names []string) (err error) {
 	return err
 }
 
-// noteVanished counts the vanished files of a group's only in-sync replica as lost. Only its catalog
-// showed that they had no synced write, which the other replicas would have missed.
+// noteVanished counts a vanished file as lost once every in-sync replica has lost it and its catalog. Only these
+// catalogs showed that it had no synced write, which the other replicas would have missed.
 func (t *Tracker) noteVanished(d Disk) error {
 	own, err := t.inSyncFiles(d)
 	for _, r := range t.vanished {
@@ -158,11 +158,22 @@ func (t *Tracker) noteVanished(d Disk) error {
 			m := member{r.group, other}
 			return t.left[m] != 0 && len(t.alone[m]) == 0 && !slices.Contains(t.failed, other)
 		}
-		if r.disk == d && t.onlyInSync(r.group, d) && !slices.Contains(own, r.name) && !slices.ContainsFunc(t.disks(), upToDate) {
+		if r.disk == d && t.forgottenByAllInSync(r) && !slices.Contains(own, r.name) && !slices.ContainsFunc(t.disks(), upToDate) {
 			t.lostRecords = append(t.lostRecords, r)
 		}
 	}
 	return err
+}
+
+// forgottenByAllInSync reports whether a file has vanished from an in-sync replica, and each other in-sync
+// machine has lost it too, and also the catalog of its disk.
+func (t *Tracker) forgottenByAllInSync(r replica) bool {
+	remembers := func(d Disk) bool {
+		return d.Host() != r.disk.Host() && !slices.ContainsFunc(t.vanished, func(v replica) bool {
+			return v.name == r.name && v.disk.Host() == d.Host() && slices.Contains(t.noCatalog, v.disk)
+		})
+	}
+	return slices.Contains(t.inSync[r.group], r.disk) && !slices.ContainsFunc(t.inSync[r.group], remembers)
 }
 
 // onlyInSync reports whether only the machine of a disk is in sync for a group. inSync lists all disks of a machine.

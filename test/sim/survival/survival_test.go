@@ -297,6 +297,20 @@ func TestASecondDiskOfAMachineIsNoSecondInSyncReplica(t *testing.T) {
 	}
 }
 
+func TestAVanishedFileIsLostOnlyWithTheCatalogsOfAllInSyncReplicas(t *testing.T) {
+	disks := []Disk{newDisk(t, "ab", 2), newDisk(t, "ab", 2), newDisk(t, "ab", 2)}
+	tracker := NewTracker(func() []Disk { return disks }, func(Block) {})
+	must(t, tracker.SetInSync(7, 0, disks), tracker.SetInSync(7, 1, disks[:2]), tracker.Fail(disks[2], func() error { return nil }))
+	for i := range 2 {
+		must(t, tracker.LosePower(disks[i], func() error { return productDeletes(i)(tracker, disks) }))
+	}
+	for i, want := range []bool{false, true} {
+		if must(t, tracker.LoseCatalog(disks[i])); tracker.DestroyedInChunk(7, 2) != want {
+			t.Errorf("with %d lost catalogs, destroyed is %v", i+1, !want)
+		}
+	}
+}
+
 func TestAZeroedHeaderIsNotBlamedOnAnUnsyncedFileOfAnotherLayer(t *testing.T) {
 	const otherLayer = "/disk/chunks/00000007/00/000000000000000a.00000002"
 	d := newDisk(t, "ab", 1)
