@@ -36,6 +36,7 @@ func (a handoverWrite) before(b handoverWrite) bool {
 // handoverDisk is the oracle's knowledge of the image.
 type handoverDisk struct {
 	uuid             string
+	inode            ashlar.Inode
 	writes           map[uint64]handoverWrite // by value; 0 is the initial content
 	attempted, owner uint64                   // the newest tickets that have sent and completed a write
 	durable          [nbdBlocks]handoverWrite
@@ -51,7 +52,7 @@ func (r *run) makeHandoverImage(ctx context.Context) error {
 	return r.admin.command(ctx, func(ctx context.Context, k *sdk.Client, _ *sdk.Volume) error {
 		info, err := k.CreateImage(ctx, handoverImageName, sdk.CreateImage{Size: nbdBlocks * ashlar.ChunkSizeImage})
 		if err == nil {
-			r.c.handover = handoverDisk{uuid: info.UUID, writes: map[uint64]handoverWrite{0: {}}}
+			r.c.handover = handoverDisk{uuid: info.UUID, inode: info.Inode, writes: map[uint64]handoverWrite{0: {}}}
 			r.c.expect(&item{name: handoverImageName, inode: info.Inode, offsets: spaced(nbdBlocks, ashlar.ChunkSizeImage)})
 		}
 		return err
@@ -102,6 +103,9 @@ func (g *attachedGuest) request(disk *nbdimage.Disk) error {
 		least, data := d.durable[block], make([]byte, history.BlockSize)
 		if err := disk.ReadAt(ctx, data, off); err != nil {
 			return err
+		}
+		if g.isAmbiguous(d.inode, off) {
+			return nil
 		}
 		for _, value := range history.Values(data) {
 			if w, ok := d.writes[value]; !ok || value != 0 && w.block != block {

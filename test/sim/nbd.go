@@ -31,6 +31,7 @@ const (
 
 // nbdDisk is the oracle's knowledge of the image.
 type nbdDisk struct {
+	inode    ashlar.Inode
 	progress time.Time // of any virtual machine
 	values   uint64    // the last value that was issued
 	durable  [nbdBlocks]uint64
@@ -49,7 +50,10 @@ type virtualMachine struct {
 
 func (r *run) makeNBDImage(ctx context.Context) error {
 	return r.admin.command(ctx, func(ctx context.Context, k *sdk.Client, _ *sdk.Volume) error {
-		_, err := k.CreateImage(ctx, nbdImageName, sdk.CreateImage{Size: nbdBlocks * ashlar.ChunkSizeImage})
+		info, err := k.CreateImage(ctx, nbdImageName, sdk.CreateImage{Size: nbdBlocks * ashlar.ChunkSizeImage})
+		if err == nil {
+			r.c.nbd.inode = info.Inode
+		}
 		return err
 	})
 }
@@ -121,7 +125,7 @@ func (vm *virtualMachine) step() {
 		vm.linger(15 * time.Second)
 	case n < 90:
 		least, data := d.durable[block], make([]byte, history.BlockSize)
-		if vm.do(r, data) && slices.Min(history.Values(data)) < least {
+		if vm.do(r, data) && slices.Min(history.Values(data)) < least && !vm.isAmbiguous(d.inode, r.Offset) {
 			vm.wrong("NBD block %d has the values %v at %v, although value %d was durable", block, history.Values(data), vm.c.trace.Now(), least)
 		}
 	case n < 150:

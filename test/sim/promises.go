@@ -113,6 +113,17 @@ func (c *Cluster) damageExplains(err error) bool {
 	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
 }
 
+// isAmbiguous reports whether the product has rightly reported that a block of a file may have wrong bytes.
+func (w *worker) isAmbiguous(ino ashlar.Inode, off uint64) bool {
+	if !w.c.survival.AnyAmbiguous() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
+	defer cancel()
+	ref, _, err := w.locate(ctx, &item{inode: ino, removed: true})
+	return err == nil && exAmbiguousBlock.applies(w.c.survival.Ambiguous(blockAt(ref, off)))
+}
+
 // hasAmbiguousBlock reports whether the product has rightly reported that a file may have wrong bytes.
 func (w *worker) hasAmbiguousBlock(ctx context.Context, ino ashlar.Inode) bool {
 	ref, size, err := w.locate(ctx, &item{inode: ino})
