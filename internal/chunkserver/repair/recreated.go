@@ -13,7 +13,7 @@ import (
 
 // RescueHoles is Rescue for a chunk that exists here. A write may have recreated its lost file while the other
 // replica was absent. The holes for which that replica has data then prove nothing, and count as damage (I-16).
-// In a file that has survived, the rebuild can only have missed a zeroed record without data.
+// In a file that has survived, it looks only for zeroed records without data. An outdated file goes unnoticed.
 func (r *Repairer) RescueHoles(ctx context.Context, k chunkstore.Key, disk ashlar.DiskID, upToDate bool) error {
 	rebuiltIn := chunkstore.RecreatedAfter(r.Store, k, 0)
 	recreated := rebuiltIn != 0
