@@ -283,7 +283,7 @@ func TestAPowerCutAfterARescueLeavesNoChunkUnreadable(t *testing.T) {
 				if c.mustRead(1, 5, 0, 0, want); rescuer == "resync" {
 					member.start()
 				}
-				c.eventually("the resync is under way", refused.Load)
+				c.eventually("the resync has started", refused.Load)
 				if lost == "block" {
 					c.mustWrite(1, 7, 0, 0, pattern(4096, 1))
 					c.mustSync(7)
@@ -341,7 +341,7 @@ func TestAChunkThatAnUnsyncedWriteHasRecreatedSurvivesAPowerCutAfterItsRescue(t 
 			return nil
 		}
 		member.start()
-		c.eventually("the resync is under way", refused.Load)
+		c.eventually("the resync has started", refused.Load)
 		primary.losePower()
 		open.Store(true)
 		c.rejoin(0, 2)

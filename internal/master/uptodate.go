@@ -26,7 +26,7 @@ const cleanWait = 2500 * time.Millisecond
 // promotions is the leader's state for replacing in-sync members that do not serve.
 type promotions struct {
 	checks leader.Workers[ashlar.NodeID]
-	// An unclean disk may have lost writes. One that has rebuilt its catalog too cannot tell which.
+	// An unclean disk may have lost writes. A disk with a rebuilt catalog cannot detect such a loss.
 	unclean, rebuilt delayedDisks
 }
 

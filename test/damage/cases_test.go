@@ -187,7 +187,7 @@ func (l *caseList) otherFile(target string, siblings []string) *file {
 }
 
 // lowerChunk returns the chunk file with the same group and index in the next lower layer, or nil.
-// Its header looks like that of a file that a merge has renamed.
+// A file that a merge has renamed has the same kind of header.
 func (l *caseList) lowerChunk(k kind, target string, siblings []string) (lower *file) {
 	group := path.Dir(path.Dir(target)) + "/"
 	for _, name := range siblings {

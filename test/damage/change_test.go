@@ -41,7 +41,7 @@ func (t *trial) change(ctx context.Context, c *cluster) error {
 		return err
 	}
 	if t.Delays == victimAlone {
-		time.Sleep(20 * time.Second) // a merge may wait for the other replicas
+		time.Sleep(20 * time.Second) // virtual time: a merge starts, but may wait for the other replicas
 		return nil
 	}
 	return c.await(ctx, idle)

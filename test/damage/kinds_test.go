@@ -208,7 +208,7 @@ func archiveSegment(f *file) []structure {
 	}
 }
 
-// opaque is for compressed files and those of the storage engine. It takes the first, middle and last sector.
+// opaque is for compressed files and the storage engine's files. It takes the first, middle and last sector.
 func opaque(f *file) []structure {
 	var sectors []structure
 	for _, off := range f.used(0, f.Size, sectorSize) {

@@ -24,7 +24,7 @@ const (
 	exact     restoreKind = "exact"
 	inexact   restoreKind = "inexact" // without the log archive
 
-	// beforeRestore is how long the nodes run with empty masters.
+	// beforeRestore is how long the nodes run with empty masters, in virtual time.
 	beforeRestore = 15 * time.Second
 )
 

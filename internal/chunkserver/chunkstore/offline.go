@@ -251,7 +251,7 @@ func (c *ChunkFile) FindLostRecords(synced bool, bounds RecordBounds) bool {
 	return slices.Contains(c.broken, true)
 }
 
-// markLostRecords marks the records that were stored as lost, and those of the pages that miss their bounds.
+// markLostRecords marks the records that were stored as lost, and the records of pages that are below their bounds.
 // A record that may be stale stays readable.
 func (c *ChunkFile) markLostRecords(bounds []tally) {
 	for page := 0; len(regionsOf(c.regs, page)) > 0; page++ {

@@ -58,7 +58,7 @@ func (d *Disk) WasUpToDate(g ashlar.PGID, disk ashlar.DiskID) bool {
 	return d.marks.wasUpToDate(upToDateKey(g, disk))
 }
 
-// rescuedLayer identifies the records of SetRescued. They expire as those of up-to-date replicas do.
+// rescuedLayer identifies the records of SetRescued. They expire like the records of up-to-date replicas.
 const rescuedLayer = math.MaxUint64 - 2
 
 func rescuedKey(g ashlar.PGID, disk ashlar.DiskID) Key { return Key{g, rescuedLayer, uint32(disk)} }
