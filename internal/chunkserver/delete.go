@@ -47,6 +47,7 @@ func (t *replica) deleteLayers(layers []ashlar.LayerID) error {
 	}
 	for _, l := range layers {
 		t.merger.taken.Delete(l)
+		t.layers.truncating.Delete(l)
 	}
 	t.layers.setDeleting(layers, err != nil)
 	return err

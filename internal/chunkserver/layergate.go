@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -20,6 +21,7 @@ import (
 type layerGate struct {
 	t          *replica
 	unfinished sync.Map // partialRemoval by layer
+	truncating sync.Map // by layer, the *wire.Cut for which some replica needs further steps; only on a primary
 
 	// t.mu guards the following fields.
 
@@ -57,9 +59,23 @@ func (g *layerGate) setDeleting(layers []ashlar.LayerID, deleting bool) {
 	}
 }
 
-func (g *layerGate) isDeleting(l ashlar.LayerID) bool {
-	v, _ := g.unfinished.Load(l)
-	return v == partialDeletion
+var errTruncating = ashlar.E("compare chunks", ashlar.NotReady, "", errors.New("the chunk is being truncated"))
+
+// isRemoving reports whether a deletion or truncation of several steps removes a chunk. It fails if one
+// shortens the chunk. In both cases, the replicas differ until the last step.
+func (g *layerGate) isRemoving(k chunkstore.Key, e ashlar.Epoch) (bool, error) {
+	if v, _ := g.unfinished.Load(k.Layer); v == partialDeletion {
+		return true, nil
+	}
+	v, _ := g.truncating.Load(k.Layer)
+	cut, ok := v.(*wire.Cut)
+	if !ok || cut.Epoch != e {
+		return false, nil
+	}
+	if slices.ContainsFunc(cut.Cuts, func(c wire.ChunkCut) bool { return c.Chunk == k.Index }) {
+		return false, errTruncating
+	}
+	return k.Index >= cut.From, nil
 }
 
 // minGeneration returns the lowest generation that a request for a chunk may have (I-10).

@@ -83,8 +83,8 @@ func (t *replica) isSyncing() bool {
 func (t *replica) repairChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (repair.Counts, error) {
 	r := t.repairer(e)
 	err := t.withChunk(ctx, k, e, func() error {
-		if t.layers.isDeleting(k.Layer) { // the replicas differ until the last step
-			return nil
+		if removing, err := t.layers.isRemoving(k, e); removing || err != nil {
+			return err
 		}
 		return r.AllReplicas(ctx, k)
 	})

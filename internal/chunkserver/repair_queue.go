@@ -179,6 +179,9 @@ func (q *repairQueue) run(e ashlar.Epoch, pending map[wire.ChunkKey]bool, retry 
 		if err != nil {
 			wasted += clk.Now().Sub(began)
 		}
+		if errors.Is(err, errTruncating) {
+			q.add(t.key(k))
+		}
 		if unlessDamage(err) != nil && ctx.Err() == nil && !ashlar.KindOf(err).Retryable() {
 			t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", t.key(k).String(), "disk", t.d.path, "err", err)
 		}

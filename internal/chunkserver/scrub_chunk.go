@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -32,7 +33,7 @@ func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, er
 		}
 	}
 	found, err := t.repairChunk(ctx, k, e)
-	if unlessDamage(err) != nil && ctx.Err() == nil {
+	if unlessDamage(err) != nil && ctx.Err() == nil && !errors.Is(err, errTruncating) {
 		t.l.s.log.Warn("cannot repair a damaged chunk", "chunk", k.String(), "disk", t.d.path, "err", err)
 	}
 	// These errors can last, and must not keep the scrub from the group's other chunks (I-17).

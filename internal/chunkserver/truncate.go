@@ -42,7 +42,16 @@ func (m truncation) run(ctx context.Context) error {
 		c.Disk = d
 		return &c
 	}
-	err := t.onAll(ctx, m.Epoch, layerSpans(m.Layer), done, m.apply, remote)
+	local := func() error {
+		if m.Truncate {
+			t.layers.truncating.Store(m.Layer, m.Cut)
+		}
+		return m.apply()
+	}
+	err := t.onAll(ctx, m.Epoch, layerSpans(m.Layer), done, local, remote)
+	if ashlar.KindOf(err) != ashlar.Busy { // after any other error, a repair may be what the truncation needs
+		t.layers.truncating.CompareAndDelete(m.Layer, m.Cut)
+	}
 	if err == nil {
 		t.mu.Lock()
 		t.layers.noteRaised(m.Layer, m.Gen)
