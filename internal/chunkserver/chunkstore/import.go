@@ -193,7 +193,7 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	}
 	defer e.s.put()
 	e.how, e.end, e.repair = imported, uint64(in.End), p.was != nil
-	e.sameLost = p.own
+	e.sameLost = p.own || p.moved && LostIn(in) == nil // like a write, a merge keeps the proof of the page's other blocks (I-16)
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
 	replaced, stillTorn := p.tornBlocks(e)
 	writes := func(b int) bool {

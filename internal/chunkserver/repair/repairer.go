@@ -308,8 +308,12 @@ func (r *Repairer) LostBlocks(ctx context.Context, k chunkstore.Key) error {
 	return r.everyBlock(ctx, k, r.lostRanges(k))
 }
 
-// LostBlocksIn is LostBlocks for a part of a chunk.
+// LostBlocksIn is LostBlocks for a part of a chunk that a merge is about to change. It includes the other damaged
+// records of those pages.
 func (r *Repairer) LostBlocksIn(ctx context.Context, k chunkstore.Key, at chunkstore.Region) error {
+	if err := r.lostRecords(ctx, k, at); err != nil {
+		return err
+	}
 	return r.Blocks(ctx, k, chunkstore.Clip(r.lostRanges(k), at.Off, at.Off+at.Len))
 }
 
