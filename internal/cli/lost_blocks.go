@@ -103,7 +103,7 @@ func findDamaged(ctx context.Context, conn *admin.Conn, op string, names []strin
 	}
 	for _, name := range names {
 		i := slices.IndexFunc(list.Files, func(f ashlar.DamagedFile) bool {
-			return meets(&f) && (f.Text() == name || name != "" && string(f.Path) == name)
+			return meets(&f) && (f.Text() == name || name != "" && string(f.Path) == name || f.Image == admin.FullSource(name))
 		})
 		if i < 0 {
 			return nil, cmderr.Hintf(ashlar.E(op, ashlar.NotExist, name, nil), "`ashlar lost blocks` lists the files with unreadable or ambiguous blocks")
