@@ -65,6 +65,7 @@ type fakeLeader struct {
 	oldRenew bool                // it refuses to, as 0.11.0 does for a member that is not the primary
 	refuse   bool                // reports of changes fail
 	changes  []wire.ReportChange // that were received
+	rebuilt  []wire.UUID         // the disks that have waited with TrackRebuilds
 
 	retired []wire.UUID    // disks that were removed
 	shared  ashlar.LayerID // that a snapshot shares
@@ -173,7 +174,8 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
 	}
-	if _, ok := req.(*wire.TrackRebuilds); ok {
+	if m, ok := req.(*wire.TrackRebuilds); ok {
+		f.rebuilt = append(f.rebuilt, m.Disks...)
 		return nil
 	}
 	if retired, ok := reply.(*wire.RetiredDisks); ok {

@@ -233,3 +233,30 @@ func TestACatchupReportsBeforeItModifiesAReplica(t *testing.T) {
 		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
 	})
 }
+
+// The nodes that this one would wait for may be waiting for its clean disk.
+func TestANodeWaitsForItsRebuiltCatalogOnlyIfItHasNoCleanDisk(t *testing.T) {
+	for name, x := range map[string]struct {
+		groups  int
+		waiting int
+	}{"an empty second disk": {1, 1}, "a clean second disk": {2, 0}} {
+		runInBubble(t, name, func(t *testing.T) {
+			c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
+			n := c.nodes[0]
+			c.makeGroupWithData(0)
+			if x.groups == 2 {
+				c.makeGroup(2, 0)
+				c.change(2, func(g *ashlar.Group) { g.Members[0].Disk = n.cs.disks[1].number() })
+				c.eventually("the second disk has the group", func() bool { return len(n.cs.disks[1].store.Groups()) == 1 })
+			}
+			c.leave(0)
+			n.remove(t, "disk/catalog.log")
+			c.rejoin(0, 1)
+			c.leader.mu.Lock()
+			defer c.leader.mu.Unlock()
+			if len(c.leader.rebuilt) != x.waiting {
+				t.Errorf("%d disks have waited, want %d", len(c.leader.rebuilt), x.waiting)
+			}
+		})
+	}
+}

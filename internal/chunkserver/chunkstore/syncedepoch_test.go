@@ -20,3 +20,17 @@ func TestASyncedEpochSurvivesPowerLossesButNoMetadataRestore(t *testing.T) {
 		}
 	})
 }
+
+// A truncation labels its chunks with the next epoch. Restored masters may never repeat it on the other replicas.
+func TestAMetadataRestoreMakesTheChunksOfTheLastTruncationSuspect(t *testing.T) {
+	withMarkedDisk(t, func(t *testing.T, x *markedDisk) {
+		truncated, written := Key{1, 7, 0}, Key{1, 8, 0}
+		must(t, errors.Join(x.SetHistory(1), x.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 6}, LastInSync: 6})))
+		x.write(truncated, 0, 6)
+		x.write(written, 0, 6)
+		must(t, errors.Join(x.Truncate(truncated, 100, 7), x.SetHistory(2)))
+		if !x.IsSuspect(truncated) || x.IsSuspect(written) {
+			t.Errorf("suspect: the truncated chunk %v, the written one %v", x.IsSuspect(truncated), x.IsSuspect(written))
+		}
+	})
+}
