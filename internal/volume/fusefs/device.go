@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -22,8 +23,8 @@ type device struct {
 	epochs atomic.Bool // the kernel knows new epochs
 }
 
-// opening keeps mounts apart: each finds the device that it has opened. While it is
-// held a device may be open that a process started just then would inherit.
+// opening is held while a descriptor of a device is created, so that each mount finds its own.
+// A process that starts meanwhile may inherit the new device.
 var opening sync.Mutex
 
 // open runs mount, which opens the kernel's device, and keeps a copy of that. No
@@ -32,20 +33,22 @@ var opening sync.Mutex
 func (d *device) open(mount func() error) error {
 	opening.Lock()
 	defer opening.Unlock()
-	before := devices()
+	before := unclaimedDevices()
 	if err := mount(); err != nil {
 		return err
 	}
 	var found []int
-	for fd := range devices() {
+	for fd := range unclaimedDevices() {
 		if !before[fd] {
 			unix.CloseOnExec(fd) // the library opens it without
 			found = append(found, fd)
 		}
 	}
-	if len(found) != 1 { // it is done without
+	if len(found) != 1 { // the library then serves the mount alone
 		return nil
 	}
+	// The owner is only a label that all copies share. It gets no signal without O_ASYNC (fcntl(2)).
+	_, _ = unix.FcntlInt(uintptr(found[0]), unix.F_SETOWN, os.Getpid()) // only a concurrent mount needs it
 	fd, err := unix.FcntlInt(uintptr(found[0]), unix.F_DUPFD_CLOEXEC, 3)
 	if err == nil {
 		d.mu.Lock()
@@ -55,19 +58,20 @@ func (d *device) open(mount func() error) error {
 	return nil
 }
 
-// devices returns the descriptors of this process that FUSE is served through.
-func devices() map[int]bool {
+// unclaimedDevices returns the process's descriptors of /dev/fuse that no mount has claimed. Their numbers
+// alone prove nothing, because a new device can get the number of a mount that has just ended.
+func unclaimedDevices() map[int]bool {
 	out := map[int]bool{}
 	names, _ := filepath.Glob("/proc/self/fd/*")
 	for _, name := range names {
-		if to, err := os.Readlink(name); err != nil || to != "/dev/fuse" {
+		fd, err := strconv.Atoi(filepath.Base(name))
+		if err != nil {
 			continue
 		}
-		fd := 0
-		for _, c := range filepath.Base(name) {
-			fd = 10*fd + int(c-'0')
+		owner, _ := unix.FcntlInt(uintptr(fd), unix.F_GETOWN, 0) // first, because another file may take the number
+		if to, err := os.Readlink(name); err == nil && to == "/dev/fuse" && owner != os.Getpid() {
+			out[fd] = true
 		}
-		out[fd] = true
 	}
 	return out
 }
@@ -122,6 +126,8 @@ func (d *device) notify(what uint32, rest []byte) bool {
 
 // copy returns a descriptor of its own, -1 if there is none.
 func (d *device) copy() (int, error) {
+	opening.Lock()
+	defer opening.Unlock()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	if d.fd == 0 {
