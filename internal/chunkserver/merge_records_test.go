@@ -71,7 +71,9 @@ func TestAMergeKeepsTheProofOfADamagedRecord(t *testing.T) {
 						c.eventually("the primary serves", func() bool { _, err := c.read(1, 30, 0, 0, 4096); return err == nil })
 						g := c.groupNow(1)
 						err = c.asMaster(t.Context(), n.addr, m.request(g.Epoch), new(wire.MergeReply))
-						t.Log("the merge returns", err) // it may wait for the other replica
+						if waits := rotted && ashlar.KindOf(err) == ashlar.NotReady; err != nil && !waits { // a rotted block needs the other replica
+							t.Fatalf("the merge fails: %v", err)
+						}
 						c.rejoin(1, 2)
 						c.mustRead(1, 20, 0, 0, want)
 						c.leave(0)
