@@ -51,6 +51,10 @@ func (c *damageTest) reportAmbiguous(layer ashlar.LayerID, chunk uint32) {
 	c.send(&wire.ReportAmbiguous{Session: c.server.reg.Session, Chunk: wire.ChunkKey{Layer: layer, Index: chunk}, Blocks: 2}, nil)
 }
 
+func (c *damageTest) extend(size uint64) {
+	c.do(c.conn, &wire.Commit{Inode: c.file.Attr.Inode, Layer: c.file.Object.Layer, Gen: c.file.Object.Gen, Size: size}, &wire.Entry{})
+}
+
 func (c *damageTest) listed() []ashlar.DamagedFile {
 	c.t.Helper()
 	list, err := c.adminConn().Damage(c.ctx())
@@ -63,6 +67,7 @@ func (c *damageTest) listed() []ashlar.DamagedFile {
 func TestAmbiguousBlocksAreListedByCurrentPathUntilTheyAreAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDamageTest(t)
+		c.extend(100 << 20)
 		for _, chunk := range []uint32{0, 1, 0} {
 			c.reportAmbiguous(c.file.Object.Layer, chunk)
 		}
@@ -78,6 +83,19 @@ func TestAmbiguousBlocksAreListedByCurrentPathUntilTheyAreAcknowledged(t *testin
 		}
 		a.Follow(problem.Next, "lost acknowledge")
 		a.Healthy()
+	})
+}
+
+func TestBlocksBeyondTheEndOfAFileAreNotCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDamageTest(t)
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 16384}}})
+		for _, want := range []struct{ size, blocks uint64 }{{0, 1}, {8192, 2}, {8193, 3}, {1 << 30, 16384}} {
+			c.extend(want.size)
+			if files := c.listed(); len(files) != 1 || files[0].Unreadable != want.blocks {
+				t.Errorf("at %d bytes: got %+v, want one file with %d blocks", want.size, files, want.blocks)
+			}
+		}
 	})
 }
 
@@ -105,7 +123,7 @@ func TestDamagedFilesAreFoundWithoutAChunkHeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, e := newDamageTest(t), new(wire.Entry)
 		ino, first := c.file.Attr.Inode, c.file.Object
-		c.do(c.conn, &wire.Commit{Inode: ino, Layer: first.Layer, Gen: first.Gen, Size: 10000}, e)
+		c.extend(10000)
 		c.do(c.conn, &wire.Clone{Source: ino, Parent: c.dir, Name: "clone"}, e)
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: first.Layer, Blocks: 1}}})
 		a := c.administrator()

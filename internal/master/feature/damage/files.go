@@ -52,6 +52,9 @@ func (f *tracker) files(tx meta.Tx) (*fileList, error) {
 	}
 	for _, ino := range slices.Sorted(maps.Keys(l.byInode)) {
 		file := *l.byInode[ino]
+		if err := limitToSize(tx, &file); err != nil {
+			return nil, err
+		}
 		l.all = append(l.all, file)
 		if file.Unreadable > 0 {
 			l.unreadable.Files = append(l.unreadable.Files, file)
@@ -61,6 +64,18 @@ func (f *tracker) files(tx meta.Tx) (*fileList, error) {
 		}
 	}
 	return l, nil
+}
+
+// limitToSize leaves out the blocks beyond a file's end. A chunkserver does not know the size, so it counts
+// all blocks of a chunk whose file is lost. A file stays listed even if it is empty.
+func limitToSize(tx meta.Tx, file *ashlar.DamagedFile) error {
+	var i namespace.Inode
+	exists, err := key.Load(tx, key.Inode(file.Inode), &i)
+	if exists {
+		blocks := max(1, (i.Attr.Size+ashlar.BlockSize-1)/ashlar.BlockSize)
+		file.Unreadable, file.Ambiguous = min(file.Unreadable, blocks), min(file.Ambiguous, blocks)
+	}
+	return err
 }
 
 func (f *tracker) addUnreadable(tx meta.Tx, l *fileList) error {
