@@ -99,6 +99,8 @@ func (f *filesystem) serve(server *fuse.Server) error {
 	go func() {
 		if d != nil {
 			d.serve()
+		} else {
+			f.o.Logger.Warn("cannot find the mount's FUSE device in /proc/self/fd, so the mount uses a slower fallback; check that /proc is mounted")
 		}
 		server.Serve() // ends at once if the mount is gone, and tidies up
 	}()
