@@ -36,8 +36,9 @@ import (
 // shows in one round, and what leaks once in a round does after some.
 const (
 	socketsMore  = 10
-	filesMore    = 4 // but for chunks: the store keeps open as many as it is told
-	removedMore  = 1 // files that are open and have no name any more
+	filesMore    = 4  // but for chunks: the store keeps open as many as it is told
+	tablesMax    = 16 // files of a catalog's tables and their mirror, which exist only after some thousand changes
+	removedMore  = 1  // files that are open and have no name any more
 	routinesMore = 32
 	// A gateway that has the image is connected with every chunkserver, and the
 	// others with it: each connection has up to three goroutines.
@@ -58,15 +59,18 @@ const (
 // usage is what a process has.
 type usage struct {
 	sockets, files, chunks, removed int
+	tables                          int
 	routines                        int
 	heap                            int // bytes, after a collection, without the engine's
 	engine                          int // bytes of the store's engine: heap.go
 	memory                          int // resident, bytes
+
+	paths string // of the files, each after a space
 }
 
 func (u *usage) String() string {
-	return fmt.Sprintf("%d sockets, %d files, %d of chunks, %d removed, %d goroutines, %d MiB (and %d of the store's engine; %d resident)",
-		u.sockets, u.files, u.chunks, u.removed, u.routines, u.heap>>20, u.engine>>20, u.memory>>20)
+	return fmt.Sprintf("%d sockets, %d files, %d of chunks, %d of the catalog, %d removed, %d goroutines, %d MiB (and %d of the store's engine; %d resident)",
+		u.sockets, u.files, u.chunks, u.tables, u.removed, u.routines, u.heap>>20, u.engine>>20, u.memory>>20)
 }
 
 // subject is a process that is looked at, and how.
@@ -224,7 +228,9 @@ func (l *look) grown(before []look) error {
 		sockets, routines = sockets+gatewaySockets, routines+gatewayRoutines
 	}
 	switch {
-	case l.sockets > most.sockets+sockets, l.files > most.files+filesMore, l.removed > most.removed+removedMore,
+	case l.files > most.files+filesMore:
+		return fmt.Errorf("%s has %v; before it was %s; its files are%s", l.name, &l.usage, strings.Join(with, ", "), l.paths)
+	case l.sockets > most.sockets+sockets, l.removed > most.removed+removedMore, l.tables > tablesMax,
 		l.routines > most.routines+routines, l.heap > most.heap+heapMore, l.engine > engineMax, l.memory > memoryMax:
 		return fmt.Errorf("%s has %v; before it was %s", l.name, &l.usage, strings.Join(with, ", "))
 	}
@@ -274,8 +280,11 @@ func (u *usage) count(to, chunks string) {
 		u.removed++
 	case chunks != "" && strings.HasPrefix(to, chunks+"/chunks/"):
 		u.chunks++
+	case chunks != "" && (strings.HasPrefix(to, chunks+"/catalog/") || strings.HasPrefix(to, chunks+"/catalog.mirror/")):
+		u.tables++
 	default:
 		u.files++
+		u.paths += " " + to
 	}
 }
 

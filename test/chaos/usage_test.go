@@ -44,6 +44,7 @@ func TestGrowthIsSeen(t *testing.T) {
 	}
 	for what, more := range map[string]func(*usage){
 		"files":      func(u *usage) { u.files += filesMore + 1 },
+		"tables":     func(u *usage) { u.tables = tablesMax + 1 },
 		"removed":    func(u *usage) { u.removed += removedMore + 1 },
 		"goroutines": func(u *usage) { u.routines += routinesMore + 1 },
 		"heap":       func(u *usage) { u.heap += heapMore + 1 },
@@ -59,10 +60,10 @@ func TestGrowthIsSeen(t *testing.T) {
 
 func TestDescriptorsAreCountedByWhatTheyLeadTo(t *testing.T) {
 	var u usage
-	for _, to := range []string{"socket:[7]", "/d/chunks/chunks/07/x", "/d/chunks/marks", "/d/chunks/chunks/07/y (deleted)", "anon_inode:[eventpoll]"} {
+	for _, to := range []string{"socket:[7]", "/d/chunks/chunks/07/x", "/d/chunks/marks", "/d/chunks/catalog/4.sst", "/d/chunks/chunks/07/y (deleted)", "anon_inode:[eventpoll]"} {
 		u.count(to, "/d/chunks")
 	}
-	if u != (usage{sockets: 1, files: 2, chunks: 1, removed: 1}) {
+	if u != (usage{sockets: 1, files: 2, chunks: 1, tables: 1, removed: 1, paths: " /d/chunks/marks anon_inode:[eventpoll]"}) {
 		t.Errorf("counted %+v", u)
 	}
 }
