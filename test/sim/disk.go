@@ -134,11 +134,15 @@ func (d *Disk) stuck() bool {
 // ReleaseLocks is the end of the process that had the disk.
 func (d *Disk) ReleaseLocks() { d.mem.ReleaseLocks() }
 
-// PowerLoss makes the disk forget what a power loss may.
-func (d *Disk) PowerLoss() {
+// PowerLoss makes the disk forget what a power loss may. If alone is set, the machine's shared memory survives.
+func (d *Disk) PowerLoss(alone bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.setContents(d.mem.CrashClone(d.rng), d.survival.LosePower)
+	left := d.mem.CrashClone(d.rng)
+	if alone {
+		left.CopyRegions(d.mem)
+	}
+	d.setContents(left, d.survival.LosePower)
 	if d.model != nil {
 		d.model.PowerLoss()
 	}

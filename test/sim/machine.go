@@ -219,11 +219,13 @@ func (m *Machine) power(on bool) {
 		}
 		m.c.net.Power(m.name, false)
 		for _, d := range m.disks {
-			d.PowerLoss()
+			d.PowerLoss(m.c.conf.has(withDiskPower))
 		}
 		return
 	}
-	m.boots++
+	if !m.c.conf.has(withDiskPower) {
+		m.boots++
+	}
 	m.c.net.Power(m.name, true)
 	m.start()
 }

@@ -25,6 +25,7 @@ const (
 	withNFSSilence     = "nfs-silence"     // two more hold locks and let their leases expire
 	withS3             = "s3"              // S3 clients, gateways for them, and mounts that use the same files
 	withLimits         = "limits"          // small tables and short timeouts (package limits)
+	withDiskPower      = "disk-power"      // a power failure kills the process and resets the disks, but the kernel keeps running
 	withLone           = "lone"            // the only fault is one power failure of one machine
 )
 
@@ -42,7 +43,7 @@ const (
 
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
-	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5,
+	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5, withDiskPower: 25,
 	withNFSDelegations: 60, withNFS3: 70, withNFSSilence: 40, withPublished: 60,
 	withCatalog: 35, withImageGroups: 20, withTrash: 40,
 	withScrub: 35, withLoss: 12, withBackups: 40, withoutArchive: 20, withActions: 20, withHardDisks: 20,

@@ -214,8 +214,14 @@ func (v *catalog) sync() error {
 	if err := file.f.Sync(); err != nil {
 		return l.d.lose(err)
 	}
-	l.synced.Store(file.number)
+	l.setSynced(file.number)
 	return nil
+}
+
+// setSynced records the last durable frame. l.syncMu must be held.
+func (l *catalogLog) setSynced(frame uint32) {
+	l.synced.Store(frame)
+	l.d.table.setSyncedFrame(frame)
 }
 
 // obsolete reports whether the log is absent, or has at least a size and is mostly obsolete.
@@ -284,7 +290,7 @@ func (v *catalog) rewrite() error {
 	if err := l.d.fs.SyncDir(l.d.dir); err != nil {
 		return l.d.lose(err)
 	}
-	l.synced.Store(next.number)
+	l.setSynced(next.number)
 	return nil
 }
 

@@ -503,6 +503,41 @@ func TestALogThatLostSyncedRecordsIsNotBelievedAfterAPowerLoss(t *testing.T) {
 	}
 }
 
+// remount has the disk lose its unsynced data while the machine keeps its shared memory.
+func (m *modelDisk) remount() {
+	killed := m.fs.KillClone()
+	must(m.t, m.d.Abandon())
+	m.fs = killed.CrashClone(nil)
+	m.fs.CopyRegions(killed)
+}
+
+func TestADiskThatLosesPowerAloneKeepsItsCatalog(t *testing.T) {
+	m := newModelDisk(t)
+	m.fill(4)
+	must(t, m.d.catalog.sync())
+	m.write(wire.ChunkKey{Layer: 99})
+	if l := &m.d.catalog.log; l.synced.Load() == l.file.number {
+		t.Fatal("the log has no unsynced frame")
+	}
+	m.remount()
+	if m.open(); !m.check(0) {
+		t.Error("the catalog was rebuilt")
+	}
+}
+
+func TestALogThatLostSyncedRecordsIsNotBelievedAfterARemount(t *testing.T) {
+	m := newModelDisk(t)
+	m.fill(4)
+	older := m.fs.CrashClone(nil)
+	must(t, m.d.catalog.sync())
+	older.CopyRegions(m.fs)
+	must(t, m.d.Abandon())
+	m.fs = older
+	if m.open(); m.check(0) {
+		t.Error("the changes are known")
+	}
+}
+
 func TestARebuildOnAFullDiskTriesOneCheckpointPerTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModelDisk(t)

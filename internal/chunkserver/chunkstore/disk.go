@@ -196,6 +196,9 @@ func (d *Disk) start(c *Config) error {
 	if err == nil {
 		loaded, err = d.loadMarks()
 	}
+	if err == nil {
+		err = d.allowForRemount(c.BootID, loaded)
+	}
 	var opening *catalogOpening
 	if err == nil {
 		opening, err = d.openCatalog(loaded)

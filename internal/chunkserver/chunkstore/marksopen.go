@@ -52,6 +52,18 @@ func (d *Disk) memory(boot, table string) (string, error) {
 	return boot + " " + life + " " + table, nil
 }
 
+// allowForRemount handles a disk that has lost its page cache while the machine kept the table of writes in
+// flight, for example after a power loss of its enclosure. The catalog's log may then lack its unsynced
+// frames. That is no damage, and a rebuild would discard the bounds and digests that recovery needs (I-16).
+func (d *Disk) allowForRemount(boot string, l *loadedMarks) error {
+	mount, err := d.memory(boot, d.table.found)
+	mount = strings.TrimSuffix(mount, d.table.found)
+	if mount != "" && l.memory != "" && !strings.HasPrefix(l.memory, mount) && !d.table.saved {
+		d.table.forgetUnsyncedFrames()
+	}
+	return err
+}
+
 // cacheSurvived reports whether all writes since the disk was last opened still exist. It syncs them.
 //
 // A page that could not be written back counts as clean, and no later fsync fails for it. If no living

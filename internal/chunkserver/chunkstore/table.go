@@ -47,6 +47,7 @@ const (
 	tableDigestOff    = tableOldDigestOff + 8
 	tableRingFrameOff = tableDigestOff + 8 // repeats the frame, unless an older release has written the log
 	tableCellStampOff = tableRingFrameOff + 4
+	tableSyncedOff    = tableCellStampOff + 4 // the last frame that was synced, or 0
 )
 
 // The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
@@ -155,7 +156,25 @@ func (t *table) setCatalogFrame(number uint32) {
 	}
 }
 
-// catalogFrame returns that number, or 0 if the table is from before a failure of the disk. A log that
+// setSyncedFrame notes the number of the last durable frame of that log.
+func (t *table) setSyncedFrame(number uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.b != nil {
+		binary.LittleEndian.PutUint32(t.b[tableSyncedOff:], number)
+	}
+}
+
+// forgetUnsyncedFrames makes the last synced frame the last written one. An older release does not
+// update the synced frame, so it can be ahead.
+func (t *table) forgetUnsyncedFrames() {
+	written, synced := t.b[tableFrameOff:], binary.LittleEndian.Uint32(t.b[tableSyncedOff:])
+	if synced == 0 || precedes(synced, binary.LittleEndian.Uint32(written)) {
+		binary.LittleEndian.PutUint32(written, synced)
+	}
+}
+
+// catalogFrame returns the last written frame, or 0 if the table is from before a failure of the disk. A log that
 // ends earlier has lost writes, or was restored from a copy.
 func (t *table) catalogFrame() uint32 {
 	if t.name() == "" {

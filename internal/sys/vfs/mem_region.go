@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"path"
 	"syscall"
 )
@@ -24,6 +25,20 @@ func (m *Mem) Region(name string, size int) (Region, error) {
 		m.regions[name] = make([]byte, size)
 	}
 	return &memRegion{m, name, m.regions[name]}, nil
+}
+
+// CopyRegions gives m a copy of the regions of another disk. With a CrashClone of that disk, it models a
+// power loss of the disk alone.
+func (m *Mem) CopyRegions(from *Mem) {
+	from.mu.Lock()
+	regions := map[string][]byte{}
+	for name, b := range from.regions {
+		regions[name] = bytes.Clone(b)
+	}
+	from.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.regions = regions
 }
 
 func (r *memRegion) Bytes() []byte { return r.b }
