@@ -93,10 +93,10 @@ type doneSlot struct {
 }
 
 // openInflight reads the table that the disk has, and removes the file that it came from:
-// that would be old from the next write on.
-func (d *Disk) openInflight(name []byte) error {
+// that would be old from the next write on. unsyncedLost says that the disk may lack writes that it had applied.
+func (d *Disk) openInflight(name []byte, unsyncedLost bool) error {
 	t := &Inflight{b: d.table.b, horizons: map[ashlar.SessionID]int{}}
-	t.load(d.bootChanged)
+	t.load(d.bootChanged, unsyncedLost)
 	copy(t.b[tableNameOff:tableNameEnd], name)
 	d.inflight = t
 	err := d.fs.Remove(path.Join(d.dir, inflightName))
@@ -106,11 +106,10 @@ func (d *Disk) openInflight(name []byte) error {
 	return err
 }
 
-// load reads the table as it was left. After a power loss what it says of
-// results is not believed, as their data may be gone: they become horizons,
-// as far as the table itself was written back. Whoever serves a group on this
-// disk's word alone then can not judge any retry that was sent before.
-func (t *Inflight) load(bootChanged bool) {
+// load reads the table as it was left. If the table is not trusted, its results become horizons. So do the
+// applied writes if their data may be lost, because a retry would otherwise succeed without it (I-7).
+// The dirty marks have their ranges, as after a power loss of the whole machine.
+func (t *Inflight) load(bootChanged, unsyncedLost bool) {
 	for i := range HorizonsMax {
 		if s, _, ok := decodeHorizon(t.horizon(i)); ok {
 			if s == 0 {
@@ -136,7 +135,7 @@ func (t *Inflight) load(bootChanged bool) {
 		}
 		t.age = max(t.age, age)
 		switch {
-		case state == slotDone && bootChanged:
+		case state == slotDone && bootChanged, state == slotApplied && unsyncedLost:
 			t.raise(e.Session, e.Seq)
 			t.store(i, slotFree)
 			t.free = append(t.free, i)

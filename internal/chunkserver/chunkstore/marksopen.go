@@ -140,5 +140,5 @@ func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpenin
 	if err != nil {
 		return err
 	}
-	return d.openInflight(name)
+	return d.openInflight(name, !survived && !d.table.cleanStop)
 }
