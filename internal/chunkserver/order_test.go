@@ -81,6 +81,28 @@ func TestALateWriteIsNotApplied(t *testing.T) {
 	})
 }
 
+// The table of writes in flight survives if only the disk loses power. I-7
+func TestARetryDoesNotSucceedWithoutItsDataAfterADiskHasLostPower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old := damagedTestbed(t, 2, 0, 1)
+		g, n := c.groupNow(1), c.nodes[1]
+		w := c.makeWrite(&g, 5, 0, 0, pattern(4096, 2), c.nextSeq())
+		c.toMember(0, 1, &wire.Replicate{Disk: g.Members[1].Disk, Op: 100, Write: *w})
+		c.nodes[0].kill()
+		n.kill()
+		killed := n.fs
+		n.fs = killed.CrashClone(nil)
+		n.fs.CopyRegions(killed)
+		c.dead(0)
+		n.start()
+		wantKind(t, c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+			w.Epoch, w.Flags = g.Epoch, wire.WriteRetry
+			return c.client.Call(ctx, addr, w, nil)
+		}), ashlar.OutcomeUnknown)
+		c.mustRead(1, 5, 0, 0, old)
+	})
+}
+
 // I-7
 func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
