@@ -148,8 +148,8 @@ func (r *round) readS3(ctx context.Context, k *worker) error {
 // s3Notes is how a worker records its part in the S3 workload.
 type s3Notes struct{ nfsNotes }
 
-// PowerLostSince implements s3work.Notes. At most one node loses power while clients work.
-func (s3Notes) PowerLostSince(int64) bool { return false }
+// PowerLost implements s3work.Notes. At most one node loses power while clients work.
+func (s3Notes) PowerLost() bool { return false }
 
 // ClockJumped implements s3work.Notes. Clocks jump by hours, so the masters then refuse a short retention.
 func (s3Notes) ClockJumped() bool { return false }

@@ -41,7 +41,7 @@ func (w *worker) churn() {
 		w.linger(churnPause)
 		return
 	}
-	cred, began := ashlar.Cred{Checked: true}, w.now()
+	cred := ashlar.Cred{Checked: true}
 	var files []*churnedFile
 	for range churnFiles {
 		f := &churnedFile{name: fmt.Sprintf("churned%d", w.value())}
@@ -69,7 +69,7 @@ func (w *worker) churn() {
 		f.write(ctx, w.rng.IntN(2*churnChunks), blockOf(w.value()))
 		err := errors.Join(f.err, f.h.Close(ctx))
 		w.c.trace.add("client %d changes %s: %v", w.id, f.name, err)
-		if tolerate(err) || exSyncAcrossOutage.applies(w.c.outageSince(began)) {
+		if tolerate(err) {
 			continue
 		}
 		it := &item{name: f.name, dir: w.c.archive, inode: f.h.Inode(), blocks: f.blocks, size: f.size, frozen: true}

@@ -104,7 +104,7 @@ var (
 // Known faults: other exemptions that are wider than any rule.
 var (
 	exSyncAcrossOutage = knownFault("sync-across-outage",
-		"Data is not checked if any machine lost power between its write and its successful sync, rename or unmount.",
+		"Files that were replaced without a sync, and volume snapshots, rollbacks and bucket copies, are not checked if a machine lost power during their changes.",
 		"The failure model requires that the data survives or that the sync fails.")
 	exSinglePowerLoss = knownFault("single-power-loss",
 		"Unsynced data may be lost when one machine loses power, even in a fully redundant cluster, except with the feature lone.",

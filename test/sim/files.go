@@ -217,7 +217,7 @@ func (w *worker) writeBlock(f *item, b int) {
 	}
 	if synced {
 		err = w.syncLater(h)
-		o.Sync = err == nil && !exSyncAcrossOutage.applies(w.c.outageSince(o.Call))
+		o.Sync = err == nil
 		w.linger(openMax)
 	}
 	if cerr := shut(h); err == nil && !synced {
@@ -255,12 +255,11 @@ func (w *worker) append() {
 	j.mu.Lock()
 	j.records = append(j.records, r)
 	j.mu.Unlock()
-	began := w.now()
 	off, err := h.Append(ctx, p, 0)
 	if r.off = off; err == nil {
 		err = w.syncLater(h)
 	}
-	r.synced = !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began))
+	r.synced = !tolerate(err)
 	w.c.trace.add("client %d appends %d at %d: %v", w.id, r.value, r.off, err)
 	if r.synced {
 		j.saw(off + recordSize)

@@ -79,13 +79,13 @@ func (w *worker) growObject() {
 	w.linger(largePause)
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
-	began, name, grow := w.now(), fmt.Sprintf("large%d", w.value()), w.growFile
+	name, grow := fmt.Sprintf("large%d", w.value()), w.growFile
 	if w.rng.IntN(3) == 0 {
 		grow = w.growImage
 	}
 	items, err := grow(ctx, name)
 	w.c.trace.add("client %d grows %s: %v", w.id, name, err)
-	if !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began)) {
+	if !tolerate(err) {
 		for _, it := range items {
 			w.c.expect(it)
 		}

@@ -33,7 +33,7 @@ func (w *worker) changeAndMerge() {
 	if v == nil {
 		return
 	}
-	cred, began, name := ashlar.Cred{Checked: true}, w.now(), fmt.Sprintf("merged%d", w.value())
+	cred, name := ashlar.Cred{Checked: true}, fmt.Sprintf("merged%d", w.value())
 	h, _, err := v.fs.Create(ctx, cred, &wire.Make{Parent: w.c.archive, Name: name, Mode: 0o666, Exclusive: true}, file.Write)
 	if tolerate(err) {
 		return
@@ -58,7 +58,7 @@ func (w *worker) changeAndMerge() {
 	}
 	err = errors.Join(err, h.Close(ctx))
 	w.c.trace.add("client %d changes %s and removes its snapshot: %v", w.id, name, err)
-	if tolerate(err) || exSyncAcrossOutage.applies(w.c.outageSince(began)) {
+	if tolerate(err) {
 		return
 	}
 	it := &item{name: name, dir: w.c.archive, inode: h.Inode(), offsets: slices.Sorted(maps.Keys(blocks)), frozen: true}

@@ -147,7 +147,6 @@ func (w *worker) copyAndUnmount() {
 	if tolerate(err) {
 		return
 	}
-	began := w.now()
 	var written []*item
 	for range 1 + w.rng.IntN(2) {
 		it, werr := w.writeFile(ctx, v.fs, w.c.archive, fmt.Sprintf("unmounted%d", w.value()), false)
@@ -155,7 +154,7 @@ func (w *worker) copyAndUnmount() {
 	}
 	err = errors.Join(err, v.client.Close(ctx))
 	w.c.trace.add("client %d unmounts: %v", w.id, err)
-	if !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began)) {
+	if !tolerate(err) {
 		for _, it := range written {
 			w.c.expect(it)
 		}

@@ -37,9 +37,7 @@ func (w *worker) usePrivate() {
 	_, shortGrace := w.c.conf.Limits[orphanGrace]
 	expired := unlink && shortGrace && (session == 0 || v.conn.Session() != session)
 	switch {
-	case w.c.outageSince(began):
-		exOutageReported.applies(err != nil)
-		exSyncAcrossOutage.applies(err == nil)
+	case exOutageReported.applies(err != nil && w.c.outageSince(began)):
 	case want == nil && errors.Is(err, ashlar.OutcomeUnknown): // the create was with the masters when the session ended
 		exRequestError.count()
 	case exSnapshotDropsAppends.applies(errors.Is(err, errFrozenMeanwhile)), w.c.damageExplains(err):

@@ -76,18 +76,14 @@ func rotationOffset(block int) uint64 {
 	return uint64(block/rotationBlocks*ashlar.ChunkSizeMin + block%rotationBlocks*history.BlockSize)
 }
 
-// write writes and syncs blocks. It does so again if power has failed meanwhile.
+// write writes and syncs blocks.
 func (f *rotatedFile) write(ctx context.Context, blocks []int) (err error) {
-	began := f.now()
 	for _, block := range blocks {
 		off := rotationOffset(block)
 		f.blocks[off] = pageOf(f.value())
 		err = errors.Join(err, f.h.WriteAt(ctx, f.blocks[off], off))
 	}
-	if err = errors.Join(err, f.h.Sync(ctx, false)); err == nil && exSyncAcrossOutage.applies(f.c.outageSince(began)) {
-		return f.write(ctx, blocks)
-	}
-	return err
+	return errors.Join(err, f.h.Sync(ctx, false))
 }
 
 // truncate ends the file at the start of a block, or within it.

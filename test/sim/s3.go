@@ -138,7 +138,6 @@ var s3Exemptions = [s3work.Exemptions]*exemption{
 	s3work.RequestFailed:      exS3RequestFailed,
 	s3work.MountFailed:        exRequestError,
 	s3work.ClockSkew:          exS3ClockSkew,
-	s3work.SyncAcrossOutage:   exSyncAcrossOutage,
 	s3work.ETagAfterOutage:    exChecksEndAtOutage,
 	s3work.ETagOfMount:        exMountETagChanges,
 	s3work.RetentionAfterJump: exClockSkipsS3Checks,
@@ -301,8 +300,8 @@ func (n *s3Notes) Record(o *history.Op) {
 	n.c.s3.givenUp = append(n.c.s3.givenUp, givenUp{*o, n.conn})
 }
 
-// PowerLostSince implements s3work.Notes.
-func (n *s3Notes) PowerLostSince(t int64) bool { return n.c.outageSince(t) }
+// PowerLost implements s3work.Notes.
+func (n *s3Notes) PowerLost() bool { return n.c.outageSince(0) }
 
 // ClockJumped implements s3work.Notes.
 func (n *s3Notes) ClockJumped() bool { return n.c.clockJumped }

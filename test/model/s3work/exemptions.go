@@ -8,7 +8,6 @@ const (
 	RequestFailed      Exemption = iota // no response, a server error or a transient error
 	MountFailed                         // an error of a call on a mount
 	ClockSkew                           // a refusal that a wrong clock explains
-	SyncAcrossOutage                    // a synced file is not used, because the power failed while it was written
 	ETagAfterOutage                     // the ETag of a shared file is not checked after a power loss
 	ETagOfMount                         // If-Match may fail for an unchanged file that a mount has written
 	RetentionAfterJump                  // a short retention period is not checked after a clock has jumped

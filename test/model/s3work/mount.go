@@ -74,16 +74,12 @@ func (w *Worker) readFile(ctx context.Context, m Mount, key string) {
 
 // writeFile writes and syncs a new file. It returns its name.
 func (w *Worker) writeFile(ctx context.Context, m Mount, dir ashlar.Inode, value uint64) (string, error) {
-	name, began := fmt.Sprintf("new-%d", value), w.Notes.Now()
+	name := fmt.Sprintf("new-%d", value)
 	h, _, err := m.FS.Create(ctx, root, &wire.Make{Parent: dir, Name: name, Mode: 0o666, Exclusive: true}, file.Write)
 	if err != nil {
 		return "", err
 	}
-	err = errors.Join(h.WriteAt(ctx, content(value), 0), h.Sync(ctx, false), h.Close(ctx), m.syncNames())
-	if err == nil && w.exempt(SyncAcrossOutage, w.Notes.PowerLostSince(began)) {
-		err = errors.New("the power failed while the file was written")
-	}
-	return name, err
+	return name, errors.Join(h.WriteAt(ctx, content(value), 0), h.Sync(ctx, false), h.Close(ctx), m.syncNames())
 }
 
 // replaceFile renames a new file over a key. The change is complete when it is synced.

@@ -201,7 +201,7 @@ func (w *Worker) getShared(key string) error {
 		block := data[i*history.BlockSize:][:history.BlockSize]
 		o := history.Op{Client: w.ID, Kind: history.BlockRead, Key: fmt.Sprintf("%s%s/%d", w.SharedPrefix, key, i), Call: call}
 		w.Notes.Read(&o, block)
-		if value, err := history.Value(block); err == nil && !w.exempt(ETagAfterOutage, w.Notes.PowerLostSince(0)) {
+		if value, err := history.Value(block); err == nil && !w.exempt(ETagAfterOutage, w.Notes.PowerLost()) {
 			w.learn(r.header.Get("ETag")+" of block "+o.Key, value)
 		}
 	}

@@ -57,8 +57,8 @@ type Notes interface {
 	Read(o *history.Op, block []byte)
 	// Full reports whether a key has so many unanswered changes that it must only be read.
 	Full(key string) bool
-	// PowerLostSince reports whether a power loss since that time may have destroyed unsynced data.
-	PowerLostSince(t int64) bool
+	// PowerLost reports whether a power loss may have destroyed unsynced data.
+	PowerLost() bool
 	// ClockJumped reports whether the masters' time may be a few seconds ahead.
 	ClockJumped() bool
 	// Wrong fails the test.
