@@ -87,16 +87,19 @@ func (d *delegation) note(enforced bool) wire.Note {
 }
 
 // loadDelegation adds the delegation of a note, if it is one.
+//
+// A file can have several, if the masters have stored one that was reported as failed. The client can
+// hold only the newest. The others end when they are recalled.
 func (x *caller) loadDelegation(n wire.Note) {
 	d := &delegation{number: n.Key}
 	if !decodeNote(n.Value, noteDelegation, d.fields) {
 		return
 	}
 	x.states[d.number] = d
-	if n.Delegated() != 0 {
-		x.delegations[d.ino] = d
-	} else {
+	if n.Delegated() == 0 {
 		x.markRevoked(d)
+	} else if other := x.delegations[d.ino]; other == nil || other.number < d.number {
+		x.delegations[d.ino] = d
 	}
 }
 
@@ -245,7 +248,12 @@ func (c *compound) addDelegation() *delegation {
 func (x *caller) hasOpens() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return len(x.states) > len(x.delegations)+len(x.revoked)
+	for _, s := range x.states {
+		if _, is := s.(*delegation); !is {
+			return true
+		}
+	}
+	return false
 }
 
 // removeDelegation forgets a delegation.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -190,6 +191,36 @@ func TestADelegationIsRecalledByTheClientsNextGateway(t *testing.T) {
 			t.Errorf("the client reads %q after the write", got)
 		}
 	})
+}
+
+// The masters have stored a first delegation, but the gateway took it for refused and granted a second.
+func TestTheNextGatewayEndsADelegationThatTheClientNeverReceived(t *testing.T) {
+	t.Parallel()
+	for _, action := range []string{"write", "unmount"} {
+		t.Run(action, func(t *testing.T) {
+			s := newSetting(t)
+			c := s.calledClient("reader")
+			h := c.create("f")
+			var x *caller
+			s.server.eachCaller(func(only *caller) { x = only })
+			first := &delegation{number: x.tenant.Number() << accessBits, ino: s.here.c.Inode("f"), handle: []byte(h), from: netip.MustParseAddrPort("127.0.0.1:1")}
+			first.below = place{s.mount.Volume().ID, s.mount.Root()}
+			granted, err := x.tenant.Delegate(t.Context(), first.note(true), 0, "")
+			if c.read(h); !granted || c.CacheCounts().Granted != 1 {
+				t.Fatalf("the file does not have two delegations: %v", err)
+			}
+			next := s.another(func(s *setting) {
+				s.server.delegating.lease, s.server.delegating.returnTime = 10*time.Second, 5*time.Second
+			})
+			if c.reconnect(next); action == "unmount" {
+				c.check(c.Unmount(t.Context()))
+			}
+			c.check(next.overwrite())
+			if n := next.server.delegating.counts.Revoked.Load(); n != 0 {
+				t.Errorf("the write has waited for %d revocations", n)
+			}
+		})
+	}
 }
 
 func TestANewConnectionRestoresTheBackChannel(t *testing.T) {

@@ -39,7 +39,7 @@ type recallState struct {
 
 // recalls is a client's delegations. caller.mu guards all but seen.
 type recalls struct {
-	delegations map[ashlar.Inode]*delegation // not revoked
+	delegations map[ashlar.Inode]*delegation // the newest of each file, unless it is revoked
 	recalled    map[uint64]*delegation       // and not yet released
 	revoked     map[uint64]*delegation
 	unsent      []*delegation // need a CB_RECALL
@@ -147,7 +147,7 @@ func (x *caller) nextRecall() (d *delegation, received bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for len(x.unsent) > 0 && x.ended.Err() == nil {
-		if d, x.unsent = x.unsent[0], x.unsent[1:]; x.delegations[d.ino] != d {
+		if d, x.unsent = x.unsent[0], x.unsent[1:]; x.states[d.number] == nil || d.revocation != 0 {
 			continue
 		}
 		s := d.grant.session
@@ -206,7 +206,9 @@ func (s *Server) overdue(x *caller) (due []*delegation, more bool) {
 // revoke has the client told that a recalled delegation is lost. caller.mu must be held.
 func (s *Server) revoke(x *caller, d *delegation) {
 	s.delegating.counts.Revoked.Add(1)
-	delete(x.delegations, d.ino)
+	if x.delegations[d.ino] == d {
+		delete(x.delegations, d.ino)
+	}
 	d.trustedUntil = x.renewed.Add(s.delegating.lease)
 	x.markRevoked(d)
 }
