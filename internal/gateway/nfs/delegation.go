@@ -88,8 +88,8 @@ func (d *delegation) note(enforced bool) wire.Note {
 
 // loadDelegation adds the delegation of a note, if it is one.
 //
-// A file can have several, if the masters have stored one that was reported as failed. The client can
-// hold only the newest. The others end when they are recalled.
+// The masters may have stored a delegation although the gateway saw an error, so a file can have several.
+// The client can hold only the newest delegation. The older delegations end when they are recalled.
 func (x *caller) loadDelegation(n wire.Note) {
 	d := &delegation{number: n.Key}
 	if !decodeNote(n.Value, noteDelegation, d.fields) {

@@ -66,7 +66,7 @@ func (f *tracker) files(tx meta.Tx) (*fileList, error) {
 	return l, nil
 }
 
-// limitToSize leaves out the blocks beyond a file's end. A chunkserver does not know the size, so it counts
+// limitToSize caps the counts at the file's number of blocks. A chunkserver does not know the size, so it counts
 // all blocks of a chunk whose file is lost. A file stays listed even if it is empty.
 func limitToSize(tx meta.Tx, file *ashlar.DamagedFile) error {
 	var i namespace.Inode
