@@ -97,3 +97,8 @@ func (t *Inflight) IsApplied(g ashlar.PGID, f *wire.Inflight) bool {
 		return w.Session == f.Session && w.Seq == f.Seq && w.Applied
 	})
 }
+
+// HasUnapplied reports whether a write to the block at an offset has begun, and does not count as applied.
+func (t *Inflight) HasUnapplied(k Key, off uint32) bool {
+	return slices.ContainsFunc(t.of(k), func(w InflightEntry) bool { return !w.Applied && w.overlaps(off, block) })
+}

@@ -59,6 +59,8 @@ type Evidence struct {
 	Primary bool
 	// Ordered says that any write to the block in flight elsewhere is also in flight here.
 	Ordered bool
+	// Unapplied says that a write to the block has begun here and was never completed. Its record may lack that write.
+	Unapplied bool
 	// Layered says that an absent block shows a lower layer.
 	Layered bool
 	// HasDigest says that a content digest of the damaged replica describes the block.
@@ -124,10 +126,11 @@ func (e *Evidence) current(c *Copy) bool {
 }
 
 // overrules reports whether a copy counts for more than the block's own record. A replica that is not
-// in sync may have been rolled back, so it contradicts a reliable record only if it is Ahead.
+// in sync may have been rolled back, so it contradicts a reliable record only if it is provably newer.
 func (e *Evidence) overrules(c *Copy) bool {
 	reliable := e.Own.Is(wire.BlockKnown) && !e.Own.Is(wire.BlockTorn|wire.BlockInterrupted) && e.Own.Keep == 0
-	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && (c.Ahead || chunkstore.Matches(e.Own.Fingerprint, c.Data)))
+	newer := c.Ahead || e.Unapplied && c.Is(wire.BlockInFlight) && !c.Is(wire.BlockUnverified)
+	return e.current(c) && (c.InSync || !reliable || e.sameBytes(c) || c.State == chunkstore.Data && (newer || chunkstore.Matches(e.Own.Fingerprint, c.Data)))
 }
 
 // sameBytes reports whether another disk has independently stored the bytes that this one has.

@@ -53,6 +53,7 @@ func (r *Repairer) newSearch(k chunkstore.Key, own *wire.Blocks) *search {
 		}
 		s.evidence = append(s.evidence, Evidence{Own: b, Primary: r.Primary, Salvage: r.Salvage, Layered: stack.Parent != 0 && k.Index < stack.Hidden})
 		s.evidence[i].Ordered = r.isOrdered(&b, own.Off+uint32(i)*block)
+		s.evidence[i].Unapplied = b.Is(wire.BlockInFlight) && r.Store.Inflight().HasUnapplied(k, own.Off+uint32(i)*block)
 		s.evidence[i].HasDigest = slices.ContainsFunc(digests, func(d chunkstore.ContentDigest) bool { return s.describes(d, i) })
 	}
 	if i := int(own.End/block) - int(own.Off/block); i >= 0 && i < len(s.evidence) {
