@@ -189,7 +189,8 @@ func (d *Disk) inject(op errfs.Op) error {
 	case t.Full && op.Kind&(errfs.Create|errfs.Write|errfs.Preallocate|errfs.Mkdir) != 0:
 		return syscall.ENOSPC
 	case op.Kind&errfs.Sync != 0 && once(t.SyncErr):
-		d.mem.FailWriteback() // or a sync that is tried again would make it good
+		d.mem.FailWriteback()                 // a repeated sync must not save the data
+		d.setContents(d.mem, d.survival.Fail) // the unsynced writes are lost, as after a power loss
 		return syscall.EIO
 	case op.Kind&errfs.Write != 0 && once(t.WriteErr), op.Kind&errfs.Read != 0 && once(t.ReadErr):
 		return syscall.EIO

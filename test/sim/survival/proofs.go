@@ -17,7 +17,7 @@ import (
 type proofs struct {
 	lostRecords []replica // files as a fault of their header or records has left them
 	vanished    []replica // files that a power loss has removed from an in-sync replica
-	failed      []Disk    // that have lost power or their content, and may not be resynchronized yet
+	failed      []Disk    // that have lost unsynced writes or their content, and may not be resynchronized yet
 	noCatalog   []Disk    // whose damaged catalog may not be rebuilt yet
 	upgrading   bool
 	undigested  map[string]bool // the files from before the end of the upgrade
