@@ -331,6 +331,10 @@ func damageIfLost(e *ashlar.Explanation) (lines []string) {
 		d := diskIn(e, id)
 		return slices.Contains(e.Lost.Disks, id) || d != nil && slices.Contains(e.Lost.Nodes, d.Node)
 	}
+	// A disk keeps its former replicas until it can offer them for repairs.
+	keepsReplicas := slices.ContainsFunc(e.Disks, func(d ashlar.DiskStatus) bool {
+		return lost(d.ID) && (d.State == "offline" || d.Groups == 0 && d.Chunks > 0)
+	})
 	for _, d := range e.Disks {
 		needsLost := func(g ashlar.GroupWhy) bool {
 			member, affected := false, false
@@ -342,7 +346,7 @@ func damageIfLost(e *ashlar.Explanation) (lines []string) {
 			}
 			return member && affected
 		}
-		if d.Damaged > d.Repaired && !lost(d.ID) && slices.ContainsFunc(e.Groups, needsLost) {
+		if d.Damaged > d.Repaired && !lost(d.ID) && (keepsReplicas || slices.ContainsFunc(e.Groups, needsLost)) {
 			lines = append(lines, fmt.Sprintf("data could be lost: disk %d on %s has damaged blocks or missing files that are not repaired yet", d.ID, d.Node))
 		}
 	}

@@ -22,4 +22,8 @@ func TestIfLostWarnsOfDamageOnTheRemainingReplica(t *testing.T) {
 	if got := damageIfLost(e); got != nil {
 		t.Errorf("with an intact third replica: %q", got)
 	}
+	e.Disks, e.Lost.Nodes = append(e.Disks, ashlar.DiskStatus{ID: 4, Node: "n4", State: "offline"}), []string{"n4"}
+	if got := damageIfLost(e); len(got) != 1 {
+		t.Errorf("without an absent disk whose replicas were replaced: %q", got)
+	}
 }

@@ -151,6 +151,8 @@ func TestAdviceForUnreadableBlocksNamesTheAwaitedDisk(t *testing.T) {
 				t.Errorf("the removed disks are %v, want %v", got.Disks, want)
 			}
 		}
+		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3}}})
+		a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy") // in a former replica
 		c.reportHealth(wire.ReportHealth{Unreadable: []wire.UnreadableLayer{{Layer: c.file.Object.Layer, Blocks: 3, Awaits: absent.reg.Disks}}})
 		if next := a.Problem(wire.RiskBlocksLost, ":/f\nbring back disk .* on s3., which may have an intact copy").Next; strings.Contains(next, "disk drain") {
 			a.Follow(next, "disk drain")

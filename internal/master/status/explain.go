@@ -53,7 +53,7 @@ func (r *report) addHardware(q *wire.Explain, out *wire.Explanation, disks map[a
 	nodes := map[ashlar.NodeID]bool{}
 	for _, id := range r.v.DiskIDs() {
 		d := r.v.Disks[id]
-		if n := r.v.Nodes[d.Node]; disks[id] || n != nil && n.Name == q.Node {
+		if n := r.v.Nodes[d.Node]; disks[id] || slices.Contains(q.LostDisks, id) || n != nil && (n.Name == q.Node || slices.Contains(q.LostNodes, n.Name)) {
 			st, _ := r.diskStatus(d)
 			out.Disks = append(out.Disks, st)
 			nodes[d.Node] = true

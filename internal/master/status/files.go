@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,8 +54,9 @@ func (r *report) damagedFiles() {
 	}
 }
 
+// unreadableAdvice names an absent disk, preferably an awaited one. Any other may keep a former replica (I-16).
 func (r *report) unreadableAdvice() string {
-	for _, id := range r.Unreadable.Awaits {
+	for _, id := range slices.Concat(r.Unreadable.Awaits, r.v.DiskIDs()) {
 		if d := r.v.Disks[id]; d != nil && !r.v.Serves(id) {
 			st, _ := r.diskStatus(d)
 			return fmt.Sprintf("bring back %s, which may have an intact copy; `ashlar lost blocks` lists the files; only if the disk is permanently lost: %s", diskName(&st), r.lostDiskAdvice(id))
