@@ -1,6 +1,7 @@
 package master
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -121,4 +122,34 @@ func followInodesAdvice(s *diskSite, free uint64) {
 	s.Follow(s.Problem(wire.RiskDiskInodes, "disk 1 ").Next, "disk replace", "DIRECTORY=/new")
 	eventually(s.t, "the disk is removed", func() bool { return s.status().Disks[0].ID != 1 })
 	s.healthy()
+}
+
+func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { // I-16
+	synctest.Test(t, func(t *testing.T) {
+		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
+		s.unmount()
+		s.setPool(wire.SetPool{Replicas: 1})
+		s.keepsDisk("nobody has removed it")
+		s.Problem(wire.RiskDiskOffline, "do not erase the disk.*ashlar disk scrub --wait")
+		s.change(s.servers[0].stop)
+		<-time.After(time.Minute)
+		s.Problem(wire.RiskNodeDown, "do not empty its disks")
+		if err := s.adminConn().RemoveDisk(s.ctx(), 1, false); !errors.Is(err, ashlar.Busy) {
+			t.Fatalf("the removal before the scrub returns %v", err)
+		}
+		primary := s.servers[1]
+		for range s.status().Groups {
+			var task wire.ScrubTask
+			if err := primary.leader.Call(s.ctx(), &wire.NextScrub{Session: primary.reg.Session, Disk: 2}, &task); err != nil || task.Group == 0 {
+				t.Fatalf("a group is not due for a scrub: %v", err)
+			}
+			if err := primary.leader.Call(s.ctx(), &wire.ReportScrub{Session: primary.reg.Session, Group: task.Group, Pass: task.Pass, Done: true, Verified: primary.reg.Disks}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.Problem(wire.RiskNodeDown, "it holds no data")
+		if err := s.adminConn().RemoveDisk(s.ctx(), 1, false); err != nil {
+			t.Fatal(err)
+		}
+	})
 }

@@ -25,6 +25,8 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 		return "no other disk can take its replicas; " + replace
 	case r.isReplaced(id):
 		return r.replacedAdvice(id)
+	case !holds && !r.AnyUnreadable && r.needsFormerReplicas():
+		return "a pool has fewer replicas than before, so do not erase the disk until the remaining replicas are verified: ashlar disk scrub --wait"
 	case !holds && r.ReplacedBy[id] != 0:
 		return fmt.Sprintf("disk %d has replaced it, but it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d --force", r.ReplacedBy[id], id)
 	case !holds && r.AnyUnreadable:
@@ -37,7 +39,12 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 
 // isReplaced reports whether the leader will remove a disk when it is empty.
 func (r *report) isReplaced(id ashlar.DiskID) bool {
-	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !r.AnyUnreadable)
+	return r.ReplacedBy[id] != 0 && r.v.Disks[id].Drain && (r.v.Serves(id) || !r.needsFormerReplicas())
+}
+
+// needsFormerReplicas reports whether an absent disk without replicas may have the last intact copy of a block (I-16).
+func (r *report) needsFormerReplicas() bool {
+	return r.AnyUnreadable || r.Scrubs != nil && r.Scrubs.Required
 }
 
 func (r *report) replacedAdvice(id ashlar.DiskID) string {

@@ -124,6 +124,9 @@ func (r *report) repairOutlook(n *placement.Node) string {
 	if seats == 0 && r.MissedRestore[n.ID] {
 		return "do not empty its disks: they were missing when the metadata was restored, and may have newer data than the cluster (see " + MissedRestorePage + ")"
 	}
+	if seats == 0 && r.needsFormerReplicas() {
+		return "do not empty its disks: their former replicas may have the last intact copy of a block"
+	}
 	if seats == 0 {
 		return "it holds no data"
 	}

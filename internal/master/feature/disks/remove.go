@@ -28,7 +28,9 @@ const (
 const (
 	keepsReplicas = "the disk still keeps former replicas as a source of repairs; resolve the problems in `ashlar status`, and try again"
 	mayHaveCopies = "the disk may have intact copies of unreadable blocks; bring it back, or restore the files that `ashlar lost blocks` lists"
-	lacksReports  = "a placement group has not reported whether it needs the disk for repairs; start the nodes that are down, and try again"
+	lacksScrub    = "the disk may have the last intact copy of a block, because a pool has not been scrubbed since it got fewer replicas; " +
+		"bring the disk back, or run `ashlar disk scrub --wait`"
+	lacksReports = "a placement group has not reported whether it needs the disk for repairs; start the nodes that are down, and try again"
 )
 
 // observation says whether any data may need a drained disk.
@@ -46,12 +48,16 @@ func isDrained(v *placement.View, id ashlar.DiskID) bool {
 }
 
 // observe examines the drained disks. A disk in service deletes each former replica when the group's
-// primary allows it. Any other disk may have a copy of any unreadable block.
-func (f *manager) observe(v *placement.View) observations {
+// primary allows it. Any other disk may have a copy of any unreadable block, or of one that a required scrub will find.
+func (f *manager) observe(v *placement.View) (observations, error) {
 	before, now := *f.drained.Load(), observations{}
 	ids := slices.DeleteFunc(v.DiskIDs(), func(id ashlar.DiskID) bool { return !isDrained(v, id) })
 	if len(ids) == 0 {
-		return now
+		return now, nil
+	}
+	unscrubbed, err := leader.Query(f.l, placement.ScrubRequired)
+	if err != nil {
+		return nil, err
 	}
 	facts := f.l.Facts(v)
 	session, renewed := primaries(v, facts)
@@ -62,6 +68,8 @@ func (f *manager) observe(v *placement.View) observations {
 			o = observation{obstacle: keepsReplicas}
 		case !v.Serves(id) && f.anyUnreadable():
 			o = observation{obstacle: mayHaveCopies}
+		case !v.Serves(id) && unscrubbed:
+			o = observation{obstacle: lacksScrub}
 		case renewed == 0:
 			o = observation{obstacle: lacksReports}
 		case o.since == 0 || o.session != session:
@@ -71,7 +79,7 @@ func (f *manager) observe(v *placement.View) observations {
 		}
 		now[id] = o
 	}
-	return now
+	return now, nil
 }
 
 // obstacle returns why a drained disk must stay, or "". Package placement refuses to remove other disks.
@@ -122,7 +130,11 @@ func (f *manager) removeReplaced(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.drained.Store(new(f.observe(v)))
+	seen, err := f.observe(v)
+	if err != nil {
+		return err
+	}
+	f.drained.Store(&seen)
 	all, err := leader.Query(f.l, placement.Replacements)
 	if err != nil || len(all) == 0 {
 		return err

@@ -29,6 +29,7 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	if !ok {
 		p = &Pool{Name: m.Name, Replicas: 2, WriteMin: 1, Domain: ashlar.DomainNode, Labels: m.Labels}
 	}
+	fewerReplicas := ok && m.Replicas > 0 && m.Replicas < p.Replicas
 	if m.Replicas > 0 {
 		p.Replicas = m.Replicas
 	}
@@ -73,6 +74,9 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	}
 	putPool(tx, p)
 	key.StoreNumber(tx, key.PoolName(p.Name), uint64(p.ID))
+	if fewerReplicas {
+		return requireScrubs(tx, p.ID)
+	}
 	return nil
 }
 

@@ -75,7 +75,7 @@ type groupScrub struct {
 	Group ashlar.PGID
 	Since int64 // when the record was created
 	Last  int64 // when the last scrub ended; 0 if none has
-	// Missed lists the replicas that the last scrub did not cover completely.
+	// Missed lists the replicas that the last scrub did not cover completely. It may include surplusReplicas.
 	Missed []missedScrub
 
 	Pass    uint64          // number of the current or next scrub
@@ -88,6 +88,10 @@ type missedScrub struct {
 	Disk ashlar.DiskID
 	Last int64
 }
+
+// surplusReplicas stands for the replicas that a group has lost since its last scrub, because its pool got
+// fewer. No disk has the number 0, so older releases ignore the entry.
+var surplusReplicas = missedScrub{}
 
 // Fields implements key.Record.
 func (s *groupScrub) Fields(c *wire.Codec) {
@@ -106,6 +110,37 @@ func (s *groupScrub) Fields(c *wire.Codec) {
 
 func (s *groupScrub) begun() bool { return s.Cursor != wire.ChunkKey{} }
 
+func (s *groupScrub) required() bool { return slices.Contains(s.Missed, surplusReplicas) }
+
+// requireScrubs makes the groups of a pool due, and restarts their scrubs. No copy follows a lower number of
+// replicas, so only a scrub shows whether a surplus replica has the last intact copy of a block (I-16).
+func requireScrubs(tx Tx, pool uint32) error {
+	groups, err := loadAll[Group](tx, key.KindGroup)
+	for _, g := range groups {
+		if g.Pool != pool {
+			continue
+		}
+		var s groupScrub
+		if ok, err := key.Load(tx, key.Scrub(g.ID), &s); err != nil {
+			return err
+		} else if !ok { // the group was created a moment ago
+			continue
+		}
+		if !s.required() {
+			s.Missed = append(s.Missed[:min(len(s.Missed), seatsMax-1)], surplusReplicas)
+		}
+		s.Pass, s.Cursor, s.Covered = s.Pass+1, wire.ChunkKey{}, nil
+		key.Store(tx, key.Scrub(g.ID), &s)
+	}
+	return err
+}
+
+// ScrubRequired reports whether any group has not been scrubbed since its pool got fewer replicas.
+func ScrubRequired(tx Tx) (bool, error) {
+	records, err := loadAll[groupScrub](tx, key.KindScrub)
+	return slices.ContainsFunc(records, (*groupScrub).required), err
+}
+
 // lastOn returns when the replica on a disk was last scrubbed. A replica that was created since has
 // the group's time, because copying verifies every block.
 func (s *groupScrub) lastOn(d ashlar.DiskID) int64 {
@@ -122,6 +157,9 @@ func age(now, then int64) time.Duration { return time.Duration(now - then).Abs()
 // late returns for how long the group has been due. The result is negative if it is not due yet.
 func (s *groupScrub) late(g *Group, every time.Duration, now int64) time.Duration {
 	late := -every
+	if s.required() {
+		late = 0
+	}
 	for _, m := range g.Members {
 		switch last := s.lastOn(m.Disk); {
 		case m.State != ashlar.InSync:
@@ -227,8 +265,9 @@ func Scrubbed(tx Tx, now int64, m *wire.ReportScrub) error {
 // Scrubs is the state of the scrub in the whole cluster.
 type Scrubs struct {
 	ScrubSettings
-	Due   int // groups whose scrub is due or has begun
-	Disks map[ashlar.DiskID]DiskScrub
+	Due      int  // groups whose scrub is due or has begun
+	Required bool // as in ScrubRequired
+	Disks    map[ashlar.DiskID]DiskScrub
 }
 
 // DiskScrub is the state of the scrub of one disk.
@@ -262,6 +301,7 @@ func (v *View) Scrubs(tx Tx, now int64) (*Scrubs, error) {
 		if set.Every > 0 && (s.begun() || s.late(g, set.Every, now) >= 0) {
 			out.Due++
 		}
+		out.Required = out.Required || s.required()
 		_, available := v.Primary(g)
 		for _, m := range g.Members {
 			d, last := out.Disks[m.Disk], s.lastOn(m.Disk)
