@@ -130,7 +130,7 @@ func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { 
 		s.unmount()
 		s.setPool(wire.SetPool{Replicas: 1})
 		s.keepsDisk("nobody has removed it")
-		s.Problem(wire.RiskDiskOffline, "do not erase the disk.*ashlar disk scrub --wait")
+		s.Problem(wire.RiskDiskOffline, "do not erase the disk.*ashlar disk scrub DISK --wait")
 		s.change(s.servers[0].stop)
 		<-time.After(time.Minute)
 		s.Problem(wire.RiskNodeDown, "do not empty its disks")

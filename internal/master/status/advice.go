@@ -26,7 +26,7 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 	case r.isReplaced(id):
 		return r.replacedAdvice(id)
 	case !holds && !r.AnyUnreadable && r.needsFormerReplicas():
-		return "a pool has fewer replicas than before, so do not erase the disk until the remaining replicas are verified: ashlar disk scrub --wait"
+		return "a pool has fewer replicas than before, so do not erase the disk until the other disks are scrubbed; to speed that up, run for each of them: ashlar disk scrub DISK --wait"
 	case !holds && r.ReplacedBy[id] != 0:
 		return fmt.Sprintf("disk %d has replaced it, but it may have intact copies of unreadable blocks; to do without it, remove it from the cluster: ashlar disk remove %d --force", r.ReplacedBy[id], id)
 	case !holds && r.AnyUnreadable:

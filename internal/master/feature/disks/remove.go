@@ -29,7 +29,7 @@ const (
 	keepsReplicas = "the disk still keeps former replicas as a source of repairs; resolve the problems in `ashlar status`, and try again"
 	mayHaveCopies = "the disk may have intact copies of unreadable blocks; bring it back, or restore the files that `ashlar lost blocks` lists"
 	lacksScrub    = "the disk may have the last intact copy of a block, because a pool has not been scrubbed since it got fewer replicas; " +
-		"bring the disk back, or run `ashlar disk scrub --wait`"
+		"bring the disk back, or run `ashlar disk scrub DISK --wait` for the other disks"
 	lacksReports = "a placement group has not reported whether it needs the disk for repairs; start the nodes that are down, and try again"
 )
 
