@@ -129,7 +129,7 @@ func TestAnAbsentDiskStaysUntilAPoolWithFewerReplicasIsScrubbed(t *testing.T) { 
 		s := newDiskSite(t, diskLayout{pool: wire.SetPool{Replicas: 2}, nodes: 2, disks: 1})
 		s.unmount()
 		s.setPool(wire.SetPool{Replicas: 1})
-		s.keepsDisk("nobody has removed it")
+		s.keepsDisk("it was not removed")
 		s.Problem(wire.RiskDiskOffline, "do not erase the disk.*ashlar disk scrub DISK --wait")
 		s.change(s.servers[0].stop)
 		<-time.After(time.Minute)

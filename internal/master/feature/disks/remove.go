@@ -48,7 +48,7 @@ func isDrained(v *placement.View, id ashlar.DiskID) bool {
 }
 
 // observe examines the drained disks. A disk in service deletes each former replica when the group's
-// primary allows it. Any other disk may have a copy of any unreadable block, or of one that a required scrub will find.
+// primary allows it. Any other disk may have a copy of any unreadable block. A required scrub may find more such blocks.
 func (f *manager) observe(v *placement.View) (observations, error) {
 	before, now := *f.drained.Load(), observations{}
 	ids := slices.DeleteFunc(v.DiskIDs(), func(id ashlar.DiskID) bool { return !isDrained(v, id) })
