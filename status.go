@@ -36,6 +36,9 @@ type Status struct {
 	Images   []ImagesStatus `json:"images,omitempty"` // totals of images, by pool
 	Sessions []SessionState `json:"sessions"`         // client sessions
 
+	// Tiers lists the cold tiers of pools. Since 0.15.0.
+	Tiers []TierStatus `json:"tiers,omitempty"`
+
 	// DeletedVolumes lists the volumes in the trash. Since 0.10.0.
 	DeletedVolumes []DeletedVolume `json:"deleted_volumes,omitempty"`
 

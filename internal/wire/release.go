@@ -59,9 +59,11 @@ const (
 	CapabilityTruncationRecords
 	// CapabilityBlockMaps lets disks store the block maps of downward merges in their catalogs.
 	CapabilityBlockMaps
+	// CapabilityTiers covers cold tiers: shard sets, stripes and the references to them.
+	CapabilityTiers
 
 	// LatestCapability is the highest capability of this binary.
-	LatestCapability = CapabilityBlockMaps
+	LatestCapability = CapabilityTiers
 )
 
 // Since returns the first release that has the capability.
@@ -72,8 +74,11 @@ func (c Capability) Since() string {
 	if c <= CapabilityOwnerQuotas {
 		return "0.13.0"
 	}
-	if c <= LatestCapability {
+	if c <= CapabilityBlockMaps {
 		return "0.14.0"
+	}
+	if c <= LatestCapability {
+		return "0.15.0"
 	}
 	return "a later release"
 }
