@@ -19,6 +19,7 @@
 //
 //   - Health: [Conn.Status], [Conn.Summary], [Conn.Explain], [Conn.Events], [Conn.Locks].
 //   - Volumes and pools: [Conn.CreateVolume], [Conn.CreatePool], [Conn.PauseRepair].
+//   - Erasure coding: [Conn.SetTier], [Conn.FlushTier], [Conn.RemoveTier], [FindTier].
 //   - Nodes: [Conn.Nodes], [Conn.JoinToken], [Conn.AddMaster], [Conn.DrainNode], [Conn.RemoveNode],
 //     [Conn.ForceQuorum].
 //   - Disks: [Conn.DrainDisk], [Conn.RemoveDisk], [Conn.StartScrub], [Conn.SetScrub].

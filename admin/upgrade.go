@@ -15,6 +15,9 @@ import (
 // releaseTimeout bounds the wait for the nodes in AskReleases.
 const releaseTimeout = time.Second
 
+// upgradeHint is the advice for a feature that some nodes lack.
+const upgradeHint = "upgrade and start every node, or remove unused nodes with `ashlar node remove`; `ashlar node list` shows the releases"
+
 // FinishUpgrade lets the cluster use all formats of the leader's release. Afterwards, nodes with a
 // release that lacks them can neither lead nor register. FinishUpgrade fails with [ashlar.Version],
 // and changes nothing, while the cluster has such a node.
@@ -29,8 +32,7 @@ func (c *Conn) activate(ctx context.Context, op string, capability wire.Capabili
 		err = ashlar.E("", ashlar.Version, "", fmt.Errorf("the leading master's release is %v", wire.Build{}))
 	}
 	if errors.Is(err, ashlar.Version) {
-		return cmderr.Hintf(fmt.Errorf("cannot %s: %w", op, err),
-			"upgrade and start every node, or remove unused nodes with `ashlar node remove`; `ashlar node list` shows the releases")
+		return cmderr.Hintf(fmt.Errorf("cannot %s: %w", op, err), upgradeHint)
 	}
 	return err
 }

@@ -92,6 +92,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,
 	"target session close SESSION": sessionChoices, "target lun block-size": blockSizeChoices,
 
+	"tier code": orOther(fixedChoices(tierCodes...)),
+
 	"trash VOLUME:/PATH": nil, "trash volume": nil, "trash set images": poolChoices,
 
 	"usage by": fixedChoices(usageViews...),
@@ -234,12 +236,7 @@ func diskChoices(l *choiceLookup) (o console.Offer) {
 	return o
 }
 
-func poolChoices(l *choiceLookup) (o console.Offer) {
-	for _, p := range l.Status.Pools {
-		o.Choices = append(o.Choices, console.Choice{Value: p.Name})
-	}
-	return o
-}
+func poolChoices(l *choiceLookup) console.Offer { return offerOf(poolNames(l.Status)) }
 
 func volumeChoices(l *choiceLookup) (o console.Offer) {
 	for _, v := range l.Status.Volumes {

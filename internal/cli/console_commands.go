@@ -276,6 +276,11 @@ var offers = map[string]offer{
 	"target published list":   {grant: shows},
 	"target published remove": {grant: destroys},
 
+	"tier flush":  {grant: operates},
+	"tier off":    {grant: changes},
+	"tier set":    {grant: changes, flags: "code labels after compress"},
+	"tier status": {grant: shows},
+
 	"trash empty":   {grant: destroys, flags: "since until image volume id force"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
 	"trash restore": {grant: changes, flags: "since until image volume id to"},

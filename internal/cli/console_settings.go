@@ -61,6 +61,7 @@ var editors = map[string]editor{
 		"initiator-iops": "initiator-iops=0", "initiator-bandwidth": "initiator-bandwidth=0", "initiator-burst": "initiator-burst=0",
 	}},
 	"target set":    {current: targetValues, names: 1, emptied: map[string]string{"sessions": "sessions=0"}},
+	"tier set":      {current: tierValues, names: 1},
 	"trash set":     {current: trashValues, selects: "images"},
 	"trust encrypt": {current: viaAdmin(encryptionValues), replaces: true},
 	"volume set":    {current: volumeValues, names: 1},
@@ -327,6 +328,14 @@ func poolValues(l *choiceLookup) settingValues {
 		}
 	}
 	return nil
+}
+
+func tierValues(l *choiceLookup) settingValues {
+	t, err := admin.FindTier(l.Status, l.Args[0])
+	if err != nil || t.State != admin.TierOn && t.State != admin.TierFlushing { // in other states, unchanged settings are worth saving
+		return nil
+	}
+	return asFields(map[string]any{"code": t.Code, "labels": t.Labels, "after": exactSpan(t.AfterSeconds, ""), "compress": t.Compress})
 }
 
 func quotaValues(l *choiceLookup) settingValues {

@@ -54,6 +54,7 @@ var emptyAllowed = map[string]string{
 	"target lun add":        "product serial vendor",
 	"target lun set":        "product serial vendor",
 	"target set":            "redirect",
+	"tier set":              "labels",
 	"volume create":         "chunk-size pool snapdir stripe-unit",
 	"volume set":            "chunk-size rename snapdir stripe-unit",
 	"why":                   "if-lost",

@@ -127,7 +127,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
 	root.AddCommand(newConfigCmd(g), newBackupCmd(g), newSendCmd(g), newReceiveCmd(g), newMetadataCmd(g), newUpgradeCmd(g), newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
 	root.AddCommand(newUsageCmd(g))
-	root.AddCommand(newEncryptionCmd(g), newCSICmd(g))
+	root.AddCommand(newEncryptionCmd(g), newCSICmd(g), newTierCmd(g))
 	checkFlagValues(root)
 	return root
 }

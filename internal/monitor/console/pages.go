@@ -55,6 +55,11 @@ var pages = []*page{
 	{Path: "/pools", Title: "Pools and groups", actions: []action{{"New pool", "pool create"}}, panels: []panel{
 		{title: "Pools", command: "pool list", each: []action{{"Edit", "pool set: {pool}"}}},
 		{
+			title: "Cold tiers", command: "tier status", actions: []action{{"Add a tier", "tier set"}},
+			empty: "No pool has a cold tier. A tier stores idle data with erasure coding, which needs less space than replicas.",
+			each:  []action{{"Edit", "tier set: {pool}"}, {"Flush", "tier flush: {pool}"}, {"Turn off", "tier off: {pool}"}},
+		},
+		{
 			title: "Pools of directories", command: "pool directories", every: seldom, empty: "No volume yet.",
 			actions: []action{{"Assign a pool", "pool assign"}, {"Unassign", "pool unassign"}}, each: []action{{"Edit", "pool assign: {path} {pool}"}},
 		},
@@ -69,7 +74,7 @@ var pages = []*page{
 			actions: []action{{"Salvage", "lost salvage"}, {"Acknowledge", "lost acknowledge"}},
 		},
 	}},
-	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Edit", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
+	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Edit", "pool set: {}"}, {"Set the cold tier", "tier set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
 		{title: "Policy and groups", command: "pool info: {}"},
 	}},
 	{Path: "/group", Title: "Placement group", under: "/pools", panels: []panel{

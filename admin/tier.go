@@ -1,0 +1,186 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// DefaultTierAfter is the default of TierOptions.After.
+const DefaultTierAfter = 24 * time.Hour
+
+// The values of [ashlar.TierStatus.State].
+const (
+	TierOn           = "on"
+	TierFlushing     = "flushing"
+	TierRemoving     = "removing"
+	TierUnconfigured = "unconfigured"
+)
+
+// TierCode is an erasure code. A chunk is split into Data shards, and Parity further shards are
+// calculated. The chunk survives the loss of any Parity shards. If Data is 1, each shard is a full copy.
+type TierCode struct{ Data, Parity uint8 }
+
+// ParseTierCode parses a code such as "4+2". It ignores spaces around the numbers, and fails with [ashlar.Invalid].
+func ParseTierCode(text string) (TierCode, error) {
+	left, right, _ := strings.Cut(text, "+")
+	data, dataErr := strconv.ParseUint(strings.TrimSpace(left), 10, 8)
+	parity, parityErr := strconv.ParseUint(strings.TrimSpace(right), 10, 8)
+	code := TierCode{uint8(data), uint8(parity)}
+	if err := cmp.Or(dataErr, parityErr); errors.Is(err, strconv.ErrSyntax) {
+		return TierCode{}, invalidCode(text, "write the numbers of data and parity shards with a plus sign, such as 4+2")
+	}
+	if !wire.Code(code).Valid() {
+		return TierCode{}, invalidCode(text, fmt.Sprintf("a code needs a data shard and a parity shard, and has at most %d shards, such as 4+2", wire.ShardsMax))
+	}
+	return code, nil
+}
+
+func invalidCode(text, rule string) error {
+	return ashlar.E("code", ashlar.Invalid, text, errors.New(rule))
+}
+
+// String returns the code in the form that [ParseTierCode] reads.
+func (c TierCode) String() string { return wire.Code(c).String() }
+
+// Overhead returns the disk space of encoded data as a multiple of its size, without compression.
+func (c TierCode) Overhead() float64 { return float64(wire.Code(c).Shards()) / float64(c.Data) }
+
+// TierOptions has all settings of a pool's cold tier.
+type TierOptions struct {
+	// Code is required. The pool needs at least Code.Parity+1 replicas.
+	Code TierCode
+	// Labels restricts the shards to the disks that have all these labels. Without labels, the shards
+	// share the pool's disks.
+	Labels []string
+	// After is how long a chunk must be idle before it is encoded, from a second to a year. Zero
+	// selects [DefaultTierAfter].
+	After time.Duration
+	// Compress makes the tier compress new stripes with zstd.
+	Compress bool
+}
+
+// TierOptionsOf returns the settings of a tier. They are zero if its state is [TierUnconfigured].
+func TierOptionsOf(t ashlar.TierStatus) TierOptions {
+	code, err := ParseTierCode(t.Code)
+	if err != nil || t.State == TierUnconfigured {
+		return TierOptions{}
+	}
+	after := time.Duration(t.AfterSeconds * float64(time.Second)).Round(time.Millisecond)
+	return TierOptions{Code: code, Labels: t.Labels, After: after, Compress: t.Compress}
+}
+
+// FindTier returns the tier of a pool from st. It fails with [ashlar.NotExist] if there is no such
+// pool, or if the pool has no tier.
+func FindTier(st *ashlar.Status, pool string) (ashlar.TierStatus, error) {
+	if i := slices.IndexFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Pool == pool }); i >= 0 {
+		return st.Tiers[i], nil
+	}
+	if !slices.ContainsFunc(st.Pools, func(p ashlar.PoolStatus) bool { return p.Name == pool }) {
+		return ashlar.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, nil), "run `ashlar pool list` to see the pools")
+	}
+	return ashlar.TierStatus{}, cmderr.Hintf(ashlar.E("pool", ashlar.NotExist, pool, errors.New("the pool has no cold tier")),
+		"to give it one, see `ashlar tier set --help`")
+}
+
+// SetTier gives a pool a cold tier, or replaces all settings of its tier. It also cancels a
+// [Conn.RemoveTier] that has not finished. The masters refuse a code that the pool's replicas or the
+// disks cannot protect. SetTier fails with [ashlar.Version] unless all nodes have release 0.15.0 or
+// later, and afterwards the cluster cannot return to an older release.
+func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
+	if _, err := ParseTierCode(o.Code.String()); err != nil {
+		return err
+	}
+	if err := checkName("label", o.Labels...); err != nil {
+		return err
+	}
+	after := cmp.Or(o.After, DefaultTierAfter)
+	if after < wire.IntervalMin || after > wire.IntervalMax {
+		return ashlar.E("set tier", ashlar.Invalid, pool, errors.New("the idle time must be between a second and a year"))
+	}
+	return c.changeTier(ctx, "set", pool, &wire.SetTier{
+		Pool: pool, Code: wire.Code(o.Code), Labels: o.Labels, AfterMs: uint64(after.Milliseconds()), Compress: o.Compress,
+	})
+}
+
+// FlushTier starts encoding a pool's chunks regardless of their age. Small chunks stay replicated.
+// Use [Conn.WaitTierFlushed] to wait for the end.
+func (c *Conn) FlushTier(ctx context.Context, pool string) error {
+	return c.changeTier(ctx, "flush", pool, &wire.FlushTier{Pool: pool})
+}
+
+// RemoveTier starts returning a pool's encoded data to its replicas. The tier disappears when no
+// shard is left. Use [Conn.WaitTierRemoved] to wait for that.
+func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
+	return c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+}
+
+func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.Message) error {
+	err := c.wire().Do(ctx, request, nil)
+	if masterconn.OldLeader(err) {
+		err = ashlar.E("", ashlar.Version, "", fmt.Errorf("the leading master's release is older than %s", wire.CapabilityTiers.Since()))
+	}
+	switch {
+	case errors.Is(err, ashlar.Version):
+		return cmderr.Hintf(fmt.Errorf("cannot %s the tier of pool %s: %w", verb, ashlar.Printable(pool), err), upgradeHint)
+	case errors.Is(err, ashlar.NotExist):
+		return cmderr.Hintf(err, "`ashlar pool list` shows the pools, and `ashlar tier status` shows their tiers")
+	}
+	return err
+}
+
+// TierProgress is called with the tier's status each time that a wait for the tier continues.
+type TierProgress func(ashlar.TierStatus)
+
+// WaitTierFlushed waits until the pool's tier is no longer flushing. If ctx ends first, it returns
+// ctx.Err(). It fails with [ashlar.Conflict] if the tier is being removed, and with [ashlar.NotExist]
+// if there is none. The progress function may be nil.
+func (c *Conn) WaitTierFlushed(ctx context.Context, pool string, progress TierProgress) error {
+	tier, err := c.waitTier(ctx, pool, TierFlushing, progress)
+	if err == nil && tier.State != TierOn {
+		return tierChanged("flush tier", tier)
+	}
+	return err
+}
+
+// WaitTierRemoved waits until the pool has no tier. If ctx ends first, it returns ctx.Err(). It fails
+// with [ashlar.Conflict] if the tier is not being removed. The progress function may be nil.
+func (c *Conn) WaitTierRemoved(ctx context.Context, pool string, progress TierProgress) error {
+	tier, err := c.waitTier(ctx, pool, TierRemoving, progress)
+	switch {
+	case errors.Is(err, ashlar.NotExist):
+		return nil
+	case err == nil:
+		return tierChanged("remove tier", tier)
+	}
+	return err
+}
+
+// waitTier waits until a tier has left a state, and returns its status.
+func (c *Conn) waitTier(ctx context.Context, pool, state string, progress TierProgress) (tier ashlar.TierStatus, err error) {
+	_, err = c.WaitStatus(ctx, func(st *ashlar.Status) (done bool, err error) {
+		if tier, err = FindTier(st, pool); err != nil || tier.State != state {
+			return true, err
+		}
+		if progress != nil {
+			progress(tier)
+		}
+		return false, nil
+	})
+	return tier, err
+}
+
+func tierChanged(op string, tier ashlar.TierStatus) error {
+	return cmderr.Hintf(ashlar.E(op, ashlar.Conflict, tier.Pool, fmt.Errorf("the tier's state has changed to %q", tier.State)),
+		"`ashlar events` shows who changed the tier")
+}

@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// tierLeader is a leader with the pool "default". It reports the tiers in turn, and repeats the last one.
+// A tier without a state stands for none.
+type tierLeader struct {
+	adminconn.Route // nil: the commands use only Do and Close
+	tiers           []ashlar.TierStatus
+	refusal         error
+	changes         []wire.Message
+}
+
+func (*tierLeader) Close() {}
+
+func (l *tierLeader) Do(_ context.Context, req, reply wire.Message) (err error) {
+	r, ok := reply.(*wire.StatusReply)
+	if !ok {
+		l.changes = append(l.changes, req)
+		return l.refusal
+	}
+	st := ashlar.Status{Pools: []ashlar.PoolStatus{{Name: "default"}}}
+	if tier := l.tiers[0]; tier.State != "" {
+		tier.Pool = "default"
+		st.Tiers = append(st.Tiers, tier)
+	}
+	if len(l.tiers) > 1 {
+		l.tiers = l.tiers[1:]
+	}
+	r.JSON, err = json.Marshal(st)
+	return err
+}
+
+type routedEnv struct {
+	terminalEnv
+	route adminconn.Route
+}
+
+func (e routedEnv) connect() (*admin.Conn, error) {
+	return (*admin.Conn)(adminconn.New(e.route, adminconn.Options{})), nil
+}
+
+// expect runs `ashlar tier`, and checks its exit status and that it prints each text once.
+func (l *tierLeader) expect(t *testing.T, line string, exit int, texts ...string) {
+	t.Helper()
+	var out bytes.Buffer
+	g := newGlobal(stdio{Out: &out, Err: &out})
+	g.environment = routedEnv{terminalEnv{g}, l}
+	root := newRootCmd(g)
+	root.SetArgs(strings.Fields("tier " + line))
+	if got := report(g, root.ExecuteContext(t.Context())); got != exit {
+		t.Errorf("%s: exit status %d, want %d:\n%s", line, got, exit, &out)
+	}
+	for _, text := range texts {
+		if n := strings.Count(out.String(), text); n != 1 {
+			t.Errorf("%s printed %q %d times:\n%s", line, text, n, &out)
+		}
+	}
+}
+
+var hddTier = ashlar.TierStatus{
+	State: admin.TierOn, Code: "4+2", Labels: []string{"hdd"}, AfterSeconds: 3600, Compress: true,
+	Disks: 6, Domains: 3, SurvivesDomains: 1, SurvivesDrives: 2, UsableBytes: 4 << 40, FreeBytes: 3 << 40,
+}
+
+func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
+	code, hdd := wire.Code{Data: 4, Parity: 2}, []string{"hdd"}
+	for flags, want := range map[string]wire.SetTier{
+		"--code 8+2":       {Code: wire.Code{Data: 8, Parity: 2}, Labels: hdd, AfterMs: 3600e3, Compress: true},
+		"--after 2d":       {Code: code, Labels: hdd, AfterMs: 48 * 3600e3, Compress: true},
+		"--compress=false": {Code: code, Labels: hdd, AfterMs: 3600e3},
+		"--labels=":        {Code: code, Labels: []string{}, AfterMs: 3600e3, Compress: true},
+	} {
+		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}}
+		l.expect(t, "set default "+flags, exitOK)
+		if want.Pool = "default"; len(l.changes) != 1 || !reflect.DeepEqual(l.changes[0], &want) {
+			t.Errorf("%s sent %+v, want %+v", flags, l.changes, want)
+		}
+	}
+}
+
+func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
+	l := &tierLeader{tiers: []ashlar.TierStatus{{}, hddTier}}
+	l.expect(t, "set default --code 4+2", exitOK, "1.5 times", "1 failure domain or 2 drives", "needs a replacement", "4 TiB usable")
+	if got := l.changes[0].(*wire.SetTier); got.AfterMs != 24*3600e3 || got.Compress || len(got.Labels) > 0 {
+		t.Errorf("sent %+v", got)
+	}
+}
+
+func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
+	for _, tier := range []ashlar.TierStatus{{}, {State: admin.TierUnconfigured, Code: "2+1"}} {
+		l := &tierLeader{tiers: []ashlar.TierStatus{tier}}
+		l.expect(t, "set default", exitUsage, "nothing to set")
+		l.expect(t, "set default --compress", exitUsage, "--code is required")
+		l.expect(t, "set default --code 4,2", exitUsage, "plus sign")
+		l.expect(t, "set default --code 4+2 --after 0", exitUsage, "ashlar tier flush")
+		l.expect(t, "set default --code 4+2 --labels a/b", exitUsage, "invalid label")
+		l.expect(t, "set other --code 4+2", exitNotFound, "ashlar pool list")
+		if len(l.changes) > 0 {
+			t.Errorf("sent %+v", l.changes)
+		}
+	}
+}
+
+func TestTierCommandsExplainAnOlderLeader(t *testing.T) {
+	l := &tierLeader{tiers: []ashlar.TierStatus{{}}, refusal: ashlar.E("decode", ashlar.Corrupt, "", errors.New("unknown message 1600"))}
+	for _, line := range []string{"set default --code 2+1", "flush default", "off default --wait"} {
+		l.expect(t, line, exitFailed, "older than 0.15.0", "upgrade and start every node")
+	}
+}
+
+func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &tierLeader{tiers: []ashlar.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}
+		l.expect(t, "flush default --wait --timeout 1m", exitUnavailable, "yet: no open set", "5 MiB is left", "next: no open set")
+	})
+}
+
+func TestAWaitForATierSucceedsOnlyIfItsOwnWorkHasFinished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		states := func(first, then string) *tierLeader {
+			return &tierLeader{tiers: []ashlar.TierStatus{{State: first}, {State: then}}}
+		}
+		states(admin.TierFlushing, admin.TierOn).expect(t, "flush default --wait", exitOK, "flushed pool default")
+		states(admin.TierFlushing, admin.TierRemoving).expect(t, "flush default --wait", exitFailed, `changed to "removing"`)
+		states(admin.TierRemoving, "").expect(t, "off default --wait", exitOK, "removed the cold tier")
+		states(admin.TierRemoving, admin.TierOn).expect(t, "off default --wait", exitFailed, `changed to "on"`)
+	})
+}
+
+func TestTierStatusPrintsAnEmptyListAsJSON(t *testing.T) {
+	l := &tierLeader{tiers: []ashlar.TierStatus{{}}}
+	l.expect(t, "status --json", exitOK, "[]")
+	l.expect(t, "status default", exitNotFound, "has no cold tier")
+}
