@@ -38,7 +38,7 @@ cluster. Repeat the command to continue. STORE is as for restore.` + backupJobEx
 	f := c.Flags()
 	f.StringVar(&o.ID, "backup", "", "ID of the backup (default: the unfinished restore's, or the newest)")
 	f.BoolVar(&dryRun, "dry-run", false, "only show the plan")
-	f.BoolVar(&o.FitPools, "fit-pools", false, "reduce pools to the available disks")
+	f.BoolVar(&o.FitPools, "fit-pools", false, "reduce pools and their tiers to the available disks")
 	f.StringSliceVar(&o.Nodes, "node", nil, "nodes for backup jobs that have none left")
 	f.StringVar(&o.KeyDir, "key-dir", "ashlar-keys", "directory for new client files")
 	f.BoolVar(&o.NoJobs, "no-jobs", false, "omit schedules and backup jobs")

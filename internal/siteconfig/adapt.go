@@ -11,7 +11,7 @@ import (
 
 // These methods adapt an exported file to another cluster. They return a sentence for each adaptation.
 
-// FitPools reduces the pools that the disks of a cluster cannot hold, counting the labels that the file gives them.
+// FitPools reduces the pools and tiers that the disks of a cluster cannot hold, counting the labels that the file gives them.
 func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 	disks := slices.DeleteFunc(slices.Clone(st.Disks), func(d ashlar.DiskStatus) bool { return d.State != "ok" })
 	for _, raw := range f.items[diskKind.name] {
@@ -35,32 +35,39 @@ func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 		if n := max(countDomains(p, disks, st.Nodes), 1); n < int(p.Replicas) {
 			notes = append(notes, fmt.Sprintf("pool %s gets %d of %d replicas, because there are too few %ss", p.Name, n, p.Replicas, p.Domain))
 			raw["replicas"], raw["write_min"] = int64(n), int64(min(n, int(p.WriteMin)))
+			p.Replicas = uint8(n)
 		}
+		notes = append(notes, f.fitTier(p, disks, st.Nodes)...)
 	}
 	return notes
 }
 
 // countDomains returns the number of failure domains that have a disk for a pool.
 func countDomains(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) int {
+	return len(disksByDomain(p, disks, nodes))
+}
+
+// disksByDomain counts a pool's disks in each failure domain.
+func disksByDomain(p *pool, disks []ashlar.DiskStatus, nodes []ashlar.NodeStatus) map[string]int {
 	racks := map[string]string{}
 	for _, n := range nodes {
 		racks[n.Name] = n.Rack
 	}
-	domains := map[string]bool{}
+	domains := map[string]int{}
 	for _, d := range disks {
 		if slices.ContainsFunc(p.Labels, func(label string) bool { return !slices.Contains(d.Labels, label) }) {
 			continue
 		}
 		switch p.Domain {
 		case ashlar.DomainDisk.String():
-			domains[fmt.Sprint(d.ID)] = true
+			domains[fmt.Sprint(d.ID)]++
 		case ashlar.DomainRack.String():
-			domains[racks[d.Node]] = true
+			domains[racks[d.Node]]++
 		default:
-			domains[d.Node] = true
+			domains[d.Node]++
 		}
 	}
-	return len(domains)
+	return domains
 }
 
 // FitJobs removes the unknown nodes from the backup jobs. A job that has no node left gets the replacements.

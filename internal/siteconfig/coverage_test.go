@@ -79,6 +79,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		renamed       string
 	}{
 		{admin.PoolOptions{}, pool{}, ""},
+		{admin.TierOptions{}, tier{}, ""},
 		{admin.VolumeOptions{}, volume{}, "Policy"},
 		{admin.VolumeChange{}, volume{}, "Policy Rename"},
 		{admin.ScrubSettings{}, scrub{}, "Off"},

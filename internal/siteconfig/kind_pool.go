@@ -115,6 +115,7 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 	case want.WriteMin < 1 || want.WriteMin > want.Replicas:
 		return errors.New("write_min must be between 1 and the number of replicas")
 	}
+	r.ifValid = append(r.ifValid, func() { r.pools[want.Name] = want })
 	if warning := LabelWarning(want.Labels, r.disks); warning != "" {
 		r.change.Notes = append(r.change.Notes, "warning: "+warning)
 	}
@@ -124,6 +125,9 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 		return err
 	}
 	if want.Replicas < have.Replicas {
+		if err := r.checkReplicasForTier(want); err != nil {
+			return err
+		}
 		if err := r.risky(fmt.Sprintf("lowering replicas from %d to %d deletes replicas of the pool's data", have.Replicas, want.Replicas)); err != nil {
 			return err
 		}

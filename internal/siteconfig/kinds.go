@@ -10,7 +10,7 @@ import (
 
 // kinds lists all kinds of items in the order of their application. An item refers only to earlier kinds.
 var kinds = []section{
-	trustKind, diskKind, poolKind, volumeKind,
+	trustKind, diskKind, poolKind, tierKind, volumeKind,
 	imageKind,
 	encryptionKind,
 	scrubKind, metadataBackupKind,

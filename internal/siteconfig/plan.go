@@ -35,6 +35,7 @@ type planner struct {
 	keyNames       map[string]bool     // the valid keys of all kinds
 	keyIDs         map[string]bool     // the client keys, including the revoked ones
 	disks          []ashlar.DiskStatus // with their new labels
+	pools          map[string]*pool    // the new and changed pools
 	inodes         inodePlan
 	hasPredecessor bool
 	retentionDays  uint32 // the new maximum retention, or 0
@@ -49,7 +50,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 	p := &planner{
 		options: o, extras: extras, live: live, changes: []Change{},
 		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},
-		disks: slices.Clone(live.status.Disks), inodes: newInodePlan(),
+		disks: slices.Clone(live.status.Disks), pools: map[string]*pool{}, inodes: newInodePlan(),
 	}
 	rehearsal := *live
 	rehearsal.docs, rehearsal.sources = newOverlay(live.docs), plannedSources{c, p.images}

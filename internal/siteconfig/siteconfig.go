@@ -24,7 +24,7 @@ type Stage string
 
 // The stages.
 const (
-	Storage  Stage = "storage"  // encryption, disk labels, pools and empty volumes
+	Storage  Stage = "storage"  // encryption, disk labels, pools, tiers and empty volumes
 	Images   Stage = "images"   // empty images
 	Services Stage = "services" // everything that is in no other stage
 	Jobs     Stage = "jobs"     // snapshot schedules and backup jobs, which start at once
