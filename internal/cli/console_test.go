@@ -197,6 +197,7 @@ func makeUp(nodes, disks int, word string) *madeUp {
 		Masters: []ashlar.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
 		Pools:   []ashlar.PoolStatus{{Name: word, Repair: ashlar.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
 		Volumes: []ashlar.VolumeStatus{{Name: word, Pool: word}}, Sessions: []ashlar.SessionState{{Name: word}},
+		Tiers:   []ashlar.TierStatus{{Pool: word, State: admin.TierOn, Code: "2+1", Labels: []string{word}, AfterSeconds: 60, SavedBytes: 1 << 30, Paused: word}},
 		Upgrade: &ashlar.UpgradeStatus{Finished: true, Releases: map[string]string{"n0" + word: word}},
 	}
 	for i := range nodes {
@@ -252,7 +253,7 @@ func (m *madeUp) Do(ctx context.Context, req, reply wire.Message) error {
 
 // Run runs the commands that need only the status, and prints the word for others.
 func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output) error {
-	if noun, _, _ := strings.Cut(call.Name, " "); call.Status != nil && call.Name != "pool directories" && slices.Contains([]string{"node", "disk", "pool", "volume", "repair"}, noun) {
+	if noun, _, _ := strings.Cut(call.Name, " "); call.Status != nil && call.Name != "pool directories" && slices.Contains([]string{"node", "disk", "pool", "volume", "repair", "tier"}, noun) {
 		return m.consoleCommands.Run(ctx, call, out)
 	}
 	if call.Each != nil {
@@ -328,6 +329,8 @@ func TestConsoleOffersWhatCanBeDoneAboutIt(t *testing.T) {
 		{"/", `href="/run/disk/remove?arg1=2&amp;back=%2F"><code>ashlar disk remove 2</code></a>; or: <code>ashlar pool set`, "<code>ashlar on"},
 		{"/pools", `href="/run/pool/assign?arg1=a&amp;arg2=a&amp;`, "/run/pool/assign?arg1=&amp;"},
 		{"/pools", ">Pause<", ">Resume<"},
+		{"/pools", `href="/run/tier/flush?arg1=a&amp;`, "No pool has a cold tier"},
+		{"/", "cold tiers save 1 GiB", "cold tiers save 0"},
 		{"/node?name=n1a", ">Drain<", ">Undrain<"},
 		{"/gateway?name=a", ">Drain<", ">Undrain<"},
 		{"/disk?name=1", ">Drain<", ">Accept<"},

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +39,9 @@ USABLE is the amount of data that the pool can store, after replication and the
 reserves of the disks. FREE is the part of it that is left. Pools that use the
 same disks share their free space.
 
+If a pool has a cold tier, further columns show its code, the encoded data, the
+disk space that the tier saves, and the data that is due for encoding.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool list
   ashlar pool list -json`,
@@ -47,24 +51,35 @@ same disks share their free space.
 				if g.json {
 					return printJSON(g.Out, st.Pools)
 				}
-				printPools(g, st.Pools)
+				printPools(g, st.Pools, st.Tiers)
 				return nil
 			})
 		},
 	}
 }
 
-func printPools(g *global, ps []ashlar.PoolStatus) {
-	t := table.New("pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth", "usable", "free", "used")
+// printPools prints a table of pools. It has columns for tiers only if there are some.
+func printPools(g *global, ps []ashlar.PoolStatus, tiers []ashlar.TierStatus) {
+	columns := []string{"pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth", "usable", "free", "used"}
+	if len(tiers) > 0 {
+		columns = append(columns, "tier", "encoded", "saved", "backlog")
+	}
+	t := table.New(columns...)
 	for _, p := range ps {
 		usable, free, used := table.Of("?"), table.Of("?"), table.Of("?")
 		if c := p.Capacity; c != nil {
 			usable, free, used = table.Size(c.Total), table.Size(c.Free), table.Fraction(c.Total-c.Free, c.Total)
 		}
-		t.Add(
+		row := []any{
 			table.Ref(table.Pool, p.Name), p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups,
-			time.Duration(p.Repair.After*float64(time.Second)), table.Rate(p.Repair.Limit), usable, free, used,
-		)
+			time.Duration(p.Repair.After * float64(time.Second)), table.Rate(p.Repair.Limit), usable, free, used,
+		}
+		if i := slices.IndexFunc(tiers, func(t ashlar.TierStatus) bool { return t.Pool == p.Name }); i >= 0 {
+			row = append(row, tiers[i].Code, table.Size(tiers[i].ColdBytes), table.Size(tiers[i].SavedBytes), table.Size(tiers[i].BacklogBytes))
+		} else if len(tiers) > 0 {
+			row = append(row, "-", "-", "-", "-")
+		}
+		t.Add(row...)
 	}
 	g.printTable(t)
 }
@@ -80,7 +95,8 @@ func newPoolInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info POOL", Short: "show a pool and its placement groups",
 		Long: `Shows the settings, repair progress and usable capacity of a pool, with an
-estimate of when it will be full. It also lists the pool's placement groups.
+estimate of when it will be full. It also shows the pool's cold tier, and lists
+its placement groups.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool info default
@@ -102,15 +118,24 @@ func runPoolInfo(ctx context.Context, g *global, name string) error {
 					in = append(in, gr)
 				}
 			}
+			var tier *ashlar.TierStatus
+			if t, err := admin.FindTier(st, name); err == nil {
+				tier = &t
+			}
 			if g.json {
 				return printJSON(g.Out, struct {
 					ashlar.PoolStatus
-					In []ashlar.GroupStatus `json:"placement_groups"`
-				}{p, in})
+					Tier *ashlar.TierStatus   `json:"tier,omitempty"`
+					In   []ashlar.GroupStatus `json:"placement_groups"`
+				}{p, tier, in})
 			}
-			printPools(g, []ashlar.PoolStatus{p})
+			printPools(g, []ashlar.PoolStatus{p}, nil)
 			g.sayf("\nRepair: %s", repairLine(p.Repair))
 			printCapacity(g, &p)
+			if tier != nil {
+				g.sayf("\nCold tier")
+				printTierDetails(g, *tier)
+			}
 			g.sayf("\nPlacement groups: %s", summary(in))
 			printGroups(g, in)
 			return nil

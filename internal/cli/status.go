@@ -39,8 +39,8 @@ func newStatusCmd(g *global) *cobra.Command {
 		Long: `Shows the health of the cluster and lists its problems, each with advice. The
 worst problem comes first, after its causes. With -json, the order is strictly
 worst first. The command then lists the masters, nodes, disks, placement groups,
-pools, volumes, images, buckets, gateways and capacity. The leader shows its
-problems only to administrators.
+pools, cold tiers, volumes, images, buckets, gateways and capacity. The leader
+shows its problems only to administrators.
 
 The health state is one of:
 
@@ -233,11 +233,15 @@ func printStatus(g *global, r *health.Report, groups bool) {
 		printGroups(g, st.Groups)
 	}
 	g.sayf("\nPools")
-	printPools(g, st.Pools)
+	printPools(g, st.Pools, st.Tiers)
 	for _, p := range st.Pools {
 		if p.Repair.Groups > 0 || p.Repair.Paused {
 			g.sayf("repair in %s: %s", p.Name, repairLine(p.Repair))
 		}
+	}
+	if len(st.Tiers) > 0 {
+		g.sayf("\nCold tiers")
+		printTiers(g, st.Tiers)
 	}
 	g.sayf("\nVolumes")
 	printVolumes(g, st.Volumes)

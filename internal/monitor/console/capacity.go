@@ -16,6 +16,13 @@ func capacity(st *wire.Status) figure {
 		free, total, url = p.Capacity.Free, p.Capacity.Total, "/pools"
 		what = fmt.Sprintf("usable space used in pool %s; %s", p.Name, p.Capacity.Outlook())
 	}
+	var saved uint64
+	for _, t := range st.Tiers {
+		saved += t.SavedBytes
+	}
+	if saved > 0 {
+		what += "; cold tiers save " + config.FormatSize(saved)
+	}
 	m := meterOf(table.Percent(total-min(free, total), total))
 	return figure{
 		Title: "Capacity", URL: url, Value: config.FormatSize(free), Of: "free",

@@ -42,6 +42,11 @@ var board = []struct {
 		graph("Largest volumes", "bytes", "{{volume}}", `topk(10, max by (volume) (ashlar_volume_used_bytes{C}))`),
 		graph("Fullest quotas", "percentunit", "{{volume}}:{{path}}", `topk(10, max by (volume, path) (ashlar_quota_used_bytes{C} / ashlar_quota_limit_bytes{C}))`),
 	}},
+	{"Cold tiers", []panel{
+		graph("Space saved", "bytes", "{{pool}}", `max by (pool) (ashlar_tier_saved_bytes{C})`),
+		graph("Encoding backlog", "bytes", "{{pool}}", `max by (pool) (ashlar_tier_backlog_bytes{C})`),
+		graph("Shard sets", "none", "{{pool}} {{state}}", `max by (pool, state) (ashlar_tier_shard_sets{C}) > 0`),
+	}},
 	{"Latency, 99th percentile", []panel{
 		graph("Data", "s", "{{operation}}", slowest("operation", `ashlar_request_duration_seconds_bucket{C, service="data"}`)),
 		graph("Metadata", "s", "{{operation}}", slowest("operation", `ashlar_request_duration_seconds_bucket{C, service="metadata"}`)),

@@ -123,6 +123,7 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 	s.metadataBackup(r.MetadataBackup)
 	s.backupJobs(r.BackupJobs)
 	s.pools(r.Status)
+	s.tiers(r.Tiers)
 	s.gateways(r)
 	s.s3(r)
 	s.encryption(r.Encryption)

@@ -68,6 +68,7 @@ func everything() (Config, *health.Report) {
 		}},
 	}
 	r.Encryption = &admin.Encryption{Locations: []ashlar.StorageLocation{{Node: "n1", State: "plain"}, {Node: "n1", State: "plain"}}}
+	r.Tiers = []ashlar.TierStatus{{Pool: "all", State: admin.TierFlushing, UsableBytes: 9, SavedBytes: 6, BacklogBytes: 4, Sets: ashlar.ShardSetCounts{Degraded: 2}}}
 	r.Disks[0].Drives = []ashlar.Drive{{Device: "/dev/sdb", SMART: ashlar.SMARTFailing}}
 	return Config{
 		Meter: m,
@@ -142,6 +143,8 @@ func TestSeriesSayWhatTheReportSays(t *testing.T) {
 	wantSeries(t, c, ClusterPath, `ashlar_buckets{volume="v"} 1`, `ashlar_bucket_uploads{bucket="photos"} 3`, `ashlar_gateway_s3_up{node=""} 0`)
 	wantSeries(t, c, ClusterPath, `ashlar_encryption_locations{node="n1",state="plain"} 2`, `ashlar_encryption_required 0`)
 	wantSeries(t, c, ClusterPath, `ashlar_owner_quota_used_bytes{id="7",type="user",volume="v"} 3`, `ashlar_owner_quota_limit_bytes{id="7",type="group",volume="v"} 8`)
+	wantSeries(t, c, ClusterPath, `ashlar_tier_state{pool="all",state="flushing"} 1`, `ashlar_tier_shard_sets{pool="all",state="degraded"} 2`,
+		`ashlar_tier_saved_bytes{pool="all"} 6`, `ashlar_tier_backlog_bytes{pool="all"} 4`, `ashlar_tier_paused{pool="all"} 0`)
 	wantSeries(t, c, NodePath, `ashlar_s3_requests_total{operation="GetObject",status="404"} 1`)
 	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"\\\"a\\n\\xfe\"",operation="read",protocol="ashlar",uses=""} 5`)
 }

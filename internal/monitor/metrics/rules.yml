@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: "Some data in pool {{ $labels.pool }} is unavailable for reading or writing."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
+      - alert: AshlarTierUnavailable
+        expr: max by (cluster, pool) (ashlar_tier_shard_sets{state="unavailable"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Some erasure-coded data in pool {{ $labels.pool }} has too few reachable shards to be read."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"
       - alert: AshlarGroupsStalled
         expr: max by (cluster) (ashlar_problem{kind="groups_stalled"}) > 0
         for: 1m
@@ -80,6 +87,20 @@ groups:
         annotations:
           summary: "Pool {{ $labels.pool }} has been missing replicas for an hour."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
+      - alert: AshlarTierDegraded
+        expr: max by (cluster, pool) (ashlar_tier_shard_sets{state="degraded"}) > 0
+        for: 60m
+        labels: {severity: warning}
+        annotations:
+          summary: "Erasure-coded data in pool {{ $labels.pool }} has been missing shards for an hour."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"
+      - alert: AshlarTierPaused
+        expr: max by (cluster, pool) (ashlar_tier_paused) > 0
+        for: 60m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cold tier of pool {{ $labels.pool }} has been paused for an hour."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"
       - alert: AshlarNodeAway
         expr: min by (cluster, node) ({__name__=~"ashlar_node_up|ashlar_master_up"}) == 0
         for: 5m

@@ -138,7 +138,19 @@ func summary(f *Frame) []line {
 			out = append(out, l)
 		}
 	}
+	for _, tier := range st.Tiers {
+		out = append(out, tierLine(tier))
+	}
 	return out
+}
+
+func tierLine(t ashlar.TierStatus) line {
+	l := linef("", "tier of %s: %s replicated, %s encoded, %s saved, backlog %s", t.Pool,
+		config.FormatSize(t.HotBytes), config.FormatSize(t.ColdBytes), config.FormatSize(t.SavedBytes), config.FormatSize(t.BacklogBytes))
+	if t.Paused != "" {
+		return line{yellow, l.text + ", paused"}
+	}
+	return l
 }
 
 func (s *Screen) sections(f *Frame, width int) []section {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -24,6 +25,7 @@ func busy(t *testing.T, words string) *Frame {
 			Health: "at risk",
 			Disks:  []wire.DiskStatus{{Node: "n1", Path: words, State: "ok"}},
 			Pools:  []wire.PoolStatus{{Name: words, Repair: wire.Repair{Groups: 1, Time: 90}}},
+			Tiers:  []ashlar.TierStatus{{Pool: words, SavedBytes: 3 << 30, Paused: words}},
 		},
 		Events: []admin.Event{{Subject: words, Cause: words}},
 		past:   activity.History(t.Context(), nil, nil, time.Minute, 6),
@@ -55,6 +57,7 @@ func TestKeysChooseSortAndScroll(t *testing.T) {
 	for _, step := range []struct{ keys, has, lacks string }{
 		{"", "more lines: press c", "c00"},
 		{"", "about 1m30s", "PAUSED"},
+		{"", "3 GiB saved, backlog 0 B, paused", "PAUSED"},
 		{"c", "c49", "NODE"},
 		{"\x1b[B", "c48", "c49"},
 		{strings.Repeat("j", 100), "c00", "more lines"},

@@ -257,3 +257,36 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, name: a}
             exp_annotations: {summary: "A backup of job a is damaged.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-damaged"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_tier_shard_sets{pool="a",state="unavailable"}', values: 1x300}
+      - {series: 'ashlar_tier_shard_sets{pool="b",state="degraded"}', values: 1x300}
+    alert_rule_test:
+      - {alertname: AshlarTierUnavailable, eval_time: 0m}
+      - alertname: AshlarTierUnavailable
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, pool: a}
+            exp_annotations: {summary: "Some erasure-coded data in pool a has too few reachable shards to be read.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_tier_shard_sets{pool="a",state="degraded"}', values: 1x300}
+      - {series: 'ashlar_tier_shard_sets{pool="b",state="open"}', values: 1x300}
+    alert_rule_test:
+      - {alertname: AshlarTierDegraded, eval_time: 59m}
+      - alertname: AshlarTierDegraded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: a}
+            exp_annotations: {summary: "Erasure-coded data in pool a has been missing shards for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_tier_paused{pool="a"}', values: 1x300}
+      - {series: 'ashlar_tier_paused{pool="b"}', values: 0x300}
+    alert_rule_test:
+      - {alertname: AshlarTierPaused, eval_time: 59m}
+      - alertname: AshlarTierPaused
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {severity: warning, pool: a}
+            exp_annotations: {summary: "The cold tier of pool a has been paused for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"}
