@@ -17,7 +17,7 @@
 #                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha, restic); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
 #                            its own
-#   scripts/deps.sh ceph     also Ceph, which bench-images compares with. No stage installs it.
+#   scripts/deps.sh ceph     also Ceph, which bench-images and bench-tier compare with. No stage installs it.
 #   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
 #                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
 #                            it installs Debian's versions, which lack OpenTofu and DuckDB.

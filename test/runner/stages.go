@@ -316,6 +316,11 @@ var benchmarkStages = []stage{
 		short: "-before=none -reps=1 -mib=16 -wide-gib=1 -snapshots=2 -time=200ms",
 	},
 	{
+		name: "bench-tier", subject: "erasure-coded images, compared with replicated ones, and with Ceph if it is installed", budget: 5 * time.Minute,
+		program: "go run ./test/bench/images -tier -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -mib=16 -time=200ms",
+	},
+	{
 		name: "bench-iscsi", subject: "iSCSI, compared with tgt", budget: 3 * time.Minute,
 		program: "go run ./test/bench/iscsi -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
 		short: "-before=none -reps=1 -size=67108864 -time=200ms -takeovers=1",

@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/test/bench/network"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -26,6 +28,7 @@ type ashlarCluster struct {
 	nbd        *harness.Process
 	socket     string
 	fuaLibrary string
+	lost       *harness.Host // see loseServer
 }
 
 // startAshlar starts a new cluster of one version, and serves empty images with the given sizes in MiB.
@@ -86,17 +89,71 @@ func (a *ashlarCluster) snapshot(ctx context.Context, image, name string) error 
 }
 
 // dropCaches evicts only this cluster's files, so that the other systems keep their caches.
-func (a *ashlarCluster) dropCaches(context.Context) (err error) {
+func (a *ashlarCluster) dropCaches(context.Context) error { return a.eachDataFile(evict) }
+
+// eachDataFile calls f for every chunk file and shard. It skips those that are deleted meanwhile.
+func (a *ashlarCluster) eachDataFile(f func(path string) error) (err error) {
+	visit := func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			err = f(path)
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}
 	for _, dir := range a.diskDirs {
-		err = errors.Join(err, filepath.WalkDir(filepath.Join(dir, "chunks"), evict))
+		err = errors.Join(err, filepath.WalkDir(filepath.Join(dir, "chunks"), visit), filepath.WalkDir(filepath.Join(dir, "shards"), visit))
 	}
 	return err
 }
 
-func evict(path string, entry fs.DirEntry, err error) error {
-	if err != nil || entry.IsDir() {
+func (a *ashlarCluster) usedBytes(context.Context) (sum uint64, err error) {
+	err = a.eachDataFile(func(path string) error {
+		var stat unix.Stat_t
+		err := unix.Stat(path, &stat)
+		sum += uint64(stat.Blocks) * 512
+		return err
+	})
+	return sum, err
+}
+
+// encode gives the pool a tier with the code 2+1, and waits until the tier holds all data.
+func (a *ashlarCluster) encode(ctx context.Context, after time.Duration, dataBytes uint64) error {
+	if err := a.exec(ctx, "tier", "set", "default", "--code", "2+1", "--after", after.String()); err != nil {
 		return err
 	}
+	if err := a.exec(ctx, "tier", "flush", "default", "--wait"); err != nil {
+		return fmt.Errorf("%w\n%s", err, a.Logs())
+	}
+	return a.awaitStatus(ctx, "all data is encoded", func(s ashlar.Status) bool { return len(s.Tiers) == 1 && s.Tiers[0].ColdBytes >= dataBytes })
+}
+
+func (a *ashlarCluster) awaitStatus(ctx context.Context, description string, condition func(ashlar.Status) bool) error {
+	return harness.Await(ctx, description, func() bool {
+		harness.Elapse(ctx, statusPause)
+		status, err := a.Status(ctx)
+		return err == nil && status.Leader != "" && condition(status)
+	})
+}
+
+// loseServer kills a node other than the leader, and waits until the leader has noticed.
+func (a *ashlarCluster) loseServer(ctx context.Context) error {
+	if a.lost != nil {
+		return nil
+	}
+	status, err := a.Status(ctx)
+	if err != nil {
+		return err
+	}
+	a.lost = a.Hosts[slices.IndexFunc(a.Hosts, func(h *harness.Host) bool { return h.Name != status.Leader })]
+	a.lost.Node.Stop(syscall.SIGKILL)
+	return a.awaitStatus(ctx, a.lost.Name+" is down", func(s ashlar.Status) bool {
+		return slices.ContainsFunc(s.Nodes, func(n ashlar.NodeStatus) bool { return !n.Alive })
+	})
+}
+
+func evict(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

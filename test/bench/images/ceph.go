@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar/test/bench/network"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -55,7 +56,8 @@ type cephCluster struct {
 	devices
 	lan     *network.Network
 	dir     string
-	daemons []*harness.Process
+	daemons []*harness.Process // the monitors, and then the running OSDs
+	coded   bool               // the images' data is in an erasure-coded pool
 }
 
 // cephUUID identifies the cluster (0) or an OSD. The network is private, so it need not be random.
@@ -63,7 +65,7 @@ func cephUUID(number int) string { return fmt.Sprintf("a5a5a5a5-0000-4000-8000-%
 
 // startCeph starts a new cluster, and creates empty images with the given sizes in MiB.
 func (s *session) startCeph(ctx context.Context, sizes map[string]int) (c *cephCluster, err error) {
-	c = &cephCluster{dir: filepath.Join(s.dir, ceph)}
+	c = &cephCluster{dir: filepath.Join(s.dir, ceph), coded: s.tier}
 	if c.devices, err = s.newDevices(ctx, "osd", cephSpareMiB); err != nil {
 		return nil, err
 	}
@@ -148,13 +150,20 @@ func (c *cephCluster) startOSDs(ctx context.Context) error {
 }
 
 func (c *cephCluster) createPool(ctx context.Context) error {
-	return c.exec(ctx, "ceph osd pool create rbd 32", "rbd pool init rbd")
+	if err := c.exec(ctx, "ceph osd pool create rbd 32", "rbd pool init rbd"); err != nil || !c.coded {
+		return err
+	}
+	return c.exec(ctx,
+		"ceph osd erasure-code-profile set coded k=2 m=1 crush-failure-domain=host",
+		"ceph osd pool create coded 32 32 erasure coded",
+		"ceph osd pool set coded allow_ec_overwrites true",
+		"ceph osd pool application enable coded rbd")
 }
 
 // startDaemon creates a daemon's store on a server and then runs the daemon, both in the background.
 func (c *cephCluster) startDaemon(ctx context.Context, server int, program, mkfsFlags string) error {
 	h := c.lan.Servers[server]
-	cmd := h.Command(ctx, "sh", "-c", fmt.Sprintf("%[1]s --id %[2]d --mkfs %[3]s && %[1]s --id %[2]d --foreground", program, server+1, mkfsFlags))
+	cmd := h.Command(ctx, "sh", "-c", fmt.Sprintf("%[1]s --id %[2]d --mkfs %[3]s && exec %[1]s --id %[2]d --foreground", program, server+1, mkfsFlags))
 	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), c.env()...)
 	p, err := harness.StartProcess(cmd, h.File(program+".log"))
 	if err == nil {
@@ -200,15 +209,56 @@ func (c *cephCluster) exec(ctx context.Context, lines ...string) error {
 }
 
 func (c *cephCluster) create(ctx context.Context, image string, mib int) error {
-	return c.exec(ctx, fmt.Sprintf("rbd create --size %dM %s", mib, image))
+	line := fmt.Sprintf("rbd create --size %dM %s", mib, image)
+	if c.coded {
+		line += " --data-pool coded"
+	}
+	return c.exec(ctx, line)
 }
 
 func (c *cephCluster) snapshot(ctx context.Context, image, name string) error {
 	return c.exec(ctx, "rbd snap create "+image+"@"+name)
 }
 
-func (c *cephCluster) dropCaches(ctx context.Context) error {
-	return c.exec(ctx, "ceph tell osd.* cache drop")
+// runningOSDs returns the number of running OSDs. Their IDs start at 1.
+func (c *cephCluster) runningOSDs() int { return len(c.daemons) - serverCount }
+
+func (c *cephCluster) dropCaches(ctx context.Context) (err error) {
+	for i := range c.runningOSDs() {
+		err = errors.Join(err, c.exec(ctx, fmt.Sprintf("ceph tell osd.%d cache drop", i+1)))
+	}
+	return err
+}
+
+// usedBytes asks the OSDs, because `ceph df` needs a manager. It omits BlueStore's own metadata.
+func (c *cephCluster) usedBytes(ctx context.Context) (sum uint64, _ error) {
+	for i := range c.runningOSDs() {
+		out, err := c.output(ctx, "ceph", "tell", fmt.Sprint("osd.", i+1), "perf", "dump", "bluestore")
+		if err != nil {
+			return 0, err
+		}
+		var counters struct {
+			BlueStore struct {
+				Allocated uint64 `json:"bluestore_allocated"`
+			}
+		}
+		if err := json.Unmarshal([]byte(out), &counters); err != nil || counters.BlueStore.Allocated == 0 {
+			return 0, fmt.Errorf("osd.%d does not report its allocated space: %.200s", i+1, out)
+		}
+		sum += counters.BlueStore.Allocated
+	}
+	return sum, nil
+}
+
+// loseServer kills the last OSD. That server's monitor keeps running, but it serves no I/O.
+func (c *cephCluster) loseServer(ctx context.Context) error {
+	if c.runningOSDs() < serverCount {
+		return nil
+	}
+	last := len(c.daemons) - 1
+	c.daemons[last].Stop(syscall.SIGKILL)
+	c.daemons = c.daemons[:last]
+	return c.exec(ctx, fmt.Sprint("ceph osd down ", serverCount))
 }
 
 func (c *cephCluster) connect(image string, _ bool) (args, env []string) {

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
@@ -38,5 +40,20 @@ func TestALatencyIsComparedWithTheIdleValueOfItsTurn(t *testing.T) {
 	want := []string{"rebuild_read_p99: ashlar has 4.00 times its idle latency, want 3 at most"}
 	if got := s.reportSlowdowns(io.Discard); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestNoRoundOfFirstOverwritesSharesBlocksWithAnother(t *testing.T) {
+	o, end := &options{mib: 256, reps: 5}, 0
+	for half := range 2 {
+		for round := range o.reps {
+			var offset, size, written int
+			args := strings.Join(firstOverwrites(half, 1)(o, round).args, " ")
+			_, err := fmt.Sscanf(args, "--offset=%dm --size=%dm --io_size=%dk", &offset, &size, &written)
+			if err != nil || offset < end || offset+size > o.mib || written == 0 || written > size<<10 {
+				t.Fatalf("after %d MiB: %s (%v)", end, args, err)
+			}
+			end = offset + size
+		}
 	}
 }

@@ -7,6 +7,9 @@
 // socket of `ashlar nbd serve`. Ceph acknowledges only durable writes, because librbd's cache is off.
 // Writes to Ashlar therefore have the flag FUA (force unit access), or a flush follows each of them.
 //
+// With -tier, it measures erasure-coded images instead, beside replicated ones and a Ceph pool with the
+// same code. `make test-long STAGE=bench-tier` runs that.
+//
 // The speed of a shared machine drifts. So all systems stay up, and take short turns on one workload
 // before the next workload begins.
 package main
@@ -50,7 +53,7 @@ type options struct {
 	reps, snapshots  int
 	mib, wideGiB     int
 	only             []string
-	ceph, bars       bool
+	ceph, bars, tier bool
 }
 
 func main() {
@@ -61,12 +64,20 @@ func main() {
 	}
 }
 
-func parseFlags() (o options, err error) {
-	var names []string
+func workloadNames(tier bool) (names []string) {
+	if tier {
+		for _, w := range tierWorkloads {
+			names = append(names, w.name)
+		}
+		return names
+	}
 	for _, w := range workloads {
 		names = append(names, w.name)
 	}
-	names = append(names, scrubWorkload, rebuildWorkload)
+	return append(names, scrubWorkload, rebuildWorkload)
+}
+
+func parseFlags() (o options, err error) {
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
 	figures.BeforeFlag(&o.before)
 	flag.BoolVar(&o.ceph, "ceph", harness.Missing(cephPrograms...) == nil, "compare with Ceph, which is the default if it is installed")
@@ -77,13 +88,15 @@ func parseFlags() (o options, err error) {
 	flag.IntVar(&o.mib, "mib", 256, "size of the image. A run with Ceph needs 3 GiB of disk space, plus 12 times this size")
 	flag.IntVar(&o.wideGiB, "wide-gib", 32, "size of the sparse image of write_4k_32_wide")
 	flag.IntVar(&o.snapshots, "snapshots", 30, "number of snapshots for read_4k_32_snapshots")
-	only := flag.String("only", strings.Join(names, ","), "the workloads to measure")
+	flag.BoolVar(&o.tier, "tier", false, "measure erasure-coded images. This ignores -before, and needs 9 times -mib of further disk space")
+	only := flag.String("only", "", "the workloads to measure, separated by commas (default: all)")
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	if flag.NArg() > 0 {
 		return o, fmt.Errorf("unexpected argument %q; -help lists the flags", flag.Arg(0))
 	}
-	o.only = strings.Split(*only, ",")
+	names := workloadNames(o.tier)
+	o.only = strings.Split(cmp.Or(*only, strings.Join(names, ",")), ",")
 	for _, name := range o.only {
 		if !slices.Contains(names, name) {
 			return o, fmt.Errorf("unknown workload %q; choose from %s", name, strings.Join(names, ", "))
@@ -91,6 +104,12 @@ func parseFlags() (o options, err error) {
 	}
 	if min(o.reps, o.wideGiB, o.snapshots) < 1 || o.turn < time.Millisecond || o.mib < 16 {
 		return o, errors.New("all counts and times must be positive, and -mib must be at least 16")
+	}
+	if o.tier {
+		o.before = figures.NoPrevious
+		if o.mib < 2*o.reps {
+			return o, errors.New("with -tier, -mib must be at least twice -reps")
+		}
 	}
 	if o.dir, err = filepath.Abs(o.dir); err != nil {
 		return o, err
@@ -140,24 +159,16 @@ type session struct {
 }
 
 func (s *session) run(ctx context.Context) (err error) {
+	if s.tier {
+		return s.runTier(ctx)
+	}
 	s.versions = []string{self}
 	var pairs []figures.Pair
 	if s.before != figures.NoPrevious {
 		s.versions, pairs = append(s.versions, previous), append(pairs, toPrevious)
 	}
-	columns := slices.Clone(s.versions)
-	if s.ceph {
-		columns, pairs = append(columns, ceph), append(pairs, toCeph)
-	} else {
-		fmt.Println("Ceph is left out, so the targets relative to it are not checked. `scripts/deps.sh ceph` installs it.")
-	}
-	if err := cmp.Or(harness.KeepMemoryResident(int64(10*s.mib)<<20), s.buildFUALibrary(ctx)); err != nil {
-		return err
-	}
-	if s.disks, err = s.newDevices(ctx, "disk", ashlarSpareMiB); err != nil {
-		return err
-	}
-	if err := s.disks.mount(ctx); err != nil {
+	columns, pairs := s.withCeph(slices.Clone(s.versions), pairs)
+	if err := s.prepareDisks(ctx, ashlarSpareMiB); err != nil {
 		return err
 	}
 	if err = s.measureWorkloads(ctx, columns); err == nil {
@@ -174,6 +185,26 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	missed := append(s.results.Missed(bars), s.reportSlowdowns(os.Stdout)...)
 	return errors.Join(err, s.regressions, figures.Verdict(os.Stdout, missed, s.bars))
+}
+
+// withCeph adds Ceph to the table, if it takes part.
+func (s *session) withCeph(columns []string, pairs []figures.Pair) ([]string, []figures.Pair) {
+	if !s.ceph {
+		fmt.Println("Ceph is left out, so the targets relative to it are not checked. `scripts/deps.sh ceph` installs it.")
+		return columns, pairs
+	}
+	return append(columns, ceph), append(pairs, toCeph)
+}
+
+// prepareDisks creates the disks of the Ashlar clusters, and the library that makes fio's writes to them durable.
+func (s *session) prepareDisks(ctx context.Context, spareMiB int) (err error) {
+	if err := cmp.Or(harness.KeepMemoryResident(int64(10*s.mib)<<20), s.buildFUALibrary(ctx)); err != nil {
+		return err
+	}
+	if s.disks, err = s.newDevices(ctx, "disk", spareMiB); err != nil {
+		return err
+	}
+	return s.disks.mount(ctx)
 }
 
 func (s *session) progress(text string) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -88,14 +87,6 @@ func (m *maintenance) wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (m *maintenance) awaitStatus(ctx context.Context, description string, condition func(ashlar.Status) bool) error {
-	return harness.Await(ctx, description, func() bool {
-		harness.Elapse(ctx, statusPause)
-		status, err := m.cluster.Status(ctx)
-		return err == nil && status.Leader != "" && condition(status)
-	})
-}
-
 func (m *maintenance) measureIdle(ctx context.Context) error { return m.measure(ctx, idle, m.wait) }
 
 // measureAutomaticScrub sets so short a period that the scrub never ends. The disks notice the new
@@ -104,7 +95,7 @@ func (m *maintenance) measureAutomaticScrub(ctx context.Context) error {
 	if err := m.cluster.exec(ctx, "scrub", "set", "--every", "1s"); err != nil {
 		return err
 	}
-	err := m.awaitStatus(ctx, "the first scrub of all disks", func(s ashlar.Status) bool {
+	err := m.cluster.awaitStatus(ctx, "the first scrub of all disks", func(s ashlar.Status) bool {
 		return !slices.ContainsFunc(s.Disks, func(d ashlar.DiskStatus) bool { return d.LastScrub.IsZero() })
 	})
 	if err != nil {
@@ -128,31 +119,20 @@ func (m *maintenance) measureManualScrub(ctx context.Context) error {
 // measureRebuild kills a node other than the leader, and has the other nodes recreate its replicas.
 // The measurement starts after the failover, which test/bench/stall measures.
 func (m *maintenance) measureRebuild(ctx context.Context) error {
-	status, err := m.cluster.Status(ctx)
-	if err != nil {
+	if err := m.guest.failOver(ctx); err != nil {
 		return err
 	}
-	victim := m.cluster.Hosts[slices.IndexFunc(m.cluster.Hosts, func(h *harness.Host) bool { return h.Name != status.Leader })]
-	victim.Node.Stop(syscall.SIGKILL)
-	err = m.awaitStatus(ctx, victim.Name+" is down", func(s ashlar.Status) bool {
-		return slices.ContainsFunc(s.Nodes, func(n ashlar.NodeStatus) bool { return !n.Alive })
-	})
-	if err != nil {
-		return err
-	}
-	if err := m.guest.warmCaches(ctx); err != nil { // This read waits for all new primaries.
-		return err
-	}
-	err = m.measure(ctx, rebuildWorkload, func(ctx context.Context) error {
+	err := m.measure(ctx, rebuildWorkload, func(ctx context.Context) error {
 		began := time.Now()
-		err := m.cluster.exec(ctx, "node", "drain", victim.Name, "--wait")
+		err := m.cluster.exec(ctx, "node", "drain", m.cluster.lost.Name, "--wait")
 		m.measured = append(m.measured, figures.Figure{Name: rebuildTime, Unit: "s", Value: time.Since(began).Seconds()})
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if status, err = m.cluster.Status(ctx); err == nil && !status.Redundant {
+	status, err := m.cluster.Status(ctx)
+	if err == nil && !status.Redundant {
 		return errors.New("cannot time the rebuild: the drain ended before all replicas were in sync")
 	}
 	return err

@@ -28,6 +28,10 @@ type system interface {
 	connect(image string, fua bool) (args, env []string)
 	// flushes counts the cache flushes of the servers' devices.
 	flushes() (int, error)
+	// usedBytes returns the disk space of the images on all servers.
+	usedBytes(ctx context.Context) (uint64, error)
+	// loseServer kills the process that serves one server's device, unless it has done so before.
+	loseServer(ctx context.Context) error
 	stop() error
 }
 
@@ -38,7 +42,9 @@ type workload struct {
 	job    job
 	// perMiB, if set, replaces the time limit with a number of requests per MiB of the image. It is for
 	// workloads that get cheaper as they proceed, where a time limit would favor the faster system.
-	perMiB     int
+	perMiB int
+	// jobOf, if set, returns the complete job of a round. It replaces job and perMiB.
+	jobOf      func(o *options, round int) job
 	beforeAll  func(*guest, context.Context) error
 	beforeTurn func(*guest, context.Context) error
 }
@@ -82,6 +88,14 @@ func (g *guest) fill(ctx context.Context) error {
 func (g *guest) warmCaches(ctx context.Context) error {
 	_, err := g.run(ctx, largeReads)
 	return err
+}
+
+// failOver loses a server. It ends with a read, which waits for all new primaries.
+func (g *guest) failOver(ctx context.Context) error {
+	if err := g.loseServer(ctx); err != nil {
+		return err
+	}
+	return g.warmCaches(ctx)
 }
 
 func (g *guest) fillWideImage(ctx context.Context) error {
@@ -165,6 +179,9 @@ func (s *session) measureWorkload(ctx context.Context, w workload, columns []str
 	return s.alternate(columns, func(column string, round int) ([]figures.Figure, error) {
 		if w.job.image == thinImage {
 			j.image = fmt.Sprint(thinImage, round)
+		}
+		if w.jobOf != nil {
+			j = w.jobOf(&s.options, round)
 		}
 		if w.beforeTurn != nil {
 			if err := w.beforeTurn(guests[column], ctx); err != nil {
