@@ -37,7 +37,7 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 		return false
 	}
 	fd, ok := vfs.Descriptor(c.f)
-	if !ok || !d.recordsWhole(c) {
+	if !ok || !d.recordsWhole(c) || !c.reference(d).ID.IsZero() { // older clients do not know cold blocks
 		return false
 	}
 	// The descriptor may be another file's when somebody comes.
@@ -151,7 +151,7 @@ func (r *Reader) records(opening uint64, first, last int, out []region, read fun
 // cannot be read. A zeroed or stale record looks like a hole, so holes are for the chunkserver to answer.
 func (v *view) readAll(p []byte, read func(b int, p []byte) bool) (n int) {
 	end := v.b0
-	for end < v.b1 && v.state(end) == Data {
+	for end < v.b1 && v.state(end) == Data && !v.isCold(end) {
 		end++
 	}
 	for size := (end - v.b0) * block; n < size; {

@@ -74,6 +74,8 @@ type catalog struct {
 	markers []string
 	// created are the entries whose age is newChunk.
 	created []*entry
+	// sweeps are the running searches for unused stripes.
+	sweeps []*stripeSweep
 	// resurvey is nil unless a group is being surveyed again.
 	resurvey *resurvey
 

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,12 +17,13 @@ type row struct {
 	// header is at least the changed epoch in the chunk's header; 0 if that is unknown.
 	header   ashlar.Epoch
 	opening  uint64   // the Disk.Owner in which the content last changed
-	modified uint64   // time of the last write that was synced, in seconds since 1970
+	modified uint64   // time of the last write, in seconds since 1970
 	synced   []tally  // by page
 	digests  []uint64 // by page, 0 if unknown; see ContentDigest
 	// truncation is the last one, or nil. Copies of the row share it.
 	truncation *wire.Truncation
 	blockMap   blockMap // empty until a downward merge copies the chunk
+	stripe     stripeRow
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed
@@ -295,6 +297,10 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 		return false
 	}
 	e.writing = false
+	e.stripe.cold = uint16(max(0, int(e.stripe.cold)+coldBlocks(change.regs)-change.cold))
+	if !same && !change.repair {
+		e.modified = max(e.modified, cmp.Or(change.modified, uint64(max(0, v.d.clk.Wall()/int64(time.Second)))))
+	}
 	for page := first; page < first+len(pages); page++ {
 		if boundOf(e.bounds(), page).written == 0 { // the logged row would prove a blank page (catalogblank.go)
 			v.enqueue(e)
@@ -407,7 +413,6 @@ func (v *catalog) syncedFile(e *entry, pages []tally) {
 	if pages == nil {
 		return
 	}
-	now := uint64(max(0, v.d.clk.Wall()/int64(time.Second)))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if !e.isLive() || e.latest == nil { // a later sync has finished first
@@ -418,7 +423,6 @@ func (v *catalog) syncedFile(e *entry, pages []tally) {
 		latest = nil
 	}
 	v.setBounds(e, synced, latest)
-	e.modified = now
 	v.enqueue(e)
 }
 
@@ -540,6 +544,7 @@ func (v *catalog) renamed(from, to Key) {
 		v.remove(old, old.listed())
 	}
 	e.header = max(e.header, v.d.nextEpoch(to.Group))
+	v.noteUse(e.stripe)
 	v.put(e)
 	if r := v.resurvey; r != nil && r.group == to.Group {
 		r.renamed = append(r.renamed, to.inGroup())

@@ -20,7 +20,7 @@ type CatalogEntry struct {
 	Key      Key
 	Changed  ashlar.Epoch // 0 if it is unknown
 	Bytes    uint64
-	Modified time.Time // of the last synced write; zero if it is unknown
+	Modified time.Time // of the last write; zero if it is unknown
 	Bounds   RecordBounds
 }
 

@@ -129,7 +129,8 @@ func (r *row) fields(c *wire.Codec) {
 		wire.U32(c, &t.versions)
 		wire.U16(c, &t.blocks)
 	})
-	if c.More() || len(r.digests) > 0 || r.truncation != nil || r.blockMap != "" {
+	hasStripe := r.stripe != stripeRow{}
+	if c.More() || len(r.digests) > 0 || r.truncation != nil || r.blockMap != "" || hasStripe {
 		wire.U64s(c, &r.digests, pagesMost)
 	}
 	if c.More() {
@@ -137,11 +138,14 @@ func (r *row) fields(c *wire.Codec) {
 	}
 	if r.truncation != nil {
 		r.truncation.Fields(c)
-	} else if r.blockMap != "" {
+	} else if r.blockMap != "" || hasStripe {
 		new(wire.Truncation).Fields(c)
 	}
-	if c.More() || r.blockMap != "" {
+	if c.More() || r.blockMap != "" || hasStripe {
 		wire.Text(c, (*string)(&r.blockMap), blockMapMax)
+	}
+	if c.More() || hasStripe {
+		r.stripe.fields(c)
 	}
 }
 

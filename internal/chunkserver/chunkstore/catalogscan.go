@@ -68,12 +68,15 @@ func (c cursor[T]) page(v *catalog, from T, limit int) (out []T, err error) {
 // namedRow is the part of an entry that a scan of names returns.
 type namedRow struct {
 	wire.ChunkKey
-	unread bool
-	blocks uint64 // that have data
+	unread   bool
+	unsure   bool   // the file may have more than the row says
+	blocks   uint64 // that have data
+	modified uint64
+	stripe   stripeRow
 }
 
 func (e *entry) named() namedRow {
-	return namedRow{e.key.inGroup(), e.awaitsRebuild(), blocksOf(e.bounds())}
+	return namedRow{e.key.inGroup(), e.awaitsRebuild(), e.partial || e.unread, blocksOf(e.bounds()), e.modified, e.stripe}
 }
 
 // scan returns up to limit chunks of a group from one on, in layers up to last. It lists no directory.

@@ -78,6 +78,8 @@ type Config struct {
 	Clock      clock.Clock  // nil for the machine's
 	Logger     *slog.Logger // nil for none
 	Labels     []string
+	// Stripes reads cold blocks. If it is nil, their reads fail.
+	Stripes StripeReader
 	// OnFail is called once, in a goroutine of its own, when the disk is lost.
 	OnFail func(error)
 }
@@ -98,6 +100,7 @@ type Disk struct {
 	lock          io.Closer
 	log           *slog.Logger
 	clk           clock.Clock
+	stripes       StripeReader
 	onFail        func(error)
 	failure       atomic.Pointer[error]
 
@@ -153,7 +156,7 @@ func Open(c Config) (*Disk, error) {
 	d := &Disk{
 		fs: c.FS, dir: c.Dir, chunksDir: path.Join(c.Dir, chunksName), id: id, labels: c.Labels, lock: lock,
 		log: c.Logger.With("disk", c.Dir), clk: c.Clock, onFail: c.OnFail, engine: c.Engine, catalogDir: c.CatalogDir,
-		checkpointMin: cmp.Or(c.Checkpoint, checkpointDefault), descriptors: c.Descriptors,
+		checkpointMin: cmp.Or(c.Checkpoint, checkpointDefault), descriptors: c.Descriptors, stripes: c.Stripes,
 		kicks: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	d.unsynced.init()

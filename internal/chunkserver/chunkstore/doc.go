@@ -17,6 +17,9 @@
 // (stack.go, merge.go, fold.go). Reads, writes of a part of a block, runs and syncs go down
 // the stack; everything else is about one layer.
 //
+// The bytes of a block can be in an erasure-coded stripe on other disks (cold.go, release.go). The package
+// reads them through a StripeReader, and otherwise treats such a block like any other.
+//
 // # What survives a crash
 //
 // Of the process (kill -9): every operation that returned, and every record

@@ -14,7 +14,8 @@ type scratch struct {
 	buf    []byte
 	edit   edit
 	view   view
-	strict bool // for view
+	strict bool      // for view
+	use    stripeUse // likewise
 }
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -28,7 +29,7 @@ func (s *scratch) bytes(n int) []byte {
 
 func (s *scratch) put() {
 	s.regs = s.regs[:0]
-	s.edit, s.view, s.strict = edit{}, view{}, false
+	s.edit, s.view, s.strict, s.use = edit{}, view{}, false, readStripe
 	scratches.Put(s)
 }
 
@@ -49,6 +50,14 @@ type edit struct {
 	sameLost bool
 	// marked says that prepare was called. Otherwise the edit only relabels records.
 	marked bool
+	// relocation says that only the cold blocks change, so the records keep their epochs.
+	relocation bool
+	// cold counts the cold blocks in the stored records. replacesCold says that the edit writes the bytes of one.
+	cold         int
+	replacesCold bool
+	// modified is the time of the write that a merge moves, or 0 for the present.
+	modified uint64
+
 	// forced says that the edit continues past damaged blocks. lost lists them.
 	forced bool
 	lost   []int
@@ -90,7 +99,7 @@ func (d *Disk) editRecords(c *chunk, off, n uint32, epoch ashlar.Epoch) (*edit, 
 		e.s.put()
 		return nil, err
 	}
-	e.s.regs, e.regs = regs, regs
+	e.s.regs, e.regs, e.cold = regs, regs, coldBlocks(regs)
 	return e, nil
 }
 
@@ -137,6 +146,7 @@ func (e *edit) set(b int, s State, sum uint32) {
 	} else if e.stacked && e.state(b) == Absent {
 		r.fresh |= bit
 	}
+	e.replacesCold = e.replacesCold || s == Data && r.cold&bit != 0
 	if r.fresh&bit != 0 {
 		e.c.noteFresh(b/perRegion, bit)
 	}
@@ -156,7 +166,7 @@ func (e *edit) hasLost() bool {
 // missing counts the blocks of the range that hold no data yet.
 func (e *edit) missing() (n uint64) {
 	for b := e.b0; b < e.b1; b++ {
-		if e.state(b) != Data {
+		if e.state(b) != Data || e.isCold(b) {
 			n++
 		}
 	}
@@ -207,6 +217,7 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 	c.pages = make([]*metaPage, c.pageCount())
 	c.pages[0] = &metaPage{}
 	c.mu.Unlock()
+	c.ref.Store(nil)
 	c.headless = true
 	d.unborn.Delete(c.key)
 	d.handles.pages.Add(1)
@@ -220,10 +231,20 @@ func (d *Disk) prepare(e *edit, size uint32, origin *wire.Origin) error {
 // than needed: it goes first, or in the same write. c.wmu must be held.
 func (d *Disk) commit(e *edit) error {
 	c := e.c
+	if e.replacesCold { // a torn write would leave a hole in the place of the old bytes (I-8)
+		if err := syncFile(d, c.f); err != nil {
+			return err
+		}
+		e.replacesCold = false
+	}
 	for _, b := range e.lost {
 		e.setUnresolved(b, wire.Block{})
 	}
 	for i := range e.regs {
+		if e.relocation {
+			e.regs[i].version++
+			continue
+		}
 		if e.regs[i].epoch == unknownEpoch {
 			if err := d.catalog.clearSuperseded(c.key); err != nil {
 				return err
@@ -291,6 +312,7 @@ func (d *Disk) commit(e *edit) error {
 		return d.ioErr("write records of", c.key, err)
 	}
 	c.headless, c.restated = false, false
+	c.commits++
 	c.mu.Lock()
 	c.hdr.changed = hdr.changed
 	c.cache(e.r0, e.regs)

@@ -36,6 +36,7 @@ import (
 //	 128  mtime          i64, ns, of the file as the masters told it; 0: not known
 //	 136  hint           1016 bytes, "volume:/path" of the owner
 //	1152  region record  128 bytes for each 64 KiB of the chunk, in order
+//	D-8K  reference      only if the chunk has a stripe (reference.go)
 //	   D  data           block b of the chunk at D + 4096 b
 //
 // D is the end of the records rounded up to 64 KiB: 64 KiB up to chunks of
@@ -54,7 +55,7 @@ import (
 //	 72  epoch     u64, of the region's last change
 //	 80  end       u32, of the last byte written in the region
 //	 84  fresh     u16, a bit a block, block 0 lowest: see fresh.go
-//	 86  torn      u16, a bit a block, block 0 lowest
+//	 86  torn      u16, a bit a block, block 0 lowest; for a block with data it means cold
 //	 88  version   u32, raised by every change of the region; 0 is read as 1
 //	 92  hashes    16 x u16, see wire.Fingerprint
 //	124  crc       u32, CRC-32C of bytes 0-123, begun with s xor 2654435761 r,
@@ -211,6 +212,7 @@ type region struct {
 	epoch  ashlar.Epoch
 	end    uint32 // of the last byte written, as far as is known
 	fresh  uint16 // blocks that may have no data yet, a bit each
+	cold   uint16 // blocks with data whose bytes are in the chunk's stripe, a bit each
 	// version counts the changes of the record on this disk. It is 0 only if the record is blank.
 	version uint32
 	hashes  [perRegion]uint16
@@ -280,7 +282,7 @@ func (r *region) state(block int) State { return State(r.states >> (2 * block) &
 
 func (r *region) set(i int, s State, sum uint32) {
 	r.states = r.states&^(3<<(2*i)) | uint32(s)<<(2*i)
-	r.sums[i], r.hashes[i] = sum, 0
+	r.sums[i], r.hashes[i], r.cold = sum, 0, r.cold&^(1<<i)
 	if r.torn &^= 1 << i; int(r.cut/block) == i {
 		r.cut = 0
 	}
@@ -324,7 +326,7 @@ func (r *region) encode(b []byte, salt uint32, index int) {
 	le.PutUint64(b[72:], uint64(r.epoch))
 	le.PutUint32(b[80:], r.end|r.age()>>16<<endBits)
 	le.PutUint16(b[84:], r.fresh)
-	le.PutUint16(b[86:], r.torn)
+	le.PutUint16(b[86:], r.torn|r.cold)
 	le.PutUint32(b[88:], r.version)
 	le.PutUint32(b[124:], recordSum(salt, index, b))
 }
@@ -349,6 +351,10 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	r.end = r.checkedEnd(end % (1 << endBits))
 	r.setAge(uint32(le.Uint16(b[68:])) | end>>endBits<<16)
 	r.cut, r.fresh, r.torn = le.Uint16(b[70:]), le.Uint16(b[84:]), le.Uint16(b[86:])
+	if r.torn != 0 {
+		r.cold = r.torn & r.blocksIn(Data)
+		r.torn &^= r.cold
+	}
 	r.version = max(1, le.Uint32(b[88:]))
 	return true
 }

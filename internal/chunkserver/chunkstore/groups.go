@@ -23,19 +23,23 @@ import (
 //	3 generation  group u32, layer u64, generation u64
 //	4 no layer    group u32, layer u64: neither generation nor stack
 //	5 stack       group u32, layer u64, parent u64, hidden u32 (wire.Stacked)
+//	6 stripes     nothing: the disk may have references to stripes, or shards
 //
-// A file with a record of kind 5 has the incompatible feature 1.
+// A file with a record of kind 5 has the incompatible feature 1. Kind 6 has the feature 2.
 //
 // Later bodies replace earlier ones.
 const (
-	groupSet   = 1
-	groupDrop  = 2
-	groupGen   = 3
-	groupNoGen = 4
-	groupStack = 5
+	groupSet     = 1
+	groupDrop    = 2
+	groupGen     = 3
+	groupNoGen   = 4
+	groupStack   = 5
+	groupStripes = 6
 
 	// featureStacks says that layers lie over others.
 	featureStacks = 1 << 0
+	// featureStripes says that the disk may have cold blocks or shards.
+	featureStripes = 1 << 1
 
 	groupsName   = "groups"
 	groupsLogMax = 192 << 10
@@ -84,6 +88,7 @@ func (e *groupEntry) fields(c *wire.Codec) {
 		wire.U32(c, &e.group)
 		wire.CodeStacked(c, &e.stack)
 		e.layer = e.stack.Layer
+	case groupStripes:
 	default:
 		c.Fail("the disk's journal of placement groups has a record of the unknown kind %d", e.kind)
 	}
@@ -114,6 +119,9 @@ type groups struct {
 	// mustRewrite says that a record waits for a feature that the file does not
 	// name yet.
 	mustRewrite bool
+	// wantStripes is the next file's featureStripes, and stripes that of the present file.
+	wantStripes bool
+	stripes     atomic.Bool
 
 	mu      sync.Mutex
 	recs    map[ashlar.PGID]GroupRecord
@@ -167,6 +175,10 @@ func (s *groups) apply(e groupEntry) {
 	case groupStack:
 		s.unstack(e.group, e.layer)
 		s.stack(e.group, e.stack)
+	case groupStripes:
+		s.wantStripes = true
+		s.stripes.Store(true)
+		return
 	}
 	if e.kind != groupSet && e.kind != groupDrop {
 		s.reindex(e.group, e.layer)
@@ -195,7 +207,7 @@ func (d *Disk) openGroups() error {
 }
 
 func groupsHeader(c ashlar.ClusterID) header.Header {
-	return header.Header{Magic: groupsMagic, Version: journalVersion, Cluster: c, Incompat: featureStacks}
+	return header.Header{Magic: groupsMagic, Version: journalVersion, Cluster: c, Incompat: featureStacks | featureStripes}
 }
 
 func (d *Disk) hasChunks() bool {
@@ -245,10 +257,14 @@ func (s *groups) rewrite() error {
 			}
 		}
 	}
+	if s.wantStripes {
+		features, bodies = features|featureStripes, append(bodies, []byte{groupStripes})
+	}
 	s.j.head.Incompat = features
 	if err := s.j.rewrite(bodies); err != nil {
 		return err
 	}
+	s.stripes.Store(s.wantStripes)
 	s.base = s.j.size()
 	return nil
 }

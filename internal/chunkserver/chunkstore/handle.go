@@ -55,6 +55,9 @@ type chunk struct {
 
 	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
 
+	ref     atomic.Pointer[reference] // nil until it is needed; changed under wmu
+	commits uint64                    // wmu: counts the changes of records
+
 	verified atomic.Pointer[verifiedFill] // nil unless a merge has found equal blocks in both layers
 
 	mu    sync.RWMutex

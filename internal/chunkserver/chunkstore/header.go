@@ -140,9 +140,10 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, pages []byte, size uint32, epoch 
 	first.decode(pages, 0, int(size/ashlar.RegionSize), c.salt)
 	pageKept := bytes.HasPrefix(pages, badPage) ||
 		slices.ContainsFunc(first.regions.stored, func(r region) bool { return r.version != 0 && r.epoch != unknownEpoch })
+	ref, _ := loadReference(d, c.key, f, size) // an unreadable reference is no evidence
 	for i := range len(b) / recordSize {
 		record := b[i*recordSize:][:recordSize]
-		if isZero(record) && known.mayHave(i) && (!pageKept || known.lists(i) || hasDataAt(f, dataOff(size)+int64(i)*ashlar.RegionSize)) {
+		if isZero(record) && known.mayHave(i) && (!pageKept || known.lists(i) || ref.wasReleased(i) || hasDataAt(f, dataOff(size)+int64(i)*ashlar.RegionSize)) {
 			lost.encode(record, c.salt, i)
 		}
 	}

@@ -83,20 +83,10 @@ func (c *chunk) knownHoles() holeMap {
 		}
 		first, n, _ := pageRegions(page)
 		for i := range min(n, len(m)-first) {
-			m[first+i] = p.regions.at(i).absentBlocks()
+			m[first+i] = p.regions.at(i).blocksIn(Absent)
 		}
 	}
 	return m
-}
-
-// absentBlocks returns a bit for each absent block.
-func (r *region) absentBlocks() (set uint16) {
-	for b := range perRegion {
-		if r.state(b) == Absent {
-			set |= 1 << b
-		}
-	}
-	return set
 }
 
 // lacks reports whether the cached records of a chunk show that the blocks [b0, b1) are absent.

@@ -90,8 +90,10 @@ type importer struct {
 	epoch          ashlar.Epoch
 	replace, moved bool
 	overBadSectors bool
-	own            bool         // it is a Rewrite
-	was            []wire.Block // nil unless it is a repair
+	ref            wire.StripeRef // has the blocks with wire.BlockCold
+	modified       uint64         // see edit
+	own            bool           // it is a Rewrite
+	was            []wire.Block   // nil unless it is a repair
 }
 
 func (p *importer) run() error {
@@ -100,7 +102,11 @@ func (p *importer) run() error {
 		return ashlar.E("import chunk", ashlar.Invalid, k.String(),
 			fmt.Errorf("invalid range of %d blocks at offset %d for chunk size %d (a bug or version mismatch in the sender)", len(in.List), in.Off, in.ChunkSize))
 	}
-	err := CheckBlocks(k, in.List)
+	local := in.List
+	if !p.ref.ID.IsZero() {
+		local = slices.DeleteFunc(slices.Clone(local), func(b wire.Block) bool { return p.isCold(&b) })
+	}
+	err := CheckBlocks(k, local)
 	if err == nil && p.replace {
 		err = d.replace(k, in.ChunkSize, p.epoch)
 	}
@@ -128,12 +134,19 @@ func (p *importer) run() error {
 	return err
 }
 
+func (p *importer) isCold(b *wire.Block) bool {
+	return b.State == Data && b.Is(wire.BlockCold) && !p.ref.ID.IsZero()
+}
+
 // begin checks that the blocks may be stored, and starts the edit. c.wmu must be held.
 func (p *importer) begin(c *chunk) (*edit, error) {
 	d, in := p.d, p.in
 	if c.state.Load() == opened && c.hdr.size != in.ChunkSize {
 		return nil, ashlar.E("import chunk", ashlar.Invalid, p.key.String(),
 			fmt.Errorf("the request has chunk size %d, but the stored chunk has size %d (a bug or version mismatch in the sender)", in.ChunkSize, c.hdr.size))
+	}
+	if err := p.checkReference(c); err != nil {
+		return nil, err
 	}
 	lost := LostIn(in)
 	if p.was != nil {
@@ -159,7 +172,9 @@ func (p *importer) checkUnchanged(c *chunk, hasSource bool) error {
 	compare := func() error {
 		now := &wire.Blocks{Off: off, List: make([]wire.Block, len(p.in.List))}
 		if c.state.Load() == opened {
-			c.inspect(p.d, now)
+			if err := c.inspectFully(p.d, now); err != nil {
+				return err
+			}
 		}
 		same := func(a, b wire.Block) bool {
 			return a.State == b.State && a.Fingerprint == b.Fingerprint && a.Keep == b.Keep && a.Since == b.Since
@@ -192,18 +207,24 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 		return 0, err
 	}
 	defer e.s.put()
-	e.how, e.end, e.repair = imported, uint64(in.End), p.was != nil
+	e.how, e.end, e.repair, e.modified = imported, uint64(in.End), p.was != nil, p.modified
 	e.sameLost = p.own || p.moved && LostIn(in) == nil // like a write, a merge keeps the proof of the page's other blocks (I-16)
 	occupied := func(b int) bool { return e.state(b) == Data || e.state(b) == Lost }
 	replaced, stillTorn := p.tornBlocks(e)
 	writes := func(b int) bool {
 		x := &in.List[b-e.b0]
-		return x.State == Data && (occupied(b) || !c.hasLeftover(b, x)) || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || p.moved || replaced[b])
+		return x.State == Data && !p.isCold(x) && (occupied(b) || !c.hasLeftover(b, x)) || x.State == Lost && len(x.Data) > 0 && (!occupied(b) || p.moved || replaced[b])
 	}
 	runs := blocksWhere(e.b0, e.b1, writes)
-	holes := blocksWhere(e.b0, e.b1, func(b int) bool { return occupied(b) && !writes(b) && in.List[b-e.b0].State != Lost })
+	stays := make([]bool, len(in.List))
+	for i := range stays {
+		stays[i] = p.isCold(&in.List[i]) && e.hasIntactCopy(e.b0+i, &in.List[i])
+	}
+	holes := blocksWhere(e.b0, e.b1, func(b int) bool {
+		return occupied(b) && !writes(b) && !stays[b-e.b0] && in.List[b-e.b0].State != Lost
+	})
 	need := e.needs()
-	need.bytes = Size(blocksWhere(e.b0, e.b1, func(b int) bool { return writes(b) && e.state(b) != Data }))
+	need.bytes = Size(blocksWhere(e.b0, e.b1, func(b int) bool { return writes(b) && (e.state(b) != Data || e.isCold(b)) }))
 	if err := d.space.take(need, Repair); err != nil {
 		return 0, err
 	}
@@ -211,6 +232,9 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 		err = d.markDirty(c)
 	} else {
 		err = d.prepare(e, in.ChunkSize, &in.Origin)
+	}
+	if err == nil {
+		err = p.adoptReference(c)
 	}
 	if err != nil {
 		return 0, err
@@ -232,7 +256,11 @@ func (p *importer) store(c *chunk) (written uint32, err error) {
 	for i, x := range in.List {
 		switch b := e.b0 + i; x.State {
 		case Data:
-			e.setData(b, x.Sum, x.Data)
+			if !p.isCold(&x) {
+				e.setData(b, x.Sum, x.Data)
+			} else if !stays[i] {
+				e.setCold(b, x.Fingerprint)
+			}
 		case Lost:
 			if !e.repair && !writes(b) && !(x.Is(wire.BlockBadRecord) && e.holdsOwnCopy(b, x.Data)) { // these flags describe the sender's bytes
 				x.Flags &^= wire.BlockBadRecord | wire.BlockTorn

@@ -59,12 +59,17 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	}
 	defer d.unlock(c)
 	if c.state.Load() == opened {
-		c.inspect(d, out)
+		if err := c.inspectFully(d, out); err != nil {
+			return nil, err
+		}
 		c.flagRecreated(d, out)
 	} else {
 		flagAbsentChunk(d, k, out)
 	}
 	flagUnfinished(d, k, out)
+	for i := range out.List {
+		out.List[i].Flags &^= wire.BlockCold
+	}
 	return out, d.Failed()
 }
 
@@ -96,7 +101,7 @@ func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	}
 	explain := func(r Region, cause wire.BlockFlags) {
 		eachBlock(out, r, func(b *wire.Block) {
-			if b.State == Lost && !b.Is(wire.BlockRecorded) {
+			if b.State == Lost && !b.Is(wire.BlockRecorded|wire.BlockCold) { // no write tears a cold block
 				b.Flags |= cause
 			}
 		})
@@ -115,7 +120,13 @@ func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	}
 }
 
-// inspect fills in the blocks of an opened chunk. c.wmu must be held.
+// inspectFully is inspect that also reads the chunk's stripe. c.wmu must be held.
+func (c *chunk) inspectFully(d *Disk, out *wire.Blocks) error {
+	c.inspect(d, out)
+	return c.inspectStripe(d, out)
+}
+
+// inspect fills in the blocks of an opened chunk. Cold blocks get no bytes, and the flag wire.BlockCold. c.wmu must be held.
 func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 	out.ChunkSize, out.Origin = c.hdr.size, c.hdr.origin
 	out.List = out.List[:min(len(out.List), int(c.hdr.size-min(out.Off, c.hdr.size))/block)]
@@ -143,7 +154,7 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			if data == nil {
 				data = make([]byte, len(out.List)*block)
 			}
-			read = c.readBlocks(first+i, data[i*block:end*block])
+			read = r.cold != 1<<perRegion-1 && c.readBlocks(first+i, data[i*block:end*block])
 		}
 		for ; i < end; i++ {
 			b, slot := &out.List[i], (first+i)%perRegion
@@ -152,6 +163,10 @@ func (c *chunk) inspect(d *Disk, out *wire.Blocks) {
 			}
 			p := data[i*block : (i+1)*block]
 			b.Fingerprint = wire.Fingerprint{Sum: r.sums[slot], Hash: r.hashes[slot]}
+			if r.isCold(slot) {
+				b.Flags = wire.BlockCold
+				continue
+			}
 			if read && b.State == Data && Matches(b.Fingerprint, p) {
 				b.Data = p
 				continue

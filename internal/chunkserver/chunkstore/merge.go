@@ -66,38 +66,40 @@ func (d *Disk) fill(k, from Key, info *ChunkInfo, off, n uint32, epoch ashlar.Ep
 		origin = own.Origin
 	}
 	for _, r := range gaps {
-		in, err := d.Inspect(from, r.Off, r.Len)
-		if err == nil {
-			err = checkMovableBlocks(d, from, in)
-		}
+		err := moveBlocks(d, from, k, r, epoch, func(in *wire.Blocks, put func(*wire.Blocks) error) (err error) {
+			if err := checkMovableBlocks(d, from, in); err != nil || !slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State != Absent }) {
+				return err
+			}
+			if in.End, err = filledEnd(d, k, from, r, size); err != nil {
+				return err
+			}
+			in.Origin = origin
+			return put(in)
+		})
 		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(in.List, func(b wire.Block) bool { return b.State != Absent }) {
-			continue
-		}
-		// The end is told of whole regions, which may have more behind this part.
-		lo := r.Off / ashlar.RegionSize * ashlar.RegionSize
-		hi := min(size, (r.Off+r.Len+ashlar.RegionSize-1)/ashlar.RegionSize*ashlar.RegionSize)
-		a, err := d.End(k, lo, hi-lo)
-		if err != nil {
-			return err
-		}
-		b, err := d.End(from, lo, hi-lo)
-		if err != nil {
-			return err
-		}
-		if truncated, err := d.isZeroBlock(k, hi-block); err != nil {
-			return err
-		} else if truncated { // the lower chunk's data behind this gap is no longer part of the file
-			b = min(b, r.Off+r.Len)
-		}
-		in.End, in.Origin = max(a, b), origin
-		if err := d.Store(k, in, true, epoch); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// filledEnd returns the end of the data in the regions of a gap, once the lower chunk has filled it.
+func filledEnd(d *Disk, k, from Key, gap Region, chunkSize uint32) (uint32, error) {
+	lo := gap.Off / ashlar.RegionSize * ashlar.RegionSize
+	hi := min(chunkSize, (gap.Off+gap.Len+ashlar.RegionSize-1)/ashlar.RegionSize*ashlar.RegionSize)
+	upper, err := d.End(k, lo, hi-lo)
+	if err != nil {
+		return 0, err
+	}
+	lower, err := d.End(from, lo, hi-lo)
+	if err != nil {
+		return 0, err
+	}
+	truncated, err := d.isZeroBlock(k, hi-block)
+	if truncated { // the lower chunk's data behind this gap is no longer part of the file
+		lower = min(lower, gap.Off+gap.Len)
+	}
+	return max(upper, lower), err
 }
 
 // verifiedFill names the regions of an upper chunk that VerifyFilled has read for one merge in one epoch.
@@ -130,7 +132,7 @@ func verifyFilled(d *Disk, k Key, at Region, epoch ashlar.Epoch, once bool) erro
 		l, u, i := &lower[b/perRegion-first], &upper[b/perRegion-first], b%perRegion
 		equal := l.state(i) == Data && l.sums[i] == u.sums[i] && (l.hashes[i] == 0 || l.hashes[i] == u.hashes[i] || u.hashes[i] == 0)
 		skip := once && (u.epoch >= epoch || done.regions[b/perRegion])
-		return !skip && u.state(i) == Data && (equal || l.state(i) == Lost)
+		return !skip && u.state(i) == Data && !u.isCold(i) && (equal || l.state(i) == Lost)
 	})
 	if len(filled) == 0 {
 		return nil

@@ -169,17 +169,19 @@ func (m *Merger) copyChunk(index uint32, part Region) error {
 		if upper[i].states == 0 {
 			continue
 		}
-		in, err := d.Inspect(source, uint32(i)*ashlar.RegionSize, ashlar.RegionSize)
-		if err == nil && m.LastReplica {
-			err = checkReadable(d, source, in)
-		} else if err == nil {
-			err = checkMovableBlocks(d, source, in)
-		}
+		at := Region{uint32(i) * ashlar.RegionSize, ashlar.RegionSize}
+		err := moveBlocks(d, source, target, at, m.Epoch, func(in *wire.Blocks, put func(*wire.Blocks) error) error {
+			check := checkMovableBlocks
+			if m.LastReplica {
+				check = checkReadable
+			}
+			if err := check(d, source, in); err != nil {
+				return err
+			}
+			in.Origin, in.End = origin, max(in.End, min(in.Off+lower[i].end, cover))
+			return storeRegion(in, &lower[i], put)
+		})
 		if err != nil {
-			return err
-		}
-		in.Origin, in.End = origin, max(in.End, min(in.Off+lower[i].end, cover))
-		if err := m.storeRegion(target, in, &lower[i]); err != nil {
 			return err
 		}
 	}
@@ -197,7 +199,7 @@ func (m *Merger) checkLower(index uint32) error {
 }
 
 // storeRegion stores the blocks of a region that are not absent. old is the target's record.
-func (m *Merger) storeRegion(target Key, in *wire.Blocks, old *region) error {
+func storeRegion(in *wire.Blocks, old *region, put func(*wire.Blocks) error) error {
 	for i := range in.List {
 		// The lower bytes may be the better copy of a damaged block.
 		if b := &in.List[i]; b.State == Lost && (isZero(b.Data) || b.Is(wire.BlockKnown) && old.sums[i] == b.Sum && (b.Hash == 0 || old.hashes[i] == b.Hash)) {
@@ -207,7 +209,7 @@ func (m *Merger) storeRegion(target Key, in *wire.Blocks, old *region) error {
 	for _, r := range blocksWhere(0, len(in.List), func(i int) bool { return in.List[i].State != Absent }) {
 		run := *in
 		run.Off, run.List = in.Off+r.Off, in.List[r.Off/block:][:r.Len/block]
-		if err := m.Disk.Store(target, &run, true, m.Epoch); err != nil {
+		if err := put(&run); err != nil {
 			return err
 		}
 	}

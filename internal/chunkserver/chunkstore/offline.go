@@ -197,6 +197,10 @@ type ChunkFile struct {
 	Cluster ashlar.ClusterID
 	// HintDamaged says that there was a hint whose checksum is wrong.
 	HintDamaged bool
+	// Stripes lets ReadBlock read cold blocks. It may be nil.
+	Stripes StripeReader
+
+	ref *reference
 }
 
 // ErrUnborn is what OpenChunkFile says of a file without a header: its chunk
@@ -226,6 +230,7 @@ func OpenChunkFile(r io.ReaderAt, name string) (*ChunkFile, error) {
 	c := &ChunkFile{r: r, regs: make([]region, n), broken: make([]bool, n), Cluster: hdr.cluster}
 	c.Info = ChunkInfo{Key: hdr.key, ChangedEpoch: hdr.changed, ChunkSize: hdr.size, Origin: hdr.origin}
 	c.HintDamaged = hinted && hdr.origin.Hint == ""
+	c.ref, _ = readReference(r, hdr.size) // without it, cold blocks are unreadable
 	salt := recordSalt(hdr.key)
 	for i := range c.regs {
 		c.broken[i] = !c.regs[i].decode(b[i*recordSize:], salt, i)
@@ -240,8 +245,10 @@ func (c *ChunkFile) FindLostRecords(synced bool, bounds RecordBounds) bool {
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b, ended := s.bytes(ashlar.RegionSize), false
-	for i := 0; i < len(c.regs) && synced && !ended; i++ {
-		if c.regs[i].version == 0 {
+	for i := range c.regs {
+		if c.regs[i].version == 0 && c.ref.wasReleased(i) {
+			c.regs[i], c.broken[i] = lostRegion(1, noData), true
+		} else if c.regs[i].version == 0 && synced && !ended {
 			n, err := c.r.ReadAt(b, dataOff(c.Info.ChunkSize)+int64(i)*ashlar.RegionSize)
 			if ended = errors.Is(err, io.EOF); !isZero(b[:n]) {
 				c.regs[i], c.broken[i] = lostRegion(1, noData), true
@@ -301,6 +308,12 @@ func (c *ChunkFile) Region(i int) (epoch ashlar.Epoch, end uint32, ok bool) {
 // State returns the presence of a block of the chunk.
 func (c *ChunkFile) State(b int) State { return c.regs[b/perRegion].state(b % perRegion) }
 
+// Stripe returns the chunk's reference. It is zero if there is none, or if it is damaged.
+func (c *ChunkFile) Stripe() wire.StripeRef { return c.ref.StripeRef }
+
+// IsCold reports whether the bytes of a block are in the chunk's stripe.
+func (c *ChunkFile) IsCold(b int) bool { return c.regs[b/perRegion].isCold(b % perRegion) }
+
 // ReadBlock reads a block of the chunk into p, zeros if there is no data; false
 // if it is damaged or can not be read.
 func (c *ChunkFile) ReadBlock(b int, p []byte) bool {
@@ -310,6 +323,12 @@ func (c *ChunkFile) ReadBlock(b int, p []byte) bool {
 		return true
 	case Lost:
 		return false
+	}
+	if c.IsCold(b) && c.Stripes != nil && !c.ref.ID.IsZero() {
+		missing, err := c.Stripes.ReadStripe(c.ref.StripeRef, uint32(b)*block, p[:block])
+		if err == nil && missing == nil && c.regs[b/perRegion].verifies(b%perRegion, p[:block], true) {
+			return true
+		}
 	}
 	n, err := c.r.ReadAt(p[:block], dataOff(c.Info.ChunkSize)+int64(b)*block)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -322,11 +341,12 @@ func (c *ChunkFile) ReadBlock(b int, p []byte) bool {
 // Check is what Verify found in a chunk.
 type Check struct {
 	Data, Zeros int      // blocks
+	Cold        int      // blocks with data that were not verified, because Stripes is nil
 	Bad         []Region // damaged blocks
 	BadRecords  []int    // regions with a damaged record
 }
 
-// Verify reads every block.
+// Verify reads every block that it can.
 func (c *ChunkFile) Verify() Check {
 	var out Check
 	p := make([]byte, block)
@@ -342,7 +362,9 @@ func (c *ChunkFile) Verify() Check {
 			case Zero:
 				out.Zeros++
 			}
-			if !c.ReadBlock(b, p) {
+			if c.IsCold(b) && c.Stripes == nil && !c.ref.ID.IsZero() {
+				out.Cold++
+			} else if !c.ReadBlock(b, p) {
 				out.Bad = addRegion(out.Bad, uint32(b)*block, block)
 			}
 		}

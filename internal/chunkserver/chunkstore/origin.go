@@ -35,13 +35,18 @@ func changeHeader(d *Disk, k Key, change func(*chunk)) error {
 	if change(c); !c.restated {
 		return nil
 	}
+	return c.writeHeader(d)
+}
+
+// writeHeader marks a chunk as dirty, and writes its header. c.wmu must be held.
+func (c *chunk) writeHeader(d *Disk) error {
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
 	b := make([]byte, recordsOff)
 	c.hdr.encode(b)
 	if err := c.writeAt(d, b, 0); err != nil {
-		return d.ioErr("write header of", k, err)
+		return d.ioErr("write header of", c.key, err)
 	}
 	c.restated = false
 	return nil

@@ -115,10 +115,13 @@ type view struct {
 	r0     int
 	regs   []region
 	strict bool // the hashes are verified too
+	use    stripeUse
 }
 
 func (v *view) state(b int) State { return v.regs[b/perRegion-v.r0].state(b % perRegion) }
 func (v *view) sum(b int) uint32  { return v.regs[b/perRegion-v.r0].sums[b%perRegion] }
+
+func (v *view) isCold(b int) bool { return v.regs[b/perRegion-v.r0].isCold(b % perRegion) }
 
 func (v *view) hasData() bool {
 	for b := v.b0; b < v.b1; b++ {
@@ -199,9 +202,10 @@ func (d *Disk) view(c *chunk, off, n uint32, dst []byte, s *scratch) (*view, err
 	return v, ashlar.E("read chunk", ashlar.Corrupt, c.key.String(), &Damage{Key: c.key, Regions: bad, Records: v.hasLost()})
 }
 
-// isUnresolved reports whether a block is Lost, other than by new damage of its record.
-func (r *region) isUnresolved(i int) bool {
-	return r.state(i) == Lost && (r.sums[i] != badRecord || r.epoch != unknownEpoch)
+// isInherited reports whether the damage of a block proves no fault of this disk. That is so if the block is cold,
+// or if it is Lost other than by new damage of its record.
+func (r *region) isInherited(i int) bool {
+	return r.isCold(i) || r.state(i) == Lost && (r.sums[i] != badRecord || r.epoch != unknownEpoch)
 }
 
 // whose separates new damage from unresolved blocks, which may have come from
@@ -209,7 +213,7 @@ func (r *region) isUnresolved(i int) bool {
 func (v *view) whose(bad []Region) (own, came []Region) {
 	for _, r := range bad {
 		for off := r.Off; off < r.Off+r.Len; off += block {
-			if b := int(off / block); v.regs[b/perRegion-v.r0].isUnresolved(b % perRegion) {
+			if b := int(off / block); v.regs[b/perRegion-v.r0].isInherited(b % perRegion) {
 				came = addRegion(came, off, block)
 			} else {
 				own = addRegion(own, off, block)
@@ -226,7 +230,7 @@ const nowStep = 64 << 10
 // tryView is a try at view. now is a read of what is in memory, nil to wait.
 func (d *Disk) tryView(c *chunk, off, n uint32, dst []byte, s *scratch, now func([]byte, int64) bool) (v *view, bad []Region, err error) {
 	v = &s.view
-	*v = view{b0: int(off / block), b1: int((off + n) / block), strict: s.strict}
+	*v = view{b0: int(off / block), b1: int((off + n) / block), strict: s.strict, use: s.use}
 	v.r0 = v.b0 / perRegion
 	s.regs, err = d.records(c, v.r0, (v.b1-1)/perRegion, s.regs[:0])
 	if err != nil {
@@ -234,13 +238,19 @@ func (d *Disk) tryView(c *chunk, off, n uint32, dst []byte, s *scratch, now func
 	}
 	v.regs = s.regs
 	for b := v.b0; b < v.b1; {
-		state, end := v.state(b), b+1
-		for end < v.b1 && v.state(end) == state {
+		state, cold, end := v.state(b), v.isCold(b), b+1
+		for end < v.b1 && v.state(end) == state && v.isCold(end) == cold {
 			end++
 		}
 		p := dst[(b-v.b0)*block : (end-v.b0)*block]
-		switch state {
-		case Data:
+		switch {
+		case cold && now != nil:
+			return nil, nil, errNotNow
+		case cold:
+			if bad, err = v.readColdRun(d, c, b, p, bad); err != nil {
+				return nil, nil, err
+			}
+		case state == Data:
 			if now == nil {
 				bad = d.readRun(c, v, b, p, bad)
 				break
@@ -252,7 +262,7 @@ func (d *Disk) tryView(c *chunk, off, n uint32, dst []byte, s *scratch, now func
 				}
 				bad = v.check(b+at/block, part, bad)
 			}
-		case Lost:
+		case state == Lost:
 			bad = addRegion(bad, uint32(b)*block, uint32(len(p)))
 		default:
 			clear(p)
@@ -344,7 +354,7 @@ func (d *Disk) Holds(k Key, off, n uint32) (bool, error) {
 	}
 	s.regs = regs
 	for b := b0; b <= b1; b++ {
-		if regs[b/perRegion-b0/perRegion].state(b%perRegion) != Data {
+		if r := &regs[b/perRegion-b0/perRegion]; r.state(b%perRegion) != Data || r.isCold(b%perRegion) {
 			return false, nil
 		}
 	}
@@ -366,12 +376,12 @@ func ReadableSums(d *Disk, k Key) (states []byte, sums []uint32, err error) {
 	return states, sums, err
 }
 
-// DataRegions returns the regions of a chunk that have a block which is neither absent nor zeroed.
+// DataRegions returns the regions of a chunk that have a block which is neither absent, zeroed nor cold.
 func DataRegions(d *Disk, k Key) (out []Region, err error) {
 	regs, err := readableRecords(d, k)
 	for i := range regs {
 		for b := range perRegion {
-			if s := regs[i].state(b); s == Data || s == Lost {
+			if s := regs[i].state(b); s == Data && !regs[i].isCold(b) || s == Lost {
 				out = addRegion(out, uint32(i)*ashlar.RegionSize, ashlar.RegionSize)
 				break
 			}
@@ -474,7 +484,7 @@ func (d *Disk) ChangedRegions(k Key, since ashlar.Epoch) ([]Region, error) {
 // verifyStep is how much Verify reads at a time, in bytes.
 const verifyStep = 1 << 20
 
-// Verify reads all data of a chunk, for scrubbing. It returns how many bytes
+// Verify reads all data of a chunk that is not cold, for scrubbing. It returns how many bytes
 // that were, and the blocks whose checksum differs or that can not be read.
 func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 	if err := d.recheck(k); err != nil {
@@ -506,12 +516,12 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 func (c *chunk) verifyRegions(d *Disk, first int, regs []region) (n uint64, bad []Region, err error) {
 	s := scratches.Get().(*scratch)
 	defer s.put()
-	s.strict = true
+	s.strict, s.use = true, skipStripe
 	buf := s.bytes(int(min(verifyStep, c.hdr.size)))
 	for step := range slices.Chunk(regs, len(buf)/ashlar.RegionSize) {
 		off, size, held := uint32(first)*ashlar.RegionSize, uint32(len(step))*ashlar.RegionSize, dataBytes(step)
 		first += len(step)
-		if n += held; held == 0 {
+		if n += held - uint64(coldBlocks(step))*block; held == 0 {
 			continue // absent or zero throughout: most of a small file's chunk
 		}
 		_, err := d.view(c, off, size, buf[:size], s)

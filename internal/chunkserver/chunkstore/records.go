@@ -82,7 +82,7 @@ func (c *chunk) isFromEarlierFile(d *Disk, p *metaPage, page int, unlisted uint3
 	first, _, _ := pageRegions(page)
 	for ; unlisted != 0; unlisted &= unlisted - 1 {
 		slot := bits.TrailingZeros32(unlisted)
-		if r := p.regions.at(slot); r.states&dataBits == 0 || r.hasLost() {
+		if r := p.regions.at(slot); r.states&dataBits == 0 || r.hasLost() || r.cold != 0 {
 			continue
 		}
 		at := c.at((first + slot) * perRegion)

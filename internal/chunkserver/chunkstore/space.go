@@ -194,6 +194,9 @@ func (e *edit) needs() amount {
 	return n
 }
 
+// ReserveSpace accounts for a new file beside the chunks, or fails with NoSpace.
+func ReserveSpace(d *Disk, bytes uint64, c Claim) error { return d.space.take(amount{bytes, 1}, c) }
+
 // Fits reports whether the disk has space for n bytes of new data and for a new chunk file.
 func (d *Disk) Fits(n uint64) bool { return d.space.fits(amount{n, 1}, Fresh) }
 

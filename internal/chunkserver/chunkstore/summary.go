@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -125,7 +126,11 @@ func (c *ChunkFile) contentEnd() uint32 {
 			continue
 		}
 		n := uint32(1)
-		if c.ReadBlock(b, p) {
+		if c.IsCold(b) { // the last block with content stays on the disk if it ends with a zero
+			if n = block; c.regs[b/perRegion].sums[b%perRegion] == checksum.Zero {
+				n = 0
+			}
+		} else if c.ReadBlock(b, p) {
 			n = uint32(len(bytes.TrimRight(p, "\x00")))
 		} else if int(stored/block) == b%perRegion {
 			n = max(n, stored%block)

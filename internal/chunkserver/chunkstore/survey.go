@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"slices"
@@ -31,8 +32,9 @@ func (c *chunk) surveyOrDefer(d *Disk, partial, unread bool) {
 	_ = d.catalog.deferSurvey(c.entry) // an error has failed the disk
 	size, err := c.f.Size()
 	c.unsurveyed = make([]bool, c.regions())
+	ref := c.reference(d)
 	for i := range c.unsurveyed {
-		c.unsurveyed[i] = (err != nil || c.at(i*perRegion) < size) && (clean || !d.wasInterrupted(c.key, i))
+		c.unsurveyed[i] = (err != nil || c.at(i*perRegion) < size || ref.wasReleased(i)) && (clean || !d.wasInterrupted(c.key, i))
 	}
 }
 
@@ -44,7 +46,8 @@ func (c *chunk) loseUnsurveyed(p *metaPage, page int) {
 			continue
 		}
 		at := c.at((first + i) * perRegion)
-		if found, err := findDataAt(c.f, at); found || err != nil || endsIn(c.f, at, ashlar.RegionSize) {
+		ref := cmp.Or(c.ref.Load(), noReference) // surveyOrDefer has loaded it
+		if found, err := findDataAt(c.f, at); found || err != nil || ref.wasReleased(first+i) || endsIn(c.f, at, ashlar.RegionSize) {
 			p.regions.set(i, lostRegion(1, badRecord))
 			p.damaged, p.stale = true, true
 		}
@@ -65,6 +68,12 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 	if err != nil {
 		return err
 	}
+	ref, err := loadReference(d, c.key, c.f, c.hdr.size)
+	if err != nil {
+		return err
+	}
+	c.ref.Store(ref)
+	cold := 0
 	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
 	pages, digests := make([]tally, c.pageCount()), make([]uint64, c.pageCount())
 	var mayBeHoles uint64 // a bit for each page
@@ -74,6 +83,7 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 		if confirmPage(c.f, page, b, func() bool { p = metaPage{}; return p.decode(b, page, c.regions(), c.salt) }); p.regions.mayBeHoles() {
 			mayBeHoles |= 1 << page
 		}
+		cold += coldBlocks(p.regions.stored)
 		if partial && unread && clean {
 			if err := c.loseUnrecordedData(d, &p, page, size); err != nil {
 				return err
@@ -85,10 +95,10 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			at := c.at((first + i) * perRegion)
-			if !partial || at >= size || p.regions.at(i).version != 0 {
+			if !partial || at >= size && !ref.wasReleased(first+i) || p.regions.at(i).version != 0 {
 				continue
 			}
-			switch found, err := findDataAt(c.f, at); {
+			switch found, err := c.findData(d, first+i); {
 			case err != nil && (clean || unread):
 				return err
 			case err == nil && !found && !(unread && endsIn(c.f, at, ashlar.RegionSize)):
@@ -116,6 +126,7 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 		}
 	}
 	dropped := d.catalog.dropBlankDigests(c.entry, mayBeHoles)
+	d.catalog.surveyedStripe(c.entry, ref, cold)
 	d.catalog.surveyed(c, pages, clean, modified)
 	d.catalog.restoreDigests(c, pages, digests)
 	if clean && !dropped {

@@ -155,7 +155,8 @@ func (d *Disk) noteWritten(e *edit) error {
 	if e.repair {
 		epoch = 0
 	}
-	if d.catalog.wrote(e, lo, pages, epoch, !e.marked, e.sameLost || (e.repair || e.how != imported) && !e.hasLost()) {
+	flush := d.catalog.wrote(e, lo, pages, epoch, !e.marked, e.sameLost || (e.repair || e.how != imported) && !e.hasLost())
+	if e.cold = coldBlocks(e.regs); flush { // a fold commits its edit twice
 		return d.catalog.flush()
 	}
 	return nil

@@ -113,6 +113,12 @@ func (e *edit) verified(d *Disk, b int, p []byte) error {
 		clear(p)
 		return nil
 	case Data:
+		if e.isCold(b) {
+			if missing, err := e.c.readCold(d, b, p); err != nil || missing == nil && e.regs[b/perRegion-e.r0].verifies(b%perRegion, p, true) {
+				return err
+			}
+			break
+		}
 		n, err := e.c.f.ReadAt(p, e.c.at(b))
 		if err == nil || errors.Is(err, io.EOF) {
 			clear(p[n:])
@@ -122,7 +128,7 @@ func (e *edit) verified(d *Disk, b int, p []byte) error {
 		}
 	}
 	bad := Region{uint32(b) * block, block}
-	if n := d.spoilt(e.c, bad); e.regs[b/perRegion-e.r0].isUnresolved(b % perRegion) {
+	if n := d.spoilt(e.c, bad); e.regs[b/perRegion-e.r0].isInherited(b % perRegion) {
 		d.inherited.Add(n)
 	}
 	return ashlar.E("write chunk", ashlar.Corrupt, e.c.key.String(), &Damage{Key: e.c.key, Regions: []Region{bad}})
@@ -352,7 +358,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 			clear(p[lo:hi])
 			// No write in flight explains a truncation that was killed. Its repetition can restore the
 			// block only from the old bytes and the new fingerprint.
-			edges[n].b, edges[n].p, edges[n].late = b, p, e.how == cut && was == Data
+			edges[n].b, edges[n].p, edges[n].late = b, p, e.how == cut && was == Data && !e.isCold(b)
 			n++
 			e.setData(b, checksum.Of(p), p)
 			continue

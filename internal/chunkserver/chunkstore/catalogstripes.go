@@ -1,0 +1,224 @@
+package chunkstore
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// stripeRow is the part of a row that describes a chunk's reference. It names a stripe durably before any record needs
+// that stripe, and until none does. So the catalog can prove that a stripe is unused (I-18).
+type stripeRow struct {
+	id wire.StripeID
+	// former is another stripe that the file may still name.
+	former wire.StripeID
+	// cold counts the cold blocks. A crash can leave it inexact until the next survey.
+	cold uint16
+	// unfinished says that Release must be repeated, to complete the file's reference and to free the space.
+	unfinished bool
+}
+
+func (s *stripeRow) fields(c *wire.Codec) {
+	wire.CodeStripeID(c, &s.id)
+	wire.U16(c, &s.cold)
+	if wire.Bool(c, &s.unfinished); s.unfinished {
+		wire.CodeStripeID(c, &s.former)
+	}
+}
+
+// stripeOf returns a chunk's stripeRow. known is false if only the file can show that there is no reference.
+func (v *catalog) stripeOf(k Key) (s stripeRow, known bool) {
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	defer v.unlock(e)
+	if !e.listed() {
+		return s, false
+	}
+	return e.stripe, !e.partial && !e.unread
+}
+
+// modifiedAt returns the time of a chunk's last write, in seconds since 1970.
+func (v *catalog) modifiedAt(k Key) uint64 {
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	defer v.unlock(e)
+	if !e.listed() {
+		return 0
+	}
+	return e.modified
+}
+
+// setStripe changes an entry's stripeRow. v.mu must be held.
+func (v *catalog) setStripe(e *entry, s stripeRow) {
+	if e.isLive() && e.stripe != s {
+		e.stripe = s
+		v.noteUse(s)
+		v.enqueue(e)
+	}
+}
+
+// beginReference durably names a stripe in a row. inFile is the stripe that the chunk file names until then.
+func (v *catalog) beginReference(e *entry, id, inFile wire.StripeID) error {
+	v.mu.Lock()
+	next := stripeRow{id: id, former: inFile, cold: e.stripe.cold, unfinished: true}
+	if inFile == id || inFile.IsZero() {
+		next.former = e.stripe.former
+	}
+	same := e.stripe.id == id && inFile == id
+	v.setStripe(e, next)
+	if v.mu.Unlock(); same {
+		return nil
+	}
+	return v.syncProofs()
+}
+
+// endReference notes that a chunk file durably has the reference id, or none, and has freed the space of its cold blocks.
+func (v *catalog) endReference(e *entry, id wire.StripeID, cold int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.setStripe(e, stripeRow{id: id, cold: uint16(cold)})
+}
+
+// surveyedStripe takes the reference and the number of cold blocks that a survey has found.
+func (v *catalog) surveyedStripe(e *entry, ref *reference, cold int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := e.stripe
+	if s.cold = uint16(cold); s.id != ref.inFile {
+		s.id, s.former, s.unfinished = ref.ID, ref.inFile, true
+	}
+	v.setStripe(e, s)
+}
+
+// ChunkUsage is what the catalog knows about the location of a chunk's data.
+type ChunkUsage struct {
+	wire.ChunkStripe
+	// Bytes is the size of all data, including the cold blocks.
+	Bytes    uint64
+	Modified time.Time // of the last write
+}
+
+// ListUsage returns up to limit chunks of a group from one on. It first opens those whose rows a crash has left incomplete.
+func ListUsage(d *Disk, g ashlar.PGID, from wire.ChunkKey, limit int) ([]ChunkUsage, error) {
+	rows, err := d.catalog.surveyedRows(g, from, limit)
+	out := make([]ChunkUsage, len(rows))
+	for i, r := range rows {
+		out[i] = ChunkUsage{
+			ChunkStripe: wire.ChunkStripe{Chunk: r.ChunkKey, Stripe: r.stripe.id, ColdBlocks: uint32(r.stripe.cold), Unfinished: r.stripe.unfinished},
+			Bytes:       r.blocks * block, Modified: time.Unix(int64(r.modified), 0),
+		}
+	}
+	return out, err
+}
+
+var errCatalogIncomplete = errors.New("the disk's catalog is being rebuilt, or has chunks that are damaged or not verified")
+
+func catalogIncomplete(d *Disk) error {
+	return ashlar.E("list stripe references", ashlar.NotReady, d.dir, errCatalogIncomplete)
+}
+
+// surveyedRows is scan for a complete catalog. A row stays unsure only if its chunk is damaged.
+func (v *catalog) surveyedRows(g ashlar.PGID, from wire.ChunkKey, limit int) ([]namedRow, error) {
+	d, drops := v.d, v.drops.Load()
+	if t, known := d.Totals(g); !known || t.Partial {
+		return nil, catalogIncomplete(d)
+	}
+	rows, err := v.scan(g, from, math.MaxUint64, limit)
+	for i := 0; i < len(rows) && err == nil; i++ {
+		r := &rows[i]
+		if !r.unsure {
+			continue
+		}
+		k := Key{g, r.Layer, r.Index}
+		_, exists, _ := d.Info(k) // surveys it
+		var known bool
+		r.stripe, known = v.stripeOf(k)
+		r.unsure, err = exists && !known, d.Failed()
+	}
+	if err == nil && v.drops.Load() != drops {
+		err = catalogIncomplete(d)
+	}
+	return rows, err
+}
+
+// eachSurveyedRow calls f for all results of surveyedRows.
+func (v *catalog) eachSurveyedRow(g ashlar.PGID, f func(*namedRow)) error {
+	for from := (wire.ChunkKey{}); ; {
+		rows, err := v.surveyedRows(g, from, scanPage)
+		if err != nil {
+			return err
+		}
+		for i := range rows {
+			f(&rows[i])
+			from = after(rows[i].ChunkKey)
+		}
+		if len(rows) < scanPage {
+			return nil
+		}
+	}
+}
+
+// stripeSweep has the stripes for which a call of UnusedStripes has found no use yet. catalog.mu guards it.
+type stripeSweep struct{ unused map[wire.StripeID]bool }
+
+// noteUse tells the running sweeps of a row's stripes. A merge can move a reference behind their positions. v.mu must be held.
+func (v *catalog) noteUse(s stripeRow) {
+	for _, sweep := range v.sweeps {
+		delete(sweep.unused, s.id)
+		delete(sweep.unused, s.former)
+	}
+}
+
+// UnusedStripes returns those of some stripes that no chunk of a group references, also after a power loss. It fails
+// with NotReady if damage or a crash could hide a reference (I-11).
+func UnusedStripes(d *Disk, g ashlar.PGID, ids []wire.StripeID) ([]wire.StripeID, error) {
+	v, sweep := d.catalog, &stripeSweep{make(map[wire.StripeID]bool, len(ids))}
+	for _, id := range ids {
+		sweep.unused[id] = true
+	}
+	v.mu.Lock()
+	v.sweeps = append(v.sweeps, sweep)
+	v.mu.Unlock()
+	err := v.sweep(g, sweep)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.sweeps = slices.DeleteFunc(v.sweeps, func(s *stripeSweep) bool { return s == sweep })
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id wire.StripeID) bool { return !sweep.unused[id] }), nil
+}
+
+func (v *catalog) sweep(g ashlar.PGID, sweep *stripeSweep) error {
+	d := v.d
+	doubtful := func() bool {
+		return d.Unverified(g) || d.InventoryRebuilt(g) || len(d.Suspect(g)) > 0 || len(d.Incomplete(g)) > 0 ||
+			d.unresolved.Count(g) > 0 || len(d.unresolved.Pending(g)) > 0
+	}
+	if doubtful() {
+		return catalogIncomplete(d)
+	}
+	hidden := false
+	err := v.eachSurveyedRow(g, func(r *namedRow) {
+		hidden = hidden || r.unsure || r.stripe.cold > 0 && r.stripe.id.IsZero()
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.noteUse(r.stripe)
+	})
+	if err != nil || hidden {
+		return cmp.Or(err, catalogIncomplete(d))
+	}
+	// A power loss must not bring back a removed chunk, or a row's former reference.
+	for slot := range fanout {
+		if err := d.syncDir(g, uint8(slot)); err != nil {
+			return err
+		}
+	}
+	if err := v.syncProofs(); err != nil || doubtful() {
+		return cmp.Or(err, catalogIncomplete(d))
+	}
+	return nil
+}
