@@ -74,6 +74,10 @@ func normal(m Message) {
 		m.Write.Data = nil
 	case *ReadReply:
 		m.Data = nil
+	case *WriteShard:
+		m.Data = nil
+	case *ShardData:
+		m.Data = nil
 	case *CopyBatch:
 		m.Data = nil
 	case *Copy:

@@ -20,6 +20,7 @@ var libraries = map[string][]string{
 	"github.com/minio/crc64nvme":        {"internal/gateway/s3/checksum"},
 	"github.com/zeebo/xxh3":             {"internal/gateway/s3/checksum"},
 	"filippo.io/age":                    {"internal/backup", "internal/wire/backupfile/agefile"},
+	"github.com/klauspost/reedsolomon":  {"internal/chunkserver/stripe"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
 	"google.golang.org/grpc":            {"internal/tools/csi"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},
