@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -37,6 +38,7 @@ type incarnation struct {
 	cancel  context.CancelCauseFunc
 	tasks   sync.WaitGroup
 	queue   *resyncQueue
+	shards  *shardset.Node
 	passes  atomic.Uint64 // attempts at resyncs
 	present []*disk       // those that were open at its beginning, and not refused
 	refused []*disk       // those that the masters refused then
@@ -152,6 +154,7 @@ func (s *Server) register() (*incarnation, error) {
 	s.recordFirstPositions(l.every)
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
 	l.queue = newResyncQueue(l)
+	l.shards = newShardNode(l)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
 	rep.Watch.Fences = rep.Fences
 	l.learn(&rep.Watch, sent)
@@ -214,6 +217,7 @@ func (l *incarnation) serve() error {
 	loops.Go(l.refusedLoop)
 	loops.Go(l.enableDigests)
 	l.spawn(func() { l.health.run(l) })
+	l.spawn(func() { l.shards.Run(l.ctx) })
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })
 		l.spawn(func() { scrubNode(l).RunAutomatic(l.ctx, d.number(), d.failed) })

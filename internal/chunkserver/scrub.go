@@ -42,6 +42,7 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 	defer l.leave()
 	if m.Start {
 		q := scrub.Request{By: r.Peer.Actor(), Subject: "of all disks", Groups: func() map[ashlar.PGID]uint64 { return groupsToScrub(l, m.Disk) }}
+		q.Shards = shardsToScrub(l, m.Disk)
 		if m.Disk != 0 {
 			q.Subject = fmt.Sprintf("of disk %d", m.Disk)
 		}

@@ -45,6 +45,14 @@ type Request struct {
 	Subject string // for the event log, such as "of disk 3"
 	// Groups returns the groups to scrub, each with an estimate of its chunks.
 	Groups func() map[ashlar.PGID]uint64
+	Shards Shards
+}
+
+// Shards is the scrub of the shards on the node's own disks. Each shard counts as a chunk.
+type Shards struct {
+	Count uint64 // an estimate
+	// Run verifies the shards, and calls done for each. It may be nil.
+	Run func(ctx context.Context, done func(r Result, skipped bool))
 }
 
 // Start begins a scrub, or adds the request's groups to the running scrub. spawn starts a goroutine, or
@@ -76,7 +84,10 @@ func (m *Manual) serve(ctx context.Context, n *Node) {
 			delete(groups, id)
 		}
 		maps.Copy(planned, groups)
-		m.run(ctx, n, m.plan(groups))
+		m.run(ctx, n, m.plan(groups, r.Shards.Count))
+		if r.Shards.Run != nil {
+			r.Shards.Run(ctx, m.counts.addShard)
+		}
 		subjects = append(subjects, r.Subject)
 		m.mu.Lock()
 	}
@@ -107,9 +118,10 @@ type pendingGroup struct {
 	err      error           // why the last attempt ended early
 }
 
-func (m *Manual) plan(groups map[ashlar.PGID]uint64) (pending []*pendingGroup) {
+func (m *Manual) plan(groups map[ashlar.PGID]uint64, shards uint64) (pending []*pendingGroup) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.total += shards
 	for _, id := range slices.Sorted(maps.Keys(groups)) {
 		m.total += groups[id]
 		pending = append(pending, &pendingGroup{id: id, left: groups[id]})

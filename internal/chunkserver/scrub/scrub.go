@@ -83,6 +83,17 @@ type counts struct{ chunks, bytes, damaged, repaired, skipped atomic.Uint64 }
 // handled returns the number of chunks that the scrub has left behind.
 func (c *counts) handled() uint64 { return c.chunks.Load() + c.skipped.Load() }
 
+func (c *counts) addShard(r Result, skipped bool) {
+	if skipped {
+		c.skipped.Add(1)
+		return
+	}
+	c.chunks.Add(1)
+	c.bytes.Add(r.Bytes)
+	c.damaged.Add(r.Damaged)
+	c.repaired.Add(r.Repaired)
+}
+
 // report has the masters record the progress of a scrub.
 func (n *Node) report(ctx context.Context, m *wire.ReportScrub) error {
 	m.Session = n.Session

@@ -151,3 +151,12 @@ func ignoringEINTR(f func() error) error {
 		}
 	}
 }
+
+// Evict removes the synced pages of a file from the page cache, so that the next read comes from the disk.
+// It does nothing for a file without a descriptor.
+func Evict(f File) {
+	if fd, ok := Descriptor(f); ok {
+		_ = unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) // only advice
+		runtime.KeepAlive(f)
+	}
+}

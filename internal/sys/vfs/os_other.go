@@ -57,3 +57,6 @@ func (f osFile) DataEnd(off int64) (int64, error) {
 	size, err := f.Size()
 	return max(off, size), err
 }
+
+// Evict does nothing on this system.
+func Evict(File) {}

@@ -30,6 +30,8 @@ func presetPayload(m wire.Message, b []byte) bool {
 		m.Write.Data = b
 	case *wire.Copy:
 		m.Data = b
+	case *wire.WriteShard:
+		m.Data = b
 	case *wire.SnapshotData:
 		m.Data = b
 	default:

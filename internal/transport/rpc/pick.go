@@ -17,6 +17,8 @@ func isSmall(m wire.Message) bool {
 		return m.Len <= smallMax
 	case *wire.Write:
 		return m.Len <= smallMax
+	case *wire.ReadShard:
+		return m.Len <= smallMax
 	case *wire.Replicate:
 		return m.Write.Len <= smallMax
 	}

@@ -177,9 +177,10 @@ func classOf(m wire.Message) class {
 	switch m.(type) {
 	case *wire.ReadBeside, *wire.LastLoss, *wire.SyncBatch:
 		return classData
-	case *wire.ReplicaSyncBatch:
+	case *wire.ReplicaSyncBatch, *wire.WriteShard, *wire.ReadShard:
 		return classReplica
-	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog:
+	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog,
+		*wire.ListShards, *wire.ChangeShards:
 		return classTransfer
 	}
 	switch k := m.Kind(); {

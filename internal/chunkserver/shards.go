@@ -1,0 +1,75 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/scrub"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file connects package shardset to the chunkserver.
+
+func newShardNode(l *incarnation) *shardset.Node {
+	s := l.s
+	cfg := shardset.Config{
+		Session: l.session, Clock: s.clk, Log: s.log, CallLeader: s.cfg.Leader.Call, CallNode: s.cfg.RPC.Call, Spawn: l.spawn,
+		Groups: nil,
+	}
+	for _, d := range l.present {
+		cfg.Disks = append(cfg.Disks, shardDisk(d))
+	}
+	return shardset.New(cfg)
+}
+
+func shardDisk(d *disk) shardset.Disk {
+	store := d.store
+	return shardset.Disk{
+		ID: d.number(),
+		Store: shardstore.Config{
+			FS: d.watch.fs, Dir: store.Dir(), Cluster: d.s.cfg.Cluster, GiveUp: store.GiveUp, Failed: store.Failed,
+			Reserve: func(bytes uint64) error { return chunkstore.ReserveSpace(store, bytes, chunkstore.Repair) },
+			Enable:  func() error { return chunkstore.EnableStripes(store) },
+		},
+		Spend: d.spend, ServeClient: d.serveClient, YieldToClients: d.letClients,
+		Usage: func() (free, total uint64) {
+			f := d.size.Load()
+			return f.Free, f.Total
+		},
+	}
+}
+
+func registerShardHandlers(s *Server) {
+	handle := func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		if r.Peer.Role != wire.RoleNode {
+			return nil, ashlar.E("request", ashlar.Auth, r.Peer.Name, errors.New("only cluster nodes may send this request"))
+		}
+		l, err := s.current()
+		if err != nil {
+			return nil, err
+		}
+		defer l.leave()
+		reply, err := l.shards.Serve(ctx, r.Msg, r.Buffer)
+		return reply, retryIfCanceled(err)
+	}
+	for _, k := range shardset.Requests() {
+		s.cfg.Server.Handle(k, handle)
+	}
+}
+
+// shardsToScrub is the part of a manual scrub that verifies the shards of one disk, or of all for disk 0.
+func shardsToScrub(l *incarnation, only ashlar.DiskID) scrub.Shards {
+	return scrub.Shards{
+		Count: l.shards.ShardCount(only),
+		Run: func(ctx context.Context, done func(r scrub.Result, skipped bool)) {
+			l.shards.Scrub(ctx, only, func(s shardset.Scrubbed) {
+				done(scrub.Result{Bytes: s.Bytes, Damaged: s.Damaged, Repaired: s.Repaired}, s.Skipped)
+			})
+		},
+	}
+}

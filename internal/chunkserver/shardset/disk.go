@@ -1,0 +1,212 @@
+package shardset
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// damagedMax is the number of damaged shards that a position remembers. The scrub finds the others again.
+const damagedMax = 1024
+
+// disk is a local disk. Two goroutines work for it. One compares lists and rebuilds missing shards,
+// which can take hours. The other does the short tasks.
+type disk struct {
+	Disk
+	client   *Client
+	reporter *reporter
+	clock    clock.Clock
+	log      *slog.Logger
+	store    *shardstore.Store
+	uploads  *uploads
+
+	recovered            chan struct{} // closed when store.Recover has returned
+	wakeFill, wakeUpkeep chan struct{}
+
+	mu     sync.Mutex // never held during I/O
+	states map[shardstore.Slot]*slotState
+}
+
+// slotState is the progress of the repair of one position.
+type slotState struct {
+	report wire.Holding // has only CompleteIn and the later fields
+
+	compare  schedule
+	requests uint64 // counts the shards that were found missing
+
+	damaged []wire.StripeID
+	repair  backoff
+}
+
+func newDisk(cfg Disk, c *Client) *disk {
+	store := shardstore.New(cfg.Store)
+	return &disk{
+		Disk: cfg, client: c, reporter: c.reporter, clock: c.cfg.Clock, log: c.cfg.Log.With("disk", cfg.Store.Dir),
+		store: store, uploads: newUploads(store, c.reporter), states: map[shardstore.Slot]*slotState{},
+		recovered: make(chan struct{}), wakeFill: make(chan struct{}, 1), wakeUpkeep: make(chan struct{}, 1),
+	}
+}
+
+func (d *disk) run(ctx context.Context) {
+	err := d.Store.Failed()
+	if err == nil {
+		err = d.store.Recover()
+	}
+	close(d.recovered)
+	signal(d.reporter.wake)
+	if err != nil {
+		return
+	}
+	d.client.cfg.Spawn(func() {
+		for await(ctx, d.wakeFill) && d.store.Ready() == nil {
+			d.fill(ctx)
+		}
+	})
+	defer d.uploads.expire(0)
+	d.count(ctx)
+	scrub := backgroundScrub{disk: d}
+	for await(ctx, d.wakeUpkeep) && d.store.Ready() == nil {
+		d.uploads.expire(uploadTimeout)
+		d.release(ctx)
+		d.repairDamaged(ctx)
+		scrub.step(ctx)
+	}
+}
+
+// wake is called after each report of a cluster that has a tier.
+func (d *disk) wake() {
+	signal(d.wakeFill)
+	signal(d.wakeUpkeep)
+}
+
+// awaitRecovery waits until the disk's holdings are known. It does not wait for a disk that has failed.
+func (d *disk) awaitRecovery(ctx context.Context) bool {
+	select {
+	case <-d.recovered:
+		return true
+	default:
+		return d.Store.Failed() != nil || await(ctx, d.recovered)
+	}
+}
+
+// update calls f with the state of a slot.
+func (d *disk) update(slot shardstore.Slot, f func(*slotState)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.states[slot] == nil {
+		d.states[slot] = new(slotState)
+	}
+	f(d.states[slot])
+}
+
+// appendHoldings reports the positions for which the disk has files, or which the map assigns to it.
+func (d *disk) appendHoldings(out []wire.Holding, v *view) []wire.Holding {
+	if d.store.Ready() != nil {
+		return out
+	}
+	reported := map[shardstore.Slot]bool{}
+	add := func(slot shardstore.Slot, t shardstore.Totals) {
+		var h wire.Holding
+		d.update(slot, func(s *slotState) { h = s.report })
+		h.Disk, h.Set, h.Position, h.Pool, h.Code = d.ID, slot.Set, slot.Position, slot.Pool, slot.Code
+		h.Stored, h.Counted, h.Shards, h.Bytes, h.RetiredBytes = t.Stored, t.Counted, t.Shards, t.Bytes, t.RetiredBytes
+		out, reported[slot] = append(out, h), true
+	}
+	for _, h := range d.store.Holdings() {
+		if t := h.Totals(); t.Stored {
+			add(h.Slot, t)
+		}
+	}
+	if v != nil {
+		for _, duty := range v.duties[d.ID] {
+			if !reported[duty.slot()] {
+				add(duty.slot(), shardstore.Totals{Counted: true})
+			}
+		}
+	}
+	return out
+}
+
+func (d *disk) count(ctx context.Context) {
+	for _, h := range d.store.Holdings() {
+		if err := h.Count(func() bool { return ctx.Err() == nil }); err != nil && d.store.Ready() == nil {
+			d.log.Warn("cannot count the shards of a disk; its totals are too low", "err", err)
+		}
+	}
+}
+
+// release deletes the positions from which the leader has just released the disk.
+func (d *disk) release(ctx context.Context) {
+	for _, duty := range d.reporter.view.Load().duties[d.ID] {
+		h := d.store.Holding(duty.set.ID, duty.Position)
+		if duty.Role != wire.HolderReleased || h == nil {
+			continue
+		}
+		err := h.Drop(func() bool {
+			v := d.reporter.fresh()
+			return v != nil && v.duty(d.ID, h.Set, h.Position).Role == wire.HolderReleased && ctx.Err() == nil
+		})
+		if err != nil {
+			d.log.Warn("cannot delete shards that have moved to another disk", "position", h.Slot, "err", err)
+		}
+	}
+}
+
+// membership returns the disk's duty for a shard, if it is the member of that position.
+func (d *disk) membership(id wire.StripeID, position uint8) (duty, bool) {
+	v := d.reporter.view.Load()
+	if v == nil {
+		return duty{}, false
+	}
+	duty := v.duty(d.ID, id.Set, position)
+	return duty, isMember(duty.ShardHolder)
+}
+
+func (d *disk) noteMissing(a wire.ShardAddr) {
+	if duty, ok := d.membership(a.Stripe, a.Position); ok && duty.Role == wire.HolderComplete {
+		d.update(duty.slot(), func(s *slotState) { s.requests++ })
+	}
+}
+
+// noteDamage queues a shard for repair. The comparison of lists retries partial shards.
+func (d *disk) noteDamage(e wire.ShardEntry) {
+	duty, ok := d.membership(e.Stripe, e.Position)
+	if !ok || e.Partial {
+		return
+	}
+	added := false
+	d.update(duty.slot(), func(s *slotState) {
+		if added = len(s.damaged) < damagedMax && !slices.Contains(s.damaged, e.Stripe); added {
+			s.damaged = append(s.damaged, e.Stripe)
+			s.report.Damaged++
+		}
+	})
+	if added {
+		d.log.Warn("a shard is damaged; it will be rebuilt from the other shards", "stripe", e.Stripe, "position", e.Position)
+	}
+}
+
+// repairDamaged rebuilds the queued shards.
+func (d *disk) repairDamaged(ctx context.Context) {
+	for _, duty := range d.reporter.view.Load().duties[d.ID] {
+		var ids []wire.StripeID
+		d.update(duty.slot(), func(s *slotState) {
+			if !isMember(duty.ShardHolder) {
+				s.damaged = nil
+			}
+			if s.repair.over(d.clock.Now()) {
+				ids = slices.Clone(s.damaged)
+			}
+		})
+		if len(ids) == 0 {
+			continue
+		}
+		ids = slices.DeleteFunc(ids, func(id wire.StripeID) bool { return d.repair(ctx, id, duty.Position) == nil })
+		d.update(duty.slot(), func(s *slotState) { s.repair.record(d.clock.Now(), len(ids) == 0, 0) })
+	}
+}
