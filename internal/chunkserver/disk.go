@@ -214,8 +214,8 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	}
 	store, err := chunkstore.Open(chunkstore.Config{
 		FS: fsys, Dir: c.Path, Cluster: cfg.Cluster, BootID: cfg.BootID, Reserve: cfg.reserveOf(c.Path),
-		Descriptors: cfg.Descriptors,
-		Clock:       d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
+		Descriptors: cfg.Descriptors, Stripes: stripeReader{d.s},
+		Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
 		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. To reuse the drive, make sure that `ashlar lost list` and `ashlar lost blocks` list no files,"+

@@ -150,7 +150,7 @@ func (c *resync) estimate(keys []wire.ChunkKey, total uint64, need *needs) {
 		sum += c.lackingBytes(keys[(2*i+1)*len(keys)/(2*n)], need)
 	}
 	totals, _ := c.t.d.store.Totals(c.t.group)
-	c.t.l.estimates.measured(replicaKey{c.member, c.t.group}, min(sum*total/uint64(max(n, 1)), totals.Bytes))
+	c.t.l.estimates.measured(replicaKey{c.member, c.t.group}, min(sum*total/uint64(max(n, 1)), totals.LocalBytes))
 }
 
 // lackingBytes returns how much data of a chunk is to be sent, 0 if the chunk cannot be read.

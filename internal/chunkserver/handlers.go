@@ -52,6 +52,7 @@ func (s *Server) registerHandlers() {
 	node((*wire.MemberProgress)(nil).Kind(), s.handleMemberProgress)
 	node((*wire.MemberRoom)(nil).Kind(), s.handleMemberRoom)
 	node((*wire.Ping)(nil).Kind(), handlePing)
+	tierMember{s}.register(node)
 	node((*wire.Adopt)(nil).Kind(), s.handleAdopt)
 	node((*wire.Catchup)(nil).Kind(), s.handleCatchup)
 	node((*wire.ChunkList)(nil).Kind(), s.handleChunkList)

@@ -39,6 +39,7 @@ type incarnation struct {
 	tasks   sync.WaitGroup
 	queue   *resyncQueue
 	shards  *shardset.Node
+	tiers   tierWorkers
 	passes  atomic.Uint64 // attempts at resyncs
 	present []*disk       // those that were open at its beginning, and not refused
 	refused []*disk       // those that the masters refused then
@@ -155,6 +156,7 @@ func (s *Server) register() (*incarnation, error) {
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
 	l.queue = newResyncQueue(l)
 	l.shards = newShardNode(l)
+	l.tiers = newTierWorkers(l)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
 	rep.Watch.Fences = rep.Fences
 	l.learn(&rep.Watch, sent)
@@ -222,6 +224,7 @@ func (l *incarnation) serve() error {
 		l.spawn(func() { l.lookLoop(d) })
 		l.spawn(func() { scrubNode(l).RunAutomatic(l.ctx, d.number(), d.failed) })
 		l.spawn(func() { l.auditLoop(d) })
+		l.spawn(func() { l.tiers[d].Run(l.ctx) })
 	}
 	loops.Wait()
 	return context.Cause(l.ctx)

@@ -72,7 +72,7 @@ func (v inventory) totals() (*wire.ChunkTotals, error) {
 			all.Chunks, all.Digest = all.Chunks-1, all.Digest-chunkstore.NameDigest(k)
 		}
 	}
-	return &wire.ChunkTotals{Known: known, Chunks: all.Chunks, Digest: all.Digest, Bytes: all.Bytes}, nil
+	return &wire.ChunkTotals{Known: known, Chunks: all.Chunks, Digest: all.Digest, Bytes: all.LocalBytes}, nil
 }
 
 var allLayers = wire.LayerRange{Last: math.MaxUint64}

@@ -27,6 +27,10 @@ type Limits struct {
 	Results int
 	// Sessions is how many sessions a group keeps results of.
 	Sessions int
+	// StripeRetention and StripeAudit are tier.Config's Retention and AuditEvery.
+	StripeRetention, StripeAudit time.Duration
+	// StripeMin is its MinBytes.
+	StripeMin uint64
 }
 
 func (l *Limits) setDefaults() {

@@ -156,7 +156,7 @@ func (p peer) reportFailure(cause error) {
 		return
 	}
 	// The masters keep the last in-sync replica. Damage must not stop its group, and a new epoch lets it serve again (I-17).
-	if p.disk == t.d.number() && ashlar.KindOf(cause) == ashlar.Corrupt && ctx.Err() == nil {
+	if damaged := ashlar.KindOf(cause) == ashlar.Corrupt || errors.Is(cause, chunkstore.ErrStripeUnavailable); p.disk == t.d.number() && damaged && ctx.Err() == nil {
 		_ = l.s.cfg.Leader.Call(ctx, &wire.RenewEpoch{Session: l.session, Group: t.group, Epoch: p.epoch}, nil) // the next report asks again
 	}
 	t.step(nil, func(g *replication.Group) { g.Reportable(p.disk, p.epoch) })

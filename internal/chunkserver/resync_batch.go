@@ -24,7 +24,7 @@ type smallChunk struct {
 // clients do not wait for the disk when the batch is sent.
 func (b *batch) add(ck wire.ChunkKey, need *lacks) (added bool, err error) {
 	c, k := b.c, b.c.t.key(ck)
-	if c.older || !need.missing {
+	if c.older || !need.missing || chunkstore.HasStripe(c.t.d.store, k) {
 		return false, nil
 	}
 	// Any error is met again, and dealt with, when the chunk is copied by itself.

@@ -81,7 +81,7 @@ func (c *resync) estimateAll(need *needs) error {
 			return err
 		}
 	}
-	t.l.estimates.measured(replicaKey{c.member, t.group}, own.Bytes-min(theirs.Bytes, own.Bytes))
+	t.l.estimates.measured(replicaKey{c.member, t.group}, own.LocalBytes-min(theirs.Bytes, own.LocalBytes))
 	return nil
 }
 

@@ -330,7 +330,15 @@ func (c *chunkCopier) copyRange(k chunkstore.Key, off, n, done uint32) (refused 
 		return false, err
 	}
 	defer t.unlock(s)
-	m, err := t.inventory.export(k.Layer, k.Index, off, n, c.epoch)
+	if chunkstore.HasStripe(t.d.store, k) {
+		return c.copyCold(k, off, n, done)
+	}
+	return c.copyData(k, off, n, done)
+}
+
+// copyData is the part of copyRange that sends the bytes of all blocks.
+func (c *chunkCopier) copyData(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
+	m, err := c.t.inventory.export(k.Layer, k.Index, off, n, c.epoch)
 	if err != nil && n > copyUnit && c.unit > copyUnit {
 		c.unit = copyUnit
 		return false, errSmallerUnit

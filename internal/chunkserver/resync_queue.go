@@ -25,7 +25,7 @@ func newResyncQueue(l *incarnation) *resyncQueue {
 func (q *resyncQueue) add(t *replica, a *replication.Action) {
 	c := newResync(t, a)
 	totals, _ := t.d.store.Totals(t.group)
-	q.l.estimates.waits(replicaKey{c.member, t.group}, totals.Bytes)
+	q.l.estimates.waits(replicaKey{c.member, t.group}, totals.LocalBytes)
 	q.mu.Lock()
 	q.waiting = append(q.waiting, c)
 	q.mu.Unlock()

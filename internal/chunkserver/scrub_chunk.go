@@ -14,6 +14,9 @@ import (
 // blocks writes, looks again and repairs the chunk. It fails if the chunk could not be compared.
 func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, error) {
 	ctx := t.localJob(e)
+	if err := scrubStripe(t, k, e); err != nil {
+		return scrub.Result{}, err
+	}
 	n, bad, err := t.d.store.Verify(k)
 	result := scrub.Result{Bytes: n, Origins: map[ashlar.DiskID]wire.Origin{}}
 	if err == nil && len(bad) == 0 {

@@ -19,7 +19,7 @@ func newShardNode(l *incarnation) *shardset.Node {
 	s := l.s
 	cfg := shardset.Config{
 		Session: l.session, Clock: s.clk, Log: s.log, CallLeader: s.cfg.Leader.Call, CallNode: s.cfg.RPC.Call, Spawn: l.spawn,
-		Groups: nil,
+		Groups: func() []wire.GroupTier { return tierReports(l) },
 	}
 	for _, d := range l.present {
 		cfg.Disks = append(cfg.Disks, shardDisk(d))

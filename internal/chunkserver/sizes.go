@@ -33,7 +33,7 @@ func (l *incarnation) groupSizes() (out []wire.GroupSize) {
 	for _, t := range l.all() {
 		if totals, _ := t.d.store.Totals(t.group); !totals.Partial && t.d.failed() == nil {
 			// Each chunk file has a block for its header.
-			out = append(out, wire.GroupSize{Group: t.group, Bytes: totals.Bytes + totals.Chunks*ashlar.BlockSize})
+			out = append(out, wire.GroupSize{Group: t.group, Bytes: totals.LocalBytes + totals.Chunks*ashlar.BlockSize})
 		}
 	}
 	return out

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/tier"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -39,10 +40,24 @@ func (g *spaceGate) check(ctx context.Context, w *wire.Write) error {
 		if t.d.store.Has(t.key(wire.ChunkKey{Layer: w.Layer, Index: w.Chunk})) || !g.isFull(ctx) && t.d.store.Fits(wire.SmallFileSpace) {
 			return nil
 		}
-	case !g.isFull(ctx) && t.d.store.Fits(uint64(w.Len)) || g.isAllocated(w):
+	case !g.isFull(ctx) && t.d.store.Fits(uint64(w.Len)):
+		if throttle := throttleOf(t); throttle.Active() && g.hasTier() && !g.isAllocated(w) {
+			return throttle.Wait(ctx, w.Len)
+		}
+		return nil
+	case g.isAllocated(w):
 		return nil
 	}
+	if g.hasTier() && throttleOf(t).FreesSpace() {
+		return tier.ErrBacklog
+	}
 	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk that stores one of the replicas is full or out of inodes"))
+}
+
+// hasTier reports whether the group's idle chunks are encoded.
+func (g *spaceGate) hasTier() bool {
+	m, pool := g.t.l.shards.Map(), g.t.pool()
+	return m != nil && slices.ContainsFunc(m.Policies, func(p wire.TierPolicy) bool { return p.Pool == pool && p.Mode == wire.TierEncode })
 }
 
 // isAllocated reports whether a write changes only allocated blocks.

@@ -210,6 +210,9 @@ func (c *clientWrite) verifyEdges(ctx context.Context) error {
 			_, _, err = clientRead{t, &wire.Read{Address: w.Address, Off: off, Len: b}, buf}.readRepaired(ctx)
 		}
 		rpc.PutBuffer(buf)
+		if errors.Is(err, chunkstore.ErrStripeUnavailable) {
+			return err
+		}
 		if damaged && err != nil && (unlessDamage(err) != nil || !c.zeroesTruncatedPart(k, off)) {
 			return err // the write meets any other error again
 		}

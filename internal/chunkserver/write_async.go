@@ -27,7 +27,7 @@ func isSmallWrite(w *wire.Write) bool {
 // request to a member.
 func (t *replica) canStartAsync(w *wire.Write) bool {
 	return len(w.Data) <= rpc.StartMax && w.Off%ashlar.BlockSize == 0 && w.Len%ashlar.BlockSize == 0 &&
-		w.Flags&wire.WriteRetry == 0 && t.space.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len))
+		w.Flags&wire.WriteRetry == 0 && t.space.fullUntil() == 0 && t.d.store.FitsNow(uint64(w.Len)) && !throttleOf(t).Active()
 }
 
 // runAsync is run without the wait. If it returns rpc.ErrLater, the goroutine that finishes the write

@@ -111,13 +111,13 @@ func compareSlots(a, b slotKey) int {
 }
 
 // sums are the totals of a set of chunks. All fields wrap around.
-type sums struct{ chunks, blocks, digest, unread uint64 }
+type sums struct{ chunks, blocks, digest, unread, cold uint64 }
 
 func (s sums) plus(o sums) sums {
-	return sums{s.chunks + o.chunks, s.blocks + o.blocks, s.digest + o.digest, s.unread + o.unread}
+	return sums{s.chunks + o.chunks, s.blocks + o.blocks, s.digest + o.digest, s.unread + o.unread, s.cold + o.cold}
 }
 
-func (s sums) negated() sums { return sums{-s.chunks, -s.blocks, -s.digest, -s.unread} }
+func (s sums) negated() sums { return sums{-s.chunks, -s.blocks, -s.digest, -s.unread, -s.cold} }
 
 // catalogGroup is the catalog's state of one placement group.
 type catalogGroup struct {

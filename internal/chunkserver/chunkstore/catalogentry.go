@@ -97,7 +97,7 @@ func (e *entry) sums() sums {
 	if !e.listed() {
 		return sums{}
 	}
-	s := sums{chunks: 1, blocks: blocksOf(e.bounds()), digest: NameDigest(e.key.inGroup())}
+	s := sums{chunks: 1, blocks: blocksOf(e.bounds()), digest: NameDigest(e.key.inGroup()), cold: uint64(e.stripe.cold)}
 	if e.awaitsRebuild() {
 		s.unread = 1
 	}
@@ -297,7 +297,9 @@ func (v *catalog) wrote(change *edit, first int, pages []tally, epoch ashlar.Epo
 		return false
 	}
 	e.writing = false
-	e.stripe.cold = uint16(max(0, int(e.stripe.cold)+coldBlocks(change.regs)-change.cold))
+	if more := coldBlocks(change.regs) - change.cold; more != 0 {
+		v.setColdBlocks(e, max(0, int(e.stripe.cold)+more))
+	}
 	if !same && !change.repair {
 		e.modified = max(e.modified, cmp.Or(change.modified, uint64(max(0, v.d.clk.Wall()/int64(time.Second)))))
 	}

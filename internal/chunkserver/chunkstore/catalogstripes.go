@@ -54,10 +54,17 @@ func (v *catalog) modifiedAt(k Key) uint64 {
 // setStripe changes an entry's stripeRow. v.mu must be held.
 func (v *catalog) setStripe(e *entry, s stripeRow) {
 	if e.isLive() && e.stripe != s {
+		v.setColdBlocks(e, int(s.cold))
 		e.stripe = s
 		v.noteUse(s)
 		v.enqueue(e)
 	}
+}
+
+// setColdBlocks changes the count of a live entry. The next sync logs it. v.mu must be held.
+func (v *catalog) setColdBlocks(e *entry, n int) {
+	v.count(e.key.dir(), sums{cold: uint64(n) - uint64(e.stripe.cold)})
+	e.stripe.cold = uint16(n)
 }
 
 // beginReference durably names a stripe in a row. inFile is the stripe that the chunk file names until then.
@@ -67,12 +74,18 @@ func (v *catalog) beginReference(e *entry, id, inFile wire.StripeID) error {
 	if inFile == id || inFile.IsZero() {
 		next.former = e.stripe.former
 	}
-	same := e.stripe.id == id && inFile == id
 	v.setStripe(e, next)
-	if v.mu.Unlock(); same {
-		return nil
-	}
+	v.mu.Unlock()
 	return v.syncProofs()
+}
+
+// markUnfinished notes that a chunk needs another Release.
+func (v *catalog) markUnfinished(e *entry) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := e.stripe
+	s.unfinished = true
+	v.setStripe(e, s)
 }
 
 // endReference notes that a chunk file durably has the reference id, or none, and has freed the space of its cold blocks.

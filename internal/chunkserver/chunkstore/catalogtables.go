@@ -89,6 +89,9 @@ func (r *directoryRow) fields(c *wire.Codec) {
 	wire.U64(c, &r.digest)
 	wire.U64(c, &r.unread)
 	wire.U64(c, &r.top)
+	if c.More() || r.cold != 0 {
+		wire.U64(c, &r.cold)
+	}
 }
 
 var errTableKey = errors.New("the catalog's tables have a malformed key")

@@ -159,6 +159,8 @@ type Totals struct {
 	Chunks uint64
 	// Bytes is the size of their blocks of data. After an upgrade it is an estimate until the files are read.
 	Bytes uint64
+	// LocalBytes is the part of Bytes that is not cold.
+	LocalBytes uint64
 	// Partial says that Bytes lacks chunks which a rebuild of the catalog has not read yet.
 	Partial bool
 	// Digest is the sum of the NameDigest of all chunks, modulo 2^64.
@@ -179,7 +181,7 @@ func (d *Disk) Totals(g ashlar.PGID) (t Totals, known bool) {
 		return Totals{}, true
 	}
 	return Totals{
-		Chunks: s.chunks, Bytes: s.blocks * block, Digest: s.digest, Deletions: s.deletions(),
+		Chunks: s.chunks, Bytes: s.blocks * block, LocalBytes: (s.blocks - min(s.blocks, s.cold)) * block, Digest: s.digest, Deletions: s.deletions(),
 		Partial: !s.allListed() || s.unread > 0 && s.rebuiltIn != 0, unread: s.unread,
 	}, s.allListed()
 }

@@ -216,7 +216,8 @@ func (p *importer) adoptReference(c *chunk) error {
 	}
 	own := c.reference(d)
 	if own.inFile == p.ref.ID && own.ID == p.ref.ID {
-		return d.catalog.beginReference(c.entry, own.ID, own.ID) // the reference must list further regions
+		d.catalog.markUnfinished(c.entry) // the reference must list further regions
+		return nil
 	}
 	if !own.ID.IsZero() { // the stored records may still need the former stripe
 		if err := syncFile(d, c.f); err != nil {

@@ -503,6 +503,7 @@ func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
 	if c.state.Load() != opened {
 		return 0, nil, nil
 	}
+	c.verifyReference(d)
 	regs, err := d.everyRecord(c)
 	if damage, ok := errors.AsType[*Damage](err); ok {
 		return c.verifyByPage(d, damage.Regions)

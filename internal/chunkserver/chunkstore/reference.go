@@ -98,6 +98,21 @@ func (c *chunk) reference(d *Disk) *reference {
 	return c.ref.Load()
 }
 
+// verifyReference has the next audit rewrite the reference in a chunk's file, if that is damaged.
+func (c *chunk) verifyReference(d *Disk) {
+	if !HasStripe(d, c.key) {
+		return
+	}
+	c.wmu.Lock()
+	defer c.wmu.Unlock()
+	known := *c.reference(d)
+	if stored, _ := readReference(c.f, c.hdr.size); stored.ID != known.ID {
+		known.inFile = stored.ID
+		c.ref.Store(&known)
+		d.catalog.markUnfinished(c.entry)
+	}
+}
+
 // findData is findDataAt for a region of an opened chunk. Released data counts too.
 func (c *chunk) findData(d *Disk, region int) (bool, error) {
 	if c.reference(d).wasReleased(region) {

@@ -26,7 +26,7 @@ func notReleasable(k Key) error {
 // must be durable. The zero value of to returns all blocks to the file, and ends the reference. Release fails with Conflict
 // if the blocks differ here. It is safe to repeat. The caller keeps writes out.
 func Release(d *Disk, k Key, to *wire.ColdBlocks) error {
-	if err := recall(d, k, to.Masks); err != nil {
+	if err := recall(d, k, to.Masks, func(step func() error) error { return step() }); err != nil {
 		return err
 	}
 	if err := d.SyncChunk(k); err != nil {
@@ -85,7 +85,11 @@ func (c *chunk) release(d *Disk, to *wire.ColdBlocks) error {
 	if err != nil || !hasBlocks(regs, to) {
 		return cmp.Or(err, notReleasable(c.key))
 	}
-	next := reference{StripeRef: to.Ref, released: c.reference(d).released}
+	own := c.reference(d)
+	next := reference{StripeRef: to.Ref, released: own.released}
+	if own.ID == next.ID && len(next.Layout) == 0 {
+		next.Layout = own.Layout
+	}
 	for i, mask := range to.Masks {
 		if mask != 0 {
 			next.released[i/8] |= 1 << (i % 8)
@@ -165,15 +169,16 @@ func (c *chunk) setColdMasks(d *Disk, first int, masks []uint16) error {
 }
 
 // Recall returns the bytes of all cold blocks of a chunk to its file. The reference stays. Clients may use the chunk meanwhile.
-func Recall(d *Disk, k Key) error { return recall(d, k, nil) }
+// run must call each step, or return an error.
+func Recall(d *Disk, k Key, run func(step func() error) error) error { return recall(d, k, nil, run) }
 
 // recall is Recall for the blocks that keep lacks.
-func recall(d *Disk, k Key, keep []uint16) error {
+func recall(d *Disk, k Key, keep []uint16, run func(step func() error) error) error {
 	const step = recallStep / ashlar.RegionSize
 	regs, err := d.allRecords(k)
 	for i := 0; i < len(regs) && err == nil; i++ {
 		if regs[i].cold&^maskAt(keep, i) != 0 {
-			err = recallRegions(d, k, i, min(step, len(regs)-i), keep)
+			err = run(func() error { return recallRegions(d, k, i, min(step, len(regs)-i), keep) })
 			i += step - 1
 		}
 	}

@@ -1,0 +1,142 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/tier"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file connects package tier to the primaries.
+
+// tierWorkers has the workers of an incarnation's disks. It does not change once the incarnation serves.
+type tierWorkers map[*disk]*tier.Worker
+
+func newTierWorkers(l *incarnation) tierWorkers {
+	workers, memory, limits := tierWorkers{}, tier.NewMemory(), &l.s.cfg.Limits
+	for _, d := range l.present {
+		workers[d] = tier.NewWorker(tier.Config{
+			Disk: d.number(), Store: d.store, Shards: l.shards, Memory: memory, Clock: l.s.clk, Log: l.s.log.With("disk", d.path),
+			Retention: limits.StripeRetention, AuditEvery: limits.StripeAudit, MinBytes: limits.StripeMin,
+			Groups: func() []tier.Group { return tierGroups(l, d) },
+			Usage:  func() chunkstore.Usage { return d.size.Load().Usage },
+		})
+	}
+	return workers
+}
+
+// tierReports describes the groups that an incarnation leads.
+func tierReports(l *incarnation) (out []wire.GroupTier) {
+	for _, d := range l.present {
+		out = append(out, l.tiers[d].Reports()...)
+	}
+	return out
+}
+
+func throttleOf(t *replica) *tier.Throttle { return &t.l.tiers[t.d].Throttle }
+
+// tierGroups returns the groups that a disk serves as their primary.
+func tierGroups(l *incarnation, d *disk) (out []tier.Group) {
+	for _, t := range l.all() {
+		if t.d != d {
+			continue
+		}
+		t.mu.Lock()
+		cfg := *t.sm.Config()
+		cfg.Members = slices.Clone(cfg.Members)
+		serving := t.readyLocked(cfg.Epoch) == nil
+		if t.mu.Unlock(); serving {
+			out = append(out, &tierGroup{t, cfg})
+		}
+	}
+	slices.SortFunc(out, func(a, b tier.Group) int { return int(a.Config().ID) - int(b.Config().ID) })
+	return out
+}
+
+// tierGroup implements tier.Group.
+type tierGroup struct {
+	t   *replica
+	cfg ashlar.Group
+}
+
+func (g *tierGroup) Config() *ashlar.Group              { return &g.cfg }
+func (g *tierGroup) Context() context.Context           { return g.t.localJob(g.cfg.Epoch) }
+func (g *tierGroup) YieldToClients(ctx context.Context) { g.t.d.letClients(ctx) }
+func (g *tierGroup) Repair(k wire.ChunkKey) error {
+	return repairWithStripe(g.t, g.t.key(k), g.cfg.Epoch)
+}
+
+func (g *tierGroup) Ask(ctx context.Context, disk ashlar.DiskID, req, reply wire.Message) error {
+	ctx, cancel := context.WithTimeout(ctx, memberPatience)
+	defer cancel()
+	return g.t.l.s.cfg.RPC.Call(ctx, g.t.memberOn(disk).Addr, req, reply)
+}
+
+func (g *tierGroup) Release(k wire.ChunkKey, to *wire.ColdBlocks, allow func() error) error {
+	t, e := g.t, g.cfg.Epoch
+	return t.withChunk(g.Context(), t.key(k), e, func() error {
+		if err := allow(); err != nil {
+			return err
+		}
+		errs := make([]error, len(g.cfg.Members))
+		var wg sync.WaitGroup
+		for i, m := range g.cfg.Members {
+			q := &wire.ReleaseBlocks{Attempt: wire.Attempt{Disk: m.Disk, Group: t.group, Epoch: e}, Chunk: k, ColdBlocks: *to}
+			if m.Disk == t.d.number() {
+				wg.Go(func() { errs[i] = releaseBlocks(t, q) })
+			} else {
+				wg.Go(func() { errs[i] = t.peer(m.Disk, e).change(q) })
+			}
+		}
+		wg.Wait()
+		if slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, ashlar.Conflict) }) { // the replicas may differ
+			t.repairs.add(t.key(k))
+		}
+		return errors.Join(errs...)
+	})
+}
+
+// repairWithStripe repairs a chunk on the primary. Unlike a scrub, it reads the cold blocks too.
+func repairWithStripe(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
+	ctx, r := t.localJob(e), t.repairer(e)
+	return t.withChunk(ctx, k, e, func() error {
+		if removing, err := t.layers.isRemoving(k, e); removing || err != nil {
+			return err
+		}
+		defer t.repairs.add(k) // it deals with the header, and with the other replicas
+		return r.Blocks(ctx, k, []chunkstore.Region{{Len: ashlar.ChunkSizeMax}})
+	})
+}
+
+// scrubStripe checks that a chunk's stripe has all its shards. If it has not, the holders rebuild what they
+// can, and the chunk's blocks are verified, so that a loss is repaired from another replica or reported.
+func scrubStripe(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
+	id, shards := chunkstore.StripeOf(t.d.store, k), t.l.shards
+	if m := shards.Map(); id.IsZero() || m == nil || tier.IsRebuilding(m, id) {
+		return nil
+	}
+	if present, err := shards.Present(t.localJob(e), id); present || err != nil { // the status reports unreachable holders
+		return nil
+	}
+	shards.Repair(id)
+	if err := unlessDamage(repairWithStripe(t, k, e)); !errors.Is(err, chunkstore.ErrStripeUnavailable) {
+		return err
+	}
+	return nil
+}
+
+// stripeReader implements chunkstore.StripeReader for all incarnations of a server.
+type stripeReader struct{ s *Server }
+
+func (r stripeReader) ReadStripe(ref wire.StripeRef, off uint32, dst []byte) ([]int, error) {
+	l := r.s.incarnation.Load()
+	if l == nil {
+		return nil, errStopped
+	}
+	return l.shards.Read(l.ctx, ref, off, dst)
+}

@@ -1,0 +1,150 @@
+package tier
+
+import (
+	"iter"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// An audit compares the replicas' references with the primary's, and then deletes unused stripes.
+
+const (
+	// Audits take at most one part in auditShare of a worker's time.
+	auditShare = 10
+	// While a group has retired stripes, it is audited after retiredShare times the duration of an audit, but at most
+	// every retiredPause. That frees them when their disks run short of space.
+	retiredShare = 1000
+	retiredPause = 5 * time.Second
+)
+
+// auditState says when a group needs an audit. The zero value needs one at once.
+type auditState struct {
+	// clean says that the last audit left nothing to do, and that nothing has called for one since.
+	clean    bool
+	revision uint64 // of the policy then
+	empty    bool   // it found no shard
+	nonces   uint64 // see survey
+	earliest clock.Time
+	latest   clock.Time
+}
+
+func (a *auditState) noteReferences(nonces uint64) {
+	a.clean, a.nonces = a.clean && a.nonces == nonces, nonces
+}
+
+// isSettled reports whether the audits have done their part for a revision of the policy.
+func (a *auditState) isSettled(mode wire.TierMode, revision uint64) bool {
+	return mode != wire.TierRecall || a.clean && a.empty && a.revision == revision
+}
+
+func (p *pass) needsAudit() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state.audit.clean = false
+}
+
+func (p *pass) auditIfDue() error {
+	a, clk := &p.state.audit, p.w.cfg.Clock
+	began := clk.Now()
+	if began.Before(a.earliest) || a.clean && a.revision == p.policy.Revision && began.Before(a.latest) {
+		return nil
+	}
+	a.clean, a.revision = true, p.policy.Revision
+	tasks, err := p.compareReplicas()
+	compared := clk.Now().Sub(began)
+	if p.work(tasks); len(tasks) > 0 {
+		a.clean = false
+	}
+	began = clk.Now()
+	var left collection
+	if err == nil {
+		left, err = p.collect()
+	}
+	now := clk.Now()
+	took, pause := compared+now.Sub(began), p.w.cfg.AuditEvery
+	if left.retired {
+		pause = min(pause, max(retiredShare*took, retiredPause))
+	}
+	a.clean, a.empty = a.clean && err == nil && left.complete && !left.again, left.stripes == 0
+	a.earliest, a.latest = now.Add(auditShare*took*time.Duration(len(p.w.groups))), now.Add(pause)
+	return err
+}
+
+// compareReplicas returns tasks for the chunks whose references differ between the replicas.
+func (p *pass) compareReplicas() (tasks []task, err error) {
+	for _, m := range p.g.Config().Members {
+		if m.Disk != p.w.cfg.Disk && len(tasks) == 0 && err == nil { // each task covers all replicas
+			tasks, err = p.compare(m.Disk)
+		}
+	}
+	return tasks, err
+}
+
+func (p *pass) compare(d ashlar.DiskID) (tasks []task, err error) {
+	next, stop := iter.Pull2(p.chunksOn(d))
+	defer stop()
+	theirs, err, more := next()
+	for own, ownErr := range p.ownChunks() {
+		for more && err == nil && theirs.Chunk.Compare(own.Chunk) < 0 { // a scrub deals with chunks that only one side has
+			theirs, err, more = next()
+		}
+		if ownErr != nil {
+			return nil, ownErr
+		}
+		if err != nil || !more || len(tasks) == tasksMax {
+			break
+		}
+		if theirs.Chunk != own.Chunk || theirs.Stripe == own.Stripe && theirs.ColdBlocks == own.ColdBlocks && !theirs.Unfinished {
+			continue
+		}
+		// The primary may have missed an encoding. A new stripe costs less than a recall on the other replicas.
+		if own.Stripe.IsZero() && p.policy.largeEnough(own) {
+			tasks = append(tasks, task{*own, encode})
+		} else {
+			tasks = append(tasks, task{*own, spread})
+		}
+	}
+	return tasks, err
+}
+
+// ownChunks yields the primary's chunks in order.
+func (p *pass) ownChunks() iter.Seq2[*chunkstore.ChunkUsage, error] {
+	return paged(func(u *chunkstore.ChunkUsage) wire.ChunkKey { return u.Chunk }, func(from wire.ChunkKey) ([]chunkstore.ChunkUsage, error) {
+		return chunkstore.ListUsage(p.w.cfg.Store, p.g.Config().ID, from, wire.ChunkStripesMax)
+	})
+}
+
+// chunksOn yields another replica's chunks in order.
+func (p *pass) chunksOn(d ashlar.DiskID) iter.Seq2[*wire.ChunkStripe, error] {
+	return paged(func(s *wire.ChunkStripe) wire.ChunkKey { return s.Chunk }, func(from wire.ChunkKey) ([]wire.ChunkStripe, error) {
+		var page wire.ChunkStripes
+		err := p.g.Ask(p.g.Context(), d, &wire.ListChunkStripes{Attempt: p.attempt(d), From: from}, &page)
+		return page.Chunks, err
+	})
+}
+
+// paged yields the items of all pages. An error comes with a nil item, and ends the sequence.
+func paged[T any](key func(*T) wire.ChunkKey, list func(from wire.ChunkKey) ([]T, error)) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
+		for from, more := (wire.ChunkKey{}), true; more; {
+			page, err := list(from)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for i := range page {
+				if from = key(&page[i]); !yield(&page[i], nil) {
+					return
+				}
+			}
+			if from.Index++; from.Index == 0 {
+				from.Layer++
+			}
+			more = len(page) == wire.ChunkStripesMax
+		}
+	}
+}

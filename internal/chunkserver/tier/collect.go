@@ -1,0 +1,86 @@
+package tier
+
+import (
+	"errors"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// collection describes the stripes that collect has left.
+type collection struct {
+	stripes  int
+	retired  bool // some await their removal
+	again    bool // some may be removed at once
+	complete bool // every holder has answered
+}
+
+// collect retires the group's unused stripes, and removes those that have been retired for long enough (I-18).
+// All replicas must be in sync. No encoding of this worker may be in progress.
+func (p *pass) collect() (left collection, err error) {
+	cfg := p.g.Config()
+	var batch []shardset.Listed
+	left.complete, err = p.w.cfg.Shards.List(p.g.Context(), cfg.Pool, cfg.ID, func(s shardset.Listed) (err error) {
+		// A later primary may be about to reference its stripe. The replicas refuse the references of earlier ones.
+		if left.stripes++; s.ID.Epoch > cfg.Epoch {
+			return nil
+		}
+		if batch = append(batch, s); len(batch) == wire.StripeIDsMax {
+			err, batch = p.collectBatch(batch, &left), batch[:0]
+		}
+		return err
+	})
+	if err == nil && len(batch) > 0 {
+		err = p.collectBatch(batch, &left)
+	}
+	return left, err
+}
+
+func (p *pass) collectBatch(batch []shardset.Listed, left *collection) error {
+	unused, err := p.findUnused(batch)
+	if err != nil {
+		return err
+	}
+	var retire, reinstate, remove []wire.StripeID
+	now, recalling := time.Unix(0, p.w.cfg.Clock.Wall()), p.policy.Mode == wire.TierRecall
+	for _, s := range batch {
+		switch {
+		case !unused[s.ID] && s.Retired != 0: // a replica was restored from a snapshot
+			reinstate = append(reinstate, s.ID)
+		case !unused[s.ID]:
+		case s.Live != 0:
+			retire, left.again = append(retire, s.ID), true
+		case recalling || s.ShortOfSpace || now.Sub(time.Unix(s.RetiredAt, 0)) >= p.w.cfg.Retention:
+			remove, left.again = append(remove, s.ID), left.again || recalling
+		default:
+			left.retired = true
+		}
+	}
+	ctx, shards := p.g.Context(), p.w.cfg.Shards
+	return errors.Join(shards.Reinstate(ctx, reinstate), shards.Retire(ctx, retire), shards.Remove(ctx, remove))
+}
+
+// findUnused returns the stripes that no replica references. In one epoch, only this worker gives a replica a reference
+// that it does not have yet. So each answer stays true.
+func (p *pass) findUnused(batch []shardset.Listed) (map[wire.StripeID]bool, error) {
+	ids := make([]wire.StripeID, len(batch))
+	for i, s := range batch {
+		ids[i] = s.ID
+	}
+	for _, m := range p.g.Config().Members {
+		if len(ids) == 0 {
+			break
+		}
+		var reply wire.UnusedStripes
+		if err := p.g.Ask(p.g.Context(), m.Disk, &wire.FindUnusedStripes{Attempt: p.attempt(m.Disk), Stripes: ids}, &reply); err != nil {
+			return nil, err
+		}
+		ids = reply.Stripes
+	}
+	unused := make(map[wire.StripeID]bool, len(ids))
+	for _, id := range ids {
+		unused[id] = true
+	}
+	return unused, nil
+}

@@ -1,0 +1,188 @@
+package tier
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// A pass ends after tasksMax chunks or turnTime, so that the disk's other groups get their turn.
+	tasksMax = 1024
+	turnTime = 5 * time.Second
+	// parallel is how many chunks a pass works on at once. Most of that time is spent waiting for syncs.
+	parallel = 4
+	// failuresMax is how many chunks may fail in one pass.
+	failuresMax = 8
+)
+
+// pass is one turn of one group.
+type pass struct {
+	w      *Worker
+	g      Group
+	state  *groupState
+	policy policy
+
+	listing time.Duration // how long the survey took
+
+	mu        sync.Mutex
+	succeeded int
+	failures  int
+	err       error // the first failure
+}
+
+// task is a chunk that needs work.
+type task struct {
+	chunkstore.ChunkUsage
+	action action
+}
+
+// survey is the result of listing the primary's chunks.
+type survey struct {
+	report    wire.GroupTier
+	tasks     []task // from the cursor on
+	pending   int    // all chunks that need work
+	encodable bool
+	// nonces is the sum of the referenced stripes' nonces. It changes if a reference ends.
+	nonces uint64
+}
+
+// run reports whether any chunk has changed.
+func (p *pass) run() (worked bool) {
+	s, cfg := p.state, p.g.Config()
+	found, err := p.survey()
+	if err != nil {
+		p.logFailure(err)
+		return false
+	}
+	found.report.Done, found.report.Pause = s.report.Done, s.report.Pause
+	if s.report, s.encodable = found.report, found.encodable; cfg.Count(ashlar.InSync) < len(cfg.Members) {
+		s.report.Pause = wire.TierGroupDegraded
+		return false
+	}
+	p.w.publish()
+	s.audit.noteReferences(found.nonces)
+	p.work(found.tasks)
+	p.fail(p.auditIfDue())
+	if found.pending == 0 && s.audit.isSettled(p.policy.Mode, p.policy.Revision) {
+		s.report.Done = p.policy.Revision
+	}
+	if s.report.Pause = wire.TierRunning; p.succeeded == 0 {
+		s.report.Pause = pauseOf(p.err)
+	}
+	p.logFailure(p.err)
+	return p.succeeded > 0
+}
+
+func (p *pass) survey() (found survey, err error) {
+	began, r := p.w.cfg.Clock.Now(), &found.report
+	r.Group = p.g.Config().ID
+	var before []task // they precede the cursor
+	for u, err := range p.ownChunks() {
+		if err != nil {
+			return found, err
+		}
+		hot, a := u.Bytes-coldBytes(u), p.policy.decide(u)
+		r.HotBytes, r.ColdBytes, found.encodable = r.HotBytes+hot, r.ColdBytes+coldBytes(u), found.encodable || p.policy.gains(u)
+		if !u.Stripe.IsZero() {
+			r.Stripes, r.StoredBytes, found.nonces = r.Stripes+1, r.StoredBytes+u.Stripe.StoredBytes(), found.nonces+u.Stripe.Nonce
+		}
+		if a == keep {
+			continue
+		}
+		if found.pending++; a == encode {
+			r.BacklogBytes += hot
+		}
+		list := &found.tasks
+		if u.Chunk.Compare(p.state.cursor) < 0 {
+			list = &before
+		}
+		if len(*list) < tasksMax {
+			*list = append(*list, task{*u, a})
+		}
+	}
+	found.tasks = append(found.tasks, before...)
+	p.listing = p.w.cfg.Clock.Now().Sub(began)
+	return found, nil
+}
+
+// work performs tasks until the turn is over.
+func (p *pass) work(tasks []task) {
+	var running errgroup.Group
+	running.SetLimit(parallel)
+	defer running.Wait() //nolint:errcheck // fail has the errors
+	ctx, began := p.g.Context(), p.w.cfg.Clock.Now()
+	for _, t := range tasks {
+		p.mu.Lock()
+		failed := p.failures >= failuresMax
+		p.mu.Unlock()
+		if failed || ctx.Err() != nil || p.w.cfg.Clock.Now().Sub(began) > turnTime {
+			return
+		}
+		if !p.w.Throttle.isShort() {
+			p.g.YieldToClients(ctx)
+		}
+		p.state.cursor = wire.ChunkKey{Layer: t.Chunk.Layer, Index: t.Chunk.Index + 1}
+		running.Go(func() error {
+			p.finish(&t, p.perform(&t))
+			return nil
+		})
+	}
+}
+
+// finish counts the result of a task.
+func (p *pass) finish(t *task, err error) {
+	if !errors.Is(err, errChanged) {
+		p.fail(err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err != nil {
+		return
+	}
+	if p.succeeded++; t.action == encode {
+		p.w.Throttle.credit(t.Bytes - coldBytes(&t.ChunkUsage))
+	}
+}
+
+func (p *pass) fail(err error) {
+	if err == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failures, p.err = p.failures+1, cmp.Or(p.err, err)
+}
+
+func pauseOf(err error) wire.TierPause {
+	switch {
+	case err == nil:
+		return wire.TierRunning
+	case errors.Is(err, errFewReplicas):
+		return wire.TierGroupDegraded
+	case errors.Is(err, errNoOpenSet):
+		return wire.TierNoOpenSet
+	case errors.Is(err, ashlar.NoSpace):
+		return wire.TierNoSpace
+	}
+	return wire.TierFailing
+}
+
+// logFailure logs an error that the status does not explain, unless the last pass has logged it.
+func (p *pass) logFailure(err error) {
+	text := ""
+	if pauseOf(err) == wire.TierFailing && p.g.Context().Err() == nil {
+		text = ashlar.KindOf(err).String()
+	}
+	if text != "" && text != p.state.lastError {
+		p.w.cfg.Log.Warn("cannot move data between the replicas and the cold tier; retrying", "group", p.g.Config().ID, "err", err)
+	}
+	p.state.lastError = text
+}

@@ -1,0 +1,139 @@
+package tier
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// action is what a chunk needs.
+type action uint8
+
+const (
+	keep   action = iota
+	encode        // write a new stripe
+	spread        // give all replicas the primary's reference
+	recall        // return the data to the replicas, and end the reference
+)
+
+const (
+	// A stripe is rewritten if that saves this share of its size. A flush accepts a smaller gain.
+	rewriteShare      = 8
+	flushRewriteShare = 64
+	// minimumIdle is the age at which a chunk is encoded when space is short. A younger one is probably still being written.
+	minimumIdle = time.Second
+)
+
+// policy decides about the chunks of one group at one time.
+type policy struct {
+	wire.TierPolicy
+	replicas int
+	minBytes uint64
+	// A chunk is idle if it was not written after idleSince.
+	idleSince time.Time
+}
+
+func coldBytes(u *chunkstore.ChunkUsage) uint64 {
+	return min(uint64(u.ColdBlocks)*ashlar.BlockSize, u.Bytes)
+}
+
+// decide returns what a chunk needs.
+func (p *policy) decide(u *chunkstore.ChunkUsage) action {
+	hasStripe, idle := !u.Stripe.IsZero(), !u.Modified.After(p.idleSince)
+	switch {
+	case p.Mode == wire.TierRecall && (hasStripe || u.ColdBlocks > 0):
+		return recall
+	case idle && p.gains(u):
+		return encode
+	case hasStripe && u.ColdBlocks == 0, hasStripe && idle && p.Mode == wire.TierEncode && !p.largeEnough(u) && p.wastes(u):
+		return recall
+	case u.Unfinished, !hasStripe && u.ColdBlocks > 0:
+		return spread
+	}
+	return keep
+}
+
+// largeEnough reports whether the tier takes a chunk of this size.
+func (p *policy) largeEnough(u *chunkstore.ChunkUsage) bool {
+	return p.Mode == wire.TierEncode && u.Bytes >= p.minBytes
+}
+
+// gains reports whether a new stripe is worth its cost, regardless of the chunk's age.
+func (p *policy) gains(u *chunkstore.ChunkUsage) bool {
+	return p.largeEnough(u) && (u.Stripe.IsZero() || u.Stripe.Code != p.Code || p.wastes(u))
+}
+
+// wastes reports whether a chunk has outgrown its stripe: by data on the replicas, and by parts of the stripe that are no longer used.
+func (p *policy) wastes(u *chunkstore.ChunkUsage) bool {
+	code := u.Stripe.Code
+	coded := func(n uint64) uint64 { return n * uint64(code.Shards()) / uint64(max(1, code.Data)) }
+	hot, stored := u.Bytes-coldBytes(u), u.Stripe.StoredBytes()
+	waste := hot*uint64(p.replicas) + stored - min(stored, coded(coldBytes(u)))
+	share := uint64(rewriteShare)
+	if p.Flush {
+		share = flushRewriteShare
+	}
+	// A new stripe has padding too, and its chunk may keep one block.
+	unavoidable := uint64(code.Shards()+p.replicas) * ashlar.BlockSize
+	return waste > unavoidable+coded(u.Bytes)/share
+}
+
+// policyOf returns a pool's policy. A pool without one gets TierRecall once its lack is certain, because a disk that was
+// restored from a snapshot may still have references. ok is false if there is nothing to do.
+func policyOf(m *wire.TierMap, pool uint32, mayHaveReferences bool) (p wire.TierPolicy, ok bool) {
+	if i := slices.IndexFunc(m.Policies, func(p wire.TierPolicy) bool { return p.Pool == pool }); i >= 0 {
+		return m.Policies[i], true
+	}
+	return wire.TierPolicy{Pool: pool, Mode: wire.TierRecall}, m.Settled && mayHaveReferences
+}
+
+// chooseSet returns an open shard set at random, by weight, or nil.
+func chooseSet(m *wire.TierMap, p *wire.TierPolicy) (chosen *wire.ShardSet) {
+	weight := func(s *wire.ShardSet) uint64 {
+		if s.Pool != p.Pool || s.Code != p.Code {
+			return 0
+		}
+		return uint64(s.Weight)
+	}
+	var total uint64
+	for i := range m.Sets {
+		total += weight(&m.Sets[i])
+	}
+	if total == 0 {
+		return nil
+	}
+	for i, left := 0, random()%total; chosen == nil; i++ {
+		if w := weight(&m.Sets[i]); left < w {
+			chosen = &m.Sets[i]
+		} else {
+			left -= w
+		}
+	}
+	return chosen
+}
+
+// IsRebuilding reports whether a stripe's set still lacks members, or shards that its members know of.
+func IsRebuilding(m *wire.TierMap, id wire.StripeID) bool {
+	i := slices.IndexFunc(m.Sets, func(s wire.ShardSet) bool { return s.ID == id.Set })
+	if i < 0 {
+		return !m.Settled
+	}
+	complete := 0
+	for _, h := range m.Sets[i].Holders {
+		if h.Role == wire.HolderComplete {
+			complete++
+		}
+	}
+	return complete < id.Code.Shards()
+}
+
+func random() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return binary.LittleEndian.Uint64(b[:])
+}
