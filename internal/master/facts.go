@@ -18,12 +18,15 @@ func (l *lead) Facts(v *placement.View) *placement.Facts {
 	sizes := map[ashlar.NodeID]map[ashlar.PGID]uint64{}
 	silent := map[status.Replica]time.Duration{}
 	at, now := l.OperationTime(), l.m.clk.Now()
+	cold := l.features.tiers.Totals()
 	l.sessMu.Lock()
 	for id, d := range v.Disks {
 		if s := l.servers[d.Node]; s != nil {
 			if in, ok := s.disks[d.UUID]; ok {
-				usage[id] = s.usage(&in, at-int64(now.Sub(s.renewed)))
-				damaged[id] = in.Damaged - min(in.Inherited, in.Damaged)
+				u, shards := s.usage(&in, at-int64(now.Sub(s.renewed))), cold.Disks[id]
+				u.Free = max(u.Free, min(u.Total-min(u.Reserve, u.Total), u.Free+shards.RetiredBytes)) // they give way
+				usage[id] = u
+				damaged[id] = in.Damaged - min(in.Inherited, in.Damaged) + shards.Damaged
 			}
 		}
 	}
@@ -42,6 +45,7 @@ func (l *lead) Facts(v *placement.View) *placement.Facts {
 		Size:    func(id ashlar.PGID) (uint64, bool) { return sizeOf(v.Group(id), sizes) },
 		Damaged: func(id ashlar.DiskID) uint64 { return damaged[id] },
 		Silent:  func(g ashlar.PGID, d ashlar.DiskID) time.Duration { return silent[status.Replica{Group: g, Disk: d}] },
+		Cold:    func(pool uint32) placement.ColdData { return cold.Pool(v, pool) },
 		Slow:    l.features.slow.SlowDisks(v),
 	}
 }

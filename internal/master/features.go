@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/slow"
 	"github.com/ashlarfs/ashlar/internal/master/feature/snapshot"
 	"github.com/ashlarfs/ashlar/internal/master/feature/space"
+	"github.com/ashlarfs/ashlar/internal/master/feature/tier"
 	"github.com/ashlarfs/ashlar/internal/master/feature/trash"
 	"github.com/ashlarfs/ashlar/internal/master/feature/usage"
 	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
@@ -44,6 +45,7 @@ type features struct {
 	releases *releases.Registry
 	slow     *slow.Monitor
 	space    *space.Tracker
+	tiers    *tier.Manager
 	trash    *trash.Purger
 }
 
@@ -61,6 +63,7 @@ func newFeatures(l *lead) *features {
 		records:  records.New(l),
 		releases: releases.New(l, m.memberNames),
 		slow:     slow.New(l),
+		tiers:    tier.New(l),
 	}
 	f.space = space.New(l, func(pool uint32) uint64 { return f.trash.Bytes(pool) })
 	f.trash = trash.New(l, cfg.Trash, f.space.Capacity)
@@ -85,6 +88,7 @@ func newFeatures(l *lead) *features {
 		f.slow.Feature(),
 		snapshot.New(l, &l.leasing),
 		f.space.Feature(),
+		f.tiers.Feature(),
 		f.trash.Feature(),
 		usage.New(l),
 		volume.New(l, l.opens.complete),

@@ -25,6 +25,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/master/status"
+	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile"
@@ -300,6 +301,9 @@ func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placeme
 	}
 	placed, err := placement.Reconcile(r.tx, now, contents, firstNew, ashlar.Epoch(r.index-r.oldIndex))
 	if err != nil {
+		return nil, err
+	}
+	if err := tiering.Restore(r.tx, now, r.term); err != nil {
 		return nil, err
 	}
 	r.report.MissingDisks = placed.Missing

@@ -71,6 +71,7 @@ func (l *lead) statusFacts(ctx context.Context, all bool) (f *status.Facts, err 
 		l.askMasters(ctx, f) // this may wait, so the other facts are collected afterwards
 	}
 	f.Now, f.ClusterTime, f.Reports = l.OperationTime(), l.m.clusterTime(), l.Facts(f.Placement)
+	f.Tiers = l.features.tiers.Cluster(f.Placement, f.Reports)
 	l.sessionFacts(f)
 	for _, feature := range l.features.all {
 		if all && feature.Status != nil {

@@ -31,6 +31,7 @@ type viewChange struct {
 	index    uint64
 	group    ashlar.PGID // 0 if the write concerns all chunkservers
 	hardware bool        // it is of a pool, node or disk
+	tiers    bool        // it is of a tier or a shard set, which no Watch returns
 }
 
 // note records the writes of a log entry. It must be called before the store has them, so that no
@@ -40,6 +41,8 @@ func (c *viewCache) note(index uint64, ops []kv.Op) {
 	defer c.pendingMu.Unlock()
 	for i := range ops {
 		switch k := ops[i].Key; {
+		case placement.ConcernsTiers(k):
+			c.pending = append(c.pending, viewChange{index: index, tiers: true})
 		case placement.Concerns(k):
 			if id, ok := placement.GroupOfKey(k); ok {
 				c.pending = append(c.pending, viewChange{index: index, group: id})
@@ -73,9 +76,9 @@ func (c *viewCache) refresh(tx meta.Tx, revision uint64) error {
 	changes := slices.Clone(c.pending)
 	c.pendingMu.Unlock()
 	var groups []ashlar.PGID
-	hardware := false
+	hardware, tiers := false, false
 	for _, x := range changes {
-		if hardware = hardware || x.hardware; x.group != 0 {
+		if hardware, tiers = hardware || x.hardware, tiers || x.tiers; x.group != 0 {
 			groups = append(groups, x.group)
 		}
 	}
@@ -84,14 +87,14 @@ func (c *viewCache) refresh(tx meta.Tx, revision uint64) error {
 	if c.view == nil {
 		c.allChanged, c.nodeChanged = revision, map[ashlar.NodeID]uint64{}
 		v, err = placement.Load(tx)
-	} else {
-		v, err = c.view.Update(tx, groups, hardware)
+	} else if v, err = c.view.Update(tx, groups, hardware); err == nil && tiers {
+		v, err = v.UpdateTiers(tx)
 	}
 	if err != nil {
 		return err
 	}
 	for _, x := range changes {
-		if x.group == 0 {
+		if x.group == 0 && !x.tiers {
 			c.allChanged = max(c.allChanged, x.index)
 		}
 		c.noteMembers(c.view, x)

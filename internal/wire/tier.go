@@ -172,6 +172,9 @@ type TierMap struct {
 	// Settled says that every disk that has not been removed has reported its holdings to this leader. Only then does
 	// the absence of a set prove that its stripes are gone.
 	Settled bool
+	// Forgotten lists the groups that `lost accept` has deleted, and whose loss `lost forget` has erased since.
+	// Their stripes have no primary, so each disk removes its shards of them.
+	Forgotten []ashlar.PGID
 }
 
 // Kind implements Message.
@@ -184,6 +187,7 @@ func (m *TierMap) Fields(c *Codec) {
 	List(c, &m.Sets, ShardSetsMax, codeShardSet)
 	List(c, &m.Disks, tierListMax, codeDiskAddr)
 	Bool(c, &m.Settled)
+	U32s(c, &m.Forgotten, tierListMax)
 }
 
 // TierMode says what the primaries of a pool do with its data.

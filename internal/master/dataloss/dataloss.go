@@ -196,3 +196,27 @@ func Forget(tx key.Tx, id uint32) (r *Record, deleted bool, err error) {
 	r.store(tx)
 	return r, false, nil
 }
+
+// ForgottenGroups returns the groups that were given up, and that no record of a loss names any longer.
+func ForgottenGroups(tx key.Tx) (groups []ashlar.PGID, _ error) {
+	lo, hi := key.Range(0, key.KindLostGroup)
+	tx.Scan(lo, hi, func(k, _ []byte) bool {
+		groups = append(groups, ashlar.PGID(key.Tail32(k, 0)))
+		return len(groups) < placement.GroupsMax
+	})
+	for after := uint32(0); len(groups) > 0; {
+		r, err := Next(tx, after)
+		if err != nil {
+			return nil, err
+		}
+		if after = r.ID; after == 0 {
+			break
+		}
+		named := map[ashlar.PGID]bool{}
+		for _, g := range r.Groups {
+			named[g.ID] = true
+		}
+		groups = slices.DeleteFunc(groups, func(id ashlar.PGID) bool { return named[id] })
+	}
+	return groups, nil
+}

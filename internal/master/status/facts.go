@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/latency"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/tiering"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -30,6 +31,7 @@ type Facts struct {
 
 	Placement *placement.View
 	Reports   *placement.Facts
+	Tiers     *tiering.Cluster
 	Raft      consensus.Status
 
 	Chunkservers map[ashlar.NodeID]Chunkserver // those in service

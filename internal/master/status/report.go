@@ -84,6 +84,7 @@ func Report(f *Facts, page *wire.GetStatusPage) *wire.Status {
 	r.capacity()
 	r.repair()
 	r.groups()
+	r.tiers()
 	r.stalledGroups()
 	r.damagedFiles()
 	r.domains()

@@ -59,7 +59,11 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	case len(p.Labels) > wire.LabelsMax:
 		return fail("set pool", ashlar.Invalid, m.Name, "too many labels are specified")
 	}
-	if !ok {
+	if ok {
+		if err := checkTier(tx, p); err != nil {
+			return err
+		}
+	} else {
 		if v, err := Load(tx); err != nil {
 			return err
 		} else if len(v.Pools) >= wire.PoolsMax {
@@ -121,11 +125,14 @@ func DeletePool(tx Tx, name string) error {
 	if used {
 		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar pool directories` shows the pools of all volumes")
 	}
-	groups, err := loadAll[Group](tx, key.KindGroup)
+	v, err := Load(tx)
 	if err != nil {
 		return err
 	}
-	groups = slices.DeleteFunc(groups, func(g *Group) bool { return g.Pool != p.ID })
+	if v.HasTier(p.ID) {
+		return fail("delete pool", ashlar.Busy, name, fmt.Sprintf("the pool has a cold tier; run `ashlar tier off %s`, and wait until `ashlar tier status` no longer lists it", name))
+	}
+	groups := slices.DeleteFunc(v.Groups, func(g *Group) bool { return g.Pool != p.ID })
 	for _, g := range groups {
 		if len(groups) <= GroupsMaxOld {
 			deleteGroup(tx, g.ID)
@@ -218,6 +225,11 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 				"`ashlar lost list` lists the affected files, and `ashlar lost accept %d` continues without the disk", g.ID, d.ID))
 		}
 	}
+	if !force { // with force, package tiering drops the disk from its shard sets
+		if err := v.checkShardsLeft(d.ID); err != nil {
+			return err
+		}
+	}
 	for _, g := range v.Groups {
 		if i := g.Index(d.ID); i >= 0 {
 			c := edit(g, now)
@@ -252,6 +264,9 @@ func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 		return fail(op, ashlar.Busy, subject, fmt.Sprintf(
 			"pool %s has replicas set to %d, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
 			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, after))
+	}
+	if why := v.withoutShardDisks(which, false); why != "" {
+		return fail(op, ashlar.Busy, subject, why+"; add a disk first, or use `ashlar disk replace`")
 	}
 	return nil
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // planDrains drains the disks on which damage keeps being found. It ends any automatic drain if a group would
-// otherwise stay without one of its replicas, because a replica on a bad disk is better than none.
+// otherwise stay without one of its replicas, because a replica on a bad disk is better than none. The same
+// holds for shards.
 func (t *ticker) planDrains() {
 	if t.f.Damaged == nil {
 		return
@@ -19,7 +20,8 @@ func (t *ticker) planDrains() {
 			continue
 		case !d.Drain && n >= d.Damaged+DamagedMax:
 			d.Drain, d.Why = true, fmt.Sprintf("%d damaged blocks were found on the disk", n)
-		case d.Drain && d.Why != "" && slices.ContainsFunc(t.v.Pools, func(p *Pool) bool { return t.needsDisk(p, &d) || t.needsSlowDisk(p, &d) }):
+		case d.Drain && d.Why != "" && t.v.shardsNeed(id),
+			d.Drain && d.Why != "" && slices.ContainsFunc(t.v.Pools, func(p *Pool) bool { return t.needsDisk(p, &d) || t.needsSlowDisk(p, &d) }):
 			d.Drain, d.Why = false, ""
 		default:
 			continue

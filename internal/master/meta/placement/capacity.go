@@ -19,6 +19,8 @@ type Capacity struct {
 	Total, Free uint64 // bytes
 	FreeInodes  uint64 // chunk files that can still be created, or NoLimit
 	Disks       uint32 // the disks that were counted
+	// ReplicaFree is the free space for replicas. It differs from Free only if the pool has a cold tier.
+	ReplicaFree uint64
 	// Partial says that a disk of the pool has not reported its figures yet.
 	Partial bool
 	// Relocating says that replicas are being copied to the pool's disks, or must still move there. A
@@ -112,6 +114,9 @@ func (v *View) capacity(f *Facts, p *Pool, ids []ashlar.DiskID, incoming map[ash
 	}
 	if c.FreeInodes = replicated(inodes, replicas); c.FreeInodes >= plenty/ashlar.ReplicasMax {
 		c.FreeInodes = NoLimit
+	}
+	if c.ReplicaFree = c.Free; v.HasTier(p.ID) {
+		v.addTier(f, p, &c)
 	}
 	return c
 }

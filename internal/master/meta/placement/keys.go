@@ -12,7 +12,7 @@ func Concerns(k []byte) bool {
 		return false
 	}
 	switch key.Kind(k[2]) {
-	case key.KindPool, key.KindNode, key.KindDisk, key.KindGroup, key.KindUpToDate, key.KindDevices:
+	case key.KindPool, key.KindNode, key.KindDisk, key.KindGroup, key.KindUpToDate, key.KindDevices, key.KindTier, key.KindShardSet:
 		return true
 	}
 	return false

@@ -128,6 +128,7 @@ func (v *View) Update(tx Tx, groups []ashlar.PGID, hardware bool) (*View, error)
 func (v *View) clone() *View {
 	return &View{
 		Pools: v.Pools, Nodes: v.Nodes, Disks: v.Disks, Groups: v.Groups, upToDate: v.upToDate, shared: v.shared,
+		Tiers: v.Tiers, Sets: v.Sets, positions: v.positions,
 		seats: maps.Clone(v.seats), heads: maps.Clone(v.heads), members: maps.Clone(v.members),
 	}
 }

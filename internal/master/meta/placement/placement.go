@@ -101,6 +101,8 @@ type Facts struct {
 	Silent func(ashlar.PGID, ashlar.DiskID) time.Duration
 	// Slow reports whether a disk, or the network link of its node, is slow; nil if nobody knows.
 	Slow func(ashlar.DiskID) bool
+	// Cold returns the reports about the cold tier of a pool. It may be nil.
+	Cold func(pool uint32) ColdData
 	// OldMasters is set unless all masters are known to run 0.9.0 or later.
 	OldMasters bool
 }

@@ -68,15 +68,15 @@ func FinishReplacement(tx Tx, now int64, id ashlar.DiskID) (bool, error) {
 		tx.Delete(key.Replacement(id))
 		return false, nil
 	}
-	if v.Holds(id) {
+	if v.Holds(id) || v.checkShardsLeft(id) != nil {
 		return false, nil
 	}
 	return true, v.removeDisk(tx, now, d, false)
 }
 
-// Holds reports whether any group has a member on a disk.
+// Holds reports whether any group has a member on a disk, or any shard set a holder.
 func (v *View) Holds(id ashlar.DiskID) bool {
-	return slices.ContainsFunc(v.Groups, func(g *Group) bool { return g.Index(id) >= 0 })
+	return v.positions[id] > 0 || slices.ContainsFunc(v.Groups, func(g *Group) bool { return g.Index(id) >= 0 })
 }
 
 // HoldsLast reports whether a disk has the only in-sync replica of a group.
@@ -87,9 +87,10 @@ func (v *View) HoldsLast(id ashlar.DiskID) bool {
 	})
 }
 
-// CanEmpty reports whether other disks have the failure domains and the free space for all replicas of a disk.
+// CanEmpty reports whether other disks have the failure domains and the free space for all replicas of a disk,
+// and safe places for its shards.
 func (v *View) CanEmpty(f *Facts, id ashlar.DiskID) bool {
-	return v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
+	return !v.shardsNeed(id) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
 		if u, ok := f.usage(other); ok {
 			return float64(u.writable())
 		}

@@ -13,6 +13,10 @@ const (
 // headroom is the least space to keep free on each disk: it has to last until deletions take effect.
 func (v *View) Shortage(f *Facts, p *Pool, c Capacity, headroom uint64) uint64 {
 	lacking := func(have, want uint64) uint64 { return want - min(have, want) }
+	cold := f.cold(p.ID)
+	if cold.Awaited {
+		return 0 // the backlog is not known yet
+	}
 	var worst uint64
 	for _, id := range v.DiskIDs() {
 		if u, ok := f.usage(id); ok && v.seats[id] > 0 && v.usable(p, id) {
@@ -22,6 +26,7 @@ func (v *View) Shortage(f *Facts, p *Pool, c Capacity, headroom uint64) uint64 {
 	}
 	// Only a part of the deleted data is on the fullest disk.
 	short := worst * max(1, uint64(c.Disks)/uint64(max(1, p.Replicas)))
+	short -= min(short, cold.Draining) // encoding frees that space
 	if c.Partial {
 		return short
 	}

@@ -16,6 +16,10 @@ type View struct {
 	Disks  map[ashlar.DiskID]*Disk
 	Groups []*Group // by id
 
+	Tiers     map[uint32]*Tier      // by pool
+	Sets      []*ShardSet           // in the order of their IDs
+	positions map[ashlar.DiskID]int // see Positions
+
 	seats map[ashlar.DiskID]int // seats not about to be left
 	heads map[ashlar.DiskID]int // seats that are primary
 
@@ -52,7 +56,7 @@ func Load(tx Tx) (*View, error) {
 	if err := v.loadUpToDate(tx); err != nil {
 		return nil, err
 	}
-	return v, nil
+	return v, v.loadTiers(tx)
 }
 
 // loadHardware replaces the pools, nodes and disks of the view by the stored ones.

@@ -1,0 +1,199 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A stripe's layout is safe if a drive has at most one of its shards, and a failure domain at most as
+// many as the code has parity shards. This file refuses the changes that would leave no safe layout.
+
+// DomainID identifies a failure domain or a drive.
+type DomainID = domainKey
+
+// Domain returns the failure domain of a disk in a pool.
+func (v *View) Domain(p *Pool, id ashlar.DiskID) DomainID { return v.domain(p, id) }
+
+// Drive returns the drive of a disk. Disks that share a file system share a drive.
+func (v *View) Drive(id ashlar.DiskID) DomainID {
+	return v.domain(&Pool{Domain: ashlar.DomainDisk}, id)
+}
+
+// Replaced reports whether a pool's data on a disk is to be recreated elsewhere.
+func (v *View) Replaced(f *Facts, p *Pool, id ashlar.DiskID) bool { return v.replaced(f, p, id) }
+
+// ShardPool returns a copy of a pool that has the labels of the disks for its shards. A tier without
+// settings uses the labels that all its holders have, so none of its shards move.
+func (v *View) ShardPool(p *Pool) *Pool {
+	out := *p
+	if t := v.Tiers[p.ID]; t != nil && t.Code.Valid() {
+		if len(t.Labels) > 0 {
+			out.Labels = t.Labels
+		}
+		return &out
+	}
+	first := true
+	for _, s := range v.SetsOf(p.ID) {
+		for _, h := range s.Holders {
+			if d := v.Disks[h.Disk]; d != nil {
+				if first {
+					out.Labels, first = slices.Clone(d.Labels), false
+				}
+				out.Labels = slices.DeleteFunc(out.Labels, func(l string) bool { return !slices.Contains(d.Labels, l) })
+			}
+		}
+	}
+	return &out
+}
+
+// Drives counts the drives of each failure domain.
+type Drives map[DomainID]int
+
+// Drives returns the usable drives of a pool. except may be nil.
+func (v *View) Drives(p *Pool, except func(*Disk) bool) Drives {
+	out, seen := Drives{}, map[DomainID]bool{}
+	for id, d := range v.Disks {
+		if drive := v.driveDomain(d); v.usable(p, id) && (except == nil || !except(d)) && !seen[drive] {
+			seen[drive] = true
+			out[v.domain(p, id)]++
+		}
+	}
+	return out
+}
+
+// Places returns how many shards of one stripe the drives can hold safely.
+func (d Drives) Places(code wire.Code) (n int) {
+	for _, drives := range d {
+		n += min(drives, int(code.Parity))
+	}
+	return n
+}
+
+// Fit reports whether a safe layout of a code exists.
+func (d Drives) Fit(code wire.Code) bool { return d.Places(code) >= code.Shards() }
+
+// NoLayout says why some drives of a pool have no safe layout for a code.
+func NoLayout(p *Pool, d Drives, code wire.Code) string {
+	needs, has, drives := fmt.Sprintf("code %v needs %d drives", code, code.Shards()), "", 0
+	for _, n := range d {
+		drives += n
+	}
+	if len(p.Labels) > 0 {
+		needs += " with the labels " + strings.Join(p.Labels, ", ")
+	}
+	if p.Domain != ashlar.DomainDisk {
+		needs += fmt.Sprintf(", of which at most %d count in one %v", code.Parity, p.Domain)
+		has = " in " + count(len(d), p.Domain.String())
+	}
+	return fmt.Sprintf("%s, but has only %s%s; a disk counts only if it is in service and not draining, and disks on one drive count as one", needs, count(drives, "drive"), has)
+}
+
+// codes returns the code of a pool's tier, and those of its shard sets.
+func (v *View) codes(pool uint32) (codes []wire.Code) {
+	if t := v.Tiers[pool]; t.Encodes() {
+		codes = append(codes, t.Code)
+	}
+	for _, s := range v.SetsOf(pool) {
+		if !slices.Contains(codes, s.Code) {
+			codes = append(codes, s.Code)
+		}
+	}
+	return codes
+}
+
+// CheckShardDisks fails if other labels or another failure domain would take the safe layout from a code of
+// a pool. Both pools come from ShardPool.
+func (v *View) CheckShardDisks(op string, old, next *Pool) error {
+	before, after := v.Drives(old, nil), v.Drives(next, nil)
+	for _, code := range v.codes(old.ID) {
+		if !after.Fit(code) && after.Places(code) < before.Places(code) {
+			return fail(op, ashlar.Invalid, old.Name, "the pool's cold tier would be unsafe: "+NoLayout(next, after, code)+
+				"; add such disks first, or change the code with `ashlar tier set` and wait until the data is converted")
+		}
+	}
+	return nil
+}
+
+// checkTier fails if new settings of a pool would make its cold tier unsafe.
+func checkTier(tx Tx, next *Pool) error {
+	const op = "set pool"
+	v := newView()
+	if err := v.loadTiers(tx); err != nil || !v.HasTier(next.ID) {
+		return err
+	}
+	if err := v.loadHardware(tx); err != nil {
+		return err
+	}
+	old := v.Pool(next.ID)
+	before, after := v.domains(old, nil), v.domains(next, nil)
+	for _, code := range v.codes(next.ID) {
+		switch want := int(code.Parity) + 1; {
+		case int(next.Replicas) < want && next.Replicas < old.Replicas:
+			return fail(op, ashlar.Invalid, next.Name, fmt.Sprintf(
+				"the pool's cold tier uses code %v, which needs %d replicas; first run `ashlar tier off %s` and wait until the tier is gone", code, want, next.Name))
+		case after < want && after < before:
+			return fail(op, ashlar.Invalid, next.Name, fmt.Sprintf(
+				"the pool's cold tier uses code %v, which needs %d replicas, but only %s could store them; add disks first", code, want, count(after, next.Domain.String())))
+		}
+	}
+	return v.CheckShardDisks(op, v.ShardPool(old), v.ShardPool(next))
+}
+
+// withoutShardDisks says why the shards of some disks would have no safe place on the others. It returns ""
+// if they have one. Unless strict is set, it accepts that if the disks add no place now.
+func (v *View) withoutShardDisks(which func(*Disk) bool, strict bool) string {
+	type poolCode struct {
+		pool uint32
+		code wire.Code
+	}
+	checked := map[poolCode]bool{}
+	held := func(h Holder) bool {
+		return v.Disks[h.Disk] != nil && h.Role != wire.HolderReleased && which(v.Disks[h.Disk])
+	}
+	for _, s := range v.Sets {
+		if checked[poolCode{s.Pool, s.Code}] || !slices.ContainsFunc(s.Holders, held) {
+			continue
+		}
+		checked[poolCode{s.Pool, s.Code}] = true
+		p := v.ShardPool(v.Pool(s.Pool))
+		if after := v.Drives(p, which); !after.Fit(s.Code) && (strict || after.Places(s.Code) < v.Drives(p, nil).Places(s.Code)) {
+			return fmt.Sprintf("the shards of pool %s would have no other place: %s", p.Name, NoLayout(p, after, s.Code))
+		}
+	}
+	return ""
+}
+
+// shardsNeed reports whether some shards of a disk have no safe place on the other disks.
+func (v *View) shardsNeed(id ashlar.DiskID) bool {
+	return v.positions[id] > 0 && v.withoutShardDisks(func(d *Disk) bool { return d.ID == id }, true) != ""
+}
+
+// checkShardsLeft fails if a disk may have shards that no other disk has.
+func (v *View) checkShardsLeft(id ashlar.DiskID) error {
+	exists := func(d ashlar.DiskID) bool { return v.Disks[d] != nil }
+	other := func(d ashlar.DiskID) bool { return d != id && exists(d) }
+	needed, lost := 0, 0
+	for _, s := range v.Sets {
+		holds := slices.ContainsFunc(s.Holders, func(h Holder) bool { return h.Disk == id && h.Role != wire.HolderReleased })
+		mayHold := s.Unsettled && !v.Serves(id) && s.WholePositions(other) < s.Code.Shards()
+		if holds || mayHold {
+			needed++
+		}
+		if holds && s.WholePositions(other) < int(s.Code.Data) {
+			lost++
+		}
+	}
+	switch subject := fmt.Sprintf("disk %d", id); {
+	case lost > 0:
+		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("without the disk, %s would have too few shards to read their data; "+
+			"bring the disk back, and see `ashlar lost list`; to give up that data: ashlar disk remove %d --force", count(lost, "shard set"), id))
+	case needed > 0:
+		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("%s may still need shards of the disk; "+
+			"wait until they are on other disks: ashlar disk drain %d --wait; with --force, no set would have too few shards to read its data", count(needed, "shard set"), id))
+	}
+	return nil
+}

@@ -1,0 +1,295 @@
+package tiering
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The states of a set. See ashlar.ShardSetCounts.
+const (
+	stateOpen        = "open"
+	stateClosed      = "closed"
+	stateRebuilding  = "rebuilding"
+	stateDegraded    = "degraded"
+	stateUnavailable = "unavailable"
+)
+
+// Health is the status of one tier, with the details of its problems.
+type Health struct {
+	ashlar.TierStatus
+	Pool *placement.Pool
+
+	// Unavailable sets have too few shards in service. Degraded sets lack some shards, and LastShards of them
+	// have none to spare.
+	Unavailable, Degraded Trouble
+	LastShards            int
+	// Blocked counts the shards that cannot be rebuilt, in sets that are otherwise available.
+	Blocked uint64
+	// Unsafe counts the sets with too many shards on a drive or in a failure domain.
+	Unsafe Trouble
+
+	// Pause is the most common reason why groups have paused, and PausedGroups their number.
+	Pause        wire.TierPause
+	PausedGroups int
+	// NoLayout says why the disks in service have no safe layout for the tier's code, or is empty.
+	NoLayout string
+	// Retaining lists the groups that have stripes, but delete none because a replica is not in sync.
+	Retaining []ashlar.PGID
+}
+
+// Trouble describes the sets of a tier that have the same problem.
+type Trouble struct {
+	Sets int
+	// Absent lists their holders that are out of service.
+	Absent []ashlar.DiskID
+	// Stuck says that one of them needs a new member, and no disk is suitable.
+	Stuck bool
+}
+
+func (c *Cluster) note(t *Trouble, p *pool, s *placement.ShardSet) {
+	t.Sets++
+	for _, h := range s.Holders {
+		if c.exists(h.Disk) && !c.v.Serves(h.Disk) && !slices.Contains(t.Absent, h.Disk) {
+			t.Absent = append(t.Absent, h.Disk)
+		}
+	}
+	slices.Sort(t.Absent)
+	misplaced := c.misplaced(p, s)
+	for position := uint8(0); int(position) < s.Code.Shards() && !t.Stuck; position++ {
+		t.Stuck = c.cause(p, s, position, misplaced) != causeNone && !c.hasDestination(p, s, position)
+	}
+}
+
+// hasDestination reports whether any disk could become the member of a position.
+func (c *Cluster) hasDestination(p *pool, s *placement.ShardSet, position uint8) bool {
+	others, bytes := c.others(p, s, position), c.positionBytes(s)
+	for id := range c.v.Disks {
+		if c.accepts(p, s, others, id, bytes) {
+			return true
+		}
+	}
+	return c.returningSource(p, s, position, causeNoMember) >= 0
+}
+
+// state returns the state of a set.
+func (c *Cluster) state(p *pool, s *placement.ShardSet) string {
+	if c.available(s) < int(s.Code.Data) {
+		return stateUnavailable
+	}
+	state := stateClosed
+	if c.isOpen(p, s) {
+		state = stateOpen
+	}
+	for position := range uint8(s.Code.Shards()) {
+		if i := s.Member(position); i < 0 || !c.v.Serves(s.Holders[i].Disk) {
+			return stateDegraded
+		} else if !c.hasIntactMember(s, position) {
+			state = stateRebuilding
+		}
+	}
+	return state
+}
+
+// intact counts the positions that have a whole holder in service which is not known to lack shards.
+func (c *Cluster) intact(s *placement.ShardSet) int {
+	return s.WholePositions(func(id ashlar.DiskID) bool {
+		return c.v.Serves(id) && !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool {
+			held, _ := c.holding(s, h)
+			return h.Disk == id && held.MissingBytes > 0
+		})
+	})
+}
+
+// Unavailable returns the sets that have too few shards in service for some of their stripes, by pool.
+func (c *Cluster) Unavailable() map[uint32][]wire.ShardSetID {
+	out := map[uint32][]wire.ShardSetID{}
+	for _, s := range c.v.Sets {
+		if c.available(s) < int(s.Code.Data) {
+			out[s.Pool] = append(out[s.Pool], s.ID)
+		}
+	}
+	return out
+}
+
+// Health describes each tier.
+func (c *Cluster) Health() (all []Health) {
+	for _, p := range c.sortedPools() {
+		h := Health{Pool: p.replicas, TierStatus: p.settings()}
+		c.describeSets(p, &h)
+		c.describeLayout(p, &h)
+		c.describeGroups(p, &h)
+		all = append(all, h)
+	}
+	return all
+}
+
+func (p *pool) settings() ashlar.TierStatus {
+	st := ashlar.TierStatus{Pool: p.Name, State: "unconfigured", Labels: []string{}}
+	if code := p.code(); code.Valid() {
+		st.Code = code.String()
+	}
+	t := p.tier
+	if t == nil {
+		return st
+	}
+	st.Labels, st.Compress = append(st.Labels, t.Labels...), t.Compress
+	st.AfterSeconds = (time.Duration(t.AfterMs) * time.Millisecond).Seconds()
+	switch {
+	case t.Removing:
+		st.State = "removing"
+	case t.Flush:
+		st.State = "flushing"
+	default:
+		st.State = "on"
+	}
+	return st
+}
+
+func (c *Cluster) describeSets(p *pool, h *Health) {
+	counts := map[string]*int{
+		stateOpen: &h.Sets.Open, stateClosed: &h.Sets.Closed, stateRebuilding: &h.Sets.Rebuilding,
+		stateDegraded: &h.Sets.Degraded, stateUnavailable: &h.Sets.Unavailable,
+	}
+	for _, s := range p.sets {
+		state := c.state(p, s)
+		*counts[state]++
+		if state == stateUnavailable {
+			c.note(&h.Unavailable, p, s)
+		} else if c.intact(s) < s.Code.Shards() {
+			c.note(&h.Degraded, p, s)
+		}
+		if c.available(s) == int(s.Code.Data) {
+			h.LastShards++
+		}
+		if len(c.misplaced(p, s)) > 0 {
+			c.note(&h.Unsafe, p, s)
+		}
+		var blocked uint64 // each stripe may be blocked at several positions
+		for _, holder := range s.Holders {
+			held, ok := c.holding(s, holder)
+			h.RetiredBytes += held.RetiredBytes
+			h.Partial = h.Partial || c.v.Serves(holder.Disk) && (!ok || held.Stored && !held.Counted)
+			if holder.IsMember() {
+				h.RebuildBytes += c.bytesLeft(s, holder)
+				blocked = max(blocked, held.Blocked)
+			}
+		}
+		if state != stateUnavailable {
+			h.Blocked += blocked
+		}
+	}
+}
+
+// bytesLeft estimates the bytes that a member has yet to copy or rebuild.
+func (c *Cluster) bytesLeft(s *placement.ShardSet, member placement.Holder) uint64 {
+	held, _ := c.holding(s, member)
+	if member.Whole {
+		return held.MissingBytes
+	}
+	return max(held.MissingBytes, c.positionBytes(s)-held.Bytes)
+}
+
+func (c *Cluster) describeLayout(p *pool, h *Health) {
+	code := p.code()
+	if !code.Valid() {
+		return
+	}
+	drives := c.v.Drives(p.Pool, nil)
+	for id := range c.v.Disks {
+		if c.v.Stores(p.Pool, id) {
+			h.Disks++
+		}
+	}
+	var partial bool
+	h.UsableBytes, h.FreeBytes, partial = c.v.ColdSpace(c.f, p.Pool, code)
+	h.Partial = h.Partial || partial
+	if !drives.Fit(code) {
+		h.NoLayout = placement.NoLayout(p.Pool, drives, code)
+	}
+	h.Domains = len(drives)
+	h.RebuildsDomain = len(drives) > 0 && drives.Places(code)-min(int(code.Parity), slices.Max(slices.Collect(maps.Values(drives)))) >= code.Shards()
+
+	// The figures are those of the worst layout. They include the replicas, which have the references.
+	h.SurvivesDomains, h.SurvivesDrives = int(p.Replicas)-1, int(p.Replicas)-1
+	rate := func(code wire.Code, byDomain, byDrive []int) {
+		h.SurvivesDomains = min(h.SurvivesDomains, survives(code, byDomain))
+		h.SurvivesDrives = min(h.SurvivesDrives, survives(code, byDrive))
+	}
+	if p.tier.Encodes() && drives.Fit(code) {
+		rate(code, evenSpread(drives, code), slices.Repeat([]int{1}, code.Shards()))
+	}
+	for _, s := range p.sets {
+		byDomain, byDrive := map[placement.DomainID]int{}, map[placement.DomainID]int{}
+		for _, holder := range s.Holders {
+			if holder.IsMember() {
+				byDomain[c.v.Domain(p.Pool, holder.Disk)]++
+				byDrive[c.v.Drive(holder.Disk)]++
+			}
+		}
+		rate(s.Code, slices.Collect(maps.Values(byDomain)), slices.Collect(maps.Values(byDrive)))
+	}
+}
+
+// survives returns how many of the places with some numbers of shards can fail at once.
+func survives(code wire.Code, shards []int) (n int) {
+	slices.Sort(shards)
+	spare := int(code.Parity)
+	for _, lost := range slices.Backward(shards) {
+		if spare -= lost; spare < 0 {
+			break
+		}
+		n++
+	}
+	return n
+}
+
+// evenSpread returns the shards in each failure domain of a new set. The code must fit the drives.
+func evenSpread(drives placement.Drives, code wire.Code) []int {
+	limits := slices.Sorted(maps.Values(drives))
+	shards := make([]int, len(limits))
+	for i, left := 0, code.Shards(); left > 0; i = (i + 1) % len(limits) {
+		if shards[i] < min(limits[i], int(code.Parity)) {
+			shards[i]++
+			left--
+		}
+	}
+	return shards
+}
+
+func (c *Cluster) describeGroups(p *pool, h *Health) {
+	data := c.progress(p)
+	h.HotBytes, h.ColdBytes, h.StoredBytes, h.BacklogBytes = data.HotBytes, data.ColdBytes, data.StoredBytes, data.BacklogBytes
+	replicated := data.ColdBytes * uint64(p.Replicas)
+	h.SavedBytes = replicated - min(replicated, data.StoredBytes)
+	h.Partial = h.Partial || data.unreported > 0
+	for _, reason := range slices.Sorted(maps.Keys(data.paused)) {
+		if n := data.paused[reason]; n > h.PausedGroups {
+			h.Pause, h.PausedGroups = reason, n
+		}
+	}
+	h.Paused = pauseText(h.Pause)
+	for _, g := range c.v.Groups {
+		if r, _ := c.group(g); g.Pool == p.ID && r.Stripes > 0 && g.Count(ashlar.Offline) > 0 {
+			h.Retaining = append(h.Retaining, g.ID)
+		}
+	}
+}
+
+func pauseText(reason wire.TierPause) string {
+	switch reason {
+	case wire.TierRunning:
+		return ""
+	case wire.TierGroupDegraded:
+		return "a replica is missing or not in sync"
+	case wire.TierNoOpenSet:
+		return "no shard set takes new stripes"
+	case wire.TierNoSpace:
+		return "the disks have no space"
+	}
+	return "an error keeps recurring"
+}
