@@ -40,6 +40,7 @@ type fakeLeader struct {
 	noUpwardMerge atomic.Bool // the test sends no Merge at present
 
 	history history
+	tier    fakeTier // mu guards it
 
 	mu       sync.Mutex
 	cond     chan struct{}
@@ -170,6 +171,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	defer f.mu.Unlock()
 	if m, ok := req.(*wire.Register); ok {
 		return f.register(m, reply.(*wire.RegisterReply))
+	}
+	if m, ok := req.(*wire.ReportTier); ok {
+		return f.reportTier(m, reply.(*wire.TierMap))
 	}
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
