@@ -72,6 +72,9 @@
 //	scrubGroup    scrub_group.go    connects package scrub to a replica
 //	replaced      replaced.go       deletes a replica that is no longer needed
 //
+// Package tier moves idle data into erasure-coded stripes (tier.go, tier_member.go), and package shardset
+// stores their shards (shards.go).
+//
 // # Lock order
 //
 //	repairQueue.mu
