@@ -103,6 +103,7 @@ type Cluster struct {
 	nbd         nbdDisk
 	handover    handoverDisk
 
+	stripes      int // that the chunk files reference at the end
 	replicaReads int // blocks that were read from one replica alone
 
 	chunkserverStarts int                 // processes with that role that were started

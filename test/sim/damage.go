@@ -100,15 +100,15 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) error {
 		d.setContents(earlier, d.survival.Fail)
 		return nil
 	}
-	dir, keep := d.path+"/chunks", func(string) bool { return true }
+	dir, keep := d.path, func(name string) bool { return inChunks(name) || inShards(name) }
 	switch {
 	case f.Disk == 0:
-		dir = m.masterDir()
+		dir, keep = m.masterDir(), func(string) bool { return true }
 		if d.rng.IntN(2) == 0 {
 			keep = func(name string) bool { return strings.Contains(name, "/store/") }
 		}
 	case f.Kind == journals:
-		dir, keep = d.path, func(name string) bool { return !inChunks(name) }
+		keep = func(name string) bool { return !inChunks(name) && !inShards(name) }
 		if f.Kind = silentDamages[d.rng.IntN(len(silentDamages))]; f.Kind != stale {
 			earlier = nil
 		}

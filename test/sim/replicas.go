@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -43,29 +44,39 @@ func (r *run) placeBlocks() (out []placedBlock, err error) {
 // checkReplicas opens each disk of the stopped cluster. Every in-sync replica alone must have
 // the blocks that the cluster returned. st is the last status of the cluster.
 func (r *run) checkReplicas(st *wire.Status, blocks []placedBlock) (err error) {
-	for _, s := range st.Disks {
-		groups := map[ashlar.PGID]bool{}
-		for _, g := range st.Groups {
-			if slices.ContainsFunc(g.Members, func(m wire.MemberStatus) bool { return m.Disk == s.ID && m.State == ashlar.InSync.String() }) {
-				groups[ashlar.PGID(g.ID)] = true
-			}
-		}
-		if len(groups) == 0 {
-			continue
-		}
-		m := r.c.byName[s.Node]
-		d := m.disks[slices.IndexFunc(m.disks, func(d *Disk) bool { return d.path == s.Path })]
-		if derr := errors.Join(r.c.survival.CheckRepaired(d, groups), r.checkDisk(m, s.Path, groups, blocks)); derr != nil {
-			err = errors.Join(err, fmt.Errorf("replica on %s of %s alone: %w", s.Path, s.Node, derr))
+	for d, groups := range r.inSyncGroups(st) {
+		if derr := errors.Join(r.c.survival.CheckRepaired(d, groups), r.checkDisk(r.c.byName[d.host], d.path, groups, blocks)); derr != nil {
+			err = errors.Join(err, fmt.Errorf("replica on %s of %s alone: %w", d.path, d.host, derr))
 		}
 	}
 	return err
 }
 
+// inSyncGroups yields the disks that have in-sync replicas, with their groups.
+func (r *run) inSyncGroups(st *wire.Status) iter.Seq2[*Disk, map[ashlar.PGID]bool] {
+	return func(yield func(*Disk, map[ashlar.PGID]bool) bool) {
+		for _, s := range st.Disks {
+			groups := map[ashlar.PGID]bool{}
+			for _, g := range st.Groups {
+				if slices.ContainsFunc(g.Members, func(m wire.MemberStatus) bool { return m.Disk == s.ID && m.State == ashlar.InSync.String() }) {
+					groups[ashlar.PGID(g.ID)] = true
+				}
+			}
+			if len(groups) == 0 {
+				continue
+			}
+			disks := r.c.byName[s.Node].disks
+			if !yield(disks[slices.IndexFunc(disks, func(d *Disk) bool { return d.path == s.Path })], groups) {
+				return
+			}
+		}
+	}
+}
+
 func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blocks []placedBlock) error {
 	d, err := chunkstore.Open(chunkstore.Config{
 		FS: mount(m.disks), Dir: dir, Cluster: r.c.id, BootID: m.bootID(), Clock: m.clock,
-		Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.catalogDir(),
+		Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.catalogDir(), Stripes: r.c.survival.OpenShards(),
 	})
 	if err != nil {
 		return err

@@ -17,6 +17,8 @@ const chunkDataStart = 64 << 10
 // inChunks reports whether a path is a chunk file or a directory of chunk files.
 func inChunks(name string) bool { return strings.Contains(name, "/chunks/") }
 
+func inShards(name string) bool { return strings.Contains(name, "/shards/") }
+
 func isChunkData(name string, off int64) bool { return off >= chunkDataStart && inChunks(name) }
 
 // diskCalls counts the calls that a disk has received through vfs.FS.

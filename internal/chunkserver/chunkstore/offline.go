@@ -96,6 +96,8 @@ type GroupsFile struct {
 	Generations map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation
 	// Stacks is what lies under layers.
 	Stacks map[ashlar.PGID]map[ashlar.LayerID]wire.Stacked
+	// Stripes says that the disk may have references to stripes, or shards.
+	Stripes bool
 	// Missing tells that records which were durable are damaged.
 	Missing bool
 }
@@ -138,7 +140,7 @@ func decodeGroups(bodies [][]byte, damaged bool, name string) (*GroupsFile, erro
 		}
 		s.apply(e)
 	}
-	out := &GroupsFile{Records: len(bodies), Generations: s.gens, Stacks: s.stacks, Missing: damaged}
+	out := &GroupsFile{Records: len(bodies), Generations: s.gens, Stacks: s.stacks, Stripes: s.wantStripes, Missing: damaged}
 	for _, r := range s.recs {
 		out.Groups = append(out.Groups, r)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // This file decodes chunk files as docs/internals/format/chunk.md specifies them. It does not use the
@@ -24,8 +25,10 @@ const (
 	changedAt    = 96
 	recordsStart = 1152
 	recordSize   = 128
-	// metadataSize covers the header and the records for the first 31 MiB. No workload writes more of a chunk.
+	// metadataSize covers the header and the records for the first 27 MiB. No workload writes more of a chunk.
 	metadataSize = 64 << 10
+	// referenceAt is the position of a reference in the 64 KiB before the data.
+	referenceAt = 56 << 10
 
 	stateAbsent = 0
 	stateData   = 1
@@ -71,6 +74,13 @@ type chunkFile struct {
 	invalid   bool              // the header or a record is invalid
 	blank     bool              // the header is all zeros, as a power loss leaves it before the first sync
 	blocks    map[int64]content // the blocks that are not all zeros, by file offset
+
+	dataAt int64          // the offset of the first block, if the header or the reference shows it
+	ref    wire.StripeRef // zero if there is none, or if it is damaged
+	// cold has the file offsets of the cold blocks. Until addStripeBlocks, their entries in blocks have only the CRC
+	// of the record. local has the bytes in their place.
+	cold  []int64
+	local map[int64]content
 }
 
 func hashOf(b []byte) uint64 {
@@ -122,9 +132,16 @@ func (d *decoder) decode(fsys vfs.FS, name string, p place) (*chunkFile, error) 
 			return nil, err
 		}
 		clear(d.buf[n:])
+		if ref, ok := decodeReference(d.buf[referenceAt:]); ok && off < dataStart(ashlar.ChunkSizeMax) {
+			c.ref, c.dataAt = ref, off+metadataSize
+			clear(d.buf[referenceAt:])
+		}
 		if off == 0 {
 			c.decodeMetadata(d.buf[:], p)
 			continue
+		}
+		if off+metadataSize == c.dataAt { // a damaged reference is no block
+			clear(d.buf[referenceAt:])
 		}
 		for at := 0; at < n; at += blockSize {
 			if b := d.buf[at : at+blockSize]; [blockSize]byte(b) != [blockSize]byte{} {
@@ -132,7 +149,22 @@ func (d *decoder) decode(fsys vfs.FS, name string, p place) (*chunkFile, error) 
 			}
 		}
 	}
+	c.addCold()
 	return c, nil
+}
+
+// addCold counts the reference as metadata, and the cold blocks as intact.
+func (c *chunkFile) addCold() {
+	c.metadata += c.ref.ID.Nonce
+	c.invalid = c.invalid || c.cold != nil && c.ref.ID.IsZero()
+	for _, off := range c.cold {
+		if c.local == nil {
+			c.local = map[int64]content{}
+		}
+		if c.local[off] = c.blocks[off]; c.recordedSum(off) != crcOfZeros {
+			c.blocks[off] = content{crc: c.recordedSum(off)}
+		}
+	}
 }
 
 func (c *chunkFile) decodeMetadata(b []byte, p place) {
@@ -142,9 +174,9 @@ func (c *chunkFile) decodeMetadata(b []byte, p place) {
 		c.invalid, c.blank = true, [128]byte(b) == [128]byte{}
 		return
 	}
-	c.chunkSize = size
+	c.chunkSize, c.dataAt = size, dataStart(size)
 	seed := crc32.Checksum(slices.Concat(group, layer, index), castagnoli)
-	for region := range min(size/regionSize, (metadataSize-recordsStart)/recordSize) {
+	for region := range min(size/regionSize, (referenceAt-recordsStart)/recordSize) {
 		raw := b[recordsStart+region*recordSize:][:recordSize]
 		if [recordSize]byte(raw) == [recordSize]byte{} {
 			continue
@@ -157,6 +189,9 @@ func (c *chunkFile) decodeMetadata(b []byte, p place) {
 		r := record{states: le.Uint32(raw[64:]), epoch: le.Uint64(raw[72:])}
 		for i := range r.sums {
 			r.sums[i], r.hashes[i] = le.Uint32(raw[4*i:]), le.Uint16(raw[92+2*i:])
+			if r.state(i) == stateData && le.Uint16(raw[86:])>>i&1 != 0 {
+				c.cold = append(c.cold, c.dataAt+int64(region)*regionSize+int64(i)*blockSize)
+			}
 		}
 		c.records[int64(region)] = r
 	}

@@ -20,9 +20,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/stripe"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Disk is a chunk disk. A fault may replace its file system.
@@ -91,7 +94,11 @@ type Tracker struct {
 	garbage   map[content]bool // the bytes that damage has left in blocks
 	proofs
 	unavailable
-	decoder decoder
+
+	references    map[diskPlace][]wire.StripeRef // that a disk's files have ever had
+	shardsDamaged bool
+	decompressor  stripe.Decompressor
+	decoder       decoder
 
 	lostCopies []lostCopy
 
@@ -107,6 +114,7 @@ type Tracker struct {
 func NewTracker(disks func() []Disk, report func(Block)) *Tracker {
 	return &Tracker{
 		disks: disks, report: report, damaged: blockSet{}, destroyed: blockSet{}, ambiguous: blockSet{}, garbage: map[content]bool{},
+		references:  map[diskPlace][]wire.StripeRef{},
 		unavailable: unavailable{torn: blockSet{}, failingHosts: map[string]bool{}, failing: map[ashlar.PGID]bool{}},
 		proofs:      proofs{inSync: map[ashlar.PGID][]Disk{}, left: map[member]ashlar.Epoch{}, alone: map[member]map[diskFile]bool{}},
 	}
@@ -128,8 +136,13 @@ func (t *Tracker) DestroyedInChunk(g ashlar.PGID, index uint32) bool {
 	return false
 }
 
-// AnyDamaged reports whether a chunk file was damaged.
-func (t *Tracker) AnyDamaged() bool { return len(t.watched) > 0 }
+// DestroyedInGroup reports whether Destroyed is true for any block of a placement group.
+func (t *Tracker) DestroyedInGroup(g ashlar.PGID) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(t.destroyed)), func(b Block) bool { return b.group == g })
+}
+
+// AnyDamaged reports whether a chunk file or a shard was damaged.
+func (t *Tracker) AnyDamaged() bool { return len(t.watched) > 0 || t.shardsDamaged }
 
 // AnyDestroyed reports whether a block was destroyed.
 func (t *Tracker) AnyDestroyed() bool { return len(t.destroyed) > 0 }
@@ -139,6 +152,9 @@ func (t *Tracker) Counts() (damaged, destroyed int) { return len(t.damaged), len
 
 // Damage runs a fault that changes or removes one file.
 func (t *Tracker) Damage(d Disk, name string, fault func() error) error {
+	if strings.Contains(name, "/shards/") {
+		return t.damageShard(d, name, fault)
+	}
 	p, ok := placeOf(name)
 	if !ok {
 		return errors.Join(t.doubtDigests(d), fault())
@@ -228,11 +244,15 @@ func (t *Tracker) destroy(b Block) {
 
 // compare runs a fault, and calls counts for each block that it has changed at the places.
 func (t *Tracker) compare(d Disk, places []place, fault func() error, counts func(Block, replica) bool) error {
-	before, err := t.read([]Disk{d}, places)
+	affected := []Disk{d}
+	if fsys, dir := d.Chunks(); exists(fsys, path.Join(path.Dir(dir), "shards")) { // the other disks' files may need them
+		affected = t.disks()
+	}
+	before, err := t.read(affected, places)
 	if err = errors.Join(err, fault()); err != nil {
 		return err
 	}
-	after, err := t.read([]Disk{d}, places)
+	after, err := t.read(affected, places)
 	if err != nil {
 		return err
 	}
@@ -296,7 +316,7 @@ type replica struct {
 
 // laterIn returns the same file from a later reading of its disk. A missing file is empty.
 func (r replica) laterIn(later []replica) replica {
-	if i := slices.IndexFunc(later, func(l replica) bool { return l.name == r.name }); i >= 0 {
+	if i := slices.IndexFunc(later, func(l replica) bool { return l.name == r.name && l.disk == r.disk }); i >= 0 {
 		return later[i]
 	}
 	r.chunkFile = new(chunkFile)
@@ -336,6 +356,7 @@ func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err er
 	inGroup := func(g ashlar.PGID) bool {
 		return slices.ContainsFunc(places, func(p place) bool { return p.group == g })
 	}
+	shards := sync.OnceValue(t.OpenShards)
 	for _, d := range disks {
 		names, err := listChunks(d, inGroup)
 		if err != nil {
@@ -348,11 +369,20 @@ func (t *Tracker) read(disks []Disk, places []place) (replicas []replica, err er
 				if err != nil {
 					return nil, err
 				}
-				replicas = append(replicas, replica{chunkFile: c, place: p, disk: d, name: name})
+				r := replica{chunkFile: c, place: p, disk: d, name: name}
+				if !c.ref.ID.IsZero() || c.cold != nil {
+					t.addStripeBlocks(r, shards())
+				}
+				replicas = append(replicas, r)
 			}
 		}
 	}
 	return replicas, nil
+}
+
+func exists(fsys vfs.FS, name string) bool {
+	_, err := fsys.Stat(name)
+	return err == nil
 }
 
 // listChunks returns the relative paths of the files of some groups.

@@ -1,0 +1,190 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The pools have cold tiers that encode every chunk after one second. During the faults, the administrator flushes,
+// changes and removes them. Damage also hits the shards. At the end, every referenced stripe must be whole, and no other
+// shard may be left.
+const (
+	withTier = "tier"
+
+	// tierChanges is the number of changes during the faults.
+	tierChanges = 3
+)
+
+// shrinkTier has single blocks encoded, because the workloads write little to each chunk.
+func (conf *Config) shrinkTier() {
+	rng := newRand(conf.Seed, withTier+" limits")
+	conf.Tables.StripeMin, conf.Tables.StripeAudit = ashlar.BlockSize, 10*time.Second
+	conf.Tables.StripeRetention = []time.Duration{time.Nanosecond, 3 * time.Second}[rng.IntN(2)]
+}
+
+// tierPools returns the pools that get a tier.
+func (conf *Config) tierPools() []string {
+	if conf.has(withPools) {
+		return []string{"default", secondPool}
+	}
+	return []string{"default"}
+}
+
+// drawTiers returns settings with all codes, in the order in which to try them. The masters refuse those that do not fit.
+func drawTiers(d dice, pool string) (choices []*wire.SetTier) {
+	compress := d.IntN(2) == 0
+	codes := []wire.Code{{Data: 8, Parity: 2}, {Data: 4, Parity: 2}, {Data: 2, Parity: 1}, {Data: 1, Parity: 2}, {Data: 1, Parity: 1}}
+	if d.IntN(3) == 0 {
+		d.Shuffle(len(codes), func(i, j int) { codes[i], codes[j] = codes[j], codes[i] })
+	}
+	for _, code := range codes {
+		choices = append(choices, &wire.SetTier{Pool: pool, Code: code, AfterMs: 1000, Compress: compress})
+	}
+	return choices
+}
+
+func (r *run) setTier(choices []*wire.SetTier) (err error) {
+	for _, m := range choices {
+		if err = r.administer(m); err == nil {
+			r.c.trace.add("tier %+v", *m)
+			return nil
+		}
+	}
+	return err
+}
+
+// startTiers sets the tiers, and changes them during the faults. In a run with an upgrade, it begins after that.
+func (r *run) startTiers() error {
+	conf := &r.c.conf
+	if !conf.has(withTier) {
+		return nil
+	}
+	d := conf.dice(withTier)
+	for _, pool := range conf.tierPools() {
+		if conf.has(withUpgrade) {
+			break
+		}
+		if err := r.setTier(drawTiers(d, pool)); err != nil {
+			return fmt.Errorf("set the tier of pool %s: %w", pool, err)
+		}
+	}
+	for range tierChanges {
+		at, pool, kind := d.at(), d.oneOf(conf.tierPools()...), d.oneOf("flush", "flush", "set", "set", "off")
+		choices, pause := drawTiers(d, pool), d.length()
+		r.ends.Go(func() {
+			if time.Sleep(at); conf.has(withUpgrade) && !r.upgraded.Load() {
+				return
+			}
+			switch kind {
+			case "flush":
+				r.c.trace.add("flush tier %s: %v", pool, r.administer(&wire.FlushTier{Pool: pool}))
+			case "off":
+				r.c.trace.add("remove tier %s: %v", pool, r.administer(&wire.RemoveTier{Pool: pool}))
+				time.Sleep(pause)
+				fallthrough
+			default:
+				r.c.trace.add("set tier %s: %v", pool, r.setTier(choices))
+			}
+		})
+	}
+	return nil
+}
+
+// endTiers checks the shards of the idle cluster. In a third of the runs it then removes the tiers.
+func (r *run) endTiers() error {
+	if !r.c.conf.has(withTier) {
+		return nil
+	}
+	if err := eventually(repairTimeout, r.checkShards); err != nil {
+		return fmt.Errorf("at the end: %w", err)
+	}
+	// Unreadable blocks cannot return to the replicas.
+	if newRand(r.c.conf.Seed, withTier+" end").IntN(3) > 0 || exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
+		return nil
+	}
+	if err := eventually(repairTimeout, r.removeTiers); err != nil {
+		return fmt.Errorf("remove the tiers: %w", err)
+	}
+	return errors.Join(r.readItems(), r.scrub())
+}
+
+// checkShards compares the shards on the disks with the references in the chunk files.
+func (r *run) checkShards() error {
+	time.Sleep(time.Second)
+	st, err := r.status()
+	if err != nil {
+		return err
+	}
+	referenced := map[wire.StripeID]bool{}
+	for d, groups := range r.inSyncGroups(st) {
+		ids, err := r.c.survival.References(d, func(g ashlar.PGID) bool { return groups[g] })
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			referenced[id] = true
+		}
+	}
+	shards := r.c.survival.OpenShards()
+	files, err := shards.List()
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(files, func(a, b wire.ShardEntry) int { return a.Stripe.Compare(b.Stripe) })
+	count := map[wire.StripeID]int{}
+	for _, e := range files {
+		count[e.Stripe]++
+		// A group with unreadable blocks deletes no stripe.
+		if (!referenced[e.Stripe] || e.RetiredAt != 0) && !exLastCopyDestroyed.applies(r.c.survival.DestroyedInGroup(e.Stripe.Group)) {
+			return fmt.Errorf("shard %d of %v is left, retired at %d, referenced: %v; tiers %+v", e.Position, e.Stripe, e.RetiredAt, referenced[e.Stripe], st.Tiers)
+		}
+	}
+	r.c.stripes = len(referenced)
+	for _, id := range slices.SortedFunc(maps.Keys(referenced), wire.StripeID.Compare) {
+		if (count[id] != id.Code.Shards() || !shards.IsWhole(id)) && !exLastCopyDestroyed.applies(r.c.survival.DestroyedInGroup(id.Group)) {
+			return fmt.Errorf("%v has %d shard files for the code %v, whole: %v; tiers %+v", id, count[id], id.Code, shards.IsWhole(id), st.Tiers)
+		}
+	}
+	for d, groups := range r.inSyncGroups(st) { // an audit rewrites the damaged references that the scrub has found
+		err = errors.Join(err, r.c.survival.CheckRepaired(d, groups))
+	}
+	return err
+}
+
+// removeTiers returns nil when no tier, shard, reference or feature flag is left.
+func (r *run) removeTiers() error {
+	time.Sleep(time.Second)
+	st, err := r.status()
+	if err != nil {
+		return err
+	}
+	for _, t := range st.Tiers {
+		if t.State != "removing" {
+			err = errors.Join(err, r.administer(&wire.RemoveTier{Pool: t.Pool}))
+		}
+	}
+	if len(st.Tiers) > 0 {
+		return errors.Join(err, fmt.Errorf("the tiers %+v are left", st.Tiers))
+	}
+	if err := r.checkShards(); err != nil || r.c.stripes > 0 {
+		return errors.Join(err, fmt.Errorf("%d stripes are referenced", r.c.stripes))
+	}
+	for d := range r.inSyncGroups(st) {
+		id, err := chunkstore.ReadDiskIdentity(d.mem, d.path)
+		if err != nil {
+			return err
+		}
+		id.Owner-- // the disk is open
+		if groups, err := chunkstore.ReadDiskGroups(d.mem, d.path, id); err != nil || groups.Stripes {
+			return errors.Join(err, fmt.Errorf("%v still has the feature flag for stripes", d))
+		}
+	}
+	return nil
+}
