@@ -164,21 +164,26 @@ const (
 	classRaft           // consensus messages
 	classTransfer       // checkpoints, and other large transfers in the background
 	classForward        // SCSI commands between gateways
+	classShard          // pages of shards, for which replicated writes can wait
 	classes
 )
 
 // classWidth is how many connections each class has to one address.
-var classWidth = [classes]int{classControl: 1, classData: 2, classReplica: 2, classRaft: 1, classTransfer: 1, classForward: 2}
+var classWidth = [classes]int{classControl: 1, classData: 2, classReplica: 2, classRaft: 1, classTransfer: 1, classForward: 2, classShard: 2}
 
 // bulk tells whether the payloads of a class are the contents of files and images.
-func (k class) bulk() bool { return k == classData || k == classReplica || k == classForward }
+func (k class) bulk() bool {
+	return k == classData || k == classReplica || k == classForward || k == classShard
+}
 
 func classOf(m wire.Message) class {
 	switch m.(type) {
 	case *wire.ReadBeside, *wire.LastLoss, *wire.SyncBatch:
 		return classData
-	case *wire.ReplicaSyncBatch, *wire.WriteShard, *wire.ReadShard:
+	case *wire.ReplicaSyncBatch:
 		return classReplica
+	case *wire.WriteShard, *wire.ReadShard:
+		return classShard
 	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog,
 		*wire.ListShards, *wire.ChangeShards:
 		return classTransfer
