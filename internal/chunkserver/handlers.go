@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -112,6 +113,9 @@ func (s *Server) registerHandlers() {
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
 	node((*wire.SealGroups)(nil).Kind(), s.handleSealGroups)
 	node((*wire.SyncReplicas)(nil).Kind(), s.handleSyncReplicas)
+	for _, k := range shardset.Requests() {
+		node(k, shardHandler(s))
+	}
 }
 
 // retryIfCanceled makes the caller retry a request that the end of an epoch, an incarnation or the

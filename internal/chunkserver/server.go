@@ -222,7 +222,6 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, errors.Join(err, s.closeDisks(ctx), id.lock.Close())
 	}
 	s.registerHandlers()
-	registerShardHandlers(s)
 	s.allowKeys()
 	s.keepers.Go(s.dataDirLoop)
 	s.keepers.Go(s.changeLoop)

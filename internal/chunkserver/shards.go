@@ -2,7 +2,6 @@ package chunkserver
 
 import (
 	"context"
-	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -44,21 +43,15 @@ func shardDisk(d *disk) shardset.Disk {
 	}
 }
 
-func registerShardHandlers(s *Server) {
-	handle := func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		if r.Peer.Role != wire.RoleNode {
-			return nil, ashlar.E("request", ashlar.Auth, r.Peer.Name, errors.New("only cluster nodes may send this request"))
-		}
+// shardHandler returns the handler of the requests in shardset.Requests.
+func shardHandler(s *Server) rpc.Handler {
+	return func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		l, err := s.current()
 		if err != nil {
 			return nil, err
 		}
 		defer l.leave()
-		reply, err := l.shards.Serve(ctx, r.Msg, r.Buffer)
-		return reply, retryIfCanceled(err)
-	}
-	for _, k := range shardset.Requests() {
-		s.cfg.Server.Handle(k, handle)
+		return l.shards.Serve(ctx, r.Msg, r.Buffer)
 	}
 }
 
