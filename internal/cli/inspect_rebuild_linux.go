@@ -51,6 +51,10 @@ of a block, the command prefers the disks that stayed in sync the longest, and
 uses the newest replica on them. It reports incomplete files, but cannot detect
 missing chunks at a file's end.
 
+Erasure-coded data is decoded from the shards on the given disks, so include
+the disks of cold tiers. If a placement group has no replica left, its stripes
+are recovered as they were encoded, and reported as possibly outdated.
+
 A disk that missed a metadata restore or a forced quorum can have newer data
 than the disks that stayed in sync. To save that data, give each such disk with
 --prefer, and the cluster's other disks as arguments.
@@ -251,6 +255,9 @@ func fileState(f *inspect.File) string {
 	}
 	if f.OnlyStale > 0 {
 		add("%d chunks only on out-of-sync disks", f.OnlyStale)
+	}
+	if f.OnlyStripes > 0 {
+		add("%d chunks only in stripes, possibly outdated", f.OnlyStripes)
 	}
 	if r := f.Result; r != nil {
 		if r.There {

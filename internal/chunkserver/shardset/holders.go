@@ -107,10 +107,7 @@ func (s *holderSource) read(ctx context.Context, position, off int, buf []byte) 
 				}
 				break
 			}
-			failed &^= pageRange(first, n)
-			for _, page := range bad {
-				failed |= 1 << (first + int(page))
-			}
+			failed = failed.afterRead(first, n, bad)
 		}
 		if failed == 0 {
 			return 0, nil

@@ -41,6 +41,15 @@ func (s pageSet) runs() iter.Seq2[int, int] {
 	}
 }
 
+// afterRead removes n pages from a set of failed pages, except the bad ones. These count from first.
+func (s pageSet) afterRead(first, n int, bad []uint32) pageSet {
+	s &^= pageRange(first, n)
+	for _, page := range bad {
+		s |= 1 << (first + int(page))
+	}
+	return s
+}
+
 // byPosition has a set of pages for each shard.
 type byPosition [wire.ShardsMax]pageSet
 

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -18,12 +19,18 @@ func (s *Store) ScrubCursor() wire.StripeID {
 		return wire.StripeID{}
 	}
 	defer f.Close()
-	var id wire.StripeID
 	b := make([]byte, cursorSize)
-	if n, _ := f.ReadAt(b, 0); decodeRecord(commonHeader(cursorMagic, s.cfg.Cluster), b[:n], func(c *wire.Codec) { wire.CodeStripeID(c, &id) }) != nil {
+	n, _ := f.ReadAt(b, 0) // the checksum detects a failure
+	id, err := decodeCursor(s.cfg.Cluster, b[:n])
+	if err != nil {
 		return wire.StripeID{}
 	}
 	return id
+}
+
+func decodeCursor(cluster ashlar.ClusterID, b []byte) (id wire.StripeID, err error) {
+	err = decodeRecord(commonHeader(CursorMagic, cluster), b, func(c *wire.Codec) { wire.CodeStripeID(c, &id) })
+	return id, err
 }
 
 // SetScrubCursor stores the cursor durably. A zero cursor removes the file.
@@ -35,7 +42,7 @@ func (s *Store) SetScrubCursor(id wire.StripeID) error {
 		}
 		return nil
 	}
-	b, err := encodeRecord(commonHeader(cursorMagic, s.cfg.Cluster), cursorSize, func(c *wire.Codec) { wire.CodeStripeID(c, &id) })
+	b, err := encodeRecord(commonHeader(CursorMagic, s.cfg.Cluster), cursorSize, func(c *wire.Codec) { wire.CodeStripeID(c, &id) })
 	if err != nil {
 		return err
 	}

@@ -19,9 +19,10 @@ const (
 	sumSize    = 4
 )
 
+// The magic numbers of a shard and of the scrub's cursor.
 var (
-	shardMagic  = header.Magic([]byte("ASHLSHRD"))
-	cursorMagic = header.Magic([]byte("ASHLSCUR"))
+	ShardMagic  = header.Magic([]byte("ASHLSHRD"))
+	CursorMagic = header.Magic([]byte("ASHLSCUR"))
 )
 
 func commonHeader(magic header.Magic, cluster ashlar.ClusterID) header.Header {
@@ -71,11 +72,11 @@ func encodeHeader(cluster ashlar.ClusterID, id wire.StripeID, position uint8, in
 	h := fileHeader{stripe: id, position: position, layoutLen: uint32(len(info.Layout)), layoutSum: checksum.Of(info.Layout), info: info}
 	h.info.Layout = nil
 	h.info.Origin.Hint = info.Origin.Hint[max(0, len(info.Origin.Hint)-wire.HintMax):]
-	return encodeRecord(commonHeader(shardMagic, cluster), pageSize, h.fields)
+	return encodeRecord(commonHeader(ShardMagic, cluster), pageSize, h.fields)
 }
 
 func decodeHeader(cluster ashlar.ClusterID, page []byte) (h fileHeader, err error) {
-	err = decodeRecord(commonHeader(shardMagic, cluster), page, h.fields)
+	err = decodeRecord(commonHeader(ShardMagic, cluster), page, h.fields)
 	if err == nil && (h.layoutLen > wire.LayoutMax || len(h.info.Hashes) != h.stripe.Code.Shards()) {
 		err = errors.New("the header does not describe the stripe")
 	}

@@ -142,6 +142,9 @@ func (sh *Shard) Info() (*wire.ShardInfo, error) {
 		return nil, err
 	}
 	h, err := decodeHeader(sh.store.cfg.Cluster, page)
+	if errors.Is(err, ashlar.Version) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, damaged(err)
 	}

@@ -50,19 +50,12 @@ type slotKey struct {
 	position uint8
 }
 
-// New returns a store without accessing the disk. Requests fail with NotReady until Load or Recover has succeeded.
+// New returns a store without accessing the disk. Requests fail with NotReady until Recover or Load is called.
 func New(cfg Config) *Store {
 	return &Store{cfg: cfg, root: path.Join(cfg.Dir, DirName), holdings: map[slotKey]*Holding{}}
 }
 
-// Load finds the disk's holdings, and changes nothing.
-func (s *Store) Load() error {
-	_, err := s.scan()
-	s.loaded.Store(err == nil)
-	return err
-}
-
-// Recover is Load for a store that will be written. It removes abandoned temporary files, and syncs the
+// Recover finds the disk's holdings. It removes abandoned temporary files, and syncs the
 // directories that a killed process may have created. An error fails the disk.
 func (s *Store) Recover() error {
 	exists, err := s.scan()
@@ -88,9 +81,9 @@ func (s *Store) scan() (exists bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	for i := 0; i < len(names) && err == nil; i++ {
-		if slot, ok := parseSlot(names[i]); ok {
-			err = s.holdingFor(slot).scan()
+	for _, name := range names {
+		if slot, ok := parseSlot(name); ok {
+			err = errors.Join(err, s.holdingFor(slot).scan())
 		}
 	}
 	return true, err

@@ -50,8 +50,10 @@ func (f frame) storedSize() int {
 	return f.plainSize()
 }
 
-// Blocks returns the bit mask of a region's blocks that a stripe contains.
-func Blocks(layout []byte, region int) uint16 { return frameAt(layout, region).blocks }
+// HasBlock reports whether a stripe contains a block of its chunk.
+func HasBlock(layout []byte, block int) bool {
+	return frameAt(layout, block/regionBlocks).has(block % regionBlocks)
+}
 
 // Plan says which part of the stream contains a range of the chunk.
 type Plan struct {

@@ -10,7 +10,9 @@
 //	report.go   what is said of a file
 //	file.go     one file, known by its magic
 //	tree.go     whole directories: disks, masters, nodes
+//	shard.go    one shard file
 //	scan.go     rebuild: which chunks are where, and which copies count
+//	stripes.go  rebuild: erasure-coded chunks
 //	names.go    rebuild: which files the chunks are of
 //	extract.go  rebuild: their contents, under their names
 //	target.go   rebuild: where to

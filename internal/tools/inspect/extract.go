@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Result is how extracting a file ended.
@@ -89,8 +90,17 @@ func (s *Scan) extract(ctx context.Context, to Target, f *File, progress func(by
 
 // source is an open copy.
 type source struct {
-	*chunkstore.ChunkFile
+	blocks
 	copy *chunkCopy
+}
+
+// blocks is the part of chunkstore.ChunkFile that an extraction needs.
+type blocks interface {
+	Regions() int
+	Region(i int) (epoch ashlar.Epoch, end uint32, ok bool)
+	LastChange(region int) ashlar.Epoch
+	State(block int) chunkstore.State
+	ReadBlock(block int, p []byte) bool
 }
 
 // currentUntil returns the last epoch in which a region of the copy is known to have been current.
@@ -104,6 +114,13 @@ func (s source) currentUntil(region int) ashlar.Epoch {
 // openCopies opens the copies of a chunk that can be read; the caller closes them.
 func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open []source) {
 	for _, c := range copies {
+		stripes := &stripeBuffer{from: &s.stripes}
+		if !c.orphan.IsZero() {
+			if info, err := s.stripes.Describe(c.orphan); err == nil && c.size == f.chunkSize {
+				open = append(open, source{orphanChunk{wire.StripeRef{ID: c.orphan, Layout: info.Layout}, c.size, stripes}, c})
+			}
+			continue
+		}
 		r, err := s.fs.Open(c.name)
 		if err != nil {
 			continue // another copy may do
@@ -113,6 +130,7 @@ func (s *Scan) openCopies(f *File, copies []*chunkCopy, files *[]vfs.File) (open
 			if c.lostRecords {
 				c.findLostRecords(x)
 			}
+			x.Stripes = stripes
 			open = append(open, source{x, c})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/consensus/wal"
@@ -44,6 +45,8 @@ var kinds = []kind{
 	{"chunk inventory", chunkstore.InventoryMagic, catalogLogMax, readInventory},
 	{"writes in flight", chunkstore.InflightMagic, chunkstore.InflightFileSize + 1, readInflight},
 	{"chunk", chunkstore.ChunkMagic, 0, readChunk},
+	{"shard", shardstore.ShardMagic, 0, readShard},
+	{"shard scrub cursor", shardstore.CursorMagic, smallMax, readScrubCursor},
 	{"log position", chunkserver.PositionMagic, smallMax, readPosition},
 	{"chunkserver identity", chunkserver.IdentityMagic, smallMax, readChunkserver},
 	{"master identity", master.IdentityMagic, smallMax, readMaster},
@@ -88,6 +91,9 @@ func expected(name string) string {
 	}
 	if _, ok := chunkKeyOf(name); ok {
 		return "chunk"
+	}
+	if _, ok := shardstore.ParsePath(name); ok {
+		return "shard"
 	}
 	return ""
 }
@@ -186,6 +192,10 @@ func (x *file) unknown(r *Report, head []byte) {
 	r.Kind = want
 	if want == "chunk" { // perhaps cut short at birth
 		readChunk(x, r)
+		return
+	}
+	if want == "shard" { // its data is readable without the header
+		readShard(x, r)
 		return
 	}
 	if len(head) < 8 {
@@ -467,6 +477,9 @@ func readChunk(x *file, r *Report) {
 	c.FindLostRecords(x.excused != nil && excuse == "", chunkstore.RecordBounds{})
 	v := c.Verify()
 	r.field("blocks", "%d of data, %d of zeros", v.Data, v.Zeros)
+	if id := c.Stripe().ID; !id.IsZero() {
+		r.field("encoded", "%d blocks in %v", v.Cold, id)
+	}
 	x.chunkDamage(r, v, excuse)
 	if x.o.Entries {
 		chunkEntries(c, r)

@@ -39,6 +39,9 @@ type File struct {
 	// file was cut, or they are all that is left. They are left out unless
 	// asked for.
 	OnlyStale int `json:"chunks_only_stale"`
+	// OnlyStripes counts chunks that come from stripes alone, because their placement group has no
+	// replica left. They lack any change since their encoding.
+	OnlyStripes int `json:"chunks_only_stripes,omitempty"`
 	// Result is set once it was extracted.
 	Result *Result `json:"result,omitempty"`
 
@@ -96,7 +99,7 @@ func (s *Scan) Files(stale bool) []*File {
 		for _, c := range copies {
 			p.Disks = append(p.Disks, c.disk.Dir)
 		}
-		if p.Stale && !stale {
+		if p.Stale && !stale && copies[0].orphan.IsZero() {
 			f.skipped = append(f.skipped, p)
 			continue
 		}
@@ -150,6 +153,9 @@ func (f *File) describe() {
 	for _, p := range f.Parts {
 		c := p.copies[0]
 		f.chunkSize = c.size
+		if !c.orphan.IsZero() {
+			f.OnlyStripes++
+		}
 		if end := p.end(); end > 0 {
 			f.Size = max(f.Size, offsetOf(&c.origin, c.size, p.Index, end-1)+1)
 		}

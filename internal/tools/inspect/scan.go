@@ -11,6 +11,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -35,6 +37,7 @@ type Disk struct {
 	records []chunkstore.GroupRecord
 	marks   diskContext
 	bounds  map[chunkstore.Key]chunkstore.RecordBounds
+	shards  *shardstore.Store
 }
 
 // chunkCopy is one disk's copy of a chunk.
@@ -57,6 +60,8 @@ type chunkCopy struct {
 	current bool
 	// lostRecords says that end and cover are unreliable.
 	lostRecords bool
+	// orphan is set if the copy is a stripe without a chunk file.
+	orphan wire.StripeID
 }
 
 // findLostRecords compares the copy's records with what its disk knows.
@@ -82,6 +87,7 @@ type Scan struct {
 	// in the group: in the epoch that stacked has.
 	stacks  map[layerIn]wire.Stacked
 	stacked map[ashlar.PGID]ashlar.Epoch
+	stripes shardset.Offline
 }
 
 // ScanDisks looks at every chunk of the disks. It refuses directories that are
@@ -105,6 +111,7 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 				fmt.Errorf("the disk belongs to cluster %s, but %s belongs to cluster %s", d.cluster, s.Disks[0].Dir, s.Disks[0].cluster))
 		}
 		seen[d.UUID] = dir
+		s.openShards(d)
 		s.Disks, s.Cluster = append(s.Disks, d), d.cluster.String()
 	}
 	hints := map[string]string{} // chunks of one file share its name
@@ -121,6 +128,9 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 		}
 	}
 	s.rank()
+	if err := s.addOrphans(ctx); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/consensus/wal"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
@@ -113,7 +114,7 @@ func (w *Walker) dir(ctx context.Context, dir string, at place, depth int) error
 // one looks at a name in a directory.
 func (w *Walker) one(ctx context.Context, name string, at place, depth int) error {
 	base := path.Base(name)
-	if ignored(base) {
+	if ignored(base) || shardstore.IsTempDir(name) {
 		return nil
 	}
 	st, err := w.FS.Stat(name)
