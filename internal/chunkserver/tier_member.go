@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/tier"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// tierMember serves the requests in wire/cold.go.
+// tierMember serves the requests in wire/cold.go and wire/coldfiles.go.
 type tierMember struct{ s *Server }
 
 func (h tierMember) register(handle func(wire.Kind, rpc.Handler)) {
@@ -17,6 +18,7 @@ func (h tierMember) register(handle func(wire.Kind, rpc.Handler)) {
 	handle((*wire.StoreColdBlocks)(nil).Kind(), h.storeCold)
 	handle((*wire.ListChunkStripes)(nil).Kind(), h.list)
 	handle((*wire.FindUnusedStripes)(nil).Kind(), h.findUnused)
+	handle((*wire.ListColdLayers)(nil).Kind(), h.listColdLayers)
 }
 
 func (h tierMember) release(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -72,4 +74,18 @@ func (h tierMember) findUnused(_ context.Context, r *rpc.Request) (wire.Message,
 		// In a later epoch, this replica may have passed a reference on before it ended its own (I-18).
 		return &wire.UnusedStripes{Stripes: unused}, t.checkEpoch(m.Epoch)
 	})
+}
+
+func (h tierMember) listColdLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ListColdLayers)
+	l, err := h.s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	t, err := l.await(ctx, m.Group, m.Epoch, m)
+	if err != nil {
+		return nil, err
+	}
+	return tier.ListColdLayers(t.d.store, m)
 }

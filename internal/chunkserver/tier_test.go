@@ -193,6 +193,24 @@ func TestIdleChunksAreEncodedAndSmallOnesStay(t *testing.T) {
 	})
 }
 
+func TestThePrimaryListsTheLayersOfAShardSet(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		set, g := c.encode().Set, c.groupNow(1)
+		c.mustWrite(1, tierLayer+1, 0, 0, pattern(4096, 1))
+		for _, q := range []struct {
+			set   wire.ShardSetID
+			after ashlar.LayerID
+			want  []ashlar.LayerID
+		}{{set, 0, []ashlar.LayerID{tierLayer}}, {set, tierLayer, nil}, {set + 1, 0, nil}} {
+			var page wire.ColdLayers
+			err := c.asMaster(c.t.Context(), c.nodes[0].addr, &wire.ListColdLayers{Group: 1, Epoch: g.Epoch, Sets: []wire.ShardSetID{q.set}, After: q.after}, &page)
+			if err != nil || page.More || !slices.Equal(page.Layers, q.want) {
+				c.t.Errorf("%+v: got %+v, %v", q, page, err)
+			}
+		}
+	})
+}
+
 func TestOnlyPartialOverwritesReadShards(t *testing.T) {
 	runTierTest(t, func(c *tierBed) {
 		c.encode()

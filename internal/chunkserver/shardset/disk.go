@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -73,6 +74,7 @@ func (d *disk) run(ctx context.Context) {
 	for await(ctx, d.wakeUpkeep) && d.store.Ready() == nil {
 		d.uploads.expire(uploadTimeout)
 		d.release(ctx)
+		d.dropForgotten(ctx)
 		d.repairDamaged(ctx)
 		scrub.step(ctx)
 	}
@@ -147,12 +149,28 @@ func (d *disk) release(ctx context.Context) {
 		if duty.Role != wire.HolderReleased || h == nil {
 			continue
 		}
-		err := h.Drop(func() bool {
+		err := h.Drop(func(ashlar.PGID) bool {
 			v := d.reporter.fresh()
 			return v != nil && v.duty(d.ID, h.Set, h.Position).Role == wire.HolderReleased && ctx.Err() == nil
 		})
 		if err != nil {
 			d.log.Warn("cannot delete shards that have moved to another disk", "position", h.Slot, "err", err)
+		}
+	}
+}
+
+// dropForgotten deletes the shards of the groups that an administrator has given up and forgotten.
+func (d *disk) dropForgotten(ctx context.Context) {
+	if len(d.reporter.view.Load().Forgotten) == 0 {
+		return
+	}
+	forgotten := func(g ashlar.PGID) bool {
+		v := d.reporter.fresh()
+		return v != nil && slices.Contains(v.Forgotten, g) && ctx.Err() == nil
+	}
+	for _, h := range d.store.Holdings() {
+		if err := h.Drop(forgotten); err != nil {
+			d.log.Warn("cannot delete the shards of a lost placement group", "position", h.Slot, "err", err)
 		}
 	}
 }

@@ -55,6 +55,21 @@ func TestADrainCopiesFromTheSourceWhichDeletesItsShardsOnlyWhenReleased(t *testi
 	})
 }
 
+func TestOnlyTheShardsOfForgottenGroupsAreDeleted(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		kept, forgotten := c.store(1, false), c.encode(1, false)
+		forgotten.ID.Group = 2
+		must(t, c.tryStore(c.set(), forgotten))
+		c.edit(func(m *wire.TierMap) { m.Forgotten = append(m.Forgotten, 2) })
+		c.pass(3 * time.Second)
+		for position, n := range c.nodes[:3] {
+			if !n.has(kept, position) || n.has(forgotten, position) {
+				t.Errorf("position %d has group 1: %v, and group 2: %v", position, n.has(kept, position), n.has(forgotten, position))
+			}
+		}
+	})
+}
+
 func TestAnOldReleaseDeletesNothing(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		s, n, release := c.store(1, false), c.nodes[0], make(chan struct{})

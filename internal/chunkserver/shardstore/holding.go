@@ -312,8 +312,8 @@ func (h *Holding) Sync() error {
 	return nil
 }
 
-// Drop deletes all shards, one group at a time, for as long as allowed returns true.
-func (h *Holding) Drop(allowed func() bool) error {
+// Drop deletes the shards of each group for which allowed returns true.
+func (h *Holding) Drop(allowed func(ashlar.PGID) bool) error {
 	for _, g := range h.groups(0) {
 		if err := h.dropGroup(g, allowed); err != nil {
 			return err
@@ -322,10 +322,10 @@ func (h *Holding) Drop(allowed func() bool) error {
 	return nil
 }
 
-func (h *Holding) dropGroup(g ashlar.PGID, allowed func() bool) error {
+func (h *Holding) dropGroup(g ashlar.PGID, allowed func(ashlar.PGID) bool) error {
 	h.lock()
 	defer h.unlock()
-	if _, exists := h.tally(g); !exists || !allowed() {
+	if _, exists := h.tally(g); !exists || !allowed(g) {
 		return nil
 	}
 	if err := h.store.wrote(h.store.cfg.FS.RemoveAll(h.groupDir(g))); err != nil {

@@ -113,14 +113,18 @@ func (p *pass) compare(d ashlar.DiskID) (tasks []task, err error) {
 
 // ownChunks yields the primary's chunks in order.
 func (p *pass) ownChunks() iter.Seq2[*chunkstore.ChunkUsage, error] {
-	return paged(func(u *chunkstore.ChunkUsage) wire.ChunkKey { return u.Chunk }, func(from wire.ChunkKey) ([]chunkstore.ChunkUsage, error) {
-		return chunkstore.ListUsage(p.w.cfg.Store, p.g.Config().ID, from, wire.ChunkStripesMax)
+	return chunksFrom(p.w.cfg.Store, p.g.Config().ID, wire.ChunkKey{})
+}
+
+func chunksFrom(store *chunkstore.Disk, g ashlar.PGID, first wire.ChunkKey) iter.Seq2[*chunkstore.ChunkUsage, error] {
+	return paged(first, func(u *chunkstore.ChunkUsage) wire.ChunkKey { return u.Chunk }, func(from wire.ChunkKey) ([]chunkstore.ChunkUsage, error) {
+		return chunkstore.ListUsage(store, g, from, wire.ChunkStripesMax)
 	})
 }
 
 // chunksOn yields another replica's chunks in order.
 func (p *pass) chunksOn(d ashlar.DiskID) iter.Seq2[*wire.ChunkStripe, error] {
-	return paged(func(s *wire.ChunkStripe) wire.ChunkKey { return s.Chunk }, func(from wire.ChunkKey) ([]wire.ChunkStripe, error) {
+	return paged(wire.ChunkKey{}, func(s *wire.ChunkStripe) wire.ChunkKey { return s.Chunk }, func(from wire.ChunkKey) ([]wire.ChunkStripe, error) {
 		var page wire.ChunkStripes
 		err := p.g.Ask(p.g.Context(), d, &wire.ListChunkStripes{Attempt: p.attempt(d), From: from}, &page)
 		return page.Chunks, err
@@ -128,9 +132,9 @@ func (p *pass) chunksOn(d ashlar.DiskID) iter.Seq2[*wire.ChunkStripe, error] {
 }
 
 // paged yields the items of all pages. An error comes with a nil item, and ends the sequence.
-func paged[T any](key func(*T) wire.ChunkKey, list func(from wire.ChunkKey) ([]T, error)) iter.Seq2[*T, error] {
+func paged[T any](first wire.ChunkKey, key func(*T) wire.ChunkKey, list func(from wire.ChunkKey) ([]T, error)) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
-		for from, more := (wire.ChunkKey{}), true; more; {
+		for from, more := first, true; more; {
 			page, err := list(from)
 			if err != nil {
 				yield(nil, err)
