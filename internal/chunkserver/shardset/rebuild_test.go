@@ -266,6 +266,21 @@ func TestTheBackgroundScrubIsSlowAndContinuesAfterARestart(t *testing.T) {
 	})
 }
 
+func TestTheScrubCursorIsRemovedWithTheLastShard(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		ids := []wire.StripeID{c.store(1, false).ID}
+		c.pass(2 * scrubStep)
+		before, _ := c.nodes[0].mem.List("/d/shards")
+		must(t, c.client().Retire(t.Context(), ids))
+		must(t, c.client().Remove(t.Context(), ids))
+		c.edit(func(m *wire.TierMap) { *m = wire.TierMap{Digest: m.Digest} })
+		c.pass(2 * time.Second)
+		if after, _ := c.nodes[0].mem.List("/d/shards"); !slices.Contains(before, "scrub") || !slices.Equal(after, []string{"tmp"}) {
+			t.Errorf("the directory has %v, and then %v", before, after)
+		}
+	})
+}
+
 func TestANodeWithoutATierLeavesItsDiskAlone(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		c.edit(func(m *wire.TierMap) { *m = wire.TierMap{Digest: m.Digest} })

@@ -56,9 +56,10 @@ func (r *reporter) run(ctx context.Context) {
 		case <-r.wake:
 		}
 		current := r.next.Swap(&round{done: make(chan struct{})})
+		hadTier := r.view.Load().hasTier()
 		current.err = r.report(ctx)
 		close(current.done)
-		if v := r.view.Load(); v != nil && v.hasTier() {
+		if hadTier || r.view.Load().hasTier() {
 			for _, d := range r.disks {
 				d.wake()
 			}
@@ -67,7 +68,7 @@ func (r *reporter) run(ctx context.Context) {
 	}
 }
 
-func (v *view) hasTier() bool { return len(v.Policies) > 0 || len(v.Sets) > 0 }
+func (v *view) hasTier() bool { return v != nil && (len(v.Policies) > 0 || len(v.Sets) > 0) }
 
 func (r *reporter) report(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)

@@ -130,7 +130,7 @@ func (s *backgroundScrub) step(ctx context.Context) {
 		s.started, s.cursor, s.last = true, d.store.ScrubCursor(), now
 	}
 	elapsed := now.Sub(s.last)
-	if elapsed < scrubStep {
+	if obsolete := !s.cursor.IsZero() && !d.totals().Stored; elapsed < scrubStep && !obsolete {
 		return
 	}
 	total := d.totals().Bytes
