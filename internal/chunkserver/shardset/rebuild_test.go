@@ -2,6 +2,8 @@ package shardset
 
 import (
 	"encoding/binary"
+	"errors"
+	"path"
 	"slices"
 	"testing"
 	"time"
@@ -143,6 +145,20 @@ func TestMembersOfARecreatedSetBecomeComplete(t *testing.T) {
 			if !c.isComplete(c.nodes[p]) {
 				t.Errorf("position %d: %+v", p, c.holding(c.nodes[p]))
 			}
+		}
+	})
+}
+
+func TestAMemberSyncsTheNamesOfItsShardsBeforeItIsComplete(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s, n := c.store(1, false), c.nodes[0]
+		// A process was killed between the rename and its sync.
+		name := shardPath(s, 0)
+		must(t, errors.Join(n.mem.Rename(name, "/d/new"), n.mem.SyncDir(path.Dir(name)), n.mem.Rename("/d/new", name)))
+		c.assign(0, 0, wire.HolderFilling)
+		c.pass(3 * time.Second)
+		if rebooted := (&testNode{mem: n.mem.CrashClone(nil)}); !c.isComplete(n) || !rebooted.has(s, 0) {
+			t.Errorf("complete %v, durable %v", c.isComplete(n), rebooted.has(s, 0))
 		}
 	})
 }

@@ -199,6 +199,17 @@ func TestAShardFoundAfterAKillIsDurableAfterSync(t *testing.T) {
 	}
 }
 
+func TestAShardInTheDirectoriesOfAKilledProcessIsDurable(t *testing.T) {
+	sh := newShard(4, 2)
+	disk := crashtest.NewKill(newMem(t), 1, func(left *vfs.Mem, at string) {
+		must(t, openStore(t, left).put(sh))
+		if got := openStore(t, left.CrashClone(nil)).state(sh); got != "live" {
+			t.Errorf("killed before %s: the next shard is %s after a power loss", at, got)
+		}
+	})
+	must(t, openStore(t, disk).put(newShard(4, 1)))
+}
+
 func TestReadsNameExactlyTheDamagedPages(t *testing.T) {
 	sh := newShard(4, 1)
 	for name, c := range map[string]struct {
