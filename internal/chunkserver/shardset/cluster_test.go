@@ -105,7 +105,7 @@ func must(t testing.TB, err error) {
 }
 
 func (c *cluster) pass(d time.Duration) {
-	time.Sleep(d)
+	<-time.After(d)
 	synctest.Wait()
 }
 
