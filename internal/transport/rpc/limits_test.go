@@ -521,7 +521,7 @@ func TestEveryPooledPayloadKindTakesItsBuffer(t *testing.T) {
 			t.Errorf("%T does not receive into the buffer it was given", m)
 		}
 	}
-	if pooled != 4 {
+	if pooled != 5 {
 		t.Errorf("%d kinds", pooled)
 	}
 	for _, n := range []int{1, 4095, 4096, 4097, 1 << 20} {
