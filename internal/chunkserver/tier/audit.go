@@ -65,12 +65,12 @@ func (p *pass) auditIfDue() error {
 		left, err = p.collect()
 	}
 	now := clk.Now()
-	took, pause := compared+now.Sub(began), p.w.cfg.AuditEvery
+	took, pause := p.state.auditCost.add(compared+now.Sub(began)), p.w.cfg.AuditEvery
 	if left.retired {
 		pause = min(pause, max(retiredShare*took, retiredPause))
 	}
 	a.clean, a.empty = a.clean && err == nil && left.complete && !left.again, left.stripes == 0
-	a.earliest, a.latest = now.Add(auditShare*took*time.Duration(len(p.w.groups))), now.Add(pause)
+	a.earliest, a.latest = now.Add(min(auditShare*took*time.Duration(len(p.w.groups)), p.w.cfg.AuditEvery)), now.Add(pause)
 	return err
 }
 

@@ -128,7 +128,7 @@ func (p *pass) spread(t *task) error {
 	switch present, err := p.w.cfg.Shards.Present(p.g.Context(), to.Ref.ID); {
 	case err != nil:
 		return err
-	case present:
+	case present && len(to.Ref.Layout) > 0: // without the layout, every read would have to ask for it
 		return p.release(t.Chunk, source, to)
 	case IsRebuilding(p.w.cfg.Shards.Map(), to.Ref.ID):
 		return fmt.Errorf("%v: %w", to.Ref.ID, errIncomplete)

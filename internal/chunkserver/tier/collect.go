@@ -51,7 +51,7 @@ func (p *pass) collectBatch(batch []shardset.Listed, left *collection) error {
 		case !unused[s.ID]:
 		case s.Live != 0:
 			retire, left.again = append(retire, s.ID), true
-		case recalling || s.ShortOfSpace || now.Sub(time.Unix(s.RetiredAt, 0)) >= p.w.cfg.Retention:
+		case recalling || s.ShortOfSpace || now.Sub(time.Unix(s.RetiredAt, 0)).Abs() >= p.w.cfg.Retention: // a clock may have been far ahead
 			remove, left.again = append(remove, s.ID), left.again || recalling
 		default:
 			left.retired = true

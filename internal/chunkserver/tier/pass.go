@@ -163,7 +163,7 @@ func (p *pass) fail(err error) {
 
 func pauseOf(err error) wire.TierPause {
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, errIncomplete): // the status shows the rebuild
 		return wire.TierRunning
 	case errors.Is(err, errFewReplicas):
 		return wire.TierGroupDegraded

@@ -54,6 +54,18 @@ type groupState struct {
 	encodable bool
 	lastError string
 	audit     auditState
+
+	listingCost, auditCost cost
+}
+
+// cost is the duration of a repeated task.
+type cost struct{ last time.Duration }
+
+// add returns the shorter of the last two durations. A single stall therefore causes no long pause.
+func (c *cost) add(took time.Duration) time.Duration {
+	shorter := min(c.last, took)
+	c.last = took
+	return shorter
 }
 
 // NewWorker returns a Worker that does nothing until Run is called.
@@ -103,7 +115,7 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 		s.revision = p.Revision
 		pass := &pass{w: w, g: g, state: s, policy: w.policyFor(p, g.Config())}
 		passWorked := pass.run()
-		pause := min(idleShare*time.Duration(len(groups))*pass.listing, idleMax)
+		pause := min(idleShare*time.Duration(len(groups))*s.listingCost.add(pass.listing), idleMax, w.cfg.AuditEvery)
 		if passWorked || w.Throttle.isShort() {
 			pause = 0
 		}
