@@ -110,7 +110,11 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 		}
 		lines = append(lines, "image "+image+data)
 	}
-	for _, file := range []string{"small:/striped", "alone:/one"} {
+	files := []string{"small:/striped", "alone:/one"}
+	if c.HasTier(ctx) {
+		files = append(files, TierFiles...)
+	}
+	for _, file := range files {
 		out, err := c.Run(ctx, "fs", "cat", file)
 		if err != nil {
 			return nil, err

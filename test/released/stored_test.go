@@ -83,6 +83,9 @@ func opens(t *testing.T, archive string) {
 	if c.HasAddedDisk() {
 		addedDiskStillWorks(t, c)
 	}
+	if c.HasTier(t.Context()) {
+		tierStillWorks(t, c, list)
+	}
 	if c.HasRecoveryKey() {
 		recoveryKeyStillWorks(t, c)
 	}

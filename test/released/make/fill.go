@@ -93,6 +93,9 @@ func fill(ctx context.Context, binary, dir string, offered []string) ([]byte, er
 	if err := c.provisioning(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.tier(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.backups(ctx); err != nil {
 		return nil, err
 	}
