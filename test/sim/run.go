@@ -47,6 +47,7 @@ type Result struct {
 
 	Damaged, Destroyed   int // blocks or whole chunks
 	Snapshots, Rollbacks int // of volumes, that were checked
+	Stripes              int // that chunks referenced after the faults
 }
 
 // run is one run under way.
@@ -94,6 +95,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res.Locks, res.Replicas = int(r.c.lockUses.Load()), r.c.replicaReads
 	res.Lost, res.Snapshots, res.Rollbacks = r.c.disasters, r.c.snapshots.judged, r.c.snapshots.rollbacks
 	res.Damaged, res.Destroyed = r.c.survival.Counts()
+	res.Stripes = r.c.stripes
 	res.Hash, res.Events = r.c.trace.Sum()
 	res.Took, res.Afresh = r.c.trace.Now(), int(r.c.afresh.Load())
 	res.Paths, res.S3 = r.c.takeovers.sum(), r.recordGivenUp()

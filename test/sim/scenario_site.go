@@ -60,21 +60,36 @@ func (s site) equivalent(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * s.compression()).Round(time.Minute)
 }
 
-// start starts the cluster, and fills all its groups equally. It returns the bytes of all replicas.
-func (s site) start(conf Config, report io.Writer) (r *run, stored int64, err error) {
+// boot starts the empty cluster.
+func (s site) boot(conf Config, chunkSize uint32) (*run, *wire.Status, error) {
 	conf.Chunkservers, conf.DisksEach, conf.DiskBytes = s.nodes, s.disksEach, s.diskBytes
 	conf.Limits = limits.Values{"master/meta/placement.largeDisk": int64(s.diskBytes / 2)}
 	conf.HardDisk = &harddisk.Config{Cache: 8 << 20, Weight: func(name string, off int64) int64 {
-		if isChunkData(name, off) {
+		if isChunkData(name, off) || isShardData(name, off) {
 			return bandwidthScale
 		}
 		return 1
 	}}
-	const chunkSize = 1 << 20
-	if r, err = startScenario(conf, ashlar.Policy{ChunkSize: chunkSize, StripeWidth: 1, StripeUnit: chunkSize}); err != nil {
-		return nil, 0, err
+	r, err := startScenario(conf, ashlar.Policy{ChunkSize: chunkSize, StripeWidth: 1, StripeUnit: chunkSize})
+	if err != nil {
+		return nil, nil, err
 	}
 	st, err := r.awaitCalm(setupLimit, time.Second, 10*time.Second)
+	return r, st, err
+}
+
+// limitBandwidth ends the preparation.
+func (r *run) limitBandwidth() error {
+	err := r.administer(&wire.SetPool{Name: placement.DefaultPool, Update: true, RepairBytes: placement.RepairBytesDefault / bandwidthScale})
+	r.timeDisks(true)
+	r.c.takeWork()
+	r.c.dropped = nil
+	return err
+}
+
+// start starts the cluster, and fills all its groups equally. It returns the bytes of all replicas.
+func (s site) start(conf Config, report io.Writer) (r *run, stored int64, err error) {
+	r, st, err := s.boot(conf, 1<<20)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -102,11 +117,7 @@ func (s site) start(conf Config, report io.Writer) (r *run, stored int64, err er
 	}
 	fmt.Fprintf(report, "%d disks with %d groups of %d KiB; 1/%.0f of the data, 1/%d of the bandwidth, 1/%.0f of the time\n",
 		len(st.Disks), len(st.Groups), len(data)>>10, siteDiskBytes/float64(s.diskBytes), bandwidthScale, s.compression())
-	err = r.administer(&wire.SetPool{Name: placement.DefaultPool, Update: true, RepairBytes: placement.RepairBytesDefault / bandwidthScale})
-	r.timeDisks(true)
-	r.c.takeWork()
-	r.c.dropped = nil
-	return r, int64(replicas * len(data)), err
+	return r, int64(replicas * len(data)), r.limitBandwidth()
 }
 
 // awaitCalm waits until no group has been created or moved for the time calm, and returns the status.

@@ -81,10 +81,10 @@ func output(t *testing.T, name string) *sink {
 
 // end prints what a run came to and ends the process.
 func end(conf Config, schedule Schedule, res *Result, err error) {
-	fmt.Printf("seed %d: hash %016x events %d ops %d answered %d locks %d replicas %d afresh %d takeovers %d late %d kept %d unpublished %d handovers %d resent %d rewritten %d outlived %d cached %d recalled %d objects %d fenced %d abandoned %d disasters %d snapshots %d rollbacks %d damaged %d destroyed %d virtual %v repaired %v\n",
+	fmt.Printf("seed %d: hash %016x events %d ops %d answered %d locks %d replicas %d afresh %d takeovers %d late %d kept %d unpublished %d handovers %d resent %d rewritten %d outlived %d cached %d recalled %d objects %d fenced %d abandoned %d disasters %d snapshots %d rollbacks %d damaged %d destroyed %d stripes %d virtual %v repaired %v\n",
 		conf.Seed, res.Hash, res.Events, res.Ops, res.Answered, res.Locks, res.Replicas, res.Afresh,
 		res.Paths.Takeovers, res.Paths.Late, res.Paths.Kept, res.Paths.Unpublished, res.Paths.Handovers, res.NFS.Retransmitted, res.NFS.Rewritten, res.NFS.Outlived, res.NFS.CacheHits, res.NFS.Recalled,
-		res.S3.Changes, res.S3.Fenced, res.S3.Abandoned, res.Lost, res.Snapshots, res.Rollbacks, res.Damaged, res.Destroyed, res.Took, res.Repaired)
+		res.S3.Changes, res.S3.Fenced, res.S3.Abandoned, res.Lost, res.Snapshots, res.Rollbacks, res.Damaged, res.Destroyed, res.Stripes, res.Took, res.Repaired)
 	fmt.Print(exemptionLines())
 	if err == nil {
 		fmt.Printf("\twith %s\n", strings.Join(conf.Swarm, ","))

@@ -102,7 +102,7 @@ func (r *run) endTiers() error {
 	if !r.c.conf.has(withTier) {
 		return nil
 	}
-	if err := eventually(repairTimeout, r.checkShards); err != nil {
+	if err := eventually(repairTimeout, func() (err error) { r.c.stripes, err = r.checkShards(); return err }); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
 	// Unreadable blocks cannot return to the replicas.
@@ -115,18 +115,18 @@ func (r *run) endTiers() error {
 	return errors.Join(r.readItems(), r.scrub())
 }
 
-// checkShards compares the shards on the disks with the references in the chunk files.
-func (r *run) checkShards() error {
+// checkShards compares the shards on the disks with the references in the chunk files. It returns the number of stripes.
+func (r *run) checkShards() (int, error) {
 	time.Sleep(time.Second)
 	st, err := r.status()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	referenced := map[wire.StripeID]bool{}
 	for d, groups := range r.inSyncGroups(st) {
 		ids, err := r.c.survival.References(d, func(g ashlar.PGID) bool { return groups[g] })
 		if err != nil {
-			return err
+			return 0, err
 		}
 		for _, id := range ids {
 			referenced[id] = true
@@ -135,7 +135,7 @@ func (r *run) checkShards() error {
 	shards := r.c.survival.OpenShards()
 	files, err := shards.List()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	slices.SortFunc(files, func(a, b wire.ShardEntry) int { return a.Stripe.Compare(b.Stripe) })
 	count := map[wire.StripeID]int{}
@@ -143,19 +143,18 @@ func (r *run) checkShards() error {
 		count[e.Stripe]++
 		// A group with unreadable blocks deletes no stripe.
 		if (!referenced[e.Stripe] || e.RetiredAt != 0) && !exLastCopyDestroyed.applies(r.c.survival.DestroyedInGroup(e.Stripe.Group)) {
-			return fmt.Errorf("shard %d of %v is left, retired at %d, referenced: %v; tiers %+v", e.Position, e.Stripe, e.RetiredAt, referenced[e.Stripe], st.Tiers)
+			return 0, fmt.Errorf("shard %d of %v is left, retired at %d, referenced: %v; tiers %+v", e.Position, e.Stripe, e.RetiredAt, referenced[e.Stripe], st.Tiers)
 		}
 	}
-	r.c.stripes = len(referenced)
 	for _, id := range slices.SortedFunc(maps.Keys(referenced), wire.StripeID.Compare) {
 		if (count[id] != id.Code.Shards() || !shards.IsWhole(id)) && !exLastCopyDestroyed.applies(r.c.survival.DestroyedInGroup(id.Group)) {
-			return fmt.Errorf("%v has %d shard files for the code %v, whole: %v; tiers %+v", id, count[id], id.Code, shards.IsWhole(id), st.Tiers)
+			return 0, fmt.Errorf("%v has %d shard files for the code %v, whole: %v; tiers %+v", id, count[id], id.Code, shards.IsWhole(id), st.Tiers)
 		}
 	}
 	for d, groups := range r.inSyncGroups(st) { // an audit rewrites the damaged references that the scrub has found
 		err = errors.Join(err, r.c.survival.CheckRepaired(d, groups))
 	}
-	return err
+	return len(referenced), err
 }
 
 // removeTiers returns nil when no tier, shard, reference or feature flag is left.
@@ -173,8 +172,8 @@ func (r *run) removeTiers() error {
 	if len(st.Tiers) > 0 {
 		return errors.Join(err, fmt.Errorf("the tiers %+v are left", st.Tiers))
 	}
-	if err := r.checkShards(); err != nil || r.c.stripes > 0 {
-		return errors.Join(err, fmt.Errorf("%d stripes are referenced", r.c.stripes))
+	if stripes, err := r.checkShards(); err != nil || stripes > 0 {
+		return errors.Join(err, fmt.Errorf("%d stripes are referenced", stripes))
 	}
 	for d := range r.inSyncGroups(st) {
 		id, err := chunkstore.ReadDiskIdentity(d.mem, d.path)

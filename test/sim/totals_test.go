@@ -40,6 +40,7 @@ var surely = map[string]struct {
 	"rollbacks": {70, "a volume was rolled back"},
 	"damaged":   {20, "a chunk was damaged"},
 	"destroyed": {70, "faults destroyed the last copy of a block"},
+	"stripes":   {30, "a chunk was encoded at the end"},
 	"disasters": {30, "a failure domain was destroyed while the status said ok"},
 
 	"unpublished": {100, "an image was unpublished while its initiator had unanswered writes"},

@@ -156,9 +156,14 @@ func (c *chunkFile) recordedSum(off int64) uint32 {
 
 // addBlocksOf adds the blocks of a stripe that match their records. With own, it also adds those whose records are lost.
 func (c *chunkFile) addBlocksOf(ref wire.StripeRef, shards *Shards, own bool) {
+	if len(ref.Layout) == 0 {
+		if info := shards.load(ref.ID).info; info != nil {
+			ref.Layout = info.Layout
+		}
+	}
 	data := make([]byte, regionSize)
 	for region := range len(ref.Layout) / 4 {
-		if stripe.Blocks(ref.Layout, region) == 0 {
+		if bytes.HasPrefix(ref.Layout[4*region:], []byte{0, 0}) { // the frame has no block
 			continue
 		}
 		missing, err := shards.ReadStripe(ref, uint32(region)*regionSize, data)
