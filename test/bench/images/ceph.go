@@ -154,6 +154,7 @@ func (c *cephCluster) createPool(ctx context.Context) error {
 		return err
 	}
 	return c.exec(ctx,
+		"ceph osd pool set rbd min_size 1", // This pool has only the images' headers, which reads need after the loss of a server.
 		"ceph osd erasure-code-profile set coded k=2 m=1 crush-failure-domain=host",
 		"ceph osd pool create coded 32 32 erasure coded",
 		"ceph osd pool set coded allow_ec_overwrites true",
