@@ -31,6 +31,9 @@ const (
 // calculated. The chunk survives the loss of any Parity shards. If Data is 1, each shard is a full copy.
 type TierCode struct{ Data, Parity uint8 }
 
+// TierCodes returns the codes that the masters of this release accept.
+func TierCodes() []string { return []string{"2+1", "4+2", "8+2", "1+1", "1+2"} }
+
 // ParseTierCode parses a code such as "4+2". It ignores spaces around the numbers, and fails with [ashlar.Invalid].
 func ParseTierCode(text string) (TierCode, error) {
 	left, right, _ := strings.Cut(text, "+")
@@ -70,10 +73,10 @@ type TierOptions struct {
 	Compress bool
 }
 
-// TierOptionsOf returns the settings of a tier. They are zero if its state is [TierUnconfigured].
+// TierOptionsOf returns the settings of a tier. They are zero if it is [TierUnconfigured], or was before its removal.
 func TierOptionsOf(t ashlar.TierStatus) TierOptions {
 	code, err := ParseTierCode(t.Code)
-	if err != nil || t.State == TierUnconfigured {
+	if err != nil || t.State == TierUnconfigured || t.State == TierRemoving && t.AfterSeconds == 0 {
 		return TierOptions{}
 	}
 	after := time.Duration(t.AfterSeconds * float64(time.Second)).Round(time.Millisecond)
@@ -119,8 +122,8 @@ func (c *Conn) FlushTier(ctx context.Context, pool string) error {
 	return c.changeTier(ctx, "flush", pool, &wire.FlushTier{Pool: pool})
 }
 
-// RemoveTier starts returning a pool's encoded data to its replicas. The tier disappears when no
-// shard is left. Use [Conn.WaitTierRemoved] to wait for that.
+// RemoveTier starts returning a pool's encoded data to its replicas. It fails with [ashlar.NoSpace] if
+// they cannot hold the data. The tier disappears when no shard is left. Use [Conn.WaitTierRemoved] to wait for that.
 func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
 	return c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
 }
@@ -130,11 +133,8 @@ func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.M
 	if masterconn.OldLeader(err) {
 		err = ashlar.E("", ashlar.Version, "", fmt.Errorf("the leading master's release is older than %s", wire.CapabilityTiers.Since()))
 	}
-	switch {
-	case errors.Is(err, ashlar.Version):
+	if errors.Is(err, ashlar.Version) {
 		return cmderr.Hintf(fmt.Errorf("cannot %s the tier of pool %s: %w", verb, ashlar.Printable(pool), err), upgradeHint)
-	case errors.Is(err, ashlar.NotExist):
-		return cmderr.Hintf(err, "`ashlar pool list` shows the pools, and `ashlar tier status` shows their tiers")
 	}
 	return err
 }

@@ -92,7 +92,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,
 	"target session close SESSION": sessionChoices, "target lun block-size": blockSizeChoices,
 
-	"tier code": orOther(fixedChoices(tierCodes...)),
+	"tier code": orOther(fixedChoices(admin.TierCodes()...)),
 
 	"trash VOLUME:/PATH": nil, "trash volume": nil, "trash set images": poolChoices,
 

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,9 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 )
-
-// tierCodes are the codes that completion and the console offer.
-var tierCodes = []string{"2+1", "4+2", "8+2", "1+1", "1+2"}
 
 func newTierCmd(g *global) *cobra.Command {
 	return newNoun("tier", "store idle data with erasure coding and compression",
@@ -74,19 +70,16 @@ The command also cancels an unfinished "ashlar tier off".
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.code, "code", "", "numbers of data and parity shards: "+strings.Join(tierCodes, ", "))
+	f.StringVar(&o.code, "code", "", "numbers of data and parity shards: "+strings.Join(admin.TierCodes(), ", "))
 	f.StringSliceVar(&o.labels, "labels", nil, "put shards only on disks that have these labels, separated by commas (default for a new tier: the pool's disks)")
 	f.DurationVar(&o.after, "after", 0, "how long a chunk must go without writes before it is encoded (default for a new tier: 1d)")
 	f.BoolVar(&o.compress, "compress", false, "compress data with zstd when it is encoded")
-	g.completeFlag(c, "code", cobra.FixedCompletions(tierCodes, cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "code", cobra.FixedCompletions(admin.TierCodes(), cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 // parse checks the flags. It returns a function that applies the given flags to a tier's settings.
 func (o tierSetOptions) parse(c *cobra.Command) (edit func(*admin.TierOptions), err error) {
-	if !givesFlag(c) {
-		return nil, usagef("nothing to set; give --code, --labels, --after or --compress")
-	}
 	var code admin.TierCode
 	if c.Flags().Changed("code") {
 		if code, err = admin.ParseTierCode(o.code); err != nil {
@@ -180,9 +173,9 @@ func newTierOffCmd(g *global) *cobra.Command {
 	}.attach(g, &cobra.Command{
 		Use: "off POOL", Short: "return a pool's encoded data to replicas, and remove the tier",
 		Long: `Returns a pool's encoded data to its replicas in the background, and then removes
-the tier. Clients keep working. The pool's disks need space for all replicas of
-that data. The work pauses when they are full, and in a degraded placement
-group. With --wait, the command reports such a pause.
+the tier. Clients keep working. The command fails if the pool's disks lack the
+space for all replicas of that data. The work pauses when they are full, and in
+a degraded placement group. With --wait, the command reports such a pause.
 
 To cancel the removal, run "ashlar tier set".`,
 		Example: `  ashlar tier off default
@@ -215,6 +208,8 @@ func (w tierWork) attach(g *global, c *cobra.Command) *cobra.Command {
 // need a moment to learn of a new tier, and report a pause until then.
 const pauseWarnAfter = 3 * time.Second
 
+const pauseAdvice = "`ashlar status` shows the problems and the next step"
+
 // await waits for the work with a progress bar, and warns once of each reason for a pause.
 func (w tierWork) await(ctx context.Context, g *global, conn *admin.Conn, pool string, timeout time.Duration) error {
 	if timeout > 0 {
@@ -235,13 +230,16 @@ func (w tierWork) await(ctx context.Context, g *global, conn *admin.Conn, pool s
 			ran = time.Now()
 		} else if !warned[paused] && time.Since(ran) >= pauseWarnAfter {
 			warned[paused] = true
-			b.warn(g, fmt.Sprintf("cannot finish %s yet: %s", doing, paused))
+			b.warn(g, fmt.Sprintf("cannot finish %s yet: %s; %s", doing, paused, pauseAdvice))
 		}
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return hintf(failf(ashlar.Timeout, "still %s after %v: %s is left", doing, timeout, size(left)),
-			"%s", cmp.Or(paused, "the work continues in the background; `ashlar tier status` shows the progress"))
+		err = failf(ashlar.Timeout, "still %s after %v: %s is left", doing, timeout, size(left))
+		if paused != "" {
+			return hintf(err, "the work has paused, because %s; %s", paused, pauseAdvice)
+		}
+		return hintf(err, "the work continues in the background; `ashlar tier status` shows the progress")
 	}
 	if err == nil {
 		g.sayf(w.done, pool)

@@ -80,6 +80,7 @@ var hddTier = ashlar.TierStatus{
 func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 	code, hdd := wire.Code{Data: 4, Parity: 2}, []string{"hdd"}
 	for flags, want := range map[string]wire.SetTier{
+		"":                 {Code: code, Labels: hdd, AfterMs: 3600e3, Compress: true},
 		"--code 8+2":       {Code: wire.Code{Data: 8, Parity: 2}, Labels: hdd, AfterMs: 3600e3, Compress: true},
 		"--after 2d":       {Code: code, Labels: hdd, AfterMs: 48 * 3600e3, Compress: true},
 		"--compress=false": {Code: code, Labels: hdd, AfterMs: 3600e3},
@@ -104,7 +105,7 @@ func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
 func TestTierSetRefusesWrongUsageWithoutAChange(t *testing.T) {
 	for _, tier := range []ashlar.TierStatus{{}, {State: admin.TierUnconfigured, Code: "2+1"}} {
 		l := &tierLeader{tiers: []ashlar.TierStatus{tier}}
-		l.expect(t, "set default", exitUsage, "nothing to set")
+		l.expect(t, "set default", exitUsage, "--code is required")
 		l.expect(t, "set default --compress", exitUsage, "--code is required")
 		l.expect(t, "set default --code 4,2", exitUsage, "plus sign")
 		l.expect(t, "set default --code 4+2 --after 0", exitUsage, "ashlar tier flush")
@@ -126,7 +127,7 @@ func TestTierCommandsExplainAnOlderLeader(t *testing.T) {
 func TestAWaitForATierReportsAPauseOnceAndTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tierLeader{tiers: []ashlar.TierStatus{{State: admin.TierFlushing, BacklogBytes: 5 << 20, Paused: "no open set"}}}
-		l.expect(t, "flush default --wait --timeout 1m", exitUnavailable, "yet: no open set", "5 MiB is left", "next: no open set")
+		l.expect(t, "flush default --wait --timeout 1m", exitUnavailable, "yet: no open set", "5 MiB is left", "paused, because no open set")
 	})
 }
 

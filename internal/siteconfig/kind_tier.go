@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -54,6 +55,9 @@ func checkTier(ctx context.Context, r *review, want, have *tier) error {
 	err := cmp.Or(r.needPool(want.Pool), r.needUpgrade("a cold tier"), checkNames("label", want.Labels...), checkInterval("after", want.After))
 	if err != nil {
 		return err
+	}
+	if !slices.Contains(admin.TierCodes(), want.Code) {
+		return fmt.Errorf("the code %s is not supported; use one of %s", want.Code, strings.Join(admin.TierCodes(), ", "))
 	}
 	p := r.pools[want.Pool]
 	if p == nil {

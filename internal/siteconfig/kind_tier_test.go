@@ -35,6 +35,7 @@ func TestATierIsValidatedAgainstItsPoolAndTheDisks(t *testing.T) {
 		{`tier = [{ pool = "p", code = "4+2" }]`, present(admin.TierRemoving), "cancels its removal"},
 		{`tier = [{ pool = "p", code = "2+1" }]`, present(admin.TierOn), "survives fewer failures"},
 		{`tier = [{ pool = "p", code = "4,2" }]`, nil, "plus sign"},
+		{`tier = [{ pool = "p", code = "3+2" }]`, nil, "not supported"},
 		{`tier = [{ pool = "q", code = "4+2" }]`, nil, `pool "q" does not exist`},
 		{`tier = [{ pool = "p", code = "8+2" }]`, nil, "needs 10 disks with at most 2 in each node, but only 6"},
 		{`tier = [{ pool = "p", code = "4+2", labels = ["hdd"] }]`, nil, "but only 3"},

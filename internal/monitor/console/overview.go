@@ -123,7 +123,7 @@ func (v *visit) overview() any {
 // pagesOf has where more is said of a problem, by the first word of its kind.
 var pagesOf = map[string]string{
 	"node": "/nodes", "master": "/nodes", "masters": "/nodes", "gateway": "/nodes", "gateways": "/nodes", "disk": "/disks", "blocks": "/disks",
-	"groups": "/pools", "pool": "/pools", "repair": "/pools", "tier": "/pools", "client": "/clients", "schedule": "/volumes",
+	"groups": "/pools", "pool": "/pools", "repair": "/pools", "tier": "/pools", "shards": "/pools", "client": "/clients", "schedule": "/volumes",
 	"address": "/addresses", "smb": "/shares", "alert": "/alerts", "metadata": "/metadata", "backup": "/backups",
 }
 
