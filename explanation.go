@@ -11,6 +11,8 @@ type Explanation struct {
 	Disks []DiskStatus `json:"disks"`
 	// Nodes lists the nodes that the query names or that hold a replica of one of the Groups.
 	Nodes []NodeStatus `json:"nodes"`
+	// Tiers describes the shard sets that the query selects. Since 0.15.0.
+	Tiers []TierWhy `json:"tiers,omitempty"`
 	// Rate is the recent throughput of all repair and rebalancing, in bytes per second.
 	Rate uint64 `json:"bytes_per_second"`
 	// Lost is the predicted effect of a loss. It is nil unless the query assumes lost nodes or

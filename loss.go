@@ -87,7 +87,8 @@ type AffectedFile struct {
 	FileName
 	Inode Inode  `json:"inode"` // the same for all names of a file
 	Size  uint64 `json:"size"`  // in bytes
-	// Unavailable counts the bytes in groups that still wait for their disks.
+	// Unavailable counts the bytes in groups that still wait for their disks. It includes the groups in
+	// which any of the file's chunks waits for a shard set.
 	Unavailable uint64 `json:"bytes_unavailable"`
 	// Lost counts the bytes in groups that were given up. Reading them fails.
 	Lost uint64 `json:"bytes_lost"`

@@ -17,7 +17,8 @@ type Status struct {
 	// Problems lists the current problems, worst first.
 	Problems []Risk `json:"problems"`
 	// Redundant reports whether all placement groups have all their replicas in sync, in
-	// different failure domains. It is false while missing chunk files are being restored.
+	// different failure domains. It is false while missing chunk files are being restored, and while
+	// a shard set lacks shards or a safe layout.
 	Redundant bool `json:"redundant"`
 	// Settled reports whether the cluster is as safe as its configuration allows. Health is then "ok",
 	// or "degraded" only by the problems "pool_one_replica" and "masters_share_rack". Since 0.7.0.
@@ -142,6 +143,11 @@ type DiskStatus struct {
 	Groups   int      `json:"groups"`           // placement groups with a replica on the disk
 	Damaged  uint64   `json:"blocks_damaged"`   // blocks that were found damaged
 	Repaired uint64   `json:"blocks_repaired"`  // damaged blocks that were repaired
+	// ShardSets counts the shard sets of cold tiers for which the disk holds shards. Since 0.15.0.
+	ShardSets      int    `json:"shard_sets,omitempty"`
+	ShardBytes     uint64 `json:"shard_bytes,omitempty"`     // size of these shards
+	ShardsDamaged  uint64 `json:"shards_damaged,omitempty"`  // shards that were found damaged
+	ShardsRepaired uint64 `json:"shards_repaired,omitempty"` // damaged shards that were rebuilt
 	// Reserve is the space that new data leaves free. Free excludes it.
 	Reserve uint64 `json:"bytes_reserved,omitempty"`
 	// Inodes and FreeInodes exclude the reserve of inodes. Inodes is 0 if the file system has no

@@ -44,3 +44,24 @@ type ShardSetCounts struct {
 	Degraded    int `json:"degraded"`    // some shards are unavailable, and reads decode the others
 	Unavailable int `json:"unavailable"` // too few shards are available, so reads wait
 }
+
+// TierWhy explains the shard sets of one tier that a query selects. A query about placement groups selects all
+// sets of their pools. Since 0.15.0.
+type TierWhy struct {
+	Pool string         `json:"pool"` // name of the pool
+	Sets ShardSetCounts `json:"sets"` // the selected sets by state
+	// Moves lists the shards that are arriving, leaving or missing. One entry covers all sets with the same move.
+	Moves []MoveWhy `json:"moves,omitempty"`
+	// Lost is the predicted effect of a loss. It is nil unless the query assumes lost nodes or disks.
+	Lost *ShardLossWhy `json:"if_lost,omitempty"`
+}
+
+// ShardLossWhy counts the shard sets that an assumed loss would affect. Each is in one of the first four fields.
+type ShardLossWhy struct {
+	Gone        int `json:"lose_data"`   // too few shards would remain, so the data would be lost
+	Unavailable int `json:"unavailable"` // enough shards would remain, but some are unreachable
+	AtRisk      int `json:"at_risk"`     // no shard would be left to spare
+	Degraded    int `json:"degraded"`    // a shard would be missing
+	// Homeless counts the sets that could not be rebuilt, because the other disks have no safe layout.
+	Homeless int `json:"no_room_to_repair"`
+}

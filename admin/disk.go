@@ -43,10 +43,10 @@ func (c *Conn) UndrainDisk(ctx context.Context, id ashlar.DiskID) error {
 }
 
 // DrainProgress is called each time [Conn.WaitDiskDrained] or [Conn.WaitNodeDrained] polls the
-// cluster. It receives the current status and the number of replicas that remain to be moved.
+// cluster. It receives the current status and the number of replicas and shard sets that remain to be moved.
 type DrainProgress func(st *ashlar.Status, groupsLeft int)
 
-// WaitDiskDrained waits until a disk holds no replica. If ctx ends first, it returns ctx.Err().
+// WaitDiskDrained waits until a disk holds no replica and no shard. If ctx ends first, it returns ctx.Err().
 // It fails with [ashlar.NotExist] for an unknown disk. The progress function may be nil.
 func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress DrainProgress) error {
 	selected := func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }
@@ -72,7 +72,7 @@ func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus)
 		left := 0
 		for _, d := range st.Disks {
 			if selected(d) {
-				left += d.Groups
+				left += d.Groups + d.ShardSets
 			}
 		}
 		if progress != nil {

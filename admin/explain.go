@@ -69,6 +69,11 @@ func mergeExplanations(all, page *ashlar.Explanation, first bool) *ashlar.Explan
 			all.Nodes = append(all.Nodes, n)
 		}
 	}
+	for _, t := range page.Tiers {
+		if !slices.ContainsFunc(all.Tiers, func(o ashlar.TierWhy) bool { return o.Pool == t.Pool }) {
+			all.Tiers = append(all.Tiers, t)
+		}
+	}
 	if sum, l := all.Lost, page.Lost; sum != nil && l != nil && first {
 		sum.Groups += l.Groups
 		sum.Touched += l.Touched

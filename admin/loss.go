@@ -42,17 +42,31 @@ func (c *Conn) FindFiles(ctx context.Context, groups []ashlar.PGID, visit func(a
 	if err != nil {
 		return err
 	}
-	return c.listAffected(ctx, &wire.ListAffected{Groups: groups}, total, visit, progress)
+	m := &wire.ListAffected{Groups: groups}
+	return c.listAffected(ctx, m, &m.Cursor, total, visit, progress)
+}
+
+// FindUnavailableFiles is [Conn.FindFiles] that also finds the files with data in an unavailable shard set.
+// It needs a leader of 0.15.0 or later.
+func (c *Conn) FindUnavailableFiles(ctx context.Context, groups []ashlar.PGID, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+	total, err := c.countInodes(ctx)
+	if err != nil {
+		return err
+	}
+	m := &wire.ListUnavailable{Groups: groups}
+	return c.listAffected(ctx, m, &m.Cursor, total, visit, progress)
 }
 
 // LostFiles calls visit for each entry in the list of a recorded loss, until visit returns false.
 // The list has the names that the files had when the loss was accepted. The progress function may be
 // nil.
 func (c *Conn) LostFiles(ctx context.Context, loss *ashlar.Loss, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
-	return c.listAffected(ctx, &wire.ListAffected{Loss: loss.ID}, loss.Files, visit, progress)
+	m := &wire.ListAffected{Loss: loss.ID}
+	return c.listAffected(ctx, m, &m.Cursor, loss.Files, visit, progress)
 }
 
-func (c *Conn) listAffected(ctx context.Context, m *wire.ListAffected, total uint64, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
+// listAffected requests all pages. cursor points into m.
+func (c *Conn) listAffected(ctx context.Context, m wire.Message, cursor *[]byte, total uint64, visit func(ashlar.AffectedFile) bool, progress ScanProgress) error {
 	for done := uint64(0); ; {
 		var page wire.AffectedPage
 		if err := c.wire().Call(ctx, m, &page); err != nil {
@@ -66,7 +80,7 @@ func (c *Conn) listAffected(ctx context.Context, m *wire.ListAffected, total uin
 		if done += page.Scanned; progress != nil {
 			progress(done, max(done, total))
 		}
-		if m.Cursor = page.Next; len(m.Cursor) == 0 {
+		if *cursor = page.Next; len(page.Next) == 0 {
 			return nil
 		}
 	}

@@ -138,6 +138,9 @@ func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
 	if groups := n.replicas(); groups > 0 {
 		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups still have a replica on this node", groups)))
 	}
+	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.ShardSets > 0 }) {
+		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node still has shards of a cold tier")))
+	}
 	if n.Chunkserver.Alive {
 		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node is still running and would register again after its removal; stop it first"))
 		return cmderr.Hintf(err, "the node holds no data; stop its process, then run this command again")

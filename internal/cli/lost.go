@@ -54,10 +54,10 @@ func newLostListCmd(g *global) *cobra.Command {
 	var limit uint64
 	c := &cobra.Command{
 		Use: "list [LOSS]", Short: "list the files and images that have unavailable or lost data",
-		Long: `Lists the files, snapshots, images and S3 objects that use a placement group
-which is unavailable now. A file with hard links appears under each name. The
-command searches the metadata of all files, which takes a while in a large
-cluster. It changes nothing.
+		Long: `Lists the files, snapshots, images and S3 objects that use a placement group or
+a shard set which is unavailable now. A file with hard links appears under each
+name. The command searches the metadata of all files, which takes a while in a
+large cluster. It changes nothing.
 
 With LOSS, it prints the list that was recorded when that loss was accepted.
 "ashlar lost history" shows the numbers. The column LOST counts the bytes that
@@ -96,19 +96,27 @@ func listUnavailable(ctx context.Context, g *global, conn *admin.Conn, limit uin
 	}
 	groups, disks := admin.UnavailableGroups(st)
 	p := &affectedPrinter{g: g, limit: limit}
-	if len(groups) == 0 {
+	find, sets := conn.FindFiles, 0
+	for _, t := range st.Tiers {
+		find, sets = conn.FindUnavailableFiles, sets+t.Sets.Unavailable
+	}
+	if len(groups)+sets == 0 {
 		g.sayf("no data is unavailable; `ashlar lost history` lists earlier losses")
 		return p.finish()
 	}
 	b := newBar(g, "searching files", 0, false)
-	err = conn.FindFiles(ctx, groups, p.add, b.set)
+	err = find(ctx, groups, p.add, b.set)
 	if b.done(err); err != nil {
 		return err
 	}
 	if err := p.finish(); err != nil {
 		return err
 	}
-	if !p.cut {
+	switch {
+	case p.cut:
+	case sets > 0:
+		g.sayf("%d files use the %s and %s; `ashlar status` names the disks that the sets need", p.count, count(len(groups), "unavailable placement group"), count(sets, "unavailable shard set"))
+	default:
 		g.sayf("%d files use the %d unavailable placement groups", p.count, len(groups))
 	}
 	if len(disks) > 0 {

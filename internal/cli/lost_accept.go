@@ -66,6 +66,9 @@ func (o lostAcceptOptions) run(ctx context.Context, g *global, conn *admin.Conn,
 	if err != nil {
 		return err
 	}
+	if err := sayLostSets(ctx, g, conn, disks); err != nil {
+		return err
+	}
 	if len(plan.Groups) == 0 {
 		return hintf(failf(ashlar.Conflict, "nothing to accept: every placement group has an up-to-date replica on a disk that you did not name"),
 			"`ashlar lost list` names the disks that unavailable data needs; to remove a disk that no data needs: ashlar disk remove --force %d", plan.Disks[0])
@@ -89,6 +92,25 @@ func (o lostAcceptOptions) run(ctx context.Context, g *global, conn *admin.Conn,
 	older := loss.OlderReplicas()
 	g.sayf("gave up %d placement groups, continued %d with an older replica, and removed the disks: %s", len(loss.Groups)-older, older, diskNumbers(loss.Disks, ", "))
 	return reportLoss(ctx, g, conn, loss)
+}
+
+// sayLostSets says how many shard sets would lose their data with some disks.
+func sayLostSets(ctx context.Context, g *global, conn *admin.Conn, disks []ashlar.DiskID) error {
+	st, err := conn.Summary(ctx)
+	if err != nil || len(st.Tiers) == 0 {
+		return err
+	}
+	e, err := conn.Explain(ctx, admin.ExplainQuery{LostDisks: disks[:min(len(disks), admin.ExplainLostMax)]})
+	if err != nil {
+		return err
+	}
+	for _, t := range e.Tiers {
+		if t.Lost.Gone > 0 {
+			g.sayf("without these disks, %s of pool %s would have too few shards, and their data would be lost; "+
+				"the record of a loss does not list these files, so first save the output of `ashlar lost list`", count(t.Lost.Gone, "shard set"), t.Pool)
+		}
+	}
+	return nil
 }
 
 // refuse shows a plan, and returns the error that asks for consent.

@@ -113,7 +113,7 @@ func nodeState(n *admin.Node) table.Cell {
 		return out
 	}
 	drain := ", drained"
-	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.Groups > 0 }) {
+	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.Groups+d.ShardSets > 0 }) {
 		drain = ", draining"
 	}
 	return table.State(max(out.Severity, table.Busy), out.Text+drain)
@@ -333,6 +333,16 @@ func drainObstacles(x *ashlar.Explanation) (obstacles []string) {
 			}
 		}
 	}
+	for _, t := range x.Tiers {
+		if t.Sets.Unavailable > 0 {
+			obstacles = append(obstacles, "some shard sets have too few reachable shards; `ashlar status` names the disks that they need")
+		}
+		for _, m := range t.Moves {
+			if m.Why == "room" || m.Why == "paused" {
+				obstacles = append(obstacles, "pool "+t.Pool+": "+m.Text)
+			}
+		}
+	}
 	slices.Sort(obstacles)
 	return slices.Compact(obstacles)
 }
@@ -350,7 +360,7 @@ func inSyncDisks(group *ashlar.GroupWhy, disks []ashlar.DiskStatus) (out []ashla
 // slowDrainHint names the likely cause of a drain that has not finished.
 func slowDrainHint(disks []ashlar.DiskStatus) string {
 	for _, d := range disks {
-		if d.Groups > 0 && slices.Contains([]string{"offline", "stalled", "failed"}, d.State) {
+		if d.Groups+d.ShardSets > 0 && slices.Contains([]string{"offline", "stalled", "failed"}, d.State) {
 			return fmt.Sprintf("disk %d is out of service, and any data that only this disk has cannot move; do not erase it, and run `ashlar status` to see the cause; "+
 				"to bring it back at another directory, mount it there, restart its node, and then run: ashlar disk add %s DIRECTORY", d.ID, d.Node)
 		}

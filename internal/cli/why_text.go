@@ -69,6 +69,7 @@ func notable(gr *ashlar.GroupWhy) bool {
 var stateOrder = []string{"unavailable", "read-only", "at risk", "degraded", "moving", "ok"}
 
 func (w *why) printGroups(e *ashlar.Explanation) {
+	defer w.printTiers(e)
 	if len(e.Groups) == 0 {
 		w.g.sayf("no placement groups")
 		return
@@ -276,6 +277,9 @@ func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 		g.sayf("  %s free of %s, %d chunks; %d blocks found damaged, %d of them repaired (as of %s ago)",
 			size(d.Free), size(d.Total), d.Chunks, d.Damaged, d.Repaired, ago(d.Age))
 	}
+	if d.ShardSets > 0 {
+		g.sayf("  %s of shards in %s; %d shards found damaged, %d of them rebuilt", size(d.ShardBytes), count(d.ShardSets, "shard set"), d.ShardsDamaged, d.ShardsRepaired)
+	}
 	if d.Inodes > 0 {
 		g.sayf("  %d of %d inodes are free", d.FreeInodes, d.Inodes)
 	}
@@ -382,7 +386,7 @@ func (w *why) printLost(e *ashlar.Explanation) {
 			w.g.sayf("  %d %s", line.n, line.text)
 		}
 	}
-	for _, line := range damageIfLost(e) {
+	for _, line := range slices.Concat(shardsIfLost(e), damageIfLost(e)) {
 		w.g.sayf("  %s", line)
 	}
 	switch {

@@ -137,6 +137,8 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 			_, err = conn.AcceptLoss(ctx, plan, nil)
 		}
 		return err
+	case command == "tier off":
+		return conn.RemoveTier(ctx, object)
 	case command == "repair resume":
 		return conn.ResumeRepair(ctx, object)
 	case command == "disk remove":

@@ -117,7 +117,7 @@ func (f *fakeServer) serve(s sockets) {
 		return &wire.Empty{}, ctx.Err()
 	})
 	f.serveSeals()
-	for _, m := range []wire.Message{&wire.Cut{}, &wire.MeasureLayer{}, &wire.MergeDown{}, &wire.GetDiskPositions{}, &wire.OpenDisk{}, &wire.CheckReplica{}, &wire.SalvageLayers{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.ListTargetSessions{}, &wire.GetEncryption{}} {
+	for _, m := range []wire.Message{&wire.Cut{}, &wire.MeasureLayer{}, &wire.MergeDown{}, &wire.GetDiskPositions{}, &wire.OpenDisk{}, &wire.CheckReplica{}, &wire.SalvageLayers{}, &wire.ListColdLayers{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.ListTargetSessions{}, &wire.GetEncryption{}} {
 		f.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			var h rpc.Handler
 			f.snapshot(func() { h = f.optional[m.Kind()] })

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -155,4 +158,85 @@ func TestATierGetsSetsIsFlushedAndIsRemoved(t *testing.T) {
 		})
 		c.refused(&wire.RemoveTier{Pool: "default"}, ashlar.NotExist, "has no tier")
 	})
+}
+
+func TestADrainEndsOnlyWhenTheDiskHasNoShards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, shards := newLabeledTier(t)
+		conn := c.adminConn()
+		c.refused(&wire.SetDisk{Disk: 4, Drain: true}, ashlar.Busy, "would have no other place")
+		shards.setHolding(func(h *wire.Holding) { h.CompleteIn = 0 })
+		c.addColdNode(shards, 7)
+		if err := conn.DrainDisk(c.ctx(), 4); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(c.ctx(), 15*time.Second)
+		defer cancel()
+		if err := conn.WaitDiskDrained(ctx, 4, nil); !errors.Is(err, context.DeadlineExceeded) || c.status().Disks[3].State != "draining" {
+			t.Fatalf("the wait returned %v before the shards were copied", err)
+		}
+		c.refused(&wire.SetDisk{Disk: 4, Remove: true}, ashlar.Busy, "may still need shards")
+		why, err := c.explain(&wire.Explain{Disk: 4, LostNodes: []string{"s4", "s5"}})
+		if err != nil || len(why.Tiers) != 1 || why.Tiers[0].Moves[0].Why != "drain" || why.Tiers[0].Lost.Gone != 1 {
+			t.Fatalf("the explanation is %+v, with the error %v", why, err)
+		}
+		shards.setHolding(nil)
+		if err := errors.Join(conn.WaitDiskDrained(c.ctx(), 4, nil), conn.RemoveDisk(c.ctx(), 4, false)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestDamagedShardsDrainADisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, shards := newLabeledTier(t)
+		c.addColdNode(shards, 7)
+		shards.setHolding(func(h *wire.Holding) {
+			if h.Disk == 4 {
+				h.Damaged, h.Repaired = placement.DamagedMax, placement.DamagedMax
+			}
+		})
+		eventually(t, "the disk is drained", func() bool { return c.status().Disks[3].State == "drained" })
+	})
+}
+
+func TestUnchangedReportsWriteNothingAndNeedASession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, servers, shards := newTier(t, 3)
+		before, _ := c.leader().master.revision()
+		digest := shards.current().Digest
+		<-time.After(20 * time.Second)
+		if after, _ := c.leader().master.revision(); after != before {
+			t.Errorf("the placement has changed from revision %d to %d", before, after)
+		}
+		var reply wire.TierMap
+		s := servers[0]
+		if err := s.leader.Call(c.ctx(), &wire.ReportTier{Session: s.reg.Session, Digest: digest}, &reply); err != nil || reply.Digest != digest || len(reply.Sets) > 0 {
+			t.Errorf("a node with the current map gets %+v and %v", reply, err)
+		}
+		if err := s.leader.Call(c.ctx(), &wire.ReportTier{Session: s.reg.Session + 1000}, &reply); !errors.Is(err, ashlar.NoSession) {
+			t.Errorf("a report without a session gets %v", err)
+		}
+	})
+}
+
+func TestARestoreWithdrawsReleasesAndRaisesTheEpochsOfSets(t *testing.T) {
+	t.Parallel()
+	store, err := kv.Open(kv.Options{Dir: "staging", InMemory: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	r := &reconciliation{tx: newStagedTx(t.Context(), store), term: 5000}
+	s := &placement.ShardSet{ID: 9, Code: code21, Epoch: 3 << 32, Holders: []placement.Holder{
+		{ShardHolder: wire.ShardHolder{Disk: 1, Role: wire.HolderComplete}}, {ShardHolder: wire.ShardHolder{Disk: 2, Role: wire.HolderReleased}},
+	}}
+	key.Store(r.tx, key.ShardSet(s.ID), s)
+	if _, err := r.placeGroups(1, 1); err != nil {
+		t.Fatal(err)
+	}
+	_, err = key.Load(r.tx, key.ShardSet(s.ID), s)
+	if err != nil || s.Epoch>>32 != 5000 || !s.Unsettled || s.Holders[0].Role != wire.HolderFilling || s.Holders[1].Role != wire.HolderSource {
+		t.Errorf("%s is %+v, with the error %v", key.String(key.ShardSet(s.ID)), s, err)
+	}
 }

@@ -37,6 +37,23 @@ func TestLostBytesAgreeWithTheLayout(t *testing.T) {
 	}
 }
 
+func TestAGroupIsForgottenOnlyWithItsLoss(t *testing.T) {
+	tx := &metatest.Mem{}
+	for id := range uint32(2) {
+		key.StoreMark(tx, key.LostGroup(ashlar.PGID(id+7)))
+		(&Record{Loss: ashlar.Loss{ID: id + 1, Groups: []ashlar.LostGroup{{ID: ashlar.PGID(id + 7)}}}, Stage: Done}).store(tx)
+	}
+	if groups, err := ForgottenGroups(tx); err != nil || len(groups) > 0 {
+		t.Fatalf("before Forget: %v, %v", groups, err)
+	}
+	if _, _, err := Forget(tx, 2); err != nil {
+		t.Fatal(err)
+	}
+	if groups, err := ForgottenGroups(tx); err != nil || len(groups) != 1 || groups[0] != 8 {
+		t.Errorf("after Forget: %v, %v", groups, err)
+	}
+}
+
 func TestALongListIsStoredOnceAndReadAndDeletedInPages(t *testing.T) {
 	const files = 2*forgetMax + 5
 	tx := &metatest.Mem{}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,13 +30,14 @@ const (
 	outdated
 )
 
-// Search returns a page of the files that use some groups. It leaves out files without a name.
-func Search(tx key.Tx, groups []ashlar.PGID, cursor []byte) (*wire.AffectedPage, error) {
+// Search returns a page of the files that use some groups, or are in cold. It leaves out files without a name.
+// cold may be nil.
+func Search(tx key.Tx, groups []ashlar.PGID, cold *ColdFiles, cursor []byte) (*wire.AffectedPage, error) {
 	fates := map[ashlar.PGID]fate{}
 	for _, g := range groups {
 		fates[g] = unavailable
 	}
-	page, err := search(tx, fates, cursor)
+	page, err := search(tx, fates, cold, cursor)
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +53,13 @@ func (r *Record) Search(tx key.Tx) (*wire.AffectedPage, error) {
 			fates[g.ID] = outdated
 		}
 	}
-	return search(tx, fates, r.Cursor)
+	return search(tx, fates, nil, r.Cursor)
 }
 
-func search(tx key.Tx, fates map[ashlar.PGID]fate, cursor []byte) (*wire.AffectedPage, error) {
+func search(tx key.Tx, fates map[ashlar.PGID]fate, cold *ColdFiles, cursor []byte) (*wire.AffectedPage, error) {
 	// The size of a file is no test: a client may have written beyond it and not reported that yet.
 	affected := func(i *namespace.Inode) bool {
-		return slices.ContainsFunc(i.Object.Layout.Segments, func(s ashlar.Segment) bool {
+		return len(cold.groups(i)) > 0 || slices.ContainsFunc(i.Object.Layout.Segments, func(s ashlar.Segment) bool {
 			return slices.ContainsFunc(s.Groups, func(g ashlar.PGID) bool { return fates[g] != intact })
 		})
 	}
@@ -65,12 +67,24 @@ func search(tx key.Tx, fates map[ashlar.PGID]fate, cursor []byte) (*wire.Affecte
 	page := &wire.AffectedPage{Next: next, Scanned: scanned}
 	for _, f := range found {
 		a := &f.Inode.Attr
-		n := bytesByFate(&f.Inode.Object.Layout, a.Size, fates)
+		n := bytesByFate(&f.Inode.Object.Layout, a.Size, withUnavailable(fates, cold.groups(f.Inode)))
 		page.Files = append(page.Files, ashlar.AffectedFile{
 			FileName: f.Name, Inode: a.Inode, Size: a.Size, Unavailable: n[unavailable], Lost: n[lost], Outdated: n[outdated],
 		})
 	}
 	return page, err
+}
+
+// withUnavailable returns fates with further unavailable groups.
+func withUnavailable(fates map[ashlar.PGID]fate, groups []ashlar.PGID) map[ashlar.PGID]fate {
+	if len(groups) == 0 {
+		return fates
+	}
+	out := maps.Clone(fates)
+	for _, g := range groups {
+		out[g] = unavailable
+	}
+	return out
 }
 
 // bytesByFate divides the bytes of a file by the fates of their groups.

@@ -21,8 +21,10 @@ func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 			"to bring it back at another directory, mount it there, restart the node, and then run `ashlar disk add %[2]s DIRECTORY`; "+
 			"only if it is permanently lost, `ashlar lost list` lists the affected files, "+
 			"and `ashlar lost accept %[1]d` continues without it; then mount a new disk and run: ashlar disk add %[2]s DIRECTORY", id, r.nodeName(d))
+	case holds && r.v.SetsNeeding(id, r.v.Serves) > 0:
+		return "the disk has shards that cannot be rebuilt from the disks in service, so do not erase it; `ashlar lost list` lists the affected files"
 	case holds && !r.v.CanEmpty(r.Reports, id):
-		return "no other disk can take its replicas; " + replace
+		return "no other disk can take its " + r.contents(id) + "; " + replace
 	case r.isReplaced(id):
 		return r.replacedAdvice(id)
 	case !holds && !r.AnyUnreadable && r.needsFormerReplicas():
@@ -56,7 +58,7 @@ func (r *report) replacedAdvice(id ashlar.DiskID) string {
 func (r *report) retireAdvice(d *placement.Disk, drain string) string {
 	switch {
 	case !r.v.CanEmpty(r.Reports, d.ID):
-		return fmt.Sprintf("no other disk can take its replicas, so mount a new disk on %s and run: ashlar disk replace %d DIRECTORY", r.nodeName(d), d.ID)
+		return fmt.Sprintf("no other disk can take its %s, so mount a new disk on %s and run: ashlar disk replace %d DIRECTORY", r.contents(d.ID), r.nodeName(d), d.ID)
 	case r.isReplaced(d.ID):
 		return r.replacedAdvice(d.ID)
 	}

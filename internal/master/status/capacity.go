@@ -82,7 +82,7 @@ func diskName(st *wire.DiskStatus) string {
 
 // diskFilling warns about a disk that is much fuller than its pools.
 func (r *report) diskFilling(st *wire.DiskStatus) {
-	if st.State == healthy && st.Groups > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
+	if st.State == healthy && st.Groups+st.ShardSets > 0 && below(st.Free, st.Total-min(st.Reserve, st.Total), diskLow) {
 		r.risk(ofDisk(wire.RiskDiskFilling, st), warning,
 			fmt.Sprintf("%s has only %s free: when it is full, writes to the files on it fail", diskName(st), config.FormatSize(st.Free)),
 			fmt.Sprintf("wait for rebalancing, remove other data from the disk's file system, or mount another disk and run: ashlar disk add %s DIRECTORY; for details: ashlar why disk %d", st.Node, st.ID))

@@ -23,7 +23,7 @@ func (r *report) diskState(d *placement.Disk, in *Disk) string {
 		return diskOffline
 	case r.whyUnresponsive(d.Node) != "":
 		return nodeSilent
-	case r.v.Draining(d.ID) && r.v.Seats(d.ID) == 0:
+	case r.v.Draining(d.ID) && r.v.Seats(d.ID)+r.v.Positions(d.ID) == 0:
 		return diskDrained
 	case r.v.Draining(d.ID):
 		return diskDraining
@@ -41,6 +41,7 @@ func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, Disk) {
 		Damaged: in.Damaged, Repaired: in.Repaired, Inherited: in.Inherited, Age: -1,
 	}
 	r.addSpace(d, &st)
+	r.addShards(d, &st)
 	if st.Error == "" {
 		st.Error = in.Error
 	}

@@ -40,6 +40,9 @@ func Explain(f *Facts, q *wire.Explain) (*wire.Explanation, error) {
 		}
 	}
 	r.addHardware(q, out, disks)
+	if r.Tiers != nil && q.After == 0 {
+		out.Tiers = r.Tiers.Explain(q)
+	}
 	if len(q.LostNodes)+len(q.LostDisks) > 0 {
 		out.Lost = x.Loss(groups)
 		lostMasters(&r.Raft, q, out.Lost)

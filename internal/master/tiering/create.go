@@ -146,13 +146,10 @@ func (c *creation) draft(seed uint64, even bool) *placement.ShardSet {
 	return s
 }
 
-// isDuplicate reports whether a set on the same disks exists. Large sets do not count, because rebalancing
-// needs positions that are a small part of a disk.
+// isDuplicate reports whether a set on the same disks exists. Large sets do not count.
 func (c *creation) isDuplicate(s *placement.ShardSet) bool {
-	first := s.Holders[0].Disk
-	size, _, _ := c.space(first)
-	return slices.ContainsFunc(c.load(first).sets, func(other *placement.ShardSet) bool {
+	return slices.ContainsFunc(c.load(s.Holders[0].Disk).sets, func(other *placement.ShardSet) bool {
 		differs := slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return !other.Holds(h.Disk) })
-		return other.Pool == s.Pool && other.Code == s.Code && !differs && c.counts(other) && c.positionBytes(other) < size/setsPerDisk
+		return other.Pool == s.Pool && other.Code == s.Code && !differs && c.counts(other) && !c.isLarge(other)
 	})
 }

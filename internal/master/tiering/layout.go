@@ -67,18 +67,28 @@ func (l *layout) allows(id ashlar.DiskID) bool {
 }
 
 // misplaced returns the positions whose members must move for the layout to become safe.
-func (c *Cluster) misplaced(p *pool, s *placement.ShardSet) (positions []uint8) {
-	l := c.newLayout(p, s.Code)
-	for _, h := range s.Holders {
-		switch {
-		case !h.IsMember():
-		case l.allows(h.Disk):
+func (c *Cluster) misplaced(p *pool, s *placement.ShardSet) []uint8 {
+	members := slices.DeleteFunc(slices.Clone(s.Holders), func(h placement.Holder) bool { return !h.IsMember() })
+	return c.crowded(p, s.Code, members)
+}
+
+// crowded returns the positions of the holders that are unsafe beside those before them.
+func (c *Cluster) crowded(p *pool, code wire.Code, holders []placement.Holder) (positions []uint8) {
+	l := c.newLayout(p, code)
+	for _, h := range holders {
+		if l.allows(h.Disk) {
 			l.add(h.Disk, h.Position)
-		default:
+		} else {
 			positions = append(positions, h.Position)
 		}
 	}
 	return positions
+}
+
+// keepers returns one whole holder of each position that has any. In a stored set, that is the member if possible.
+func keepers(s *placement.ShardSet) []placement.Holder {
+	whole := slices.DeleteFunc(slices.Clone(s.Holders), func(h placement.Holder) bool { return !h.Whole })
+	return slices.CompactFunc(whole, func(a, b placement.Holder) bool { return a.Position == b.Position })
 }
 
 // available counts the positions that have a whole holder in service.
@@ -108,6 +118,16 @@ func (c *Cluster) isOpen(p *pool, s *placement.ShardSet) bool {
 
 func (c *Cluster) hasOpenSet(p *pool) bool {
 	return slices.ContainsFunc(p.sets, func(s *placement.ShardSet) bool { return c.isOpen(p, s) })
+}
+
+// isLarge reports whether a set takes more than its share of a disk. Other sets should then get the new stripes,
+// because rebalancing moves only whole positions.
+func (c *Cluster) isLarge(s *placement.ShardSet) bool {
+	bytes := c.positionBytes(s)
+	return slices.ContainsFunc(s.Holders, func(h placement.Holder) bool {
+		size, _, ok := c.space(h.Disk)
+		return ok && h.IsMember() && bytes > size/setsPerDisk
+	})
 }
 
 // positionBytes returns the size of a set's largest position, as far as it was reported.

@@ -56,6 +56,7 @@ func (r *round) repair(p *pool, s *placement.ShardSet) {
 		if i := r.returningSource(p, s, position, why); i >= 0 {
 			demote(s, position)
 			s.Holders[i].Role, s.Holders[i].Leaving = wire.HolderFilling, false
+			r.load(s.Holders[i].Disk).add(s, false, 0)
 		} else if why == causeNone || p.Paused || r.mustWait(p, s, why) {
 			continue
 		} else if to := r.choose(p, s, position, r.positionBytes(s)); to != 0 {

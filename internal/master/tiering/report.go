@@ -43,7 +43,9 @@ func NewReport(v *placement.View, node ashlar.NodeID, m *wire.ReportTier, seen *
 	for _, h := range m.Holdings {
 		if r.disks[h.Disk] && h.Set != 0 {
 			r.holdings[slot{h.Disk, h.Set, h.Position}] = h
-			r.offering[h.Disk] = r.offering[h.Disk] || isOffer(v, h)
+			if isOffer(v, h) {
+				r.offering[h.Disk] = true
+			}
 		}
 	}
 	for _, g := range m.Groups {
@@ -51,6 +53,9 @@ func NewReport(v *placement.View, node ashlar.NodeID, m *wire.ReportTier, seen *
 	}
 	return r
 }
+
+// Offers reports whether a disk had files that the records did not name.
+func (r *Report) Offers() bool { return len(r.offering) > 0 }
 
 // isOffer reports whether a holding has files that belong into the record of its set, and is not in it.
 // The files of a deleted pool are left alone.

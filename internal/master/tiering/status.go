@@ -10,19 +10,25 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The states of a set. See ashlar.ShardSetCounts.
+// state is the state of a set. See ashlar.ShardSetCounts.
+type state uint8
+
 const (
-	stateOpen        = "open"
-	stateClosed      = "closed"
-	stateRebuilding  = "rebuilding"
-	stateDegraded    = "degraded"
-	stateUnavailable = "unavailable"
+	stateOpen state = iota
+	stateClosed
+	stateRebuilding
+	stateDegraded
+	stateUnavailable
 )
+
+func countState(c *ashlar.ShardSetCounts, s state) {
+	*[]*int{&c.Open, &c.Closed, &c.Rebuilding, &c.Degraded, &c.Unavailable}[s]++
+}
 
 // Health is the status of one tier, with the details of its problems.
 type Health struct {
 	ashlar.TierStatus
-	Pool *placement.Pool
+	Pool *placement.Pool // it hides the name in TierStatus
 
 	// Unavailable sets have too few shards in service. Degraded sets lack some shards, and LastShards of them
 	// have none to spare.
@@ -49,6 +55,8 @@ type Trouble struct {
 	Absent []ashlar.DiskID
 	// Stuck says that one of them needs a new member, and no disk is suitable.
 	Stuck bool
+	// Waiting says that one of them has a member that is out of service, and is not replaced yet.
+	Waiting bool
 }
 
 func (c *Cluster) note(t *Trouble, p *pool, s *placement.ShardSet) {
@@ -57,6 +65,7 @@ func (c *Cluster) note(t *Trouble, p *pool, s *placement.ShardSet) {
 		if c.exists(h.Disk) && !c.v.Serves(h.Disk) && !slices.Contains(t.Absent, h.Disk) {
 			t.Absent = append(t.Absent, h.Disk)
 		}
+		t.Waiting = t.Waiting || h.IsMember() && c.exists(h.Disk) && !c.v.Serves(h.Disk)
 	}
 	slices.Sort(t.Absent)
 	misplaced := c.misplaced(p, s)
@@ -77,7 +86,7 @@ func (c *Cluster) hasDestination(p *pool, s *placement.ShardSet, position uint8)
 }
 
 // state returns the state of a set.
-func (c *Cluster) state(p *pool, s *placement.ShardSet) string {
+func (c *Cluster) state(p *pool, s *placement.ShardSet) state {
 	if c.available(s) < int(s.Code.Data) {
 		return stateUnavailable
 	}
@@ -105,7 +114,7 @@ func (c *Cluster) intact(s *placement.ShardSet) int {
 	})
 }
 
-// Unavailable returns the sets that have too few shards in service for some of their stripes, by pool.
+// Unavailable returns the sets that have too few shards in service, by pool.
 func (c *Cluster) Unavailable() map[uint32][]wire.ShardSetID {
 	out := map[uint32][]wire.ShardSetID{}
 	for _, s := range c.v.Sets {
@@ -151,13 +160,9 @@ func (p *pool) settings() ashlar.TierStatus {
 }
 
 func (c *Cluster) describeSets(p *pool, h *Health) {
-	counts := map[string]*int{
-		stateOpen: &h.Sets.Open, stateClosed: &h.Sets.Closed, stateRebuilding: &h.Sets.Rebuilding,
-		stateDegraded: &h.Sets.Degraded, stateUnavailable: &h.Sets.Unavailable,
-	}
 	for _, s := range p.sets {
 		state := c.state(p, s)
-		*counts[state]++
+		countState(&h.Sets, state)
 		if state == stateUnavailable {
 			c.note(&h.Unavailable, p, s)
 		} else if c.intact(s) < s.Code.Shards() {
@@ -166,7 +171,7 @@ func (c *Cluster) describeSets(p *pool, h *Health) {
 		if c.available(s) == int(s.Code.Data) {
 			h.LastShards++
 		}
-		if len(c.misplaced(p, s)) > 0 {
+		if len(c.crowded(p, s.Code, keepers(s))) > 0 {
 			c.note(&h.Unsafe, p, s)
 		}
 		var blocked uint64 // each stripe may be blocked at several positions
@@ -225,13 +230,13 @@ func (c *Cluster) describeLayout(p *pool, h *Health) {
 	}
 	for _, s := range p.sets {
 		byDomain, byDrive := map[placement.DomainID]int{}, map[placement.DomainID]int{}
-		for _, holder := range s.Holders {
-			if holder.IsMember() {
-				byDomain[c.v.Domain(p.Pool, holder.Disk)]++
-				byDrive[c.v.Drive(holder.Disk)]++
-			}
+		for _, holder := range keepers(s) {
+			byDomain[c.v.Domain(p.Pool, holder.Disk)]++
+			byDrive[c.v.Drive(holder.Disk)]++
 		}
-		rate(s.Code, slices.Collect(maps.Values(byDomain)), slices.Collect(maps.Values(byDrive)))
+		if len(byDrive) > 0 {
+			rate(s.Code, slices.Collect(maps.Values(byDomain)), slices.Collect(maps.Values(byDrive)))
+		}
 	}
 }
 
@@ -241,11 +246,11 @@ func survives(code wire.Code, shards []int) (n int) {
 	spare := int(code.Parity)
 	for _, lost := range slices.Backward(shards) {
 		if spare -= lost; spare < 0 {
-			break
+			return n
 		}
 		n++
 	}
-	return n
+	return n + spare // the set lacks holders, which is no fault of its layout
 }
 
 // evenSpread returns the shards in each failure domain of a new set. The code must fit the drives.

@@ -92,6 +92,9 @@ func (c *Cluster) weigh(p *pool, weights map[wire.ShardSetID]uint16) {
 				shares[i] = min(shares[i], free/sets[h.Disk])
 			}
 		}
+		if c.isLarge(s) {
+			shares[i] /= setsPerDisk
+		}
 		largest = max(largest, shares[i])
 	}
 	for i, s := range open {

@@ -259,7 +259,7 @@ func (f *manager) listAffected(ctx context.Context, r *rpc.Request) (wire.Messag
 		if q.Loss != 0 {
 			page, err = dataloss.Files(tx, q.Loss, q.Cursor)
 		} else {
-			page, err = dataloss.Search(tx, q.Groups, q.Cursor)
+			page, err = dataloss.Search(tx, q.Groups, nil, q.Cursor)
 		}
 		return err
 	})

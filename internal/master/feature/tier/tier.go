@@ -36,6 +36,7 @@ type Manager struct {
 	// Published values never change.
 	tierMap atomic.Pointer[wire.TierMap] // nil before the first round
 	totals  atomic.Pointer[tiering.Totals]
+	search  atomic.Pointer[coldSearch] // of the listing in progress
 
 	mu      sync.Mutex // a leaf
 	reports tiering.Reports
@@ -57,8 +58,11 @@ func New(l leader.Leader) *Manager {
 // Feature declares the operations and the task.
 func (f *Manager) Feature() leader.Feature {
 	return leader.Feature{
-		Operations: append(f.settings(), leader.Operation{Request: &wire.ReportTier{}, Serve: f.reportTier, NodesOnly: true}),
-		Tasks:      []leader.Task{{Name: "maintain the shard sets", Wake: f.term.Wakeups.Placement.Subscribe(), Step: leader.Pass(f.round)}},
+		Operations: append(f.settings(),
+			leader.Operation{Request: &wire.ReportTier{}, Serve: f.reportTier, NodesOnly: true},
+			leader.Operation{Request: &wire.ListUnavailable{}, Serve: f.listUnavailable},
+		),
+		Tasks: []leader.Task{{Name: "maintain the shard sets", Wake: f.term.Wakeups.Placement.Subscribe(), Step: leader.Pass(f.round)}},
 	}
 }
 
@@ -143,12 +147,12 @@ func (f *Manager) reportTier(ctx context.Context, r *rpc.Request) (wire.Message,
 	f.reports.Add(report)
 	f.mu.Unlock()
 	switch {
-	case current == nil:
-		return nil, ashlar.E("report shards", ashlar.NotReady, "", errors.New("the leader has not read the shard sets yet"))
+	case current == nil, current.Settled && report.Offers():
+		return nil, ashlar.E("report shards", ashlar.NotReady, "", errors.New("the leader has not updated the shard sets yet"))
 	case current.Digest == q.Digest:
-		return &wire.TierMap{Digest: q.Digest}, nil
+		current = &wire.TierMap{Digest: q.Digest}
 	}
-	return current, f.l.Confirm(ctx) // a former leader's map may release the wrong disk
+	return current, f.l.Confirm(ctx) // a released disk takes the reply as its permission to delete
 }
 
 // exchange notes that a node gets the current map. It returns the map that the node has, or nil if that is unknown.

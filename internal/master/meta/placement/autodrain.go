@@ -20,7 +20,7 @@ func (t *ticker) planDrains() {
 			continue
 		case !d.Drain && n >= d.Damaged+DamagedMax:
 			d.Drain, d.Why = true, fmt.Sprintf("%d damaged blocks were found on the disk", n)
-		case d.Drain && d.Why != "" && t.v.shardsNeed(id),
+		case d.Drain && d.Why != "" && t.v.ShardsNeed(id),
 			d.Drain && d.Why != "" && slices.ContainsFunc(t.v.Pools, func(p *Pool) bool { return t.needsDisk(p, &d) || t.needsSlowDisk(p, &d) }):
 			d.Drain, d.Why = false, ""
 		default:

@@ -90,7 +90,7 @@ func (v *View) HoldsLast(id ashlar.DiskID) bool {
 // CanEmpty reports whether other disks have the failure domains and the free space for all replicas of a disk,
 // and safe places for its shards.
 func (v *View) CanEmpty(f *Facts, id ashlar.DiskID) bool {
-	return !v.shardsNeed(id) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
+	return !v.ShardsNeed(id) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
 		if u, ok := f.usage(other); ok {
 			return float64(u.writable())
 		}

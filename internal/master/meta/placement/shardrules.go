@@ -167,30 +167,37 @@ func (v *View) withoutShardDisks(which func(*Disk) bool, strict bool) string {
 	return ""
 }
 
-// shardsNeed reports whether some shards of a disk have no safe place on the other disks.
-func (v *View) shardsNeed(id ashlar.DiskID) bool {
+// ShardsNeed reports whether some shards of a disk have no safe place on the other disks.
+func (v *View) ShardsNeed(id ashlar.DiskID) bool {
 	return v.positions[id] > 0 && v.withoutShardDisks(func(d *Disk) bool { return d.ID == id }, true) != ""
+}
+
+// SetsNeeding counts the sets that have a whole holder on a disk, and too few on the other disks that pass a test.
+func (v *View) SetsNeeding(id ashlar.DiskID, ok func(ashlar.DiskID) bool) (n int) {
+	for _, s := range v.Sets {
+		holds := slices.ContainsFunc(s.Holders, func(h Holder) bool { return h.Disk == id && h.Whole })
+		if holds && s.WholePositions(func(d ashlar.DiskID) bool { return d != id && ok(d) }) < int(s.Code.Data) {
+			n++
+		}
+	}
+	return n
 }
 
 // checkShardsLeft fails if a disk may have shards that no other disk has.
 func (v *View) checkShardsLeft(id ashlar.DiskID) error {
-	exists := func(d ashlar.DiskID) bool { return v.Disks[d] != nil }
-	other := func(d ashlar.DiskID) bool { return d != id && exists(d) }
-	needed, lost := 0, 0
+	other := func(d ashlar.DiskID) bool { return d != id && v.Disks[d] != nil }
+	needed, lost := 0, v.SetsNeeding(id, v.Serves)
 	for _, s := range v.Sets {
 		holds := slices.ContainsFunc(s.Holders, func(h Holder) bool { return h.Disk == id && h.Role != wire.HolderReleased })
 		mayHold := s.Unsettled && !v.Serves(id) && s.WholePositions(other) < s.Code.Shards()
 		if holds || mayHold {
 			needed++
 		}
-		if holds && s.WholePositions(other) < int(s.Code.Data) {
-			lost++
-		}
 	}
 	switch subject := fmt.Sprintf("disk %d", id); {
 	case lost > 0:
-		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("without the disk, %s would have too few shards to read their data; "+
-			"bring the disk back, and see `ashlar lost list`; to give up that data: ashlar disk remove %d --force", count(lost, "shard set"), id))
+		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("without the disk, %s would have too few reachable shards to read their data; "+
+			"bring it or the other disks back; `ashlar lost list` lists the unavailable files; to give up its shards: ashlar disk remove %d --force", count(lost, "shard set"), id))
 	case needed > 0:
 		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("%s may still need shards of the disk; "+
 			"wait until they are on other disks: ashlar disk drain %d --wait; with --force, no set would have too few shards to read its data", count(needed, "shard set"), id))

@@ -66,7 +66,7 @@ func (v *View) MayDrainSlow(tx Tx, f *Facts, id ashlar.DiskID) (bool, error) {
 		return false, err
 	}
 	paused := func(g *Group) bool { p := v.Pool(g.Pool); return g.Index(id) >= 0 && p != nil && p.Paused }
-	return !slices.ContainsFunc(v.Groups, paused) && !v.shardsNeed(id) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
+	return !slices.ContainsFunc(v.Groups, paused) && !v.ShardsNeed(id) && v.fitsElsewhere(f, id, func(other ashlar.DiskID) float64 {
 		u, ok := f.usage(other)
 		if !ok || f.slow(other) {
 			return 0
