@@ -38,7 +38,7 @@ func (r *report) capacity() {
 		forecast := r.Growth[p.ID].Forecast(c.Free)
 		st := &ashlar.Capacity{Total: c.Total, Free: c.Free, Growth: forecast.Rate, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		r.s.Pools[i].Capacity = st
-		if r.poolFilling(p, st) {
+		if r.poolFilling(p, st, c.Total-c.Frozen) {
 			filling = append(filling, p)
 		}
 	}
@@ -60,10 +60,11 @@ func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
 	}
 }
 
-// poolFilling warns about a pool that is running out of space, and reports whether it did.
-func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity) bool {
-	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free+r.TrashBytes[p.ID], c.Total, poolFalling)
-	if !soon && !below(c.Free, c.Total, poolLow) {
+// poolFilling warns about a pool that is running out of space, and reports whether it did. The thresholds
+// are parts of size.
+func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity, size uint64) bool {
+	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free+r.TrashBytes[p.ID], size, poolFalling)
+	if !soon && !below(c.Free, size, poolLow) {
 		return false
 	}
 	what := fmt.Sprintf("pool %s is filling up: %s of %s usable space is free; %s", p.Name, config.FormatSize(c.Free), config.FormatSize(c.Total), c.Outlook())

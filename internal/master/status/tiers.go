@@ -63,7 +63,7 @@ func (r *report) shardSets(h *tiering.Health) {
 	}
 	if h.Blocked > 0 {
 		add(wire.RiskShardsBlocked, atRisk, fmt.Sprintf("%d stripes of pool %s cannot be rebuilt, because too few of their shards are reachable and intact", h.Blocked, h.Pool.Name),
-			"bring back every node and disk that is out of service, and erase none of them; if they are permanently lost, remove them, and see `ashlar lost blocks`")
+			"bring back every node and disk that is out of service, and erase none of them; if they are permanently lost, remove them with --force, and see `ashlar lost blocks`")
 	}
 }
 

@@ -166,6 +166,18 @@ func TestABacklogNeitherPurgesTheTrashNorRefusesNewFiles(t *testing.T) {
 	}
 }
 
+func TestADownNodeDoesNotPurgeTheTrashOfALargeTier(t *testing.T) {
+	_, w, _ := space(t, false, 0, 0)
+	w.group.ColdBytes = 100 * diskSize
+	w.setUp(3, false)
+	w.step()
+	f := w.cluster().f
+	c := w.v.Capacities(f)[testPool]
+	if short := w.v.Shortage(f, w.v.Pool(testPool), c, 0); short > 0 || c.Total-c.Free != w.group.ColdBytes {
+		t.Errorf("the shortage is %d with the capacity %+v", short, c)
+	}
+}
+
 func FuzzRecordsSurviveARoundTrip(f *testing.F) {
 	f.Add(key.Encode(&placement.Tier{Pool: 1, Code: code21, Labels: []string{"hdd"}}))
 	f.Add(key.Encode(&placement.ShardSet{ID: 1, Code: code21, Holders: []placement.Holder{newHolder(1, 2, wire.HolderSource)}}))

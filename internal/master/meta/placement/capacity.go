@@ -21,6 +21,8 @@ type Capacity struct {
 	Disks       uint32 // the disks that were counted
 	// ReplicaFree is the free space for replicas. It differs from Free only if the pool has a cold tier.
 	ReplicaFree uint64
+	// Frozen is the part of Total that stands for the data in a tier that takes no new stripes.
+	Frozen uint64
 	// Partial says that a disk of the pool has not reported its figures yet.
 	Partial bool
 	// Relocating says that replicas are being copied to the pool's disks, or must still move there. A

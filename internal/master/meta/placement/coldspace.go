@@ -98,8 +98,8 @@ func (v *View) SharedPart(f *Facts, p *Pool) float64 {
 func (v *View) addTier(f *Facts, p *Pool, c *Capacity) {
 	t, shards, data, shared := v.Tiers[p.ID], v.ShardPool(p), f.cold(p.ID), v.SharedPart(f, p)
 	if !t.Encodes() || !v.Drives(shards, nil).Fit(t.Code) {
-		total := float64(c.Total+data.ColdBytes) - shared*float64(data.StoredBytes)/float64(p.Replicas)
-		c.Total = max(c.Free, uint64(max(0, total)))
+		c.Frozen = uint64(max(0, float64(data.ColdBytes)-shared*float64(data.StoredBytes)/float64(p.Replicas)))
+		c.Total += c.Frozen
 		return
 	}
 	total, free, partial := v.ColdSpace(f, shards, t.Code)

@@ -30,5 +30,5 @@ func (v *View) Shortage(f *Facts, p *Pool, c Capacity, headroom uint64) uint64 {
 	if c.Partial {
 		return short
 	}
-	return max(short, lacking(c.Free, c.Total/100*trashPoolPercent))
+	return max(short, lacking(c.Free, (c.Total-c.Frozen)/100*trashPoolPercent))
 }
