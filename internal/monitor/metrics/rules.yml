@@ -173,7 +173,7 @@ groups:
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-damaged"
       # Every other problem that "ashlar status" reports.
       - alert: AshlarProblem
-        expr: max by (cluster, kind, subject, runbook) (ashlar_problem{kind!~"no_leader|groups_.*|address_homeless|disk_(failed|stalled|draining)|(node|master)_down|node_silent|clock_skew|blocks_lost|backup_.*"}) > 0
+        expr: max by (cluster, kind, subject, runbook) (ashlar_problem{kind!~"no_leader|groups_.*|address_homeless|disk_(failed|stalled|draining)|(node|master)_down|node_silent|clock_skew|blocks_lost|backup_.*|shards_(unavailable|degraded)|tier_paused"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
