@@ -18,10 +18,10 @@ import (
 type tierWorkers map[*disk]*tier.Worker
 
 func newTierWorkers(l *incarnation) tierWorkers {
-	workers, memory, limits := tierWorkers{}, tier.NewMemory(), &l.s.cfg.Limits
+	workers, encoder, limits := tierWorkers{}, tier.NewEncoder(), &l.s.cfg.Limits
 	for _, d := range l.present {
 		workers[d] = tier.NewWorker(tier.Config{
-			Disk: d.number(), Store: d.store, Shards: l.shards, Memory: memory, Clock: l.s.clk, Log: l.s.log.With("disk", d.path),
+			Disk: d.number(), Store: d.store, Shards: l.shards, Encoder: encoder, Clock: l.s.clk, Log: l.s.log.With("disk", d.path),
 			Retention: limits.StripeRetention, AuditEvery: limits.StripeAudit, MinBytes: limits.StripeMin,
 			Groups: func() []tier.Group { return tierGroups(l, d) },
 			Usage:  func() chunkstore.Usage { return d.size.Load().Usage },

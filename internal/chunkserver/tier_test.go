@@ -336,7 +336,7 @@ func TestADegradedGroupDeletesNoStripe(t *testing.T) { // I-18
 
 func TestAPrimaryLeavesTheStripesOfLaterEpochsAlone(t *testing.T) { // I-18
 	runTierTest(t, func(c *tierBed) {
-		id, b := c.encode(), stripe.NewBuilder(wire.Code{Data: 2, Parity: 1}, false, 0)
+		id, b := c.encode(), stripe.NewBuilder(wire.Code{Data: 2, Parity: 1}, nil, 0)
 		b.Add(0, 1, pattern(4096, 1))
 		e, err := b.Finish()
 		id.Epoch, id.ShardSize = id.Epoch+100, e.ShardSize

@@ -265,7 +265,11 @@ func (c *cluster) encode(regions int, compress bool) *testStripe {
 	c.nonce++
 	set, source := c.set(), rand.NewChaCha8([32]byte{byte(c.nonce)})
 	s := &testStripe{data: make([]byte, regions*ashlar.RegionSize)}
-	b := stripe.NewBuilder(set.Code, compress, len(s.data))
+	var compressor *stripe.Compressor
+	if compress {
+		compressor = new(stripe.Compressor)
+	}
+	b := stripe.NewBuilder(set.Code, compressor, len(s.data))
 	for region := range regions {
 		data := s.data[region*ashlar.RegionSize:][:ashlar.RegionSize]
 		if source.Read(data); compress && region%2 == 0 {

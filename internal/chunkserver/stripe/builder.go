@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"runtime"
+	"sync"
 	"iter"
 
 	"github.com/cespare/xxhash/v2"
@@ -38,15 +40,32 @@ type Builder struct {
 	scratch []byte
 }
 
-// NewBuilder returns an empty builder. sizeHint is the expected amount of data in bytes.
-func NewBuilder(code wire.Code, compress bool, sizeHint int) *Builder {
+// Compressor compresses frames. The zero value is ready for concurrent use.
+type Compressor struct {
+	once sync.Once
+	zstd *zstd.Encoder
+	err  error
+}
+
+// compressorsMax bounds the frames that are compressed at once. Each needs more than 1 MiB of tables.
+const compressorsMax = 8
+
+func (c *Compressor) encoder() (*zstd.Encoder, error) {
+	c.once.Do(func() {
+		c.zstd, c.err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(min(runtime.GOMAXPROCS(0), compressorsMax)),
+			zstd.WithWindowSize(ashlar.RegionSize), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+	})
+	return c.zstd, c.err
+}
+
+// NewBuilder returns an empty builder. c is nil for no compression. sizeHint is the expected amount of data in bytes.
+func NewBuilder(code wire.Code, c *Compressor, sizeHint int) *Builder {
 	b := &Builder{code: code, sizeHint: max(0, sizeHint), input: xxhash.New()}
 	switch {
 	case !code.Valid():
 		b.err = fmt.Errorf("the code %v is not supported", code)
-	case compress:
-		b.zstd, b.err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(ashlar.RegionSize),
-			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+	case c != nil:
+		b.zstd, b.err = c.encoder()
 	}
 	return b
 }

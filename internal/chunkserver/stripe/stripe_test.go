@@ -27,7 +27,11 @@ type sample struct {
 func newSample(t testing.TB, code wire.Code, compress, sparse bool, regions int) *sample {
 	source := rand.NewChaCha8([32]byte{byte(regions)})
 	rng, s := rand.New(source), &sample{chunk: make([]byte, regions*ashlar.RegionSize)}
-	b := NewBuilder(code, compress, len(s.chunk))
+	var compressor *Compressor
+	if compress {
+		compressor = new(Compressor)
+	}
+	b := NewBuilder(code, compressor, len(s.chunk))
 	for region := range regions {
 		mask := uint16(0xffff)
 		if sparse && region > 0 {
@@ -144,7 +148,7 @@ func TestShardsKeepTheirFormat(t *testing.T) {
 }
 
 func TestALostPageAffectsOnlyItsFrames(t *testing.T) {
-	b := NewBuilder(wire.Code{Data: 1, Parity: 1}, true, 0)
+	b := NewBuilder(wire.Code{Data: 1, Parity: 1}, new(Compressor), 0)
 	random := make([]byte, ashlar.RegionSize)
 	rand.NewChaCha8([32]byte{}).Read(random)
 	b.Add(0, 0b11, make([]byte, 2*blockSize))
@@ -162,7 +166,7 @@ func TestALostPageAffectsOnlyItsFrames(t *testing.T) {
 
 func TestVerificationDetectsAChangeOfAnyShard(t *testing.T) {
 	for _, code := range codes {
-		b := NewBuilder(code, false, 0)
+		b := NewBuilder(code, nil, 0)
 		b.Add(0, 0xffff, bytes.Repeat([]byte{7}, ashlar.RegionSize))
 		e, err := b.encode()
 		if err != nil || e.verify(b.input.Sum64()) != nil || e.verify(0) == nil {
@@ -186,7 +190,7 @@ func TestBuilderRefusesBadInput(t *testing.T) {
 		"repeated region": func(b *Builder) { b.Add(1, 1, block); b.Add(1, 2, block) },
 		"beyond a chunk":  func(b *Builder) { b.Add(1024, 1, block) },
 	} {
-		b := NewBuilder(codes[2], false, 0)
+		b := NewBuilder(codes[2], nil, 0)
 		add(b)
 		if _, err := b.Finish(); !errors.Is(err, ashlar.Invalid) {
 			t.Errorf("%s: got %v, want Invalid", name, err)

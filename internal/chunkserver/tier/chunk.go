@@ -72,16 +72,16 @@ func (p *pass) encode(t *task) error {
 		return errNoOpenSet
 	}
 	memory := int64(min(t.Bytes, ashlar.ChunkSizeMax))
-	if err := p.w.cfg.Memory.Acquire(ctx, memory); err != nil {
+	if err := p.w.cfg.Encoder.memory.Acquire(ctx, memory); err != nil {
 		return err
 	}
-	defer p.w.cfg.Memory.Release(memory)
+	defer p.w.cfg.Encoder.memory.Release(memory)
 	source, err := p.open(t.Chunk)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
-	b := stripe.NewBuilder(p.policy.Code, p.policy.Compress, source.Size())
+	b := p.w.cfg.Encoder.newBuilder(&p.policy.TierPolicy, source.Size())
 	blocks, err := source.Read(b.Add)
 	if source.Changed() || err == nil && len(blocks.Masks) == 0 {
 		return errChanged

@@ -73,7 +73,11 @@ func (p *policy) wastes(u *chunkstore.ChunkUsage) bool {
 	code := u.Stripe.Code
 	coded := func(n uint64) uint64 { return n * uint64(code.Shards()) / uint64(max(1, code.Data)) }
 	hot, stored := u.Bytes-coldBytes(u), u.Stripe.StoredBytes()
-	waste := hot*uint64(p.replicas) + stored - min(stored, coded(coldBytes(u)))
+	needed := coded(coldBytes(u))
+	if p.Compress { // a shard is at least as long as one compressed region
+		needed = max(needed, uint64(code.Shards())*ashlar.RegionSize)
+	}
+	waste := hot*uint64(p.replicas) + stored - min(stored, needed)
 	share := uint64(rewriteShare)
 	if p.Flush {
 		share = flushRewriteShare

@@ -55,8 +55,8 @@ type Config struct {
 	Groups func() []Group
 	// Usage returns a recent measurement. It does not wait for the disk.
 	Usage func() chunkstore.Usage
-	// Memory limits the chunks that are being encoded. All workers of a node share the result of one NewMemory.
-	Memory *semaphore.Weighted
+	// Encoder is the same for all workers of a node.
+	Encoder *Encoder
 	// Retention is how long a retired stripe is kept, and AuditEvery how often a group is audited without a cause.
 	// Zero selects a day.
 	Retention, AuditEvery time.Duration
@@ -66,5 +66,18 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// NewMemory returns the limit for Config.Memory. It counts the chunks' data, without the parity.
-func NewMemory() *semaphore.Weighted { return semaphore.NewWeighted(2 * ashlar.ChunkSizeMax) }
+// Encoder has the memory that a node uses for encoding.
+type Encoder struct {
+	memory     *semaphore.Weighted // counts the data of the chunks that are being encoded, without the parity
+	compressor stripe.Compressor
+}
+
+// NewEncoder returns an idle Encoder.
+func NewEncoder() *Encoder { return &Encoder{memory: semaphore.NewWeighted(2 * ashlar.ChunkSizeMax)} }
+
+func (e *Encoder) newBuilder(p *wire.TierPolicy, size int) *stripe.Builder {
+	if p.Compress {
+		return stripe.NewBuilder(p.Code, &e.compressor, size)
+	}
+	return stripe.NewBuilder(p.Code, nil, size)
+}

@@ -482,7 +482,7 @@ func (m *Mem) SyncDir(name string) error {
 	if d.dir == nil {
 		return pathErr("sync", name, syscall.ENOTDIR)
 	}
-	var rest []memOp
+	rest := m.ops[:0]
 	for _, op := range m.ops {
 		if op.to.dir == d || op.from.dir == d {
 			op.apply(func(n *memNode) map[string]*memNode { return n.durable })

@@ -50,7 +50,7 @@ func (c *tiered) encode(t *testing.T, epoch ashlar.Epoch) ([]byte, wire.StripeID
 	put(t, c.replica, tieredChunk, 0, data, 5, o)
 	source, err := chunkstore.OpenStripeSource(c.replica, tieredChunk)
 	must(t, err)
-	b := stripe.NewBuilder(code, true, source.Size())
+	b := stripe.NewBuilder(code, new(stripe.Compressor), source.Size())
 	cold, err := source.Read(b.Add)
 	source.Close()
 	must(t, err)
