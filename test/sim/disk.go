@@ -249,6 +249,10 @@ func (m machineFS) List(name string) ([]string, error)    { return m.of(name).fs
 func (m machineFS) Stat(name string) (fs.FileInfo, error) { return m.of(name).fs.Stat(name) }
 
 // SyncDir implements vfs.FS; the mount points themselves are always there.
+func (m machineFS) SetModTime(name string, t time.Time) error {
+	return m.of(name).fs.SetModTime(name, t)
+}
+
 func (m machineFS) SyncDir(name string) error {
 	if name == "/" {
 		return nil

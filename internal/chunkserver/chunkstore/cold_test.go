@@ -146,8 +146,8 @@ func TestAReleasedChunkFreesItsSpaceAndKeepsItsIdentity(t *testing.T) {
 		if after != digest || changed != nil || !slices.Equal(chunkstore.StoredDigests(x.d, coldKey), stored) || x.localBlocks() != 0 {
 			t.Errorf("digest %x instead of %x, changed regions %v, %d local blocks", after, digest, changed, x.localBlocks())
 		}
-		if after, _ := x.d.Summary(coldKey); after.Origin.Mtime != before.Modified || x.d.ContentEnd(coldKey) != coldSize {
-			t.Errorf("the time of the last write is %d instead of %d, and the content ends at %d", after.Origin.Mtime, before.Modified, x.d.ContentEnd(coldKey))
+		if after, _ := x.d.Summary(coldKey); after.Origin != before.Origin || after.Modified != before.Modified || x.d.ContentEnd(coldKey) != coldSize {
+			t.Errorf("the time of the last write is %d instead of %d, and the content ends at %d", after.Modified, before.Modified, x.d.ContentEnd(coldKey))
 		}
 		x.restart(func() {})
 	}

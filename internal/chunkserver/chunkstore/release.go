@@ -73,7 +73,8 @@ func (c *chunk) dropStripe(d *Disk) error {
 	if err != nil || coldBlocks(regs) > 0 {
 		return cmp.Or(err, notReleasable(c.key))
 	}
-	if err := c.beginRelocation(d); err != nil {
+	defer c.keepModTime(d)()
+	if err := d.markDirty(c); err != nil {
 		return err
 	}
 	return c.removeReference(d)
@@ -95,7 +96,8 @@ func (c *chunk) release(d *Disk, to *wire.ColdBlocks) error {
 			next.released[i/8] |= 1 << (i % 8)
 		}
 	}
-	if err := c.beginRelocation(d); err != nil {
+	defer c.keepModTime(d)()
+	if err := d.markDirty(c); err != nil {
 		return err
 	}
 	if err := c.setReference(d, next); err != nil {
@@ -142,16 +144,16 @@ func maskAt(masks []uint16, region int) uint16 {
 	return 0
 }
 
-// beginRelocation marks a chunk as dirty, and keeps the time of its last write in the header. A restore of the metadata
-// would otherwise take the change of the file for a write. c.wmu must be held.
-func (c *chunk) beginRelocation(d *Disk) error {
-	if st, err := d.fs.Stat(d.chunkPath(c.key)); err == nil && c.hdr.origin.Mtime == 0 {
-		c.restate(&wire.Origin{Mtime: st.ModTime().UnixNano()})
+// keepModTime returns a function that restores the modification time of a chunk's file. A restore of the metadata would
+// otherwise take a relocation of blocks for a write. c.wmu must be held until that function returns.
+func (c *chunk) keepModTime(d *Disk) (restore func()) {
+	name := d.chunkPath(c.key)
+	st, err := d.fs.Stat(name)
+	return func() {
+		if err == nil {
+			_ = d.fs.SetModTime(name, st.ModTime()) // after a failure, a restore only lists the file as changed
+		}
 	}
-	if !c.restated {
-		return d.markDirty(c)
-	}
-	return c.writeHeader(d)
 }
 
 // setColdMasks rewrites the records from a region on with other cold blocks. c.wmu must be held.
@@ -212,7 +214,8 @@ func recallRegions(d *Disk, k Key, first, n int, keep []uint16) error {
 	if err := d.space.take(amount{bytes: Size(runs)}, Fresh); err != nil {
 		return err
 	}
-	if err := c.beginRelocation(d); err != nil {
+	defer c.keepModTime(d)()
+	if err := d.markDirty(c); err != nil {
 		return err
 	}
 	if err := c.copyFromStripe(d, runs); err != nil {

@@ -471,6 +471,17 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	return memInfo{name: path.Base(name), size: n.size, dir: n.dir != nil, mtime: n.mtime}, nil
 }
 
+// SetModTime implements FS.
+func (m *Mem) SetModTime(name string, t time.Time) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n, err := m.lookup("utimes", name)
+	if err == nil {
+		n.mtime = t
+	}
+	return err
+}
+
 // SyncDir implements FS.
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 )
 
 // OS is the machine's file systems. What can not be done for want of descriptors or memory
@@ -81,6 +82,8 @@ func (osFS) MkdirAll(name string) error {
 		return os.MkdirAll(name, dirMode)
 	})
 }
+
+func (osFS) SetModTime(name string, t time.Time) error { return os.Chtimes(name, time.Time{}, t) }
 
 func (osFS) Stat(name string) (st fs.FileInfo, err error) {
 	err = Patiently(func() error { st, err = os.Stat(name); return err })

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 )
 
 // ReadOnly is the machine's file systems for whoever only looks: files are
@@ -43,6 +44,7 @@ func (readOnlyFS) Usage(name string) (Usage, error)      { return OS.Usage(name)
 func (readOnlyFS) Life(name string) (string, error) { return OS.Life(name) }
 func (readOnlyFS) SyncAll(name string) error        { return readOnly("sync", name) }
 
+func (readOnlyFS) SetModTime(name string, _ time.Time) error { return readOnly("utimes", name) }
 func (readOnlyFS) Region(name string, _ int) (Region, error) { return nil, readOnly("map", name) }
 
 func (readOnlyFS) Lock(name string) (io.Closer, error) {

@@ -19,6 +19,7 @@ package vfs
 import (
 	"io"
 	"io/fs"
+	"time"
 )
 
 // FS is a tree of files on one disk. Errors satisfy errors.Is against
@@ -44,6 +45,8 @@ type FS interface {
 	List(name string) ([]string, error)
 	// Stat returns size and kind of a name.
 	Stat(name string) (fs.FileInfo, error)
+	// SetModTime sets a file's modification time. A power loss may undo that.
+	SetModTime(name string, t time.Time) error
 	// SyncDir makes the names in a directory durable.
 	SyncDir(name string) error
 	// Lock takes an exclusive lock on a file, making it if needed, and fails

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
@@ -204,6 +205,10 @@ func (e *errFS) Rename(oldname, newname string) error {
 
 func (e *errFS) MkdirAll(name string) error {
 	return e.then(Mkdir, name, func() error { return e.inner.MkdirAll(name) })
+}
+
+func (e *errFS) SetModTime(name string, t time.Time) error {
+	return e.then(Stat, name, func() error { return e.inner.SetModTime(name, t) })
 }
 
 func (e *errFS) SyncDir(name string) error {

@@ -18,6 +18,7 @@ import (
 	"io"
 	"io/fs"
 	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -188,6 +189,11 @@ func (w *FS) Stat(name string) (info fs.FileInfo, err error) {
 
 // SyncDir implements vfs.FS.
 func (w *FS) SyncDir(name string) error { return w.sync(func() error { return w.inner.SyncDir(name) }) }
+
+// SetModTime implements vfs.FS.
+func (w *FS) SetModTime(name string, t time.Time) error {
+	return w.do(func() error { return w.inner.SetModTime(name, t) })
+}
 
 // Lock implements vfs.FS.
 func (w *FS) Lock(name string) (c io.Closer, err error) {
