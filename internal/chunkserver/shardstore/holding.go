@@ -299,6 +299,7 @@ func (h *Holding) prune(g ashlar.PGID) {
 	_ = h.store.cfg.FS.Remove(h.groupDir(g))
 	if h.forget(g); !h.Totals().Stored {
 		_ = h.store.cfg.FS.Remove(h.dir)
+		h.store.removeTempDir()
 	}
 }
 

@@ -216,6 +216,13 @@ func (s *Store) Change(action wire.ShardAction, ids []wire.StripeID, now int64) 
 	return nil
 }
 
+// removeTempDir removes the directory of temporary files, if it is empty and the disk has no shards.
+func (s *Store) removeTempDir() {
+	if !slices.ContainsFunc(s.Holdings(), func(h *Holding) bool { return h.Totals().Stored }) {
+		_ = s.cfg.FS.Remove(path.Join(s.root, tempName)) // Create makes it again
+	}
+}
+
 // fail gives the disk up, and returns the error to report.
 func (s *Store) fail(cause error) error {
 	s.cfg.GiveUp(cause)

@@ -21,6 +21,8 @@ const (
 	parallel = 4
 	// failuresMax is how many chunks may fail in one pass.
 	failuresMax = 8
+	// failurePatience is how long passes must fail before that is reported. A restart of another node takes less.
+	failurePatience = 10 * time.Second
 )
 
 // pass is one turn of one group.
@@ -59,7 +61,7 @@ func (p *pass) run() (worked bool) {
 	s, cfg := p.state, p.g.Config()
 	found, err := p.survey()
 	if err != nil {
-		p.logFailure(err)
+		p.noteFailure(err)
 		return false
 	}
 	found.report.Done, found.report.Pause = s.report.Done, s.report.Pause
@@ -74,10 +76,10 @@ func (p *pass) run() (worked bool) {
 	if found.pending == 0 && s.audit.isSettled(p.policy.Mode, p.policy.Revision) {
 		s.report.Done = p.policy.Revision
 	}
-	if s.report.Pause = wire.TierRunning; p.succeeded == 0 {
-		s.report.Pause = pauseOf(p.err)
+	lasts := p.noteFailure(p.err)
+	if s.report.Pause = pauseOf(p.err); p.succeeded > 0 || s.report.Pause == wire.TierFailing && !lasts {
+		s.report.Pause = wire.TierRunning
 	}
-	p.logFailure(p.err)
 	return p.succeeded > 0
 }
 
@@ -175,14 +177,17 @@ func pauseOf(err error) wire.TierPause {
 	return wire.TierFailing
 }
 
-// logFailure logs an error that the status does not explain, unless the last pass has logged it.
-func (p *pass) logFailure(err error) {
-	text := ""
-	if pauseOf(err) == wire.TierFailing && p.g.Context().Err() == nil {
-		text = ashlar.KindOf(err).String()
+// noteFailure reports whether the passes keep failing for a reason that the status does not explain. It logs that once.
+func (p *pass) noteFailure(err error) (lasts bool) {
+	s, now := p.state, p.w.cfg.Clock.Now()
+	if pauseOf(err) != wire.TierFailing || p.g.Context().Err() != nil {
+		s.failingSince, s.logged = 0, false
+		return false
 	}
-	if text != "" && text != p.state.lastError {
+	s.failingSince = cmp.Or(s.failingSince, now)
+	if lasts = now.Sub(s.failingSince) >= failurePatience; lasts && !s.logged {
+		s.logged = true
 		p.w.cfg.Log.Warn("cannot move data between the replicas and the cold tier; retrying", "group", p.g.Config().ID, "err", err)
 	}
-	p.state.lastError = text
+	return lasts
 }

@@ -52,8 +52,10 @@ type groupState struct {
 	cursor   wire.ChunkKey // where the next pass begins its work, so that failing chunks block no others
 	// encodable says that some chunks could be encoded, now or when they are idle.
 	encodable bool
-	lastError string
 	audit     auditState
+
+	failingSince clock.Time // 0 if the last pass has not failed
+	logged       bool       // that failure
 
 	listingCost, auditCost cost
 }
