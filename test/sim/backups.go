@@ -86,28 +86,43 @@ func (r *run) restoreBackup() error {
 		return fmt.Errorf("restore of the metadata: %w", err)
 	}
 	// The backup may have pool settings under which the cluster does not repair itself.
-	err = errors.Join(r.restorePool(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent))
+	err = errors.Join(r.restorePool(), r.giveUpShardDisks(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent))
 	if err = cmp.Or(err, r.askLeader(&wire.ReleaseCleanup{}, &wire.Empty{}), r.awaitMerges()); err != nil {
 		return fmt.Errorf("after the restore of the metadata: %w", err)
 	}
 	if exRestoreWithoutArchive.applies(!exact) {
-		return errors.Join(r.checkInferred(before), r.scrub(), eventually(repairTimeout, r.removeDisksAgain))
+		return errors.Join(r.checkInferred(before), r.scrub(), r.removeDisksAgain(r.replaced))
 	}
 	return errors.Join(check.verify(), r.scrub())
 }
 
-// removeDisksAgain repeats the removals that an inexact restore has undone.
-func (r *run) removeDisksAgain() error {
+// giveUpShardDisks follows the advice for restored shard sets that wait for disks which are gone since the backup.
+func (r *run) giveUpShardDisks() error {
+	if !r.c.conf.has(withTier) {
+		return nil
+	}
+	time.Sleep(operatorDelay)
 	st, err := r.status()
-	if err != nil {
+	if err != nil || !slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable+t.Sets.Degraded > 0 }) {
 		return err
 	}
-	for _, d := range st.Disks {
-		if id := ashlar.DiskID(d.ID); d.State != "removed" && slices.Contains(r.replaced, id) {
-			err = errors.Join(err, r.administer(&wire.SetDisk{Disk: id, Remove: true, Force: true}))
+	return r.removeDisksAgain(slices.Concat(r.replaced, r.forgotten))
+}
+
+// removeDisksAgain repeats the removals that an inexact restore has undone.
+func (r *run) removeDisksAgain(disks []ashlar.DiskID) error {
+	return eventually(repairTimeout, func() error {
+		st, err := r.status()
+		if err != nil {
+			return err
 		}
-	}
-	return err
+		for _, d := range st.Disks {
+			if id := ashlar.DiskID(d.ID); d.State != "removed" && slices.Contains(disks, id) {
+				err = errors.Join(err, r.administer(&wire.SetDisk{Disk: id, Remove: true, Force: true}))
+			}
+		}
+		return err
+	})
 }
 
 func (r *run) loseArchives() (err error) {

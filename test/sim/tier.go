@@ -22,11 +22,11 @@ const (
 	tierChanges = 3
 )
 
-// shrinkTier has chunks of one or two blocks encoded, because the workloads write little to each chunk.
+// shrinkTier has chunks of two blocks encoded, because the workloads write little to each chunk. The last block can stay on the replicas.
 func (conf *Config) shrinkTier() {
 	rng := newRand(conf.Seed, withTier+" limits")
 	conf.Tables.StripeRetention = []time.Duration{time.Nanosecond, 3 * time.Second}[rng.IntN(2)]
-	conf.Tables.StripeMin, conf.Tables.StripeAudit = ashlar.BlockSize<<rng.IntN(2), 10*time.Second
+	conf.Tables.StripeMin, conf.Tables.StripeAudit = 2*ashlar.BlockSize, 10*time.Second
 }
 
 // tierPools returns the pools that get a tier.
@@ -122,9 +122,8 @@ func (r *run) checkShards() (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// A chunk's last block can stay on the replicas, so single blocks may never leave the backlog.
 	backlog := func(t ashlar.TierStatus) bool { return t.BacklogBytes > 0 && t.Sets.Open > 0 }
-	if r.c.conf.Tables.StripeMin > ashlar.BlockSize && slices.ContainsFunc(st.Tiers, backlog) && !exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
+	if slices.ContainsFunc(st.Tiers, backlog) && !exLastCopyDestroyed.applies(r.c.survival.AnyDestroyed()) {
 		return 0, fmt.Errorf("the encoding does not end: %+v", st.Tiers)
 	}
 	referenced := map[wire.StripeID]bool{}

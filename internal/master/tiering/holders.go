@@ -27,18 +27,23 @@ func (c *Cluster) dropRemoved(s *placement.ShardSet) {
 	s.Holders = slices.DeleteFunc(s.Holders, func(h placement.Holder) bool { return !c.exists(h.Disk) })
 }
 
-// acceptOffers adds the disks that have files of a set as sources. In a recreated set, the first disk of a
-// position is taken to be its former member.
+// acceptOffers adds the disks that have files of a set as sources. In a recreated or restored set, the first disk
+// of a position without a whole holder in service is taken to be its former member.
 func (c *Cluster) acceptOffers(s *placement.ShardSet) {
 	for _, o := range c.offers[s.ID] {
 		if len(s.Holders) == wire.HoldersMax || int(o.Position) >= s.Code.Shards() {
 			continue
 		}
 		h := newHolder(o.Disk, o.Position, wire.HolderSource)
-		h.Whole = s.Unsettled && !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Position == o.Position && h.Whole })
+		h.Whole = s.Unsettled && !c.hasWholeHolder(s, o.Position)
 		s.Holders = append(s.Holders, h)
 		makeSource(s, len(s.Holders)-1)
 	}
+}
+
+// hasWholeHolder reports whether a position has a whole holder in service.
+func (c *Cluster) hasWholeHolder(s *placement.ShardSet, position uint8) bool {
+	return slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Position == position && h.Whole && c.v.Serves(h.Disk) })
 }
 
 // sourceReturned reports whether a source has come into service since the epoch began.
@@ -56,9 +61,8 @@ func (c *Cluster) provesComplete(s *placement.ShardSet, member placement.Holder)
 	}
 	// The member knows only the stripes that reachable disks list. That suffices if they can supply its shards,
 	// or if no other disk can return.
-	whole := func(h placement.Holder) bool { return h.Position == member.Position && h.Whole && c.v.Serves(h.Disk) }
 	absent := func(h placement.Holder) bool { return !c.v.Serves(h.Disk) }
-	return slices.ContainsFunc(s.Holders, whole) || c.available(s) >= int(s.Code.Data) || !s.Unsettled && !slices.ContainsFunc(s.Holders, absent)
+	return c.hasWholeHolder(s, member.Position) || c.available(s) >= int(s.Code.Data) || !s.Unsettled && !slices.ContainsFunc(s.Holders, absent)
 }
 
 // complete promotes the filling members that are done, and releases their sources.
