@@ -347,3 +347,40 @@ func TestAPlanIsSkippedIfTheTierHasChanged(t *testing.T) {
 		t.Errorf("the plan has created %+v", w.v.Sets[0])
 	}
 }
+
+func TestASetMayNameARemovedDiskOfALabeledTier(t *testing.T) {
+	w := newWorld(t, 1, 4, 1)
+	var last ashlar.DiskID
+	for node := range ashlar.NodeID(4) {
+		last = w.addDisk(node+1, diskSize, "hdd")
+	}
+	w.setTier(code21, "hdd")
+	w.settle()
+	w.write(10)
+	w.fail(last)
+	w.must(placement.SetDisk(&w.tx, w.now, &wire.SetDisk{Disk: last, Remove: true, Force: true}))
+	w.commit()
+	if st := w.health(); st.Sets.Unavailable > 0 {
+		t.Errorf("the status is %+v", st)
+	}
+	w.settle()
+	w.checkStored()
+}
+
+func TestARestoredSetIsAvailableOnTheSuccessorsOfItsMembers(t *testing.T) {
+	w := newTierWorld(t, code21, 3, 1, 10)
+	for node := range ashlar.NodeID(3) {
+		w.addDisk(node+1, diskSize, "hdd")
+	}
+	restore := w.backup()
+	w.setTier(code21, "hdd")
+	w.settle()
+	restore()
+	for disk := range ashlar.DiskID(3) {
+		w.fail(disk + 1)
+	}
+	w.settle()
+	if w.checkStored(); w.health().Sets.Unavailable > 0 {
+		t.Errorf("the status is %+v", w.health())
+	}
+}

@@ -247,9 +247,9 @@ func (v *View) fits(p *Pool, d *Disk) bool {
 	return true
 }
 
-// usable tells whether new seats of a pool may be put on a disk.
+// usable reports whether new data of a pool may be put on a disk. The disk may have been removed.
 func (v *View) usable(p *Pool, id ashlar.DiskID) bool {
-	return v.fits(p, v.Disks[id]) && v.Serves(id) && !v.Draining(id)
+	return v.Serves(id) && v.fits(p, v.Disks[id]) && !v.Draining(id)
 }
 
 // domain names the failure domain that a disk is in.
