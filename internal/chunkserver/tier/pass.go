@@ -69,7 +69,9 @@ func (p *pass) run() (worked bool) {
 		s.report.Pause = wire.TierGroupDegraded
 		return false
 	}
-	p.w.publish()
+	if len(found.tasks) > 0 {
+		p.w.publish()
+	}
 	s.audit.noteReferences(found.nonces)
 	p.work(found.tasks)
 	p.fail(p.auditIfDue())

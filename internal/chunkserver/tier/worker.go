@@ -121,8 +121,10 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 		if passWorked || w.Throttle.isShort() {
 			pause = 0
 		}
-		s.next, worked = w.cfg.Clock.Now().Add(pause), worked || passWorked
-		w.publish()
+		if s.next = w.cfg.Clock.Now().Add(pause); passWorked {
+			worked = true
+			w.publish()
+		}
 	}
 	maps.DeleteFunc(w.groups, func(id ashlar.PGID, _ *groupState) bool { return !led[id] })
 	w.publish()

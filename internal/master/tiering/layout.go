@@ -28,7 +28,7 @@ type place struct {
 }
 
 func (c *Cluster) newLayout(p *pool, code wire.Code) *layout {
-	return &layout{v: c.v, pool: p.Pool, parity: int(code.Parity)}
+	return &layout{v: c.v, pool: p.Pool, parity: int(code.Parity), taken: make([]place, 0, code.Shards())}
 }
 
 // others returns the layout of all positions but one. A position that is moving occupies both its places,
