@@ -45,6 +45,9 @@ func TestReadsFetchNoMoreThanTheyReturn(t *testing.T) {
 		if small, large, local := fetched(c.client(), 70, 1), fetched(c.client(), 256, 256), fetched(c.nodes[0], 256, 256); small != 1 || large != 256 || local != 192 {
 			t.Errorf("fetched %d pages for 1 block, %d for 256, and %d on a member", small, large, local)
 		}
+		if parity := fetched(c.nodes[4], 256, 256); parity != 192 {
+			t.Errorf("a member with a parity shard fetched %d pages for 256 blocks", parity)
+		}
 		c.nodes[1].down.Store(true)
 		c.nodes[2].down.Store(true)
 		if degraded := fetched(c.client(), 256, 256); degraded != 256 {

@@ -130,6 +130,7 @@ type window struct {
 	shift [wire.ShardsMax]int // from a wanted page to its page in buf
 
 	asked, good byPosition
+	substituted byPosition // wanted, but decoded with a local parity shard if possible
 	timely      byPosition // requested, and not yet late
 	unknown     byPosition // unavailable, but perhaps not lost
 	cause       error      // of the first unknown page
@@ -160,6 +161,7 @@ func (w *window) run(ctx context.Context) {
 func (w *window) gather(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	w.results = make(chan result, wire.ShardsMax)
+	w.useLocalParity(ctx)
 	late, stop := make(chan struct{}, 1), func() bool { return false }
 	for armed := false; w.unresolved(&w.good) != 0; {
 		if w.request(ctx); w.pending == 0 {
@@ -182,6 +184,27 @@ func (w *window) gather(ctx context.Context) {
 	}
 }
 
+// useLocalParity reads local parity shards in place of remote data shards, for the pages that are wanted from
+// all data shards. Decoding costs less than a transfer.
+func (w *window) useLocalParity(ctx context.Context) {
+	k, pages := int(w.code.Data), ^pageSet(0)
+	for _, want := range w.want[:k] {
+		pages &= want
+	}
+	for data, parity := 0, k; pages != 0 && data < k && parity < w.code.Shards(); {
+		switch {
+		case w.source.cost(parity) != costLocal:
+			parity++
+		case w.source.cost(data) != costRemote:
+			data++
+		default:
+			w.substituted[data] = pages
+			w.start(ctx, parity, pages)
+			data, parity = data+1, parity+1
+		}
+	}
+}
+
 // unresolved returns the pages for which the available shards do not suffice.
 func (w *window) unresolved(available *byPosition) (pages pageSet) {
 	for p, want := range w.want {
@@ -197,7 +220,7 @@ func (w *window) unresolved(available *byPosition) (pages pageSet) {
 func (w *window) request(ctx context.Context) {
 	expected := w.good
 	for p := range w.code.Shards() {
-		if pages := w.want[p] &^ w.asked[p]; pages != 0 && w.source.cost(p) != costLastResort {
+		if pages := w.want[p] &^ w.asked[p] &^ w.substituted[p]; pages != 0 && w.source.cost(p) != costLastResort {
 			w.start(ctx, p, pages)
 		}
 		expected[p] |= w.timely[p]
