@@ -291,7 +291,7 @@ func TestTheScrubCursorIsRemovedWithTheLastShard(t *testing.T) {
 		must(t, c.client().Remove(t.Context(), ids))
 		c.edit(func(m *wire.TierMap) { *m = wire.TierMap{Digest: m.Digest} })
 		c.pass(2 * time.Second)
-		if after, _ := c.nodes[0].mem.List("/d/shards"); !slices.Contains(before, "scrub") || !slices.Equal(after, []string{"tmp"}) {
+		if after, _ := c.nodes[0].mem.List("/d/shards"); !slices.Contains(before, "scrub") || len(after) > 0 {
 			t.Errorf("the directory has %v, and then %v", before, after)
 		}
 	})

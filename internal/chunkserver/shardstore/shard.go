@@ -21,6 +21,9 @@ import (
 // verifyStep is the size of the reads that verify a whole shard.
 const verifyStep = stripe.UnitSize
 
+// prefetchSize is what a sequential read fetches at the start of a shard. It includes the checksums of a 2 MiB shard.
+const prefetchSize = 2<<20 + 4*pageSize
+
 var verifyBuffers = bufpool.New(verifyStep, 0)
 
 // unreadable stands in for a page that cannot be read. Zeros could match the checksum, and hide the damage.
@@ -118,6 +121,9 @@ func (sh *Shard) Read(off uint32, dst []byte) (*wire.ShardData, error) {
 	}
 	pages := len(dst) / pageSize
 	stored := make([]byte, pages*sumSize)
+	if off == 0 && len(dst) >= stripe.UnitSize && sh.file != nil { // the kernel starts no readahead after the header
+		vfs.Prefetch(sh.file, 0, prefetchSize)
+	}
 	if err := sh.readPages(dst, dataOffset+int64(off)); err != nil {
 		return nil, err
 	}

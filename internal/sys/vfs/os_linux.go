@@ -160,3 +160,11 @@ func Evict(f File) {
 		runtime.KeepAlive(f)
 	}
 }
+
+// Prefetch starts to read a range of a file into the page cache.
+func Prefetch(f File, off, n int64) {
+	if fd, ok := Descriptor(f); ok {
+		_ = unix.Fadvise(fd, off, n, unix.FADV_WILLNEED) // only advice
+		runtime.KeepAlive(f)
+	}
+}

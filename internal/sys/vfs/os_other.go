@@ -60,3 +60,6 @@ func (f osFile) DataEnd(off int64) (int64, error) {
 
 // Evict does nothing on this system.
 func Evict(File) {}
+
+// Prefetch does nothing on this system.
+func Prefetch(File, int64, int64) {}
