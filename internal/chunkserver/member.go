@@ -67,9 +67,7 @@ func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Mess
 			if err = storeAfterRepair(t, &m.Write, m.Write.Epoch, claim); damage(err) != nil {
 				err = storeOverDamage(t, &m.Write, m.Write.Epoch)
 			}
-			if errors.Is(err, chunkstore.ErrStripeUnavailable) { // the primary then sends the blocks that the write changes in part
-				err = ashlar.E("replicate", ashlar.Corrupt, t.subject(), chunkstore.ErrStripeUnavailable)
-			}
+			err = unavailableAsDamage(t, err)
 			t.step(nil, func(g *replication.Group) { g.NoteApplied(note, err) })
 			close(wait)
 			return nil, err

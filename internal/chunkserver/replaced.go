@@ -112,6 +112,9 @@ func (s *Server) handleOfferReplica(_ context.Context, req *rpc.Request) (wire.M
 	if _, err := (&chunkRescue{t: t, repairer: r, source: m.Disk, skip: skip}).restore(ctx, unlisted); err != nil {
 		return nil, err
 	}
+	if err := repairLostStripes(ctx, t, r); err != nil {
+		return nil, err
+	}
 	known := knownDamage(t)
 	if err := repairEverywhere(ctx, t, r, known); err != nil {
 		return nil, err

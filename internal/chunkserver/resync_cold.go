@@ -28,6 +28,9 @@ func (c *chunkCopier) copyCold(k chunkstore.Key, off, n, done uint32) (refused b
 			for _, b := range blocks.List {
 				c.sent(m.Chunk, len(b.Data))
 			}
+			if err != nil {
+				c.coldAsData += int(at.Len)
+			}
 		}
 		if blocks == nil || err != nil { // the member gets the bytes if its chunk needs another stripe
 			if refused, err = c.copyData(k, at.Off, at.Len, reached); err != nil {
@@ -36,4 +39,25 @@ func (c *chunkCopier) copyCold(k chunkstore.Key, off, n, done uint32) (refused b
 		}
 	}
 	return false, nil
+}
+
+// releaseOnMember frees the cold blocks of a chunk on the member, if it has got them as data. Its disk may be much
+// smaller than the group's encoded data.
+func (c *chunkCopier) releaseOnMember(k chunkstore.Key) error {
+	sent, name := c.coldAsData, wire.ChunkKey{Layer: k.Layer, Index: k.Index}
+	if c.coldAsData = 0; sent == 0 {
+		return nil
+	}
+	if err := c.t.d.spend(c.ctx, c.pool, sent); err != nil {
+		return err
+	}
+	return c.withChunks([]wire.ChunkKey{name}, true, func() error {
+		if source, err := chunkstore.OpenStripeSource(c.t.d.store, k); err == nil {
+			defer source.Close()
+			if to := source.Cold(); !to.Ref.ID.IsZero() { // an audit repeats this after a failure
+				_ = c.call(&wire.ReleaseBlocks{Attempt: c.attempt(), Chunk: name, ColdBlocks: *to}, nil)
+			}
+		}
+		return nil
+	})
 }

@@ -36,6 +36,8 @@ type chunkCopier struct {
 	// sentAsLost are the chunks that were sent as unreadable, because no replica has their header.
 	sentAsLost []chunkstore.Key
 	damage     damageWait
+	// coldAsData is the size of the ranges of the current chunk that the member has refused as references.
+	coldAsData int
 }
 
 // copyChunk copies the regions that the member lacks, and the extra ranges that it had in flight.
@@ -100,7 +102,7 @@ func (c *chunkCopier) copyChunk(ck wire.ChunkKey, need *lacks, extra []chunkstor
 			return err
 		}
 	}
-	return nil
+	return c.releaseOnMember(k)
 }
 
 // repairHeader repairs a chunk's header, and replaces it if it is a bad sector. lost says that the chunk must be

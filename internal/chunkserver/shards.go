@@ -36,6 +36,7 @@ func shardDisk(d *disk) shardset.Disk {
 			Enable:  func() error { return chunkstore.EnableStripes(store) },
 		},
 		Spend: d.spend, ServeClient: d.serveClient, YieldToClients: d.letClients,
+		StripesEnabled: func() bool { return store.Failed() == nil && chunkstore.StripesEnabled(store) },
 		Usage: func() (free, total uint64) {
 			f := d.size.Load()
 			return f.Free, f.Total

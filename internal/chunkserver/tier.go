@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/repair"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/tier"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -68,7 +69,7 @@ func (g *tierGroup) Config() *ashlar.Group              { return &g.cfg }
 func (g *tierGroup) Context() context.Context           { return g.t.localJob(g.cfg.Epoch) }
 func (g *tierGroup) YieldToClients(ctx context.Context) { g.t.d.letClients(ctx) }
 func (g *tierGroup) Repair(k wire.ChunkKey) error {
-	return repairWithStripe(g.t, g.t.key(k), g.cfg.Epoch)
+	return repairWithStripe(g.t, g.t.repairer(g.cfg.Epoch), g.t.key(k))
 }
 
 func (g *tierGroup) Ask(ctx context.Context, disk ashlar.DiskID, req, reply wire.Message) error {
@@ -102,14 +103,25 @@ func (g *tierGroup) Release(k wire.ChunkKey, to *wire.ColdBlocks, allow func() e
 }
 
 // repairWithStripe repairs a chunk on the primary. Unlike a scrub, it reads the cold blocks too.
-func repairWithStripe(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
-	ctx, r := t.localJob(e), t.repairer(e)
+func repairWithStripe(t *replica, r *repair.Repairer, k chunkstore.Key) error {
+	ctx, e := t.localJob(r.Epoch), r.Epoch
 	return t.withChunk(ctx, k, e, func() error {
 		if removing, err := t.layers.isRemoving(k, e); removing || err != nil {
 			return err
 		}
 		defer t.repairs.add(k) // it deals with the header, and with the other replicas
 		return r.Blocks(ctx, k, []chunkstore.Region{{Len: ashlar.ChunkSizeMax}})
+	})
+}
+
+// repairLostStripes repairs the chunks whose stripes have too few shards. A copy of cold blocks does not reveal these.
+func repairLostStripes(ctx context.Context, t *replica, r *repair.Repairer) error {
+	if !chunkstore.StripesEnabled(t.d.store) {
+		return nil
+	}
+	rec, _ := t.d.store.Group(t.group)
+	return tier.EachChunkWithoutStripe(ctx, t.l.shards, t.d.store, &rec.Config, func(k wire.ChunkKey) error {
+		return unlessDamage(repairWithStripe(t, r, t.key(k)))
 	})
 }
 
@@ -124,10 +136,19 @@ func scrubStripe(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
 		return nil
 	}
 	shards.Repair(id)
-	if err := unlessDamage(repairWithStripe(t, k, e)); !errors.Is(err, chunkstore.ErrStripeUnavailable) {
+	if err := unlessDamage(repairWithStripe(t, t.repairer(e), k)); !errors.Is(err, chunkstore.ErrStripeUnavailable) {
 		return err
 	}
 	return nil
+}
+
+// unavailableAsDamage makes the primary treat a change that has failed for lack of shards like one that has met damage.
+// For a write, it sends the blocks that change in part. After a truncation, it reports a replica that has failed alone.
+func unavailableAsDamage(t *replica, err error) error {
+	if errors.Is(err, chunkstore.ErrStripeUnavailable) {
+		return ashlar.E("change chunk", ashlar.Corrupt, t.subject(), chunkstore.ErrStripeUnavailable)
+	}
+	return err
 }
 
 // stripeReader implements chunkstore.StripeReader for all incarnations of a server.

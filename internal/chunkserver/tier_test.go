@@ -25,7 +25,8 @@ import (
 type fakeTier struct {
 	policies []wire.TierPolicy
 	sets     []wire.ShardSet
-	report   wire.GroupTier // of group 1
+	report   wire.GroupTier            // of group 1
+	enabled  map[ashlar.SessionID]bool // ReportTier.StripesEnabled
 }
 
 // reportTier needs f.mu.
@@ -34,6 +35,13 @@ func (f *fakeLeader) reportTier(m *wire.ReportTier, reply *wire.TierMap) error {
 		f.tier.report = m.Groups[0]
 	}
 	*reply = wire.TierMap{Policies: f.tier.policies, Sets: f.tier.sets, Settled: true}
+	if m.StripesEnabled && f.tier.enabled == nil {
+		f.tier.enabled = map[ashlar.SessionID]bool{}
+	}
+	if delete(f.tier.enabled, m.Session); m.StripesEnabled {
+		f.tier.enabled[m.Session] = true
+	}
+	reply.StripesEnabled = len(f.tier.enabled) > 0
 	for _, name := range slices.Sorted(maps.Keys(f.byName)) {
 		reply.Disks = append(reply.Disks, wire.DiskAddr{Disk: f.byName[name].disks[0], Addr: f.byName[name].addr})
 	}
@@ -364,17 +372,7 @@ func TestAReplicaKeepsTheLastCopyOfALostStripe(t *testing.T) { // I-16
 		c.refuseReleases()
 		c.setMode(wire.TierEncode)
 		lost := c.awaitCold(0)
-		shards, ids := c.nodes[2].cs.incarnation.Load().shards, []wire.StripeID{lost}
-		c.intercept(func(node int, m wire.Message) error {
-			if change, ok := m.(*wire.ChangeShards); ok && change.Action == wire.ShardReinstate || isMessage[*wire.CheckShard](m) {
-				return ashlar.NotReady
-			}
-			return nil
-		})
-		if err := errors.Join(shards.Retire(c.t.Context(), ids), shards.Remove(c.t.Context(), ids)); err != nil {
-			c.t.Fatal(err)
-		}
-		c.hook.Store(nil)
+		c.loseStripe(lost)
 		c.eventually("the chunk is encoded again", func() bool { return c.stripeOn(1) != lost && !c.stripeOn(1).IsZero() })
 		c.awaitCold(0, 1)
 		c.check()
@@ -399,21 +397,140 @@ func TestReadsWaitWhileTooManyShardsAreUnreachable(t *testing.T) {
 	})
 }
 
+// removeTier returns when no disk has a reference, a shard of a stripe, or the feature flag.
+func (c *tierBed) removeTier(id wire.StripeID) {
+	c.t.Helper()
+	revision := c.setMode(wire.TierRecall)
+	c.eventually("the recall is reported", func() bool { return c.report().Done == revision })
+	if live, retired := c.shards(id); live+retired > 0 || !c.stripeOn(0).IsZero() || !c.stripeOn(1).IsZero() {
+		c.t.Errorf("%d shards and the references %v and %v are left", live+retired, c.stripeOn(0), c.stripeOn(1))
+	}
+	c.leader.mu.Lock()
+	c.leader.tier = fakeTier{}
+	c.leader.mu.Unlock()
+	c.awaitNoFlag()
+}
+
+func (c *tierBed) awaitNoFlag() {
+	c.t.Helper()
+	c.eventually("no disk has the feature flag", func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *node) bool { return chunkstore.StripesEnabled(n.cs.disks[0].store) })
+	})
+}
+
 func TestRemovingTheTierLeavesNoReferenceShardOrFlag(t *testing.T) {
 	runTierTest(t, func(c *tierBed) {
-		id := c.encode()
-		revision := c.setMode(wire.TierRecall)
-		c.eventually("the recall is reported", func() bool { return c.report().Done == revision })
-		if live, retired := c.shards(id); live+retired > 0 || !c.stripeOn(0).IsZero() || !c.stripeOn(1).IsZero() {
-			c.t.Errorf("%d shards and the references %v and %v are left", live+retired, c.stripeOn(0), c.stripeOn(1))
-		}
-		c.leader.mu.Lock()
-		c.leader.tier = fakeTier{}
-		c.leader.mu.Unlock()
-		c.eventually("no disk has the feature flag", func() bool {
-			return !slices.ContainsFunc(c.nodes, func(n *node) bool { return chunkstore.StripesEnabled(n.cs.disks[0].store) })
-		})
+		c.removeTier(c.encode())
 		c.wantStored(tierLayer, c.want, 0, 1)
+	})
+}
+
+func TestAReplicaThatIsRestoredAfterTheTiersRemovalGetsItsDataBack(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		id, n := c.encode(), c.nodes[1]
+		snapshot := n.fs.KillClone()
+		c.removeTier(id)
+		n.kill()
+		n.fs = snapshot
+		c.rejoin(1, 2)
+		c.awaitNoFlag()
+		c.wantStored(tierLayer, c.want, 0, 1)
+	})
+}
+
+func TestNoStripeIsRemovedWhileAReferencedOneIsMissing(t *testing.T) { // I-16
+	runTierTest(t, func(c *tierBed) {
+		first := c.encode()
+		c.overwrite(0, testChunk/2)
+		second := c.awaitCold(0, 1)
+		c.awaitShards("the first stripe is removed", first, 0, 0)
+		// The replicas return to the first stripe in a new epoch, as disks do that are restored from snapshots.
+		for i := range 2 {
+			source, err := chunkstore.OpenStripeSource(c.store(i), chunkstore.Key{Group: 1, Layer: tierLayer})
+			if err != nil {
+				c.t.Fatal(err)
+			}
+			to := source.Cold()
+			source.Close()
+			to.Ref, to.Verified = wire.StripeRef{ID: first, Layout: to.Ref.Layout}, true
+			if err := chunkstore.Release(c.store(i), chunkstore.Key{Group: 1, Layer: tierLayer}, to); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		c.change(1, func(*ashlar.Group) {})
+		c.eventually("the loss is known", func() bool { return c.store(0).Unresolved().Count(1) > 0 })
+		for end, tick := time.Now().Add(2*tierRetention), time.Tick(time.Second); time.Now().Before(end); <-tick {
+			if live, retired := c.shards(second); live+retired != 3 {
+				c.t.Fatalf("the second stripe has %d shards", live+retired)
+			}
+		}
+	})
+}
+
+// loseStripe deletes all shards of a stripe.
+func (c *tierBed) loseStripe(id wire.StripeID) {
+	c.t.Helper()
+	c.intercept(func(_ int, m wire.Message) error {
+		if change, ok := m.(*wire.ChangeShards); ok && change.Action == wire.ShardReinstate || isMessage[*wire.CheckShard](m) {
+			return ashlar.NotReady
+		}
+		return nil
+	})
+	shards, ids := c.nodes[firstHolder].cs.incarnation.Load().shards, []wire.StripeID{id}
+	if err := errors.Join(shards.Retire(c.t.Context(), ids), shards.Remove(c.t.Context(), ids)); err != nil {
+		c.t.Fatal(err)
+	}
+	c.hook.Store(nil)
+}
+
+func TestAReplacedReplicaRepairsALostStripeBeforeItIsDeleted(t *testing.T) { // I-16
+	runTierTest(t, func(c *tierBed) {
+		c.takeOffline()
+		c.change(1, func(g *ashlar.Group) { g.Members = g.Members[:1] })
+		c.addEmptyReplica(2)
+		c.setMode(wire.TierEncode)
+		c.loseStripe(c.awaitCold(0, 2))
+		c.nodes[1].start()
+		c.eventually("the replaced replica is deleted", func() bool { return c.nodes[1].cs.incarnation.Load() != nil && c.store(1).Chunks() == 0 })
+		c.check()
+	})
+}
+
+func TestAReturningReplicaWithAnotherStripeKeepsNoCopyOfColdData(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		const upper = 10
+		c.encode()
+		c.freeze(tierLayer, upper, upper+1)
+		changed := c.want[testChunk-2*ashlar.RegionSize:]
+		copy(changed, bytes.Repeat([]byte{7}, len(changed)))
+		c.mustWrite(1, upper, 0, testChunk-2*ashlar.RegionSize, changed)
+		c.remove(upper + 1)
+		c.eventually("both chunks are cold", func() bool { return c.localBytes(0)+c.localBytes(1) == 0 })
+		c.takeOffline()
+		c.merge(tierLayer, upper)
+		c.intercept(func(_ int, m wire.Message) error {
+			if isMessage[*wire.ListChunkStripes](m) || isMessage[*wire.WriteShard](m) { // the worker does not help
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		if c.rejoin(1, 2); c.localBytes(1) > c.localBytes(0) {
+			c.t.Errorf("the replica has %d bytes, and the primary %d", c.localBytes(1), c.localBytes(0))
+		}
+		c.wantStored(upper, c.want, 0, 1)
+	})
+}
+
+func TestATruncationDoesNotWaitForAReplicaThatCannotReachTheShards(t *testing.T) { // I-17
+	runTierTest(t, func(c *tierBed) {
+		c.encode()
+		c.nodes[1].cli.Close() // it can still answer
+		err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+			return c.asMaster(ctx, addr, &wire.Cut{Group: 1, Epoch: g.Epoch, Layer: tierLayer, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: 5000}}}, nil)
+		})
+		if err != nil {
+			c.t.Fatal(err)
+		}
 	})
 }
 

@@ -80,14 +80,14 @@ func (m truncation) apply() error {
 	if m.Truncate {
 		for _, c := range m.Cuts {
 			if err := m.repairKept(c); err != nil {
-				return err
+				return unavailableAsDamage(t, err)
 			}
 		}
 		t.noteOrder(m.Epoch)
 		t.layers.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
 		cut := func() error { return t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime) }
 		if err := changeOverBadSectors(t, t.repairer(m.Epoch), cut); err != nil {
-			return err
+			return unavailableAsDamage(t, err)
 		}
 	}
 	if err := t.target.recordGeneration(m.Cut, gen != m.Gen); err != nil {

@@ -74,7 +74,8 @@ const (
 	// BlockUnproven means that the bytes of a block without a fingerprint were valid in the other layer of a merge, and
 	// are probably its content. A salvage prefers them. Older releases neither set nor use it.
 	BlockUnproven
-	// BlockCold means that an intact block has no bytes here, because they are in a stripe. Only StoreColdBlocks has it.
+	// BlockCold means that an intact block has no bytes here, because they are in a stripe. Only StoreColdBlocks has such blocks.
+	// A damaged block without a fingerprint has it if its bytes come from a stripe. They may be outdated.
 	BlockCold
 )
 

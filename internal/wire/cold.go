@@ -35,6 +35,8 @@ type ColdBlocks struct {
 	Ref          StripeRef
 	Masks        []uint16      // by region, a bit for each block
 	Fingerprints []Fingerprint // of these blocks, in order
+	// Verified says that the shards were just read back. Otherwise a replica first reads the blocks that it would free.
+	Verified bool
 }
 
 // ReleaseBlocks has an in-sync replica free the blocks that a stripe has. Without a stripe, the replica ends the
@@ -58,6 +60,7 @@ func (m *ReleaseBlocks) Fields(c *Codec) {
 		U32(c, &f.Sum)
 		U16(c, &f.Hash)
 	})
+	Bool(c, &m.Verified)
 }
 
 // RecallChunk has an in-sync replica copy a chunk's cold blocks back to its disk. Answer: Empty.

@@ -19,6 +19,7 @@ const (
 	kindListShards    Kind = 1617
 	kindShardList     Kind = 1618
 	kindChangeShards  Kind = 1619
+	kindVerifyShard   Kind = 1620
 )
 
 var (
@@ -29,6 +30,7 @@ var (
 	_ = register[DescribeShard]()
 	_ = register[ShardInfo]()
 	_ = register[CheckShard]()
+	_ = register[VerifyShard]()
 	_ = register[ListShards]()
 	_ = register[ShardList]()
 	_ = register[ChangeShards]()
@@ -169,6 +171,13 @@ type CheckShard struct{ ShardAddr }
 
 // Kind implements Message.
 func (*CheckShard) Kind() Kind { return kindCheckShard }
+
+// VerifyShard has a disk read a whole shard, which may be retired. It fails with NotExist or Corrupt, and the
+// disk then rebuilds the shard if it is the member. A partial shard counts as intact. Answer: Empty.
+type VerifyShard struct{ ShardAddr }
+
+// Kind implements Message.
+func (*VerifyShard) Kind() Kind { return kindVerifyShard }
 
 // ListShards asks for the next shards of a disk, in the order of their stripes. Answer: ShardList.
 type ListShards struct {

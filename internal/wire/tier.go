@@ -76,6 +76,8 @@ type ReportTier struct {
 	// Holdings has every position for which a disk in service has files, or is named in the last TierMap.
 	Holdings []Holding
 	Groups   []GroupTier
+	// StripesEnabled says that a disk of the node may have references to stripes.
+	StripesEnabled bool
 }
 
 // Kind implements Message.
@@ -87,6 +89,7 @@ func (m *ReportTier) Fields(c *Codec) {
 	U64(c, &m.Digest)
 	List(c, &m.Holdings, tierListMax, codeHolding)
 	List(c, &m.Groups, tierListMax, codeGroupTier)
+	Bool(c, &m.StripesEnabled)
 }
 
 // Holding describes the shards that one disk has for one position of a shard set.
@@ -175,6 +178,10 @@ type TierMap struct {
 	// Forgotten lists the groups that `lost accept` has deleted, and whose loss `lost forget` has erased since.
 	// Their stripes have no primary, so each disk removes its shards of them.
 	Forgotten []ashlar.PGID
+	// StripesEnabled says that some node has reported ReportTier.StripesEnabled.
+	StripesEnabled bool
+	// ScrubEveryMs is the period of the automatic scrub, or 0 while that is off or paused. ScrubBandwidth is in bytes per second and disk.
+	ScrubEveryMs, ScrubBandwidth uint64
 }
 
 // Kind implements Message.
@@ -188,6 +195,9 @@ func (m *TierMap) Fields(c *Codec) {
 	List(c, &m.Disks, tierListMax, codeDiskAddr)
 	Bool(c, &m.Settled)
 	U32s(c, &m.Forgotten, tierListMax)
+	Bool(c, &m.StripesEnabled)
+	U64(c, &m.ScrubEveryMs)
+	U64(c, &m.ScrubBandwidth)
 }
 
 // TierMode says what the primaries of a pool do with its data.

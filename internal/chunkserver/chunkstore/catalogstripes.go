@@ -127,17 +127,30 @@ func ListUsage(d *Disk, g ashlar.PGID, from wire.ChunkKey, limit int) ([]ChunkUs
 	return out, err
 }
 
-var errCatalogIncomplete = errors.New("the disk's catalog is being rebuilt, or has chunks that are damaged or not verified")
+const catalogRebuilding = "its catalog is being rebuilt"
 
-func catalogIncomplete(d *Disk) error {
-	return ashlar.E("list stripe references", ashlar.NotReady, d.dir, errCatalogIncomplete)
+func referencesUnknown(d *Disk, why string) error {
+	return ashlar.E("list stripe references", ashlar.NotReady, d.dir, errors.New(why))
+}
+
+// checkReferencesKnown fails if damage or a crash could hide a reference of a group from the catalog.
+func checkReferencesKnown(d *Disk, g ashlar.PGID) error {
+	switch {
+	case d.Unverified(g) || len(d.Suspect(g)) > 0:
+		return referencesUnknown(d, "the replica has chunks that are not verified after a crash")
+	case d.InventoryRebuilt(g):
+		return referencesUnknown(d, "its rebuilt catalog has not been compared with another replica")
+	case len(d.Incomplete(g)) > 0 || d.unresolved.Count(g) > 0 || len(d.unresolved.Pending(g)) > 0:
+		return referencesUnknown(d, "the replica has damaged chunks")
+	}
+	return nil
 }
 
 // surveyedRows is scan for a complete catalog. A row stays unsure only if its chunk is damaged.
 func (v *catalog) surveyedRows(g ashlar.PGID, from wire.ChunkKey, limit int) ([]namedRow, error) {
 	d, drops := v.d, v.drops.Load()
 	if t, known := d.Totals(g); !known || t.Partial {
-		return nil, catalogIncomplete(d)
+		return nil, referencesUnknown(d, catalogRebuilding)
 	}
 	rows, err := v.scan(g, from, math.MaxUint64, limit)
 	for i := 0; i < len(rows) && err == nil; i++ {
@@ -149,12 +162,28 @@ func (v *catalog) surveyedRows(g ashlar.PGID, from wire.ChunkKey, limit int) ([]
 		_, exists, _ := d.Info(k) // surveys it
 		var known bool
 		r.stripe, known = v.stripeOf(k)
-		r.unsure, err = exists && !known, d.Failed()
+		r.unsure, err = exists && !known && !r.stripe.coversFile(d, k), d.Failed()
 	}
 	if err == nil && v.drops.Load() != drops {
-		err = catalogIncomplete(d)
+		err = referencesUnknown(d, catalogRebuilding)
 	}
 	return rows, err
+}
+
+// coversFile reports whether a chunk's file needs no other stripe than those of its row. The row of an open
+// chunk can be incomplete without damage, for example if the chunk was written into the file of an interrupted creation.
+func (s *stripeRow) coversFile(d *Disk, k Key) bool {
+	c, err := d.lockForWrite(k)
+	if err != nil {
+		return false
+	}
+	defer d.unlock(c)
+	regs, err := c.releasableRecords(d)
+	if err != nil || s.id.IsZero() && coldBlocks(regs) > 0 {
+		return false
+	}
+	ref, err := readReference(c.f, c.hdr.size)
+	return err == nil && (ref.ID.IsZero() || ref.ID == s.id || ref.ID == s.former)
 }
 
 // eachSurveyedRow calls f for all results of surveyedRows.
@@ -207,12 +236,8 @@ func UnusedStripes(d *Disk, g ashlar.PGID, ids []wire.StripeID) ([]wire.StripeID
 
 func (v *catalog) sweep(g ashlar.PGID, sweep *stripeSweep) error {
 	d := v.d
-	doubtful := func() bool {
-		return d.Unverified(g) || d.InventoryRebuilt(g) || len(d.Suspect(g)) > 0 || len(d.Incomplete(g)) > 0 ||
-			d.unresolved.Count(g) > 0 || len(d.unresolved.Pending(g)) > 0
-	}
-	if doubtful() {
-		return catalogIncomplete(d)
+	if err := checkReferencesKnown(d, g); err != nil {
+		return err
 	}
 	hidden := false
 	err := v.eachSurveyedRow(g, func(r *namedRow) {
@@ -222,7 +247,7 @@ func (v *catalog) sweep(g ashlar.PGID, sweep *stripeSweep) error {
 		v.noteUse(r.stripe)
 	})
 	if err != nil || hidden {
-		return cmp.Or(err, catalogIncomplete(d))
+		return cmp.Or(err, referencesUnknown(d, "the reference of a chunk is unreadable"))
 	}
 	// A power loss must not bring back a removed chunk, or a row's former reference.
 	for slot := range fanout {
@@ -230,8 +255,5 @@ func (v *catalog) sweep(g ashlar.PGID, sweep *stripeSweep) error {
 			return err
 		}
 	}
-	if err := v.syncProofs(); err != nil || doubtful() {
-		return cmp.Or(err, catalogIncomplete(d))
-	}
-	return nil
+	return cmp.Or(v.syncProofs(), checkReferencesKnown(d, g))
 }

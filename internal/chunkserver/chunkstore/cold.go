@@ -60,11 +60,16 @@ func (c *chunk) readCold(d *Disk, first int, p []byte) (missing []int, err error
 		}
 		return missing, nil
 	}
+	return readStripeOf(d, c.key, ref.StripeRef, first, p)
+}
+
+// readStripeOf is readCold for any stripe of a chunk.
+func readStripeOf(d *Disk, k Key, ref wire.StripeRef, first int, p []byte) (missing []int, err error) {
 	if err = errors.New("this program cannot read stripes"); d.stripes != nil {
-		missing, err = d.stripes.ReadStripe(ref.StripeRef, uint32(first)*block, p)
+		missing, err = d.stripes.ReadStripe(ref, uint32(first)*block, p)
 	}
 	if err != nil {
-		return nil, ashlar.E("read chunk", ashlar.NotReady, c.key.String(), fmt.Errorf("%w: %v", ErrStripeUnavailable, err)) //nolint:errorlint // its kind must not count
+		return nil, ashlar.E("read chunk", ashlar.NotReady, k.String(), fmt.Errorf("%w: %v", ErrStripeUnavailable, err)) //nolint:errorlint // its kind must not count
 	}
 	return missing, nil
 }
@@ -145,7 +150,7 @@ func offerStripeBytes(b *wire.Block, p []byte) {
 		// A hole proves nothing here, and the stripe may predate a truncation. So these bytes need a proof (I-15).
 		b.Flags &^= wire.BlockBadRecord | wire.BlockUnallocated
 		if b.Data = nil; !isZero(p) {
-			b.Data = p
+			b.Data, b.Flags = p, b.Flags|wire.BlockCold
 		}
 	}
 }
@@ -215,16 +220,25 @@ func (p *importer) adoptReference(c *chunk) error {
 		return nil
 	}
 	own := c.reference(d)
+	next := own.successor(p.ref)
+	for i := range p.in.List {
+		if p.isCold(&p.in.List[i]) {
+			next.setReleased((int(p.in.Off/block) + i) / perRegion)
+		}
+	}
 	if own.inFile == p.ref.ID && own.ID == p.ref.ID {
-		d.catalog.markUnfinished(c.entry) // the reference must list further regions
-		return nil
+		d.catalog.markUnfinished(c.entry) // a power loss may tear the reference
+		if next.released == own.released {
+			return nil
+		}
+		return c.writeReference(d, next)
 	}
 	if !own.ID.IsZero() { // the stored records may still need the former stripe
 		if err := syncFile(d, c.f); err != nil {
 			return err
 		}
 	}
-	if err := c.setReference(d, reference{StripeRef: p.ref, released: own.released}); err != nil {
+	if err := c.setReference(d, next); err != nil {
 		return err
 	}
 	return syncFile(d, c.f)

@@ -413,3 +413,75 @@ func TestACopyOfColdBlocksKeepsIntactLocalBytes(t *testing.T) { // I-16
 		t.Errorf("a copy with a second stripe returns %v", err)
 	}
 }
+
+// wantDamage fails unless a block is reported as damaged, or reads correctly.
+func (x *tiered) wantDamage(off int) {
+	x.t.Helper()
+	if got, err := chunkstoretest.Read(x.d, coldKey, uint32(off), block); err == nil && !bytes.Equal(got, x.want[off:][:block]) {
+		x.t.Errorf("the block at %d has wrong bytes", off)
+	}
+}
+
+func TestALostRecordOfCopiedColdBlocksIsNoHole(t *testing.T) { // I-11
+	from, to := newTiered(t), newTiered(t)
+	from.encode(coldKey)
+	to.must(to.d.Delete(coldKey))
+	to.restart(func() { to.stripes, to.want = from.stripes, from.want })
+	for off := uint32(0); off < coldSize; off += ashlar.RegionSize {
+		blocks, ref, err := chunkstore.InspectCold(from.d, coldKey, off, ashlar.RegionSize)
+		from.must(err)
+		to.must(chunkstore.StoreCold(to.d, coldKey, blocks, ref, 1))
+	}
+	to.restart(func() {
+		to.must(to.mem.Overwrite(coldFile, make([]byte, 128), recordsAt+128))
+		to.must(to.mem.Remove("/disk/catalog.log"))
+	})
+	to.wantDamage(ashlar.RegionSize)
+}
+
+func TestAnOutdatedRecordHidesNoColdBlock(t *testing.T) { // I-11
+	x, outdated := newTiered(t), make([]byte, 128)
+	x.must(x.d.Delete(coldKey))
+	x.write(coldKey, 0, coldSize-8*block)
+	x.must(x.d.SyncChunk(coldKey))
+	f, err := x.fs.Open(coldFile)
+	x.must(err)
+	_, err = f.ReadAt(outdated, recordsAt+256)
+	x.must(errors.Join(err, f.Close()))
+	x.write(coldKey, coldSize-8*block, 8*block)
+	x.encode(coldKey)
+	x.restart(func() {
+		x.must(x.mem.Overwrite(coldFile, outdated, recordsAt+256))
+		x.must(x.mem.Remove("/disk/catalog.log"))
+	})
+	x.wantDamage(coldSize - block)
+}
+
+func TestTheRecordsOfARenamedColdChunkSurviveTheLossOfItsHeader(t *testing.T) {
+	x, upper := newTiered(t), chunkstore.Key{Group: 1, Layer: 20}
+	x.encode(coldKey)
+	x.must(x.d.Freeze(1, 10, 2, []ashlar.LayerID{20}))
+	x.must(x.d.Take(1, 10, 20, 0, 1, 2, nil))
+	x.must(x.d.Unstack(1, 10, 20))
+	info, _, _ := x.d.Info(upper)
+	x.restart(func() {
+		x.must(x.mem.Overwrite("/disk/chunks/00000001/00/0000000000000014.00000000", []byte("bad"), 90))
+	})
+	x.must(x.d.RestoreHeader(upper, info.ChunkSize, wire.Origin{}, 2))
+	x.check(upper)
+}
+
+func TestAnUnverifiedStripeMustHaveTheBlocksThatItReplaces(t *testing.T) { // I-16
+	x := newTiered(t)
+	cold, err := x.stripes.Encode(x.d, coldKey)
+	x.must(err)
+	lost := *cold
+	lost.Verified, cold.Verified = false, false
+	lost.Ref.ID.Nonce++
+	if err := chunkstore.Release(x.d, coldKey, &lost); !errors.Is(err, ashlar.Conflict) || x.localBlocks() != coldBlocks {
+		t.Errorf("the release returns %v, and leaves %d blocks", err, x.localBlocks())
+	}
+	x.must(chunkstore.Release(x.d, coldKey, cold))
+	x.withoutReads(func() { x.must(chunkstore.Release(x.d, coldKey, cold)) })
+	x.check(coldKey)
+}

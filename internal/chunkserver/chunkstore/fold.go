@@ -42,7 +42,7 @@ func (d *Disk) Overlap(k Key) (*Overlap, error) {
 		case upper.state == Absent && (lower.state == Data || lower.state == Lost):
 			o.Shown = addRegion(o.Shown, off, block)
 			o.shown += block
-		case upper.state == Data && lower.state != Data:
+		case upper.state == Data && (lower.state != Data || lower.cold):
 			o.growth += block
 			fallthrough
 		case upper.state == Data:
@@ -57,10 +57,11 @@ type blockRecord struct {
 	state State
 	sum   uint32
 	used  uint32 // bytes of the block before the end of the region
+	cold  bool
 }
 
 func (r *region) block(i int) blockRecord {
-	return blockRecord{r.state(i), r.sums[i], min(r.end-min(r.end, uint32(i)*block), block)}
+	return blockRecord{r.state(i), r.sums[i], min(r.end-min(r.end, uint32(i)*block), block), r.isCold(i)}
 }
 
 // eachPair calls f for each block of a chunk and the block below it, if both chunks exist.

@@ -170,7 +170,11 @@ func (c *chunk) adoptRenamedRecords(f vfs.File, b []byte, size uint32) {
 	}
 	record := func(i int) []byte { return b[i*recordSize:][:recordSize] }
 	difference := func(i int) uint32 { return le.Uint32(record(i)[124:]) ^ recordSum(c.salt, i, record(i)) }
+	ref, _ := readReference(f, size) // an unreadable reference is no evidence
 	matchesData := func(i int) bool {
+		if ref != noReference && le.Uint32(record(i)[124:]) == recordSum(ref.salt, i, record(i)) { // its data may be released
+			return true
+		}
 		r := region{states: le.Uint32(record(i)[64:])}
 		for j := range perRegion {
 			var sum uint32

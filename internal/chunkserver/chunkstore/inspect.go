@@ -68,7 +68,9 @@ func (d *Disk) Inspect(k Key, off, n uint32) (*wire.Blocks, error) {
 	}
 	flagUnfinished(d, k, out)
 	for i := range out.List {
-		out.List[i].Flags &^= wire.BlockCold
+		if b := &out.List[i]; b.State != Lost || b.Is(wire.BlockKnown) {
+			b.Flags &^= wire.BlockCold
+		}
 	}
 	return out, d.Failed()
 }
@@ -101,7 +103,7 @@ func flagUnfinished(d *Disk, k Key, out *wire.Blocks) {
 	}
 	explain := func(r Region, cause wire.BlockFlags) {
 		eachBlock(out, r, func(b *wire.Block) {
-			if b.State == Lost && !b.Is(wire.BlockRecorded|wire.BlockCold) { // no write tears a cold block
+			if cold := b.Is(wire.BlockCold) && b.Is(wire.BlockKnown); b.State == Lost && !b.Is(wire.BlockRecorded) && !cold { // no write tears a cold block
 				b.Flags |= cause
 			}
 		})

@@ -29,6 +29,10 @@ type reference struct {
 	inFile wire.StripeID
 	// released has a bit for each region whose data was punched out. Like data, it shows that a blank record was lost (I-11).
 	released [regionsMost / 8]byte
+	// salt and versions replace the evidence that the released data would give about the records. versions has the
+	// low bits of each record's version before the last release, or 0.
+	salt     uint32
+	versions []uint16
 }
 
 var noReference = new(reference)
@@ -38,6 +42,30 @@ func (r *reference) wasReleased(region int) bool { return r.released[region/8]>>
 func (r *reference) fields(c *wire.Codec) {
 	r.StripeRef.Fields(c)
 	wire.Fixed(c, r.released[:])
+	wire.U32(c, &r.salt)
+	wire.List(c, &r.versions, regionsMost, wire.U16[uint16])
+}
+
+// successor returns the reference that replaces r.
+func (r *reference) successor(to wire.StripeRef) reference {
+	if r.ID == to.ID && len(to.Layout) == 0 {
+		to.Layout = r.Layout
+	}
+	return reference{StripeRef: to, released: r.released, versions: r.versions}
+}
+
+func (r *reference) setReleased(region int) { r.released[region/8] |= 1 << (region % 8) }
+
+// missedWritesMax bounds the writes that an outdated record can lack. A larger difference means that it has wrapped around.
+const missedWritesMax = 16
+
+// outdates reports whether a record is older than a release of its region. It may then lack cold blocks.
+func (r *reference) outdates(index int, record *region) bool {
+	if index >= len(r.versions) || r.versions[index] == 0 || record.cold != 0 {
+		return false
+	}
+	missed := r.versions[index] - uint16(record.version)
+	return missed > 0 && missed <= missedWritesMax
 }
 
 // encode returns whole pages: the magic, the length and CRC-32C of the fields, and the fields.
@@ -83,7 +111,9 @@ func loadReference(d *Disk, k Key, f io.ReaderAt, chunkSize uint32) (*reference,
 	if listed.id.IsZero() || listed.id == r.ID {
 		return r, err
 	}
-	return &reference{StripeRef: wire.StripeRef{ID: listed.id}, inFile: r.inFile, released: r.released}, nil
+	newer := *r
+	newer.StripeRef = wire.StripeRef{ID: listed.id}
+	return &newer, nil
 }
 
 // reference returns the reference of an opened chunk, or noReference.
@@ -132,6 +162,12 @@ func (c *chunk) setReference(d *Disk, next reference) error {
 	if err := d.catalog.beginReference(c.entry, next.ID, old.inFile); err != nil {
 		return err
 	}
+	return c.writeReference(d, next)
+}
+
+// writeReference writes a reference that the row names into the file. c.wmu must be held, and the chunk must be marked dirty.
+func (c *chunk) writeReference(d *Disk, next reference) error {
+	next.salt = c.salt
 	unwritten := next
 	unwritten.inFile = wire.StripeID{}
 	c.ref.Store(&unwritten)

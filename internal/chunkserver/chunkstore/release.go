@@ -86,15 +86,19 @@ func (c *chunk) release(d *Disk, to *wire.ColdBlocks) error {
 	if err != nil || !hasBlocks(regs, to) {
 		return cmp.Or(err, notReleasable(c.key))
 	}
-	own := c.reference(d)
-	next := reference{StripeRef: to.Ref, released: own.released}
-	if own.ID == next.ID && len(next.Layout) == 0 {
-		next.Layout = own.Layout
-	}
+	next := c.reference(d).successor(to.Ref)
+	next.versions = make([]uint16, len(to.Masks))
 	for i, mask := range to.Masks {
 		if mask != 0 {
-			next.released[i/8] |= 1 << (i % 8)
+			next.setReleased(i)
+			next.versions[i] = uint16(regs[i].version)
 		}
+		if mask != 0 && !to.Verified && err == nil {
+			err = c.checkStripeHas(d, next.StripeRef, i, &regs[i], mask)
+		}
+	}
+	if err != nil {
+		return err
 	}
 	defer c.keepModTime(d)()
 	if err := d.markDirty(c); err != nil {
@@ -117,6 +121,28 @@ func (c *chunk) release(d *Disk, to *wire.ColdBlocks) error {
 	}
 	d.catalog.endReference(c.entry, to.Ref.ID, len(to.Fingerprints))
 	return nil
+}
+
+// checkStripeHas fails unless a stripe has some blocks of a region, or the chunk loses no copy of them by their release (I-16).
+// That copy is in its file or in its present stripe. c.wmu must be held.
+func (c *chunk) checkStripeHas(d *Disk, ref wire.StripeRef, index int, r *region, mask uint16) error {
+	first := index * perRegion
+	local := func(b int) bool { return mask>>(b-first)&1 != 0 && !c.unallocated(b) }
+	if c.reference(d).ID == ref.ID && mask&^r.cold == 0 {
+		if found, err := findDataAt(c.f, c.at(first)); err == nil && (!found || blocksWhere(first, first+perRegion, local) == nil) {
+			return nil
+		}
+	}
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	p := s.bytes(ashlar.RegionSize)
+	missing, err := readStripeOf(d, c.key, ref, first, p)
+	for b := 0; b < perRegion && err == nil; b++ {
+		if mask>>b&1 != 0 && (slices.Contains(missing, b) || !Matches(wire.Fingerprint{Sum: r.sums[b], Hash: r.hashes[b]}, p[b*block:][:block])) {
+			err = notReleasable(c.key)
+		}
+	}
+	return err
 }
 
 // hasBlocks reports whether records have the given blocks, and no other cold ones.

@@ -42,10 +42,10 @@ func (c *ChunkFile) endDespiteLostRecords() uint32 {
 	return 0
 }
 
-// bytesEnd returns the offset in a region after its last byte that is not zero. An unreadable region counts as full.
+// bytesEnd returns the offset in a region after its last byte that is not zero. An unreadable or released region counts as full.
 func (c *ChunkFile) bytesEnd(region int) uint32 {
 	b, err := readPart(c.r, dataOff(c.Info.ChunkSize)+int64(region)*ashlar.RegionSize, ashlar.RegionSize)
-	if err != nil {
+	if err != nil || c.ref.wasReleased(region) {
 		return ashlar.RegionSize
 	}
 	return uint32(len(bytes.TrimRight(b, "\x00")))

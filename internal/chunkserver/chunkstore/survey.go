@@ -135,16 +135,16 @@ func (d *Disk) survey(c *chunk, partial, unread bool) error {
 	return d.catalog.flush() // a write to the records that were found does not count as a first write
 }
 
-// loseUnrecordedData durably makes the blocks of a page unresolved that have bytes although their record says
+// loseUnrecordedData durably makes the blocks of a page unresolved that have or may have bytes although their record says
 // otherwise. Without a row, only another replica can tell an outdated record from a leftover (I-15, I-16).
 func (c *chunk) loseUnrecordedData(d *Disk, p *metaPage, page int, size int64) error {
 	first, _, _ := pageRegions(page)
 	buf, content := make([]byte, block), d.ContentEpoch(c.key)
 	for slot, stored := range p.regions.written() {
-		r := *stored
+		r, outdated := *stored, c.reference(d).outdates(first+slot, stored)
 		for i := range perRegion {
 			b := (first+slot)*perRegion + i
-			if s := r.state(i); (s == Absent || s == Zero) && c.at(b) < size && !c.unallocated(b) && c.readBlocks(b, buf) && !isZero(buf) {
+			if s := r.state(i); (s == Absent || s == Zero) && (outdated || c.at(b) < size && !c.unallocated(b) && c.readBlocks(b, buf) && !isZero(buf)) {
 				r.set(i, Lost, badRecord)
 			}
 		}

@@ -394,13 +394,19 @@ func (e *Evidence) salvaged() Choice {
 	if i := slices.IndexFunc(e.Copies, unproven); i >= 0 && !e.Own.Is(wire.BlockUnproven) && !endsAt(e.Own.Data, e.Own.Keep) {
 		return Choice{Ambiguous, chunkstore.Data, e.Copies[i].Data, i}
 	}
-	if hasRemains(&e.Own) {
+	// The block may have been overwritten since it was encoded, so any replica's own bytes are better than a stripe's.
+	fromStripe := func(b *wire.Block) bool { return b.Is(wire.BlockCold) && unknown(*b) }
+	better := func(c Copy) bool {
+		return c.Place == SameLayer && c.LastInSync != 0 && hasRemains(&c.Block) && !fromStripe(&c.Block)
+	}
+	hasBetter := slices.ContainsFunc(e.Copies, better)
+	if hasRemains(&e.Own) && !(fromStripe(&e.Own) && hasBetter) {
 		return best
 	}
 	best.State, best.Data = chunkstore.Absent, nil
 	for i := range e.Copies {
 		c := &e.Copies[i]
-		usable := (c.Place == SameLayer || c.Newer) && (c.State != chunkstore.Lost || hasRemains(&c.Block))
+		usable := (c.Place == SameLayer || c.Newer) && (c.State != chunkstore.Lost || hasRemains(&c.Block)) && !(fromStripe(&c.Block) && hasBetter)
 		if usable && (best.Source < 0 || c.LastInSync > e.Copies[best.Source].LastInSync || c.Newer && c.LastInSync == e.Copies[best.Source].LastInSync) {
 			best.State, best.Data, best.Source = c.State, c.Data, i
 		}

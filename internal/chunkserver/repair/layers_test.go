@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -37,5 +38,18 @@ func TestAHoleOverASparseLayerIsRepairedFromARebuiltCatalog(t *testing.T) {
 		if got.Verdict != c.want || got.State != chunkstore.Absent {
 			t.Errorf("%s: verdict %d with state %d, want verdict %d", name, got.Verdict, got.State, c.want)
 		}
+	}
+}
+
+func TestASalvagePrefersAReplicasBytesToThoseOfAStripe(t *testing.T) {
+	encoded, newer := bytes.Repeat([]byte{1}, ashlar.BlockSize), bytes.Repeat([]byte{2}, ashlar.BlockSize)
+	e := &Evidence{Primary: true, Final: true, Complete: true, Salvage: true}
+	e.Own = wire.Block{State: chunkstore.Lost, Flags: wire.BlockRecorded | wire.BlockCold, Since: 5, Data: encoded}
+	if got := Choose(e); !bytes.Equal(got.Data, encoded) {
+		t.Errorf("without a copy, the verdict is %d", got.Verdict)
+	}
+	e.Copies = []Copy{{Block: wire.Block{State: chunkstore.Data, Data: newer}, LastInSync: 2}}
+	if got := Choose(e); got.Verdict != Ambiguous || !bytes.Equal(got.Data, newer) {
+		t.Errorf("the verdict is %d, with the source %d", got.Verdict, got.Source)
 	}
 }

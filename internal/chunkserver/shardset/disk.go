@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -15,8 +14,8 @@ import (
 // damagedMax is the number of damaged shards that a position remembers. The scrub finds the others again.
 const damagedMax = 1024
 
-// disk is a local disk. Two goroutines work for it. One compares lists and rebuilds missing shards,
-// which can take hours. The other does the short tasks.
+// disk is a local disk. Three goroutines work for it. One compares lists and rebuilds missing shards, and one
+// deletes shards. Both can take hours. The third does the short tasks.
 type disk struct {
 	Disk
 	client   *Client
@@ -26,8 +25,8 @@ type disk struct {
 	store    *shardstore.Store
 	uploads  *uploads
 
-	recovered            chan struct{} // closed when store.Recover has returned
-	wakeFill, wakeUpkeep chan struct{}
+	recovered                      chan struct{} // closed when store.Recover has returned
+	wakeFill, wakeDrop, wakeUpkeep chan struct{}
 
 	mu     sync.Mutex // never held during I/O
 	states map[shardstore.Slot]*slotState
@@ -42,6 +41,8 @@ type slotState struct {
 
 	damaged []wire.StripeID
 	repair  backoff
+
+	drop backoff
 }
 
 func newDisk(cfg Disk, c *Client) *disk {
@@ -49,7 +50,7 @@ func newDisk(cfg Disk, c *Client) *disk {
 	return &disk{
 		Disk: cfg, client: c, reporter: c.reporter, clock: c.cfg.Clock, log: c.cfg.Log.With("disk", cfg.Store.Dir),
 		store: store, uploads: newUploads(store, c.reporter), states: map[shardstore.Slot]*slotState{},
-		recovered: make(chan struct{}), wakeFill: make(chan struct{}, 1), wakeUpkeep: make(chan struct{}, 1),
+		recovered: make(chan struct{}), wakeFill: make(chan struct{}, 1), wakeDrop: make(chan struct{}, 1), wakeUpkeep: make(chan struct{}, 1),
 	}
 }
 
@@ -68,13 +69,17 @@ func (d *disk) run(ctx context.Context) {
 			d.fill(ctx)
 		}
 	})
+	d.client.cfg.Spawn(func() {
+		for await(ctx, d.wakeDrop) && d.store.Ready() == nil {
+			d.dropReleased(ctx)
+			d.dropForgotten(ctx)
+		}
+	})
 	defer d.uploads.expire(0)
 	d.count(ctx)
 	scrub := backgroundScrub{disk: d}
 	for await(ctx, d.wakeUpkeep) && d.store.Ready() == nil {
 		d.uploads.expire(uploadTimeout)
-		d.release(ctx)
-		d.dropForgotten(ctx)
 		d.repairDamaged(ctx)
 		scrub.step(ctx)
 	}
@@ -83,6 +88,7 @@ func (d *disk) run(ctx context.Context) {
 // wake is called after each report of a cluster that has a tier.
 func (d *disk) wake() {
 	signal(d.wakeFill)
+	signal(d.wakeDrop)
 	signal(d.wakeUpkeep)
 }
 
@@ -138,39 +144,6 @@ func (d *disk) count(ctx context.Context) {
 	for _, h := range d.store.Holdings() {
 		if err := h.Count(func() bool { return ctx.Err() == nil }); err != nil && d.store.Ready() == nil {
 			d.log.Warn("cannot count the shards of a disk; its totals are too low", "err", err)
-		}
-	}
-}
-
-// release deletes the positions from which the leader has just released the disk.
-func (d *disk) release(ctx context.Context) {
-	for _, duty := range d.reporter.view.Load().duties[d.ID] {
-		h := d.store.Holding(duty.set.ID, duty.Position)
-		if duty.Role != wire.HolderReleased || h == nil {
-			continue
-		}
-		err := h.Drop(func(ashlar.PGID) bool {
-			v := d.reporter.fresh()
-			return v != nil && v.duty(d.ID, h.Set, h.Position).Role == wire.HolderReleased && ctx.Err() == nil
-		})
-		if err != nil {
-			d.log.Warn("cannot delete shards that have moved to another disk", "position", h.Slot, "err", err)
-		}
-	}
-}
-
-// dropForgotten deletes the shards of the groups that an administrator has given up and forgotten.
-func (d *disk) dropForgotten(ctx context.Context) {
-	if len(d.reporter.view.Load().Forgotten) == 0 {
-		return
-	}
-	forgotten := func(g ashlar.PGID) bool {
-		v := d.reporter.fresh()
-		return v != nil && slices.Contains(v.Forgotten, g) && ctx.Err() == nil
-	}
-	for _, h := range d.store.Holdings() {
-		if err := h.Drop(forgotten); err != nil {
-			d.log.Warn("cannot delete the shards of a lost placement group", "position", h.Slot, "err", err)
 		}
 	}
 }

@@ -67,7 +67,7 @@ type listCursor struct {
 	page    wire.ShardList // the entries that are not visited yet
 }
 
-// listedShard is a shard file of a member or source.
+// listedShard is a shard file of a holder.
 type listedShard struct {
 	wire.ShardEntry
 	disk         ashlar.DiskID
@@ -103,7 +103,7 @@ func (l *listing) each(ctx context.Context, visit func([]listedShard) error) err
 		for _, c := range l.cursors {
 			for ; len(c.page.Shards) > 0 && c.page.Shards[0].Stripe == id; c.page.Shards = c.page.Shards[1:] {
 				e := c.page.Shards[0]
-				if role := l.view.duty(c.request.Disk, id.Set, e.Position).Role; role != 0 && role != wire.HolderReleased {
+				if l.view.duty(c.request.Disk, id.Set, e.Position).Role != 0 {
 					shards = append(shards, listedShard{e, c.request.Disk, c.page.ShortOfSpace})
 				}
 			}

@@ -45,6 +45,8 @@ type Disk struct {
 	YieldToClients func(context.Context)
 	// Usage returns the last known free and total bytes, without waiting.
 	Usage func() (free, total uint64)
+	// StripesEnabled reports whether the disk may have references. It may be nil, and must not wait.
+	StripesEnabled func() bool
 }
 
 // Node is the access to shards of one incarnation of a chunkserver.

@@ -50,11 +50,34 @@ func TestADrainCopiesFromTheSourceWhichDeletesItsShardsOnlyWhenReleased(t *testi
 		if c.pass(time.Minute); !c.nodes[0].has(s, 0) || !c.holding(c.nodes[0]).Stored {
 			t.Fatal("a disk that is no holder does not keep and report its shards")
 		}
+		c.assign(slices.Index(c.nodes, n), 0, wire.HolderComplete)
 		c.assign(0, 0, wire.HolderReleased)
 		if c.pass(3 * time.Second); c.nodes[0].has(s, 0) || c.holding(c.nodes[0]).Stored {
 			t.Error("the released disk keeps its shards")
 		}
 	})
+}
+
+func TestAReleasedDiskKeepsAShardUntilTheMembersCopyIsIntact(t *testing.T) { // I-16
+	for name, spoil := range map[string]func(*testNode, string) error{
+		"damaged": func(n *testNode, name string) error { return n.mem.MakeUnreadable(name, pageSize) },
+		"missing": func(n *testNode, name string) error { return n.mem.Remove(name) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, code21, func(t *testing.T, c *cluster) {
+				s, member := c.store(4, false), c.replace(0, 0)
+				c.pass(3 * time.Second)
+				must(t, spoil(member, shardPath(s, 0)))
+				c.damage(s, 1, 0)
+				c.assign(slices.Index(c.nodes, member), 0, wire.HolderComplete)
+				c.assign(0, 0, wire.HolderReleased)
+				if c.pass(2 * time.Minute); !member.has(s, 0) || c.nodes[0].has(s, 0) {
+					t.Errorf("the member has the shard: %v, and the released disk: %v", member.has(s, 0), c.nodes[0].has(s, 0))
+				}
+				c.readAll(c.client(), s)
+			})
+		})
+	}
 }
 
 func TestOnlyTheShardsOfForgottenGroupsAreDeleted(t *testing.T) {
@@ -75,6 +98,10 @@ func TestOnlyTheShardsOfForgottenGroupsAreDeleted(t *testing.T) {
 func TestAnOldReleaseDeletesNothing(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		s, n, release := c.store(1, false), c.nodes[0], make(chan struct{})
+		member := c.replace(0, 0)
+		c.pass(3 * time.Second)
+		c.assign(slices.Index(c.nodes, member), 0, wire.HolderComplete)
+		c.pass(2 * time.Second)
 		// A slow listing holds the directory's lock until the reply is old.
 		stall := errfs.StallUntil(errfs.List, "/d", release)
 		n.inject.Store(&stall)
@@ -272,6 +299,10 @@ func TestTheBackgroundScrubIsSlowAndContinuesAfterARestart(t *testing.T) {
 		a, b, n := c.store(1, false), c.store(1, false), c.nodes[2]
 		c.damage(a, 2, 0)
 		c.damage(b, 2, 0)
+		if c.pass(10 * scrubStep); n.has(a, 2) {
+			t.Fatal("the scrub runs although it is off")
+		}
+		c.edit(func(m *wire.TierMap) { m.ScrubEveryMs, m.ScrubBandwidth = 30*24*3600*1000, 1<<20 })
 		if c.pass(10 * scrubStep); !n.has(a, 2) || n.has(b, 2) {
 			t.Fatalf("after ten steps, the shards are repaired: %v and %v", n.has(a, 2), n.has(b, 2))
 		}
@@ -285,6 +316,7 @@ func TestTheBackgroundScrubIsSlowAndContinuesAfterARestart(t *testing.T) {
 func TestTheScrubCursorIsRemovedWithTheLastShard(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		ids := []wire.StripeID{c.store(1, false).ID}
+		c.edit(func(m *wire.TierMap) { m.ScrubEveryMs, m.ScrubBandwidth = 30*24*3600*1000, 1<<20 })
 		c.pass(2 * scrubStep)
 		before, _ := c.nodes[0].mem.List("/d/shards")
 		must(t, c.client().Retire(t.Context(), ids))

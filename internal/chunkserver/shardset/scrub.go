@@ -13,9 +13,7 @@ import (
 )
 
 const (
-	// scrubPeriod is the time in which the background scrub verifies all shards of a disk.
-	scrubPeriod = 30 * 24 * time.Hour
-	// scrubStep is the time between two of its steps.
+	// scrubStep is the time between two steps of the background scrub.
 	scrubStep = time.Minute
 	// scrubPage is the number of stripes that a scrub lists at a time.
 	scrubPage = 1024
@@ -64,8 +62,11 @@ func (d *disk) scrubAll(ctx context.Context, done func(Scrubbed)) {
 		_, err = d.walk(ctx, wire.StripeID{}, func(e wire.ShardEntry) bool {
 			damaged, err := d.verify(e, ctx.Err)
 			result := Scrubbed{Bytes: uint64(e.Stripe.ShardSize), Damaged: uint64(damaged), Skipped: err != nil}
-			if damaged > 0 && d.repair(ctx, e.Stripe, e.Position) == nil {
-				result.Repaired = result.Damaged
+			if damaged > 0 {
+				d.log.Warn("a scrub has found a damaged shard", "group", e.Stripe.Group, "stripe", e.Stripe, "position", e.Position, "blocks", result.Damaged)
+				if d.repair(ctx, e.Stripe, e.Position) == nil {
+					result.Repaired = result.Damaged
+				}
 			}
 			done(result)
 			return true
@@ -115,7 +116,7 @@ func (d *disk) verify(e wire.ShardEntry, pause func() error) (damaged int, err e
 	return damaged, err
 }
 
-// backgroundScrub verifies the shards of a disk once per scrubPeriod. It is a token bucket of bytes.
+// backgroundScrub verifies the shards of a disk once per period of the automatic scrub. It is a token bucket of bytes.
 type backgroundScrub struct {
 	disk    *disk
 	started bool
@@ -135,7 +136,9 @@ func (s *backgroundScrub) step(ctx context.Context) {
 	}
 	total := d.totals().Bytes
 	s.last = now
-	s.credit += float64(total) * float64(min(elapsed, 10*scrubStep)) / float64(scrubPeriod)
+	if v := d.reporter.view.Load(); v.ScrubEveryMs > 0 {
+		s.credit += min(1000*float64(total)/float64(v.ScrubEveryMs), float64(v.ScrubBandwidth)) * min(elapsed, 10*scrubStep).Seconds()
+	}
 	if total > 0 && s.credit <= 0 {
 		return
 	}
@@ -145,7 +148,7 @@ func (s *backgroundScrub) step(ctx context.Context) {
 			return ctx.Err()
 		})
 		s.credit -= float64(e.Stripe.ShardSize)
-		return s.credit > 0
+		return s.credit > 0 && d.reporter.view.Load().ScrubEveryMs > 0
 	})
 	if ctx.Err() != nil {
 		return

@@ -17,7 +17,7 @@ const shortOfSpacePercent = 15
 func Requests() []wire.Kind {
 	return []wire.Kind{
 		(*wire.WriteShard)(nil).Kind(), (*wire.SealShard)(nil).Kind(), (*wire.ReadShard)(nil).Kind(), (*wire.DescribeShard)(nil).Kind(),
-		(*wire.CheckShard)(nil).Kind(), (*wire.ListShards)(nil).Kind(), (*wire.ChangeShards)(nil).Kind(),
+		(*wire.CheckShard)(nil).Kind(), (*wire.VerifyShard)(nil).Kind(), (*wire.ListShards)(nil).Kind(), (*wire.ChangeShards)(nil).Kind(),
 	}
 }
 
@@ -41,6 +41,8 @@ func (n *Node) Serve(ctx context.Context, request wire.Message, buffer func(n in
 		id, handle = m.Disk, func(d *disk) (wire.Message, error) { return d.describe(m.ShardAddr) }
 	case *wire.CheckShard:
 		id, handle = m.Disk, func(d *disk) (wire.Message, error) { return nil, d.check(m.ShardAddr) }
+	case *wire.VerifyShard:
+		id, handle = m.Disk, func(d *disk) (wire.Message, error) { return nil, d.verifyForRelease(ctx, m.ShardAddr) }
 	case *wire.ListShards:
 		id, handle = m.Disk, func(d *disk) (wire.Message, error) { return d.list(ctx, m) }
 	case *wire.ChangeShards:

@@ -69,11 +69,11 @@ func (v *view) duty(disk ashlar.DiskID, id wire.ShardSetID, position uint8) duty
 	return duty{set: set}
 }
 
-// activeHolders returns the members and sources of a set, in the order in which to read from them.
+// activeHolders returns the holders of a set, in the order in which to read from them.
 // The filling members come last, because a source deletes a shard only after its member has it.
 func activeHolders(set *wire.ShardSet) []wire.ShardHolder {
 	holders := make([]wire.ShardHolder, 0, len(set.Holders))
-	for _, role := range [...]wire.HolderRole{wire.HolderComplete, wire.HolderSource, wire.HolderFilling} {
+	for _, role := range [...]wire.HolderRole{wire.HolderComplete, wire.HolderSource, wire.HolderReleased, wire.HolderFilling} {
 		for _, h := range set.Holders {
 			if h.Role == role && int(h.Position) < wire.ShardsMax {
 				holders = append(holders, h)

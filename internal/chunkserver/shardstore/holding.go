@@ -86,7 +86,10 @@ func (h *Holding) Totals() Totals {
 	}
 }
 
-// groups returns the groups that have a directory, in order. Unless only is 0, it omits all other groups.
+// Groups returns the groups that have a directory, in order.
+func (h *Holding) Groups() []ashlar.PGID { return h.groups(0) }
+
+// groups is Groups. Unless only is 0, it omits all other groups.
 func (h *Holding) groups(only ashlar.PGID) []ashlar.PGID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -142,7 +145,7 @@ func (h *Holding) scan() error {
 // Count lists all directories, which completes the totals. It removes the empty directories.
 func (h *Holding) Count(proceed func() bool) error {
 	var first error
-	for _, g := range h.groups(0) {
+	for _, g := range h.Groups() {
 		if !proceed() {
 			break
 		}
@@ -159,7 +162,8 @@ func (h *Holding) Count(proceed func() bool) error {
 	return first
 }
 
-func (h *Holding) list(g ashlar.PGID) ([]wire.ShardEntry, error) {
+// List returns the shards of a group.
+func (h *Holding) List(g ashlar.PGID) ([]wire.ShardEntry, error) {
 	h.lock()
 	defer h.unlock()
 	return h.listLocked(g)
@@ -305,7 +309,7 @@ func (h *Holding) prune(g ashlar.PGID) {
 
 // Sync makes the names of all shards durable. A killed process may have left some unsynced.
 func (h *Holding) Sync() error {
-	for _, g := range h.groups(0) {
+	for _, g := range h.Groups() {
 		if err := h.store.syncDir(h.groupDir(g)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -313,20 +317,11 @@ func (h *Holding) Sync() error {
 	return nil
 }
 
-// Drop deletes the shards of each group for which allowed returns true.
-func (h *Holding) Drop(allowed func(ashlar.PGID) bool) error {
-	for _, g := range h.groups(0) {
-		if err := h.dropGroup(g, allowed); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (h *Holding) dropGroup(g ashlar.PGID, allowed func(ashlar.PGID) bool) error {
+// Drop deletes the shards of a group, if allowed returns true immediately before.
+func (h *Holding) Drop(g ashlar.PGID, allowed func() bool) error {
 	h.lock()
 	defer h.unlock()
-	if _, exists := h.tally(g); !exists || !allowed(g) {
+	if _, exists := h.tally(g); !exists || !allowed() {
 		return nil
 	}
 	if err := h.store.wrote(h.store.cfg.FS.RemoveAll(h.groupDir(g))); err != nil {

@@ -26,7 +26,7 @@ func (s *Store) Each(match func(ashlar.PGID) bool, visit func(wire.ShardEntry)) 
 			if !match(g) {
 				continue
 			}
-			entries, listErr := h.list(g)
+			entries, listErr := h.List(g)
 			for _, e := range entries {
 				visit(e)
 			}

@@ -143,7 +143,7 @@ func (s *Store) List(q Query) (entries []wire.ShardEntry, more bool, err error) 
 	for _, dirs := range s.directories(q) {
 		var batch []wire.ShardEntry
 		for _, h := range dirs.holdings {
-			listed, err := h.list(dirs.group)
+			listed, err := h.List(dirs.group)
 			if err != nil {
 				return nil, false, err
 			}

@@ -341,11 +341,11 @@ func TestListsAndTotalsFollowTheFiles(t *testing.T) {
 	}
 }
 
-func TestDropStopsWhenItIsNoLongerAllowed(t *testing.T) {
+func TestDropDeletesOnlyWhatIsAllowed(t *testing.T) {
 	s, a, b := openStore(t, newMem(t)), newShard(4, 1), newShard(5, 2)
 	must(t, errors.Join(s.put(a), s.put(b)))
-	calls := 0
-	must(t, s.Holdings()[0].Drop(func(ashlar.PGID) bool { calls++; return calls == 1 }))
+	h := s.Holdings()[0]
+	must(t, errors.Join(h.Drop(4, func() bool { return true }), h.Drop(5, func() bool { return false })))
 	if s.state(a) != "absent" || s.state(b) != "live" {
 		t.Errorf("the shards are %s and %s", s.state(a), s.state(b))
 	}

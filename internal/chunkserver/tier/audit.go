@@ -28,8 +28,10 @@ type auditState struct {
 	revision uint64 // of the policy then
 	empty    bool   // it found no shard
 	nonces   uint64 // see survey
-	earliest clock.Time
-	latest   clock.Time
+	// stripesFound says that findStripes has succeeded.
+	stripesFound bool
+	earliest     clock.Time
+	latest       clock.Time
 }
 
 func (a *auditState) noteReferences(nonces uint64) {

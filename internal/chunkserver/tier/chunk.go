@@ -104,7 +104,7 @@ func (p *pass) encode(t *task) error {
 		}
 		return err
 	}
-	blocks.Ref = wire.StripeRef{ID: id, Layout: encoded.Layout}
+	blocks.Ref, blocks.Verified = wire.StripeRef{ID: id, Layout: encoded.Layout}, true
 	if err = p.release(t.Chunk, source, blocks); err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -129,7 +129,10 @@ func (p *pass) spread(t *task) error {
 	case err != nil:
 		return err
 	case present && len(to.Ref.Layout) > 0: // without the layout, every read would have to ask for it
-		return p.release(t.Chunk, source, to)
+		if err = p.release(t.Chunk, source, to); errors.Is(err, ashlar.Conflict) { // the stripe may be damaged
+			err = errors.Join(err, p.g.Repair(t.Chunk))
+		}
+		return err
 	case IsRebuilding(p.w.cfg.Shards.Map(), to.Ref.ID):
 		return fmt.Errorf("%v: %w", to.Ref.ID, errIncomplete)
 	case p.policy.largeEnough(&t.ChunkUsage):

@@ -58,7 +58,20 @@ func (p *pass) collectBatch(batch []shardset.Listed, left *collection) error {
 		}
 	}
 	ctx, shards := p.g.Context(), p.w.cfg.Shards
+	if len(remove) > 0 && !p.state.audit.stripesFound {
+		return errors.Join(shards.Reinstate(ctx, reinstate), p.findStripes(left))
+	}
 	return errors.Join(shards.Reinstate(ctx, reinstate), shards.Retire(ctx, retire), shards.Remove(ctx, remove))
+}
+
+// findStripes checks that the referenced stripes exist, once in each epoch before a removal. A disk that was restored from
+// a snapshot may reference a deleted stripe, whose successor then has the only copy (I-16). The repair either
+// finds the blocks, or makes them unresolved. The next audit then deletes nothing.
+func (p *pass) findStripes(left *collection) error {
+	left.again = true
+	err := EachChunkWithoutStripe(p.g.Context(), p.w.cfg.Shards, p.w.cfg.Store, p.g.Config(), p.g.Repair)
+	p.state.audit.stripesFound = err == nil
+	return err
 }
 
 // findUnused returns the stripes that no replica references. In one epoch, only this worker gives a replica a reference

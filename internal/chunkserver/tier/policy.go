@@ -87,13 +87,13 @@ func (p *policy) wastes(u *chunkstore.ChunkUsage) bool {
 	return waste > unavoidable+coded(u.Bytes)/share
 }
 
-// policyOf returns a pool's policy. A pool without one gets TierRecall once its lack is certain, because a disk that was
+// policyOf returns a pool's policy. A pool without one gets TierRecall once its lack is certain, because any replica that was
 // restored from a snapshot may still have references. ok is false if there is nothing to do.
-func policyOf(m *wire.TierMap, pool uint32, mayHaveReferences bool) (p wire.TierPolicy, ok bool) {
+func policyOf(m *wire.TierMap, pool uint32) (p wire.TierPolicy, ok bool) {
 	if i := slices.IndexFunc(m.Policies, func(p wire.TierPolicy) bool { return p.Pool == pool }); i >= 0 {
 		return m.Policies[i], true
 	}
-	return wire.TierPolicy{Pool: pool, Mode: wire.TierRecall}, m.Settled && mayHaveReferences
+	return wire.TierPolicy{Pool: pool, Mode: wire.TierRecall}, m.Settled && m.StripesEnabled
 }
 
 // chooseSet returns an open shard set at random, by weight, or nil.

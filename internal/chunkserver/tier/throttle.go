@@ -23,6 +23,8 @@ const (
 	throttleWait = time.Second
 	// releaseWindow is how long after a release a disk counts as gaining space.
 	releaseWindow = 10 * time.Second
+	// fullMemory is how long after a refused write a disk still counts as having been full since the first.
+	fullMemory = time.Minute
 )
 
 // ErrBacklog makes a client repeat a write that has to wait for the encoding of other data.
@@ -40,6 +42,8 @@ type Throttle struct {
 	mu      sync.Mutex
 	balance int64         // bytes that may be written
 	changed chan struct{} // closed and replaced when a write may continue
+
+	fullSince, lastFull clock.Time // see FreesSpace
 }
 
 func (t *Throttle) init(clk clock.Clock, usage func() chunkstore.Usage) {
@@ -80,10 +84,17 @@ func (t *Throttle) Wait(ctx context.Context, bytes uint32) error {
 	}
 }
 
-// FreesSpace reports whether encoding is likely to free space on the replicas soon.
+// FreesSpace is called for a write that does not fit. It reports whether encoding may free space on the replicas soon.
+// Other primaries may have to do that, so the first such writes always wait.
 func (t *Throttle) FreesSpace() bool {
-	at := clock.Time(t.released.Load())
-	return t.encodable.Load() || at != 0 && t.clk.Now().Sub(at) < releaseWindow
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.clk.Now()
+	if t.lastFull == 0 || now.Sub(t.lastFull) > fullMemory {
+		t.fullSince = now
+	}
+	t.lastFull = now
+	return t.encodable.Load() || now.Sub(max(t.fullSince, clock.Time(t.released.Load()))) < releaseWindow
 }
 
 // NoteRelease notes that the disk has freed the blocks of a chunk, for any primary.

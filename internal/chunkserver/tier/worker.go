@@ -101,12 +101,12 @@ func (w *Worker) Run(ctx context.Context) {
 // round makes a pass over each group that is due, and reports whether any work has succeeded.
 func (w *Worker) round(ctx context.Context) (worked bool) {
 	m := w.cfg.Shards.Map()
-	if m == nil || len(m.Policies) == 0 && len(w.groups) == 0 && !chunkstore.StripesEnabled(w.cfg.Store) {
+	if m == nil || len(m.Policies) == 0 && len(w.groups) == 0 && !m.StripesEnabled {
 		return false
 	}
 	groups, led := w.cfg.Groups(), map[ashlar.PGID]bool{}
 	for _, g := range groups {
-		p, ok := policyOf(w.cfg.Shards.Map(), g.Config().Pool, chunkstore.StripesEnabled(w.cfg.Store))
+		p, ok := policyOf(w.cfg.Shards.Map(), g.Config().Pool)
 		if led[g.Config().ID] = ok; !ok || ctx.Err() != nil {
 			continue
 		}

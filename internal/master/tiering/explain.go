@@ -124,7 +124,7 @@ func (c *Cluster) move(p *pool, s *placement.ShardSet, position uint8, why cause
 	case !c.v.Serves(member.Disk) && c.available(s) < int(s.Code.Data):
 		return say("waiting", "lost", "too few other shards are reachable to rebuild these shards; see `ashlar status`"), 0
 	case why == causeNone && !c.v.Serves(member.Disk):
-		return say("waiting", "lost", "the disk is out of service; unless it returns, its shards are rebuilt after the pool's repair-after time"), 0
+		return say("waiting", "lost", "the disk is out of service; unless it returns, its shards are rebuilt after the pool's repair-after time, if another disk can take them"), 0
 	case p.Paused:
 		return say("waiting", "paused", "shards are not moved or rebuilt, because repair of the pool is paused: ashlar repair resume "+p.Name), 0
 	case why == causeNone:

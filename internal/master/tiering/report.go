@@ -25,6 +25,8 @@ type Report struct {
 	holdings map[slot]wire.Holding
 	groups   map[ashlar.PGID]wire.GroupTier
 	offering map[ashlar.DiskID]bool // disks with files that the records did not name
+
+	stripesEnabled bool
 }
 
 // NewReport returns the report of a node at an operation time. It ignores the holdings of other nodes' disks,
@@ -33,7 +35,7 @@ func NewReport(v *placement.View, node ashlar.NodeID, m *wire.ReportTier, seen *
 	r := &Report{
 		node: node, session: m.Session, at: now, seen: seen, disks: map[ashlar.DiskID]bool{},
 		holdings: make(map[slot]wire.Holding, len(m.Holdings)), groups: make(map[ashlar.PGID]wire.GroupTier, len(m.Groups)),
-		offering: map[ashlar.DiskID]bool{},
+		offering: map[ashlar.DiskID]bool{}, stripesEnabled: m.StripesEnabled,
 	}
 	for id, d := range v.Disks {
 		if d.Node == node && v.Serves(id) {
@@ -174,9 +176,11 @@ func (c *Cluster) progress(p *pool) progress {
 		out.BacklogBytes += r.BacklogBytes
 		out.ColdBytes += r.ColdBytes
 		out.StoredBytes += r.StoredBytes
-		if r.Pause != wire.TierRunning {
+		switch {
+		case r.Pause == wire.TierGroupDegraded && g.Count(ashlar.Syncing) > 0 && g.Count(ashlar.InSync) >= int(p.Replicas): // a replica is moving
+		case r.Pause != wire.TierRunning:
 			out.paused[r.Pause]++
-		} else if open {
+		case open:
 			out.Draining += r.BacklogBytes
 		}
 	}

@@ -296,5 +296,5 @@ func pauseText(reason wire.TierPause) string {
 	case wire.TierNoSpace:
 		return "the disks have no space"
 	}
-	return "an error keeps recurring"
+	return "an error keeps recurring, which the logs of the chunkservers show"
 }

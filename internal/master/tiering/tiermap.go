@@ -20,8 +20,14 @@ const (
 )
 
 // Map returns the chunkservers' view of the tiers. forgotten becomes wire.TierMap.Forgotten.
-func (c *Cluster) Map(forgotten []ashlar.PGID) *wire.TierMap {
-	m := &wire.TierMap{Settled: c.settled(), Forgotten: forgotten}
+func (c *Cluster) Map(forgotten []ashlar.PGID, scrub placement.ScrubSettings) *wire.TierMap {
+	m := &wire.TierMap{Settled: c.settled(), Forgotten: forgotten, ScrubBandwidth: scrub.Bandwidth}
+	if !scrub.Paused {
+		m.ScrubEveryMs = uint64(scrub.Every.Milliseconds())
+	}
+	for id, r := range c.reports.nodes {
+		m.StripesEnabled = m.StripesEnabled || r.stripesEnabled && c.v.Nodes[id] != nil && c.v.Nodes[id].Up
+	}
 	weights := map[wire.ShardSetID]uint16{}
 	for _, p := range c.sortedPools() {
 		m.Policies = append(m.Policies, p.policy())

@@ -211,7 +211,7 @@ func (w *world) plan() bool {
 		w.must(err)
 		w.commit()
 	}
-	w.tierMap = w.cluster().Map(nil)
+	w.tierMap = w.cluster().Map(nil, placement.ScrubSettings{})
 	return changed
 }
 

@@ -185,7 +185,7 @@ func classOf(m wire.Message) class {
 	case *wire.WriteShard, *wire.ReadShard:
 		return classShard
 	case *wire.CopyBatch, *wire.ReadBlocks, *wire.StoreBlocks, *wire.WriteBackupFile, *wire.ReadBackupFile, *wire.AppendLog, *wire.ReadLog,
-		*wire.ListShards, *wire.ChangeShards:
+		*wire.ListShards, *wire.ChangeShards, *wire.VerifyShard:
 		return classTransfer
 	}
 	switch k := m.Kind(); {

@@ -42,7 +42,7 @@ func (s *Stripes) Encode(d *chunkstore.Disk, k chunkstore.Key) (*wire.ColdBlocks
 		s.blocks = map[wire.StripeID]map[int][]byte{}
 	}
 	cold.Ref.ID = wire.StripeID{Set: 1, Group: k.Group, Epoch: 1, Nonce: s.made, Code: wire.Code{Data: 2, Parity: 1}, ShardSize: ashlar.BlockSize}
-	s.blocks[cold.Ref.ID] = blocks
+	s.blocks[cold.Ref.ID], cold.Verified = blocks, true
 	return cold, nil
 }
 

@@ -108,13 +108,17 @@ func (f *Manager) round(ctx context.Context) error {
 		}
 	}
 	var forgotten []ashlar.PGID
+	var scrub placement.ScrubSettings
 	if len(v.Sets) > 0 {
+		if scrub, err = leader.Query(f.l, placement.LoadScrubSettings); err != nil {
+			return err
+		}
 		if forgotten, err = leader.Query(f.l, dataloss.ForgottenGroups); err != nil {
 			return err
 		}
 	}
 	f.totals.Store(c.Totals())
-	if m, last := c.Map(forgotten), f.tierMap.Load(); last == nil || last.Digest != m.Digest {
+	if m, last := c.Map(forgotten, scrub), f.tierMap.Load(); last == nil || last.Digest != m.Digest {
 		f.tierMap.Store(m)
 	}
 	return nil

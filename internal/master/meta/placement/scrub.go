@@ -40,7 +40,8 @@ func (s *ScrubSettings) Fields(c *wire.Codec) {
 	wire.I64(c, &s.Changed)
 }
 
-func loadScrubSettings(tx Tx) (ScrubSettings, error) {
+// LoadScrubSettings returns the stored settings, or the defaults.
+func LoadScrubSettings(tx Tx) (ScrubSettings, error) {
 	s := ScrubSettings{Every: ScrubEveryDefault, Bandwidth: ScrubBandwidthDefault}
 	_, err := key.Load(tx, key.ScrubSettings(), &s)
 	return s, err
@@ -57,7 +58,7 @@ func SetScrub(tx Tx, now int64, m *wire.SetScrub) error {
 	case m.Bandwidth != 0 && m.Bandwidth < wire.BandwidthMin:
 		return invalid(fmt.Sprintf("the bandwidth must be at least %d KiB per second", wire.BandwidthMin>>10))
 	}
-	s, err := loadScrubSettings(tx)
+	s, err := LoadScrubSettings(tx)
 	if err != nil {
 		return err
 	}
@@ -210,7 +211,7 @@ func ScheduleScrubs(tx Tx, now int64, groups []ashlar.PGID) {
 // that has been due for the longest time. A group that is being resynchronized waits.
 func (v *View) NextScrub(tx Tx, now int64, disk ashlar.DiskID) (*wire.ScrubTask, error) {
 	task := &wire.ScrubTask{}
-	set, err := loadScrubSettings(tx)
+	set, err := LoadScrubSettings(tx)
 	if err != nil || set.Every == 0 || set.Paused || v.Disks[disk] == nil {
 		return task, err
 	}
@@ -282,7 +283,7 @@ type DiskScrub struct {
 
 // Scrubs sums up the records.
 func (v *View) Scrubs(tx Tx, now int64) (*Scrubs, error) {
-	set, err := loadScrubSettings(tx)
+	set, err := LoadScrubSettings(tx)
 	if err != nil {
 		return nil, err
 	}
