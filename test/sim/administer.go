@@ -367,6 +367,9 @@ func (r *run) setPool(f Fault, _ *Machine) error {
 	if m.Replicas == 1 {
 		undo.Replicas = 2
 	}
+	if m.Replicas == 1 && r.c.conf.has(withTier) { // a tier that needs more replicas has refused the first request too
+		return r.insist(undo, ashlar.Invalid)
+	}
 	return r.insist(undo, ashlar.Exist)
 }
 

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
@@ -133,6 +135,9 @@ func (w *worker) readItem(ctx context.Context, it *item) ([][]byte, error) {
 			if at := blockAt(ref, off); !it.removed && !w.c.mayBeUnreadable(at) {
 				w.wrong("%s is unreadable at offset %d at %v, but no fault explains that for %v: %w%s", it.name, off, w.c.trace.Now(), at, err, w.c.survival.Describe(at))
 			}
+		case strings.Contains(err.Error(), chunkstore.ErrStripeUnavailable.Error()) && !w.c.allReachable() && exIntactCopyAway.applies(w.c.survival.Damaged(blockAt(ref, off))):
+			it.unreadable = true // the read has waited for an absent shard, in place of a damaged one
+			return nil, fmt.Errorf("read %s: %w", it.name, errUnreadable)
 		default:
 			return nil, fmt.Errorf("read %s at offset %d: %w", it.name, off, err)
 		}

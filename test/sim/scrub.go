@@ -78,7 +78,7 @@ func (r *run) scrub() error {
 	if err != nil || damaged == 0 {
 		return err
 	}
-	return r.c.findings.check(damaged, r.c.survival.DestroyedInChunk)
+	return r.c.findings.check(damaged, r.c.survival.DestroyedInChunk, r.c.survival.DestroyedInGroup)
 }
 
 // runScrub runs one pass on all chunkservers at once, as "ashlar scrub" does. It must skip no chunk.

@@ -10,7 +10,10 @@ import (
 
 // scrubFinding is a chunk in which a scrub has found damage. A scrub's reply has only the total, so the
 // findings come from the chunkservers' logs.
-type scrubFinding struct{ group, layer, index, blocks uint64 }
+type scrubFinding struct {
+	group, layer, index, blocks uint64
+	shard                       bool // only its group is known
+}
 
 // scrubFindings collects the findings while it is active.
 type scrubFindings struct {
@@ -19,11 +22,11 @@ type scrubFindings struct {
 }
 
 // check fails unless all damaged blocks that a scrub has reported are in destroyed chunks.
-func (s *scrubFindings) check(reported uint64, destroyed func(ashlar.PGID, uint32) bool) error {
+func (s *scrubFindings) check(reported uint64, inChunk func(ashlar.PGID, uint32) bool, inGroup func(ashlar.PGID) bool) error {
 	var excused uint64
 	for _, f := range s.list {
-		if !exLastCopyDestroyed.applies(destroyed(ashlar.PGID(f.group), uint32(f.index))) {
-			return fmt.Errorf("a scrub finds %d damaged blocks in pg %d layer %x chunk %d, where no fault has destroyed a block", f.blocks, f.group, f.layer, f.index)
+		if g := ashlar.PGID(f.group); !exLastCopyDestroyed.applies(inChunk(g, uint32(f.index)) || f.shard && inGroup(g)) {
+			return fmt.Errorf("a scrub finds %d damaged blocks in pg %d layer %x chunk %d (shard: %v), where no fault has destroyed a block", f.blocks, f.group, f.layer, f.index, f.shard)
 		}
 		excused += f.blocks
 	}
@@ -51,14 +54,16 @@ func (h scrubLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 // Handle implements slog.Handler.
 func (h scrubLog) Handle(ctx context.Context, r slog.Record) error {
-	if h.findings.active && r.Message == "a scrub has found damaged blocks" {
-		var f scrubFinding
+	if shard := r.Message == "a scrub has found a damaged shard"; h.findings.active && (shard || r.Message == "a scrub has found damaged blocks") {
+		f := scrubFinding{shard: shard}
 		for a := range r.Attrs {
 			switch a.Key {
 			case "chunk":
 				if _, err := fmt.Sscanf(a.Value.String(), "pg %d layer %x chunk %d", &f.group, &f.layer, &f.index); err != nil {
 					return err // the check misses these blocks, and fails
 				}
+			case "group":
+				f.group = uint64(a.Value.Any().(ashlar.PGID))
 			case "blocks":
 				f.blocks = a.Value.Uint64()
 			}

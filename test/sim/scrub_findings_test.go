@@ -22,7 +22,7 @@ func TestADestroyedChunkExcusesOnlyItsOwnScrubFindings(t *testing.T) {
 		findings := &scrubFindings{active: true}
 		log := slog.New(scrubLog{slog.DiscardHandler, findings}).With("of", "n1")
 		log.Debug("a scrub has found damaged blocks", "chunk", chunkstore.Key{Group: 17, Layer: 0xac, Index: c.index}.String(), "blocks", uint64(3))
-		if err := findings.check(c.reported, destroyed); (err == nil) != c.passes {
+		if err := findings.check(c.reported, destroyed, func(g ashlar.PGID) bool { return g == 17 }); (err == nil) != c.passes {
 			t.Errorf("%s: the check returns %v", name, err)
 		}
 	}
