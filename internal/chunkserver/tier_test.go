@@ -43,7 +43,9 @@ func (f *fakeLeader) reportTier(m *wire.ReportTier, reply *wire.TierMap) error {
 	}
 	reply.StripesEnabled = len(f.tier.enabled) > 0
 	for _, name := range slices.Sorted(maps.Keys(f.byName)) {
-		reply.Disks = append(reply.Disks, wire.DiskAddr{Disk: f.byName[name].disks[0], Addr: f.byName[name].addr})
+		for _, d := range f.byName[name].disks {
+			reply.Disks = append(reply.Disks, wire.DiskAddr{Disk: d, Addr: f.byName[name].addr})
+		}
 	}
 	b, err := wire.Encode(nil, reply)
 	reply.Digest = xxhash.Sum64(b) | 1

@@ -20,6 +20,8 @@ type crashedTier struct {
 	crash  *crashtest.FS
 	key    chunkstore.Key // from which the content is read
 	synced []byte
+	// mayBeZero accepts zeros, which the workload has written between the old and the new content.
+	mayBeZero bool
 }
 
 func newCrashedTier(t *testing.T, seed uint64) *crashedTier {
@@ -58,6 +60,9 @@ func (x *crashedTier) judge(clone *vfs.Mem, at string) {
 			got, err := chunkstoretest.Read(d, x.key, uint32(off), block)
 			if err != nil {
 				got = restorable(d, x.key, uint32(off))
+			}
+			if x.mayBeZero && bytes.Equal(got, make([]byte, block)) {
+				continue
 			}
 			if !bytes.Equal(got, x.synced[off:][:block]) && !bytes.Equal(got, x.want[off:][:block]) {
 				x.t.Errorf("%s, after %s: block %d has neither its old nor its new content: %v", at, boot, off/block, err)
@@ -120,5 +125,34 @@ func TestAPowerLossAtAnyStepOfAMergeKeepsTheStripe(t *testing.T) { // I-8, I-18
 				t.Error("the stripe was deleted")
 			}
 		}
+	}
+}
+
+func TestAPowerLossAtAnyStepOfACopyOfColdBlocksKeepsTheirStripes(t *testing.T) { // I-8, I-18
+	for seed := range crashtest.Seeds(t, 1) {
+		x, from := newCrashedTier(t, seed+2), newTiered(t)
+		x.crash.Pause(true)
+		x.encode(coldKey)
+		from.restart(func() { from.stripes = x.stripes })
+		from.encode(coldKey)
+		blocks, ref, err := chunkstore.InspectCold(from.d, coldKey, 0, coldSize)
+		x.must(err)
+		x.want, x.mayBeZero = from.want, true
+		x.must(chunkstoretest.WriteZero(x.d, coldKey, 0, coldSize, 1))
+		x.crash.Pause(false)
+		x.must(chunkstore.StoreCold(x.d, coldKey, blocks, ref, 1))
+		x.sync()
+	}
+}
+
+func TestAPowerLossBringsBackNoChunkWhoseStripeCountsAsUnused(t *testing.T) { // I-18
+	x := newTiered(t)
+	id := x.encode(coldKey)
+	x.must(x.d.Delete(coldKey))
+	if !slices.Contains(x.unused(), id) {
+		t.Fatal("the stripe of the deleted chunk is in use")
+	}
+	if _, err := x.mem.CrashClone(nil).Stat(coldFile); err == nil {
+		t.Error("the chunk's file has returned")
 	}
 }
