@@ -64,7 +64,7 @@ func (c *tiered) encode(t *testing.T, epoch ashlar.Epoch) ([]byte, wire.StripeID
 		must(t, errors.Join(w.Write(slices.Concat(slices.Collect(e.Pieces(p))...), nil), w.Seal(&info)))
 		w.Close()
 	}
-	cold.Ref = wire.StripeRef{ID: id, Layout: e.Layout}
+	cold.Ref, cold.Verified = wire.StripeRef{ID: id, Layout: e.Layout}, true
 	must(t, chunkstore.Release(c.replica, tieredChunk, cold))
 	return data, id
 }
