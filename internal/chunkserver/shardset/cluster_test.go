@@ -26,7 +26,7 @@ import (
 
 const (
 	testSet  wire.ShardSetID = 0x51
-	testPool                 = 2
+	testPool uint32          = 2
 )
 
 var (

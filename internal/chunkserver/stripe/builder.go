@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"runtime"
 	"sync"
-	"iter"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
