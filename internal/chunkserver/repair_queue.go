@@ -39,7 +39,7 @@ type repairQueue struct {
 	written    map[wire.ChunkKey]bool // chunks that beforeWrite has repaired in writtenIn
 	writtenIn  ashlar.Epoch
 	running    bool
-	unfinished bool         // the last run has left incomplete chunks
+	unfinished bool         // incomplete chunks await a retry
 	epoch      ashlar.Epoch // of the last run
 	due        clock.Time   // of the next retry
 }
@@ -124,6 +124,10 @@ func (q *repairQueue) poll() {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	// A copy from the primary or a merge can restore a header outside of a run. It gets time to complete the chunk.
+	if !q.running && !q.unfinished && len(t.d.store.Unresolved().Pending(t.group)) > 0 {
+		q.unfinished, q.due = true, max(q.due, t.l.s.clk.Now().Add(unresolvedRetryMin))
+	}
 	retry := e != q.epoch || (q.unfinished || q.restoring.Load() || t.d.store.Unresolved().Count(t.group) > 0) && !t.l.s.clk.Now().Before(q.due)
 	if !ready || q.running || !retry && len(q.pending) == 0 {
 		return

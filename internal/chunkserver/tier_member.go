@@ -66,14 +66,17 @@ func (h tierMember) list(_ context.Context, r *rpc.Request) (wire.Message, error
 
 func (h tierMember) findUnused(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.FindUnusedStripes)
-	return h.s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) {
-		unused, err := chunkstore.UnusedStripes(t.d.store, m.Group, m.Stripes)
-		if err != nil {
-			return nil, err
-		}
-		// In a later epoch, this replica may have passed a reference on before it ended its own (I-18).
-		return &wire.UnusedStripes{Stripes: unused}, t.checkEpoch(m.Epoch)
-	})
+	return h.s.asSyncing(&m.Attempt, func(t *replica) (wire.Message, error) { return findUnusedStripes(t, m) })
+}
+
+// findUnusedStripes performs a FindUnusedStripes on this replica.
+func findUnusedStripes(t *replica, m *wire.FindUnusedStripes) (wire.Message, error) {
+	unused, err := chunkstore.UnusedStripes(t.d.store, m.Group, m.Stripes)
+	if err != nil {
+		return nil, err
+	}
+	// In a later epoch, this replica may have passed a reference on before it ended its own (I-18).
+	return &wire.UnusedStripes{Stripes: unused}, t.checkEpoch(m.Epoch)
 }
 
 func (h tierMember) listColdLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {

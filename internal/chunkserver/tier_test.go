@@ -358,6 +358,46 @@ func TestAPrimaryLeavesTheStripesOfLaterEpochsAlone(t *testing.T) { // I-18
 	})
 }
 
+func TestAReplicaCallsNoStripeUnusedOnceItsEpochHasEnded(t *testing.T) { // I-18
+	runTierTest(t, func(c *tierBed) {
+		r, request := c.nodes[1].onlyReplica(), &wire.FindUnusedStripes{Attempt: wire.Attempt{Group: 1, Epoch: c.groupNow(1).Epoch}}
+		c.change(1, func(*ashlar.Group) {})
+		c.eventually("the replica is in the new epoch", func() bool { return r.epoch() > request.Epoch })
+		if _, err := findUnusedStripes(r, request); ashlar.KindOf(err) != ashlar.WrongEpoch {
+			c.t.Errorf("the replica returns %v", err)
+		}
+	})
+}
+
+func TestStripesAreDeletedAfterAScrubHasRestoredAReplicasHeader(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		c.mustSync(tierLayer)
+		c.nodes[1].damageHeader(c.t)
+		if damaged, repaired := c.scrub(c.t); damaged == 0 || repaired != damaged {
+			c.t.Fatalf("the scrub has repaired %d of %d blocks", repaired, damaged)
+		}
+		first := c.encode()
+		c.overwrite(0, testChunk/2)
+		c.awaitShards("the first stripe is removed", first, 0, 0)
+	})
+}
+
+func TestAReplicaThatKeepsRefusingTheAuditIsReported(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		c.encode()
+		c.intercept(func(node int, m wire.Message) error {
+			if isMessage[*wire.FindUnusedStripes](m) {
+				<-time.After(time.Second) // a slow audit is not repeated in every pass
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		c.eventually("the failure is reported", func() bool { return c.report().Pause == wire.TierFailing })
+		c.hook.Store(nil)
+		c.eventually("the report ends", func() bool { return c.report().Pause == wire.TierRunning })
+	})
+}
+
 func TestARetiredStripeIsReinstatedIfItIsReferenced(t *testing.T) { // I-18
 	runTierTest(t, func(c *tierBed) {
 		id := c.encode()

@@ -3,6 +3,7 @@ package chunkstore_test
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -10,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/crashtest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -22,6 +24,8 @@ type crashedTier struct {
 	synced []byte
 	// mayBeZero accepts zeros, which the workload has written between the old and the new content.
 	mayBeZero bool
+	// mustRead accepts no block that needs a repair.
+	mustRead bool
 }
 
 func newCrashedTier(t *testing.T, seed uint64) *crashedTier {
@@ -58,7 +62,7 @@ func (x *crashedTier) judge(clone *vfs.Mem, at string) {
 		}
 		for off := 0; off < coldSize && !x.t.Failed(); off += block {
 			got, err := chunkstoretest.Read(d, x.key, uint32(off), block)
-			if err != nil {
+			if err != nil && !x.mustRead {
 				got = restorable(d, x.key, uint32(off))
 			}
 			if x.mayBeZero && bytes.Equal(got, make([]byte, block)) {
@@ -107,6 +111,17 @@ func TestAPowerLossAtAnyStepOfTheTierChangesNoBlock(t *testing.T) { // I-8, I-18
 	}
 }
 
+func TestAPowerLossAtAnyStepOfARecallDamagesNoBlock(t *testing.T) { // I-8
+	for seed := range crashtest.Seeds(t, 3) {
+		x := newCrashedTier(t, seed)
+		x.crash.Pause(true)
+		x.encode(coldKey)
+		x.mustRead = true
+		x.crash.Pause(false)
+		x.must(chunkstore.Release(x.d, coldKey, new(wire.ColdBlocks)))
+	}
+}
+
 func TestAPowerLossAtAnyStepOfAMergeKeepsTheStripe(t *testing.T) { // I-8, I-18
 	upper := chunkstore.Key{Group: 1, Layer: 20}
 	for seed := range crashtest.Seeds(t, 1) {
@@ -145,14 +160,65 @@ func TestAPowerLossAtAnyStepOfACopyOfColdBlocksKeepsTheirStripes(t *testing.T) {
 	}
 }
 
-func TestAPowerLossBringsBackNoChunkWhoseStripeCountsAsUnused(t *testing.T) { // I-18
-	x := newTiered(t)
-	id := x.encode(coldKey)
-	x.must(x.d.Delete(coldKey))
-	if !slices.Contains(x.unused(), id) {
-		t.Fatal("the stripe of the deleted chunk is in use")
+// newWatchedTier calls watch between the steps that change chunk files, where an audit could run.
+func newWatchedTier(t *testing.T, watch func(*tiered)) (x *tiered) {
+	mem := vfs.NewMem()
+	x = newTieredOn(t, mem, errfs.Wrap(mem, func(op errfs.Op) error {
+		if x != nil && len(x.stripes.IDs()) > 0 && op.Kind&(errfs.Sync|errfs.PunchHole|errfs.Stat) != 0 && strings.HasPrefix(op.Path, "/disk/chunks/") {
+			watch(x)
+		}
+		return nil
+	}), 1)
+	x.write(coldKey, 0, coldSize)
+	return x
+}
+
+func TestAPowerLossBringsBackNoReferenceToAnUnusedStripe(t *testing.T) { // I-18
+	x := newWatchedTier(t, func(x *tiered) {
+		unused := x.unused()
+		for _, lost := range []string{"/disk/nothing", "/disk/catalog.log"} {
+			clone := x.mem.CrashClone(nil)
+			x.must(clone.RemoveAll(lost))
+			c := chunkstoretest.Place{FS: clone, Dir: "/disk"}.Config()
+			c.BootID, c.Stripes = "the next boot", x.stripes
+			d, err := chunkstore.Open(c)
+			x.must(err)
+			listed := chunkstore.StripeOf(d, coldKey)
+			settle(t, d)
+			if found := chunkstore.StripeOf(d, coldKey); len(unused) > 0 && (slices.Contains(unused, listed) || slices.Contains(unused, found)) {
+				t.Errorf("without %s: the chunk references %v and then %v, but %v are unused", lost, listed, found, unused)
+			}
+			x.must(d.Abandon())
+		}
+	})
+	x.encode(coldKey)
+	x.must(chunkstore.Release(x.d, coldKey, new(wire.ColdBlocks)))
+	x.encode(coldKey)
+	other := chunkstore.Key{Group: 1, Layer: 0x2000} // its sync comes before that of the deleted chunk's directory
+	x.write(other, 0, block)
+	x.must(x.d.DeleteChunks(1, []wire.ChunkKey{{Layer: other.Layer, Index: 1}, {Layer: coldKey.Layer}}))
+	if unused := x.unused(); len(unused) != 2 {
+		t.Errorf("the stripes %v are unused", unused)
 	}
-	if _, err := x.mem.CrashClone(nil).Stat(coldFile); err == nil {
-		t.Error("the chunk's file has returned")
+}
+
+func TestAReleaseIsFinishedOnlyWhenItsSpaceIsDurablyFree(t *testing.T) {
+	finished := 0
+	x := newWatchedTier(t, func(x *tiered) {
+		usage, err := chunkstore.ListUsage(x.d, 1, wire.ChunkKey{}, 1)
+		if x.must(err); usage[0].Stripe.IsZero() || usage[0].Unfinished {
+			return
+		}
+		finished++
+		f, err := x.mem.CrashClone(nil).Open(coldFile)
+		x.must(err)
+		defer f.Close()
+		data := make([]byte, block)
+		if _, err := f.ReadAt(data, dataAt); err != nil || !bytes.Equal(data, make([]byte, block)) {
+			t.Errorf("a power loss would bring the data back (error: %v)", err)
+		}
+	})
+	if x.encode(coldKey); finished == 0 {
+		t.Error("no step has followed the end of the release")
 	}
 }

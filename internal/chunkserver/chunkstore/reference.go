@@ -179,7 +179,7 @@ func (c *chunk) writeReference(d *Disk, next reference) error {
 	return nil
 }
 
-// removeReference durably ends a chunk's reference. No record on stable storage may have a cold or unresolved block.
+// removeReference durably ends a chunk file's reference. No record on stable storage may have a cold or unresolved block.
 // c.wmu must be held, and the chunk must be marked dirty.
 func (c *chunk) removeReference(d *Disk) error {
 	if err := c.f.PunchHole(referenceOff(c.hdr.size), referenceSize); err != nil {
@@ -190,7 +190,7 @@ func (c *chunk) removeReference(d *Disk) error {
 	}
 	c.ref.Store(noReference)
 	d.catalog.endReference(c.entry, wire.StripeID{}, 0)
-	return d.catalog.syncProofs()
+	return nil
 }
 
 func syncFile(d *Disk, f vfs.File) error {

@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
@@ -97,24 +98,37 @@ func TestOnlyTheShardsOfForgottenGroupsAreDeleted(t *testing.T) {
 
 func TestAnOldReleaseDeletesNothing(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
-		s, n, release := c.store(1, false), c.nodes[0], make(chan struct{})
+		s := c.store(1, false)
 		member := c.replace(0, 0)
 		c.pass(3 * time.Second)
 		c.assign(slices.Index(c.nodes, member), 0, wire.HolderComplete)
 		c.pass(2 * time.Second)
-		// A slow listing holds the directory's lock until the reply is old.
-		stall := errfs.StallUntil(errfs.List, "/d", release)
-		n.inject.Store(&stall)
-		go c.client().List(t.Context(), testPool, 1, func(Listed) error { return nil })
-		c.assign(0, 0, wire.HolderReleased)
-		c.pass(2 * time.Second)
-		c.edit(func(*wire.TierMap) { c.leaderDown = true })
-		c.pass(freshFor + time.Second)
-		close(release)
-		if c.pass(time.Minute); !n.has(s, 0) {
-			t.Error("the disk deleted its shards without a fresh reply")
-		}
+		c.wantOldOrderIgnored(t, s, func() { c.assign(0, 0, wire.HolderReleased) })
 	})
+}
+
+func TestAnOldListOfForgottenGroupsDeletesNothing(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		c.wantOldOrderIgnored(t, c.store(1, false), func() { c.edit(func(m *wire.TierMap) { m.Forgotten = append(m.Forgotten, 1) }) })
+	})
+}
+
+// wantOldOrderIgnored delays the first node's deletion of a shard until the leader's order is old.
+func (c *cluster) wantOldOrderIgnored(t *testing.T, s *testStripe, order func()) {
+	t.Helper()
+	n, release := c.nodes[0], make(chan struct{})
+	stall := errfs.StallUntil(errfs.List, "/d", release) // the listing holds the directory's lock
+	n.inject.Store(&stall)
+	go c.client().List(t.Context(), testPool, 1, func(Listed) error { return nil })
+	synctest.Wait()
+	order()
+	c.pass(2 * time.Second)
+	c.edit(func(*wire.TierMap) { c.leaderDown = true })
+	c.pass(freshFor + time.Second)
+	close(release)
+	if c.pass(time.Minute); !n.has(s, 0) {
+		t.Error("the disk deleted its shards without a fresh reply")
+	}
 }
 
 func TestAStripeBlocksTheRebuildUntilEveryHolderHasAnswered(t *testing.T) {

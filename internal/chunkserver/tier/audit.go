@@ -28,6 +28,7 @@ type auditState struct {
 	revision uint64 // of the policy then
 	empty    bool   // it found no shard
 	nonces   uint64 // see survey
+	err      error  // of the last audit
 	// stripesFound says that findStripes has succeeded.
 	stripesFound bool
 	earliest     clock.Time
@@ -49,11 +50,12 @@ func (p *pass) needsAudit() {
 	p.state.audit.clean = false
 }
 
+// auditIfDue returns the error of the latest audit, so that a lasting failure is reported.
 func (p *pass) auditIfDue() error {
 	a, clk := &p.state.audit, p.w.cfg.Clock
 	began := clk.Now()
 	if began.Before(a.earliest) || a.clean && a.revision == p.policy.Revision && began.Before(a.latest) {
-		return nil
+		return a.err
 	}
 	a.clean, a.revision = true, p.policy.Revision
 	tasks, err := p.compareReplicas()
@@ -72,6 +74,7 @@ func (p *pass) auditIfDue() error {
 		pause = min(pause, max(retiredShare*took, retiredPause))
 	}
 	a.clean, a.empty = a.clean && err == nil && left.complete && !left.again, left.stripes == 0
+	a.err = err
 	a.earliest, a.latest = now.Add(min(auditShare*took*time.Duration(len(p.w.groups)), p.w.cfg.AuditEvery)), now.Add(pause)
 	return err
 }
