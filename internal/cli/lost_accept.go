@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -154,11 +155,15 @@ const lossPreview = 20
 
 // reportLoss shows the first affected files of an accepted loss, and how to list all.
 func reportLoss(ctx context.Context, g *global, conn *admin.Conn, loss *ashlar.Loss) error {
+	st, err := conn.Summary(ctx)
+	if err == nil && slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable > 0 }) {
+		defer g.sayf("encoded data is unreadable too, which the record does not show; to list its files: ashlar lost list")
+	}
 	if loss.Files == 0 {
 		g.sayf("recorded as loss %d: no file is affected", loss.ID)
 		return nil
 	}
-	err := listLost(ctx, g, conn, loss, lossPreview)
+	err = listLost(ctx, g, conn, loss, lossPreview)
 	g.sayf("recorded as loss %d: restore or delete the %d affected files; to list them: ashlar lost list %d", loss.ID, loss.Files, loss.ID)
 	if err != nil {
 		return fmt.Errorf("the loss was accepted, but listing its files failed: %w", err)

@@ -121,7 +121,11 @@ func printTierLayout(g *global, t ashlar.TierStatus) {
 	g.sayf("Code:        %s, which needs %.3g times the data's size %s compression", t.Code, settings.Code.Overhead(), compression)
 	g.sayf("Encodes:     chunks of at least %s, after %s without writes", exactSize(uint64(settings.Code.Data)*ashlar.RegionSize, ""), exactSpan(t.AfterSeconds, ""))
 	g.sayf("Shards on:   %s (%s in %s)", disks, count(t.Disks, "disk"), count(t.Domains, "failure domain"))
-	g.sayf("Survives:    %s", tierTolerance(t))
+	if t.Sets.Degraded+t.Sets.Unavailable > 0 {
+		g.sayf("Survives:    %s, but less until the missing shards are back or rebuilt", tierTolerance(t))
+	} else {
+		g.sayf("Survives:    %s", tierTolerance(t))
+	}
 	if t.RebuildsDomain {
 		g.sayf("Rebuild:     the other failure domains can take over the shards of a lost one")
 	} else {

@@ -180,3 +180,16 @@ func TestAdviceForShardsWithoutSettingsLeadsToAHealthyCluster(t *testing.T) {
 		a.Healthy(wire.RiskMastersCount)
 	})
 }
+
+func TestAdviceForARemovalThatWaitsForADiskLeadsToAHealthyCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cold, shards := newLabeledTier(t)
+		a, old := c.administrator(), cold[0]
+		old.stop()
+		shards.attach(c.fakeServerAt(old.name, old.addr, 2))
+		eventually(t, "the removal begins", func() bool { return c.adminConn().RemoveTier(c.ctx(), "default") == nil })
+		a.Follow(a.Problem(wire.RiskTierPaused, "the removal of the cold tier of pool default is waiting for disk 4").Next)
+		eventually(t, "the tier is gone", func() bool { return len(c.status().Tiers) == 0 })
+		a.Healthy(wire.RiskMastersCount)
+	})
+}

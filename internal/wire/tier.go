@@ -150,6 +150,8 @@ type GroupTier struct {
 	Stripes, ColdBytes, StoredBytes uint64
 	// HotBytes is the data on one replica. BacklogBytes is the part of it that is due for encoding.
 	HotBytes, BacklogBytes uint64
+	// EncodableBytes is the part of HotBytes that is due, or will be when it is idle.
+	EncodableBytes uint64
 	// Done is the latest TierPolicy.Revision whose work is finished. After a flush, all chunks that were large
 	// enough have been encoded. With TierRecall, no replica references a stripe, and no shard of the group is left.
 	Done  uint64
@@ -158,7 +160,7 @@ type GroupTier struct {
 
 func codeGroupTier(c *Codec, g *GroupTier) {
 	U32(c, &g.Group)
-	for _, n := range []*uint64{&g.Stripes, &g.ColdBytes, &g.StoredBytes, &g.HotBytes, &g.BacklogBytes, &g.Done} {
+	for _, n := range []*uint64{&g.Stripes, &g.ColdBytes, &g.StoredBytes, &g.HotBytes, &g.BacklogBytes, &g.EncodableBytes, &g.Done} {
 		U64(c, n)
 	}
 	U8(c, &g.Pause)

@@ -241,7 +241,6 @@ func (r *run) retire(m *Machine, paths ...string) error {
 func (r *run) forget(disks []wire.DiskStatus, force bool) (err error) {
 	for _, d := range disks {
 		m := &wire.SetDisk{Disk: ashlar.DiskID(d.ID), Remove: true, Force: force}
-		r.forgotten = append(r.forgotten, m.Disk)
 		if refusal := r.administer(m); refusal != nil {
 			m.Force = force || strings.Contains(refusal.Error(), "--force") // The disk is gone, so follow the advice.
 			err = errors.Join(err, r.insist(m, ashlar.NotExist))

@@ -86,7 +86,7 @@ func (r *run) restoreBackup() error {
 		return fmt.Errorf("restore of the metadata: %w", err)
 	}
 	// The backup may have pool settings under which the cluster does not repair itself.
-	err = errors.Join(r.restorePool(), r.giveUpShardDisks(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent))
+	err = errors.Join(r.restorePool(), r.giveUpShardDisks(st.Disks), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent))
 	if err = cmp.Or(err, r.askLeader(&wire.ReleaseCleanup{}, &wire.Empty{}), r.awaitMerges()); err != nil {
 		return fmt.Errorf("after the restore of the metadata: %w", err)
 	}
@@ -97,16 +97,25 @@ func (r *run) restoreBackup() error {
 }
 
 // giveUpShardDisks follows the advice for restored shard sets that wait for disks which are gone since the backup.
-func (r *run) giveUpShardDisks() error {
+func (r *run) giveUpShardDisks(before []wire.DiskStatus) error {
 	if !r.c.conf.has(withTier) {
 		return nil
 	}
 	time.Sleep(operatorDelay)
 	st, err := r.status()
-	if err != nil || !slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable+t.Sets.Degraded > 0 }) {
+	if err != nil {
 		return err
 	}
-	return r.removeDisksAgain(slices.Concat(r.replaced, r.forgotten))
+	for _, d := range st.Disks {
+		removed := !slices.ContainsFunc(before, func(b wire.DiskStatus) bool { return b.ID == d.ID && b.State != "removed" })
+		if id := ashlar.DiskID(d.ID); removed && (d.State == "offline" || d.State == "failed") || slices.Contains(r.replaced, id) {
+			r.reappeared = append(r.reappeared, id)
+		}
+	}
+	if !slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable+t.Sets.Degraded+t.Sets.Rebuilding > 0 }) {
+		return nil
+	}
+	return r.removeDisksAgain(r.reappeared)
 }
 
 // removeDisksAgain repeats the removals that an inexact restore has undone.

@@ -61,10 +61,10 @@ type run struct {
 	initiators []*initiator
 	mounters   []*mounter
 
-	poolDirs  []ashlar.Inode  // whose pools change during the faults
-	replaced  []ashlar.DiskID // broken disks that the administrator has removed
-	forgotten []ashlar.DiskID // disks that were taken out of their machines and removed
-	upgraded  atomic.Bool     // the run has finished an upgrade
+	poolDirs   []ashlar.Inode  // whose pools change during the faults
+	replaced   []ashlar.DiskID // broken disks that the administrator has removed
+	reappeared []ashlar.DiskID // disks that had been removed, and that restored metadata has again
+	upgraded   atomic.Bool     // the run has finished an upgrade
 
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup

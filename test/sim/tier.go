@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -171,6 +172,8 @@ func (r *run) removeTiers() error {
 	for _, t := range st.Tiers {
 		if t.State != "removing" {
 			err = errors.Join(err, r.administer(&wire.RemoveTier{Pool: t.Pool}))
+		} else if strings.Contains(t.Paused, "out of service") { // follow the advice
+			err = errors.Join(err, r.removeDisksAgain(r.reappeared))
 		}
 	}
 	if len(st.Tiers) > 0 {

@@ -48,10 +48,9 @@ type task struct {
 
 // survey is the result of listing the primary's chunks.
 type survey struct {
-	report    wire.GroupTier
-	tasks     []task // from the cursor on
-	pending   int    // all chunks that need work
-	encodable bool
+	report  wire.GroupTier
+	tasks   []task // from the cursor on
+	pending int    // all chunks that need work
 	// nonces is the sum of the referenced stripes' nonces. It changes if a reference ends.
 	nonces uint64
 }
@@ -65,7 +64,7 @@ func (p *pass) run() (worked bool) {
 		return false
 	}
 	found.report.Done, found.report.Pause = s.report.Done, s.report.Pause
-	if s.report, s.encodable = found.report, found.encodable; cfg.Count(ashlar.InSync) < len(cfg.Members) {
+	if s.report = found.report; cfg.Count(ashlar.InSync) < len(cfg.Members) {
 		s.report.Pause = wire.TierGroupDegraded
 		return false
 	}
@@ -94,7 +93,9 @@ func (p *pass) survey() (found survey, err error) {
 			return found, err
 		}
 		hot, a := u.Bytes-coldBytes(u), p.policy.decide(u)
-		r.HotBytes, r.ColdBytes, found.encodable = r.HotBytes+hot, r.ColdBytes+coldBytes(u), found.encodable || p.policy.gains(u)
+		if r.HotBytes, r.ColdBytes = r.HotBytes+hot, r.ColdBytes+coldBytes(u); p.policy.gains(u) {
+			r.EncodableBytes += hot
+		}
 		if !u.Stripe.IsZero() {
 			r.Stripes, r.StoredBytes, found.nonces = r.Stripes+1, r.StoredBytes+u.Stripe.StoredBytes(), found.nonces+u.Stripe.Nonce
 		}

@@ -122,6 +122,7 @@ func chooseSet(m *wire.TierMap, p *wire.TierPolicy) (chosen *wire.ShardSet) {
 }
 
 // IsRebuilding reports whether a stripe's set still lacks members, or shards that its members know of.
+// It is false if too few members are complete to rebuild the others, because the stripe may then be lost.
 func IsRebuilding(m *wire.TierMap, id wire.StripeID) bool {
 	i := slices.IndexFunc(m.Sets, func(s wire.ShardSet) bool { return s.ID == id.Set })
 	if i < 0 {
@@ -133,7 +134,7 @@ func IsRebuilding(m *wire.TierMap, id wire.StripeID) bool {
 			complete++
 		}
 	}
-	return complete < id.Code.Shards()
+	return complete < id.Code.Shards() && complete >= int(id.Code.Data)
 }
 
 func random() uint64 {

@@ -20,6 +20,8 @@ const (
 	// An idle worker spends at most one part in idleShare on listing its groups, but lists them after idleMax.
 	idleShare = 50
 	idleMax   = 10 * time.Minute
+	// On a disk that is short of space, a group is listed early when it has grown by one part in growthShare.
+	growthShare = 100
 )
 
 // Worker does the tier's work for the groups that one disk leads.
@@ -50,14 +52,19 @@ type groupState struct {
 	report   wire.GroupTier
 	next     clock.Time    // of the next pass, unless there is a cause
 	cursor   wire.ChunkKey // where the next pass begins its work, so that failing chunks block no others
-	// encodable says that some chunks could be encoded, now or when they are idle.
-	encodable bool
-	audit     auditState
+	// localBytes is the size of the group's data on the disk before the last pass.
+	localBytes uint64
+	audit      auditState
 
 	failingSince clock.Time // 0 if the last pass has not failed
 	logged       bool       // that failure
 
 	listingCost, auditCost cost
+}
+
+// mayFreeSpace reports whether a pass could find chunks to encode, now that the disk has localBytes of the group.
+func (s *groupState) mayFreeSpace(localBytes uint64) bool {
+	return s.report.EncodableBytes > 0 || localBytes > s.localBytes+s.localBytes/growthShare
 }
 
 // cost is the duration of a repeated task.
@@ -111,14 +118,15 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 			continue
 		}
 		s := w.stateOf(g.Config())
-		if s.revision == p.Revision && w.cfg.Clock.Now().Before(s.next) {
+		totals, _ := w.cfg.Store.Totals(g.Config().ID)
+		if s.revision == p.Revision && w.cfg.Clock.Now().Before(s.next) && (!w.Throttle.isShort() || !s.mayFreeSpace(totals.LocalBytes)) {
 			continue
 		}
-		s.revision = p.Revision
+		s.revision, s.localBytes = p.Revision, totals.LocalBytes
 		pass := &pass{w: w, g: g, state: s, policy: w.policyFor(p, g.Config())}
 		passWorked := pass.run()
 		pause := min(idleShare*time.Duration(len(groups))*s.listingCost.add(pass.listing), idleMax, w.cfg.AuditEvery)
-		if passWorked || w.Throttle.isShort() {
+		if passWorked {
 			pause = 0
 		}
 		if s.next = w.cfg.Clock.Now().Add(pause); passWorked {
@@ -173,7 +181,7 @@ func (w *Worker) publish() {
 			continue
 		}
 		running := s.report.Pause == wire.TierRunning
-		reports[id], backlog, encodable = s.report, backlog || running && s.report.BacklogBytes > 0, encodable || running && s.encodable
+		reports[id], backlog, encodable = s.report, backlog || running && s.report.BacklogBytes > 0, encodable || running && s.report.EncodableBytes > 0
 	}
 	w.Throttle.setWork(backlog, encodable)
 	w.mu.Lock()

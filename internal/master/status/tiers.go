@@ -24,6 +24,10 @@ func (r *report) tiers() {
 		// A group also pauses while it moves, which is no problem.
 		if h.PausedGroups > 0 && (h.Pause != wire.TierGroupDegraded || !groupsRedundant && h.BacklogBytes > 0) {
 			r.tierPaused(&h)
+		} else if len(h.Awaited) > 0 {
+			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+				fmt.Sprintf("the removal of the cold tier of pool %s is waiting for %s, which may still have shards", h.Pool.Name, r.absentNames(h.Awaited)),
+				fmt.Sprintf("bring the disks back, or remove each disk that is permanently lost, as in: ashlar disk remove %d --force", h.Awaited[0]))
 		}
 		if n := len(h.Retaining); n > 0 {
 			r.risk(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,
@@ -49,7 +53,7 @@ func (r *report) shardSets(h *tiering.Health) {
 		return fmt.Sprintf("%d of %d shard sets of pool %s", t.Sets, all, h.Pool.Name)
 	}
 	if h.Unavailable.Sets > 0 {
-		add(wire.RiskShardsUnavailable, unavailable, some(h.Unavailable)+" have too few reachable shards: reads of their data wait", r.unavailableShardsAdvice(h.Unavailable.Absent))
+		add(wire.RiskShardsUnavailable, unavailable, some(h.Unavailable)+" have too few reachable shards: their data cannot be read", r.unavailableShardsAdvice(h.Unavailable.Absent))
 	}
 	if h.Degraded.Sets > 0 {
 		severity, what := degraded, some(h.Degraded)+" are missing shards"
@@ -69,7 +73,7 @@ func (r *report) shardSets(h *tiering.Health) {
 
 func (r *report) unavailableShardsAdvice(absent []ashlar.DiskID) string {
 	if len(absent) == 0 {
-		return "bring back any other disk that has shards, and remove the disks that are permanently lost; `ashlar lost list` lists the affected files"
+		return "bring back any other disk that has shards; if there is none, restore or delete the files that `ashlar lost list` lists, and replace the lost disks"
 	}
 	return fmt.Sprintf("these sets are waiting for %s; first try to bring their disks back; only if those are permanently lost, save the output of `ashlar lost list`, "+
 		"and give up each disk as in: ashlar disk remove %d --force", r.absentNames(absent), absent[0])
@@ -134,7 +138,7 @@ func pauseAdvice(h *tiering.Health) string {
 	case h.Pause == wire.TierNoSpace:
 		return "free some space for the pool, or mount another disk and run: ashlar disk add NODE DIRECTORY"
 	}
-	return "the primaries retry automatically; the logs of their nodes name the error"
+	return "the primaries retry automatically; the logs of their nodes name the error; if `ashlar lost blocks` lists files, restore or delete them"
 }
 
 // addShards adds the shards to the status of a disk.

@@ -63,7 +63,7 @@ func (c *Cluster) ifLost(p *pool, sets []*placement.ShardSet, lost func(ashlar.D
 	out := new(ashlar.ShardLossWhy)
 	drives := c.v.Drives(p.Pool, func(d *placement.Disk) bool { return lost(d.ID) })
 	for _, s := range sets {
-		if !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Whole && lost(h.Disk) }) {
+		if c.isObsolete(s) || !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Whole && lost(h.Disk) }) {
 			continue
 		}
 		remaining := s.WholePositions(func(id ashlar.DiskID) bool { return c.exists(id) && !lost(id) })

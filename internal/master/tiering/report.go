@@ -181,7 +181,7 @@ func (c *Cluster) progress(p *pool) progress {
 		case r.Pause != wire.TierRunning:
 			out.paused[r.Pause]++
 		case open:
-			out.Draining += r.BacklogBytes
+			out.Running, out.Draining = true, out.Draining+r.EncodableBytes
 		}
 	}
 	return out

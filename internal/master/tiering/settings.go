@@ -77,6 +77,24 @@ func Set(v *placement.View, m *wire.SetTier) (placement.Tier, error) {
 	return next, v.CheckShardDisks(op, v.ShardPool(p), &shards)
 }
 
+// CheckSpace refuses settings with whose code or disks the present stripes would not fit.
+func (c *Cluster) CheckSpace(next *placement.Tier) error {
+	p := c.pools[next.Pool]
+	if p == nil || !p.tier.Encodes() || p.tier.Code == next.Code && slices.Equal(p.tier.Labels, next.Labels) {
+		return nil
+	}
+	shards, data, old := *p.replicas, c.progress(p), p.tier.Code
+	if len(next.Labels) > 0 {
+		shards.Labels = next.Labels
+	}
+	compressed := min(data.ColdBytes, data.StoredBytes/uint64(old.Shards())*uint64(old.Data))
+	if usable, _, partial := c.v.ColdSpace(c.f, &shards, next.Code); compressed > usable && !partial {
+		return refuse("set the tier of pool", ashlar.NoSpace, p.Name, "the tier has %s of data, but with code %v its disks hold only %s; delete data or add disks first",
+			config.FormatSize(compressed), next.Code, config.FormatSize(usable))
+	}
+	return nil
+}
+
 // otherCode suggests the most efficient code that fits some drives.
 func otherCode(drives placement.Drives) string {
 	var best wire.Code

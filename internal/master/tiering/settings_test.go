@@ -51,6 +51,32 @@ func TestOldCodesStillConstrainThePool(t *testing.T) {
 	w.must(w.setPool(wire.SetPool{Replicas: 2, Relabel: true, Labels: []string{"ssd"}}))
 }
 
+func TestACodeIsRefusedIfTheDataWouldNotFit(t *testing.T) {
+	w := newTierWorld(t, code21, 3, 1, 10)
+	w.group = wire.GroupTier{ColdBytes: 10 * diskSize, StoredBytes: 2 * diskSize}
+	w.step()
+	w.must(w.cluster().CheckSpace(&placement.Tier{Pool: testPool, Code: wire.Code{Data: 1, Parity: 1}}))
+	expectRefusal(t, w.cluster().CheckSpace(&placement.Tier{Pool: testPool, Code: wire.Code{Data: 1, Parity: 2}}), ashlar.NoSpace, "with code 1+2 its disks hold only")
+}
+
+func TestRetiredShardsOfAnOldCodeAreNoRisk(t *testing.T) {
+	w := newTierWorld(t, code21, 6, 1, 10)
+	w.setTier(code42)
+	w.settle()
+	survives := func() int { return w.health().SurvivesDrives }
+	if survives() != 1 {
+		t.Errorf("with live shards of 2+1, the tier survives %d drives", survives())
+	}
+	w.retired = true
+	w.setUp(2, false)
+	w.setUp(3, false)
+	w.step()
+	lost := w.cluster().Explain(&wire.Explain{LostNodes: []string{"n2", "n3"}})[0].Lost
+	if h := w.health(); survives() != 2 || h.Unavailable.Sets > 0 || lost.Gone > 0 || h.Sets.Closed == 0 {
+		t.Errorf("the health is %+v, and the loss %+v", h, lost)
+	}
+}
+
 func TestATierIsRemovedOnlyIfItFitsAndAfterItsGroupsAreDone(t *testing.T) {
 	w := newTierWorld(t, code21, 3, 1, 100)
 	remove := func() (placement.Tier, error) { return w.cluster().Remove(&wire.RemoveTier{Pool: "p"}) }
@@ -129,7 +155,7 @@ func space(t *testing.T, shared bool, hot, cold uint64) (placement.Capacity, *wo
 	} else {
 		w.setTier(code21, "hdd")
 	}
-	w.group = wire.GroupTier{HotBytes: hot, BacklogBytes: hot, ColdBytes: cold, StoredBytes: cold * 3 / 2}
+	w.group = wire.GroupTier{HotBytes: hot, BacklogBytes: hot, EncodableBytes: hot, ColdBytes: cold, StoredBytes: cold * 3 / 2}
 	w.settle()
 	f := w.cluster().f
 	f.Usage = func(id ashlar.DiskID) (placement.Usage, bool) {
@@ -158,7 +184,19 @@ func TestABacklogNeitherPurgesTheTrashNorRefusesNewFiles(t *testing.T) {
 	if short, err := full(); short > 0 || err != nil {
 		t.Errorf("while encoding, the shortage is %d and new files get %v", short, err)
 	}
-	w.group.Pause = wire.TierNoOpenSet
+	w.group.BacklogBytes = 0
+	w.step()
+	f.Cold = w.cluster().f.Cold
+	if short, _ := full(); short > 0 {
+		t.Errorf("before the data is idle, the shortage is %d", short)
+	}
+	w.group = wire.GroupTier{}
+	w.step()
+	f.Cold = w.cluster().f.Cold
+	if _, err := full(); err != nil {
+		t.Errorf("before the primary has reported the data, new files get %v", err)
+	}
+	w.group = wire.GroupTier{HotBytes: diskSize, EncodableBytes: diskSize, Pause: wire.TierNoOpenSet}
 	w.step()
 	f.Cold = w.cluster().f.Cold
 	if short, err := full(); short == 0 || !errors.Is(err, ashlar.NoSpace) {

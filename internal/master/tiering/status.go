@@ -46,6 +46,8 @@ type Health struct {
 	NoLayout string
 	// Retaining lists the groups that have stripes, but delete none because a replica is not in sync.
 	Retaining []ashlar.PGID
+	// Awaited lists the disks for which the tier's removal waits, after all data has returned to the replicas.
+	Awaited []ashlar.DiskID
 }
 
 // Trouble describes the sets of a tier that have the same problem.
@@ -87,6 +89,9 @@ func (c *Cluster) hasDestination(p *pool, s *placement.ShardSet, position uint8)
 
 // state returns the state of a set.
 func (c *Cluster) state(p *pool, s *placement.ShardSet) state {
+	if c.isObsolete(s) {
+		return stateClosed
+	}
 	if c.available(s) < int(s.Code.Data) {
 		return stateUnavailable
 	}
@@ -102,6 +107,24 @@ func (c *Cluster) state(p *pool, s *placement.ShardSet) state {
 		}
 	}
 	return state
+}
+
+// isObsolete reports whether a closed set has only retired shards, according to all its holders in service.
+// Its failure would lose no data. Only reports may use this result: a holder may have lost its files.
+func (c *Cluster) isObsolete(s *placement.ShardSet) bool {
+	return s.Closed && !s.Unsettled && c.available(s) > 0 && !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool {
+		held, ok := c.holding(s, h)
+		return c.v.Serves(h.Disk) && (!ok || held.Stored && !held.Counted || held.Shards+held.MissingBytes > 0)
+	})
+}
+
+// awaitedForRemoval returns the disks that are out of service, and may have shards of a tier.
+func (c *Cluster) awaitedForRemoval(p *pool) []ashlar.DiskID {
+	return slices.DeleteFunc(slices.Clone(c.v.DiskIDs()), func(id ashlar.DiskID) bool {
+		return c.v.Serves(id) || !slices.ContainsFunc(p.sets, func(s *placement.ShardSet) bool {
+			return s.Unsettled && !c.reports.recorded[id] || slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Disk == id })
+		})
+	})
 }
 
 // intact counts the positions that have a whole holder in service which is not known to lack shards.
@@ -161,17 +184,17 @@ func (p *pool) settings() ashlar.TierStatus {
 
 func (c *Cluster) describeSets(p *pool, h *Health) {
 	for _, s := range p.sets {
-		state := c.state(p, s)
+		state, obsolete := c.state(p, s), c.isObsolete(s)
 		countState(&h.Sets, state)
 		if state == stateUnavailable {
 			c.note(&h.Unavailable, p, s)
-		} else if c.intact(s) < s.Code.Shards() {
+		} else if !obsolete && c.intact(s) < s.Code.Shards() {
 			c.note(&h.Degraded, p, s)
 		}
-		if c.available(s) == int(s.Code.Data) {
+		if !obsolete && c.available(s) == int(s.Code.Data) {
 			h.LastShards++
 		}
-		if len(c.crowded(p, s.Code, keepers(s))) > 0 {
+		if !obsolete && len(c.crowded(p, s.Code, keepers(s))) > 0 {
 			c.note(&h.Unsafe, p, s)
 		}
 		var blocked uint64 // each stripe may be blocked at several positions
@@ -234,7 +257,7 @@ func (c *Cluster) describeLayout(p *pool, h *Health) {
 			byDomain[c.v.Domain(p.Pool, holder.Disk)]++
 			byDrive[c.v.Drive(holder.Disk)]++
 		}
-		if len(byDrive) > 0 {
+		if len(byDrive) > 0 && !c.isObsolete(s) {
 			rate(s.Code, slices.Collect(maps.Values(byDomain)), slices.Collect(maps.Values(byDrive)))
 		}
 	}
@@ -278,6 +301,11 @@ func (c *Cluster) describeGroups(p *pool, h *Health) {
 		}
 	}
 	h.Paused = pauseText(h.Pause)
+	if p.tier != nil && p.tier.Removing && data.ColdBytes == 0 && data.unreported == 0 {
+		if h.Awaited = c.awaitedForRemoval(p); h.Paused == "" && len(h.Awaited) > 0 {
+			h.Paused = "disks that are out of service may still have shards"
+		}
+	}
 	for _, g := range c.v.Groups {
 		if r, _ := c.group(g); g.Pool == p.ID && r.Stripes > 0 && g.Count(ashlar.Offline) > 0 {
 			h.Retaining = append(h.Retaining, g.ID)

@@ -52,6 +52,7 @@ type world struct {
 	complete map[slot]ashlar.Epoch
 	missing  map[slot]uint64
 	stalled  bool // members copy nothing
+	retired  bool // all shards are retired
 	copied   int  // shards
 	// deleting, unless nil, is called before a released disk deletes its files.
 	deleting func(slot)
@@ -249,6 +250,9 @@ func (w *world) report(node ashlar.NodeID) {
 			Disk: s.disk, Set: s.set, Position: s.position, Pool: testPool, Code: w.codes[s.set],
 			Stored: n > 0, Counted: true, Shards: n, Bytes: n * shardSize, CompleteIn: w.complete[s], MissingBytes: w.missing[s],
 		})
+		if h := &q.Holdings[len(q.Holdings)-1]; w.retired {
+			h.Shards, h.Bytes, h.RetiredBytes = 0, 0, h.Bytes
+		}
 	}
 	w.reports.Add(NewReport(w.v, node, q, w.known[node], w.now))
 	if w.tierMap == nil {

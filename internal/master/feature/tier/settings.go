@@ -14,7 +14,13 @@ import (
 // settings returns the rows of the administrator's operations.
 func (f *Manager) settings() []leader.Operation {
 	return []leader.Operation{
-		row(f, &wire.SetTier{}, setEvent, tiering.Set),
+		row(f, &wire.SetTier{}, setEvent, func(v *placement.View, m *wire.SetTier) (placement.Tier, error) {
+			next, err := tiering.Set(v, m)
+			if err == nil {
+				err = f.Cluster(v, f.l.Facts(v)).CheckSpace(&next)
+			}
+			return next, err
+		}),
 		row(f, &wire.FlushTier{}, flushEvent, tiering.Flush),
 		row(f, &wire.RemoveTier{}, removeEvent, func(v *placement.View, m *wire.RemoveTier) (placement.Tier, error) {
 			return f.Cluster(v, f.l.Facts(v)).Remove(m)

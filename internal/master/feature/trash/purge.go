@@ -27,6 +27,8 @@ const (
 	// reportWaitMin, and for up to reportWaitMax while deletions are queued.
 	reportWaitMin = 3 * time.Second
 	reportWaitMax = 30 * time.Second
+	// Disks report their usage before the primaries report how much of it they will encode. backlogWait covers that delay.
+	backlogWait = 5 * time.Second
 	// boostMax bounds the factor by which file sizes may overstate the space that a purge frees.
 	boostMax = 1 << 20
 )
@@ -81,6 +83,7 @@ func (k *Purger) step(ctx context.Context) (more bool, err error) {
 	if step == 0 {
 		k.counted = k.term.Clock.Now()
 		clear(k.pools)
+		clear(k.shortSince)
 		clear(k.passed)
 	} else if more, err = k.purgeEarly(ctx, all, entries); err == nil {
 		err = k.advanceClock(ctx, step)
@@ -145,9 +148,14 @@ func (k *Purger) purgeEarly(ctx context.Context, all []namespace.TrashInfo, entr
 	for _, p := range v.Pools {
 		if t, _ := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.GivesWayIn(p.ID) }); t == nil {
 			delete(k.pools, p.ID)
+			delete(k.shortSince, p.ID)
 			continue
 		}
-		need := k.uncovered(p.ID, v.Shortage(f, p, k.capacity(p.ID), k.config.Headroom))
+		short := v.Shortage(f, p, k.capacity(p.ID), k.config.Headroom)
+		if v.Tiers[p.ID].Encodes() {
+			short = k.lasting(p.ID, short)
+		}
+		need := k.uncovered(p.ID, short)
 		if need == 0 {
 			continue
 		}
@@ -187,6 +195,20 @@ func (k *Purger) shortOfSpace(v *placement.View, p *placement.Pool) purgeReason 
 	return purgeReason{"pool " + p.Name + " is short of space", true, func(meta.Tx, *namespace.Purge) (bool, error) {
 		return v.Shortage(k.l.Facts(v), p, k.capacity(p.ID), k.config.Headroom) > 0, nil
 	}}
+}
+
+// lasting returns the shortage of a pool with a cold tier once it has lasted for backlogWait, and otherwise 0.
+func (k *Purger) lasting(pool uint32, short uint64) uint64 {
+	now := k.term.Clock.Now()
+	if _, known := k.shortSince[pool]; short == 0 {
+		delete(k.shortSince, pool)
+	} else if !known {
+		k.shortSince[pool] = now
+	}
+	if now.Sub(k.shortSince[pool]) < backlogWait {
+		return 0
+	}
+	return short
 }
 
 // uncovered returns the part of a pool's shortage that recent purges do not account for.

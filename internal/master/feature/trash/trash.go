@@ -46,8 +46,10 @@ type Purger struct {
 	clock   int64      // namespace.TrashClock
 	counted clock.Time // the moment up to which clock has counted
 	pools   map[uint32]*shortage
-	passed  map[volumeInPool]uint64 // the entries below this number have no data in the pool
-	reports map[string]*purgeReport // by cause
+	// shortSince says when the shortage of a pool with a cold tier began.
+	shortSince map[uint32]clock.Time
+	passed     map[volumeInPool]uint64 // the entries below this number have no data in the pool
+	reports    map[string]*purgeReport // by cause
 }
 
 // New returns the Purger of a term.
@@ -56,7 +58,7 @@ func New(l leader.Leader, c Config, capacity func(pool uint32) placement.Capacit
 	c.Entries = cmp.Or(c.Entries, EntriesDefault)
 	c.Headroom = cmp.Or(c.Headroom, HeadroomDefault)
 	k := &Purger{l: l, term: l.Term(), config: c, capacity: capacity, counted: l.Term().Began, pools: map[uint32]*shortage{}, reports: map[string]*purgeReport{}}
-	k.passed = map[volumeInPool]uint64{}
+	k.passed, k.shortSince = map[volumeInPool]uint64{}, map[uint32]clock.Time{}
 	k.sizes.Store(new(map[uint32]uint64))
 	return k
 }

@@ -2,11 +2,13 @@ package trash
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader/leadertest"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -51,4 +53,36 @@ func TestAnEarlyPurgeStopsWhenItsReasonHasPassed(t *testing.T) {
 			t.Errorf("%s: %d entries are left, want 2: %v", why.text, entries(), err)
 		}
 	}
+}
+
+func TestAPoolWithATierPurgesOnlyForALastingShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, l, entries := withDeletedFiles(t)
+		v, err := l.Placement()
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.MustChange(func(tx meta.Tx) error {
+			key.Store(tx, key.Tier(v.Pools[0].ID), &placement.Tier{Pool: v.Pools[0].ID, Code: wire.Code{Data: 2, Parity: 1}})
+			return nil
+		})
+		// step sets the free space, and returns the number of entries that are left after some time.
+		step := func(free uint64, d time.Duration) int {
+			k.capacity = func(uint32) placement.Capacity { return placement.Capacity{Total: 1 << 40, Free: free, Disks: 1} }
+			_, first := k.step(t.Context())
+			<-time.After(d)
+			if _, err := k.step(t.Context()); err != nil || first != nil {
+				t.Fatal(first, err)
+			}
+			return entries()
+		}
+		for range 2 {
+			if step(0, backlogWait-time.Second) != 3 || step(1<<40, time.Second) != 3 {
+				t.Fatal("a brief shortage has purged the trash")
+			}
+		}
+		if step(0, backlogWait) == 3 {
+			t.Error("a lasting shortage has purged nothing")
+		}
+	})
 }

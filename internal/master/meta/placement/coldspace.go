@@ -10,7 +10,8 @@ import (
 // ColdData sums up the reports about the cold tier of a pool. See wire.GroupTier.
 type ColdData struct {
 	HotBytes, BacklogBytes, ColdBytes, StoredBytes uint64
-	// Draining is the part of BacklogBytes that can be encoded now.
+	// Running says that some groups can encode now. Draining is the part of HotBytes that they encode if space is short.
+	Running  bool
 	Draining uint64
 	// Awaited says that a running chunkserver has not reported to this leader yet.
 	Awaited bool

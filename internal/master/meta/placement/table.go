@@ -32,7 +32,7 @@ func NewTable(v *View, f *Facts) *Table {
 		t.pools[p.ID] = pt
 		pt.fill(v, p.ID, func(g *Group) uint64 { return v.room(f, g) })
 		if len(pt.ids) == 0 {
-			pt.full = f.cold(p.ID).Draining == 0 // otherwise the primaries delay writes until encoding has freed space
+			pt.full = !f.cold(p.ID).Running // otherwise the primaries decide whether a write can wait for the encoding
 			pt.fill(v, p.ID, func(*Group) uint64 { return 1 })
 		} else {
 			pt.kept = v.kept(f, pt.ids)
