@@ -509,6 +509,60 @@ func TestNoStripeIsRemovedWhileAReferencedOneIsMissing(t *testing.T) { // I-16
 	})
 }
 
+// breakStripe damages the first pages of two shards, and has their holders find that.
+func (c *tierBed) breakStripe(pages int) {
+	c.t.Helper()
+	holders := c.nodes[firstHolder : firstHolder+2]
+	for _, n := range holders {
+		f, err := n.fs.Open(chunkFiles(c.t, n.fs, "disk/shards")[0])
+		if err == nil {
+			_, err = f.WriteAt(make([]byte, pages*4096), 4096)
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	for _, n := range holders {
+		if rep := c.scrubOn(c.t, n); rep.Damaged == rep.Repaired {
+			c.t.Fatalf("the scrub of a holder reports %+v", rep)
+		}
+	}
+}
+
+func TestAScrubRecordsTheBlocksThatABrokenStripeHasLost(t *testing.T) {
+	for _, pages := range []int{1, testChunk / 2 / 4096} {
+		runTierTest(t, func(c *tierBed) {
+			c.encode()
+			c.nodes[0].pauseRepairQueue() // it would wait for a mutex, which stops the fake time
+			c.intercept(func(_ int, m wire.Message) error {
+				if isMessage[*wire.ListChunkStripes](m) { // the audit does not help
+					return ashlar.NotReady
+				}
+				return nil
+			})
+			c.breakStripe(pages)
+			r := c.nodes[0].onlyReplica()
+			if err := scrubStripe(r, chunkstore.Key{Group: 1, Layer: tierLayer}, r.epoch()); err != nil || c.store(0).Unresolved().Count(1) == 0 {
+				c.t.Errorf("the loss of %d pages is not recorded (error: %v)", pages, err)
+			}
+		})
+	}
+}
+
+func TestABrokenStripeIsReplacedIfItStillHasTheColdBlocks(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		first := c.encode()
+		c.overwrite(0, 4096) // the first page of each data shard
+		c.overwrite(stripe.UnitSize, 4096)
+		c.breakStripe(1)
+		c.awaitShards("the broken stripe is removed", first, 0, 0)
+		c.awaitCold(0, 1)
+		c.nodes[firstHolder].kill()
+		c.check()
+	})
+}
+
 // loseStripe deletes all shards of a stripe.
 func (c *tierBed) loseStripe(id wire.StripeID) {
 	c.t.Helper()

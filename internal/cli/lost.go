@@ -262,6 +262,9 @@ func newLostForgetCmd(g *global) *cobra.Command {
 change. The list cannot be recreated, so first restore or delete all files in
 it, or save it with "ashlar lost list LOSS -json".
 
+In a pool with a cold tier, this also deletes the shards of the lost placement
+groups. Until then, "ashlar inspect rebuild" can recover encoded data from them.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lost forget 1
   ashlar lost list 1 -json > lost-files.json && ashlar lost forget 1`,

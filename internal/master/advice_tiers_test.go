@@ -187,6 +187,7 @@ func TestAdviceForARemovalThatWaitsForADiskLeadsToAHealthyCluster(t *testing.T) 
 		a, old := c.administrator(), cold[0]
 		old.stop()
 		shards.attach(c.fakeServerAt(old.name, old.addr, 2))
+		shards.setGroup(func(g *wire.GroupTier) { g.ColdBytes = 0 })
 		eventually(t, "the removal begins", func() bool { return c.adminConn().RemoveTier(c.ctx(), "default") == nil })
 		a.Follow(a.Problem(wire.RiskTierPaused, "the removal of the cold tier of pool default is waiting for disk 4").Next)
 		eventually(t, "the tier is gone", func() bool { return len(c.status().Tiers) == 0 })

@@ -165,8 +165,8 @@ func (m *ShardInfo) Fields(c *Codec) {
 	Blob(c, &m.Layout, LayoutMax)
 }
 
-// CheckShard fails with NotExist unless the shard is live. A member that lacks the shard then compares its
-// list with those of the other holders. Answer: Empty.
+// CheckShard fails with NotExist unless the shard is live and not partial. A member that lacks the shard then
+// compares its list with those of the other holders. Answer: Empty.
 type CheckShard struct{ ShardAddr }
 
 // Kind implements Message.

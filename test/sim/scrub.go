@@ -67,7 +67,7 @@ func (r *run) endScrub() error {
 // repairByScrub runs the one scrub that may find damage. The masters may then drain the damaged disks.
 func (r *run) repairByScrub() error {
 	_, err := r.runScrub()
-	return errors.Join(err, r.awaitRedundancy("the last scrub"))
+	return errors.Join(err, r.awaitRedundancy("the last scrub"), r.awaitWholeStripes())
 }
 
 // scrub fails if a scrub finds damage, or replicas that differ, in a chunk without destroyed blocks.

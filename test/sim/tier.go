@@ -116,6 +116,24 @@ func (r *run) endTiers() error {
 	return errors.Join(r.readItems(), r.scrub())
 }
 
+// awaitWholeStripes waits for the audits to replace the stripes that a scrub could not repair.
+func (r *run) awaitWholeStripes() error {
+	if !r.c.conf.has(withTier) {
+		return nil
+	}
+	return eventually(repairTimeout, func() error {
+		shards := r.c.survival.OpenShards()
+		files, err := shards.List()
+		for _, e := range files {
+			if e.RetiredAt == 0 && !shards.IsWhole(e.Stripe) && !exLastCopyDestroyed.applies(r.c.survival.DestroyedInGroup(e.Stripe.Group)) {
+				time.Sleep(time.Second)
+				return fmt.Errorf("after the last scrub, %v stays damaged", e.Stripe)
+			}
+		}
+		return err
+	})
+}
+
 // checkShards compares the shards on the disks with the references in the chunk files. It returns the number of stripes.
 func (r *run) checkShards() (int, error) {
 	time.Sleep(time.Second)

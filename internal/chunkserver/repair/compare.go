@@ -381,6 +381,9 @@ func (r *Repairer) copyMissing(ctx context.Context, k chunkstore.Key, disk ashla
 		// A damaged block is copied too if it was surely written, or a read would return zeros.
 		wanted := make([]bool, len(theirs.List))
 		for i, b := range theirs.List {
+			if b.State == chunkstore.Absent && !whole { // its own repair has found a hole since the comparison
+				continue
+			}
 			wanted[i] = b.State != chunkstore.Lost
 			lastCopy := whole && !layered && hasDataWithoutRecord(&b) // over a lower layer, a torn write must be undone (I-8)
 			if !wanted[i] && (lastCopy || wasWritten(b) && (whole || b.Is(wire.BlockKnown))) {

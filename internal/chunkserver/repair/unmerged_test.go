@@ -72,3 +72,12 @@ func TestDamageIsCopiedWithoutItsDigestsOnlyIfNoRetryCanGetThem(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplicasHolesDoNotCountAsDamageHere(t *testing.T) {
+	r := newTestReplica(t, vfs.NewMem())
+	repairer := Repairer{Store: r.store, Cluster: r, Epoch: 2, Peers: []Peer{{Member: ashlar.Member{Disk: 2, State: ashlar.InSync}}}}
+	r.check(repairer.copyMissing(t.Context(), truncatedChunk, 2, []chunkstore.Region{{Off: writtenAt + 3*block, Len: block}}))
+	if repairer.Damaged > 0 {
+		t.Errorf("%d blocks count as damaged", repairer.Damaged)
+	}
+}

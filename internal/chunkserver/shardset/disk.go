@@ -41,6 +41,8 @@ type slotState struct {
 
 	damaged []wire.StripeID
 	repair  backoff
+	// beyondRepair has the latest damaged shards of which no page could be rebuilt. Their files stay as they are (I-16).
+	beyondRepair []wire.StripeID
 
 	drop backoff
 }
@@ -180,6 +182,14 @@ func (d *disk) noteDamage(e wire.ShardEntry) {
 	if added {
 		d.log.Warn("a shard is damaged; it will be rebuilt from the other shards", "stripe", e.Stripe, "position", e.Position)
 	}
+}
+
+// hasLostPages reports whether a rebuild has failed to complete a shard.
+func (d *disk) hasLostPages(e wire.ShardEntry) (lost bool) {
+	if duty, ok := d.membership(e.Stripe, e.Position); ok {
+		d.update(duty.slot(), func(s *slotState) { lost = slices.Contains(s.beyondRepair, e.Stripe) })
+	}
+	return lost || e.Partial
 }
 
 // repairDamaged rebuilds the queued shards.

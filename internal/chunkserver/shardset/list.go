@@ -18,6 +18,7 @@ type Listed struct {
 	ID            wire.StripeID
 	Live, Retired uint16 // bit masks of positions
 	RetiredAt     int64  // the latest retirement of a shard, in Unix seconds
+	Partial       bool   // a live shard has lost pages
 	ShortOfSpace  bool   // a holder of a retired shard has less than 15 % free
 }
 
@@ -41,7 +42,7 @@ func (c *Client) List(ctx context.Context, pool uint32, group ashlar.PGID, visit
 		out := Listed{ID: shards[0].Stripe}
 		for _, s := range shards {
 			if s.RetiredAt == 0 {
-				out.Live |= 1 << s.Position
+				out.Live, out.Partial = out.Live|1<<s.Position, out.Partial || s.Partial
 				continue
 			}
 			out.Retired |= 1 << s.Position

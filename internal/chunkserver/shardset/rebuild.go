@@ -34,6 +34,9 @@ func (d *disk) repair(ctx context.Context, id wire.StripeID, position uint8) err
 		return err
 	}
 	d.update(duty.slot(), func(s *slotState) {
+		if s.beyondRepair = slices.DeleteFunc(s.beyondRepair, func(other wire.StripeID) bool { return other == id }); err != nil {
+			s.beyondRepair = append(s.beyondRepair[max(0, len(s.beyondRepair)+1-damagedMax):], id)
+		}
 		if i := slices.Index(s.damaged, id); i >= 0 {
 			s.damaged = slices.Delete(s.damaged, i, i+1)
 			if whole {

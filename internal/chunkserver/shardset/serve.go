@@ -108,6 +108,9 @@ func (d *disk) check(a wire.ShardAddr) error {
 	if sh.RetiredAt != 0 {
 		return ashlar.E("check shard", ashlar.NotExist, a.Stripe.String(), errors.New("the shard is retired"))
 	}
+	if d.hasLostPages(sh.ShardEntry) {
+		return ashlar.E("check shard", ashlar.NotExist, a.Stripe.String(), errors.New("parts of the shard are lost"))
+	}
 	return nil
 }
 
@@ -120,6 +123,9 @@ func (d *disk) list(ctx context.Context, m *wire.ListShards) (*wire.ShardList, e
 		}
 	}
 	entries, more, err := d.store.List(q)
+	for i := 0; i < len(entries) && m.Set == 0; i++ { // for the group's primary
+		entries[i].Partial = d.hasLostPages(entries[i])
+	}
 	free, total := d.Usage()
 	return &wire.ShardList{Shards: entries, More: more, ShortOfSpace: free < total/100*shortOfSpacePercent}, err
 }

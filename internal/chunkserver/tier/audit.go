@@ -68,6 +68,9 @@ func (p *pass) auditIfDue() error {
 	if err == nil {
 		left, err = p.collect()
 	}
+	if err == nil && left.complete && len(left.broken) > 0 {
+		err = p.replaceBroken(left.broken)
+	}
 	now := clk.Now()
 	took, pause := p.state.auditCost.add(compared+now.Sub(began)), p.w.cfg.AuditEvery
 	if left.retired {
@@ -79,26 +82,44 @@ func (p *pass) auditIfDue() error {
 	return err
 }
 
+// replaceBroken rewrites the chunks of stripes that their holders cannot rebuild. A chunk may need only the parts
+// that are left. Otherwise the attempt records its blocks as lost.
+func (p *pass) replaceBroken(broken map[wire.StripeID]bool) error {
+	var tasks []task
+	for u, err := range p.ownChunks() {
+		if err != nil {
+			return err
+		}
+		if broken[u.Stripe] {
+			tasks = append(tasks, task{*u, spread})
+		}
+	}
+	if p.work(tasks); len(tasks) > 0 {
+		p.needsAudit()
+	}
+	return nil
+}
+
 // compareReplicas returns tasks for the chunks whose references differ between the replicas.
 func (p *pass) compareReplicas() (tasks []task, err error) {
 	for _, m := range p.g.Config().Members {
 		if m.Disk != p.w.cfg.Disk && len(tasks) == 0 && err == nil { // each task covers all replicas
-			tasks, err = p.compare(m.Disk)
+			tasks, err = p.compare(p.ownChunks(), p.chunksOn(m.Disk))
 		}
 	}
 	return tasks, err
 }
 
-func (p *pass) compare(d ashlar.DiskID) (tasks []task, err error) {
-	next, stop := iter.Pull2(p.chunksOn(d))
+func (p *pass) compare(primary iter.Seq2[*chunkstore.ChunkUsage, error], replica iter.Seq2[*wire.ChunkStripe, error]) (tasks []task, err error) {
+	next, stop := iter.Pull2(replica)
 	defer stop()
 	theirs, err, more := next()
-	for own, ownErr := range p.ownChunks() {
-		for more && err == nil && theirs.Chunk.Compare(own.Chunk) < 0 { // a scrub deals with chunks that only one side has
-			theirs, err, more = next()
-		}
+	for own, ownErr := range primary {
 		if ownErr != nil {
 			return nil, ownErr
+		}
+		for more && err == nil && theirs.Chunk.Compare(own.Chunk) < 0 { // a scrub deals with chunks that only one side has
+			theirs, err, more = next()
 		}
 		if err != nil || !more || len(tasks) == tasksMax {
 			break

@@ -2,6 +2,7 @@ package tier
 
 import (
 	"errors"
+	"math/bits"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardset"
@@ -14,6 +15,8 @@ type collection struct {
 	retired  bool // some await their removal
 	again    bool // some may be removed at once
 	complete bool // every holder has answered
+	// broken has some of the live stripes that have lost pages, or for which too few shards were listed.
+	broken map[wire.StripeID]bool
 }
 
 // collect retires the group's unused stripes, and removes those that have been retired for long enough (I-18).
@@ -21,6 +24,7 @@ type collection struct {
 func (p *pass) collect() (left collection, err error) {
 	cfg := p.g.Config()
 	var batch []shardset.Listed
+	left.broken = map[wire.StripeID]bool{}
 	left.complete, err = p.w.cfg.Shards.List(p.g.Context(), cfg.Pool, cfg.ID, func(s shardset.Listed) (err error) {
 		// A later primary may be about to reference its stripe. The replicas refuse the references of earlier ones.
 		if left.stripes++; s.ID.Epoch > cfg.Epoch {
@@ -49,6 +53,9 @@ func (p *pass) collectBatch(batch []shardset.Listed, left *collection) error {
 		case !unused[s.ID] && s.Retired != 0: // a replica was restored from a snapshot
 			reinstate = append(reinstate, s.ID)
 		case !unused[s.ID]:
+			if (s.Partial || bits.OnesCount16(s.Live) < int(s.ID.Code.Data)) && len(left.broken) < tasksMax {
+				left.broken[s.ID] = true
+			}
 		case s.Live != 0:
 			retire, left.again = append(retire, s.ID), true
 		case recalling || s.ShortOfSpace || now.Sub(time.Unix(s.RetiredAt, 0)).Abs() >= p.w.cfg.Retention: // a clock may have been far ahead

@@ -28,6 +28,10 @@ func (r *report) tiers() {
 			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting for %s, which may still have shards", h.Pool.Name, r.absentNames(h.Awaited)),
 				fmt.Sprintf("bring the disks back, or remove each disk that is permanently lost, as in: ashlar disk remove %d --force", h.Awaited[0]))
+		} else if h.AwaitsForget {
+			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
+				fmt.Sprintf("the removal of the cold tier of pool %s is waiting, because the tier has shards of lost placement groups", h.Pool.Name),
+				"`ashlar inspect rebuild` can recover data from these shards; to delete them, run `ashlar lost forget` for each loss that `ashlar lost history` lists")
 		}
 		if n := len(h.Retaining); n > 0 {
 			r.risk(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,

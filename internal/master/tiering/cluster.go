@@ -21,6 +21,9 @@ import (
 
 // Cluster is a snapshot of all that is known about the cold tiers. Its methods do not change it.
 type Cluster struct {
+	// LossRecorded says that an accepted loss has a record, which keeps the shards of its groups.
+	LossRecorded bool
+
 	v       *placement.View
 	f       *placement.Facts
 	reports Reports

@@ -105,6 +105,22 @@ func TestATierIsRemovedOnlyIfItFitsAndAfterItsGroupsAreDone(t *testing.T) {
 	}
 }
 
+func TestARemovalSaysThatItWaitsForTheShardsOfLostGroups(t *testing.T) {
+	w := newTierWorld(t, code21, 3, 1, 10)
+	next, err := w.cluster().Remove(&wire.RemoveTier{Pool: "p"})
+	w.must(err)
+	Store(&w.tx, w.now, next)
+	w.commit()
+	w.group.Done = w.v.Tiers[testPool].Revision
+	w.settle()
+	c := w.cluster()
+	for _, c.LossRecorded = range []bool{false, true} {
+		if h := c.Health()[0]; h.AwaitsForget != c.LossRecorded || (h.Paused != "") != c.LossRecorded {
+			t.Errorf("with the record of a loss: %v, the health is %+v", c.LossRecorded, h)
+		}
+	}
+}
+
 func TestADiskLeavesOnlyWithoutItsShardsOrByForce(t *testing.T) {
 	w := newTierWorld(t, code42, 3, 2, 10)
 	set := func(m wire.SetDisk) error {

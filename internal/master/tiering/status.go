@@ -48,6 +48,8 @@ type Health struct {
 	Retaining []ashlar.PGID
 	// Awaited lists the disks for which the tier's removal waits, after all data has returned to the replicas.
 	Awaited []ashlar.DiskID
+	// AwaitsForget says that it waits for `lost forget` instead.
+	AwaitsForget bool
 }
 
 // Trouble describes the sets of a tier that have the same problem.
@@ -301,15 +303,23 @@ func (c *Cluster) describeGroups(p *pool, h *Health) {
 		}
 	}
 	h.Paused = pauseText(h.Pause)
-	if p.tier != nil && p.tier.Removing && data.ColdBytes == 0 && data.unreported == 0 {
-		if h.Awaited = c.awaitedForRemoval(p); h.Paused == "" && len(h.Awaited) > 0 {
-			h.Paused = "disks that are out of service may still have shards"
-		}
+	if p.tier != nil && p.tier.Removing && h.PausedGroups == 0 && data.ColdBytes == 0 && data.unreported == 0 {
+		c.describeRemoval(p, h, data.unfinished == 0)
 	}
 	for _, g := range c.v.Groups {
 		if r, _ := c.group(g); g.Pool == p.ID && r.Stripes > 0 && g.Count(ashlar.Offline) > 0 {
 			h.Retaining = append(h.Retaining, g.ID)
 		}
+	}
+}
+
+// describeRemoval says what a removal waits for, once all data has returned to the replicas. recalled says that the
+// groups have deleted their stripes.
+func (c *Cluster) describeRemoval(p *pool, h *Health, recalled bool) {
+	if h.Awaited = c.awaitedForRemoval(p); len(h.Awaited) > 0 {
+		h.Paused = "disks that are out of service may still have shards"
+	} else if recalled && c.LossRecorded && slices.ContainsFunc(p.sets, func(s *placement.ShardSet) bool { return !c.isObsolete(s) }) {
+		h.AwaitsForget, h.Paused = true, "the shards of lost placement groups stay until you run `ashlar lost forget`"
 	}
 }
 

@@ -37,6 +37,8 @@ type Manager struct {
 	tierMap atomic.Pointer[wire.TierMap] // nil before the first round
 	totals  atomic.Pointer[tiering.Totals]
 	search  atomic.Pointer[coldSearch] // of the listing in progress
+	// lossRecorded is tiering.Cluster.LossRecorded as of the last round.
+	lossRecorded atomic.Bool
 
 	mu      sync.Mutex // a leaf
 	reports tiering.Reports
@@ -74,7 +76,9 @@ func (f *Manager) Cluster(v *placement.View, facts *placement.Facts) *tiering.Cl
 	f.mu.Lock()
 	reports := f.reports.Clone()
 	f.mu.Unlock()
-	return tiering.NewCluster(v, facts, reports)
+	c := tiering.NewCluster(v, facts, reports)
+	c.LossRecorded = f.lossRecorded.Load()
+	return c
 }
 
 // current returns the committed state with the latest reports. A cluster without tiers needs no facts.
@@ -116,6 +120,11 @@ func (f *Manager) round(ctx context.Context) error {
 		if forgotten, err = leader.Query(f.l, dataloss.ForgottenGroups); err != nil {
 			return err
 		}
+		loss, err := leader.Query(f.l, func(tx meta.Tx) (*dataloss.Record, error) { return dataloss.Next(tx, 0) })
+		if err != nil {
+			return err
+		}
+		f.lossRecorded.Store(loss.ID != 0)
 	}
 	f.totals.Store(c.Totals())
 	if m, last := c.Map(forgotten, scrub), f.tierMap.Load(); last == nil || last.Digest != m.Digest {
