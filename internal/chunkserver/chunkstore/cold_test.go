@@ -247,10 +247,6 @@ func TestEitherCopyOfAReferenceIsEnough(t *testing.T) {
 	if chunks, _ := chunkstore.ListUsage(x.d, 1, wire.ChunkKey{}, 1); !chunks[0].Unfinished {
 		t.Fatal("the scrub has not noticed the damaged reference")
 	}
-	source, err := chunkstore.OpenStripeSource(x.d, coldKey)
-	x.must(err)
-	x.must(chunkstore.Release(x.d, coldKey, source.Cold()))
-	source.Close()
 	x.restart(func() { x.must(x.mem.Remove("/disk/catalog.log")) })
 	if x.check(coldKey); chunkstore.StripeOf(x.d, coldKey) != id {
 		t.Error("the rebuilt catalog lacks the reference")

@@ -128,7 +128,8 @@ func (c *chunk) reference(d *Disk) *reference {
 	return c.ref.Load()
 }
 
-// verifyReference has the next audit rewrite the reference in a chunk's file, if that is damaged.
+// verifyReference restores a damaged reference in a chunk's file from its row. The row has no layout, so the next audit
+// rewrites the reference. That fails while the chunk has lost blocks.
 func (c *chunk) verifyReference(d *Disk) {
 	if !HasStripe(d, c.key) {
 		return
@@ -136,10 +137,18 @@ func (c *chunk) verifyReference(d *Disk) {
 	c.wmu.Lock()
 	defer c.wmu.Unlock()
 	known := *c.reference(d)
-	if stored, _ := readReference(c.f, c.hdr.size); stored.ID != known.ID {
-		known.inFile = stored.ID
-		c.ref.Store(&known)
-		d.catalog.markUnfinished(c.entry)
+	stored, _ := readReference(c.f, c.hdr.size)
+	if stored.ID == known.ID {
+		return
+	}
+	known.inFile = stored.ID
+	c.ref.Store(&known)
+	if d.catalog.markUnfinished(c.entry); !stored.ID.IsZero() || c.headless || c.isUnlinked(d) {
+		return
+	}
+	defer c.keepModTime(d)()
+	if d.markDirty(c) == nil && c.writeReference(d, known) == nil { // otherwise the audit tries again, or the disk has failed
+		_ = syncFile(d, c.f)
 	}
 }
 
