@@ -241,6 +241,10 @@ func (x *resyncTarget) storeCopy(m *wire.Copy) error {
 		return x.t.d.store.SetOrigin(k, &m.Origin)
 	case m.ChunkSize == 0 && !m.Replace:
 		return x.receive(m, func() error { return x.t.d.store.MarkUnreadable(k, m.Epoch, m.ContentEpoch()) })
+	case m.Replace:
+		x.undoWrites(m, chunkstore.Region{Len: ashlar.ChunkSizeMax})
+	default:
+		x.undoWrites(m, chunkstore.Region{Off: m.Off, Len: uint32(len(m.States)) * ashlar.BlockSize})
 	}
 	return x.receive(m, func() error { return x.t.d.store.Import(k, m, m.Epoch) })
 }
@@ -250,6 +254,9 @@ func (x *resyncTarget) storeCopy(m *wire.Copy) error {
 func (x *resyncTarget) storeBlocks(m *wire.StoreBlocks) error {
 	k, store := x.t.key(m.Chunk), x.t.d.store
 	head := &wire.Copy{Epoch: m.Epoch, Pass: m.Pass, Layer: k.Layer, Chunk: k.Index, Done: m.Done, ChunkSize: m.Blocks.ChunkSize, Origin: m.Blocks.Origin}
+	if !m.Moved {
+		x.undoWrites(head, chunkstore.Region{Off: m.Blocks.Off, Len: uint32(len(m.Blocks.List)) * ashlar.BlockSize})
+	}
 	var cause error
 	err := x.receive(head, func() error { cause = store.Store(k, &m.Blocks, m.Moved, m.Epoch); return cause })
 	if m.Moved || ashlar.KindOf(err) != ashlar.Corrupt || damage(cause) == nil {
@@ -259,6 +266,14 @@ func (x *resyncTarget) storeBlocks(m *wire.StoreBlocks) error {
 		return changeOverBadSectors(x.t, x.t.repairer(m.Epoch), func() error { return store.Store(k, &m.Blocks, false, m.Epoch) })
 	}
 	return x.receive(head, func() error { return chunkstore.StoreOverBadSectors(store, k, &m.Blocks, m.Epoch) })
+}
+
+// undoWrites precedes a copy with which a new primary may undo the unfinished writes of earlier epochs. If that primary
+// fails before it has sent its results, this replica must not acknowledge their retries without their data (I-5).
+func (x *resyncTarget) undoWrites(m *wire.Copy, r chunkstore.Region) {
+	if m.Pass == 0 {
+		x.t.d.store.Inflight().UndoBefore(x.t.key(wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}), r, m.Epoch)
+	}
 }
 
 // receive stores blocks from the primary, and notes the progress of a resynchronization.

@@ -64,3 +64,40 @@ func TestAPrimaryThatStopsDuringATakeoverLeavesTheWriteUnfinished(t *testing.T) 
 		})
 	}
 }
+
+// I-5
+func TestAWriteThatAFailedTakeoverHasUndoneIsAppliedAgain(t *testing.T) {
+	for name, chunk := range map[string]uint32{"overwrite": 0, "new chunk": 1} {
+		runInBubble(t, name, func(t *testing.T) {
+			var refuse, refused atomic.Bool
+			c := newTestbedWith(t, 3, func(n *node) {
+				n.intercept = func(m wire.Message) error {
+					if isMessage[*wire.Catchup](m) && refuse.Load() {
+						refused.Store(true)
+						return ashlar.NotReady
+					}
+					return nil
+				}
+			})
+			c.makeGroupWithData(0, 1, 2)
+			c.awaitCommits()
+
+			// The write reaches only the last replica. The next primary undoes it there, and cannot send its results.
+			g, seq, data := c.groupNow(1), c.nextSeq(), pattern(4096, 2)
+			c.toMember(0, 2, &wire.Replicate{Disk: g.Members[2].Disk, Op: 2, Committed: 1, Write: *c.makeWrite(&g, 5, chunk, 0, data, seq)})
+			refuse.Store(true)
+			c.leave(0)
+			c.eventually("the takeover sends its results", refused.Load)
+			c.leave(1)
+			err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+				retry := c.makeWrite(g, 5, chunk, 0, data, seq)
+				retry.Flags |= wire.WriteRetry
+				return c.client.Call(ctx, addr, retry, nil)
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.mustRead(1, 5, chunk, 0, data)
+		})
+	}
+}

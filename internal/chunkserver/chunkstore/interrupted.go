@@ -81,11 +81,14 @@ func (d *Disk) wasInterrupted(k Key, region int) bool {
 // Undo notes that a repair is about to replace a range, perhaps with older content. The unfinished writes
 // to it no longer count as applied, so their retries are not acknowledged without the data. A write that
 // a later one overlaps was complete on all replicas, and must not be applied again (I-7).
-func (t *Inflight) Undo(k Key, r Region) {
+func (t *Inflight) Undo(k Key, r Region) { t.UndoBefore(k, r, math.MaxUint64) }
+
+// UndoBefore is Undo for the writes of the epochs before e.
+func (t *Inflight) UndoBefore(k Key, r Region, e ashlar.Epoch) {
 	writes := t.of(k)
 	for i, w := range writes {
 		overwrites := func(later InflightEntry) bool { return later.overlaps(w.Off, w.Len) }
-		if w.Applied && !w.Done && w.overlaps(r.Off, r.Len) && !slices.ContainsFunc(writes[i+1:], overwrites) {
+		if w.Epoch < e && w.Applied && !w.Done && w.overlaps(r.Off, r.Len) && !slices.ContainsFunc(writes[i+1:], overwrites) {
 			t.markUnapplied(&w, notInFile)
 		}
 	}
