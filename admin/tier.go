@@ -125,8 +125,22 @@ func (c *Conn) FlushTier(ctx context.Context, pool string) error {
 // RemoveTier starts returning a pool's encoded data to its replicas. It fails with [ashlar.NoSpace] if
 // they cannot hold the data. The tier disappears when no shard is left. Use [Conn.WaitTierRemoved] to wait for that.
 func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
-	return c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+	deadline := time.Now().Add(tierReportWait)
+	for {
+		err := c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+		if !errors.Is(err, ashlar.Busy) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
+
+// tierReportWait is how long RemoveTier waits for the sizes of placement groups that have a new primary.
+const tierReportWait = 10 * time.Second
 
 func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.Message) error {
 	err := c.wire().Do(ctx, request, nil)

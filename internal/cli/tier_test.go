@@ -94,6 +94,15 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("remove", ashlar.Busy, "", errors.New("no report"))}
+		if l.expect(t, "off default", exitFailed, "no report"); len(l.changes) < 10 {
+			t.Errorf("the command has tried only %d times", len(l.changes))
+		}
+	})
+}
+
 func TestANewTierWaitsADayAndReportsWhatItSurvives(t *testing.T) {
 	l := &tierLeader{tiers: []ashlar.TierStatus{{}, hddTier}}
 	l.expect(t, "set default --code 4+2", exitOK, "1.5 times", "1 failure domain or 2 drives", "needs a replacement", "4 TiB usable")

@@ -147,7 +147,7 @@ func (c *Cluster) Remove(m *wire.RemoveTier) (placement.Tier, error) {
 	data, capacity := c.progress(p), c.v.Capacities(c.f)[p.ID]
 	if data.unreported > 0 || capacity.Partial {
 		return t, refuse(op, ashlar.Busy, name, "some placement groups or disks have not reported their size, so the replicas may not fit; "+
-			"wait a few seconds after a restart, or resolve the problems in `ashlar status`, and try again")
+			"resolve the problems in `ashlar status`, and try again")
 	}
 	// On shared disks, the shards make room for the replicas.
 	free := capacity.ReplicaFree + uint64(c.v.SharedPart(c.f, stored)*float64(data.StoredBytes)/float64(stored.Replicas))
