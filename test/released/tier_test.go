@@ -28,9 +28,9 @@ func mustRun(t *testing.T, c *Cluster, command string) string {
 func flushTier(t *testing.T, c *Cluster, pool string, atLeast uint64) {
 	t.Helper()
 	mustRun(t, c, "tier flush "+pool+" --wait --timeout "+harness.HangTimeout.String())
-	var tiers []ashlar.TierStatus
-	if err := json.Unmarshal([]byte(mustRun(t, c, "tier status -json "+pool)), &tiers); err != nil || len(tiers) != 1 || tiers[0].ColdBytes < atLeast {
-		t.Fatalf("the tier has the status %+v: %v", tiers, err)
+	var tier ashlar.TierStatus
+	if err := json.Unmarshal([]byte(mustRun(t, c, "tier status -json "+pool)), &tier); err != nil || tier.ColdBytes < atLeast {
+		t.Fatalf("the tier has the status %+v: %v", tier, err)
 	}
 }
 

@@ -297,7 +297,7 @@ func (r *run) moveDisk(f Fault, from *Machine) error {
 		d.host, d.path, d.unlisted = to.name, r.c.newPath(), false
 		return errors.Join(d.mem.Rename(was, d.path), d.mem.SyncDir("/"))
 	}, from, to)
-	return errors.Join(err, r.forgetIfDiskless(from))
+	return errors.Join(err, r.addDiskForShards(from), r.forgetIfDiskless(from))
 }
 
 func (r *run) setRack(f Fault, m *Machine) error {

@@ -53,6 +53,9 @@ func drawTiers(d dice, pool string) (choices []*wire.SetTier) {
 
 func (r *run) setTier(choices []*wire.SetTier) (err error) {
 	for _, m := range choices {
+		if m.Pool == "default" && int(m.Code.Parity) >= int(r.c.conf.Replicas) { // a fault raises the replicas only for a while
+			continue
+		}
 		if err = r.administer(m); err == nil {
 			r.c.trace.add("tier %+v", *m)
 			return nil
@@ -96,6 +99,21 @@ func (r *run) startTiers() error {
 		})
 	}
 	return nil
+}
+
+// addDiskForShards follows the advice for a code that no longer fits, because a disk has moved out of a machine.
+func (r *run) addDiskForShards(m *Machine) error {
+	if !r.c.conf.has(withTier) {
+		return nil
+	}
+	time.Sleep(operatorDelay)
+	st, err := r.status()
+	if err != nil || !slices.ContainsFunc(st.Problems, func(p ashlar.Risk) bool {
+		return p.Kind == wire.RiskShardsMisplaced && strings.Contains(p.Next, "disk add")
+	}) {
+		return err
+	}
+	return r.addDisk(Fault{}, m)
 }
 
 // endTiers checks the shards of the idle cluster. In a third of the runs it then removes the tiers.
