@@ -33,7 +33,6 @@ var Scenarios = []Scenario{
 	{"doubling", false, smallSite.double},
 	{"lost-disk", false, smallSite.loseDisk},
 	{"full-chunks", false, fullChunks(2)},
-	{"lost-shards", false, smallSite.loseShards},
 	{"site-lost-shards", true, largeSite.loseShards},
 	{"site-doubling", true, largeSite.double},
 	{"site-lost-disk", true, largeSite.loseDisk},

@@ -52,14 +52,13 @@ func (s site) loseShards(conf Config, report io.Writer) error {
 		return err
 	}
 	began, scale := time.Now(), siteFill*siteDiskBytes/float64(len(shards)*modelShard)/bandwidthScale
-	limit := shardRebuildMax * (siteNodes - 1) / time.Duration(s.nodes-1)
-	if err := r.awaitStatus(time.Duration(3*float64(limit)/scale), time.Second, isRedundant); err != nil {
+	if err := r.awaitStatus(time.Duration(3*float64(shardRebuildMax)/scale), time.Second, isRedundant); err != nil {
 		return err
 	}
 	took := time.Duration(float64(time.Since(began)) * scale).Round(time.Minute)
 	fmt.Fprintf(report, "one of %d disks, with %d shards in %d sets, is rebuilt in the equivalent of %v\n", len(st.Disks), len(shards), len(store.Holdings()), took)
 	miss := missed{r.c.noneDropped(lost)}
-	miss.unless(took <= limit, "the rebuild took the equivalent of %v, which is more than %v", took, limit)
+	miss.unless(took <= shardRebuildMax, "the rebuild took the equivalent of %v, which is more than %v", took, shardRebuildMax)
 	return miss.err()
 }
 

@@ -63,7 +63,7 @@ func hash(seed uint64, id ashlar.DiskID) int {
 }
 
 // rank orders candidates. The lowest is the best.
-type rank [5]int
+type rank [6]int
 
 // best returns the disk with the lowest rank, or 0.
 func best(disks []ashlar.DiskID, rate func(ashlar.DiskID) (rank, bool)) (found ashlar.DiskID) {
@@ -84,11 +84,15 @@ func (c *Cluster) accepts(p *pool, s *placement.ShardSet, others *layout, id ash
 }
 
 // choose returns the disk that should take over a position of some size, or 0. It prefers a failure domain
-// with few shards of the set, then a disk with little else to copy, and then an empty one.
+// with few shards of the set, then a node and a disk with little else to copy, and then an empty disk.
 func (r *round) choose(p *pool, s *placement.ShardSet, position uint8, bytes uint64) ashlar.DiskID {
 	const steps = 20 // disks count as equally full within one of so many steps
 	others := r.others(p, s, position)
 	var shared map[ashlar.DiskID]int
+	incoming := map[ashlar.NodeID]int{} // in blocks. The disks of a node share its repair bandwidth.
+	for id, d := range r.v.Disks {
+		incoming[d.Node] += int(r.load(id).incoming / ashlar.BlockSize)
+	}
 	return best(r.disks(), func(id ashlar.DiskID) (rank, bool) {
 		l := r.load(id)
 		if !r.accepts(p, s, others, id, l.incoming+bytes) {
@@ -97,7 +101,7 @@ func (r *round) choose(p *pool, s *placement.ShardSet, position uint8, bytes uin
 		if shared == nil {
 			shared = r.partners(s)
 		}
-		return rank{others.inDomain(id), l.filling, int(r.use(id) * steps), len(l.sets) + shared[id], hash(uint64(s.ID), id)}, true
+		return rank{others.inDomain(id), incoming[r.v.Disks[id].Node], l.filling, int(r.use(id) * steps), len(l.sets) + shared[id], hash(uint64(s.ID), id)}, true
 	})
 }
 

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// setsPerDisk is the number of sets of each pool that its smallest disk should be a member of.
-	setsPerDisk = 16
+	// setsPerDisk is the least number of sets of each pool that a disk should be a member of.
+	setsPerDisk = placement.GroupsPerDisk
 	// sizeRatioMax bounds how many times as many sets a larger disk gets.
 	sizeRatioMax = 4
 	// setsMax is the most sets after a creation. The remaining numbers are for sets that are recreated.
@@ -27,6 +27,7 @@ type creation struct {
 	pool   *pool
 	disks  []ashlar.DiskID       // that can take new stripes
 	wanted map[ashlar.DiskID]int // memberships
+	least  int                   // the memberships of the smallest disk
 	joined map[ashlar.DiskID]int // memberships in the sets that count
 }
 
@@ -73,10 +74,11 @@ func (c *creation) measure() int {
 			}
 		}
 	}
+	c.least = placement.GroupsFor(smallest)
 	sum, shards := 0, c.pool.tier.Code.Shards()
 	for _, id := range c.disks {
 		size, _, _ := c.space(id)
-		c.wanted[id] = int(setsPerDisk * min(sizeRatioMax, float64(size)/float64(smallest)))
+		c.wanted[id] = int(float64(c.least) * min(sizeRatioMax, float64(size)/float64(smallest)))
 		sum += c.wanted[id]
 	}
 	return (sum + shards - 1) / shards
@@ -133,7 +135,7 @@ func (c *creation) draft(seed uint64, even bool) *placement.ShardSet {
 			if !even {
 				return rank{l.inDomain(id), hash(seed, id)}, l.allows(id)
 			}
-			return rank{l.inDomain(id), c.joined[id] * setsPerDisk / c.wanted[id], shared[id], hash(seed, id)}, l.allows(id)
+			return rank{l.inDomain(id), c.joined[id] * c.least / c.wanted[id], shared[id], hash(seed, id)}, l.allows(id)
 		})
 		if id == 0 {
 			return nil

@@ -53,6 +53,13 @@ func TestTheRebuildOfOneOf144DisksSpreadsOverManyDisks(t *testing.T) {
 	if writers := w.holders(wire.HolderFilling); len(writers) != positions || len(readers) < 70 {
 		t.Errorf("%d positions are rebuilt on %d disks from %d disks", positions, len(writers), len(readers))
 	}
+	byNode := map[ashlar.NodeID]int{}
+	for id, n := range w.holders(wire.HolderFilling) {
+		byNode[w.v.Disks[id].Node] += n
+	}
+	if len(byNode) < 11 || slices.Max(slices.Collect(maps.Values(byNode))) > 2 {
+		t.Errorf("the nodes rebuild %v positions", byNode)
+	}
 	w.settle()
 	w.checkStored()
 }

@@ -40,8 +40,11 @@ type nodeLoad struct {
 func (d *diskLoad) fill(plus float64) float64 { return (float64(d.seats) + plus) / d.weight }
 
 // seatsWanted is how many seats each pool should have on the disk.
-func (d *diskLoad) seatsWanted() int {
-	if d.usage.Total > largeDisk {
+func (d *diskLoad) seatsWanted() int { return GroupsFor(d.usage.Total) }
+
+// GroupsFor returns how many groups of each pool a disk of some size should be a member of.
+func GroupsFor(size uint64) int {
+	if size > largeDisk {
 		return GroupsPerLargeDisk
 	}
 	return GroupsPerDisk
