@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/sim/survival"
@@ -107,8 +108,8 @@ func (c *Cluster) mayBeUnreadable(b survival.Block) bool {
 
 // damageExplains is mayBeUnreadable for a failed request whose blocks are unknown.
 func (c *Cluster) damageExplains(err error) bool {
-	if !reportsDamage(err) {
-		return false
+	if !reportsDamage(err) { // a sync reports the loss of a file that had the only copy of unsynced writes
+		return exLastCopyDestroyed.applies(errors.Is(err, object.ErrUnsyncedLost) && c.survival.AnyDestroyed())
 	}
 	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
 }

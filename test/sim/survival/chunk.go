@@ -62,6 +62,12 @@ type record struct {
 
 func (r record) state(block int) uint32 { return r.states >> (2 * block) & 3 }
 
+// describes reports whether a block's checksum and hash, if it has one, fit some bytes.
+func (r record) describes(block int, b []byte) bool {
+	hash := uint16(crc32.ChecksumIEEE(b)%0xffff + 1)
+	return r.sums[block] == crc32.Checksum(b, castagnoli) && (r.hashes[block] == 0 || r.hashes[block] == hash)
+}
+
 func (r record) sameContent(other record) bool {
 	return r.sums == other.sums && r.hashes == other.hashes && r.states == other.states
 }

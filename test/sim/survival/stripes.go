@@ -172,7 +172,7 @@ func (c *chunkFile) addBlocksOf(ref wire.StripeRef, shards *Shards, own bool) {
 			off, b := c.dataAt+int64(region)*regionSize+int64(i)*blockSize, data[i*blockSize:][:blockSize]
 			_, stored := c.blocks[off]
 			found := content{hashOf(b), crc32.Checksum(b, castagnoli)}
-			matches := recorded && (r.state(i) == stateData || r.state(i) == stateLost) && r.sums[i] == found.crc
+			matches := recorded && (r.state(i) == stateData || r.state(i) == stateLost) && r.describes(i, b)
 			if !slices.Contains(missing, i) && found.crc != crcOfZeros && (matches || own && !recorded && !stored) {
 				c.blocks[off] = found
 			}
