@@ -29,7 +29,7 @@ const (
 // startupSteps describes the phases in which a primary does not serve yet.
 var startupSteps = map[replication.Phase]string{
 	replication.Recording:  "recording the new epoch on its disk",
-	replication.Adopting:   "waiting for the other replicas to record the new epoch",
+	replication.Adopting:   "waiting for the other replicas or the masters to record the new epoch",
 	replication.Equalising: "reconciling interrupted writes",
 	replication.Resolving:  "sending the results of interrupted writes to the other replicas",
 	replication.Serving:    "verifying the chunks that may have lost unsynced writes",

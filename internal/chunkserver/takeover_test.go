@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -100,4 +101,33 @@ func TestAWriteThatAFailedTakeoverHasUndoneIsAppliedAgain(t *testing.T) {
 			c.mustRead(1, 5, chunk, 0, data)
 		})
 	}
+}
+
+// I-4. The masters would otherwise promote the replica that has left, and that lacks the write.
+func TestATakeoverReportsItsChangeAlthoughItsEpochEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroupWithData(0, 1)
+		c.awaitCommits()
+
+		g, data := c.groupNow(1), pattern(4096, 2)
+		c.toMember(0, 1, &wire.Replicate{Disk: g.Members[1].Disk, Op: 2, Committed: 1, Write: *c.makeWrite(&g, 5, 0, 0, data, c.nextSeq())})
+		c.leader.locked(func() { c.leader.refuse = true })
+		c.leave(0)
+		c.eventually("the takeover tries to report its change", func() bool { return c.changesReported() > 0 })
+		synctest.Wait()
+		c.leader.locked(func() {
+			c.leader.refuse, c.leader.changes = false, nil
+			c.leader.groups[1].Epoch++
+			c.leader.bump()
+		})
+		c.mustRead(1, 5, 0, 0, data)
+
+		epoch := c.groupNow(1).Epoch
+		c.leader.locked(func() {
+			if !slices.ContainsFunc(c.leader.changes, func(m wire.ReportChange) bool { return m.Epoch == epoch }) {
+				t.Error("the write is readable, but the masters have not logged the change")
+			}
+		})
+	})
 }

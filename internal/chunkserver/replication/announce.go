@@ -38,8 +38,8 @@ func (g *Group) Announced(e ashlar.Epoch) {
 	}
 	g.announcement = announced
 	switch g.phase {
-	case Equalising:
-		g.equal()
+	case Adopting:
+		g.adopted()
 	case Serving:
 		for op := g.oldest; op != nil; {
 			next := op.next

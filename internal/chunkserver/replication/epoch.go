@@ -88,8 +88,8 @@ func (g *Group) HandedOver(d ashlar.DiskID, e ashlar.Epoch, h *wire.Handover) {
 	g.adopted()
 }
 
-// adopted begins to make equal once every in-sync member has recorded the
-// epoch (I-4).
+// adopted begins to equalise the interrupted writes once every in-sync member has recorded the
+// epoch, and the masters know of the change (I-4).
 func (g *Group) adopted() {
 	if g.phase != Adopting {
 		return
@@ -99,7 +99,22 @@ func (g *Group) adopted() {
 			return
 		}
 	}
-	g.phase = Equalising
+	// An equalised write is finished, so a later epoch would find no change to announce.
+	writes := g.interrupted()
+	if len(writes) > 0 && !g.Announce() {
+		return
+	}
+	g.phase, g.union = Equalising, g.union[:0]
+	for _, f := range writes {
+		g.ranges++
+		g.applying++
+		g.emit(Action{Kind: ActEqualise, Epoch: g.cfg.Epoch, Range: f})
+	}
+	g.equal()
+}
+
+// interrupted returns the writes that an in-sync member has in flight, and that will not be sent again.
+func (g *Group) interrupted() (writes []wire.Inflight) {
 	type key struct {
 		s ashlar.SessionID
 		q uint64
@@ -108,32 +123,19 @@ func (g *Group) adopted() {
 	for _, r := range g.mem.all() {
 		if r.op == nil && r.fate == flying {
 			seen[key{r.rec.Session, r.rec.Seq}] = true
-			g.equalise(r.rec)
+			writes = append(writes, r.rec)
 		}
 	}
 	for _, f := range g.union {
-		s := g.mem.sessions[f.Session]
-		if k := (key{f.Session, f.Seq}); seen[k] {
-			continue
-		} else {
-			seen[k] = true
+		// A write with a record here is sent again, or is finished. That a write is below its
+		// session's horizon proves nothing, because the session may have given it up.
+		k, s := key{f.Session, f.Seq}, g.mem.sessions[f.Session]
+		if !seen[k] && (s == nil || s.recs[f.Seq] == nil) {
+			writes = append(writes, f)
 		}
-		// That it is below the session's horizon proves nothing: the session
-		// may have given it up.
-		if s != nil && s.recs[f.Seq] != nil {
-			continue // alive here and sent again, or finished
-		}
-		g.equalise(f)
+		seen[k] = true
 	}
-	g.union = g.union[:0]
-	g.equal()
-}
-
-func (g *Group) equalise(f wire.Inflight) {
-	g.Announce()
-	g.ranges++
-	g.applying++
-	g.emit(Action{Kind: ActEqualise, Epoch: g.cfg.Epoch, Range: f})
+	return writes
 }
 
 // Equalised reports that the content of a range is the same on every in-sync
@@ -158,7 +160,7 @@ func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
 }
 
 func (g *Group) equal() {
-	if g.ranges > 0 || g.announcement == announcing {
+	if g.ranges > 0 {
 		return
 	}
 	g.phase = Resolving
