@@ -14,11 +14,13 @@ import (
 // blocks writes, looks again and repairs the chunk. It fails if the chunk could not be compared.
 func (t *replica) scrubChunk(k chunkstore.Key, e ashlar.Epoch) (scrub.Result, error) {
 	ctx := t.localJob(e)
-	if err := scrubStripe(t, k, e); err != nil {
+	err := scrubStripe(t, k, e)
+	partial := errors.Is(err, chunkstore.ErrStripeUnavailable)
+	if err != nil && !partial {
 		return scrub.Result{}, err
 	}
 	n, bad, err := t.d.store.Verify(k)
-	result := scrub.Result{Bytes: n, Origins: map[ashlar.DiskID]wire.Origin{}}
+	result := scrub.Result{Bytes: n, Partial: partial, Origins: map[ashlar.DiskID]wire.Origin{}}
 	if err == nil && len(bad) == 0 {
 		same := true
 		for _, m := range t.peers(e) {

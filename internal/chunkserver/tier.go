@@ -127,19 +127,21 @@ func repairLostStripes(ctx context.Context, t *replica, r *repair.Repairer) erro
 
 // scrubStripe checks that a chunk's stripe has all its shards. If it has not, the holders rebuild what they
 // can, and the chunk's blocks are verified, so that a loss is repaired from another replica or reported.
+// It fails with ErrStripeUnavailable if too few shards are reachable to tell.
 func scrubStripe(t *replica, k chunkstore.Key, e ashlar.Epoch) error {
-	id, shards := chunkstore.StripeOf(t.d.store, k), t.l.shards
-	if m := shards.Map(); id.IsZero() || m == nil || tier.IsRebuilding(m, id) {
+	ctx, id, shards := t.localJob(e), chunkstore.StripeOf(t.d.store, k), t.l.shards
+	if id.IsZero() {
 		return nil
 	}
-	if present, err := shards.Present(t.localJob(e), id); present || err != nil { // the status reports unreachable holders
-		return nil
+	if m := shards.Map(); m != nil && tier.IsRebuilding(m, id) {
+		if shards.Readable(ctx, id) {
+			return nil
+		}
+	} else if present, err := shards.Present(ctx, id); present || err != nil && shards.Readable(ctx, id) {
+		return nil // the status reports unreachable holders
 	}
 	shards.Repair(id)
-	if err := unlessDamage(repairWithStripe(t, t.repairer(e), k)); !errors.Is(err, chunkstore.ErrStripeUnavailable) {
-		return err
-	}
-	return nil
+	return unlessDamage(repairWithStripe(t, t.repairer(e), k))
 }
 
 // unavailableAsDamage makes the primary treat a change that has failed for lack of shards like one that has met damage.

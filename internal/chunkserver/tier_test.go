@@ -426,12 +426,17 @@ func TestReadsWaitWhileTooManyShardsAreUnreachable(t *testing.T) {
 		c.encode()
 		c.nodes[firstHolder].kill()
 		c.nodes[firstHolder+1].kill()
+		c.nodes[0].pauseRepairQueue() // it would wait for a mutex, which stops the fake time
 		g := c.groupNow(1)
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 		defer cancel()
 		err := c.asMaster(ctx, c.nodes[0].addr, &wire.Read{Address: c.address(&g, tierLayer, 0), Len: 4096}, new(wire.ReadReply))
 		if ashlar.KindOf(err) != ashlar.NotReady || c.store(0).Unresolved().Count(1) > 0 {
 			c.t.Errorf("the read returns %v, and %d chunks are unresolved", err, c.store(0).Unresolved().Count(1))
+		}
+		r := c.nodes[0].onlyReplica()
+		if result, err := r.scrubChunk(chunkstore.Key{Group: 1, Layer: tierLayer}, r.epoch()); err != nil || !result.Partial || result.Damaged > 0 {
+			c.t.Errorf("the scrub returns %+v and %v for a chunk that it cannot verify", result, err)
 		}
 		c.overwrite(0, 4096)
 		c.nodes[firstHolder].start()

@@ -105,7 +105,7 @@ func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 		return hintf(failf(ashlar.Unreachable, "the scrub of node %s was interrupted: the node restarted, or lost its connection to the masters", broken), "run the scrub again")
 	}
 	if waited && skipped > 0 {
-		return hintf(failf(ashlar.NotReady, "the scrub is incomplete: %d chunks could not be compared, because their placement groups were unavailable or kept changing", skipped),
+		return hintf(failf(ashlar.NotReady, "the scrub is incomplete: %d chunks could not be compared, because their placement groups or shards were unavailable or kept changing", skipped),
 			"wait until `ashlar status` shows no problem, then run the scrub again")
 	}
 	return nil

@@ -116,7 +116,11 @@ func (p *pass) advance(results []Result, errs []error) {
 		if errs[i] != nil || len(p.page) == 0 {
 			return
 		}
-		p.counts.chunks.Add(1)
+		if r.Partial {
+			p.counts.skipped.Add(1)
+		} else {
+			p.counts.chunks.Add(1)
+		}
 		p.counts.bytes.Add(r.Bytes)
 		p.counts.damaged.Add(r.Damaged - min(r.Repaired, r.Damaged))
 		p.pop()

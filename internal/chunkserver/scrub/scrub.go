@@ -52,6 +52,7 @@ type Group interface {
 type Result struct {
 	Bytes             uint64 // read on the primary
 	Damaged, Repaired uint64 // blocks, on all replicas
+	Partial           bool   // the chunk's stripe was unreachable
 	// Origins has the origin in the chunk's header on each replica, including the primary.
 	Origins map[ashlar.DiskID]wire.Origin
 }

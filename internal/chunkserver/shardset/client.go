@@ -94,14 +94,30 @@ func (c *Client) Present(ctx context.Context, id wire.StripeID) (bool, error) {
 		return false, notReady("check", id, err)
 	}
 	targets, ok := members(v.set(id.Set))
-	errs := parallel.Map(ctx, callTimeout, targets, func(ctx context.Context, h wire.ShardHolder) error {
-		return c.call(ctx, v, h.Disk, &wire.CheckShard{ShardAddr: addrOf(h, id)}, nil)
-	})
+	errs := c.check(ctx, v, targets, id)
 	if !ok || slices.ContainsFunc(errs, func(err error) bool { return errors.Is(err, ashlar.NotExist) }) {
 		return false, nil
 	}
 	err = cmp.Or(errs...)
 	return err == nil, err
+}
+
+// Readable reports whether enough complete members to decode a stripe confirm their shards.
+func (c *Client) Readable(ctx context.Context, id wire.StripeID) bool {
+	v, err := c.reporter.adopt(ctx, id.Set, 0)
+	if err != nil {
+		return false
+	}
+	targets, _ := members(v.set(id.Set))
+	targets = slices.DeleteFunc(targets, func(h wire.ShardHolder) bool { return h.Role != wire.HolderComplete })
+	confirmed := slices.DeleteFunc(c.check(ctx, v, targets, id), func(err error) bool { return err != nil })
+	return len(confirmed) >= int(id.Code.Data)
+}
+
+func (c *Client) check(ctx context.Context, v *view, holders []wire.ShardHolder, id wire.StripeID) []error {
+	return parallel.Map(ctx, callTimeout, holders, func(ctx context.Context, h wire.ShardHolder) error {
+		return c.call(ctx, v, h.Disk, &wire.CheckShard{ShardAddr: addrOf(h, id)}, nil)
+	})
 }
 
 // Repair asks the members that lack a shard of the stripe to compare their lists soon. It does not wait.
