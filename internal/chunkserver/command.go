@@ -97,6 +97,27 @@ func (t *replica) onAll(ctx context.Context, e ashlar.Epoch, spans []*replicatio
 // onMembers is the part of onAll that runs while the spans are held.
 func (t *replica) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.DiskID) wire.Message) error {
 	members := t.followers()
+	if cut, ok := remote(0).(*wire.Cut); !ok || !cut.Truncate {
+		return t.onEach(e, members, local, remote)
+	}
+	// A syncing member may lack the block in which a truncation ends. Its resync corrects the result
+	// only if the source has truncated too, and any in-sync replica can become the source (I-10).
+	var inSync, syncing []ashlar.DiskID
+	for _, d := range members {
+		if t.memberOn(d).State == ashlar.InSync {
+			inSync = append(inSync, d)
+		} else {
+			syncing = append(syncing, d)
+		}
+	}
+	if err := t.onEach(e, inSync, local, remote); err != nil || len(syncing) == 0 {
+		return err
+	}
+	return t.onEach(e, syncing, func() error { return nil }, remote)
+}
+
+// onEach makes a change here and on some members, in parallel.
+func (t *replica) onEach(e ashlar.Epoch, members []ashlar.DiskID, local func() error, remote func(ashlar.DiskID) wire.Message) error {
 	errs := make([]error, len(members)+1)
 	var wg sync.WaitGroup
 	for i, d := range members {

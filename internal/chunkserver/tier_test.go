@@ -635,6 +635,48 @@ func TestATruncationDoesNotWaitForAReplicaThatCannotReachTheShards(t *testing.T)
 	})
 }
 
+// I-10. The syncing replica lacks the lower layer's block, so it would keep zeros instead of its bytes.
+func TestATruncationThatFailsOnThePrimaryLeavesASyncingReplicaAlone(t *testing.T) {
+	runTierTest(t, func(c *tierBed) {
+		const upper, kept = 10, 5000
+		c.encode()
+		c.setMode(wire.TierKeep)
+		c.freeze(tierLayer, upper)
+		var copying atomic.Bool
+		failed := make(chan struct{})
+		c.intercept(func(_ int, m wire.Message) error {
+			switch part, ok := m.(*wire.StoreColdBlocks); {
+			case ok && !copying.Load(): // the copy stalls after its first block
+				first := part.Blocks
+				first.List = first.List[:1]
+				if err := chunkstore.StoreCold(c.store(2), chunkstore.Key{Group: 1, Layer: tierLayer}, &first, part.Ref, part.Epoch); err != nil {
+					c.t.Error(err)
+				}
+				copying.Store(true)
+				<-failed
+			case isMessage[*wire.ReadShard](m):
+				return ashlar.NotReady
+			}
+			return nil
+		})
+		c.change(1, func(g *ashlar.Group) {
+			g.Members = append(g.Members, ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing})
+		})
+		c.eventually("a part of the lower layer is copied", copying.Load)
+		cut := &wire.Cut{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: upper, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: kept}}}
+		if err := c.asMaster(c.t.Context(), c.nodes[0].addr, cut, nil); err == nil {
+			c.t.Error("the truncation succeeds without shards")
+		}
+		close(failed)
+		c.eventually("in sync", func() bool { return c.inSync(1) == 3 })
+
+		c.hook.Store(nil)
+		c.cutBy(0, cut)
+		clear(c.want[kept:])
+		c.wantStored(upper, c.want, 0, 1, 2)
+	})
+}
+
 func TestIngestOfFiveTimesTheReplicasSlowsDownAndDoesNotFail(t *testing.T) {
 	runTierTest(t, func(c *tierBed) {
 		const capacity = 12
