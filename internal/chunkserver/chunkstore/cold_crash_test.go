@@ -124,7 +124,7 @@ func TestAPowerLossAtAnyStepOfARecallDamagesNoBlock(t *testing.T) { // I-8
 
 func TestAPowerLossAtAnyStepOfAMergeKeepsTheStripe(t *testing.T) { // I-8, I-18
 	upper := chunkstore.Key{Group: 1, Layer: 20}
-	for seed := range crashtest.Seeds(t, 1) {
+	for seed := range crashtest.Seeds(t, 4) {
 		for _, written := range []int{0, 3} {
 			x := newCrashedTier(t, seed)
 			x.crash.Pause(true)
@@ -136,6 +136,7 @@ func TestAPowerLossAtAnyStepOfAMergeKeepsTheStripe(t *testing.T) { // I-8, I-18
 			x.crash.Pause(false)
 			x.must(x.d.Take(1, 10, 20, 0, 1, 2, nil))
 			x.must(x.d.Unstack(1, 10, 20))
+			x.crash.Pause(true) // the search for unused stripes has hundreds of steps, and its own test
 			if x.collect(); !slices.Contains(x.stripes.IDs(), id) {
 				t.Error("the stripe was deleted")
 			}

@@ -23,7 +23,7 @@ func (d *Disk) examineSuspect(c *chunk) error {
 	} else if left, err := c.leftovers(regs, 0, len(regs)*perRegion); err != nil {
 		return d.ioErr("get size of", c.key, err)
 	} else {
-		c.unclean = len(left) > 0
+		c.unclean = len(left) > 0 || c.reference(d).withoutLeftovers(regs) != nil
 	}
 	if c.unclean || len(d.catalog.suspectDigests(c)) > 0 {
 		d.unclean.Store(c.key, true)
@@ -98,6 +98,9 @@ func (d *Disk) clean(k Key) error {
 	}
 	if err == nil {
 		err = d.removeLeftovers(c, 0, len(regs)*perRegion)
+	}
+	if err == nil {
+		err = c.cleanReference(d, regs)
 	}
 	c.unclean = c.unclean && err != nil
 	return err

@@ -56,6 +56,21 @@ func (r *reference) successor(to wire.StripeRef) reference {
 
 func (r *reference) setReleased(region int) { r.released[region/8] |= 1 << (region % 8) }
 
+// withoutLeftovers returns r without the released regions that have no record, or nil if there are none. A power loss
+// during a copy of cold blocks leaves these. A rebuild of the catalog would take their records for lost.
+func (r *reference) withoutLeftovers(regs []region) *reference {
+	next := *r
+	for i := range regs {
+		if regs[i].version == 0 && regs[i].states == 0 {
+			next.released[i/8] &^= 1 << (i % 8)
+		}
+	}
+	if next.released == r.released {
+		return nil
+	}
+	return &next
+}
+
 // missedWritesMax bounds the writes that an outdated record can lack. A larger difference means that it has wrapped around.
 const missedWritesMax = 16
 
@@ -150,6 +165,22 @@ func (c *chunk) verifyReference(d *Disk) {
 	if d.markDirty(c) == nil && c.writeReference(d, known) == nil { // otherwise the audit tries again, or the disk has failed
 		_ = syncFile(d, c.f)
 	}
+}
+
+// cleanReference durably applies withoutLeftovers to a chunk that was compared with the other replicas. c.wmu must be held.
+func (c *chunk) cleanReference(d *Disk, regs []region) error {
+	next := c.reference(d).withoutLeftovers(regs)
+	if next == nil {
+		return nil
+	}
+	defer c.keepModTime(d)()
+	if err := d.markDirty(c); err != nil {
+		return err
+	}
+	if err := c.setReference(d, *next); err != nil {
+		return err
+	}
+	return syncFile(d, c.f)
 }
 
 // findData is findDataAt for a region of an opened chunk. Released data counts too.
