@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -286,7 +287,7 @@ func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 	var lost atomic.Bool
 	result := make(chan error, 1)
 	a, cl := newFSWith(c, func(ino ashlar.Inode, _, n uint64) {
-		if ino != 0 && n == 0 && lost.CompareAndSwap(true, false) {
+		if lost.Load() && ino == h.Inode() && n == 0 && lost.CompareAndSwap(true, false) {
 			result <- h.WriteBack(ctx, []byte("old"), 0)
 		}
 	})
@@ -306,6 +307,52 @@ func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 	}
 	if err := h.Close(ctx); !errors.Is(err, ashlar.IO) {
 		t.Errorf("close: %v", err)
+	}
+}
+
+// A read or write may hold a page for which the kernel's invalidation waits, so it gets a new lease
+// first. The pages that the invalidation writes later still belong to the lost session (I-7).
+func TestMappedPagesOfALostSessionAreRefusedUnderANewLease(t *testing.T) {
+	for name, use := range map[string]func(*file.Handle) error{
+		"shared":    func(h *file.Handle) error { _, err := h.ReadAt(ctx, make([]byte, 1), 3); return err },
+		"exclusive": func(h *file.Handle) error { return h.WriteAt(ctx, []byte("."), 3) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := filetest.New()
+			var h *file.Handle
+			var lost atomic.Bool
+			leased, result := make(chan struct{}), make(chan error, 1)
+			a, cl := newFSWith(c, func(ino ashlar.Inode, _, n uint64) {
+				if lost.Load() && ino == h.Inode() && n == 0 && lost.CompareAndSwap(true, false) {
+					<-leased
+					result <- h.WriteBack(ctx, []byte("old"), 0)
+				}
+			})
+			b, _ := newFS(c)
+			h = create(t, a, "f")
+			ok(t, h.WriteAt(ctx, []byte("...."), 0))
+			ok(t, h.Sync(ctx, false))
+			cl.LoseWhile(func() {
+				overwrite(t, b, "new")()
+				lost.Store(true)
+			})
+			ok(t, use(h))
+			close(leased)
+			if err := <-result; !errors.Is(err, ashlar.IO) {
+				t.Errorf("got %v, want an I/O error", err)
+			}
+			<-a.Dropping(h.Inode(), names.Span{}) // follows the invalidation above
+			if got := contents(t, open(t, b, "f", file.Read)); string(got) != "new." {
+				t.Errorf("read %q, want the other client's data", got)
+			}
+
+			again := open(t, a, "f", rw)
+			ok(t, again.WriteBack(ctx, []byte("now"), 0))
+			ok(t, again.Close(ctx))
+			if got := contents(t, open(t, b, "f", file.Read)); string(got) != "now." {
+				t.Errorf("read %q, want the page of the new session", got)
+			}
+		})
 	}
 }
 

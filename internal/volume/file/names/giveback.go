@@ -200,29 +200,36 @@ func (l *leases) gives(x *Lease, g *giving) bool {
 	return x.giving == g
 }
 
-// Drop has caches above drop an inode, and tells whether they have in time.
+// Drop invalidates the kernel's cache of an inode, and reports whether that succeeded in time.
 func (t *Tree) Drop(ino ashlar.Inode) bool {
+	_, ok := t.drop(ino)
+	return ok
+}
+
+// drop is Drop. It does not wait for pages that the kernel may hold for an operation that needs the
+// lease. rest is closed when those are invalidated too, and is nil if none are left.
+func (t *Tree) drop(ino ashlar.Inode) (rest <-chan struct{}, ok bool) {
 	if t.o.Drop == nil {
-		return true
+		return nil, true
 	}
 	defer t.files.Dropped(ino)
 	all, begun := t.Dropping(ino, Span{}), around{}
 	for since := t.o.Clock.Now(); t.o.Clock.Now().Sub(since) < DropMax; {
 		if _ = t.work.WaitAtMost(context.Background(), all, DropLook); background.IsClosed(all) {
-			return true
+			return nil, true
 		}
-		if rest := t.leases.around(ino); len(rest) > 0 && begun.dropped(t, ino, rest) {
+		if free := t.leases.around(ino); len(free) > 0 && begun.dropped(t, ino, free) {
 			// The kernel does not hold the page of a write that it had whole before:
 			// it can be read, and dropped. One that it holds can be neither.
 			begun.dropped(t, ino, t.leases.written(ino))
-			return true
+			return all, true
 		}
 		if t.files.IsSizing(ino) && t.o.Clock.Now().Sub(since) > cutPatience {
-			return true // whoever waits for the lease may be waited for by that: dirty pages follow
+			return all, true // whoever waits for the lease may be waited for by that: dirty pages follow
 		}
 	}
 	t.o.Logger.Warn("cannot invalidate the kernel's cache of a file or directory", "inode", ino)
-	return false
+	return all, false
 }
 
 // Returned is called when the leader knows what is left of leases.
@@ -410,15 +417,35 @@ func (l *leases) lose(x *Lease, end chan struct{}) {
 // dropLost has caches above drop an inode whose lease was lost.
 func (t *Tree) dropLost(x *Lease, end chan struct{}) {
 	l := &t.leases
-	if t.Drop(x.ino) {
-		l.forgotten(x, end)
+	rest, ok := t.drop(x.ino)
+	if rest == nil {
+		l.forgotten(x, end, nil)
 		return
 	}
 	t.work.Go(func() { // what it waits for may be the drop of another
-		for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.loses(x, end) {
+		for !ok && t.work.Base.Err() == nil && l.loses(x, end) {
+			rest, ok = t.drop(x.ino)
 		}
-		l.forgotten(x, end)
+		if l.forgotten(x, end, rest); rest == nil {
+			return
+		}
+		_ = t.work.WaitAtMost(t.work.Base, rest, -1)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.invalidating[x.ino] == rest {
+			delete(l.invalidating, x.ino)
+		}
 	})
+}
+
+// hasLostPages reports whether the kernel may still hold dirty pages of a file from a lost session.
+// They must not be written (I-7). mu must be held.
+func (l *leases) hasLostPages(ino ashlar.Inode) bool {
+	if x := l.m[ino]; x != nil && x.giving != nil && x.giving.lost != nil {
+		return true
+	}
+	rest := l.invalidating[ino]
+	return rest != nil && !background.IsClosed(rest)
 }
 
 // loses tells whether caches above may still hold something of a lease that went with a
@@ -429,11 +456,14 @@ func (l *leases) loses(x *Lease, end chan struct{}) bool {
 	return x.giving != nil && x.giving.lost == end // otherwise the next session was lost, too
 }
 
-// forgotten ends the loss of a lease: it may be got anew.
-func (l *leases) forgotten(x *Lease, end chan struct{}) {
+// forgotten ends the loss of a lease, so that it can be acquired again. rest is the result of drop.
+func (l *leases) forgotten(x *Lease, end chan struct{}, rest <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if g := x.giving; g != nil && g.lost == end {
+		if rest != nil {
+			l.invalidating[x.ino] = rest
+		}
 		x.giving = nil
 		close(g.over)
 		l.remove(x)

@@ -44,6 +44,9 @@ type leases struct {
 	downgrading bool
 	// waiting is accesses that wait for a lease, or for one to be given back.
 	waiting map[ashlar.Inode][]*Demand
+	// invalidating has the files whose cached pages from a lost session are still being invalidated,
+	// although they may have a new lease. The channel is closed when that ends.
+	invalidating map[ashlar.Inode]<-chan struct{}
 	// changing is names that operations under way take away, by how many.
 	changing map[place]int
 	unlinks  []*unlink
@@ -123,6 +126,7 @@ type giving struct {
 func (l *leases) init() {
 	l.m, l.limit = map[ashlar.Inode]*Lease{}, LeasesMax
 	l.waiting = map[ashlar.Inode][]*Demand{}
+	l.invalidating = map[ashlar.Inode]<-chan struct{}{}
 	l.changing = map[place]int{}
 	l.counts.running = map[ashlar.Inode]int{}
 	l.journal.init()

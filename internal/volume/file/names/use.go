@@ -62,6 +62,10 @@ func (t *Tree) Use(ctx context.Context, ino ashlar.Inode, a Demand) (end func(),
 			left = t.Accepted()
 		}
 		l.mu.Lock()
+		if a.Cached && l.hasLostPages(ino) {
+			l.mu.Unlock()
+			return nil, ErrSessionLost
+		}
 		x := l.m[ino]
 		if x != nil && x.mode >= a.Mode && left > 0 && x.open(a.Cached) {
 			x.begin()
@@ -70,10 +74,6 @@ func (t *Tree) Use(ctx context.Context, ino ashlar.Inode, a Demand) (end func(),
 			}
 			l.mu.Unlock()
 			return func() { t.EndUse(x) }, nil
-		}
-		if a.Cached && x != nil && x.giving != nil && x.giving.lost != nil {
-			l.mu.Unlock()
-			return nil, ErrSessionLost // it was stored under the session that is gone (I-7)
 		}
 		var over <-chan struct{}
 		enough := x != nil && x.mode >= a.Mode
@@ -211,7 +211,8 @@ func (t *Tree) UseNow(ino ashlar.Inode, mode ashlar.LeaseMode) *Lease {
 	return x
 }
 
-// UseShared begins a use of a shared lease, if there is one: it stays until the end.
+// UseShared begins a use of a shared lease for the write-back of cached pages, if there is such a
+// lease and the pages were read under it. The lease stays until end is called.
 func (t *Tree) UseShared(ino ashlar.Inode) (end func(), ok bool) {
 	if t.Accepted() == 0 {
 		return nil, false
@@ -220,7 +221,7 @@ func (t *Tree) UseShared(ino ashlar.Inode) (end func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]
-	if x == nil || x.mode != ashlar.LeaseShared {
+	if x == nil || x.mode != ashlar.LeaseShared || l.hasLostPages(ino) {
 		return nil, false
 	}
 	x.begin()
