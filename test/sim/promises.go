@@ -108,10 +108,23 @@ func (c *Cluster) mayBeUnreadable(b survival.Block) bool {
 
 // damageExplains is mayBeUnreadable for a failed request whose blocks are unknown.
 func (c *Cluster) damageExplains(err error) bool {
-	if !reportsDamage(err) { // a sync reports the loss of a file that had the only copy of unsynced writes
-		return exLastCopyDestroyed.applies(errors.Is(err, object.ErrUnsyncedLost) && c.survival.AnyDestroyed())
+	if g, ok := groupWithLostWrites(err); ok { // a fault may have removed the only file with those writes
+		return exLastCopyDestroyed.applies(c.survival.DestroyedInGroup(g))
+	}
+	if !reportsDamage(err) {
+		return false
 	}
 	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
+}
+
+// groupWithLostWrites returns the placement group for which a sync has reported the loss of unsynced writes.
+func groupWithLostWrites(err error) (g ashlar.PGID, ok bool) {
+	for e := (*ashlar.Error)(nil); errors.As(err, &e); err = e.Err {
+		if _, notGroup := fmt.Sscanf(e.Subject, "pg %d", &g); notGroup == nil && errors.Is(e.Err, object.ErrUnsyncedLost) {
+			return g, true
+		}
+	}
+	return 0, false
 }
 
 // isAmbiguous reports whether the product has rightly reported that a block of a file may have wrong bytes.
