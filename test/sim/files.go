@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/model/names"
@@ -286,6 +287,22 @@ func (w *worker) look() {
 	if !exUnacknowledgedWrite.applies(own || fs.Pending(j.ino)) { // what it has buffered itself may be lost with its session
 		j.saw(a.Size)
 	}
+}
+
+// awaitLateWrites waits for the minute in which a client keeps a shared file from the others, because an
+// unanswered attempt of its failed write may still be applied.
+func (r *run) awaitLateWrites() error {
+	inodes := []ashlar.Inode{r.c.journal.ino}
+	for _, it := range r.c.shared {
+		inodes = append(inodes, it.inode)
+	}
+	for _, k := range r.clients {
+		kept := func(ino ashlar.Inode) bool { return len(k.files.fs.LateWrites(ino, 0, ashlar.FileSizeMax)) > 0 }
+		if exRequestTimeout.applies(slices.ContainsFunc(inodes, kept)) {
+			time.Sleep(object.LateWriteMax)
+		}
+	}
+	return nil
 }
 
 // endFiles has every client read all shared files once more.
