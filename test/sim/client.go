@@ -130,6 +130,9 @@ func (k *client) close() error {
 		if errors.Is(err, object.ErrUnsyncedLost) && (exOutageReported.applies(k.c.outageSince(0)) || exErrorsAfterDiskFault.applies(k.c.conf.has(onDisk))) {
 			err = nil
 		}
+		if k.c.destroyedUnsyncedWrites(err) {
+			err = nil
+		}
 		if exIntactCopyAway.applies(reportsDamage(err) && k.c.survival.AnyDamaged()) { // an append met a damaged block
 			err = nil
 		}

@@ -108,23 +108,22 @@ func (c *Cluster) mayBeUnreadable(b survival.Block) bool {
 
 // damageExplains is mayBeUnreadable for a failed request whose blocks are unknown.
 func (c *Cluster) damageExplains(err error) bool {
-	if g, ok := groupWithLostWrites(err); ok { // a fault may have removed the only file with those writes
-		return exLastCopyDestroyed.applies(c.survival.DestroyedInGroup(g))
-	}
 	if !reportsDamage(err) {
-		return false
+		return c.destroyedUnsyncedWrites(err)
 	}
 	return exIntactCopyAway.applies(!c.allReachable() && c.survival.AnyDamaged()) || exLastCopyDestroyed.applies(c.survival.AnyDestroyed())
 }
 
-// groupWithLostWrites returns the placement group for which a sync has reported the loss of unsynced writes.
-func groupWithLostWrites(err error) (g ashlar.PGID, ok bool) {
+// destroyedUnsyncedWrites reports whether err is a sync's report of lost writes in a placement group in which
+// a fault has destroyed the last copy of a block.
+func (c *Cluster) destroyedUnsyncedWrites(err error) bool {
 	for e := (*ashlar.Error)(nil); errors.As(err, &e); err = e.Err {
+		var g ashlar.PGID
 		if _, notGroup := fmt.Sscanf(e.Subject, "pg %d", &g); notGroup == nil && errors.Is(e.Err, object.ErrUnsyncedLost) {
-			return g, true
+			return exLastCopyDestroyed.applies(c.survival.DestroyedInGroup(g))
 		}
 	}
-	return 0, false
+	return false
 }
 
 // isAmbiguous reports whether the product has rightly reported that a block of a file may have wrong bytes.
