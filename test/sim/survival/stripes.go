@@ -51,6 +51,8 @@ type stream struct {
 	info   *wire.ShardInfo // nil if no shard describes the stripe
 	shards [][]byte
 	intact []uint16 // by page of a shard, a bit for each position
+	// described has a bit for each position with an intact header and layout.
+	described uint16
 }
 
 func (s *Shards) load(id wire.StripeID) *stream {
@@ -65,6 +67,7 @@ func (s *Shards) load(id wire.StripeID) *stream {
 			}
 			if info, err := file.Info(); err == nil {
 				out.info = info
+				out.described |= 1 << position
 			}
 			read, err := file.Read(0, buf)
 			for page := 0; page < len(out.intact) && err == nil; page++ {
@@ -79,9 +82,10 @@ func (s *Shards) load(id wire.StripeID) *stream {
 	return out
 }
 
-// IsWhole reports whether every page of every shard of a stripe is intact on some disk.
+// IsWhole reports whether the header and every page of every shard of a stripe are intact on some disk.
 func (s *Shards) IsWhole(id wire.StripeID) bool {
-	return !slices.ContainsFunc(s.load(id).intact, func(positions uint16) bool { return positions != 1<<id.Code.Shards()-1 })
+	x, all := s.load(id), uint16(1)<<id.Code.Shards()-1
+	return x.described == all && !slices.ContainsFunc(x.intact, func(positions uint16) bool { return positions != all })
 }
 
 // page returns a page of a data shard, or nil if it is lost.
