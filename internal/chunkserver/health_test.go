@@ -24,6 +24,7 @@ type fakeHealth struct {
 	restoring []wire.UUID
 
 	deleted, freed []ashlar.LayerID
+	merging        []ashlar.LayerID // that an unfinished merge removes
 }
 
 // serveHealth serves the requests about damage and deleted layers. f.mu must be held.
@@ -43,6 +44,9 @@ func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err erro
 		return true, reply.(*wire.StatusReply).Set(&st)
 	case *wire.FindDeletedLayers:
 		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(h.deleted, id) })
+	case *wire.FindObsoleteLayers:
+		obsolete := slices.Concat(h.deleted, h.merging)
+		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(obsolete, id) })
 	case *wire.FreeLayers:
 		h.freed = append(h.freed, m.Layers...)
 	case *wire.ReportMissingFiles:

@@ -323,7 +323,7 @@ func (v *recovery) listUnexamined(ctx context.Context, r *repair.Repairer) error
 	for _, m := range disks {
 		stored, _ := t.postponed.unexamined.Load(m)
 		listing, _ := stored.(chunkListing)
-		deleted, err := findDeletedLayers(ctx, t, r.Cluster, listing.keys)
+		obsolete, err := findObsoleteLayers(ctx, t, r.Cluster, listing.keys)
 		if err != nil {
 			return err
 		}
@@ -334,7 +334,7 @@ func (v *recovery) listUnexamined(ctx context.Context, r *repair.Repairer) error
 		for _, name := range listing.keys {
 			k := t.key(name)
 			err := v.change(ctx, k, func() error {
-				if deleted[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil || store.Has(k) || t.postponed.sources(k) != nil || r.MayHaveRemoved(k, upToDate) {
+				if obsolete[k.Layer] || t.layers.checkNotDeleted(k.Layer) != nil || store.Has(k) || t.postponed.sources(k) != nil || r.MayHaveRemoved(k, upToDate) {
 					return nil
 				}
 				t.postponed.unrescued.Store(name, nil)

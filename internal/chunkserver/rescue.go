@@ -59,12 +59,12 @@ func (c *chunkRescue) run(ctx context.Context, lastInSync ashlar.Epoch) (left []
 	return nil, c.t.guarded(e, func() error { return chunkstore.SetRescued(store, c.t.group, c.source, rebuiltIn, e) })
 }
 
-// restore restores the listed chunks, unless their layers were deleted. It returns the chunks that an error
+// restore restores the listed chunks, unless their layers are obsolete. It returns the chunks that an error
 // has left. A full disk still lists all chunks, so that none of them reads as zeros (I-15).
 func (c *chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left []wire.ChunkKey, err error) {
 	t, r := c.t, c.repairer
-	deleted, err := findDeletedLayers(ctx, t, r.Cluster, keys)
-	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return deleted[k.Layer] })
+	obsolete, err := findObsoleteLayers(ctx, t, r.Cluster, keys)
+	keys = slices.DeleteFunc(keys, func(k wire.ChunkKey) bool { return obsolete[k.Layer] })
 	if err != nil || len(keys) == 0 {
 		return keys, err
 	}
@@ -102,21 +102,37 @@ func (c *chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left [
 // findDeletedLayers returns the layers of keys whose deletion the masters have recorded, unless a layer
 // still lies over them here.
 func findDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) (map[ashlar.LayerID]bool, error) {
+	return findLayers(t, keys, func(q *wire.FindDeletedLayers, reply *wire.DeletedLayers) error { return cluster.AskLeader(ctx, q, reply) })
+}
+
+// findObsoleteLayers also returns the layers that the masters are still removing. A merge that waits for another
+// group can outlast its tombstone in this one.
+func findObsoleteLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) (map[ashlar.LayerID]bool, error) {
+	return findLayers(t, keys, func(q *wire.FindDeletedLayers, reply *wire.DeletedLayers) error {
+		err := cluster.AskLeader(ctx, &wire.FindObsoleteLayers{FindDeletedLayers: *q}, reply)
+		if errors.Is(err, ashlar.Unsupported) { // a leader before 0.15.0
+			return cluster.AskLeader(ctx, q, reply)
+		}
+		return err
+	})
+}
+
+func findLayers(t *replica, keys []wire.ChunkKey, ask func(*wire.FindDeletedLayers, *wire.DeletedLayers) error) (map[ashlar.LayerID]bool, error) {
 	var layers []ashlar.LayerID
 	for _, k := range keys {
 		layers = append(layers, k.Layer)
 	}
-	deleted := map[ashlar.LayerID]bool{}
+	found := map[ashlar.LayerID]bool{}
 	for batch := range slices.Chunk(slices.Compact(layers), wire.DeletedLayersMax) {
 		var reply wire.DeletedLayers
-		if err := cluster.AskLeader(ctx, &wire.FindDeletedLayers{Layers: batch}, &reply); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		if err := ask(&wire.FindDeletedLayers{Layers: batch}, &reply); err != nil && !errors.Is(err, ashlar.Unsupported) {
 			return nil, err
 		}
 		for _, l := range reply.Layers {
-			deleted[l] = !t.d.store.HasOver(t.group, l)
+			found[l] = !t.d.store.HasOver(t.group, l)
 		}
 	}
-	return deleted, nil
+	return found, nil
 }
 
 // handleChunkKeys lists the chunks of a member or a replaced replica.

@@ -416,6 +416,43 @@ func TestAReplacedReplicaRestoresAChunkThatARebuiltCatalogLacks(t *testing.T) {
 	}
 }
 
+// A merge that waits for another group can outlast its tombstone in this one. I-11
+func TestAReplacedReplicaDoesNotRestoreAMergedLayer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestbedWith(t, 3, func(n *node) { n.limits = Limits{TombstonesKept: 1, TombstoneAge: time.Nanosecond} })
+		c.makeGroup(1, 0, 1)
+		want, primary := pattern(4096, 1), c.nodes[0]
+		c.mustWrite(1, 10, 0, 0, want)
+		c.freeze(10, 20, 21)
+		c.remove(21)
+		c.leave(1)
+		c.mustWrite(1, 6, 0, 0, want) // the other replica is no longer up to date
+		primary.stop()
+		primary.remove(t, "disk/catalog.log")
+		primary.start()
+		c.change(1, func(g *ashlar.Group) {
+			g.Members[1] = ashlar.Member{Disk: c.nodes[2].cs.disks[0].number(), State: ashlar.Syncing}
+		})
+		store := primary.cs.disks[0].store
+		c.eventually("rebuilt", func() bool { return c.inSync(1) == 2 && !store.InventoryRebuilt(1) })
+		c.leader.locked(func() { c.leader.health.merging = []ashlar.LayerID{10, 20} })
+		c.mergeWithoutWaiting(10, 20)
+		c.freeze(20, 30, 31)
+		c.remove(31)
+		c.merge(20, 30)
+		c.eventually("expired", func() bool { return primary.cs.incarnation.Load().primary(1).merger.expireTombstones() == 1 })
+		c.change(1, func(*ashlar.Group) {}) // a primary also remembers the layers that were removed in its epoch
+
+		c.nodes[1].start()
+		<-time.After(2 * offerEvery)
+		if store.Has(chunkstore.Key{Group: 1, Layer: 10}) {
+			t.Fatal("the chunk of the merged layer is back")
+		}
+		c.eventually("deleted", func() bool { return c.nodes[1].cs.disks[0].store.Chunks() == 0 })
+		c.mustRead(1, 30, 0, 0, want)
+	})
+}
+
 // The primary cannot tell the lost chunk from an unwritten chunk (docs/failure-model.md, "Undecidable
 // cases"). The zeros that it has served must not replace the last copy. I-11, I-16
 func TestAChunkThatWasLostWithItsCatalogInAnOutageReturnsWithTheOtherReplica(t *testing.T) {

@@ -9,12 +9,15 @@ const (
 	kindFindDeletedLayers Kind = 1180
 	kindDeletedLayers     Kind = 1181
 	kindFreeLayers        Kind = 1182
+
+	kindFindObsoleteLayers Kind = 1183 // since 0.15.0
 )
 
 var (
 	_ = register[FindDeletedLayers]()
 	_ = register[DeletedLayers]()
 	_ = register[FreeLayers]()
+	_ = register[FindObsoleteLayers]()
 )
 
 // DeletedLayersMax is the number of layers in one of these messages.
@@ -29,7 +32,14 @@ func (*FindDeletedLayers) Kind() Kind { return kindFindDeletedLayers }
 // Fields implements Message.
 func (m *FindDeletedLayers) Fields(c *Codec) { U64s(c, &m.Layers, DeletedLayersMax) }
 
-// DeletedLayers lists layers whose deletion the masters have recorded.
+// FindObsoleteLayers is FindDeletedLayers, but also asks for the layers that a queued deletion or a running
+// merge removes. Answer: DeletedLayers.
+type FindObsoleteLayers struct{ FindDeletedLayers }
+
+// Kind implements Message.
+func (*FindObsoleteLayers) Kind() Kind { return kindFindObsoleteLayers }
+
+// DeletedLayers lists the layers that the leader has found.
 type DeletedLayers struct{ Layers []ashlar.LayerID }
 
 // Kind implements Message.

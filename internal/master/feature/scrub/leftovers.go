@@ -37,12 +37,21 @@ type leftovers struct {
 
 // findDeleted serves wire.FindDeletedLayers.
 func (f *leftovers) findDeleted(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	return f.find(r.Msg.(*wire.FindDeletedLayers).Layers, namespace.WasDeleted)
+}
+
+// findObsolete serves wire.FindObsoleteLayers.
+func (f *leftovers) findObsolete(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	return f.find(r.Msg.(*wire.FindObsoleteLayers).Layers, namespace.IsObsolete)
+}
+
+func (f *leftovers) find(layers []ashlar.LayerID, matches func(key.Tx, ashlar.LayerID) (bool, error)) (wire.Message, error) {
 	return leader.Query(f.l, func(tx meta.Tx) (wire.Message, error) {
 		reply := &wire.DeletedLayers{}
-		for _, id := range r.Msg.(*wire.FindDeletedLayers).Layers {
-			if deleted, err := namespace.WasDeleted(tx, id); err != nil {
+		for _, id := range layers {
+			if ok, err := matches(tx, id); err != nil {
 				return nil, err
-			} else if deleted {
+			} else if ok {
 				reply.Layers = append(reply.Layers, id)
 			}
 		}

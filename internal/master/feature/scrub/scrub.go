@@ -33,6 +33,7 @@ func New(l leader.Leader) leader.Feature {
 			{Request: &wire.NextScrub{}, Serve: f.nextScrub, NodesOnly: true},
 			{Request: &wire.ReportScrub{}, Serve: f.reportScrub, NodesOnly: true},
 			{Request: &wire.FindDeletedLayers{}, Serve: left.findDeleted, NodesOnly: true},
+			{Request: &wire.FindObsoleteLayers{}, Serve: left.findObsolete, NodesOnly: true},
 			{Request: &wire.FreeLayers{}, Serve: left.add, NodesOnly: true},
 		},
 		Tasks: []leader.Task{

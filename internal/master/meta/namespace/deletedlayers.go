@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"errors"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -77,9 +79,37 @@ func WasDeleted(tx key.Tx, id ashlar.LayerID) (bool, error) {
 	if page, err := loadDeletedPage(tx, id); err != nil || !page.has(id) {
 		return false, err
 	}
+	return isUnused(tx, id)
+}
+
+func isUnused(tx key.Tx, id ashlar.LayerID) (bool, error) {
 	_, stacked := tx.Get(key.Layer(id))
 	owners, err := LayerOwners(tx, id)
 	return err == nil && !stacked && len(owners) == 0, err
+}
+
+// IsObsolete reports whether a layer was deleted, or a queued deletion or a running merge removes it. Some groups
+// may have removed it long before the masters record that. During a cleanup hold, only recorded deletions count.
+func IsObsolete(tx key.Tx, id ashlar.LayerID) (bool, error) {
+	_, held := tx.Get(key.CleanupHold())
+	if deleted, err := WasDeleted(tx, id); deleted || held || err != nil {
+		return deleted, err
+	}
+	var l Layer
+	stacked, err := key.Load(tx, key.Layer(id), &l)
+	if err != nil {
+		return false, err
+	}
+	if !stacked {
+		if _, queued := tx.Get(key.Deletion(id)); !queued {
+			return false, nil
+		}
+		return isUnused(tx, id)
+	}
+	asLower, _, lowerErr := loadMerge(tx, id)
+	asUpper, _, upperErr := loadMerge(tx, l.Parent)
+	err = errors.Join(lowerErr, upperErr)
+	return err == nil && (asLower.Method == MergeUp || asUpper.Method == MergeDown), err
 }
 
 // RepeatDeletion queues the deletion of a layer in some groups, if [WasDeleted] holds for it.

@@ -82,6 +82,28 @@ func TestAnUpwardMergeIsPossibleFromItsStartOn(t *testing.T) {
 	want("after the merge", true)
 }
 
+func TestTheLayerThatAMergeRemovesIsObsoleteFromItsStartOn(t *testing.T) {
+	for method, removed := range map[MergeMethod][]uint64{MergeUp: {1}, MergeDown: {2}, MergePrune: nil} {
+		f := newStackFixture(t, wire.CapabilityMergeDown)
+		want := func(when string, obsolete []uint64) {
+			for _, n := range []uint64{1, 2, 4, 5, 99} {
+				if got, err := IsObsolete(f.tx, testLayer(n)); got != slices.Contains(obsolete, n) || err != nil {
+					t.Errorf("method %d, %s: layer %d: got %v, %v", method, when, n, got, err)
+				}
+			}
+		}
+		f.check(f.drop(testLayer(3), nil))
+		want("before a method is chosen", nil)
+		m := f.wantMerges(1)[0]
+		f.begin(&m, method)
+		want("during the merge", removed)
+		f.check(MergeDone(f.tx, &m, func(ashlar.PGID) bool { return false }))
+		want("while the deletion is queued", removed)
+		key.StoreNumber(f.tx, key.CleanupHold(), uint64(1))
+		want("during a cleanup hold", nil)
+	}
+}
+
 func TestAMergeWaitsForTheDeletionOfItsSnapshot(t *testing.T) {
 	f := newStackFixture(t, wire.CapabilityMergeDown)
 	f.check(f.drop(testLayer(3), []ashlar.PGID{7}))
