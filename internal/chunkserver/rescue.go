@@ -102,7 +102,9 @@ func (c *chunkRescue) restore(ctx context.Context, keys []wire.ChunkKey) (left [
 // findDeletedLayers returns the layers of keys whose deletion the masters have recorded, unless a layer
 // still lies over them here.
 func findDeletedLayers(ctx context.Context, t *replica, cluster repair.Cluster, keys []wire.ChunkKey) (map[ashlar.LayerID]bool, error) {
-	return findLayers(t, keys, func(q *wire.FindDeletedLayers, reply *wire.DeletedLayers) error { return cluster.AskLeader(ctx, q, reply) })
+	return findLayers(t, keys, func(q *wire.FindDeletedLayers, reply *wire.DeletedLayers) error {
+		return cluster.AskLeader(ctx, q, reply)
+	})
 }
 
 // findObsoleteLayers also returns the layers that the masters are still removing. A merge that waits for another
