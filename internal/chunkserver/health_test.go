@@ -25,6 +25,7 @@ type fakeHealth struct {
 
 	deleted, freed []ashlar.LayerID
 	merging        []ashlar.LayerID // that an unfinished merge removes
+	onlyDeleted    bool             // the leader is older than 0.15.0
 }
 
 // serveHealth serves the requests about damage and deleted layers. f.mu must be held.
@@ -45,6 +46,9 @@ func (f *fakeLeader) serveHealth(req, reply wire.Message) (served bool, err erro
 	case *wire.FindDeletedLayers:
 		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(h.deleted, id) })
 	case *wire.FindObsoleteLayers:
+		if h.onlyDeleted {
+			return true, ashlar.Unsupported
+		}
 		obsolete := slices.Concat(h.deleted, h.merging)
 		reply.(*wire.DeletedLayers).Layers = slices.DeleteFunc(slices.Clone(m.Layers), func(id ashlar.LayerID) bool { return !slices.Contains(obsolete, id) })
 	case *wire.FreeLayers:

@@ -123,21 +123,23 @@ func TestAnUnfinishedDeletionDoesNotCountAgainstADiskWithARebuiltCatalog(t *test
 }
 
 func TestARebuiltCatalogTakesNoDeletedFileBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, _ := damagedTestbed(t, 2, 0, 1)
-		c.leave(1)
-		c.remove(5)
-		c.leader.locked(func() { c.leader.health.deleted = []ashlar.LayerID{5} })
-		c.nodes[0].stop()
-		c.nodes[0].remove(t, "disk/catalog.log")
-		c.nodes[0].start()
-		c.rejoin(1, 2)
-		for _, n := range c.nodes {
-			if left := chunkFiles(t, n.fs, "disk/chunks"); len(left) > 0 {
-				t.Errorf("%s has %v", n.name, left)
+	for _, leader := range []string{"current", "older"} {
+		runInBubble(t, leader, func(t *testing.T) {
+			c, _ := damagedTestbed(t, 2, 0, 1)
+			c.leave(1)
+			c.remove(5)
+			c.leader.locked(func() { c.leader.health.deleted, c.leader.health.onlyDeleted = []ashlar.LayerID{5}, leader == "older" })
+			c.nodes[0].stop()
+			c.nodes[0].remove(t, "disk/catalog.log")
+			c.nodes[0].start()
+			c.rejoin(1, 2)
+			for _, n := range c.nodes {
+				if left := chunkFiles(t, n.fs, "disk/chunks"); len(left) > 0 {
+					t.Errorf("%s has %v", n.name, left)
+				}
 			}
-		}
-	})
+		})
+	}
 }
 
 // I-16
