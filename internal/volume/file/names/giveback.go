@@ -225,7 +225,7 @@ func (t *Tree) drop(ino ashlar.Inode) (rest <-chan struct{}, ok bool) {
 			return all, true
 		}
 		if t.files.IsSizing(ino) && t.o.Clock.Now().Sub(since) > cutPatience {
-			return all, true // whoever waits for the lease may be waited for by that: dirty pages follow
+			return all, true // the kernel holds dirty pages back until the truncation ends, which may need the lease
 		}
 	}
 	t.o.Logger.Warn("cannot invalidate the kernel's cache of a file or directory", "inode", ino)
