@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -151,7 +152,12 @@ func (c *tierBed) encode() wire.StripeID {
 func (c *tierBed) shards(id wire.StripeID) (live, retired int) {
 	for _, n := range c.nodes[firstHolder:] {
 		store := shardstore.New(shardstore.Config{FS: n.fs, Dir: "disk"})
-		if err := store.Load(); err != nil {
+		err := store.Load()
+		for errors.Is(err, fs.ErrNotExist) { // the running node has removed a directory that was just listed
+			store = shardstore.New(shardstore.Config{FS: n.fs, Dir: "disk"})
+			err = store.Load()
+		}
+		if err != nil {
 			c.t.Fatal(err)
 		}
 		entries, _, _ := store.List(shardstore.Query{Limit: 1000}) // a directory may just have been removed
