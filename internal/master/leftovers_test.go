@@ -1,6 +1,8 @@
 package master
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -54,6 +57,33 @@ func TestOnlyLayersWithARecordedDeletionAndNoFileAreDeletedAgain(t *testing.T) {
 		})
 		if !idle() {
 			t.Error("layers are still waiting")
+		}
+	})
+}
+
+func TestALayerIsObsoleteBeforeAllGroupsHaveDeletedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		server, conn := c.fakeServer("s1", 1, 1), c.dial("client")
+		server.handle((&wire.DeleteLayers{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+			return nil, errors.New("the disk is busy")
+		})
+		file := c.makeFile(conn, c.makeVolume(conn), "f")
+		live := file.Object.Layer
+		queued, unknown := live+100, live+101
+		c.change(func(tx meta.Tx, _ *meta.Env) error {
+			key.Store(tx, key.Deletion(queued), &namespace.Deletion{Groups: file.Object.Layout.AllGroups()[:1]})
+			return nil
+		})
+
+		q, found := wire.FindDeletedLayers{Layers: []ashlar.LayerID{live, queued, unknown}}, new(wire.DeletedLayers)
+		if err := server.leader.Call(c.ctx(), &q, found); err != nil || len(found.Layers) != 0 {
+			t.Fatalf("got the deleted layers %v, want none: %v", found.Layers, err)
+		}
+		err := server.leader.Call(c.ctx(), &wire.FindObsoleteLayers{FindDeletedLayers: q}, found)
+		if err != nil || !slices.Equal(found.Layers, []ashlar.LayerID{queued}) {
+			t.Errorf("got the obsolete layers %v, want only %d: %v", found.Layers, queued, err)
 		}
 	})
 }
