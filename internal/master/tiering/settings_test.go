@@ -51,6 +51,46 @@ func TestOldCodesStillConstrainThePool(t *testing.T) {
 	w.must(w.setPool(wire.SetPool{Replicas: 2, Relabel: true, Labels: []string{"ssd"}}))
 }
 
+// setRacks puts the nodes into racks, in order.
+func (w *world) setRacks(racks ...string) {
+	for i, rack := range racks {
+		w.editNode(ashlar.NodeID(i+1), func(n *placement.Node) { n.Rack = rack })
+	}
+}
+
+func TestAnOutageDoesNotLetAnUnsafeFailureDomainPass(t *testing.T) {
+	for text, test := range map[string]struct {
+		code  wire.Code
+		racks []string
+		down  []ashlar.NodeID
+	}{
+		"code 8+2 needs 10 drives":      {wire.Code{Data: 8, Parity: 2}, []string{"a", "b", "c", "a", "b"}, []ashlar.NodeID{4, 5}},
+		"3 replicas, but only 2 racks ": {code42, []string{"a", "b", "a"}, []ashlar.NodeID{3}},
+	} {
+		w := newTierWorld(t, test.code, len(test.racks), 2, 10)
+		w.setRacks(test.racks...)
+		for _, id := range test.down {
+			w.setUp(id, false)
+		}
+		expectRefusal(t, w.setPool(wire.SetPool{Domain: ashlar.DomainRack}), ashlar.Invalid, text)
+		w.must(w.setPool(wire.SetPool{Domain: ashlar.DomainDisk}))
+	}
+}
+
+func TestADrainIsRefusedIfItsShardsCouldOnlyMoveWithinACrowdedRack(t *testing.T) {
+	w := newTierWorld(t, code42, 3, 2, 10)
+	w.must(w.setPool(wire.SetPool{Domain: ashlar.DomainRack}))
+	w.addDisk(1, diskSize)
+	w.addDisk(3, diskSize)
+	w.setRacks("a", "a", "b")
+	drain := func(id ashlar.DiskID) error {
+		defer w.commit()
+		return placement.SetDisk(&w.tx, w.now, &wire.SetDisk{Disk: id, Drain: true})
+	}
+	expectRefusal(t, drain(2), ashlar.Busy, "would have no other place: code 4+2")
+	w.must(drain(6)) // rack b has only two shards, and a spare disk
+}
+
 func TestACodeIsRefusedIfTheDataWouldNotFit(t *testing.T) {
 	w := newTierWorld(t, code21, 3, 1, 10)
 	w.group = wire.GroupTier{ColdBytes: 10 * diskSize, StoredBytes: 2 * diskSize}

@@ -55,14 +55,30 @@ type Drives map[DomainID]int
 
 // Drives returns the usable drives of a pool. except may be nil.
 func (v *View) Drives(p *Pool, except func(*Disk) bool) Drives {
+	return v.countDrives(p, func(d *Disk) bool { return v.usable(p, d.ID) && (except == nil || !except(d)) })
+}
+
+// installedDrives returns the drives that a pool can use when all its disks are back in service.
+func (v *View) installedDrives(p *Pool) Drives {
+	return v.countDrives(p, func(d *Disk) bool { return v.fits(p, d) && !v.Draining(d.ID) })
+}
+
+func (v *View) countDrives(p *Pool, counts func(*Disk) bool) Drives {
 	out, seen := Drives{}, map[DomainID]bool{}
 	for id, d := range v.Disks {
-		if drive := v.driveDomain(d); v.usable(p, id) && (except == nil || !except(d)) && !seen[drive] {
+		if drive := v.driveDomain(d); counts(d) && !seen[drive] {
 			seen[drive] = true
 			out[v.domain(p, id)]++
 		}
 	}
 	return out
+}
+
+// fallsBelow reports whether new settings reduce a measure of a pool's drives to less than want. It also compares
+// the installed drives, because an outage can hide the reduction.
+func (v *View) fallsBelow(old, next *Pool, want int, measure func(Drives) int) bool {
+	falls := func(before, after Drives) bool { return measure(after) < min(want, measure(before)) }
+	return falls(v.Drives(old, nil), v.Drives(next, nil)) || falls(v.installedDrives(old), v.installedDrives(next))
 }
 
 // Places returns how many shards of one stripe the drives can hold safely.
@@ -108,10 +124,9 @@ func (v *View) codes(pool uint32) (codes []wire.Code) {
 // CheckShardDisks fails if other labels or another failure domain would take the safe layout from a code of
 // a pool. Both pools come from ShardPool.
 func (v *View) CheckShardDisks(op string, old, next *Pool) error {
-	before, after := v.Drives(old, nil), v.Drives(next, nil)
 	for _, code := range v.codes(old.ID) {
-		if !after.Fit(code) && after.Places(code) < before.Places(code) {
-			return fail(op, ashlar.Invalid, old.Name, "the pool's cold tier would be unsafe: "+NoLayout(next, after, code)+
+		if v.fallsBelow(old, next, code.Shards(), func(d Drives) int { return d.Places(code) }) {
+			return fail(op, ashlar.Invalid, old.Name, "the pool's cold tier would be unsafe: "+NoLayout(next, v.Drives(next, nil), code)+
 				"; add such disks first, or change the code with `ashlar tier set` and wait until the data is converted")
 		}
 	}
@@ -129,42 +144,62 @@ func checkTier(tx Tx, next *Pool) error {
 		return err
 	}
 	old := v.Pool(next.ID)
-	before, after := v.domains(old, nil), v.domains(next, nil)
 	for _, code := range v.codes(next.ID) {
 		switch want := int(code.Parity) + 1; {
 		case int(next.Replicas) < want && next.Replicas < old.Replicas:
 			return fail(op, ashlar.Invalid, next.Name, fmt.Sprintf(
 				"the pool's cold tier uses code %v, which needs %d replicas; first run `ashlar tier off %s` and wait until the tier is gone", code, want, next.Name))
-		case after < want && after < before:
+		case v.fallsBelow(old, next, want, func(d Drives) int { return len(d) }):
 			return fail(op, ashlar.Invalid, next.Name, fmt.Sprintf(
-				"the pool's cold tier uses code %v, which needs %d replicas, but only %s could store them; add disks first", code, want, count(after, next.Domain.String())))
+				"the pool's cold tier uses code %v, which needs %d replicas, but only %s could store them; add disks first", code, want, count(v.domains(next, nil), next.Domain.String())))
 		}
 	}
 	return v.CheckShardDisks(op, v.ShardPool(old), v.ShardPool(next))
 }
 
 // withoutShardDisks says why the shards of some disks would have no safe place on the others. It returns ""
-// if they have one. Unless strict is set, it accepts that if the disks add no place now.
+// if they have one. Unless strict is set, it accepts that if the disks add no place now, and are safe in their sets.
 func (v *View) withoutShardDisks(which func(*Disk) bool, strict bool) string {
-	type poolCode struct {
-		pool uint32
-		code wire.Code
+	type poolDrives struct {
+		*Pool
+		before, after Drives
 	}
-	checked := map[poolCode]bool{}
-	held := func(h Holder) bool {
-		return v.Disks[h.Disk] != nil && h.Role != wire.HolderReleased && which(v.Disks[h.Disk])
-	}
+	pools := map[uint32]poolDrives{}
 	for _, s := range v.Sets {
-		if checked[poolCode{s.Pool, s.Code}] || !slices.ContainsFunc(s.Holders, held) {
-			continue
-		}
-		checked[poolCode{s.Pool, s.Code}] = true
-		p := v.ShardPool(v.Pool(s.Pool))
-		if after := v.Drives(p, which); !after.Fit(s.Code) && (strict || after.Places(s.Code) < v.Drives(p, nil).Places(s.Code)) {
-			return fmt.Sprintf("the shards of pool %s would have no other place: %s", p.Name, NoLayout(p, after, s.Code))
+		for _, h := range s.Holders {
+			if d := v.Disks[h.Disk]; d == nil || h.Role == wire.HolderReleased || !which(d) {
+				continue
+			}
+			p, ok := pools[s.Pool]
+			if !ok {
+				p.Pool = v.ShardPool(v.Pool(s.Pool))
+				p.before, p.after = v.Drives(p.Pool, nil), v.Drives(p.Pool, which)
+				pools[s.Pool] = p
+			}
+			if !p.after.Fit(s.Code) && (strict || p.after.Places(s.Code) < p.before.Places(s.Code) || v.isCrowded(p.Pool, s, h)) {
+				return fmt.Sprintf("the shards of pool %s would have no other place: %s", p.Name, NoLayout(p.Pool, p.after, s.Code))
+			}
 		}
 	}
 	return ""
+}
+
+// isCrowded reports whether a member in service shares its drive, or its failure domain with too many others.
+// Another disk of that domain is then no safe replacement.
+func (v *View) isCrowded(p *Pool, s *ShardSet, member Holder) bool {
+	if !member.IsMember() || !v.Serves(member.Disk) {
+		return false
+	}
+	inDomain, onDrive := 0, 0
+	for _, h := range s.Holders {
+		if h.IsMember() && v.domain(p, h.Disk) == v.domain(p, member.Disk) {
+			inDomain++
+		}
+		if h.IsMember() && v.Drive(h.Disk) == v.Drive(member.Disk) {
+			onDrive++
+		}
+	}
+	return inDomain > int(s.Code.Parity) || onDrive > 1
 }
 
 // ShardsNeed reports whether some shards of a disk have no safe place on the other disks.
