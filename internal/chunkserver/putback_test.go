@@ -79,6 +79,7 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 				n.start()
 				c.eventually("in-sync again", func() bool { return n.cs.incarnation.Load() != nil && c.inSync(1) == 2 })
 			}
+			synctest.Wait() // the clone reads the node's shared memory
 			image := n.fs.KillClone()
 			then := n.cs.disks[0].store.Life().N
 			c.mustWrite(1, 5, 0, 0, pattern(4096, 2))

@@ -481,6 +481,7 @@ func TestRemovingTheTierLeavesNoReferenceShardOrFlag(t *testing.T) {
 func TestAReplicaThatIsRestoredAfterTheTiersRemovalGetsItsDataBack(t *testing.T) {
 	runTierTest(t, func(c *tierBed) {
 		id, n := c.encode(), c.nodes[1]
+		synctest.Wait() // the clone reads the node's shared memory
 		snapshot := n.fs.KillClone()
 		c.removeTier(id)
 		n.kill()
