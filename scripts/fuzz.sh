@@ -13,7 +13,9 @@ for dir in $(git grep -l '^func Fuzz' -- '*_test.go' | xargs dirname | sort -u);
 	corpus=$(go env GOCACHE)/fuzz/$(go list -find "./$dir")
 	for target in $("$tmp/fuzz.test" -test.list '^Fuzz'); do
 		echo "=== $target in ./$dir"
-		(cd "$dir" && "$tmp/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$time" -test.fuzzcachedir "$corpus") >"$tmp/log" 2>&1 ||
+		# By default, the minimization of one large input can take a minute, during which nothing else is tried.
+		(cd "$dir" && "$tmp/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$time" -test.fuzzminimizetime 100x \
+			-test.fuzzcachedir "$corpus") >"$tmp/log" 2>&1 ||
 			{ status=1 && cat "$tmp/log"; }
 	done
 done
