@@ -91,6 +91,17 @@ func TestADrainIsRefusedIfItsShardsCouldOnlyMoveWithinACrowdedRack(t *testing.T)
 	w.must(drain(6)) // rack b has only two shards, and a spare disk
 }
 
+func TestADrainIsRefusedIfItsShardsShareADriveAndNoOtherIsFree(t *testing.T) {
+	w := newTierWorld(t, code42, 3, 2, 10)
+	shared := []wire.SharedDisk{{Disk: 1, FileSystem: 1, Drive: 1}, {Disk: 2, FileSystem: 2, Drive: 1}}
+	w.must(placement.SetDevices(&w.tx, 1, &wire.ReportDevices{Session: w.v.Nodes[1].Session, Shared: shared}))
+	w.commit()
+	drain := &wire.SetDisk{Disk: 2, Drain: true}
+	expectRefusal(t, placement.SetDisk(&w.tx, w.now, drain), ashlar.Busy, "would have no other place: code 4+2")
+	w.addDisk(1, diskSize)
+	w.must(placement.SetDisk(&w.tx, w.now, drain))
+}
+
 func TestACodeIsRefusedIfTheDataWouldNotFit(t *testing.T) {
 	w := newTierWorld(t, code21, 3, 1, 10)
 	w.group = wire.GroupTier{ColdBytes: 10 * diskSize, StoredBytes: 2 * diskSize}

@@ -158,7 +158,7 @@ func checkTier(tx Tx, next *Pool) error {
 }
 
 // withoutShardDisks says why the shards of some disks would have no safe place on the others. It returns ""
-// if they have one. Unless strict is set, it accepts that if the disks add no place now, and are safe in their sets.
+// if they have one. Unless strict is set, it also returns "" if the disks add no place now and are not crowded.
 func (v *View) withoutShardDisks(which func(*Disk) bool, strict bool) string {
 	type poolDrives struct {
 		*Pool
