@@ -6,7 +6,7 @@ import "fmt"
 // The parts of the number. scripts/version.sh reads these lines. CONTRIBUTING.md says when to raise it.
 const (
 	Major = 0
-	Minor = 15
+	Minor = 16
 	Patch = 0
 )
 
