@@ -311,6 +311,26 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 	return off, nil
 }
 
+// NextData returns the first range of data at or after off, like lseek(2) with SEEK_DATA and SEEK_HOLE.
+// It returns [io.EOF] if only a hole follows. It does not change the offset of the file.
+func (f *File) NextData(off int64) (start, end int64, err error) {
+	if err := f.check("seek"); err != nil {
+		return 0, 0, err
+	}
+	if off < 0 {
+		return 0, 0, pathError("seek", f.name, refuse(ashlar.Invalid))
+	}
+	var to uint64
+	from, found, err := f.h.Seek(f.v.ctx, uint64(off), false)
+	if found && err == nil {
+		to, found, err = f.h.Seek(f.v.ctx, from, true)
+	}
+	if !found && err == nil {
+		return 0, 0, io.EOF
+	}
+	return int64(from), int64(to), pathError("seek", f.name, err)
+}
+
 // Sync writes the data, size and timestamps of the file to stable storage on every in-sync replica,
 // like fsync(2).
 func (f *File) Sync() error { return f.sync(false) }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/sparse"
 )
 
 // Sizes of transfers.
@@ -99,7 +100,7 @@ func (i *Image) Import(ctx context.Context, f *os.File, o Transfer) error {
 		read:  func(_ context.Context, p []byte, off uint64) error { return readFile(f, p, off) },
 		check: func(ctx context.Context, p []byte, off uint64) error { return i.ReadAt(ctx, p, off) },
 		write: func(ctx context.Context, p []byte, off uint64) error { return i.WriteAt(ctx, p, off, false) },
-		data:  func(_ context.Context, off, n uint64) ([][2]uint64, error) { return fileData(f, off, n) },
+		data:  func(_ context.Context, off, n uint64) ([][2]uint64, error) { return sparse.Ranges(f, off, n) },
 		sync:  i.Sync,
 	}
 	if b := uint64(i.BlockSize()); t.size%b != 0 { // the last block is filled up

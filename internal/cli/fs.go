@@ -371,7 +371,7 @@ func runCat(ctx context.Context, g *global, f *files, arg string) error {
 		return err
 	}
 	defer in.Close()
-	return copytree.Stream(g.Out, in, func(int) {})
+	return copytree.Stream(g.Out, in)
 }
 
 type rmOptions struct {

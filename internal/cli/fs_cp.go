@@ -2,12 +2,10 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
@@ -20,16 +18,17 @@ an existing directory, the files are copied into it. With more than one FROM, it
 must be one. A FIFO, socket or device stops the copy.
 
 A new file gets the permissions of its source, less the umask for a local copy.
-A new directory also gets u+rwx. With -a, the whole mode is preserved, and so is
-the owner if you may set it. If you may not, a file loses its setuid and setgid
-bits.
-
-Hard links, ACLs and extended attributes are never preserved. When the command
+A new directory also gets u+rwx. Sparse files stay sparse. When the command
 succeeds, the files that it wrote to a volume are on stable storage.
 
-The command fails if it misses a file that another program moves within FROM. If
-a directory is in use, copy a snapshot of it ("ashlar fs snapshot"). You cannot
-copy a file onto itself, or a directory into itself.
+With -a, the copy also has the mode, times, hard links, ACLs and extended
+attributes of its source. If root runs the command, the copy has the same owner
+too. A file with another owner loses its setuid and setgid bits. If the
+destination refuses an attribute, the command copies the rest and then fails.
+
+The command fails if FROM changes during the copy. If FROM is in use, copy a
+snapshot of it ("ashlar fs snapshot"). You cannot copy a file onto itself, or a
+directory into itself.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/
@@ -38,7 +37,7 @@ copy a file onto itself, or a directory into itself.
 		RunE: func(c *cobra.Command, a []string) error { return runCp(c.Context(), g, o, a[:len(a)-1], a[len(a)-1]) },
 	}
 	c.Flags().BoolVarP(&o.Recursive, "recursive", "r", false, "copy directories and their contents")
-	c.Flags().BoolVarP(&o.Archive, "archive", "a", false, "preserve owners, times and symbolic links; implies -r")
+	c.Flags().BoolVarP(&o.Archive, "archive", "a", false, "preserve owners, times, links, ACLs and extended attributes; implies -r")
 	return c
 }
 
@@ -63,17 +62,9 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 		if err != nil {
 			return err
 		}
-		if name := c.Lossy(); name != "" {
-			fmt.Fprintf(g.Err, "ashlar: warning: this command does not preserve hard links, ACLs or extended attributes, for example of %s\n"+
-				"  next: to preserve them, mount the volume and copy with `rsync -aHAX`\n", ashlar.Printable(name))
-		}
 		b := newBar(g, "copying", c.Size(), true)
 		err = c.Run(ctx, copytree.Progress{File: b.say, Bytes: b.add})
 		b.done(err)
-		if name := c.LostOwner(); name != "" {
-			fmt.Fprintf(g.Err, "ashlar: warning: cannot preserve owners, for example of %s: the destination does not permit root to set them\n"+
-				"  next: to preserve them, use a key without --squash, or a local file system that does not squash root\n", ashlar.Printable(name))
-		}
 		return err
 	})
 }

@@ -2,13 +2,10 @@
 package copytree
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"strings"
@@ -17,40 +14,40 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
-// copyBuffer is the size of one read or write.
-const copyBuffer = 1 << 20
-
 // Options says what to copy, as the flags of cp(1) do.
 type Options struct {
 	Recursive bool // copy directories
-	Archive   bool // copy directories, and keep owners, times and symbolic links
+	Archive   bool // copy directories, and keep owners, times, links, ACLs and extended attributes
 }
 
 // Progress receives the progress of a copy. Both functions must be set.
 type Progress struct {
 	File  func(name string) // is called when the copy of a file starts
-	Bytes func(n int)       // is called after each write
+	Bytes func(n int)       // is called after each write, and for each hole
 }
 
 // Copier is a copy that is ready to run.
 type Copier struct {
-	o         Options
-	from      []Path
-	to        Path
-	into      bool // to is an existing directory
-	progress  Progress
-	total     uint64
-	left      map[fileID]bool // measured and not yet copied
-	lossy     string          // see Lossy
-	lostOwner string          // see LostOwner
+	o        Options
+	from     []source
+	to       Path
+	into     bool // to is an existing directory
+	progress Progress
+	total    uint64
+	buf      []byte
+	links    map[fileID]Path // the first copy of each file that has several names
+	omitted  omissions
 }
 
 // New checks and measures the sources. If to is a directory, they will be copied into it.
 func New(o Options, from []Path, to Path) (*Copier, error) {
 	fi, err := to.tree.Stat(to.name)
-	c := &Copier{o: o, from: from, to: to, into: err == nil && fi.IsDir(), left: map[fileID]bool{}}
+	c := &Copier{o: o, to: to, into: err == nil && fi.IsDir(), links: map[fileID]Path{}}
 	if len(from) > 1 && !c.into {
 		return nil, cmderr.Usagef("cannot copy several sources to %s because it is not a directory", to.text)
+	}
+	if err := c.checkDistinct(from); err != nil {
+		return nil, err
 	}
 	for _, src := range from {
 		if err := c.measure(src); err != nil {
@@ -90,29 +87,21 @@ func (c *Copier) checkNewDirectory(src Path, statErr error) error {
 // Size returns the number of bytes to copy.
 func (c *Copier) Size() uint64 { return c.total }
 
-// Lossy returns the first source file with a hard link, an ACL or an extended attribute, which a
-// copy does not preserve. It returns "" if there is none, or if Archive is not set.
-func (c *Copier) Lossy() string { return c.lossy }
-
-// LostOwner returns the first copy whose owner Run was not permitted to set, or "". It is always ""
-// unless this process runs as root, because other users do not expect to preserve owners.
-func (c *Copier) LostOwner() string { return c.lostOwner }
-
-// Run copies the sources. It fails with ashlar.Busy if it missed a file that was moved within a source
-// during the copy. The caller must sync a destination volume.
+// Run copies the sources. If it succeeds, the copy is equal to the sources at one instant. It fails with
+// ashlar.Busy if a source has changed since New. The caller must sync a destination volume.
 func (c *Copier) Run(ctx context.Context, p Progress) error {
-	c.progress = p
+	c.progress, c.buf = p, make([]byte, copyBuffer)
 	for _, src := range c.from {
-		if err := c.copy(ctx, src, c.destination(src)); err != nil {
+		if err := c.copy(ctx, src.Path, c.destination(src.Path)); err != nil {
 			return err
 		}
 	}
 	for _, src := range c.from {
-		if err := c.checkComplete(src); err != nil {
+		if err := c.checkUnchanged(src); err != nil {
 			return err
 		}
 	}
-	return nil
+	return c.omitted.err()
 }
 
 // destination returns the path of a source's copy.
@@ -140,26 +129,37 @@ func (c *Copier) copy(ctx context.Context, src, dst Path) error {
 	if err != nil {
 		return err
 	}
-	delete(c.left, statOf(fi).id)
+	if c.o.Archive && c.linked(src, dst, fi) {
+		return nil
+	}
 	switch {
 	case fi.IsDir():
 		err = c.dir(ctx, src, dst, fi)
 	case fi.Mode()&fs.ModeSymlink != 0:
-		err = link(src, dst)
+		err = symlink(src, dst)
 	case fi.Mode().IsRegular():
 		err = c.file(src, dst, fi)
 	default:
 		err = ashlar.E("cp", ashlar.Unsupported, src.text, errors.New("only regular files, directories and symbolic links can be copied"))
 	}
-	if err != nil {
+	if err != nil || !c.o.Archive {
 		return err
 	}
-	return c.attributes(dst, fi)
+	return c.attributes(src, dst, fi)
+}
+
+// initialMode returns the mode with which a copy is created. With Archive, the copy is private until it
+// has its owner and ACL.
+func (c *Copier) initialMode(fi fs.FileInfo) fs.FileMode {
+	if c.o.Archive {
+		return 0o600
+	}
+	return fi.Mode().Perm()
 }
 
 func (c *Copier) dir(ctx context.Context, src, dst Path, fi fs.FileInfo) error {
 	const ownerAccess = 0o700 // so that its entries can be created
-	if err := dst.tree.Mkdir(dst.name, fi.Mode().Perm()|ownerAccess); err != nil {
+	if err := dst.tree.Mkdir(dst.name, c.initialMode(fi)|ownerAccess); err != nil {
 		if have, serr := dst.tree.Stat(dst.name); serr != nil || !have.IsDir() {
 			return err
 		}
@@ -176,7 +176,7 @@ func (c *Copier) dir(ctx context.Context, src, dst Path, fi fs.FileInfo) error {
 	return nil
 }
 
-func link(src, dst Path) error {
+func symlink(src, dst Path) error {
 	target, err := src.tree.ReadLink(src.name)
 	if err != nil {
 		return err
@@ -189,90 +189,38 @@ func link(src, dst Path) error {
 	return dst.tree.Symlink(target, dst.name)
 }
 
-func (c *Copier) file(src, dst Path, fi fs.FileInfo) error {
-	c.progress.File(path.Base(src.name))
-	in, err := src.tree.Open(src.name)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := dst.tree.create(dst.name, fi.Mode().Perm())
-	if err != nil {
-		return err
-	}
-	if err := truncateCopy(out, in, src, dst); err != nil {
-		return errors.Join(err, out.Close())
-	}
-	err = Stream(out, in, c.progress.Bytes)
-	if cerr := out.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return fmt.Errorf("cannot copy %s to %s: %w", src.text, dst.text, err)
-	}
-	return nil
-}
-
-// truncateCopy empties an open destination, unless it is the source under another name.
-func truncateCopy(out writableFile, in fs.File, src, dst Path) error {
-	existing, err := out.Stat()
-	if err != nil || existing.Size() == 0 {
-		return err
-	}
-	source, err := in.Stat()
-	if err != nil {
-		return err
-	}
-	if sameFile(src, dst, source, existing) {
-		return sameFileError(src, dst)
-	}
-	return out.Truncate(0)
-}
-
-// attributes copies owner, mode and times if Archive is set. A failure to set the owner is an error
-// only for root, and only if the cause is not a lack of permission: the destination may squash root.
-func (c *Copier) attributes(dst Path, fi fs.FileInfo) error {
-	if !c.o.Archive {
-		return nil
-	}
+// linked creates dst as a hard link if src was already copied under another name, and reports whether it did.
+func (c *Copier) linked(src, dst Path, fi fs.FileInfo) bool {
 	st := statOf(fi)
-	bits := fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
-	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil {
-		if os.Geteuid() == 0 {
-			if !errors.Is(err, fs.ErrPermission) {
-				return err
-			}
-			c.lostOwner = cmp.Or(c.lostOwner, dst.text)
-		}
-		if !fi.IsDir() { // the copy must not run with the rights of its new owner
-			bits &^= fs.ModeSetuid | fs.ModeSetgid
-		}
+	if st.links < 2 || !fi.Mode().IsRegular() {
+		return false
 	}
-	if fi.Mode()&fs.ModeSymlink != 0 {
-		return nil
+	first, ok := c.links[st.id]
+	if !ok {
+		c.links[st.id] = dst
+		return false
 	}
-	if err := dst.tree.Chmod(dst.name, fi.Mode()&bits); err != nil {
-		return err
+	if err := hardLink(src, first, dst, fi); err != nil {
+		c.omitted.add("the hard link", dst, err)
+		return false
 	}
-	return dst.tree.Chtimes(dst.name, st.atime, fi.ModTime())
+	c.progress.Bytes(int(fi.Size()))
+	return true
 }
 
-// Stream copies r to w in large requests. It calls progress with the size of each.
-func Stream(w io.Writer, r io.Reader, progress func(n int)) error {
-	buf := make([]byte, copyBuffer)
-	for {
-		n, err := r.Read(buf)
-		if n > 0 {
-			if _, err := w.Write(buf[:n]); err != nil {
-				return err
-			}
-			progress(n)
+// hardLink makes dst another name of first, which is a copy of src. It replaces an existing file.
+func hardLink(src, first, dst Path, fi fs.FileInfo) error {
+	if existing, err := dst.tree.Lstat(dst.name); err == nil && !existing.IsDir() {
+		copied, err := first.tree.Stat(first.name)
+		switch {
+		case err != nil || sameFile(first, dst, copied, existing):
+			return err
+		case sameFile(src, dst, fi, existing):
+			return sameFileError(src, dst)
 		}
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
+		if err := dst.tree.Remove(dst.name); err != nil {
 			return err
 		}
 	}
+	return dst.tree.Link(first.name, dst.name)
 }

@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 )
 
@@ -42,6 +43,22 @@ func mayShow(volume tree, ino ashlar.Inode, shown uint64) bool {
 
 func sameFileError(src, dst Path) error {
 	return ashlar.E("cp", ashlar.Invalid, "", fmt.Errorf("%s and %s are the same file", src.text, dst.text))
+}
+
+// checkDistinct refuses two sources whose copies would have the same name, unless they are directories, which are merged.
+func (c *Copier) checkDistinct(from []Path) error {
+	first := map[string]Path{}
+	for _, src := range from {
+		if fi, err := c.stat(src); err != nil || fi.IsDir() { // measure reports the error
+			continue
+		}
+		dst := c.destination(src)
+		if other, ok := first[dst.name]; ok && other.text != src.text {
+			return cmderr.Usagef("cannot copy both %s and %s to %s; copy them separately, under different names", other.text, src.text, dst.text)
+		}
+		first[dst.name] = src
+	}
+	return nil
 }
 
 // overlapCheck returns a function that refuses a file below src if the copy would overwrite it or

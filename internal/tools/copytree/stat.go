@@ -13,6 +13,7 @@ type fileID struct{ device, inode uint64 }
 // stat holds the attributes that fs.FileInfo lacks.
 type stat struct {
 	id       fileID
+	links    uint64
 	uid, gid int // -1 if unknown
 	atime    time.Time
 	ctime    time.Time // zero if unknown
@@ -20,7 +21,7 @@ type stat struct {
 
 func statOf(fi fs.FileInfo) stat {
 	if a, ok := fi.Sys().(*ashlar.Attr); ok {
-		return stat{fileID{inode: uint64(a.Inode)}, int(a.UID), int(a.GID), time.Unix(0, a.Atime), time.Unix(0, a.Ctime)}
+		return stat{fileID{inode: uint64(a.Inode)}, uint64(a.Nlink), int(a.UID), int(a.GID), time.Unix(0, a.Atime), time.Unix(0, a.Ctime)}
 	}
 	return localStat(fi)
 }

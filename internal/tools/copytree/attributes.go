@@ -1,0 +1,104 @@
+package copytree
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// selinuxLabel is assigned by the policy of the machine that uses a file, so it is not copied.
+const selinuxLabel = "security.selinux"
+
+// omissions records the attributes that the destination has refused. The copy continues without them.
+type omissions struct {
+	count int
+	first error
+}
+
+func (o *omissions) add(what string, dst Path, cause error) {
+	if o.count++; o.first == nil {
+		o.first = fmt.Errorf("cannot preserve %s of %s: %s", what, dst.text, cause.Error()) // the cause must not select the exit status
+	}
+}
+
+// err returns the failure of a copy that omitted attributes, or nil.
+func (o *omissions) err() error {
+	if o.count == 0 {
+		return nil
+	}
+	return cmderr.Hintf(fmt.Errorf("the data was copied, but %d of the attributes were not: %w", o.count, o.first),
+		"use a key without --squash, and a destination that supports the attribute; to copy only the data, use -r instead of -a")
+}
+
+// needsRoot reports whether err is the expected refusal of a change that only root may make.
+func needsRoot(err error) bool { return os.Geteuid() != 0 && errors.Is(err, fs.ErrPermission) }
+
+// attributes copies the owner, extended attributes, mode and times of a file. The order matters: a new owner
+// clears the setuid bit and the capabilities, and the final mode may forbid setting attributes.
+func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
+	st := statOf(fi)
+	mode := fi.Mode() & (fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky)
+	if err := dst.tree.Lchown(dst.name, st.uid, st.gid); err != nil {
+		if !needsRoot(err) && !errors.Is(err, errors.ErrUnsupported) {
+			c.omitted.add("the owner", dst, err)
+		}
+		if !fi.IsDir() { // the copy must not run with the rights of its new owner
+			mode &^= fs.ModeSetuid | fs.ModeSetgid
+		}
+	}
+	if fi.Mode()&fs.ModeSymlink != 0 {
+		return nil
+	}
+	lostACL, err := c.xattrs(src, dst)
+	if err != nil {
+		return fmt.Errorf("cannot copy the extended attributes of %s to %s: %w", src.text, dst.text, err)
+	}
+	if lostACL { // the mode alone would admit users whom the ACL keeps out
+		mode &^= 0o077
+	}
+	if err := dst.tree.Chmod(dst.name, mode); err != nil {
+		return err
+	}
+	return dst.tree.Chtimes(dst.name, st.atime, fi.ModTime())
+}
+
+// xattrs copies the extended attributes, which include the ACLs. It reports whether the access ACL was refused.
+func (c *Copier) xattrs(src, dst Path) (lostACL bool, _ error) {
+	names, err := src.tree.ListXattr(src.name)
+	if err != nil {
+		return false, err
+	}
+	existing, err := dst.tree.ListXattr(dst.name)
+	if err != nil {
+		return false, err
+	}
+	for _, name := range []string{acl.Access, acl.Default} { // a new file inherits them from its directory
+		if slices.Contains(existing, name) && !slices.Contains(names, name) {
+			if err := dst.tree.RemoveXattr(dst.name, name); err != nil {
+				return false, err
+			}
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Backward(names) { // "user." before the ACL, which can take away write access
+		if name == selinuxLabel {
+			continue
+		}
+		value, err := src.tree.GetXattr(src.name, name)
+		if err != nil {
+			return false, err
+		}
+		err = dst.tree.SetXattr(dst.name, name, value, 0)
+		if err != nil && !(strings.HasPrefix(name, "security.") && needsRoot(err)) {
+			c.omitted.add("the attribute "+name, dst, err)
+			lostACL = lostACL || name == acl.Access
+		}
+	}
+	return lostACL, nil
+}

@@ -1,0 +1,96 @@
+package copytree
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
+)
+
+// privateACL gives access to the owner and to user 2002, but not to the group. Its mask is rw-.
+const privateACL = "\x02\x00\x00\x00" + "\x01\x00\x06\x00\xff\xff\xff\xff" + "\x02\x00\x06\x00\xd2\x07\x00\x00" +
+	"\x04\x00\x00\x00\xff\xff\xff\xff" + "\x10\x00\x06\x00\xff\xff\xff\xff" + "\x20\x00\x00\x00\xff\xff\xff\xff"
+
+func setXattr(t *testing.T, name, attr, value string) {
+	t.Helper()
+	if err := unix.Setxattr(name, attr, []byte(value), 0); errors.Is(err, unix.EOPNOTSUPP) {
+		t.Skipf("the temporary directory does not support %s", attr)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestAnArchiveCopyHasTheAttributesOfItsSource(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/private", "src/plain", "dst/other")
+	setXattr(t, "src/private", "user.color", "red")
+	setXattr(t, "src/private", acl.Access, privateACL)
+	setXattr(t, "dst", acl.Default, privateACL)
+	if err := run(t, Options{Archive: true}, Local("dst"), Local("src")); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []struct{ name, attr, value string }{
+		{"dst/src/private", "user.color", "red"},
+		{"dst/src/private", acl.Access, privateACL},
+		{"dst/src/plain", acl.Access, ""},
+		{"dst/src", acl.Default, ""},
+	} {
+		if got, err := (localTree{}).GetXattr(want.name, want.attr); string(got) != want.value {
+			t.Errorf("%s of %s is %q (%v), want %q", want.attr, want.name, got, err, want.value)
+		}
+	}
+}
+
+// treeWithoutXattrs is a destination such as a FAT file system.
+type treeWithoutXattrs struct{ localTree }
+
+func (treeWithoutXattrs) SetXattr(string, string, []byte, int) error { return unix.EOPNOTSUPP }
+
+func TestACopyWithoutItsACLIsPrivateAndFails(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/a", "src/b")
+	setXattr(t, "src/a", acl.Access, privateACL)
+	err := run(t, Options{Archive: true}, Path{treeWithoutXattrs{}, "dst", "dst"}, Local("src"))
+	if err == nil || !strings.Contains(err.Error(), acl.Access+" of dst/a") {
+		t.Errorf("the copy returned %v, want an error that names the ACL of dst/a", err)
+	}
+	for name, want := range map[string]os.FileMode{"dst/a": 0o600, "dst/b": 0o644} {
+		if fi, err := os.Stat(name); err != nil || fi.Mode() != want {
+			t.Errorf("%s is %v (%v), want mode %v", name, fi, err, want)
+		}
+	}
+}
+
+func TestASparseFileStaysSparse(t *testing.T) {
+	const size = 8 << 20
+	for name, offsets := range map[string][]int64{"empty": nil, "final hole": {0, 3 << 20}, "final data": {5000, size - 4}} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			f, err := os.Create("src")
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := make([]byte, size)
+			for _, off := range offsets {
+				copy(want[off:], "data")
+				f.WriteAt([]byte("data"), off)
+			}
+			if err := errors.Join(f.Truncate(size), f.Close(), run(t, Options{}, Local("dst"), Local("src"))); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := os.ReadFile("dst"); !bytes.Equal(got, want) {
+				t.Errorf("the copy has wrong data: %d bytes (%v)", len(got), err)
+			}
+			var st syscall.Stat_t
+			if err := syscall.Stat("dst", &st); err != nil || st.Blocks*512 > size/8 {
+				t.Errorf("the copy uses %d bytes (%v)", st.Blocks*512, err)
+			}
+		})
+	}
+}
