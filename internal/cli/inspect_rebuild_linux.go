@@ -48,8 +48,8 @@ as DIR/VOLUME/PATH.
 
 List all surviving disks as arguments. If several disks have an intact replica
 of a block, the command prefers the disks that stayed in sync the longest, and
-uses the newest replica on them. It reports incomplete files, but cannot detect
-missing chunks at a file's end.
+uses the newest replica on them. If a disk that may have newer data is missing,
+the command recovers what it can, marks the affected files, and exits with 6.
 
 Erasure-coded data is decoded from the shards on the given disks, so include
 the disks of cold tiers. If a placement group has no replica left, its stripes
@@ -186,9 +186,6 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 		for _, v := range others {
 			g.sayf("the files of volume %s were not recovered; to recover them, run: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
 		}
-		if r.Warning != "" {
-			fmt.Fprintf(g.Err, "ashlar: warning: %s\n  next: %s\n", r.Warning, r.Next)
-		}
 	}
 	return rebuildVerdict(r, root != nil || o.volume != "")
 }
@@ -259,6 +256,9 @@ func fileState(f *inspect.File) string {
 	if f.OnlyStripes > 0 {
 		add("%d chunks only in stripes, possibly outdated", f.OnlyStripes)
 	}
+	if len(f.MissingDisks) > 0 {
+		add("possibly outdated: missing disks %v", f.MissingDisks)
+	}
 	if r := f.Result; r != nil {
 		if r.There {
 			add("already recovered")
@@ -289,7 +289,7 @@ func fileState(f *inspect.File) string {
 func rebuildVerdict(r rebuildResult, extracted bool) error {
 	incomplete, broken, unlisted := 0, 0, 0
 	for _, f := range r.Files {
-		if extracted && !f.Complete() || f.OnlyStale > 0 {
+		if extracted && !f.Complete() || !f.Current() {
 			incomplete++
 		}
 	}
@@ -308,9 +308,12 @@ func rebuildVerdict(r rebuildResult, extracted bool) error {
 	add(broken, "chunks could not be read")
 	add(r.Detached, "chunks of snapshotted or cloned files could not be assigned to their files")
 	add(unlisted, "directories of chunks could not be listed")
+	if r.Warning != "" {
+		causes = append(causes, r.Warning)
+	}
 	if len(causes) == 0 {
 		return nil
 	}
 	err := failf(ashlar.Corrupt, "not all data was recovered: %s", strings.Join(causes, ", "))
-	return exitError{exitDamaged, hintf(err, "give every disk that remains; add --stale to also use chunks found only on out-of-sync disks")}
+	return exitError{exitDamaged, hintf(err, "%s", cmp.Or(r.Next, "give every disk that remains; add --stale to also use chunks found only on out-of-sync disks"))}
 }

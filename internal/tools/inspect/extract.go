@@ -38,10 +38,15 @@ type Range struct {
 // rangesMax is how many lost ranges of a file are told one by one.
 const rangesMax = 1000
 
-// Complete tells whether a file was extracted with all that its chunks held.
+// Current reports whether the scanned disks are known to have the newest version of the file's chunks.
+func (f *File) Current() bool {
+	return f.OnlyStale == 0 && f.OnlyStripes == 0 && len(f.MissingDisks) == 0
+}
+
+// Complete reports whether a file is current, and was extracted with all of its data.
 func (f *File) Complete() bool {
 	r := f.Result
-	return r != nil && r.Error == "" && len(r.Lost) == 0 && r.Stale == 0 && f.OnlyStale == 0
+	return r != nil && r.Error == "" && len(r.Lost) == 0 && r.Stale == 0 && f.Current()
 }
 
 // Extract writes a file to a target. Of each block it takes the copy whose

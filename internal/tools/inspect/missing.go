@@ -49,6 +49,22 @@ func (s *Scan) MissingDisks() (missing []MissingDisk) {
 	return missing
 }
 
+// markMissingDisks sets the MissingDisks of the files. The group of an absent chunk is unknown, so any
+// missing disk may have that chunk.
+func (s *Scan) markMissingDisks(files []*File) {
+	for _, d := range s.MissingDisks() {
+		onDisk := func(p *Part) bool {
+			_, ok := slices.BinarySearch(d.Groups, ashlar.PGID(p.Group))
+			return ok
+		}
+		for _, f := range files {
+			if f.Absent > 0 || slices.ContainsFunc(f.Parts, onDisk) {
+				f.MissingDisks = append(f.MissingDisks, d.Disk)
+			}
+		}
+	}
+}
+
 // members returns the disks that the newest record of each group names.
 func (s *Scan) members() map[ashlar.DiskID]MissingDisk {
 	newest := map[ashlar.PGID]ashlar.Group{}

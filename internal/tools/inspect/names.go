@@ -42,6 +42,8 @@ type File struct {
 	// OnlyStripes counts chunks that come from stripes alone, because their placement group has no
 	// replica left. They lack any change since their encoding.
 	OnlyStripes int `json:"chunks_only_stripes,omitempty"`
+	// MissingDisks are the disks that were not scanned, and may have newer or further chunks of the file.
+	MissingDisks []ashlar.DiskID `json:"disks_missing,omitempty"`
 	// Result is set once it was extracted.
 	Result *Result `json:"result,omitempty"`
 
@@ -126,6 +128,7 @@ func (s *Scan) Files(stale bool) []*File {
 		return cmp.Or(cmp.Compare(b.inode, a.inode), cmp.Compare(b.layer, a.layer))
 	})
 	giveNames(out)
+	s.markMissingDisks(out)
 	slices.SortFunc(out, func(a, b *File) int { return cmp.Compare(a.Place, b.Place) })
 	return out
 }
