@@ -38,6 +38,7 @@ type disk struct {
 	stalls     int           // in a row, before it was opened
 	slots      slots
 	size       atomic.Pointer[figures]
+	promises   sparePromises
 	localReads localReadSlots
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.

@@ -52,6 +52,7 @@ func (s *Server) registerHandlers() {
 	node((*wire.ReplicaCommit)(nil).Kind(), s.handleReplicaCommit)
 	node((*wire.MemberProgress)(nil).Kind(), s.handleMemberProgress)
 	node((*wire.MemberRoom)(nil).Kind(), s.handleMemberRoom)
+	node((*wire.CheckSpare)(nil).Kind(), s.handleCheckSpare)
 	node((*wire.Ping)(nil).Kind(), handlePing)
 	tierMember{s}.register(node)
 	node((*wire.Adopt)(nil).Kind(), s.handleAdopt)

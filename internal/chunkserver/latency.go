@@ -1,8 +1,10 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -24,6 +27,8 @@ const (
 	windowSize = 8
 	// requestBytes is what each request adds to a disk's load, so that small requests count too.
 	requestBytes = 64 << 10
+	// scratchName is a temporary file in a disk's directory.
+	scratchName = "probe.tmp"
 )
 
 // window holds the latest samples of a measurement.
@@ -101,17 +106,35 @@ func (w *watch) findMedium() {
 }
 
 // probe times a small synced write. The probe is the same on every disk, unlike the requests of
-// clients. It also shows when a disk without requests has recovered.
+// clients. It also shows when a disk without requests has recovered, or has died.
 func (w *watch) probe() {
 	if w.over.Err() != nil || w.gaveUp() || w.store.Failed() != nil || w.position.get().Term == 0 {
 		return
 	}
 	clk := w.d.s.clk
 	began := clk.Now()
-	if w.position.rewrite() == nil {
+	switch err := w.position.rewrite(); {
+	case err == nil:
 		now := clk.Now()
 		w.latency.add(now, now.Sub(began), w.fs.Meter.Counts())
+	case isDiskFailure(err):
+		// The cause may be one bad sector, so another file decides.
+		if err := writeScratchFile(w.fs, path.Join(w.store.Dir(), scratchName)); isDiskFailure(err) && w.over.Err() == nil {
+			w.store.GiveUp(err)
+		}
 	}
+}
+
+func isDiskFailure(err error) bool { return vfs.OfDisk(err) && vfs.Judge(err) == vfs.Failed }
+
+// writeScratchFile creates, syncs and removes a file.
+func writeScratchFile(fsys vfs.FS, name string) error {
+	f, _, err := fsys.OpenOrCreate(name)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, ashlar.BlockSize), 0)
+	return cmp.Or(err, f.Sync(), f.Close(), fsys.Remove(name))
 }
 
 // link is a node that this chunkserver pings.

@@ -33,6 +33,7 @@ func shardDisk(d *disk) shardset.Disk {
 		Store: shardstore.Config{
 			FS: d.watch.fs, Dir: store.Dir(), Cluster: d.s.cfg.Cluster, GiveUp: store.GiveUp, Failed: store.Failed,
 			Reserve: func(bytes uint64) error { return chunkstore.ReserveSpace(store, bytes, chunkstore.Repair) },
+			Present: func() error { return chunkstore.CheckPresent(store) },
 			Enable:  func() error { return chunkstore.EnableStripes(store) },
 		},
 		Spend: d.spend, ServeClient: d.serveClient, YieldToClients: d.letClients,

@@ -3,13 +3,14 @@ package chunkserver
 import (
 	"context"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/tier"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// tierMember serves the requests in wire/cold.go and wire/coldfiles.go.
+// tierMember serves the requests in wire/cold.go and wire/coldfiles.go, and wire.MeasureFootprints.
 type tierMember struct{ s *Server }
 
 func (h tierMember) register(handle func(wire.Kind, rpc.Handler)) {
@@ -19,6 +20,7 @@ func (h tierMember) register(handle func(wire.Kind, rpc.Handler)) {
 	handle((*wire.ListChunkStripes)(nil).Kind(), h.list)
 	handle((*wire.FindUnusedStripes)(nil).Kind(), h.findUnused)
 	handle((*wire.ListColdLayers)(nil).Kind(), h.listColdLayers)
+	handle((*wire.MeasureFootprints)(nil).Kind(), h.measureFootprints)
 }
 
 func (h tierMember) release(_ context.Context, r *rpc.Request) (wire.Message, error) {
@@ -81,14 +83,26 @@ func findUnusedStripes(t *replica, m *wire.FindUnusedStripes) (wire.Message, err
 
 func (h tierMember) listColdLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ListColdLayers)
+	return h.query(ctx, m.Group, m.Epoch, m, func(t *replica) (wire.Message, error) { return tier.ListColdLayers(t.d.store, m) })
+}
+
+func (h tierMember) measureFootprints(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m, end := r.Msg.(*wire.MeasureFootprints), h.s.clk.Now().Add(measureTime)
+	return h.query(ctx, m.Group, m.Epoch, m, func(t *replica) (wire.Message, error) {
+		return tier.MeasureFootprints(ctx, t.d.store, m, func() bool { return !h.s.clk.Now().Before(end) })
+	})
+}
+
+// query calls f with the primary that a request of the leader addresses.
+func (h tierMember) query(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, m wire.Message, f func(*replica) (wire.Message, error)) (wire.Message, error) {
 	l, err := h.s.current()
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	t, err := l.await(ctx, m.Group, m.Epoch, m)
+	t, err := l.await(ctx, g, e, m)
 	if err != nil {
 		return nil, err
 	}
-	return tier.ListColdLayers(t.d.store, m)
+	return f(t)
 }

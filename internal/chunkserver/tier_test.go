@@ -70,13 +70,15 @@ type tierBed struct {
 	shardReads atomic.Int64
 }
 
-func runTierTest(t *testing.T, test func(*tierBed)) {
+func runTierTest(t *testing.T, test func(*tierBed)) { runTierTestWith(t, 5*time.Second, test) }
+
+func runTierTestWith(t *testing.T, auditEvery time.Duration, test func(*tierBed)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, nodes := &tierBed{t: t}, 0
 		c.testbed = newTestbedWith(t, firstHolder+3, func(n *node) {
 			i := nodes
 			nodes++
-			n.limits.StripeRetention, n.limits.StripeAudit = tierRetention, 5*time.Second
+			n.limits.StripeRetention, n.limits.StripeAudit = tierRetention, auditEvery
 			n.intercept = func(m wire.Message) error {
 				if isMessage[*wire.ReadShard](m) {
 					c.shardReads.Add(1)

@@ -111,6 +111,9 @@ func AuditGroup(d *Disk, g ashlar.PGID) error {
 	return d.Failed()
 }
 
+// CheckPresent fails a disk that was emptied or unmounted.
+func CheckPresent(d *Disk) error { return d.checkPresent() }
+
 // checkPresent fails the disk if both copies of its identity or of its group records are gone.
 func (d *Disk) checkPresent() error {
 	for _, name := range []string{identityName, groupsName} {

@@ -77,6 +77,20 @@ func (c *Client) Store(ctx context.Context, set *wire.ShardSet, id wire.StripeID
 	})
 }
 
+// CheckSpare sends a request to each member of a set, and returns the first error.
+func (c *Client) CheckSpare(ctx context.Context, set *wire.ShardSet, request wire.CheckSpare) error {
+	v, err := c.reporter.current(ctx)
+	if err != nil {
+		return err
+	}
+	targets, _ := members(set) // Store fails if one is missing
+	return each(ctx, targets, func(ctx context.Context, h wire.ShardHolder) error {
+		request := request
+		request.Disk = h.Disk
+		return c.call(ctx, v, h.Disk, &request, nil)
+	})
+}
+
 // each calls f for all holders concurrently. The first error cancels the other calls.
 func each(ctx context.Context, holders []wire.ShardHolder, f func(context.Context, wire.ShardHolder) error) error {
 	g, ctx := errgroup.WithContext(ctx)

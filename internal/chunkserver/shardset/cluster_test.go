@@ -124,7 +124,8 @@ func (c *cluster) create(n *testNode) {
 			ID: n.id,
 			Store: shardstore.Config{
 				FS: fsys, Dir: "/d", Reserve: func(uint64) error { return nil }, Enable: func() error { return nil },
-				GiveUp: func(err error) { c.t.Errorf("disk %d failed: %v", n.id, err) }, Failed: func() error { return nil },
+				Present: func() error { _, err := n.mem.Stat("/d"); return err },
+				GiveUp:  func(err error) { c.t.Errorf("disk %d failed: %v", n.id, err) }, Failed: func() error { return nil },
 			},
 			Spend: func(_ context.Context, _ uint32, bytes int) error {
 				if c.paused.Load() {

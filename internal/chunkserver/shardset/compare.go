@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -58,14 +59,15 @@ func (c *comparison) runIfDue(ctx context.Context) {
 	d, set := c.disk, c.duty.set
 	var before slotState
 	c.update(func(s *slotState) { before = *s })
-	began := d.clock.Now()
-	if !before.compare.due(began, set.Epoch, c.duty.Role == wire.HolderFilling, before.requests) {
+	began, vanished := d.clock.Now(), d.vanished(c.duty.slot())
+	requests := before.requests + vanished.Shards
+	if !before.compare.due(began, set.Epoch, c.duty.Role == wire.HolderFilling, requests) {
 		return
 	}
 	if before.report.MissingBytes > 0 && d.Spend(ctx, set.Pool, 0) != nil {
 		return // the repair is paused
 	}
-	missing, err := c.measure(ctx)
+	missing, err := c.measure(ctx, vanished)
 	listed := d.clock.Now().Sub(began)
 	if missing {
 		err = c.rebuildAll(ctx)
@@ -76,7 +78,7 @@ func (c *comparison) runIfDue(ctx context.Context) {
 	c.update(func(s *slotState) {
 		now, next := d.clock.Now(), &s.compare
 		next.record(now, err == nil || next.triedIn != set.Epoch, min(listingShare*listed, 10*time.Minute))
-		next.triedIn, next.succeeded, next.at, next.requests = set.Epoch, err == nil, now, before.requests
+		next.triedIn, next.succeeded, next.at, next.requests = set.Epoch, err == nil, now, requests
 		if s.report.Blocked = c.blocked; err == nil {
 			s.report.CompleteIn, s.report.MissingBytes = set.Epoch, 0
 		}
@@ -89,9 +91,10 @@ func (c *comparison) runIfDue(ctx context.Context) {
 	}
 }
 
-// measure reports the size of the missing shards. It returns whether there are any.
-func (c *comparison) measure(ctx context.Context) (missing bool, err error) {
-	var bytes uint64
+// measure reports the size of the missing shards. It returns whether there are any. The result includes
+// the shards that had vanished before the call.
+func (c *comparison) measure(ctx context.Context, vanished shardstore.Vanished) (missing bool, err error) {
+	var bytes, fresh uint64
 	err = c.eachMissing(ctx, func(from *holderSource) error {
 		bytes += uint64(from.id.ShardSize)
 		return nil
@@ -100,7 +103,14 @@ func (c *comparison) measure(ctx context.Context) (missing bool, err error) {
 		if s.report.MissingBytes = bytes; bytes > 0 {
 			s.report.CompleteIn = 0
 		}
+		if err == nil {
+			fresh = vanished.Shards - s.measured.Shards
+			s.measured, s.unrestored, s.report.Damaged = vanished, s.unrestored+fresh, s.report.Damaged+fresh
+		}
 	})
+	if fresh > 0 {
+		c.disk.log.Error("shard files are missing from a disk and will be rebuilt from the other shards", "position", c.duty.slot(), "files", fresh)
+	}
 	return bytes > 0, err
 }
 
@@ -125,15 +135,21 @@ func (c *comparison) rebuildAll(ctx context.Context) error {
 
 // rebuild rebuilds one shard. It returns only errors that affect all shards.
 func (c *comparison) rebuild(ctx context.Context, from *holderSource) error {
-	d, err := c.disk, errBlocked
+	d, whole, err := c.disk, false, errBlocked
 	if c.recoverable(from.holders) {
-		_, err = d.rebuild(ctx, c.duty.slot(), from)
+		whole, err = d.rebuild(ctx, c.duty.slot(), from)
 	}
 	if err == nil || errors.Is(err, errGone) {
-		c.update(func(s *slotState) { s.report.MissingBytes -= min(s.report.MissingBytes, uint64(from.id.ShardSize)) })
+		c.update(func(s *slotState) {
+			s.report.MissingBytes -= min(s.report.MissingBytes, uint64(from.id.ShardSize))
+			if err == nil && whole && s.unrestored > 0 {
+				s.unrestored--
+				s.report.Repaired++
+			}
+		})
 		return nil
 	}
-	if errors.Is(err, ashlar.NoSpace) || d.store.Ready() != nil || ctx.Err() != nil || d.Spend(ctx, c.duty.set.Pool, 0) != nil {
+	if d.stopsRebuilds(ctx, c.duty.set.Pool, err) {
 		return err
 	}
 	c.mu.Lock()

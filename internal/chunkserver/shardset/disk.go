@@ -2,10 +2,12 @@ package shardset
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -38,13 +40,28 @@ type slotState struct {
 
 	compare  schedule
 	requests uint64 // counts the shards that were found missing
+	// measured has the vanished shards that a comparison has accounted for. unrestored counts those that are not rebuilt.
+	measured   shardstore.Vanished
+	unrestored uint64
 
 	damaged []wire.StripeID
+	blocked int // the damaged shards whose last repair has failed
 	repair  backoff
 	// beyondRepair has the latest damaged shards of which no page could be rebuilt. Their files stay as they are (I-16).
 	beyondRepair []wire.StripeID
 
 	drop backoff
+}
+
+// holding returns the report about the position's repair. Every shard that is known to be missing or damaged counts in it.
+func (s *slotState) holding(vanished shardstore.Vanished) wire.Holding {
+	h := s.report
+	h.MissingBytes += vanished.Bytes - min(vanished.Bytes, s.measured.Bytes)
+	for _, id := range s.damaged {
+		h.MissingBytes += uint64(id.ShardSize)
+	}
+	h.Blocked += uint64(min(s.blocked, len(s.damaged)))
+	return h
 }
 
 func newDisk(cfg Disk, c *Client) *disk {
@@ -79,9 +96,10 @@ func (d *disk) run(ctx context.Context) {
 	})
 	defer d.uploads.expire(0)
 	d.count(ctx)
-	scrub := backgroundScrub{disk: d}
+	scrub, audit := backgroundScrub{disk: d}, shardstore.NewAudit(d.store)
 	for await(ctx, d.wakeUpkeep) && d.store.Ready() == nil {
 		d.uploads.expire(uploadTimeout)
+		audit.Step()
 		d.repairDamaged(ctx)
 		scrub.step(ctx)
 	}
@@ -122,7 +140,7 @@ func (d *disk) appendHoldings(out []wire.Holding, v *view) []wire.Holding {
 	reported := map[shardstore.Slot]bool{}
 	add := func(slot shardstore.Slot, t shardstore.Totals) {
 		var h wire.Holding
-		d.update(slot, func(s *slotState) { h = s.report })
+		d.update(slot, func(s *slotState) { h = s.holding(t.Vanished) })
 		h.Disk, h.Set, h.Position, h.Pool, h.Code = d.ID, slot.Set, slot.Position, slot.Pool, slot.Code
 		h.Stored, h.Counted, h.Shards, h.Bytes, h.RetiredBytes = t.Stored, t.Counted, t.Shards, t.Bytes, t.RetiredBytes
 		out, reported[slot] = append(out, h), true
@@ -135,11 +153,18 @@ func (d *disk) appendHoldings(out []wire.Holding, v *view) []wire.Holding {
 	if v != nil {
 		for _, duty := range v.duties[d.ID] {
 			if !reported[duty.slot()] {
-				add(duty.slot(), shardstore.Totals{Counted: true})
+				add(duty.slot(), shardstore.Totals{Counted: true, Vanished: d.vanished(duty.slot())})
 			}
 		}
 	}
 	return out
+}
+
+func (d *disk) vanished(slot shardstore.Slot) shardstore.Vanished {
+	if h := d.store.Holding(slot.Set, slot.Position); h != nil {
+		return h.Totals().Vanished
+	}
+	return shardstore.Vanished{}
 }
 
 func (d *disk) count(ctx context.Context) {
@@ -207,7 +232,21 @@ func (d *disk) repairDamaged(ctx context.Context) {
 		if len(ids) == 0 {
 			continue
 		}
-		ids = slices.DeleteFunc(ids, func(id wire.StripeID) bool { return d.repair(ctx, id, duty.Position) == nil })
-		d.update(duty.slot(), func(s *slotState) { s.repair.record(d.clock.Now(), len(ids) == 0, 0) })
+		failed, blocked := false, 0
+		for _, id := range ids {
+			err := d.repair(ctx, id, duty.Position)
+			if failed = failed || err != nil; err != nil && !errors.Is(err, errGone) && !d.stopsRebuilds(ctx, duty.set.Pool, err) {
+				blocked++
+			}
+		}
+		d.update(duty.slot(), func(s *slotState) {
+			s.repair.record(d.clock.Now(), !failed, 0)
+			s.blocked = blocked
+		})
 	}
+}
+
+// stopsRebuilds reports whether the failure of a rebuild affects all shards, and says nothing about its stripe.
+func (d *disk) stopsRebuilds(ctx context.Context, pool uint32, err error) bool {
+	return errors.Is(err, ashlar.NoSpace) || d.store.Ready() != nil || ctx.Err() != nil || d.Spend(ctx, pool, 0) != nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/shardstore"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -225,25 +226,67 @@ func TestAListWaitsForTheSealsOfOlderEpochs(t *testing.T) {
 	})
 }
 
-func TestAMemberRebuildsAShardThatHasVanished(t *testing.T) {
-	for name, trigger := range map[string]func(*cluster, *testStripe){
-		"read":    func(c *cluster, s *testStripe) { c.readAll(c.client(), s) },
-		"request": func(c *cluster, s *testStripe) { c.client().Repair(s.ID) },
-		"restart": func(c *cluster, _ *testStripe) { c.restart(c.nodes[0]) },
-		"a day":   func(c *cluster, _ *testStripe) { c.clock.skipped.Add(int64(compareEvery)) },
+func TestAMemberReportsAndRebuildsShardsThatHaveVanished(t *testing.T) {
+	for name, remove := range map[string]func(*testNode, string) error{
+		"file":      func(n *testNode, name string) error { return n.mem.Remove(name) },
+		"directory": func(n *testNode, _ string) error { return n.mem.RemoveAll("/d/shards") },
 	} {
 		run(t, code21, func(t *testing.T, c *cluster) {
-			s := c.store(2, false)
-			must(t, c.nodes[0].mem.Remove(shardPath(s, 0)))
-			if c.pass(time.Minute); c.nodes[0].has(s, 0) {
-				t.Fatal("the member compares its list without a reason")
+			s, n := c.store(2, false), c.nodes[0]
+			c.pass(time.Minute)
+			c.paused.Store(true)
+			must(t, remove(n, shardPath(s, 0)))
+			if c.pass(5 * time.Second); c.holding(n).MissingBytes != uint64(s.ID.ShardSize) {
+				t.Errorf("%s, while the repair is paused: %+v", name, c.holding(n))
 			}
-			trigger(c, s)
-			if c.pass(5 * time.Second); !c.nodes[0].has(s, 0) || c.holding(c.nodes[0]).Shards != 1 {
-				t.Errorf("%s: %+v", name, c.holding(c.nodes[0]))
+			c.paused.Store(false)
+			c.pass(time.Minute)
+			if h := c.holding(n); !n.has(s, 0) || h.Shards != 1 || h.MissingBytes != 0 || h.Damaged != 1 || h.Repaired != 1 {
+				t.Errorf("%s: %+v", name, h)
 			}
 		})
 	}
+}
+
+func TestAMemberRebuildsAShardThatVanishedWhileItWasStopped(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s, n := c.store(2, false), c.nodes[0]
+		must(t, n.mem.Remove(shardPath(s, 0)))
+		c.restart(n)
+		if c.pass(5 * time.Second); !n.has(s, 0) || c.holding(n).Shards != 1 {
+			t.Errorf("%+v", c.holding(n))
+		}
+	})
+}
+
+func TestADamagedShardCountsAsMissingUntilItIsRebuilt(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s, n := c.store(2, false), c.nodes[0]
+		c.damage(s, 0, 0)
+		c.nodes[1].down.Store(true)
+		n.Scrub(t.Context(), 0, func(Scrubbed) {})
+		c.pass(10 * time.Second)
+		if h := c.holding(n); h.MissingBytes != uint64(s.ID.ShardSize) || h.Blocked != 1 {
+			t.Errorf("without another holder: %+v", h)
+		}
+		c.nodes[1].down.Store(false)
+		c.pass(time.Minute)
+		if h := c.holding(n); h.MissingBytes != 0 || h.Blocked != 0 || h.Repaired != 1 {
+			t.Errorf("with all holders: %+v", h)
+		}
+	})
+}
+
+func TestTheShardsOfAnUnmountedDiskAreNotLost(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s := c.store(2, false)
+		for _, n := range c.nodes[:2] {
+			must(t, n.mem.Rename("/d", "/unmounted"))
+		}
+		if missing, err := c.read(c.client(), s, 0, 1); !errors.Is(err, ashlar.NotReady) {
+			t.Errorf("the read lacks the blocks %v, with the error %v", missing, err)
+		}
+	})
 }
 
 func TestAPartlyLostShardIsKeptAndCompletedWhenASourceReturns(t *testing.T) {

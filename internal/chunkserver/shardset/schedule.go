@@ -40,7 +40,7 @@ type schedule struct {
 	// These fields describe the last attempt, if it succeeded.
 	succeeded bool
 	at        clock.Time
-	requests  uint64 // slotState.requests when it began
+	requests  uint64 // the shards that were known to be missing when it began
 }
 
 func (s *schedule) due(now clock.Time, epoch ashlar.Epoch, filling bool, requests uint64) bool {

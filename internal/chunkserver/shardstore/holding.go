@@ -21,9 +21,10 @@ type Holding struct {
 	// names is a lock that is held while a directory is listed or changed. A listing could otherwise miss a renamed file.
 	names chan struct{}
 
-	mu      sync.Mutex // never held during I/O
-	byGroup map[ashlar.PGID]tally
-	total   tally
+	mu       sync.Mutex // never held during I/O
+	byGroup  map[ashlar.PGID]tally
+	total    tally
+	vanished Vanished
 }
 
 // tally counts the files of one or more directories.
@@ -60,7 +61,11 @@ func tallyOf(entries ...wire.ShardEntry) (t tally) {
 type Totals struct {
 	Stored, Counted             bool
 	Shards, Bytes, RetiredBytes uint64
+	Vanished                    Vanished
 }
+
+// Vanished counts the live shards that another program has deleted since the store was opened.
+type Vanished struct{ Shards, Bytes uint64 }
 
 func newHolding(s *Store, slot Slot) *Holding {
 	return &Holding{Slot: slot, store: s, dir: path.Join(s.root, slot.String()), names: make(chan struct{}, 1), byGroup: map[ashlar.PGID]tally{}}
@@ -81,7 +86,7 @@ func (h *Holding) Totals() Totals {
 	defer h.mu.Unlock()
 	t := h.total
 	return Totals{
-		Stored: len(h.byGroup) > 0, Counted: t.unlisted == 0,
+		Stored: len(h.byGroup) > 0, Counted: t.unlisted == 0, Vanished: h.vanished,
 		Shards: uint64(max(0, t.shards)), Bytes: uint64(max(0, t.bytes)), RetiredBytes: uint64(max(0, t.retiredBytes)),
 	}
 }
@@ -176,6 +181,10 @@ func (h *Holding) listLocked(g ashlar.PGID) ([]wire.ShardEntry, error) {
 	}
 	names, err := h.store.cfg.FS.List(h.groupDir(g))
 	if errors.Is(err, fs.ErrNotExist) {
+		if err := h.store.present(); err != nil {
+			return nil, err
+		}
+		h.noteVanished(g, tally{})
 		h.forget(g)
 		return nil, nil
 	}
@@ -188,8 +197,20 @@ func (h *Holding) listLocked(g ashlar.PGID) ([]wire.ShardEntry, error) {
 			entries = append(entries, e)
 		}
 	}
-	h.setTally(g, tallyOf(entries...))
+	found := tallyOf(entries...)
+	h.noteVanished(g, found)
+	h.setTally(g, found)
 	return entries, nil
+}
+
+// noteVanished counts the shards that a listing has not found. The caller holds the lock.
+func (h *Holding) noteVanished(g ashlar.PGID, found tally) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if known := h.byGroup[g]; known.shards > found.shards {
+		h.vanished.Shards += uint64(known.shards - found.shards)
+		h.vanished.Bytes += uint64(max(pageSize, known.bytes-found.bytes))
+	}
 }
 
 // findLocked returns the files of one shard. A crash can leave both a whole and a partial file. The whole file comes first.

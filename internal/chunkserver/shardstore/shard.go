@@ -53,7 +53,7 @@ func (s *Store) Open(id wire.StripeID, position uint8) (*Shard, error) {
 	defer h.unlock()
 	files, err := h.findLocked(id)
 	if len(files) == 0 {
-		return nil, cmp.Or(err, s.Ready(), s.notExist(id))
+		return nil, cmp.Or(err, s.present(), s.Ready(), s.notExist(id))
 	}
 	return h.open(files[0])
 }

@@ -28,6 +28,8 @@ type Config struct {
 	Reserve func(bytes uint64) error
 	// Enable is called before each new shard. It keeps releases without tiers from opening the disk.
 	Enable func() error
+	// Present fails if the disk was emptied or unmounted. It may be nil.
+	Present func() error
 	// GiveUp fails the disk.
 	GiveUp func(cause error)
 	// Failed returns the cause if the disk has failed.
@@ -100,6 +102,14 @@ func (s *Store) Ready() error {
 		return ashlar.E("shards", ashlar.NotReady, s.cfg.Dir, errors.New("the disk is being opened"))
 	}
 	return nil
+}
+
+// present returns nil if the absence of a file means that the disk lacks it, and not that the disk is absent.
+func (s *Store) present() error {
+	if s.cfg.Present == nil {
+		return nil
+	}
+	return s.cfg.Present()
 }
 
 // Holdings returns the positions for which the disk has or had files, in the order of their sets.

@@ -28,6 +28,7 @@ type auditState struct {
 	revision uint64 // of the policy then
 	empty    bool   // it found no shard
 	nonces   uint64 // see survey
+	sets     uint64 // see setChanges
 	err      error  // of the last audit
 	// stripesFound says that findStripes has succeeded.
 	stripesFound bool
@@ -35,8 +36,9 @@ type auditState struct {
 	latest       clock.Time
 }
 
-func (a *auditState) noteReferences(nonces uint64) {
-	a.clean, a.nonces = a.clean && a.nonces == nonces, nonces
+// noteChanges calls for an audit if a reference has ended, or if a shard set may have lost stripes.
+func (a *auditState) noteChanges(nonces, sets uint64) {
+	a.clean, a.nonces, a.sets = a.clean && a.nonces == nonces && a.sets == sets, nonces, sets
 }
 
 // isSettled reports whether the audits have done their part for a revision of the policy.

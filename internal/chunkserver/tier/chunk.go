@@ -26,7 +26,9 @@ func (p *pass) perform(t *task) (err error) {
 	case spread:
 		err = p.spread(t)
 	case recall:
-		err = p.recall(t.Chunk)
+		if err = p.checkReplicaSpace(t); err == nil {
+			err = p.recall(t.Chunk)
+		}
 	case keep:
 	}
 	if _, damaged := errors.AsType[*chunkstore.Damage](err); damaged {
@@ -68,7 +70,8 @@ func (p *pass) encode(t *task) error {
 	if len(cfg.Members) <= int(p.policy.Code.Parity) {
 		return errFewReplicas
 	}
-	if chooseSet(shards.Map(), &p.policy.TierPolicy) == nil {
+	set := chooseSet(shards.Map(), &p.policy.TierPolicy)
+	if set == nil {
 		return errNoOpenSet
 	}
 	memory := int64(min(t.Bytes, ashlar.ChunkSizeMax))
@@ -76,6 +79,10 @@ func (p *pass) encode(t *task) error {
 		return err
 	}
 	defer p.w.cfg.Encoder.memory.Release(memory)
+	spare := wire.CheckSpare{Bytes: t.Bytes / uint64(set.Code.Data), Frees: !p.policy.grows(&t.ChunkUsage), Pool: cfg.Pool}
+	if err := shards.CheckSpare(ctx, set, spare); err != nil {
+		return err
+	}
 	source, err := p.open(t.Chunk)
 	if err != nil {
 		return err
@@ -92,9 +99,8 @@ func (p *pass) encode(t *task) error {
 	if err != nil {
 		return err
 	}
-	set := chooseSet(shards.Map(), &p.policy.TierPolicy)
-	if set == nil {
-		return errNoOpenSet
+	if set = findSet(shards.Map(), set.ID); set == nil || set.Weight == 0 {
+		return errChanged
 	}
 	id := wire.StripeID{Set: set.ID, Group: cfg.ID, Epoch: cfg.Epoch, Nonce: random(), Code: set.Code, ShardSize: encoded.ShardSize}
 	err = shards.Store(ctx, set, id, encoded, stripe.Chunk{Key: t.Chunk, Size: source.Info.ChunkSize, End: source.End, Origin: source.Info.Origin})
@@ -139,6 +145,19 @@ func (p *pass) spread(t *task) error {
 		return p.encode(t)
 	}
 	return p.recall(t.Chunk)
+}
+
+// checkReplicaSpace stops the removal of a tier before it fills the disk of a replica.
+func (p *pass) checkReplicaSpace(t *task) error {
+	if p.policy.Mode != wire.TierRecall || t.ColdBlocks == 0 {
+		return nil
+	}
+	for _, m := range p.g.Config().Members {
+		if err := p.g.Ask(p.g.Context(), m.Disk, &wire.CheckSpare{Disk: m.Disk, Bytes: coldBytes(&t.ChunkUsage)}, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // recall returns a chunk's data to all replicas, and ends their references.

@@ -71,7 +71,7 @@ func (p *pass) run() (worked bool) {
 	if len(found.tasks) > 0 {
 		p.w.publish()
 	}
-	s.audit.noteReferences(found.nonces)
+	s.audit.noteChanges(found.nonces, setChanges(p.w.cfg.Shards.Map(), cfg.Pool))
 	p.work(found.tasks)
 	p.fail(p.auditIfDue())
 	if found.pending == 0 && s.audit.isSettled(p.policy.Mode, p.policy.Revision) {

@@ -68,6 +68,18 @@ func (p *policy) gains(u *chunkstore.ChunkUsage) bool {
 	return p.largeEnough(u) && (u.Stripe.IsZero() || u.Stripe.Code != p.Code || p.wastes(u))
 }
 
+// grows reports whether the conversion of a chunk to the tier's code needs more space than it frees.
+func (p *policy) grows(u *chunkstore.ChunkUsage) bool {
+	if u.Stripe.IsZero() || u.Stripe.Code == p.Code {
+		return false
+	}
+	hot, data := u.Bytes-coldBytes(u), u.Bytes
+	if p.Compress {
+		data = min(data, hot+uint64(u.Stripe.ShardSize)*uint64(u.Stripe.Code.Data))
+	}
+	return data*uint64(p.Code.Shards())/uint64(p.Code.Data) > u.Stripe.StoredBytes()+hot*uint64(p.replicas)
+}
+
 // wastes reports whether a chunk has outgrown its stripe: by data on the replicas, and by parts of the stripe that are no longer used.
 func (p *policy) wastes(u *chunkstore.ChunkUsage) bool {
 	code := u.Stripe.Code
@@ -121,15 +133,33 @@ func chooseSet(m *wire.TierMap, p *wire.TierPolicy) (chosen *wire.ShardSet) {
 	return chosen
 }
 
+// findSet returns a shard set, or nil.
+func findSet(m *wire.TierMap, id wire.ShardSetID) *wire.ShardSet {
+	if i := slices.IndexFunc(m.Sets, func(s wire.ShardSet) bool { return s.ID == id }); i >= 0 {
+		return &m.Sets[i]
+	}
+	return nil
+}
+
+// setChanges returns a number that changes with the epochs of a pool's sets, and when a holder leaves or enters service.
+func setChanges(m *wire.TierMap, pool uint32) (sum uint64) {
+	for i := range m.Sets {
+		if m.Sets[i].Pool == pool {
+			sum += uint64(m.Sets[i].Epoch)
+		}
+	}
+	return sum<<16 + uint64(len(m.Disks))
+}
+
 // IsRebuilding reports whether a stripe's set still lacks members, or shards that its members know of.
 // It is false if too few members are complete to rebuild the others, because the stripe may then be lost.
 func IsRebuilding(m *wire.TierMap, id wire.StripeID) bool {
-	i := slices.IndexFunc(m.Sets, func(s wire.ShardSet) bool { return s.ID == id.Set })
-	if i < 0 {
+	set := findSet(m, id.Set)
+	if set == nil {
 		return !m.Settled
 	}
 	complete := 0
-	for _, h := range m.Sets[i].Holders {
+	for _, h := range set.Holders {
 		if h.Role == wire.HolderComplete {
 			complete++
 		}

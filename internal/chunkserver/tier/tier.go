@@ -38,6 +38,7 @@ type Group interface {
 // Shards is the cluster's shard sets. [shardset.Node] implements it.
 type Shards interface {
 	Map() *wire.TierMap
+	CheckSpare(ctx context.Context, set *wire.ShardSet, request wire.CheckSpare) error
 	Store(ctx context.Context, set *wire.ShardSet, id wire.StripeID, e *stripe.Encoded, chunk stripe.Chunk) error
 	Present(ctx context.Context, id wire.StripeID) (bool, error)
 	List(ctx context.Context, pool uint32, group ashlar.PGID, visit func(shardset.Listed) error) (complete bool, err error)

@@ -49,6 +49,7 @@ type flush struct {
 type groupState struct {
 	epoch    ashlar.Epoch
 	revision uint64 // of the policy at the last pass
+	hasTier  bool   // the map has a policy for its pool
 	report   wire.GroupTier
 	next     clock.Time    // of the next pass, unless there is a cause
 	cursor   wire.ChunkKey // where the next pass begins its work, so that failing chunks block no others
@@ -118,6 +119,7 @@ func (w *Worker) round(ctx context.Context) (worked bool) {
 			continue
 		}
 		s := w.stateOf(g.Config())
+		s.hasTier = p.Mode != wire.TierRecall || p.Revision != 0
 		totals, _ := w.cfg.Store.Totals(g.Config().ID)
 		if s.revision == p.Revision && w.cfg.Clock.Now().Before(s.next) && (!w.Throttle.isShort() || !s.mayFreeSpace(totals.LocalBytes)) {
 			continue
@@ -177,7 +179,7 @@ func (w *Worker) publish() {
 	reports := make(map[ashlar.PGID]wire.GroupTier, len(w.groups))
 	var backlog, encodable bool
 	for id, s := range w.groups {
-		if s.report.Group == 0 || s.revision == 0 {
+		if s.report.Group == 0 || !s.hasTier {
 			continue
 		}
 		running := s.report.Pause == wire.TierRunning
