@@ -69,6 +69,10 @@ type LossWhy struct {
 	// Homeless counts the groups that could not be repaired, because no other disk is suitable.
 	Homeless int `json:"no_room_to_repair"`
 
+	// DamagedDisks lists the remaining disks whose damaged blocks or missing files may have no other intact copy
+	// afterwards. That data would be lost, whatever the counts above say. Since 0.16.0.
+	DamagedDisks []uint32 `json:"lose_data_of_damaged_disks,omitempty"`
+
 	Voters    int  `json:"masters"`        // voting masters
 	Left      int  `json:"masters_left"`   // voting masters that would still respond
 	Needed    int  `json:"masters_needed"` // size of a quorum

@@ -18,7 +18,7 @@ type Status struct {
 	Problems []Risk `json:"problems"`
 	// Redundant reports whether all placement groups have all their replicas in sync, in
 	// different failure domains. It is false while missing chunk files are being restored, and while
-	// a shard set lacks shards or a safe layout.
+	// a shard set lacks shards or a safe layout, or its disks have not checked their shards since they started.
 	Redundant bool `json:"redundant"`
 	// Settled reports whether the cluster is as safe as its configuration allows. Health is then "ok",
 	// or "degraded" only by the problems "pool_one_replica" and "masters_share_rack". Since 0.7.0.

@@ -57,6 +57,7 @@ type TierWhy struct {
 }
 
 // ShardLossWhy counts the shard sets that an assumed loss would affect. Each is in one of the first four fields.
+// A disk that is known to lack some shards of a set counts as if it had none.
 type ShardLossWhy struct {
 	Gone        int `json:"lose_data"`   // too few shards would remain, so the data would be lost
 	Unavailable int `json:"unavailable"` // enough shards would remain, but some are unreachable

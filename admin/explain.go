@@ -84,6 +84,7 @@ func mergeExplanations(all, page *ashlar.Explanation, first bool) *ashlar.Explan
 		sum.Degraded += l.Degraded
 		sum.Whole += l.Whole
 		sum.Homeless += l.Homeless
+		sum.DamagedDisks = slices.Compact(slices.Sorted(slices.Values(append(sum.DamagedDisks, l.DamagedDisks...))))
 	}
 	return all
 }

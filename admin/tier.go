@@ -71,6 +71,9 @@ type TierOptions struct {
 	After time.Duration
 	// Compress makes the tier compress new stripes with zstd.
 	Compress bool
+	// Force allows a change after which idle data survives fewer failures than with the pool's present
+	// replicas or tier. It is not stored.
+	Force bool
 }
 
 // TierOptionsOf returns the settings of a tier. They are zero if it is [TierUnconfigured], or was before its removal.
@@ -98,7 +101,8 @@ func FindTier(st *ashlar.Status, pool string) (ashlar.TierStatus, error) {
 
 // SetTier gives a pool a cold tier, or replaces all settings of its tier. It also cancels a
 // [Conn.RemoveTier] that has not finished. The masters refuse a code that the pool's replicas or the
-// disks cannot protect. SetTier fails with [ashlar.Version] unless all nodes have release 0.15.0 or
+// disks cannot protect. SetTier fails with [ashlar.NoSpace] if the encoded data would not fit, and with
+// [ashlar.Conflict] if it needs [TierOptions.Force]. It fails with [ashlar.Version] unless all nodes have release 0.15.0 or
 // later, and afterwards the cluster cannot return to an older release.
 func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	if _, err := ParseTierCode(o.Code.String()); err != nil {
@@ -111,13 +115,15 @@ func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	if after < wire.IntervalMin || after > wire.IntervalMax {
 		return ashlar.E("set tier", ashlar.Invalid, pool, errors.New("the idle time must be between a second and a year"))
 	}
-	return c.changeTier(ctx, "set", pool, &wire.SetTier{
-		Pool: pool, Code: wire.Code(o.Code), Labels: o.Labels, AfterMs: uint64(after.Milliseconds()), Compress: o.Compress,
-	})
+	m := wire.SetTier{Pool: pool, Code: wire.Code(o.Code), Labels: o.Labels, AfterMs: uint64(after.Milliseconds()), Compress: o.Compress}
+	if o.Force {
+		return c.changeTier(ctx, "set", pool, &wire.ForceTier{SetTier: m})
+	}
+	return c.changeTier(ctx, "set", pool, &m)
 }
 
 // FlushTier starts encoding a pool's chunks regardless of their age. Small chunks stay replicated.
-// Use [Conn.WaitTierFlushed] to wait for the end.
+// It fails with [ashlar.NoSpace] if the tier's disks cannot hold the data. Use [Conn.WaitTierFlushed] to wait for the end.
 func (c *Conn) FlushTier(ctx context.Context, pool string) error {
 	return c.changeTier(ctx, "flush", pool, &wire.FlushTier{Pool: pool})
 }
@@ -125,9 +131,16 @@ func (c *Conn) FlushTier(ctx context.Context, pool string) error {
 // RemoveTier starts returning a pool's encoded data to its replicas. It fails with [ashlar.NoSpace] if
 // they cannot hold the data. The tier disappears when no shard is left. Use [Conn.WaitTierRemoved] to wait for that.
 func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
+	return c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+}
+
+// tierReportWait is how long a change of a tier waits for the reports that a new leader or primary lacks.
+const tierReportWait = 10 * time.Second
+
+func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.Message) error {
 	deadline := time.Now().Add(tierReportWait)
 	for {
-		err := c.changeTier(ctx, "remove", pool, &wire.RemoveTier{Pool: pool})
+		err := c.sendTierChange(ctx, verb, pool, request)
 		if !errors.Is(err, ashlar.Busy) || time.Now().After(deadline) {
 			return err
 		}
@@ -139,10 +152,7 @@ func (c *Conn) RemoveTier(ctx context.Context, pool string) error {
 	}
 }
 
-// tierReportWait is how long RemoveTier waits for the sizes of placement groups that have a new primary.
-const tierReportWait = 10 * time.Second
-
-func (c *Conn) changeTier(ctx context.Context, verb, pool string, request wire.Message) error {
+func (c *Conn) sendTierChange(ctx context.Context, verb, pool string, request wire.Message) error {
 	err := c.wire().Do(ctx, request, nil)
 	if masterconn.OldLeader(err) {
 		err = ashlar.E("", ashlar.Version, "", fmt.Errorf("the leading master's release is older than %s", wire.CapabilityTiers.Since()))

@@ -278,7 +278,7 @@ var offers = map[string]offer{
 
 	"tier flush":  {grant: operates},
 	"tier off":    {grant: changes},
-	"tier set":    {grant: changes, flags: "code labels after compress"},
+	"tier set":    {grant: changes, flags: "code labels after compress force"},
 	"tier status": {grant: shows},
 
 	"trash empty":   {grant: destroys, flags: "since until image volume id force"},

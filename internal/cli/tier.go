@@ -30,6 +30,7 @@ type tierSetOptions struct {
 	labels   []string
 	after    time.Duration
 	compress bool
+	force    bool
 }
 
 func newTierSetCmd(g *global) *cobra.Command {
@@ -53,7 +54,11 @@ M+1 replicas. The command fails if the cluster cannot meet these rules.
 The codes 1+1 and 1+2 store two or three full copies. Use them with --labels to
 move idle data from SSDs to hard disks without erasure coding.
 
-After a change of the code, the encoded data is rewritten in the background.
+After a change of the code or the labels, the encoded data is rewritten or moved
+in the background. The command fails if that would leave less than 10 % of a
+disk free, and the work pauses at that level. You need --force if the pool's idle
+data would survive fewer failures than with its present replicas or tier.
+
 The command also cancels an unfinished "ashlar tier off".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -74,6 +79,7 @@ The command also cancels an unfinished "ashlar tier off".
 	f.StringSliceVar(&o.labels, "labels", nil, "put shards only on disks that have these labels, separated by commas (default for a new tier: the pool's disks)")
 	f.DurationVar(&o.after, "after", 0, "how long a chunk must go without writes before it is encoded (default for a new tier: 1d)")
 	f.BoolVar(&o.compress, "compress", false, "compress data with zstd when it is encoded")
+	f.BoolVar(&o.force, "force", false, "allow a change after which idle data survives fewer failures")
 	g.completeFlag(c, "code", cobra.FixedCompletions(admin.TierCodes(), cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -94,6 +100,7 @@ func (o tierSetOptions) parse(c *cobra.Command) (edit func(*admin.TierOptions), 
 		setIfGiven(c, "labels", &settings.Labels, o.labels)
 		setIfGiven(c, "after", &settings.After, o.after)
 		setIfGiven(c, "compress", &settings.Compress, o.compress)
+		settings.Force = o.force
 	}, checkLabels(o.labels)
 }
 
@@ -110,7 +117,9 @@ func runTierSet(ctx context.Context, g *global, conn *admin.Conn, pool string, e
 	if edit(&settings); settings.Code == (admin.TierCode{}) {
 		return hintf(usagef("pool %s has no tier settings yet, so --code is required", pool), "`ashlar tier set --help` compares the codes")
 	}
-	if err := conn.SetTier(ctx, pool, settings); err != nil {
+	if err := conn.SetTier(ctx, pool, settings); errors.Is(err, ashlar.Conflict) {
+		return usagef("%v", err)
+	} else if err != nil {
 		return err
 	}
 	g.sayf("set the cold tier of pool %s", pool)
@@ -158,8 +167,9 @@ func newTierFlushCmd(g *global) *cobra.Command {
 	}.attach(g, &cobra.Command{
 		Use: "flush POOL", Short: "encode a pool's data now, regardless of its age",
 		Long: `Encodes a pool's data in the background, without waiting until it is idle. Small
-files stay replicated. Encoding pauses in a degraded placement group, and while
-too few disks can take shards. With --wait, the command reports such a pause.`,
+files stay replicated. Unless the tier compresses, the command fails if its disks
+lack the space. Encoding pauses in a degraded placement group, and while too few
+disks can take shards. With --wait, the command reports such a pause.`,
 		Example: `  ashlar tier flush default
   ashlar tier flush default --wait --timeout 1h`,
 	})
@@ -173,9 +183,9 @@ func newTierOffCmd(g *global) *cobra.Command {
 	}.attach(g, &cobra.Command{
 		Use: "off POOL", Short: "return a pool's encoded data to replicas, and remove the tier",
 		Long: `Returns a pool's encoded data to its replicas in the background, and then removes
-the tier. Clients keep working. The command fails if the pool's disks lack the
-space for all replicas of that data. The work pauses when they are full, and in
-a degraded placement group. With --wait, the command reports such a pause.
+the tier. Clients keep working. The command fails if the replicas would leave
+less than 10 % of a disk free. The work pauses at that level, and in a degraded
+placement group. With --wait, the command reports such a pause.
 
 To cancel the removal, run "ashlar tier set".`,
 		Example: `  ashlar tier off default

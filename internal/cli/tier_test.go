@@ -94,6 +94,16 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
+	l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Conflict, "", errors.New("add --force"))}
+	l.expect(t, "set default --code 2+1", exitUsage, "add --force")
+	l.refusal = nil
+	l.expect(t, "set default --code 2+1 --force", exitOK)
+	if m, ok := l.changes[1].(*wire.ForceTier); !ok || m.Code.Parity != 1 {
+		t.Errorf("sent %+v", l.changes[1])
+	}
+}
+
 func TestARemovalWaitsForTheSizesOfTheGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("remove", ashlar.Busy, "", errors.New("no report"))}

@@ -46,8 +46,10 @@ write "image POOL/IMAGE".
 --if-lost simulates the failure of a node or disk and changes nothing. Repeat
 the flag to simulate several failures at once. The command reports how many
 groups would become unavailable, be left with one replica or be lost, and
-whether the masters would keep their quorum. Without an argument, --if-lost
-checks all data.
+whether the masters would keep their quorum. It does the same for the shard sets
+of cold tiers. Replicas and shards that are known to be missing, damaged or
+incomplete do not count as a copy. Without an argument, --if-lost checks all
+data.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar why main:/video.mp4

@@ -331,28 +331,12 @@ func (w *why) printNode(e *ashlar.Explanation, name string) {
 
 // damageIfLost names the remaining disks whose damage the lost disks may be needed to repair.
 func damageIfLost(e *ashlar.Explanation) (lines []string) {
-	lost := func(id uint32) bool {
-		d := diskIn(e, id)
-		return slices.Contains(e.Lost.Disks, id) || d != nil && slices.Contains(e.Lost.Nodes, d.Node)
-	}
-	// A disk keeps its former replicas until it can offer them for repairs.
-	keepsReplicas := slices.ContainsFunc(e.Disks, func(d ashlar.DiskStatus) bool {
-		return lost(d.ID) && (d.State == "offline" || d.Groups == 0 && d.Chunks > 0)
-	})
-	for _, d := range e.Disks {
-		needsLost := func(g ashlar.GroupWhy) bool {
-			member, affected := false, false
-			for _, m := range g.Members {
-				if other := diskIn(e, m.Disk); other != nil && other.Damaged <= other.Repaired && m.Alive && m.State == ashlar.InSync.String() && !lost(m.Disk) {
-					return false // an intact replica remains
-				}
-				member, affected = member || m.Disk == d.ID, affected || lost(m.Disk)
-			}
-			return member && affected
+	for _, id := range e.Lost.DamagedDisks {
+		name := fmt.Sprintf("disk %d", id)
+		if d := diskIn(e, id); d != nil {
+			name += " on " + d.Node
 		}
-		if d.Damaged > d.Repaired && !lost(d.ID) && (keepsReplicas || slices.ContainsFunc(e.Groups, needsLost)) {
-			lines = append(lines, fmt.Sprintf("data could be lost: disk %d on %s has damaged blocks or missing files that are not repaired yet", d.ID, d.Node))
-		}
+		lines = append(lines, "data could be lost: "+name+" has damaged blocks or missing files that are not repaired yet")
 	}
 	return lines
 }

@@ -42,7 +42,7 @@ func (w *why) printTiers(e *ashlar.Explanation) {
 func shardsIfLost(e *ashlar.Explanation) (lines []string) {
 	for _, t := range e.Tiers {
 		for _, c := range []counted{
-			{t.Lost.Gone, "would have too few shards: their data would be lost"},
+			{t.Lost.Gone, "would have too few intact shards: data would be lost"},
 			{t.Lost.Unavailable, "would be unavailable until an unreachable disk returns"},
 			{t.Lost.AtRisk, "would continue with no shard to spare"},
 			{t.Lost.Degraded, "would continue with a shard missing"},

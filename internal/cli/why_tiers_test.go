@@ -2,6 +2,7 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -12,10 +13,17 @@ func TestWhyAndDrainsDescribeShardSets(t *testing.T) {
 		Pool: "p", Lost: &ashlar.ShardLossWhy{Gone: 2},
 		Moves: []ashlar.MoveWhy{{Why: "room", Text: "add a disk"}, {Why: "drain", Text: "copying"}},
 	}}}
-	if got := shardsIfLost(e); !slices.Equal(got, []string{"2 shard sets of pool p would have too few shards: their data would be lost"}) {
+	if got := shardsIfLost(e); !slices.Equal(got, []string{"2 shard sets of pool p would have too few intact shards: data would be lost"}) {
 		t.Errorf("the effects of the loss are %q", got)
 	}
 	if got := drainObstacles(e); !slices.Equal(got, []string{"pool p: add a disk"}) {
 		t.Errorf("the obstacles are %q", got)
+	}
+}
+
+func TestIfLostNamesTheDamagedDisks(t *testing.T) {
+	e := &ashlar.Explanation{Disks: []ashlar.DiskStatus{{ID: 1, Node: "n1"}}, Lost: &ashlar.LossWhy{DamagedDisks: []uint32{1}}}
+	if got := damageIfLost(e); len(got) != 1 || !strings.HasPrefix(got[0], "data could be lost: disk 1 on n1 has damaged blocks") {
+		t.Errorf("the effects of the loss are %q", got)
 	}
 }

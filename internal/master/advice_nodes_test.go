@@ -2,9 +2,11 @@ package master
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -49,5 +51,29 @@ func TestAdviceForASlowNodeEmptiesItOnEveryRecommendedLayout(t *testing.T) {
 		}
 		s.Follow(next)
 		s.Healthy(wire.RiskMastersCount, wire.RiskDiskDrained)
+	})
+}
+
+// nearlyFullFS reports little free space while full is set.
+type nearlyFullFS struct {
+	vfs.FS
+	full atomic.Bool
+}
+
+func (f *nearlyFullFS) Usage(name string) (vfs.Usage, error) {
+	u, err := f.FS.Usage(name)
+	if f.full.Load() {
+		u.Free = 100 << 20
+	}
+	return u, err
+}
+
+func TestAMasterWithoutAChunkserverReportsItsFullDataDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(nearlyFullFS)
+		c := newCluster(t, 1, func(cfg *Config) { disk.FS, cfg.FS = cfg.FS, disk })
+		c.startAll()
+		disk.full.Store(true)
+		c.administrator().Problem(wire.RiskNodeRoom, "node m1 has only 100 MiB .*\nfree some space")
 	})
 }

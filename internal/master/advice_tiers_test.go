@@ -31,7 +31,13 @@ func (s *fakeShards) setGroup(f func(*wire.GroupTier)) { s.with(func() { s.group
 
 // newLabeledTier starts three nodes with replicas on disks 1 to 3, and three nodes with shards on disks 4 to 6.
 func newLabeledTier(t *testing.T) (c *cluster, cold []*fakeServer, shards *fakeShards) {
-	c, hot := newPool(t, wire.SetPool{Replicas: 2}, 3, 1)
+	c, _, cold, shards = newLabeledTierWith(t)
+	return c, cold, shards
+}
+
+// newLabeledTierWith also returns the nodes with the replicas.
+func newLabeledTierWith(t *testing.T) (c *cluster, hot, cold []*fakeServer, shards *fakeShards) {
+	c, hot = newPool(t, wire.SetPool{Replicas: 2}, 3, 1)
 	conn, shards := c.dial("admin"), new(fakeShards)
 	for i, s := range hot {
 		shards.attach(s)
@@ -43,7 +49,7 @@ func newLabeledTier(t *testing.T) (c *cluster, cold []*fakeServer, shards *fakeS
 	}
 	c.do(conn, &wire.SetTier{Pool: "default", Code: code21, Labels: []string{"hdd"}}, nil)
 	c.awaitTier("all sets are open", allOpen)
-	return c, cold, shards
+	return c, hot, cold, shards
 }
 
 func (c *cluster) addColdNode(shards *fakeShards, disk byte) *fakeServer {
@@ -74,6 +80,7 @@ func TestAdviceForMissingShardsLeadsToAHealthyCluster(t *testing.T) {
 		c.addColdNode(shards, 7)
 		a.Problem(wire.RiskShardsDegraded, "the shards are being rebuilt or moved")
 		a.Problem(wire.RiskShardsBlocked, "bring back every node and disk")
+		c.refused(&wire.SetDisk{Disk: 4, Remove: true}, ashlar.Busy, "some encoded data would have too few intact shards")
 		shards.restart(c, cold[0])
 		shards.setHolding(nil)
 		a.Healthy(wire.RiskMastersCount)

@@ -75,7 +75,7 @@ func newFeatures(l *lead) *features {
 		balance.New(l),
 		f.buckets.Feature(),
 		damaged,
-		disks.New(l, anyUnreadable),
+		disks.New(l, anyUnreadable, f.tiers.SetsNeeding),
 		dirpool.New(l, space.AllowanceTime),
 		f.events.Feature(),
 		f.keys.Feature(),

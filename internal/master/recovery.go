@@ -206,6 +206,9 @@ func (m *Master) problems() (out []wire.Risk) {
 		out = append(out, *m.cfg.problem(wire.RiskMasterRepaired, warning, "was rebuilt from another master: "+status.OneLine(err),
 			"check the disk that holds "+m.cfg.Dir+"; this warning ends after an hour, or when you restart the node"))
 	}
+	if u, err := m.cfg.FS.Usage(m.cfg.Dir); err == nil {
+		out = append(out, status.DataDirProblems(m.cfg.Name, u.Total, u.Free)...)
+	}
 	return out
 }
 

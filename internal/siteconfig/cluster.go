@@ -21,6 +21,7 @@ type cluster struct {
 	secret  []byte
 	status  *ashlar.Status // before the first change
 	keyDir  string
+	force   bool // Options.Force
 	warn    func(string)
 	s3Keys  *admin.S3KeyCreator // nil until the first S3 key is created
 }

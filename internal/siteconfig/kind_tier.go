@@ -31,7 +31,7 @@ var tierKind = &kind[tier]{
 	},
 	check: checkTier,
 	put: func(ctx context.Context, c *cluster, want, _ *tier) error {
-		return c.conn.SetTier(ctx, want.Pool, admin.TierOptions{Code: want.code(), Labels: want.Labels, After: want.After, Compress: want.Compress})
+		return c.conn.SetTier(ctx, want.Pool, admin.TierOptions{Code: want.code(), Labels: want.Labels, After: want.After, Compress: want.Compress, Force: c.force})
 	},
 }
 

@@ -46,7 +46,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 	if err != nil {
 		return nil, err
 	}
-	live.keyDir = o.KeyDir
+	live.keyDir, live.force = o.KeyDir, o.Force
 	p := &planner{
 		options: o, extras: extras, live: live, changes: []Change{},
 		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},

@@ -9,10 +9,12 @@ const (
 	kindRemoveTier Kind = 1602
 	kindReportTier Kind = 1603
 	kindTierMap    Kind = 1604
+	kindForceTier  Kind = 1823 // since 0.16.0
 )
 
 var (
 	_ = registerChange[SetTier]()
+	_ = registerChange[ForceTier]()
 	_ = registerChange[FlushTier]()
 	_ = registerChange[RemoveTier]()
 	_ = register[ReportTier]()
@@ -48,6 +50,12 @@ func (m *SetTier) Fields(c *Codec) {
 	U64(c, &m.AfterMs)
 	Bool(c, &m.Compress)
 }
+
+// ForceTier is SetTier for settings with which the encoded data survives fewer failures. Answer: Empty.
+type ForceTier struct{ SetTier }
+
+// Kind implements Message.
+func (*ForceTier) Kind() Kind { return kindForceTier }
 
 // FlushTier has a pool's chunks encoded regardless of their age. Answer: Empty.
 type FlushTier struct{ Pool string }
@@ -109,11 +117,11 @@ type Holding struct {
 
 	// CompleteIn is the set's epoch in which the disk last found that it has a shard of every stripe, or 0.
 	CompleteIn ashlar.Epoch
-	// MissingBytes is the size of the shards that the disk knows it has yet to rebuild.
+	// MissingBytes is the size of the shards that the disk knows it has yet to rebuild, because they are missing or damaged.
 	MissingBytes uint64
 	// Blocked counts those of them whose stripes have too few reachable shards.
 	Blocked uint64
-	// Damaged counts the damaged shards that were found since the disk was opened, and Repaired those rebuilt since.
+	// Damaged counts the damaged or vanished shards that were found since the disk was opened, and Repaired those rebuilt since.
 	Damaged, Repaired uint64
 }
 
@@ -138,7 +146,7 @@ const (
 	TierRunning       TierPause = iota
 	TierGroupDegraded           // a replica is not in sync, or there are too few for the code
 	TierNoOpenSet               // no shard set takes new stripes
-	TierNoSpace                 // the replicas have no space for data that returns from the tier
+	TierNoSpace                 // a disk lacks the space that the work must leave free
 	TierFailing                 // any other error, which the node's log has
 )
 

@@ -76,7 +76,7 @@ func TestTheFirstReleaseMountsEncodedFiles(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(c.MountDir, "file"), want, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for _, command := range []string{"status --wait", "upgrade finish", "tier set default --code 2+1"} {
+	for _, command := range []string{"status --wait", "upgrade finish", "tier set default --code 2+1 --force"} {
 		mustRun(t, c, command)
 	}
 	flushTier(t, c, "default", 2<<20)

@@ -80,7 +80,7 @@ func (r *run) fillTier(st *wire.Status, code wire.Code) error {
 			return r.admin.store.WriteAt(ctx, inGroup(*ref, ashlar.PGID(g.ID)), data, uint64(chunk*len(data)), wire.WriteSync)
 		})
 	}
-	if err := errors.Join(writers.Wait(), r.administer(&wire.SetTier{Pool: placement.DefaultPool, Code: code, AfterMs: 1000})); err != nil {
+	if err := errors.Join(writers.Wait(), r.administer(&wire.ForceTier{SetTier: wire.SetTier{Pool: placement.DefaultPool, Code: code, AfterMs: 1000}})); err != nil {
 		return fmt.Errorf("fill the tier: %w", err)
 	}
 	return r.awaitStatus(setupLimit, time.Second, func(st *wire.Status) error {

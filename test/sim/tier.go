@@ -56,7 +56,7 @@ func (r *run) setTier(choices []*wire.SetTier) (err error) {
 		if m.Pool == "default" && int(m.Code.Parity) >= int(r.c.conf.Replicas) { // a fault raises the replicas only for a while
 			continue
 		}
-		if err = r.administer(m); err == nil {
+		if err = r.administer(&wire.ForceTier{SetTier: *m}); err == nil {
 			r.c.trace.add("tier %+v", *m)
 			return nil
 		}

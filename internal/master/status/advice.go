@@ -15,13 +15,19 @@ import (
 func (r *report) lostDiskAdvice(id ashlar.DiskID) string {
 	d := r.v.Disks[id]
 	replace := fmt.Sprintf("to replace the disk, mount an empty file system at %s and run: ashlar disk replace %d", d.Path, id)
+	if r.v.Seats(id) > 0 {
+		groups, _ := r.v.Choose(&wire.Explain{Disk: id}) // the disk exists
+		if damaged := r.damagedIfLost(groups, func(other ashlar.DiskID) bool { return other == id }); len(damaged) > 0 {
+			replace = fmt.Sprintf("the disk may have the only intact copy of damaged blocks on disk %d, so do not erase it; %s", damaged[0], replace)
+		}
+	}
 	switch holds := r.v.Holds(id); {
 	case holds && r.v.HoldsLast(id):
 		return fmt.Sprintf("the disk has the last up-to-date replica of some data, so do not erase it; "+
 			"to bring it back at another directory, mount it there, restart the node, and then run `ashlar disk add %[2]s DIRECTORY`; "+
 			"only if it is permanently lost, `ashlar lost list` lists the affected files, "+
 			"and `ashlar lost accept %[1]d` continues without it; then mount a new disk and run: ashlar disk add %[2]s DIRECTORY", id, r.nodeName(d))
-	case holds && r.v.SetsNeeding(id, r.v.Serves) > 0:
+	case holds && r.Tiers != nil && r.Tiers.SetsNeeding(id) > 0:
 		return "the disk has shards that cannot be rebuilt from the disks in service, so do not erase it; `ashlar lost list` lists the affected files"
 	case holds && !r.v.CanEmpty(r.Reports, id):
 		return "no other disk can take its " + r.contents(id) + "; " + replace

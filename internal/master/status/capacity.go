@@ -71,8 +71,12 @@ func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity, size uint64)
 	if c.Free == 0 {
 		what = fmt.Sprintf("pool %s is full: writes of new data fail", p.Name)
 	}
+	var first string
+	if absent := slices.DeleteFunc(r.absentDisks(), func(id ashlar.DiskID) bool { return !r.v.HoldsPool(id, p.ID) }); len(absent) > 0 {
+		first = "the figures omit " + r.absentNames(absent) + ", so bring the disks back first; otherwise "
+	}
 	r.risk(topic{kind: wire.RiskPoolFilling, subject: p.Name}, warning, what,
-		fmt.Sprintf("delete files or snapshots, or add disks to the nodes that have the least free space: ashlar disk add NODE DIRECTORY; "+
+		first+fmt.Sprintf("delete files or snapshots, or add disks to the nodes that have the least free space: ashlar disk add NODE DIRECTORY; "+
 			"to see what uses the space: ashlar usage --pool %s; to compare the disks: ashlar disk list", p.Name))
 	return true
 }

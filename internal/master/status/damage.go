@@ -18,7 +18,7 @@ func (r *report) damageAdvice(d *placement.Disk) string {
 	scrub := fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
 	repair := "start any node that is down and wait until its replicas are in sync, then repair the blocks from other replicas: " + scrub
 	switch {
-	case r.mayLackIntactReplica(d.ID) && len(r.Unreadable.Awaits) == 0:
+	case r.mayLackIntactReplica(d.ID) && len(r.Unreadable.Awaits) == 0 && len(r.absentDisks()) == 0:
 		return "the blocks may be damaged on every replica; first try to repair them: " + scrub + "; if they remain, " + lostBlocksAdvice
 	case d.Drain:
 		return repair + "; the disk is already being drained"
@@ -28,11 +28,37 @@ func (r *report) damageAdvice(d *placement.Disk) string {
 
 // mayLackIntactReplica reports whether a disk is in a group whose disks all have unrepaired damage.
 func (r *report) mayLackIntactReplica(id ashlar.DiskID) bool {
-	intact := func(m ashlar.Member) bool {
-		d := r.v.Disks[m.Disk]
-		return d == nil || r.Disks[d.UUID].Damaged <= r.Disks[d.UUID].Repaired
-	}
 	return slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool {
-		return g.Index(id) >= 0 && !slices.ContainsFunc(g.Members, intact)
+		return g.Index(id) >= 0 && !slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return !r.isDamaged(m.Disk) })
 	})
+}
+
+// isDamaged reports whether a disk has damaged blocks or missing files that are not repaired yet.
+func (r *report) isDamaged(id ashlar.DiskID) bool {
+	d := r.v.Disks[id]
+	return d != nil && r.Disks[d.UUID].Damaged > r.Disks[d.UUID].Repaired
+}
+
+// damagedIfLost returns the damaged disks of some groups that may need one of the lost disks for their repair.
+func (r *report) damagedIfLost(groups []*placement.Group, lost func(ashlar.DiskID) bool) (disks []uint32) {
+	// A disk keeps its former replicas until it can offer them for repairs.
+	keepsReplicas := slices.ContainsFunc(r.v.DiskIDs(), func(id ashlar.DiskID) bool {
+		return lost(id) && (!r.v.Serves(id) || r.v.Seats(id) == 0 && r.Disks[r.v.Disks[id].UUID].Chunks > 0)
+	})
+	intact := func(m ashlar.Member) bool {
+		return m.State == ashlar.InSync && r.v.Serves(m.Disk) && !lost(m.Disk) && !r.isDamaged(m.Disk)
+	}
+	for _, g := range groups {
+		affected := keepsReplicas || slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return lost(m.Disk) })
+		if !affected || slices.ContainsFunc(g.Members, intact) {
+			continue
+		}
+		for _, m := range g.Members {
+			if r.isDamaged(m.Disk) && !lost(m.Disk) {
+				disks = append(disks, uint32(m.Disk))
+			}
+		}
+	}
+	slices.Sort(disks)
+	return slices.Compact(disks)
 }

@@ -45,6 +45,7 @@ func Explain(f *Facts, q *wire.Explain) (*wire.Explanation, error) {
 	}
 	if len(q.LostNodes)+len(q.LostDisks) > 0 {
 		out.Lost = x.Loss(groups)
+		out.Lost.DamagedDisks = r.damagedIfLost(groups, x.IsLost)
 		lostMasters(&r.Raft, q, out.Lost)
 	}
 	return out, nil

@@ -69,11 +69,14 @@ func (r *report) masters() {
 		}
 		explained := false
 		for _, p := range r.Masters[m.ID].Problems {
+			if _, isChunkserver := r.Chunkservers[r.v.NodeByName(m.Name)]; isChunkserver && p.Kind == wire.RiskNodeRoom {
+				continue // the list of nodes reports it
+			}
 			if p.Severity == unavailable {
 				p.Severity = atRisk // this leader serves
 			}
 			r.s.Problems = append(r.s.Problems, p)
-			explained = explained || p.Kind != wire.RiskMasterRepaired
+			explained = explained || p.Kind != wire.RiskMasterRepaired && p.Kind != wire.RiskNodeRoom
 		}
 		if why := r.Masters[m.ID].Stopped; !up && why != "" {
 			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),

@@ -61,7 +61,8 @@ func (r *report) nodes() {
 				r.unresponsiveNode(n, why)
 			}
 			r.clock(n.Name, r.Chunkservers[id].ClockAhead)
-			r.dataDirSpace(n.Name, r.Chunkservers[id].DataDir)
+			dir := r.Chunkservers[id].DataDir
+			r.s.Problems = append(r.s.Problems, DataDirProblems(n.Name, dir.Total, dir.Free)...)
 		} else {
 			st.State, st.Silent = nodeDown, time.Duration(r.Now-n.Since).Seconds()
 		}
@@ -77,19 +78,24 @@ func (r *report) nodes() {
 // The threshold is at most a tenth of the file system.
 const dataDirLow = 512 << 20
 
-// dataDirSpace reports a node whose data directory is almost full.
-func (r *report) dataDirSpace(node string, u placement.Usage) {
-	if u.Free < min(dataDirLow, u.Total/10) {
-		r.risk(ofNode(wire.RiskNodeRoom, node), warning, fmt.Sprintf("node %s has only %d MiB free for its data directory", node, u.Free>>20),
-			"free some space on that file system: a master stops when its data directory is full, and all masters need about the same space")
+// DataDirProblems reports a node whose data directory is almost full.
+func DataDirProblems(node string, total, free uint64) []wire.Risk {
+	if free >= min(dataDirLow, total/10) {
+		return nil
 	}
+	return []wire.Risk{{
+		Kind: wire.RiskNodeRoom, Subject: node, Node: node, Severity: warning,
+		What: fmt.Sprintf("node %s has only %d MiB free for its data directory", node, free>>20),
+		Next: "free some space on that file system: a master stops when its data directory is full, and all masters need about the same space",
+	}}
 }
 
 // unresponsiveNode reports a node that may have failed, although its replicas
 // still count as available.
 func (r *report) unresponsiveNode(n *placement.Node, why string) {
 	severity := warning
-	if len(r.v.GroupsOn(n.ID)) > 0 {
+	hasShards := func(id ashlar.DiskID) bool { return r.v.Disks[id].Node == n.ID && r.v.Positions(id) > 0 }
+	if len(r.v.GroupsOn(n.ID)) > 0 || slices.ContainsFunc(r.v.DiskIDs(), hasShards) {
 		severity = degraded
 		h := r.Chunkservers[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.Disconnected && !h.NeverRenewed

@@ -20,6 +20,7 @@ func (r *report) tiers() {
 	groupsRedundant := r.s.Redundant
 	for _, h := range r.Tiers.Health() {
 		r.s.Tiers = append(r.s.Tiers, h.TierStatus)
+		r.s.Redundant = r.s.Redundant && !h.Unchecked
 		r.shardSets(&h)
 		// A group also pauses while it moves, which is no problem.
 		if h.PausedGroups > 0 && (h.Pause != wire.TierGroupDegraded || !groupsRedundant && h.BacklogBytes > 0) {
@@ -64,6 +65,9 @@ func (r *report) shardSets(h *tiering.Health) {
 		if h.LastShards > 0 {
 			severity, what = atRisk, fmt.Sprintf("%s, and %d of them have none to spare", what, h.LastShards)
 		}
+		if h.TooFewShards > 0 {
+			what += fmt.Sprintf("; some data in %d of them may be unreadable", h.TooFewShards)
+		}
 		add(wire.RiskShardsDegraded, severity, what, r.rebuildAdvice(h, h.Degraded))
 	}
 	if h.Unsafe.Sets > 0 {
@@ -76,8 +80,11 @@ func (r *report) shardSets(h *tiering.Health) {
 }
 
 func (r *report) unavailableShardsAdvice(absent []ashlar.DiskID) string {
+	if len(absent) == 0 { // the record of a restored or recreated set may lack them
+		absent = r.absentDisks()
+	}
 	if len(absent) == 0 {
-		return "bring back any other disk that has shards; if there is none, restore or delete the files that `ashlar lost list` lists, and replace the lost disks"
+		return "bring back any other disk that has shards, and check that every disk is mounted; only if they are permanently lost, restore the files that `ashlar lost list` lists"
 	}
 	return fmt.Sprintf("these sets are waiting for %s; first try to bring their disks back; only if those are permanently lost, save the output of `ashlar lost list`, "+
 		"and give up each disk as in: ashlar disk remove %d --force", r.absentNames(absent), absent[0])
@@ -101,6 +108,11 @@ func lackOfDisks(h *tiering.Health) string {
 		return h.NoLayout
 	}
 	return "the suitable disks are too full"
+}
+
+// absentDisks returns the disks that are out of service. While there are any, no advice may call data lost.
+func (r *report) absentDisks() []ashlar.DiskID {
+	return slices.DeleteFunc(r.v.DiskIDs(), r.v.Serves)
 }
 
 // absentNames names some disks that are out of service, or their nodes if those are down.
@@ -130,17 +142,20 @@ func (r *report) tierPaused(h *tiering.Health) {
 		space := ashlar.Capacity{Free: c.ReplicaFree, Period: forecast.Period.Seconds(), FullIn: forecast.Seconds}
 		what += fmt.Sprintf("; new data stays on the replicas, which have %s free (%s)", config.FormatSize(space.Free), space.Outlook())
 	}
-	r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, pauseAdvice(h))
+	r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning, what, r.pauseAdvice(h))
 }
 
-func pauseAdvice(h *tiering.Health) string {
+func (r *report) pauseAdvice(h *tiering.Health) string {
+	absent := r.absentDisks()
 	switch {
 	case h.Pause == wire.TierGroupDegraded, h.Pause == wire.TierNoOpenSet && h.Sets.Rebuilding+h.Sets.Degraded+h.Sets.Unavailable > 0:
 		return "the tier continues when its disks are back or repaired; resolve the other problems first"
+	case len(absent) > 0 && h.Pause != wire.TierNoSpace:
+		return "first bring back " + r.absentNames(absent) + ", and resolve the other problems"
 	case h.Pause == wire.TierNoOpenSet:
 		return "no disks can take new stripes: " + lackOfDisks(h) + "; delete data, or mount another disk and run: ashlar disk add NODE DIRECTORY"
 	case h.Pause == wire.TierNoSpace:
-		return "free some space for the pool, or mount another disk and run: ashlar disk add NODE DIRECTORY"
+		return fmt.Sprintf("the work continues when the disks have more than %d %% free; free some space for the pool, or mount another disk and run: ashlar disk add NODE DIRECTORY", wire.SparePercent)
 	}
 	return "the primaries retry automatically; the logs of their nodes name the error; if `ashlar lost blocks` lists files, restore or delete them"
 }

@@ -80,7 +80,7 @@ func best(disks []ashlar.DiskID, rate func(ashlar.DiskID) (rank, bool)) (found a
 // because it may have files of another position.
 func (c *Cluster) accepts(p *pool, s *placement.ShardSet, others *layout, id ashlar.DiskID, bytes uint64) bool {
 	_, free, ok := c.space(id)
-	return ok && free > bytes && len(s.Holders) < wire.HoldersMax && c.v.Stores(p.Pool, id) && c.report(id) != nil && !s.Holds(id) && others.allows(id)
+	return ok && free > c.neededOn(p, s, id, bytes) && len(s.Holders) < wire.HoldersMax && c.v.Stores(p.Pool, id) && c.report(id) != nil && !s.Holds(id) && others.allows(id)
 }
 
 // choose returns the disk that should take over a position of some size, or 0. It prefers a failure domain

@@ -38,6 +38,7 @@ type pool struct {
 	replicas        *placement.Pool // as it is stored
 	tier            *placement.Tier // nil without settings
 	sets            []*placement.ShardSet
+	unreferenced    bool // the tier does not encode, and no group uses its stripes
 }
 
 // NewCluster returns a snapshot. The caller must not modify the arguments afterwards.
@@ -47,6 +48,9 @@ func NewCluster(v *placement.View, f *placement.Facts, reports Reports) *Cluster
 		if v.HasTier(p.ID) {
 			c.pools[p.ID] = &pool{Pool: v.ShardPool(p), replicas: p, tier: v.Tiers[p.ID], sets: v.SetsOf(p.ID)}
 		}
+	}
+	for _, p := range c.pools {
+		p.unreferenced = !p.tier.Encodes() && c.isUnreferenced(p)
 	}
 	for _, r := range reports.nodes {
 		for _, h := range r.holdings {

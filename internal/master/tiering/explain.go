@@ -63,12 +63,13 @@ func (c *Cluster) ifLost(p *pool, sets []*placement.ShardSet, lost func(ashlar.D
 	out := new(ashlar.ShardLossWhy)
 	drives := c.v.Drives(p.Pool, func(d *placement.Disk) bool { return lost(d.ID) })
 	for _, s := range sets {
-		if c.isObsolete(s) || !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Whole && lost(h.Disk) }) {
+		r := c.redundancy(s, lost)
+		matters := func(h placement.Holder) bool { return lost(h.Disk) && (h.Whole || r.remaining < int(s.Code.Data)) }
+		if c.isObsolete(s) || !slices.ContainsFunc(s.Holders, matters) {
 			continue
 		}
-		remaining := s.WholePositions(func(id ashlar.DiskID) bool { return c.exists(id) && !lost(id) })
-		switch reachable := s.WholePositions(func(id ashlar.DiskID) bool { return c.v.Serves(id) && !lost(id) }); {
-		case remaining < int(s.Code.Data):
+		switch reachable := r.reachable; {
+		case r.remaining < int(s.Code.Data):
 			out.Gone++
 			continue
 		case reachable < int(s.Code.Data):

@@ -29,6 +29,8 @@ type Planner struct {
 	NewID func() uint64
 
 	balanced int64 // when the planner last looked for moves
+	// unrepaired has the last number of shards that each member could not rebuild, unless that is 0.
+	unrepaired map[slot]uint64
 }
 
 // Plan is a list of changes. Each is skipped if its set or its tier has changed since the plan was made.
@@ -54,7 +56,9 @@ type round struct {
 // Plan returns the changes that are due.
 func (pl *Planner) Plan(c *Cluster) *Plan {
 	r := &round{Cluster: c, planner: pl, plan: &Plan{view: c.v}}
-	r.recreate()
+	if r.recreate(); pl.unrepaired == nil {
+		pl.unrepaired = map[slot]uint64{}
+	}
 	balance := r.since(pl.balanced, balanceEvery)
 	if balance {
 		pl.balanced = c.f.Now
@@ -136,9 +140,27 @@ func (r *round) update(p *pool, old *placement.ShardSet, settled, recalled bool)
 	}
 	r.followReleases(s)
 	r.repair(p, s)
-	if stale || s.Closed != old.Closed || s.Unsettled != old.Unsettled || !slices.Equal(s.Holders, old.Holders) {
+	if r.noteUnrepaired(old) || stale || s.Closed != old.Closed || s.Unsettled != old.Unsettled || !slices.Equal(s.Holders, old.Holders) {
 		r.save(old, s)
 	}
+}
+
+// noteUnrepaired reports whether a member has given up the rebuild of further shards. A new epoch then makes the
+// primaries audit their stripes, which replaces the broken ones or reports the loss.
+func (r *round) noteUnrepaired(s *placement.ShardSet) (more bool) {
+	for _, h := range s.Holders {
+		held, ok := r.holding(s, h)
+		if !ok || held.MissingBytes > 0 {
+			continue
+		}
+		at, n := slot{h.Disk, s.ID, h.Position}, held.Damaged-min(held.Damaged, held.Repaired)
+		if more = more || n > r.planner.unrepaired[at]; n == 0 {
+			delete(r.planner.unrepaired, at)
+		} else {
+			r.planner.unrepaired[at] = n
+		}
+	}
+	return more
 }
 
 // isEmpty reports whether every holder of a closed set has found no files, after it learned of the current epoch.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -38,7 +37,19 @@ func Store(tx key.Tx, now int64, t placement.Tier) {
 	key.Store(tx, key.Tier(t.Pool), &t)
 }
 
-// Set returns the settings that a request leads to, or the reason to refuse it.
+// Change returns the settings that a request leads to, or the reason to refuse it. force allows less redundancy.
+func (c *Cluster) Change(m *wire.SetTier, force bool) (placement.Tier, error) {
+	next, err := Set(c.v, m)
+	if err == nil {
+		err = c.checkSpace(&next)
+	}
+	if err == nil && !force {
+		err = c.checkRedundancy(&next)
+	}
+	return next, err
+}
+
+// Set is the part of Change that checks the layout.
 func Set(v *placement.View, m *wire.SetTier) (placement.Tier, error) {
 	const op = "set the tier of pool"
 	p, err := findPool(v, op, m.Pool)
@@ -63,36 +74,59 @@ func Set(v *placement.View, m *wire.SetTier) (placement.Tier, error) {
 	case old.Encodes() && old.Code == m.Code && slices.Equal(old.Labels, m.Labels):
 		return next, nil // the layout does not change, so disks may be down
 	}
-	shards := *p
-	if len(m.Labels) > 0 {
-		shards.Labels = m.Labels
-	}
-	if drives := v.Drives(&shards, nil); !drives.Fit(m.Code) {
-		return next, refuse(op, ashlar.Invalid, m.Pool, "%s; add disks%s", placement.NoLayout(&shards, drives, m.Code), otherCode(drives))
+	shards := shardPool(p, m.Labels)
+	if drives := v.Drives(shards, nil); !drives.Fit(m.Code) {
+		return next, refuse(op, ashlar.Invalid, m.Pool, "%s; add disks%s", placement.NoLayout(shards, drives, m.Code), otherCode(drives))
 	}
 	if n := v.UsableDomains(p, p.Domain); n < replicas {
 		return next, refuse(op, ashlar.Invalid, m.Pool, "code %v needs %d replicas, but the pool's disks in service can store only %d; add disks in another %v first",
 			m.Code, replicas, n, p.Domain)
 	}
-	return next, v.CheckShardDisks(op, v.ShardPool(p), &shards)
+	return next, v.CheckShardDisks(op, v.ShardPool(p), shards)
 }
 
-// CheckSpace refuses settings with whose code or disks the present stripes would not fit.
-func (c *Cluster) CheckSpace(next *placement.Tier) error {
-	p := c.pools[next.Pool]
-	if p == nil || !p.tier.Encodes() || p.tier.Code == next.Code && slices.Equal(p.tier.Labels, next.Labels) {
+// checkRedundancy refuses settings with which the idle data of a pool would survive fewer failures than it does now.
+func (c *Cluster) checkRedundancy(next *placement.Tier) error {
+	stored := c.v.Pool(next.Pool)
+	// Replicas survive as much as a code with one data shard.
+	old, from := wire.Code{Data: 1, Parity: stored.Replicas - 1}, stored
+	if p := c.pools[next.Pool]; p != nil && p.code().Valid() {
+		old, from = p.code(), p.Pool
+	} else if !c.hasData(stored) {
 		return nil
 	}
-	shards, data, old := *p.replicas, c.progress(p), p.tier.Code
-	if len(next.Labels) > 0 {
-		shards.Labels = next.Labels
+	fewer := func(what string, before, after int) error {
+		return refuse("set the tier of pool", ashlar.Conflict, stored.Name,
+			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d; add --force to confirm", what, before, after)
 	}
-	compressed := min(data.ColdBytes, data.StoredBytes/uint64(old.Shards())*uint64(old.Data))
-	if usable, _, partial := c.v.ColdSpace(c.f, &shards, next.Code); compressed > usable && !partial {
-		return refuse("set the tier of pool", ashlar.NoSpace, p.Name, "the tier has %s of data, but with code %v its disks hold only %s; delete data or add disks first",
-			config.FormatSize(compressed), next.Code, config.FormatSize(usable))
+	if next.Code.Parity < old.Parity {
+		return fewer("drive", int(old.Parity), int(next.Code.Parity))
+	}
+	oldDrives, drives := c.v.InstalledDrives(from), c.v.InstalledDrives(shardPool(stored, next.Labels))
+	if !oldDrives.Fit(old) || !drives.Fit(next.Code) {
+		return nil
+	}
+	if before, after := survives(old, evenSpread(oldDrives, old)), survives(next.Code, evenSpread(drives, next.Code)); after < before {
+		return fewer(stored.Domain.String(), before, after)
 	}
 	return nil
+}
+
+// hasData reports whether a pool may have a chunk that a tier would encode.
+func (c *Cluster) hasData(p *placement.Pool) bool {
+	return c.f.Size != nil && slices.ContainsFunc(c.v.Groups, func(g *placement.Group) bool {
+		bytes, _ := c.f.Size(g.ID)
+		return g.Pool == p.ID && bytes >= ashlar.RegionSize
+	})
+}
+
+// shardPool returns a copy of a pool with the labels of the disks that a tier's labels select.
+func shardPool(p *placement.Pool, labels []string) *placement.Pool {
+	shards := *p
+	if len(labels) > 0 {
+		shards.Labels = labels
+	}
+	return &shards
 }
 
 // otherCode suggests the most efficient code that fits some drives.
@@ -110,9 +144,9 @@ func otherCode(drives placement.Drives) string {
 }
 
 // Flush returns the settings that a flush leads to, or the reason to refuse it.
-func Flush(v *placement.View, m *wire.FlushTier) (placement.Tier, error) {
+func (c *Cluster) Flush(m *wire.FlushTier) (placement.Tier, error) {
 	const op = "flush the tier of pool"
-	name := m.Pool
+	v, name := c.v, m.Pool
 	p, err := findPool(v, op, name)
 	if err != nil {
 		return placement.Tier{}, err
@@ -122,7 +156,7 @@ func Flush(v *placement.View, m *wire.FlushTier) (placement.Tier, error) {
 	}
 	t := *v.Tiers[p.ID]
 	t.Flush = true
-	return t, nil
+	return t, c.checkFlushSpace(op, c.pools[p.ID])
 }
 
 // Remove returns the settings that a removal leads to, or the reason to refuse it.
@@ -140,23 +174,11 @@ func (c *Cluster) Remove(m *wire.RemoveTier) (placement.Tier, error) {
 	if p.tier != nil {
 		t = *p.tier
 	}
-	if t.Removing || len(p.sets) == 0 {
-		t.Removing, t.Flush = true, false
-		return t, nil
-	}
-	data, capacity := c.progress(p), c.v.Capacities(c.f)[p.ID]
-	if data.unreported > 0 || capacity.Partial {
-		return t, refuse(op, ashlar.Busy, name, "some placement groups or disks have not reported their size, so the replicas may not fit; "+
-			"resolve the problems in `ashlar status`, and try again")
-	}
-	// On shared disks, the shards make room for the replicas.
-	free := capacity.ReplicaFree + uint64(c.v.SharedPart(c.f, stored)*float64(data.StoredBytes)/float64(stored.Replicas))
-	if data.ColdBytes > free {
-		return t, refuse(op, ashlar.NoSpace, name, "the tier has %s of data, but the replicas have space for only %s; delete data or add disks first",
-			config.FormatSize(data.ColdBytes), config.FormatSize(free))
+	if !t.Removing && len(p.sets) > 0 {
+		err = c.checkRecallSpace(op, p)
 	}
 	t.Removing, t.Flush = true, false
-	return t, nil
+	return t, err
 }
 
 // FirstEpoch returns an epoch above all epochs of earlier terms. A metadata restore never repeats a term (I-12).

@@ -102,14 +102,6 @@ func TestADrainIsRefusedIfItsShardsShareADriveAndNoOtherIsFree(t *testing.T) {
 	w.must(placement.SetDisk(&w.tx, w.now, drain))
 }
 
-func TestACodeIsRefusedIfTheDataWouldNotFit(t *testing.T) {
-	w := newTierWorld(t, code21, 3, 1, 10)
-	w.group = wire.GroupTier{ColdBytes: 10 * diskSize, StoredBytes: 2 * diskSize}
-	w.step()
-	w.must(w.cluster().CheckSpace(&placement.Tier{Pool: testPool, Code: wire.Code{Data: 1, Parity: 1}}))
-	expectRefusal(t, w.cluster().CheckSpace(&placement.Tier{Pool: testPool, Code: wire.Code{Data: 1, Parity: 2}}), ashlar.NoSpace, "with code 1+2 its disks hold only")
-}
-
 func TestRetiredShardsOfAnOldCodeAreNoRisk(t *testing.T) {
 	w := newTierWorld(t, code21, 6, 1, 10)
 	w.setTier(code42)
@@ -186,7 +178,9 @@ func TestADiskLeavesOnlyWithoutItsShardsOrByForce(t *testing.T) {
 	}
 	w.fail(4)
 	w.fail(5)
-	expectRefusal(t, set(wire.SetDisk{Disk: 6, Remove: true}), ashlar.Busy, "1 shard set would have too few")
+	if n := w.cluster().SetsNeeding(6); n != 1 {
+		t.Errorf("%d sets need the disk", n)
+	}
 	w.must(set(wire.SetDisk{Disk: 6, Remove: true, Force: true}))
 	if w.plan(); w.v.Positions(6) > 0 || w.v.Positions(5) != 1 {
 		t.Errorf("the sets are %v", w.tierMap.Sets)

@@ -31,9 +31,11 @@ type Health struct {
 	Pool *placement.Pool // it hides the name in TierStatus
 
 	// Unavailable sets have too few shards in service. Degraded sets lack some shards, and LastShards of them
-	// have none to spare.
-	Unavailable, Degraded Trouble
-	LastShards            int
+	// have none to spare. TooFewShards of those may have stripes that cannot be read.
+	Unavailable, Degraded    Trouble
+	LastShards, TooFewShards int
+	// Unchecked says that some disks may lack shards of which the leader does not know yet.
+	Unchecked bool
 	// Blocked counts the shards that cannot be rebuilt, in sets that are otherwise available.
 	Blocked uint64
 	// Unsafe counts the sets with too many shards on a drive or in a failure domain.
@@ -111,15 +113,6 @@ func (c *Cluster) state(p *pool, s *placement.ShardSet) state {
 	return state
 }
 
-// isObsolete reports whether a closed set has only retired shards, according to all its holders in service.
-// Its failure would lose no data. Only reports may use this result: a holder may have lost its files.
-func (c *Cluster) isObsolete(s *placement.ShardSet) bool {
-	return s.Closed && !s.Unsettled && c.available(s) > 0 && !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool {
-		held, ok := c.holding(s, h)
-		return c.v.Serves(h.Disk) && (!ok || held.Stored && !held.Counted || held.Shards+held.MissingBytes > 0)
-	})
-}
-
 // awaitedForRemoval returns the disks that are out of service, and may have shards of a tier.
 func (c *Cluster) awaitedForRemoval(p *pool) []ashlar.DiskID {
 	return slices.DeleteFunc(slices.Clone(c.v.DiskIDs()), func(id ashlar.DiskID) bool {
@@ -127,27 +120,6 @@ func (c *Cluster) awaitedForRemoval(p *pool) []ashlar.DiskID {
 			return s.Unsettled && !c.reports.recorded[id] || slices.ContainsFunc(s.Holders, func(h placement.Holder) bool { return h.Disk == id })
 		})
 	})
-}
-
-// intact counts the positions that have a whole holder in service which is not known to lack shards.
-func (c *Cluster) intact(s *placement.ShardSet) int {
-	return s.WholePositions(func(id ashlar.DiskID) bool {
-		return c.v.Serves(id) && !slices.ContainsFunc(s.Holders, func(h placement.Holder) bool {
-			held, _ := c.holding(s, h)
-			return h.Disk == id && held.MissingBytes > 0
-		})
-	})
-}
-
-// Unavailable returns the sets that have too few shards in service, by pool.
-func (c *Cluster) Unavailable() map[uint32][]wire.ShardSetID {
-	out := map[uint32][]wire.ShardSetID{}
-	for _, s := range c.v.Sets {
-		if c.available(s) < int(s.Code.Data) {
-			out[s.Pool] = append(out[s.Pool], s.ID)
-		}
-	}
-	return out
 }
 
 // Health describes each tier.
@@ -186,18 +158,9 @@ func (p *pool) settings() ashlar.TierStatus {
 
 func (c *Cluster) describeSets(p *pool, h *Health) {
 	for _, s := range p.sets {
-		state, obsolete := c.state(p, s), c.isObsolete(s)
-		countState(&h.Sets, state)
-		if state == stateUnavailable {
-			c.note(&h.Unavailable, p, s)
-		} else if !obsolete && c.intact(s) < s.Code.Shards() {
-			c.note(&h.Degraded, p, s)
-		}
-		if !obsolete && c.available(s) == int(s.Code.Data) {
-			h.LastShards++
-		}
-		if !obsolete && len(c.crowded(p, s.Code, keepers(s))) > 0 {
-			c.note(&h.Unsafe, p, s)
+		state := c.state(p, s)
+		if countState(&h.Sets, state); !c.isObsolete(s) {
+			c.describeRisks(p, s, state, h)
 		}
 		var blocked uint64 // each stripe may be blocked at several positions
 		for _, holder := range s.Holders {
@@ -209,10 +172,28 @@ func (c *Cluster) describeSets(p *pool, h *Health) {
 				blocked = max(blocked, held.Blocked)
 			}
 		}
-		if state != stateUnavailable {
+		if state != stateUnavailable && !c.isObsolete(s) {
 			h.Blocked += blocked
 		}
 	}
+}
+
+func (c *Cluster) describeRisks(p *pool, s *placement.ShardSet, state state, h *Health) {
+	switch spare := c.redundancy(s, nil).reachable - int(s.Code.Data); {
+	case state == stateUnavailable:
+		c.note(&h.Unavailable, p, s)
+	case spare < int(s.Code.Parity):
+		if c.note(&h.Degraded, p, s); spare <= 0 {
+			h.LastShards++
+		}
+		if spare < 0 {
+			h.TooFewShards++
+		}
+	}
+	if len(c.crowded(p, s.Code, keepers(s))) > 0 {
+		c.note(&h.Unsafe, p, s)
+	}
+	h.Unchecked = h.Unchecked || c.isUnchecked(s)
 }
 
 // bytesLeft estimates the bytes that a member has yet to copy or rebuild.
@@ -332,7 +313,7 @@ func pauseText(reason wire.TierPause) string {
 	case wire.TierNoOpenSet:
 		return "no shard set takes new stripes"
 	case wire.TierNoSpace:
-		return "the disks have no space"
+		return "the disks have too little free space"
 	}
 	return "an error keeps recurring, which the logs of the chunkservers show"
 }

@@ -56,6 +56,8 @@ type world struct {
 	copied   int  // shards
 	// deleting, unless nil, is called before a released disk deletes its files.
 	deleting func(slot)
+	// edit, unless nil, changes each reported holding.
+	edit func(*wire.Holding)
 }
 
 // newWorld returns a cluster without a tier. Its pool has three replicas.
@@ -253,6 +255,9 @@ func (w *world) report(node ashlar.NodeID) {
 		if h := &q.Holdings[len(q.Holdings)-1]; w.retired {
 			h.Shards, h.Bytes, h.RetiredBytes = 0, 0, h.Bytes
 		}
+		if w.edit != nil {
+			w.edit(&q.Holdings[len(q.Holdings)-1])
+		}
 	}
 	w.reports.Add(NewReport(w.v, node, q, w.known[node], w.now))
 	if w.tierMap == nil {
@@ -327,6 +332,7 @@ func (w *world) write(n int) {
 		}
 		s, stripe := open[i], len(w.written)
 		w.written[stripe], w.codes[s.ID] = s.ID, s.Code
+		w.group.Stripes++
 		for _, h := range s.Holders {
 			if h.Role == wire.HolderComplete {
 				w.store(slot{h.Disk, s.ID, h.Position}, stripe)

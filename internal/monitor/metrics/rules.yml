@@ -88,7 +88,7 @@ groups:
           summary: "Pool {{ $labels.pool }} has been missing replicas for an hour."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
       - alert: AshlarTierDegraded
-        expr: max by (cluster, pool) (ashlar_tier_shard_sets{state="degraded"}) > 0
+        expr: max by (cluster, pool) (label_replace(ashlar_problem{kind="shards_degraded"}, "pool", "$1", "subject", "(.*)")) > 0
         for: 60m
         labels: {severity: warning}
         annotations:

@@ -120,7 +120,7 @@ func (a *ashlarCluster) usedBytes(context.Context) (sum uint64, err error) {
 
 // encode gives the pool a tier with the code 2+1, and waits until the tier holds all data.
 func (a *ashlarCluster) encode(ctx context.Context, after time.Duration, dataBytes uint64) error {
-	if err := a.exec(ctx, "tier", "set", "default", "--code", "2+1", "--after", after.String()); err != nil {
+	if err := a.exec(ctx, "tier", "set", "default", "--code", "2+1", "--force", "--after", after.String()); err != nil {
 		return err
 	}
 	if err := a.exec(ctx, "tier", "flush", "default", "--wait"); err != nil {

@@ -82,7 +82,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 	c.Ashlar("backup", "keygen", keyFile)
 	c.Ashlar("backup", "add", "nightly", "saved:", filepath.Join(dir, "store"), "--node", "n1", "--key-file", keyFile)
 	c.Ashlar("backup", "run", "nightly")
-	c.Ashlar("tier", "set", "default", "--code", "2+1")
+	c.Ashlar("tier", "set", "default", "--code", "2+1", "--force")
 	has := c.prometheus()
 	want := func(expr string) {
 		t.Helper()

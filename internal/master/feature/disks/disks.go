@@ -21,13 +21,15 @@ type manager struct {
 	l             leader.Leader
 	term          *leader.Term
 	anyUnreadable func() bool
+	setsNeeding   func(*placement.View, ashlar.DiskID) int
 
 	drained atomic.Pointer[observations] // the task replaces it; never nil
 }
 
 // New returns the feature for one term. anyUnreadable tells whether a primary reports an unreadable block.
-func New(l leader.Leader, anyUnreadable func() bool) leader.Feature {
-	f := &manager{l: l, term: l.Term(), anyUnreadable: anyUnreadable}
+// setsNeeding counts the shard sets that may lose data with a disk.
+func New(l leader.Leader, anyUnreadable func() bool, setsNeeding func(*placement.View, ashlar.DiskID) int) leader.Feature {
+	f := &manager{l: l, term: l.Term(), anyUnreadable: anyUnreadable, setsNeeding: setsNeeding}
 	f.drained.Store(&observations{})
 	return leader.Feature{
 		Operations: []leader.Operation{

@@ -33,6 +33,10 @@ const (
 	lacksReports = "a placement group has not reported whether it needs the disk for repairs; start the nodes that are down, and try again"
 )
 
+// hasLastShards is the reason why a disk that is not drained yet must stay.
+const hasLastShards = "without the disk, some encoded data would have too few intact shards, and would be lost; " +
+	"bring back every disk that is out of service, and wait for the rebuild; `ashlar lost list` lists the files that may be unavailable"
+
 // observation says whether any data may need a drained disk.
 type observation struct {
 	obstacle string           // empty if the disk may be removed
@@ -117,7 +121,11 @@ func (f *manager) setDisk(tx meta.Tx, now int64, m *wire.SetDisk) (string, error
 		if err != nil {
 			return "", err
 		}
-		if why := f.obstacle(v, m.Disk); why != "" {
+		why := f.obstacle(v, m.Disk)
+		if v.Positions(m.Disk) > 0 && (!v.Serves(m.Disk) || v.Draining(m.Disk)) && f.setsNeeding(v, m.Disk) > 0 {
+			why = hasLastShards
+		}
+		if why != "" {
 			return "", ashlar.E("remove", ashlar.Busy, fmt.Sprintf("disk %d", m.Disk), fmt.Errorf("%s; to give up its data: ashlar disk remove %d --force", why, m.Disk))
 		}
 	}

@@ -14,28 +14,22 @@ import (
 // settings returns the rows of the administrator's operations.
 func (f *Manager) settings() []leader.Operation {
 	return []leader.Operation{
-		row(f, &wire.SetTier{}, setEvent, func(v *placement.View, m *wire.SetTier) (placement.Tier, error) {
-			next, err := tiering.Set(v, m)
-			if err == nil {
-				err = f.Cluster(v, f.l.Facts(v)).CheckSpace(&next)
-			}
-			return next, err
-		}),
-		row(f, &wire.FlushTier{}, flushEvent, tiering.Flush),
-		row(f, &wire.RemoveTier{}, removeEvent, func(v *placement.View, m *wire.RemoveTier) (placement.Tier, error) {
-			return f.Cluster(v, f.l.Facts(v)).Remove(m)
-		}),
+		row(f, &wire.SetTier{}, setEvent, func(c *tiering.Cluster, m *wire.SetTier) (placement.Tier, error) { return c.Change(m, false) }),
+		row(f, &wire.ForceTier{}, func(tx meta.Tx, m *wire.ForceTier) wire.Event { return setEvent(tx, &m.SetTier) },
+			func(c *tiering.Cluster, m *wire.ForceTier) (placement.Tier, error) { return c.Change(&m.SetTier, true) }),
+		row(f, &wire.FlushTier{}, flushEvent, (*tiering.Cluster).Flush),
+		row(f, &wire.RemoveTier{}, removeEvent, (*tiering.Cluster).Remove),
 	}
 }
 
 // row returns the row of a request. decide returns the tier's next settings, or refuses the request.
-func row[M wire.Message](f *Manager, request M, event func(meta.Tx, M) wire.Event, decide func(*placement.View, M) (placement.Tier, error)) leader.Operation {
+func row[M wire.Message](f *Manager, request M, event func(meta.Tx, M) wire.Event, decide func(*tiering.Cluster, M) (placement.Tier, error)) leader.Operation {
 	next := func(tx meta.Tx, m M) (placement.Tier, error) {
 		v, err := placement.Load(tx)
 		if err != nil {
 			return placement.Tier{}, err
 		}
-		return decide(v, m)
+		return decide(f.Cluster(v, f.l.Facts(v)), m)
 	}
 	return leader.Operation{
 		Request: request,

@@ -81,6 +81,11 @@ func (f *Manager) Cluster(v *placement.View, facts *placement.Facts) *tiering.Cl
 	return c
 }
 
+// SetsNeeding is tiering.Cluster.SetsNeeding.
+func (f *Manager) SetsNeeding(v *placement.View, id ashlar.DiskID) int {
+	return f.Cluster(v, f.l.Facts(v)).SetsNeeding(id)
+}
+
 // current returns the committed state with the latest reports. A cluster without tiers needs no facts.
 func (f *Manager) current() (*tiering.Cluster, *placement.View, error) {
 	v, err := f.l.Placement()

@@ -135,9 +135,9 @@ func (x *exclusion) allows(d *Disk, domain domainKey, onNode int) bool {
 
 // hasCandidate reports whether any disk can take a new seat of a group.
 func (t *ticker) hasCandidate(p *Pool, g *Group) bool {
-	x := t.exclusion(p, g, -1)
+	x, optional := t.exclusion(p, g, -1), t.v.followsSettings(g)
 	for id, d := range t.v.Disks {
-		if t.v.usable(p, id) && x.allows(d, t.v.domain(p, id), t.v.members[d.Node]) && !t.full(id) {
+		if t.v.usable(p, id) && x.allows(d, t.v.domain(p, id), t.v.members[d.Node]) && !t.full(id) && (!optional || t.f.keepsMargin(id, t.f.size(g.ID))) {
 			return true
 		}
 	}
@@ -177,11 +177,15 @@ func (t *ticker) choose(p *poolLoad, g *Group, seed uint64, urgent bool) *diskLo
 		n := max(first.seatsWanted(), first.seats)
 		sharedMax = len(g.Members) * crowdLimit(p.Pool, n, n, len(p.disks)-1)
 	}
+	optional := g.ID != 0 && t.v.followsSettings(g)
 	var rank int
 	var fill float64
 	best := t.candidates[:0]
 	for i := range p.disks {
 		d := &p.disks[i]
+		if optional && !t.f.keepsMargin(d.ID, d.incoming+bytes) {
+			continue
+		}
 		r := t.rank(d.diskLoad, bytes, urgent)
 		if d.shared >= sharedMax {
 			r++

@@ -80,8 +80,8 @@ func (s spaceByDrive) encoded(code wire.Code) uint64 {
 	return uint64(blocks) * ashlar.BlockSize * uint64(code.Data)
 }
 
-// SharedPart returns the part of the space for a pool's replicas that is on the disks for its shards.
-func (v *View) SharedPart(f *Facts, p *Pool) float64 {
+// sharedPart returns the part of the space for a pool's replicas that is on the disks for its shards.
+func (v *View) sharedPart(f *Facts, p *Pool) float64 {
 	var all, shared uint64
 	shards := v.ShardPool(p)
 	for id := range v.Disks {
@@ -97,7 +97,7 @@ func (v *View) SharedPart(f *Facts, p *Pool) float64 {
 // addTier adds a pool's cold tier to the capacity of its replicas. Total less Free stays the size of the data
 // while it is encoded. On shared disks, data that is not due for encoding may never be, so it lowers Total.
 func (v *View) addTier(f *Facts, p *Pool, c *Capacity) {
-	t, shards, data, shared := v.Tiers[p.ID], v.ShardPool(p), f.cold(p.ID), v.SharedPart(f, p)
+	t, shards, data, shared := v.Tiers[p.ID], v.ShardPool(p), f.cold(p.ID), v.sharedPart(f, p)
 	if !t.Encodes() || !v.Drives(shards, nil).Fit(t.Code) {
 		c.Frozen = uint64(max(0, float64(data.ColdBytes)-shared*float64(data.StoredBytes)/float64(p.Replicas)))
 		c.Total += c.Frozen

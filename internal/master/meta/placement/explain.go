@@ -215,13 +215,14 @@ func (e *Explainer) Group(g *Group) wire.GroupWhy {
 		out.Moves = append(out.Moves, *mv)
 	}
 	if !e.none {
-		out.IfLost, out.IfCopies = v.State(g, p, e.gone)
+		out.IfLost, out.IfCopies = v.State(g, p, e.IsLost)
 		out.IfLosesAll = e.losesAll(g)
 	}
 	return out
 }
 
-func (e *Explainer) gone(d ashlar.DiskID) bool { return e.lost[d] }
+// IsLost reports whether a disk is assumed lost.
+func (e *Explainer) IsLost(d ashlar.DiskID) bool { return e.lost[d] }
 
 // losesAll tells whether every in-sync copy, reached or not, would be lost.
 func (e *Explainer) losesAll(g *Group) bool {
@@ -237,7 +238,7 @@ func (e *Explainer) Loss(groups []*Group) *wire.LossWhy {
 		}
 		out.Touched++
 		p := e.t.v.Pool(g.Pool)
-		state, _ := e.t.v.State(g, p, e.gone)
+		state, _ := e.t.v.State(g, p, e.IsLost)
 		n := map[string]*int{
 			StateUnavailable: &out.Unavailable, StateReadOnly: &out.ReadOnly, StateAtRisk: &out.AtRisk, StateDegraded: &out.Degraded,
 		}[state]

@@ -58,8 +58,8 @@ func (v *View) Drives(p *Pool, except func(*Disk) bool) Drives {
 	return v.countDrives(p, func(d *Disk) bool { return v.usable(p, d.ID) && (except == nil || !except(d)) })
 }
 
-// installedDrives returns the drives that a pool can use when all its disks are back in service.
-func (v *View) installedDrives(p *Pool) Drives {
+// InstalledDrives returns the drives that a pool can use when all its disks are back in service.
+func (v *View) InstalledDrives(p *Pool) Drives {
 	return v.countDrives(p, func(d *Disk) bool { return v.fits(p, d) && !v.Draining(d.ID) })
 }
 
@@ -78,7 +78,7 @@ func (v *View) countDrives(p *Pool, counts func(*Disk) bool) Drives {
 // the installed drives, because an outage can hide the reduction.
 func (v *View) fallsBelow(old, next *Pool, want int, measure func(Drives) int) bool {
 	falls := func(before, after Drives) bool { return measure(after) < min(want, measure(before)) }
-	return falls(v.Drives(old, nil), v.Drives(next, nil)) || falls(v.installedDrives(old), v.installedDrives(next))
+	return falls(v.Drives(old, nil), v.Drives(next, nil)) || falls(v.InstalledDrives(old), v.InstalledDrives(next))
 }
 
 // Places returns how many shards of one stripe the drives can hold safely.
@@ -207,21 +207,10 @@ func (v *View) ShardsNeed(id ashlar.DiskID) bool {
 	return v.positions[id] > 0 && v.withoutShardDisks(func(d *Disk) bool { return d.ID == id }, true) != ""
 }
 
-// SetsNeeding counts the sets that have a whole holder on a disk, and too few on the other disks that pass a test.
-func (v *View) SetsNeeding(id ashlar.DiskID, ok func(ashlar.DiskID) bool) (n int) {
-	for _, s := range v.Sets {
-		holds := slices.ContainsFunc(s.Holders, func(h Holder) bool { return h.Disk == id && h.Whole })
-		if holds && s.WholePositions(func(d ashlar.DiskID) bool { return d != id && ok(d) }) < int(s.Code.Data) {
-			n++
-		}
-	}
-	return n
-}
-
 // checkShardsLeft fails if a disk may have shards that no other disk has.
 func (v *View) checkShardsLeft(id ashlar.DiskID) error {
 	other := func(d ashlar.DiskID) bool { return d != id && v.Disks[d] != nil }
-	needed, lost := 0, v.SetsNeeding(id, v.Serves)
+	needed := 0
 	for _, s := range v.Sets {
 		holds := slices.ContainsFunc(s.Holders, func(h Holder) bool { return h.Disk == id && h.Role != wire.HolderReleased })
 		mayHold := s.Unsettled && !v.Serves(id) && s.WholePositions(other) < s.Code.Shards()
@@ -229,13 +218,9 @@ func (v *View) checkShardsLeft(id ashlar.DiskID) error {
 			needed++
 		}
 	}
-	switch subject := fmt.Sprintf("disk %d", id); {
-	case lost > 0:
-		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("without the disk, %s would have too few reachable shards to read their data; "+
-			"bring it or the other disks back; `ashlar lost list` lists the unavailable files; to give up its shards: ashlar disk remove %d --force", count(lost, "shard set"), id))
-	case needed > 0:
-		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("%s may still need shards of the disk; "+
-			"wait until they are on other disks: ashlar disk drain %d --wait; with --force, no set would have too few shards to read its data", count(needed, "shard set"), id))
+	if needed == 0 {
+		return nil
 	}
-	return nil
+	return fail("remove", ashlar.Busy, fmt.Sprintf("disk %d", id), fmt.Sprintf("%s may still need shards of the disk, because only their rebuild verifies the other shards; "+
+		"wait until they are on other disks: ashlar disk drain %d --wait", count(needed, "shard set"), id))
 }

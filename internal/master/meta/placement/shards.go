@@ -170,3 +170,9 @@ func (v *View) HasTier(pool uint32) bool {
 
 // Positions returns how many positions of shard sets a disk holds, in any role.
 func (v *View) Positions(id ashlar.DiskID) int { return v.positions[id] }
+
+// HoldsPool reports whether a disk has replicas or shards of a pool.
+func (v *View) HoldsPool(id ashlar.DiskID, pool uint32) bool {
+	return slices.ContainsFunc(v.Groups, func(g *Group) bool { return g.Pool == pool && g.Index(id) >= 0 }) ||
+		slices.ContainsFunc(v.Sets, func(s *ShardSet) bool { return s.Pool == pool && s.Holds(id) })
+}

@@ -270,8 +270,9 @@ tests:
             exp_annotations: {summary: "Some erasure-coded data in pool a has too few reachable shards to be read.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/tiers.md#when-disks-fail"}
   - interval: 1m
     input_series:
-      - {series: 'ashlar_tier_shard_sets{pool="a",state="degraded"}', values: 1x300}
-      - {series: 'ashlar_tier_shard_sets{pool="b",state="open"}', values: 1x300}
+      - {series: 'ashlar_problem{kind="shards_degraded",subject="a"}', values: 1x300}
+      - {series: 'ashlar_tier_shard_sets{pool="a",state="rebuilding"}', values: 1x300}
+      - {series: 'ashlar_tier_shard_sets{pool="b",state="rebuilding"}', values: 1x300}
     alert_rule_test:
       - {alertname: AshlarTierDegraded, eval_time: 59m}
       - alertname: AshlarTierDegraded
