@@ -117,7 +117,8 @@ func (f *fakeServer) serve(s sockets) {
 		return &wire.Empty{}, ctx.Err()
 	})
 	f.serveSeals()
-	for _, m := range []wire.Message{&wire.Cut{}, &wire.MeasureLayer{}, &wire.MergeDown{}, &wire.GetDiskPositions{}, &wire.OpenDisk{}, &wire.CheckReplica{}, &wire.SalvageLayers{}, &wire.ListColdLayers{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.ListTargetSessions{}, &wire.GetEncryption{}} {
+	f.serveFootprints(func(wire.DeletedLayer) wire.Footprint { return wire.Footprint{Bytes: 10 << 30, Files: 1} })
+	for _, m := range []wire.Message{&wire.Cut{}, &wire.MeasureLayer{}, &wire.MergeDown{}, &wire.GetDiskPositions{}, &wire.OpenDisk{}, &wire.CheckReplica{}, &wire.SalvageLayers{}, &wire.ListColdLayers{}, &wire.MeasureFootprints{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.ListTargetSessions{}, &wire.GetEncryption{}} {
 		f.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			var h rpc.Handler
 			f.snapshot(func() { h = f.optional[m.Kind()] })

@@ -236,11 +236,19 @@ func TestTheCapacityIncludesTheTierAndStaysWhileDataIsEncoded(t *testing.T) {
 	}
 }
 
+// shortage returns the bytes that the trash must give up on all disks.
+func (w *world) shortage(f *placement.Facts, c placement.Capacity) (bytes uint64) {
+	for _, s := range w.v.Shortages(f, func(uint32) placement.Capacity { return c }, 0) {
+		bytes += s.Bytes
+	}
+	return bytes
+}
+
 func TestABacklogNeitherPurgesTheTrashNorRefusesNewFiles(t *testing.T) {
 	c, w, f := space(t, false, diskSize, 0)
 	full := func() (short uint64, err error) {
 		_, err = placement.NewTable(w.v, f).Choose(testPool, 1, 0)
-		return w.v.Shortage(f, w.v.Pool(testPool), c, 0), err
+		return w.shortage(f, c), err
 	}
 	if short, err := full(); short > 0 || err != nil {
 		t.Errorf("while encoding, the shortage is %d and new files get %v", short, err)
@@ -272,7 +280,7 @@ func TestADownNodeDoesNotPurgeTheTrashOfALargeTier(t *testing.T) {
 	w.step()
 	f := w.cluster().f
 	c := w.v.Capacities(f)[testPool]
-	if short := w.v.Shortage(f, w.v.Pool(testPool), c, 0); short > 0 || c.Total-c.Free != w.group.ColdBytes {
+	if short := w.shortage(f, c); short > 0 || c.Total-c.Free != w.group.ColdBytes {
 		t.Errorf("the shortage is %d with the capacity %+v", short, c)
 	}
 }

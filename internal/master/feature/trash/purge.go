@@ -13,7 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -23,22 +22,7 @@ const (
 	roundsMax = 64
 	// eventEvery is the least time between two events about one cause of purges.
 	eventEvery = 10 * time.Minute
-	// After a purge, the leader waits for the disks to report the freed space. It waits for at least
-	// reportWaitMin, and for up to reportWaitMax while deletions are queued.
-	reportWaitMin = 3 * time.Second
-	reportWaitMax = 30 * time.Second
-	// Disks report their usage before the primaries report how much of it they will encode. backlogWait covers that delay.
-	backlogWait = 5 * time.Second
-	// boostMax bounds the factor by which file sizes may overstate the space that a purge frees.
-	boostMax = 1 << 20
 )
-
-// shortage tracks the purges for a pool whose effect the disks have not reported yet.
-type shortage struct {
-	covered uint64 // bytes of the shortage that these purges are expected to free
-	since   clock.Time
-	boost   uint64 // sizes are divided by it, because holes and shared data free nothing
-}
 
 // purgeReport sums the purges that no event has mentioned yet.
 type purgeReport struct {
@@ -82,9 +66,8 @@ func (k *Purger) step(ctx context.Context) (more bool, err error) {
 	// While all trashes are empty, the clock stands still and nothing is written.
 	if step == 0 {
 		k.counted = k.term.Clock.Now()
-		clear(k.pools)
-		clear(k.shortSince)
-		clear(k.passed)
+		clear(k.short)
+		clear(k.searches)
 	} else if more, err = k.purgeEarly(ctx, all, entries); err == nil {
 		err = k.advanceClock(ctx, step)
 	}
@@ -133,41 +116,15 @@ func (k *Purger) expire(ctx context.Context, t *namespace.TrashInfo) (bool, erro
 	return done.Entries > 0, err
 }
 
-// purgeEarly purges the oldest entries while a pool is short of space or the trash has too many entries.
+// purgeEarly purges entries while the trash has too many, or a disk is short of space.
 func (k *Purger) purgeEarly(ctx context.Context, all []namespace.TrashInfo, entries uint64) (more bool, err error) {
 	if limit := k.config.Entries; entries > limit {
-		if _, more, err = k.purgeOldest(ctx, 0, namespace.Purge{Entries: entries - limit}, overLimit(limit)); err != nil {
+		if more, err = k.purgeOldest(ctx, entries-limit, overLimit(limit)); err != nil {
 			return false, err
 		}
 	}
-	v, err := k.l.Placement()
-	if err != nil {
-		return false, err
-	}
-	f := k.l.Facts(v)
-	for _, p := range v.Pools {
-		if t, _ := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.GivesWayIn(p.ID) }); t == nil {
-			delete(k.pools, p.ID)
-			delete(k.shortSince, p.ID)
-			continue
-		}
-		short := v.Shortage(f, p, k.capacity(p.ID), k.config.Headroom)
-		if v.Tiers[p.ID].Encodes() {
-			short = k.lasting(p.ID, short)
-		}
-		need := k.uncovered(p.ID, short)
-		if need == 0 {
-			continue
-		}
-		s := k.pools[p.ID]
-		want := min(need, math.MaxUint64/boostMax) * s.boost
-		freed, left, err := k.purgeOldest(ctx, p.ID, namespace.Purge{Bytes: want}, k.shortOfSpace(v, p))
-		if err != nil {
-			return false, err
-		}
-		s.covered, more = s.covered+min(need, freed/s.boost), more || left
-	}
-	return more, nil
+	left, err := k.freeSpace(ctx, all)
+	return more || left, err
 }
 
 // purgeReason is the reason for a purge.
@@ -190,81 +147,24 @@ func overLimit(limit uint64) purgeReason {
 	}}
 }
 
-// shortOfSpace holds by the latest reports of the disks.
-func (k *Purger) shortOfSpace(v *placement.View, p *placement.Pool) purgeReason {
-	return purgeReason{"pool " + p.Name + " is short of space", true, func(meta.Tx, *namespace.Purge) (bool, error) {
-		return v.Shortage(k.l.Facts(v), p, k.capacity(p.ID), k.config.Headroom) > 0, nil
-	}}
-}
-
-// lasting returns the shortage of a pool with a cold tier once it has lasted for backlogWait, and otherwise 0.
-func (k *Purger) lasting(pool uint32, short uint64) uint64 {
-	now := k.term.Clock.Now()
-	if _, known := k.shortSince[pool]; short == 0 {
-		delete(k.shortSince, pool)
-	} else if !known {
-		k.shortSince[pool] = now
-	}
-	if now.Sub(k.shortSince[pool]) < backlogWait {
-		return 0
-	}
-	return short
-}
-
-// uncovered returns the part of a pool's shortage that recent purges do not account for.
-func (k *Purger) uncovered(pool uint32, short uint64) uint64 {
-	s, now := k.pools[pool], k.term.Clock.Now()
-	switch {
-	case short == 0:
-		delete(k.pools, pool)
-		return 0
-	case s == nil:
-		s = &shortage{since: now, boost: 1}
-		k.pools[pool] = s
-	case now.Sub(s.since) > reportWaitMax || now.Sub(s.since) > reportWaitMin && !k.deleting():
-		// The disks have reported by now. If most of the shortage remains, purge more in the next round.
-		if short > s.covered/2 {
-			s.boost = min(4*s.boost, boostMax)
-		} else {
-			s.boost = 1
-		}
-		s.covered, s.since = 0, now
-	}
-	return short - min(short, s.covered)
-}
-
-// deleting reports whether chunkservers may still have deleted data to remove.
-func (k *Purger) deleting() bool {
-	queued, err := leader.Query(k.l, func(tx meta.Tx) ([]namespace.Deletion, error) { return namespace.Deletions(tx, 0, 1) })
-	return err != nil || len(queued) > 0
-}
-
-// purgeOldest purges the oldest deletions in a pool, or with pool 0 in the cluster, up to the limit
-// in p. It returns the freed bytes, and whether it stopped early to let other work go first.
-func (k *Purger) purgeOldest(ctx context.Context, pool uint32, p namespace.Purge, why purgeReason) (freed uint64, more bool, err error) {
+// purgeOldest purges a number of the cluster's oldest entries. It reports whether it stopped early to let other work go first.
+func (k *Purger) purgeOldest(ctx context.Context, entries uint64, why purgeReason) (more bool, err error) {
 	for range roundsMax {
 		all, err := k.trashes()
-		if err == nil && pool != 0 {
-			more, err = k.narrow(all, pool)
-		}
 		if err != nil {
-			return freed, false, err
+			return false, err
 		}
-		var t *namespace.TrashInfo
-		t, p.Until = namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.GivesWayIn(pool) || pool == 0 && t.Entries > 0 })
+		t, until := namespace.OldestTrash(all, func(t *namespace.TrashInfo) bool { return t.Entries > 0 })
 		if t == nil {
-			return freed, more, nil
+			return false, nil
 		}
-		if p.Pool, p.From = 0, 0; t.Pools != nil {
-			p.Pool, p.From = pool, t.First
+		done, err := k.purge(ctx, t, namespace.Purge{Until: until, Entries: entries}, why)
+		if err != nil || done == (namespace.Purged{}) || done.Entries >= entries {
+			return false, err
 		}
-		done, err := k.purge(ctx, t, p, why)
-		if freed += done.Bytes; err != nil || done == (namespace.Purged{}) || done.Bytes >= p.Bytes && done.Entries >= p.Entries {
-			return freed, false, err
-		}
-		p.Bytes, p.Entries = p.Bytes-min(p.Bytes, done.Bytes), p.Entries-min(p.Entries, done.Entries)
+		entries -= done.Entries
 	}
-	return freed, true, nil
+	return true, nil
 }
 
 // purge makes one commit of namespace.PurgeTrash.

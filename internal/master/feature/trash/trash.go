@@ -43,13 +43,11 @@ type Purger struct {
 	sizes    atomic.Pointer[map[uint32]uint64] // of the trashed files by pool; a published map never changes
 
 	// Only the task uses these fields.
-	clock   int64      // namespace.TrashClock
-	counted clock.Time // the moment up to which clock has counted
-	pools   map[uint32]*shortage
-	// shortSince says when the shortage of a pool with a cold tier began.
-	shortSince map[uint32]clock.Time
-	passed     map[volumeInPool]uint64 // the entries below this number have no data in the pool
-	reports    map[string]*purgeReport // by cause
+	clock    int64      // namespace.TrashClock
+	counted  clock.Time // the moment up to which clock has counted
+	short    map[placement.FileSystemID]*shortage
+	searches map[placement.FileSystemID]*search
+	reports  map[string]*purgeReport // by cause
 }
 
 // New returns the Purger of a term.
@@ -57,8 +55,8 @@ func New(l leader.Leader, c Config, capacity func(pool uint32) placement.Capacit
 	c.Retention = cmp.Or(c.Retention, RetentionDefault)
 	c.Entries = cmp.Or(c.Entries, EntriesDefault)
 	c.Headroom = cmp.Or(c.Headroom, HeadroomDefault)
-	k := &Purger{l: l, term: l.Term(), config: c, capacity: capacity, counted: l.Term().Began, pools: map[uint32]*shortage{}, reports: map[string]*purgeReport{}}
-	k.passed, k.shortSince = map[volumeInPool]uint64{}, map[uint32]clock.Time{}
+	k := &Purger{l: l, term: l.Term(), config: c, capacity: capacity, counted: l.Term().Began, reports: map[string]*purgeReport{}}
+	k.short, k.searches = map[placement.FileSystemID]*shortage{}, map[placement.FileSystemID]*search{}
 	k.sizes.Store(new(map[uint32]uint64))
 	return k
 }

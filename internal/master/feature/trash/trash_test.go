@@ -8,7 +8,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leader/leadertest"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -48,41 +47,35 @@ func TestAnEarlyPurgeStopsWhenItsReasonHasPassed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, why := range []purgeReason{overLimit(2), k.shortOfSpace(v, v.Pools[0])} {
-		if _, _, err := k.purgeOldest(t.Context(), 0, namespace.Purge{Entries: 3}, why); err != nil || entries() != 2 {
+	for _, why := range []purgeReason{overLimit(2), k.shortOfSpace(v, newMeter(l, v, needs{{}: {bytes: 1}}))} {
+		if _, err := k.purgeOldest(t.Context(), 3, why); err != nil || entries() != 2 {
 			t.Errorf("%s: %d entries are left, want 2: %v", why.text, entries(), err)
 		}
 	}
 }
 
-func TestAPoolWithATierPurgesOnlyForALastingShortage(t *testing.T) {
+func TestAShortageWaitsForTheEncodingAndForEarlierPurges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, l, entries := withDeletedFiles(t)
-		v, err := l.Placement()
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.MustChange(func(tx meta.Tx) error {
-			key.Store(tx, key.Tier(v.Pools[0].ID), &placement.Tier{Pool: v.Pools[0].ID, Code: wire.Code{Data: 2, Parity: 1}})
-			return nil
-		})
-		// step sets the free space, and returns the number of entries that are left after some time.
-		step := func(free uint64, d time.Duration) int {
-			k.capacity = func(uint32) placement.Capacity { return placement.Capacity{Total: 1 << 40, Free: free, Disks: 1} }
-			_, first := k.step(t.Context())
-			<-time.After(d)
-			if _, err := k.step(t.Context()); err != nil || first != nil {
-				t.Fatal(first, err)
+		k, _, _ := withDeletedFiles(t)
+		var fs placement.FileSystemID
+		expect := func(after time.Duration, short, want uint64) {
+			t.Helper()
+			<-time.After(after)
+			shortages := map[placement.FileSystemID]placement.Shortage{}
+			if short > 0 {
+				shortages[fs] = placement.Shortage{Bytes: short, Encodes: true}
 			}
-			return entries()
-		}
-		for range 2 {
-			if step(0, backlogWait-time.Second) != 3 || step(1<<40, time.Second) != 3 {
-				t.Fatal("a brief shortage has purged the trash")
+			if got := k.uncovered(shortages)[fs].bytes; got != want {
+				t.Fatalf("%d of %d bytes are uncovered, want %d", got, short, want)
 			}
 		}
-		if step(0, backlogWait) == 3 {
-			t.Error("a lasting shortage has purged nothing")
-		}
+		expect(0, 100, 0)
+		expect(backlogWait-time.Second, 0, 0)
+		expect(time.Second, 100, 0)
+		expect(backlogWait, 100, 100)
+		k.cover(gain{freed: needs{fs: {bytes: 100}}, slow: true})
+		expect(reportWaitMax, 130, 30)
+		expect(time.Second, 70, 30)
+		expect(slowWait, 70, 70)
 	})
 }

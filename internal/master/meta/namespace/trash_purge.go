@@ -142,13 +142,12 @@ func (o trashOp) oldestEntries(v ashlar.VolumeID, limit int) []*trashEntry {
 type Purge struct {
 	// Until, unless nil, is the moment of the newest deletion to purge.
 	Until *TrashTime
-	// Bytes and Entries are limits unless they are 0.
-	Bytes, Entries uint64
+	// Entries is a limit unless it is 0.
+	Entries uint64
 	// SpareOpen starts the retention of open orphans again, instead of purging them.
 	SpareOpen bool
-	// Pool, unless 0, limits the purge to the files in that pool, and to the entries from the number From on.
-	Pool uint32
-	From uint64
+	// Only, unless nil, limits the purge to these items.
+	Only []TrashItem
 }
 
 // Purged is the result of PurgeTrash.
@@ -169,17 +168,18 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 		return done, o.damage
 	}
 	due := func(at TrashTime) bool {
-		return (p.Until == nil || !p.Until.before(at)) && (p.Bytes == 0 || done.Bytes < p.Bytes) && (p.Entries == 0 || done.Entries < p.Entries)
+		return (p.Until == nil || !p.Until.before(at)) && (p.Entries == 0 || done.Entries < p.Entries)
 	}
-	entries, gaps, cause := o.trash().purgeCandidates(v, p), o.trash().loadGaps(v), purgeExpired
-	if p.Bytes != 0 || p.Entries != 0 {
+	entries, erases := o.trash().purgeCandidates(v, p)
+	gaps, cause := o.trash().loadGaps(v), purgeExpired
+	if p.Only != nil || p.Entries != 0 {
 		cause = purgeEarly
 	}
 	for _, e := range entries {
 		if !due(e.TrashTime) || o.trashWork.bytes > trashBytesMax {
 			break
 		}
-		if p.Pool == 0 {
+		if p.Only == nil {
 			o.trash().trashOf(v).First = e.id
 		}
 		if _, open := tx.Get(key.Orphan(e.Inode)); open && p.SpareOpen {
@@ -192,7 +192,7 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 		done.Bytes += o.trash().purge(v, e)
 		done.Entries++
 	}
-	if gaps.store(tx, v); len(entries) > 0 || p.Pool != 0 {
+	if gaps.store(tx, v); len(entries) > 0 || !erases {
 		return done, o.settle()
 	}
 	if d := new(deletedVolume); o.trash().loadTrashRecord(key.DeletedVolume(v), d) {
@@ -201,7 +201,7 @@ func PurgeTrash(tx key.Tx, now int64, v ashlar.VolumeID, p Purge) (done Purged, 
 			o.trash().loadTrashRecord(key.Usage(ashlar.PartitionOf(d.Root), v), &u)
 			done.Bytes, err = u.Bytes, o.trash().eraseFromTrash(v, d)
 		}
-	} else if _, exists := tx.Get(key.Volume(v)); !exists {
+	} else if _, exists := tx.Get(key.Volume(v)); !exists && p.Only == nil {
 		tx.Delete(key.Trash(v))
 		tx.Delete(key.TrashGaps(v))
 	}

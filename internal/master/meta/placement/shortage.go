@@ -1,34 +1,62 @@
 package placement
 
-import "github.com/ashlarfs/ashlar/internal/wire"
+import "github.com/ashlarfs/ashlar"
 
-// The trash gives way while a pool has less than trashPoolPercent free, or one of its disks has less than
-// trashDiskPercent of its bytes or inodes free. Both are above the levels at which the status warns.
+// The trash gives way on a disk with replicas that has less than trashDiskPercent of its bytes or inodes free. While a
+// pool has less than trashPoolPercent free, that level applies to all its disks. Both are above the levels at
+// which the status warns.
 const (
 	trashPoolPercent = 16
 	trashDiskPercent = 11
 )
 
-// Shortage returns how many bytes of user data the trash must give up in a pool with the capacity c.
-// headroom is the least space to keep free on each disk: it has to last until deletions take effect.
-func (v *View) Shortage(f *Facts, p *Pool, c Capacity, headroom uint64) uint64 {
+// Shortage is the space that the trash must give up on one file system.
+type Shortage struct {
+	Bytes, Inodes uint64
+	// Encodes says that a cold tier moves data off the file system.
+	Encodes bool
+}
+
+// Shortages returns the file systems that are short of space. headroom is the least space to keep free on
+// a disk with replicas: it has to last until deletions take effect.
+func (v *View) Shortages(f *Facts, capacity func(pool uint32) Capacity, headroom uint64) map[FileSystemID]Shortage {
 	lacking := func(have, want uint64) uint64 { return want - min(have, want) }
-	cold := f.cold(p.ID)
-	if cold.Awaited {
-		return 0 // the backlog is not known yet
-	}
-	var worst uint64
-	for _, id := range v.DiskIDs() {
-		if u, ok := f.usage(id); ok && v.seats[id] > 0 && v.usable(p, id) {
-			worst = max(worst, lacking(u.Free, max(headroom, u.size()/100*trashDiskPercent)),
-				lacking(u.FreeInodes, u.Inodes/100*trashDiskPercent)*wire.SmallFileSpace)
+	ids, out, relief := v.DiskIDs(), map[FileSystemID]Shortage{}, map[FileSystemID]uint64{}
+	for _, p := range v.Pools {
+		cold, c, encodes := f.cold(p.ID), capacity(p.ID), v.Tiers[p.ID].Encodes()
+		if cold.Awaited {
+			continue // the backlog is not known yet
+		}
+		low, incoming := !c.Partial && c.Free < (c.Total-c.Frozen)/100*trashPoolPercent, map[ashlar.DiskID]float64{}
+		if low {
+			v.addIncoming(f, p, ids, incoming)
+		}
+		stuck, _ := v.stuckReplicas(p)
+		shards := v.ShardPool(p)
+		for _, id := range ids {
+			u, ok := f.usage(id)
+			replicas := v.seats[id] > 0 && v.usable(p, id) || stuck[id]
+			if !ok || !replicas && (!encodes || !v.usable(shards, id)) {
+				continue
+			}
+			fs := v.FileSystem(id)
+			s := out[fs]
+			if low {
+				s.Bytes = max(s.Bytes, lacking(u.Free, u.size()/100*trashPoolPercent+uint64(incoming[id])))
+			}
+			if replicas {
+				s.Bytes = max(s.Bytes, lacking(u.Free, max(headroom, u.size()/100*trashDiskPercent)))
+				s.Inodes, s.Encodes = lacking(u.FreeInodes, u.Inodes/100*trashDiskPercent), s.Encodes || encodes
+				relief[fs] += cold.Draining / max(1, uint64(c.Disks)/uint64(max(1, p.Replicas))) // encoding frees that space
+			}
+			out[fs] = s
 		}
 	}
-	// Only a part of the deleted data is on the fullest disk.
-	short := worst * max(1, uint64(c.Disks)/uint64(max(1, p.Replicas)))
-	short -= min(short, cold.Draining) // encoding frees that space
-	if c.Partial {
-		return short
+	for fs, s := range out {
+		s.Bytes -= min(s.Bytes, relief[fs])
+		if out[fs] = s; s.Bytes+s.Inodes == 0 {
+			delete(out, fs)
+		}
 	}
-	return max(short, lacking(c.Free, (c.Total-c.Frozen)/100*trashPoolPercent))
+	return out
 }
