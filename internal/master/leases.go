@@ -113,6 +113,33 @@ func (l *lead) returnLeases(o *wire.Operation) (wire.Message, error) {
 	return &wire.Empty{}, nil
 }
 
+// inheritLeases serves wire.InheritLeases.
+func (l *lead) inheritLeases(ctx context.Context, o *wire.Operation, m *wire.InheritLeases) (wire.Message, error) {
+	for {
+		changed, ended := l.leases.Changed(), true
+		err := l.admitted(o, func() {
+			heir, dead := l.sessions[o.Session], l.sessions[m.Session]
+			if ended = dead == nil || dead == heir || dead.key != heir.key; ended {
+				return
+			}
+			l.leases.Bequeath(dead.id, heir.id, m.Inodes)
+			if !dead.losing {
+				dead.losing, dead.mayReturn = true, false
+				l.wakeups.Failure.Notify()
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		if ended {
+			return &wire.InheritedLeases{Inodes: l.leases.ExclusiveAmong(o.Session, m.Inodes)}, nil
+		}
+		if err := l.Wait(ctx, changed, leader.Forever); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // watchLeases serves wire.WatchLeases.
 func (l *lead) watchLeases(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	return l.recalls(ctx, r.Msg.(*wire.WatchLeases))

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -429,6 +430,35 @@ func TestLookupAndReaddirWaitForBufferedAttributesOfSymlinksAndSpecialFiles(t *t
 				ended(t, "the answer", done)
 				ino += 2
 			}
+		}
+	})
+}
+
+// The successor of a dead client gets its leases before any waiting client does. I-7
+func TestAnHeirGetsTheLeasesOfASessionThatItEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dead, other, dir, file := leased(t)
+		ino, session := file.Attr.Inode, dead.Session()
+		var seen wire.Entry
+		looking := c.begin(other, &wire.Lookup{Parent: dir, Name: "f"}, &seen)
+		eventually(t, "the lease is recalled", func() bool { return len(dead.asked()) > 0 })
+
+		heir := c.holder("heir")
+		var got wire.InheritedLeases
+		c.do(heir.Conn, &wire.InheritLeases{Session: session, Inodes: []ashlar.Inode{dir, ino}}, &got)
+		if !slices.Equal(got.Inodes, []ashlar.Inode{ino}) {
+			t.Fatalf("inherited %v, want the exclusive lease on %v", got.Inodes, ino)
+		}
+		commit := &wire.Commit{Inode: ino, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}
+		if err := dead.DoIn(c.ctx(), session, root, commit, new(wire.Entry)); err == nil {
+			t.Error("the ended session has changed the file")
+		}
+		pending(t, "the look-up", looking)
+		c.do(heir.Conn, commit, new(wire.Entry))
+		heir.give(ino, ashlar.LeaseShared, false)
+		ended(t, "the look-up", looking)
+		if seen.Attr.Size != 77 {
+			t.Errorf("size %d, want what the heir has committed", seen.Attr.Size)
 		}
 	})
 }

@@ -50,6 +50,8 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.returnLeases(o)
 	case *wire.AcquireLease:
 		return l.acquire(ctx, o)
+	case *wire.InheritLeases:
+		return l.inheritLeases(ctx, o, body)
 	case *wire.RaiseLeases:
 		return l.raiseLeases(ctx, o, body, r.Peer)
 	case *wire.WatchLock:

@@ -305,9 +305,9 @@ func (l *lead) forgetSession(id ashlar.SessionID) {
 	l.sessMu.Lock()
 	delete(l.sessions, id)
 	l.ended[id] = true
-	l.sessMu.Unlock()
 	l.opens.end(id)
-	l.leases.End(id)
+	l.leases.End(id) // under the lock, because inheritLeases expects that a missing session has passed on its leases
+	l.sessMu.Unlock()
 	l.features.nfs.SessionEnded(id)
 	l.wakeups.Placement.Notify()
 	l.wakeups.Closed.Notify()

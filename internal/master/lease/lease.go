@@ -91,6 +91,7 @@ type holder struct {
 	number  uint64                  // of the last recall
 	recalls map[uint64]ashlar.Inode // not answered yet, by number
 	news    chan struct{}           // closed and replaced at a recall
+	bequest bequest
 }
 
 // New returns the empty table of a leader's term. Recalls are numbered above those of
@@ -140,6 +141,7 @@ func (t *Table) End(s ashlar.SessionID) {
 	defer t.mu.Unlock()
 	delete(t.awaited, s)
 	if h := t.sessions[s]; h != nil {
+		t.passOn(s, h.bequest)
 		for ino := range h.inodes {
 			t.drop(s, ino)
 		}

@@ -24,7 +24,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 		GetOwnerQuotas GetRoom
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName GetImageWriter CheckBase HasBuckets`)
 	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
-		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot SetImageWriter ReportRestore RestoreObject`)
+		GetAllowance Reserve Grow Commit Commits RaiseLeases InheritLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot SetImageWriter ReportRestore RestoreObject`)
 	w := newWorld(t)
 	for _, k := range wire.Kinds() {
 		m := wire.New(k)
