@@ -24,6 +24,8 @@ var mountOptions = []helpEntry{
 	{"allow_other, noallow_other", "Allow all users to access the mount (default), or only the user who mounted it."},
 	{"fsname=TEXT", "The name that `df` shows for the mount. The default is CLUSTER:VOLUME."},
 	{"log=FILE", "Write the log to FILE instead of the system log."},
+	{"spool=DIR", "Keep closed files and metadata changes in DIR until the cluster has them, so that they survive the death of the mount's process. " +
+		"The default is `/run/ashlar-spool` for root, and `/dev/shm/ashlar-spool-UID` for other users. In a container, name a directory that outlives the container."},
 	{"foreground", "Stay in the foreground and log to standard error."},
 	{"pprof=ADDRESS", "Serve Go profiling data on a loopback address."},
 	{"relatime, noatime, strictatime, nodiratime", "Choose which reads update the access time. With `relatime` (default), the first read after a change updates it, and so does one read per day. " +

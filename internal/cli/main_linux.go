@@ -2,6 +2,7 @@ package cli
 
 import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
@@ -11,7 +12,7 @@ func runWatchdog() (status int, ok bool) {
 	var err error
 	switch {
 	case fusefs.IsGuard():
-		err = fusefs.RunGuard()
+		err = mount.RunWatchdog()
 	case address.IsGuard():
 		err = address.RunGuard()
 	default:

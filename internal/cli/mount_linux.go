@@ -22,16 +22,16 @@ used (see "ashlar --help").
 The command returns when the volume is mounted, and a background process then
 serves the mount. To stop it, run "umount DIR", or send it SIGTERM or SIGINT.
 After a signal, the process unmounts the volume, syncs buffered data and exits.
-A second signal ends it immediately.
+A second signal ends it immediately. Closed files survive the death of the
+process: its watchdog, or the next mount on this machine, finishes writing them.
 
 While the cluster is unreachable, requests wait indefinitely and df shows the
 last known values. With the option soft, requests fail after a timeout instead.
 The error is ETIMEDOUT, also for buffered writes.
 
 A plain "umount DIR" can return before all written data is on stable storage.
-The background process finishes writing and then exits. If you kill it earlier,
-you can lose data that was not synced. To make umount wait for that process, you
-need the link umount.fuse.ashlar and one of the following:
+The background process finishes writing and then exits. To make umount wait for
+that process, you need the link umount.fuse.ashlar and one of the following:
 
   - Unmount with "umount -c DIR", as systemd does.
   - Mount with the option _netdev. A plain "umount DIR" then waits too.

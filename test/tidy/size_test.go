@@ -79,7 +79,7 @@ var decoders = []string{
 	"internal/gateway/nbd", "internal/gateway/nfs/xdr", "internal/gateway/nfs/oncrpc", "internal/gateway/nfs/oncrpc/krb5", "internal/gateway/nfs", "internal/gateway/nfs/exportfs", "internal/gateway/iscsi/scsi", "internal/gateway/iscsi", "internal/gateway/iscsi/pdu", "internal/gateway/iscsi/tgtadm",
 	"internal/gateway/address", "internal/gateway/address/neighbour", "internal/gateway/dns", "internal/gateway/smb", "internal/gateway/smb/smbconf",
 	"internal/gateway/s3/sigv4", "internal/gateway/s3/checksum", "internal/gateway/s3/s3xml", "internal/gateway/s3/policy", "internal/gateway/s3/cors", "internal/gateway/s3/postform", "internal/gateway/s3/lifecycle",
-	"internal/backup/store", "internal/siteconfig", "internal/sys/drive", "internal/node/hostcheck", "internal/tools/doctor", "internal/tools/csi", "internal/monitor/console", "internal/monitor/console/access",
+	"internal/volume/file/spool", "internal/backup/store", "internal/siteconfig", "internal/sys/drive", "internal/node/hostcheck", "internal/tools/doctor", "internal/tools/csi", "internal/monitor/console", "internal/monitor/console/access",
 }
 
 func TestFilesEndInOneNewline(t *testing.T) {

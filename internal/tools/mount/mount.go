@@ -82,13 +82,14 @@ func serve(ctx context.Context, o *Options, conf client.Config, volume string, r
 			return err
 		}
 	}
-	c, fs, m, err := o.mount(ctx, conf, volume)
+	m, err := o.mount(ctx, conf, volume)
 	if err != nil {
 		return err
 	}
-	unguard, err := m.Guard()
-	if err != nil {
-		log.Warn("cannot start the mount watchdog: if this process is killed, programs that use the mount may hang", "err", err)
+	task, taskErr := m.spooler.task(o.LogFile)
+	unguard, err := m.Guard(task)
+	if err = errors.Join(taskErr, err); err != nil {
+		log.Warn("cannot start the mount watchdog: if this process is killed, programs that use the mount may hang, and closed files wait for the next mount", "err", err)
 	}
 	defer unguard()
 	if err := m.Answers(); err != nil {
@@ -110,16 +111,16 @@ func serve(ctx context.Context, o *Options, conf client.Config, volume string, r
 	select {
 	case <-gone:
 	case <-ctx.Done():
-		unmount(log, m, gone)
+		unmount(log, m.Mount, gone)
 	}
 	late := time.AfterFunc(syncWarningDelay, func() {
-		log.Warn("the volume is unmounted, but buffered data is still being written to the cluster; the data is lost if this process is killed or receives SIGTERM twice", "pid", os.Getpid())
+		log.Warn("the volume is unmounted, but buffered data is still being written to the cluster; do not switch this machine off yet", "pid", os.Getpid())
 	})
 	defer late.Stop()
-	err = fs.Sync(context.Background()) // without a timeout, which would lose data
+	err = m.volume.Sync(context.Background()) // without a timeout, which would lose data
 	last, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	return errors.Join(err, c.Close(last))
+	return errors.Join(err, m.client.Close(last), m.spooler.close())
 }
 
 // sessionName returns the name of a mount's session. A long path is shortened at the front.
@@ -132,27 +133,37 @@ func sessionName(host, dir string) string {
 	return name
 }
 
+// mounted is a mount with everything that serves it.
+type mounted struct {
+	*fusefs.Mount
+	client  *client.Client
+	volume  *file.FS
+	spooler *spooler
+}
+
 // mount opens a session and mounts the volume.
-func (o *Options) mount(ctx context.Context, conf client.Config, volume string) (*client.Client, *file.FS, *fusefs.Mount, error) {
+func (o *Options) mount(ctx context.Context, conf client.Config, volume string) (*mounted, error) {
 	dctx, cancel := context.WithTimeout(ctx, o.ConnectTimeout)
 	defer cancel()
 	c, err := client.DialConfig(dctx, conf)
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, err
 	}
 	o.fuse.Logger = conf.Logger
 	kernel := fusefs.New(o.fuse)
-	fs, err := plumbing.OpenFS(dctx, c, volume, kernel.Drop)
+	m := &mounted{client: c}
+	if m.volume, err = plumbing.OpenFS(dctx, c, volume, kernel.Drop); err == nil {
+		m.spooler, err = o.startSpooler(ctx, conf, c, m.volume)
+	}
 	if err == nil {
-		var m *fusefs.Mount
-		if m, err = kernel.Mount(fs); err == nil {
-			return c, fs, m, nil
+		if m.Mount, err = kernel.Mount(m.volume); err == nil {
+			return m, nil
 		}
 	}
 	if cerr := c.Close(dctx); cerr != nil {
 		conf.Logger.Warn("cannot close the session with the masters cleanly", "err", cerr)
 	}
-	return nil, nil, nil, err
+	return nil, errors.Join(err, m.spooler.close())
 }
 
 // unmount removes the mount. A mount that is in use is detached, and served for up to detachTimeout.

@@ -45,6 +45,7 @@ type Options struct {
 	remount   bool
 	noFail    bool
 	syncNames bool
+	spoolDir  string
 	fuse      fusefs.Options
 }
 
@@ -141,6 +142,10 @@ func (o *Options) parseList() error {
 		case "denylinks":
 			if o.fuse.DenyLinks = value; !filepath.IsAbs(value) {
 				err = errors.New("expected the absolute path of a file")
+			}
+		case "spool":
+			if o.spoolDir = value; !filepath.IsAbs(value) {
+				err = errors.New("expected the absolute path of a directory")
 			}
 		case "ino32":
 			o.fuse.Ino32 = true

@@ -33,8 +33,8 @@ type allowance struct {
 	asked chan struct{} // closed when there is an answer; nil while nobody asks
 }
 
-// later tells whether closing a handle may leave its data to be written behind, and sets
-// room aside for that.
+// later tells whether closing a handle may leave its data to be written behind. It sets
+// room aside for that, and copies the data into the spool.
 func (i *inode) later(ctx context.Context, flags Flags) bool {
 	if !i.mayWait(flags) {
 		return false
@@ -47,7 +47,7 @@ func (i *inode) later(ctx context.Context, flags Flags) bool {
 		case <-ctx.Done():
 		}
 	}
-	return ok
+	return ok && i.spoolAtClose()
 }
 
 // setAside sets room aside for a file that is about to be closed, and tells whether there

@@ -9,16 +9,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Files that are new, small and closed are written behind the close: many
 // together, while whoever closed them goes on. Nobody else can tell, as their
-// lease is exclusive until then. What was closed and not synced may be lost with
-// this process, as with a page cache.
+// lease is exclusive until then. The spool keeps them in case this process dies (spooled.go).
 const (
 	// BehindSize is the largest of them, in bytes.
-	BehindSize = 1 << 20
+	BehindSize = spool.FileSizeMax
 	// BehindMax is how many wait, or are being written, at most; a close waits
 	// for its own beyond.
 	BehindMax = 1024
@@ -66,6 +66,7 @@ func (i *inode) mayWait(flags Flags) bool {
 	i.mu.Lock()
 	quotas := scopeOf(&i.known.attr)
 	ok := i.known.bare && i.known.attr.Size == 0 && i.unsaved.end <= min(BehindSize, uint64(i.known.ref.Layout.ChunkSize)) && i.known.attr.Nlink > 0
+	ok = ok && (i.isSpooled() || i.maySpool())
 	i.mu.Unlock()
 	ok = ok && !i.syncsAtClose() && fs.rooms.ample(quotas) && fs.files.untoldErrors() < UntoldMax
 	b := &fs.behind

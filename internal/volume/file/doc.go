@@ -31,8 +31,8 @@
 //
 // # What is lost
 //
-// With this process: everything not yet flushed, and the changes of names that the
-// leader was not told yet, as with a page cache. With
+// With this process: writes to files that are still open. Closed files and metadata changes
+// are in the spool, if the FS has one (spooled.go). With
 // its session: only buffered changes that conflict with other clients' changes, and the locks
 // and writes of files that others have locked since (resume.go, relock.go, names/replay.go).
 // Each such loss is reported.

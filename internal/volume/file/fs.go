@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -103,6 +104,7 @@ type FS struct {
 	behind behind
 	rooms  rooms
 	grants grants
+	spool  *spool.Spool // nil unless UseSpool was called
 
 	clientBuffers *fair.Pool[ashlar.SessionID] // replaces dirty for the clients of a gateway
 

@@ -131,6 +131,7 @@ func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags 
 	i.merge(&e, false)
 	i.mu.Lock()
 	i.stored.whole, i.known.bare, i.stored.bounded = true, true, true // nothing of it was ever unsynced
+	i.known.name = m.Name
 	i.mu.Unlock()
 	return fs.handle(i, flags), true, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -43,6 +44,7 @@ type inode struct {
 	patches  patches
 	failed   failed
 	recovery recovery
+	spooled  spooled
 	lockers  lockers
 	handles  int // open handles; unlike opens, it does not count background work
 }
@@ -51,8 +53,9 @@ type inode struct {
 type known struct {
 	valid bool // the rest has been set
 	attr  ashlar.Attr
-	ref   *Ref // replaced, never modified
-	bare  bool // made by this open, and no extended attribute set since
+	ref   *Ref   // replaced, never modified
+	bare  bool   // made by this open, and no extended attribute set since
+	name  string // under which this open made it
 
 	unsynced *object.Unsynced // of every ref
 }
@@ -161,8 +164,8 @@ func (i *inode) merge(e *wire.Entry, own bool) {
 			i.stored.whole = false
 			i.stored.foreign++
 		}
-		if r := &i.recovery; own && r.suspended != nil && e.Attr.Version == r.base.version+1 {
-			r.base = contentOf(&e.Attr)
+		if r := &i.recovery; own && r.suspended != nil && e.Attr.Version == r.base.Version+1 {
+			r.base = spool.ContentOf(&e.Attr)
 		}
 		// A change of metadata must move the ctime that is shown, even if this clock is ahead of the leader's.
 		hidden := e.Attr.Version == old && e.Attr.Ctime > i.known.attr.Ctime && e.Attr.Ctime <= i.unsaved.mtime
@@ -171,6 +174,7 @@ func (i *inode) merge(e *wire.Entry, own bool) {
 			i.advanceShownTime()
 		}
 		i.place(&e.Object, e.Hint)
+		i.spoolDeleted()
 	}
 	i.mu.Unlock()
 }
@@ -236,6 +240,7 @@ func (i *inode) size() uint64 {
 // and drop it: others see what is in the object. mu must be held.
 func (i *inode) fail(err error) {
 	i.failed.n, i.failed.last = i.failed.n+1, err
+	i.abandonSpooled()
 	if i.fs.o.Drop != nil {
 		i.fs.Dropping(i.id, names.Span{})
 	}

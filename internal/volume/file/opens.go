@@ -93,6 +93,7 @@ func (i *inode) letGo(flags Flags) {
 	delete(fs.files.m, i.id)
 	i.mu.Lock()
 	i.free()
+	i.abandonSpooled()
 	fs.unsynced.keep(i)
 	i.mu.Unlock()
 	fs.files.keepUntold(i)

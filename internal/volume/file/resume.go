@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -22,19 +23,11 @@ import (
 // A handle whose writes were discarded fails every later write, sync and close. A write that
 // succeeded after the lost ones would leave a hole.
 
-// content identifies a state of a file's data.
-type content struct {
-	version, size uint64
-	mtime         int64
-}
-
-func contentOf(a *ashlar.Attr) content { return content{a.Version, a.Size, a.Mtime} }
-
 // recovery is the state of a file across lost sessions. inode.mu guards it.
 type recovery struct {
 	suspended chan struct{} // closed when the suspension ends; nil if there is none
-	base      content       // on which the buffered writes of a suspended file are based
-	sent      content       // that the last commit leads to; its answer may never come
+	base      spool.Content // on which the buffered writes of a suspended file are based
+	sent      spool.Content // that the last commit leads to; its answer may never come
 	// moved says that the file got another layer while data beyond its committed size was in the
 	// old one only.
 	moved bool
@@ -46,12 +39,8 @@ type recovery struct {
 
 // sending records the state that a commit leads to. mu must be held.
 func (i *inode) sending(m *wire.Commit) {
-	a := &i.known.attr
-	c := content{a.Version + 1, max(a.Size, m.Size), m.Mtime}
-	if m.Set.Valid&wire.SetMtime != 0 && m.Set.Mtime != m.Mtime { // that raises the version again
-		c.version, c.mtime = c.version+1, m.Set.Mtime
-	}
-	i.recovery.sent = c
+	i.recovery.sent = spool.ContentOf(&i.known.attr).After(m)
+	i.spoolSent()
 }
 
 // continues reports whether a write that began in a term may still be buffered. mu must be held.
@@ -98,7 +87,7 @@ func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 		i.discard()
 		return false, false
 	}
-	i.recovery.suspended, i.recovery.base, i.recovery.moved = make(chan struct{}), contentOf(&i.known.attr), false
+	i.recovery.suspended, i.recovery.base, i.recovery.moved = make(chan struct{}), spool.ContentOf(&i.known.attr), false
 	i.runs.endSending()
 	i.opens.count(Direct, 1) // until resume ends
 	return true, true
@@ -155,8 +144,8 @@ func (i *inode) isUnchanged(e *wire.Entry) bool {
 	i.merge(e, false)
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	r, now := &i.recovery, contentOf(&e.Attr)
-	return !r.moved && (now == r.base || now == r.sent && now.version > r.base.version)
+	r := &i.recovery
+	return !r.moved && spool.ContentOf(&e.Attr).Unchanged(r.base, r.sent)
 }
 
 // endSuspension continues or discards the writes. It returns false if the lease was reclaimed in a

@@ -330,6 +330,7 @@ func (i *inode) cut(off uint64) (end func(cut bool)) {
 		before := i.dirty.bytes
 		i.dirty.drop(off)
 		i.patches.cut(off)
+		i.unspool()
 		i.unreserve(before - i.dirty.bytes)
 		i.unsaved.changed, i.unsaved.end, i.unsaved.set.Valid, i.unsaved.torn = false, 0, 0, false
 	}

@@ -35,6 +35,7 @@ func (fs *FS) setBehind(ctx context.Context, i *inode, m *wire.SetAttr) (bool, e
 		return false, nil
 	}
 	i.unsaved.setTimes(m, &i.known.attr, fs.Now())
+	i.spoolTimes()
 	i.age()
 	return true, nil
 }

@@ -130,6 +130,7 @@ func (i *inode) uncommitted(ofSync bool) (m *wire.Commit, committed func()) {
 	return m, func() {
 		i.mu.Lock()
 		defer i.mu.Unlock()
+		i.spoolCommitted(m, seq)
 		if provisional {
 			i.committedProvisionally(m, all, seq)
 		} else if i.unsaved.seq == seq && all { // otherwise the next one tells the times again, too

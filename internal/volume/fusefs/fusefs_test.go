@@ -326,7 +326,7 @@ const mapVariable = "ASHLAR_TEST_MAP"
 // runtime takes a thread that waits for a page to be running.
 func TestMain(m *testing.M) {
 	if fusefs.IsGuard() {
-		if err := fusefs.RunGuard(); err != nil {
+		if _, err := fusefs.RunGuard(); err != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ const guardName = "ashlar mount guard"
 const (
 	// guardReady is what the guard says once it looks after the mount.
 	guardReady = "ready"
+	// guardDismissed follows the task if the mount ends cleanly.
+	guardDismissed = "dismissed"
 	// guardSignal is what the guard gets when the thread that started it ends.
 	guardSignal = syscall.SIGUSR1
 	// guardPatience is how long a thread may take from the signal to its end.
@@ -44,11 +47,11 @@ const (
 )
 
 // Guard starts the guard of a mount, which ends with this process, or when the
-// function it returns is called. Only root may have the kernel give a mount up:
-// others have none.
-func (m *Mount) Guard() (end func(), err error) {
+// function it returns is called. If this process dies, RunGuard returns task, which is one
+// line. Only root may have the kernel give a mount up, so other users need a guard only for a task.
+func (m *Mount) Guard(task []byte) (end func(), err error) {
 	end = func() {}
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && task == nil {
 		return end, nil
 	}
 	at, err := findMount(m.dir)
@@ -74,6 +77,9 @@ func (m *Mount) Guard() (end func(), err error) {
 		opening.Lock()
 		err := c.Start()
 		opening.Unlock()
+		if err == nil {
+			_, err = fmt.Fprintf(in, "%s\n", task)
+		}
 		if err == nil { // a signal before it listens would end it
 			_, err = io.ReadFull(out, make([]byte, len(guardReady)))
 		}
@@ -85,6 +91,7 @@ func (m *Mount) Guard() (end func(), err error) {
 		return end, errors.Join(err, in.Close())
 	}
 	return func() {
+		_, _ = io.WriteString(in, guardDismissed) // it may have been killed
 		_ = in.Close()
 		<-over
 	}, nil
@@ -94,35 +101,47 @@ func (m *Mount) Guard() (end func(), err error) {
 // RunGuard does, and nothing else.
 func IsGuard() bool { return os.Getenv(guardEnv) != "" }
 
-// RunGuard waits for the end of the process that serves a mount.
-func RunGuard() error {
+// RunGuard waits for the end of the process that serves a mount. It returns the task that Guard
+// was given, unless the process has ended cleanly.
+func RunGuard() (task []byte, err error) {
 	of := strings.SplitN(os.Getenv(guardEnv), " ", 3)
 	if len(of) < 3 {
-		return fmt.Errorf("invalid arguments for the mount watchdog: %q (a bug in Ashlar)", of)
+		return nil, fmt.Errorf("invalid arguments for the mount watchdog: %q (a bug in Ashlar)", of)
 	}
 	thread, device, dir := filepath.Join("/proc", strconv.Itoa(os.Getppid()), "task", of[0]), of[1], of[2]
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // they are for the server
 	killed := make(chan os.Signal, 1)
 	signal.Notify(killed, guardSignal)
-	if _, err := os.Stdout.WriteString(guardReady); err != nil {
-		return err
+	in := bufio.NewReader(os.Stdin)
+	if task, err = in.ReadBytes('\n'); err != nil {
+		return nil, err
 	}
-	over := make(chan error, 1)
+	task = bytes.TrimSpace(task)
+	if _, err := os.Stdout.WriteString(guardReady); err != nil {
+		return nil, err
+	}
+	dismissed := make(chan bool, 1)
 	go func() {
-		_, err := io.Copy(io.Discard, os.Stdin)
-		over <- err
+		rest, _ := io.ReadAll(in)
+		dismissed <- string(rest) == guardDismissed
 	}()
 	for ending := false; !ending; {
 		select {
-		case err := <-over: // it is gone, and with it whatever it had open
-			return err
+		case clean := <-dismissed: // it is gone, and with it whatever it had open
+			if clean {
+				return nil, nil
+			}
+			return task, nil
 		case <-killed:
 			for began := time.Now(); !ending && time.Since(began) < guardPatience; <-time.After(guardLook) {
 				ending = isGone(thread)
 			}
 		}
 	}
-	return abandon(dir, device)
+	if os.Geteuid() != 0 {
+		return task, nil
+	}
+	return task, abandon(dir, device)
 }
 
 // isGone tells whether a thread has ended. Others of its process may be waiting

@@ -76,7 +76,7 @@ func BeStuck(dir string) error {
 	}
 	go s.server.Serve()
 	m := &Mount{dir: dir, server: s.server}
-	if _, err := m.Guard(); err != nil {
+	if _, err := m.Guard(nil); err != nil {
 		return err
 	}
 	fmt.Println("mounted")

@@ -214,18 +214,7 @@ func (cl *Client) LoseWhile(meanwhile func()) {
 	c.mu.Lock()
 	cl.shown.Store(0)
 	close(cl.lost)
-	if _, err := session.Lose(&c.tx, cl.session, c.tick()); err != nil {
-		panic(err)
-	}
-	if err := session.FenceDone(&c.tx, cl.session); err != nil {
-		panic(err)
-	}
-	c.wanted.Left(cl.session, 0)
-	for ino := range c.opens {
-		c.opens.Close(ino, cl.session)
-	}
-	c.leases.End(cl.session)
-	c.release(cl.session)
+	c.fence(cl.session)
 	cl.begin()
 	next, holder := cl.session, cl.holder
 	c.mu.Unlock()
@@ -234,6 +223,23 @@ func (cl *Client) LoseWhile(meanwhile func()) {
 		h.SessionLost()
 	}
 	cl.shown.Store(uint64(next))
+}
+
+// fence ends a session and releases what it holds. c.mu must be held.
+func (c *Cluster) fence(id ashlar.SessionID) {
+	if _, err := session.Lose(&c.tx, id, c.tick()); err != nil {
+		panic(err)
+	}
+	if err := session.FenceDone(&c.tx, id); err != nil {
+		panic(err)
+	}
+	c.tx.Commit()
+	c.wanted.Left(id, 0)
+	for ino := range c.opens {
+		c.opens.Close(ino, id)
+	}
+	c.leases.End(id)
+	c.release(id)
 }
 
 // SetFault has f asked before every data request ("read", "write", "sync") and operation; an
@@ -249,6 +255,9 @@ func (cl *Client) faulty(op string) error {
 
 // Session implements file.Meta.
 func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.Load()) }
+
+// Cluster implements spool.Session.
+func (cl *Client) Cluster() (ashlar.ClusterID, ashlar.History) { return ashlar.ClusterID{1}, 1 }
 
 // WaitSession returns the session, and a channel that is closed when it is lost.
 func (cl *Client) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{}, error) {

@@ -80,6 +80,12 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 		defer c.delegations.Returned()
 		defer c.wanted.Left(o.Session, o.For.ID)
 		defer func() { _ = c.back(o.Session, nil, nil) }() // for files that were closed
+	case *wire.InheritLeases:
+		c.leases.Bequeath(m.Session, o.Session, m.Inodes)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.fence(m.Session)
+		return &wire.InheritedLeases{Inodes: c.leases.ExclusiveAmong(o.Session, m.Inodes)}, nil
 	case *wire.RaiseLeases:
 		r := &wire.RaiseLeasesReply{}
 		c.mu.Lock()

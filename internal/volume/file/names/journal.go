@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -19,7 +20,8 @@ import (
 // and sent with others. Nobody else can tell, as an operation that asks for what
 // was changed has the lease recalled, and that waits for the journal. The leader
 // makes the changes in the order in which they were made here, so that a crash of
-// this process leaves some of the first of them, as on a local file system.
+// this machine leaves some of the first of them, as on a local file system. The spool
+// keeps the others in case only this process dies.
 const (
 	// JournalDelay is how long a change waits for others.
 	JournalDelay = 50 * time.Millisecond
@@ -52,6 +54,7 @@ type journal struct {
 	reserving    bool
 	changing     map[ashlar.Inode]int // by operations under way that the leader makes
 	takes        taken
+	spool        *spool.Spool // nil for none
 	replay       replay
 	rider        *rider                 // a commit that may go with the next batch
 	carryRefused clock.Time             // when a leader last did not know wire.JournalCommit; 0 for never
@@ -105,6 +108,18 @@ func (j *journal) dropStaleKick() {
 		default:
 		}
 	}
+}
+
+// SpoolJournal keeps every buffered change in s too. It must be called before the first change.
+func (t *Tree) SpoolJournal(s *spool.Spool) {
+	t.leases.mu.Lock()
+	defer t.leases.mu.Unlock()
+	t.leases.journal.spool = s
+}
+
+// keep copies the next change into the spool, and reports whether it may be buffered. leases.mu must be held.
+func (j *journal) keep(e *entry) bool {
+	return j.spool == nil || j.spool.AddChange(&spool.Change{Number: j.made + 1, Journaled: e.Journaled, Expected: e.expected})
 }
 
 // note adds a change to the journal. leases.mu must be held.
@@ -191,8 +206,11 @@ func (t *Tree) send(part []*entry) *wire.JournalReply {
 	for pause := background.NewBackoff(); ; {
 		in := t.leader.Session() // first: the journal learns of a loss before there is a next session
 		t.leases.mu.Lock()
-		state := t.leases.journal.replay
+		state, kept := t.leases.journal.replay, t.leases.journal.spool
 		t.leases.mu.Unlock()
+		if kept != nil {
+			kept.Sending(part[len(part)-1].number)
+		}
 		var r *wire.JournalReply
 		var err error
 		if part[0].number <= state.upTo {
@@ -251,6 +269,9 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 	var doubtful []ashlar.Inode
 	l.mu.Lock()
 	j := &l.journal
+	if j.spool != nil {
+		j.spool.Done(part[len(part)-1].number)
+	}
 	for k, e := range part {
 		res := &r.Results[k]
 		if res.What != ashlar.Other {

@@ -2,10 +2,10 @@ package names
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/spool"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -109,24 +109,5 @@ func (j *journal) refused(t *Tree, e *entry, what ashlar.Kind) {
 			why = "the session expired, and another client has modified the same files or directories"
 		}
 	}
-	t.o.Logger.Error("metadata change lost: cannot apply a buffered change on the masters", "change", describe(e.Body), "inode", e.Inode, "why", why)
-}
-
-// describe names a change for the log.
-func describe(change wire.Message) string {
-	switch m := change.(type) {
-	case *wire.Make:
-		return fmt.Sprintf("create %q", m.Name)
-	case *wire.Link:
-		return fmt.Sprintf("link %q", m.Name)
-	case *wire.Remove:
-		return fmt.Sprintf("remove %q", m.Name)
-	case *wire.Rename:
-		return fmt.Sprintf("rename %q to %q", m.OldName, m.NewName)
-	case *wire.SetXattr:
-		return "set extended attribute " + m.Name
-	case *wire.RemoveXattr:
-		return "remove extended attribute " + m.Name
-	}
-	return "set mode, owner or times"
+	t.o.Logger.Error("metadata change lost: cannot apply a buffered change on the masters", "change", spool.Describe(e.Body), "inode", e.Inode, "why", why)
 }

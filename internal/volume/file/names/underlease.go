@@ -132,8 +132,9 @@ func (t *Tree) evaluate(cred *ashlar.Cred, body wire.Message, e *wire.Entry) (mi
 		}
 		r.env.Now = r.latest + 1 // after all that was done to them
 	}
-	if len(r.inodes) > 0 {
-		t.noteChange(&wire.Journaled{At: r.env.Now, UID: cred.UID, GID: cred.GID, Inode: e.Attr.Inode, Body: body})
+	if len(r.inodes) > 0 && !t.noteChange(&wire.Journaled{At: r.env.Now, UID: cred.UID, GID: cred.GID, Inode: e.Attr.Inode, Body: body}) {
+		*e = wire.Entry{}
+		return nil
 	}
 	for k := range r.inodes {
 		if a := &r.inodes[k].Attr; a.Nlink == 0 && a.Inode != e.Attr.Inode {
@@ -143,9 +144,9 @@ func (t *Tree) evaluate(cred *ashlar.Cred, body wire.Message, e *wire.Entry) (mi
 	return nil
 }
 
-// noteChange takes in what was evaluated, and notes it. Files and leases.mu must be
-// held.
-func (t *Tree) noteChange(j *wire.Journaled) {
+// noteChange takes in what was evaluated, and notes it. It returns false, and changes nothing, if
+// the spool has no space. Files and leases.mu must be held.
+func (t *Tree) noteChange(j *wire.Journaled) bool {
 	l := &t.leases
 	r := &l.records
 	e := &entry{Journaled: *j}
@@ -162,6 +163,9 @@ func (t *Tree) noteChange(j *wire.Journaled) {
 		e.inodes = append(e.inodes, x.ino)
 	}
 	r.expect(e)
+	if !l.journal.keep(e) {
+		return false
+	}
 	r.take()
 	if m, ok := j.Body.(*wire.Make); ok {
 		l.listMade(m, j.Inode)
@@ -184,6 +188,7 @@ func (t *Tree) noteChange(j *wire.Journaled) {
 	if len(l.m) > LeasesMax {
 		t.startEvict()
 	}
+	return true
 }
 
 // MakeHere makes something in a directory that is leased to this client.
