@@ -17,7 +17,7 @@ const setid = fs.ModeSetuid | fs.ModeSetgid
 
 // asDevice uses an open file as an image of one block.
 func asDevice(f *File) *fileDevice {
-	d := &fileDevice{h: f.h, cred: f.v.cred, ctx: f.v.ctx}
+	d := &fileDevice{h: f.h, v: f.v, ctx: f.v.ctx}
 	d.Resized(dataBlock)
 	return d
 }

@@ -19,8 +19,8 @@ import (
 // OpenImage holds the options of [Client.OpenImage].
 type OpenImage struct {
 	// ReadOnly opens the image without becoming its owner. Reads see the owner's writes
-	// immediately. Without ReadOnly, the client becomes the owner, and no other client can write to
-	// the image.
+	// immediately, and fail with [ashlar.Stale] after a rollback or import. Without ReadOnly, the client
+	// becomes the owner, and no other client can write to the image.
 	ReadOnly bool
 	// Wait waits until the current owner closes the image, or until its session has expired and is
 	// fenced. Without Wait, opening an owned image fails with [ashlar.Busy], and the error names
@@ -36,9 +36,9 @@ type OpenImage struct {
 	// Remote declares that the caller writes on behalf of other machines, which may keep running when this
 	// machine fails. See [Image.Sync].
 	Remote bool
-	// Ticket, if set, asks the current owner to hand the image over (see [Image.AwaitHandover]), and replaces
-	// Wait and Resume. The call fails with [ashlar.Fenced] if a newer client has written to the image. On success it
-	// sets Ticket.Used, and all older tickets are invalid. An unused ticket waits 30 seconds for the owner.
+	// Ticket, if set, replaces Wait and Resume. The call fails with [ashlar.Fenced] if another client has taken
+	// the image since the ticket was issued. On success it sets Ticket.Used, and all other tickets that were
+	// issued so far are invalid, except newer ones for a migration. See [ImageTicket.Migration].
 	Ticket *ImageTicket
 	// WriteThrough makes every WriteAt, CompareAndWrite and Zero wait until its change is on stable storage.
 	WriteThrough bool
@@ -57,6 +57,8 @@ type Image struct {
 	intent *intent.Log // likewise
 
 	writeThrough bool
+	live         bool        // it is no snapshot, so its data can change
+	replaced     atomic.Bool // a rollback or import has given the image other data than d
 
 	limiter atomic.Pointer[imageLimiter] // nil without limits
 
@@ -93,6 +95,8 @@ type device interface {
 //	[POOL/]NAME           an image
 //	[POOL/]NAME@SNAPSHOT  a snapshot, which requires ReadOnly
 //	VOLUME:/path          a file in a volume
+//
+// All I/O on a file fails with [ashlar.Stale] while the file is deleted, or its path leads to another file.
 func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Image, error) {
 	i, err := c.openImage(ctx, name, o)
 	if err != nil {
@@ -230,8 +234,15 @@ func (i *Image) open(ctx context.Context, n imageName, readOnly bool) error {
 		}
 		i.inode, size = s.Inode, s.Size
 	} else {
+		i.live = true
 		i.setLimits(r.Limits)
 	}
+	return i.openData(ctx, session, size, readOnly)
+}
+
+// openData opens the file of an image or snapshot.
+func (i *Image) openData(ctx context.Context, session ashlar.SessionID, size uint64, readOnly bool) error {
+	c := i.c
 	if err := c.holdImage(ctx, i.inode); err != nil {
 		return err
 	}
@@ -241,7 +252,7 @@ func (i *Image) open(ctx context.Context, n imageName, readOnly bool) error {
 		return err
 	}
 	i.d = blockdev.New(blockdev.Options{
-		Data: c.data, Size: size, BlockSize: r.BlockSize, ReadOnly: readOnly, Lease: c.locks.LeaseLeft, Clock: c.conf.Clock,
+		Data: c.data, Size: size, BlockSize: i.info.BlockSize, ReadOnly: readOnly, Lease: c.locks.LeaseLeft, Clock: c.conf.Clock,
 		ObjectLifetime: c.conf.ObjectLifetime,
 		Ref: &object.Ref{
 			Object: e.Object, Owner: e.Attr.Inode, UID: e.Attr.UID, GID: e.Attr.GID, Mode: e.Attr.Mode, Hint: e.Hint,

@@ -14,13 +14,15 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // fileDevice is a file used as an image. Mounts may read and write it, too: both
 // sides see each other's changes at once, as two mounts do.
 type fileDevice struct {
+	v        *Volume
+	path     string // under which it was opened; empty for a temporary snapshot
 	h        *file.Handle
-	cred     ashlar.Cred
 	readOnly bool
 	size     atomic.Uint64
 	ctx      context.Context // ends with the ownership
@@ -39,7 +41,7 @@ func (c *Client) openFileImage(ctx context.Context, volume, path string, o OpenI
 	if err != nil {
 		return nil, pathError("open image", name, err)
 	}
-	i := &Image{c: c, inode: a.Inode, info: ImageInfo{
+	i := &Image{c: c, inode: a.Inode, live: !wire.InSnapshot(a.Inode), info: ImageInfo{
 		Pool: v.fs.Volume().Pool, Name: name, UUID: c.fileUUID(a.Inode), BlockSize: fileBlock, Inode: a.Inode,
 	}}
 	if err := o.check(i.info.UUID, name); err != nil {
@@ -50,31 +52,36 @@ func (c *Client) openFileImage(ctx context.Context, volume, path string, o OpenI
 			return nil, err
 		}
 	}
-	d := &fileDevice{cred: v.cred, readOnly: o.ReadOnly}
+	if err := i.openFile(ctx, v, Clean(path), o.ReadOnly); err != nil {
+		if i.owner != nil {
+			err = errors.Join(err, unlock(i.owner))
+		}
+		return nil, err
+	}
+	return i, nil
+}
+
+// openFile opens the data of an image that is a file in a volume.
+func (i *Image) openFile(ctx context.Context, v *Volume, path string, readOnly bool) error {
+	d := &fileDevice{v: v, path: path, readOnly: readOnly}
 	d.ctx, d.end = context.WithCancelCause(context.Background())
 	flags := file.Read | file.Direct
-	if !o.ReadOnly {
+	if !readOnly {
 		flags |= file.Write | file.Through
 	}
 	i.d = d
 	session, err := i.session(ctx)
 	if err == nil {
-		d.h, err = v.fs.Open(ctx, v.cred, a.Inode, flags)
+		d.h, err = v.fs.Open(ctx, v.cred, i.inode, flags)
 	}
 	if err == nil {
 		d.size.Store(d.h.Attr().Size / fileBlock * fileBlock)
 		i.info.Size = d.size.Load()
-		if err = c.keepImage(i, session); err != nil {
+		if err = i.c.keepImage(i, session); err != nil {
 			err = errors.Join(err, d.h.Close(ctx))
 		}
 	}
-	if err != nil && i.owner != nil {
-		err = errors.Join(err, unlock(i.owner))
-	}
-	if err != nil {
-		return nil, err
-	}
-	return i, nil
+	return err
 }
 
 // findImageFile resolves the path of a file that is used as an image. It follows only the symbolic links of root
@@ -129,11 +136,33 @@ func (d *fileDevice) check(op string, off, n uint64) error {
 	return nil
 }
 
-// answer returns err, or that the image was lost: then whatever was read may be
-// old.
-func (d *fileDevice) answer(err error) error {
+// answer returns the result of a request. A request that has succeeded still fails if the device is not usable.
+func (d *fileDevice) answer(ctx context.Context, err error) error {
+	if err == nil {
+		err = d.checkPath(ctx)
+	}
 	if d.ctx.Err() != nil {
 		return context.Cause(d.ctx)
+	}
+	return err
+}
+
+// usable fails if the session has expired, or the file was deleted or replaced.
+func (d *fileDevice) usable(ctx context.Context) error { return d.answer(ctx, nil) }
+
+// checkPath fails if the path leads to another file, or the file has no name. A file that was only renamed
+// stays usable. The check reads the cache: a change of these names must first recall their leases.
+func (d *fileDevice) checkPath(ctx context.Context) error {
+	if d.path == "" {
+		return nil
+	}
+	v := d.v.WithCred(ashlar.Cred{Checked: true})
+	a, err := v.find(ctx, d.path, true)
+	if kind := ashlar.KindOf(err); kind == ashlar.NotExist || kind == ashlar.NotDir {
+		a, err = v.fs.GetAttr(ctx, v.cred, d.h.Inode())
+	}
+	if err == nil && (a.Inode != d.h.Inode() || a.Nlink == 0) {
+		err = ashlar.E("use image", ashlar.Stale, v.Name()+":/"+d.path, errors.New("the file was deleted or replaced; move it back, or serve the path again"))
 	}
 	return err
 }
@@ -148,7 +177,7 @@ func (d *fileDevice) ReadAt(ctx context.Context, p []byte, off uint64) error {
 		err = nil
 	}
 	clear(p[n:]) // it was cut short meanwhile
-	return d.answer(err)
+	return d.answer(ctx, err)
 }
 
 // change runs f, which changes the file, unless the image is lost or closed.
@@ -161,10 +190,10 @@ func (d *fileDevice) change(op string, off, n uint64, f func(context.Context) er
 	}
 	d.gate.RLock()
 	defer d.gate.RUnlock()
-	if err := d.answer(nil); err != nil {
+	if err := d.usable(d.ctx); err != nil {
 		return err
 	}
-	return d.answer(f(d.ctx))
+	return d.answer(d.ctx, f(d.ctx))
 }
 
 // WriteAt implements device. What is written is in the object when it returns.
@@ -188,7 +217,7 @@ func (d *fileDevice) dropPrivileges(ctx context.Context, n uint64) error {
 	if n == 0 {
 		return nil
 	}
-	return d.h.DropPrivileges(ctx, d.cred, 0, 0)
+	return d.h.DropPrivileges(ctx, d.v.cred, 0, 0)
 }
 
 // CompareAndWrite implements device.
@@ -202,7 +231,7 @@ func (d *fileDevice) CompareAndWrite(ctx context.Context, old, new []byte, off u
 	if err := d.ReadAt(ctx, is, off); err != nil || !bytes.Equal(is, old) {
 		return false, err
 	}
-	return true, d.answer(d.write(d.ctx, new, off, false))
+	return true, d.answer(d.ctx, d.write(d.ctx, new, off, false))
 }
 
 // Zero implements device.
@@ -216,7 +245,7 @@ func (d *fileDevice) Zero(_ context.Context, off, n uint64) error {
 }
 
 // Sync implements device.
-func (d *fileDevice) Sync(ctx context.Context) error { return d.answer(d.h.Sync(ctx, true)) }
+func (d *fileDevice) Sync(ctx context.Context) error { return d.answer(ctx, d.h.Sync(ctx, true)) }
 
 // Data implements device.
 func (d *fileDevice) Data(ctx context.Context, off, n uint64) (runs [][2]uint64, err error) {
@@ -226,7 +255,7 @@ func (d *fileDevice) Data(ctx context.Context, off, n uint64) (runs [][2]uint64,
 	for end := off + n; off < end; {
 		from, found, err := d.h.Seek(ctx, off, false)
 		if err != nil || !found || from >= end {
-			return runs, d.answer(err)
+			return runs, d.answer(ctx, err)
 		}
 		to, _, err := d.h.Seek(ctx, from, true)
 		if err != nil {
@@ -235,5 +264,5 @@ func (d *fileDevice) Data(ctx context.Context, off, n uint64) (runs [][2]uint64,
 		off = min(to, end)
 		runs = append(runs, [2]uint64{from, off})
 	}
-	return runs, d.answer(nil)
+	return runs, d.usable(ctx)
 }

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+
+	"github.com/ashlarfs/ashlar"
 )
 
 // errMiscompare skips the sync of a CompareAndWrite that wrote nothing.
@@ -16,7 +18,15 @@ func (i *Image) BlockSize() uint32 { return i.d.BlockSize() }
 
 // ReadAt reads len(p) bytes at offset off. Blocks that were never written read as zeros.
 func (i *Image) ReadAt(ctx context.Context, p []byte, off uint64) error {
-	return i.d.ReadAt(ctx, p, off)
+	return i.unlessReplaced(i.d.ReadAt(ctx, p, off))
+}
+
+// unlessReplaced returns the error of a read, or an error if the read has seen data that the image has lost.
+func (i *Image) unlessReplaced(err error) error {
+	if err == nil && i.replaced.Load() {
+		return ashlar.E("read image", ashlar.Stale, i.Info().Name, errors.New("a rollback or import has replaced the image's data; open the image again"))
+	}
+	return err
 }
 
 // WriteAt writes p at offset off to every in-sync replica. If sync is set, it also waits until the
@@ -25,7 +35,7 @@ func (i *Image) ReadAt(ctx context.Context, p []byte, off uint64) error {
 func (i *Image) WriteAt(ctx context.Context, p []byte, off uint64, sync bool) error {
 	sync = sync || i.writeThrough
 	if f, isFile := i.d.(*fileDevice); isFile && sync { // it syncs the whole file, and so can find a loss
-		return f.answer(i.durably(f.ctx, func() error {
+		return f.answer(f.ctx, i.durably(f.ctx, func() error {
 			return i.write(true, func() error { return f.WriteAt(ctx, p, off, false) })
 		}))
 	}
@@ -99,7 +109,8 @@ func (i *Image) Sync(ctx context.Context) error {
 // Data returns the allocated byte ranges within [off, off+n) as pairs of start and end offset, in
 // ascending order. The gaps between the ranges read as zeros.
 func (i *Image) Data(ctx context.Context, off, n uint64) ([][2]uint64, error) {
-	return i.d.Data(ctx, off, n)
+	runs, err := i.d.Data(ctx, off, n)
+	return runs, i.unlessReplaced(err)
 }
 
 // Ended returns a channel that is closed when the image can no longer be used, because it was

@@ -84,7 +84,7 @@ func TestASyncedWriteToAFileImageLeavesTheReportOfALoss(t *testing.T) {
 	ok(t, v.WriteFile("disk", block, 0o600))
 	a, err := v.findImageFile(ctx, "disk")
 	ok(t, err)
-	d := new(fileDevice)
+	d := &fileDevice{v: v}
 	d.ctx, d.end = context.WithCancelCause(ctx)
 	d.Resized(dataBlock)
 	d.h, err = v.fs.Open(ctx, v.cred, a.Inode, file.Read|file.Direct|file.Write|file.Through)

@@ -49,15 +49,15 @@ type Transfer struct {
 // block device must be at least as large as the image, and receives the zeros too. The written data
 // is read back and verified by checksum.
 //
-// If the image is written during the export, the copy is not consistent. Export a snapshot instead.
+// The copy shows the image at one instant, even while a client writes to it. That instant does not outlast
+// the call, so only the export of a snapshot resumes. Any other export starts over.
 func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 	room, device, err := fileSize(f)
 	if err != nil {
 		return err
 	}
 	t := &transfer{
-		o: o, what: "export", size: i.Size(), id: i.dataID(),
-		read: func(ctx context.Context, p []byte, off uint64) error { return i.ReadAt(ctx, p, off) },
+		o: o, what: "export", size: i.Size(), id: i.dataID(), read: i.ReadAt, data: i.Data, restart: i.live,
 		check: func(_ context.Context, p []byte, off uint64) error {
 			return readFile(f, p, off)
 		},
@@ -65,11 +65,30 @@ func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 			_, err := f.WriteAt(p, int64(off))
 			return err
 		},
-		data: i.Data, sync: func(context.Context) error { return syncFile(f) },
+		sync: func(context.Context) error { return syncFile(f) },
+	}
+	if i.live {
+		switch frozen, err := i.freeze(ctx); {
+		case err != nil:
+			return err
+		case frozen == nil:
+			t.read = func(context.Context, []byte, uint64) error { return nil } // a new piece has only zeros
+			t.data = func(context.Context, uint64, uint64) ([][2]uint64, error) { return nil, nil }
+		default:
+			defer func() { _ = frozen.Close(ctx) }() // it continues in the background
+			t.size, t.read, t.data = frozen.Size(), frozen.ReadAt, frozen.Data
+		}
 	}
 	switch {
 	case !device:
-		t.begin = func() error { return f.Truncate(int64(t.size)) }
+		t.begin = func() error {
+			if !t.resumed { // earlier contents would show in the image's holes
+				if err := f.Truncate(0); err != nil {
+					return err
+				}
+			}
+			return f.Truncate(int64(t.size))
+		}
 	case t.size > room:
 		return ashlar.E("export", ashlar.TooBig, f.Name(), fmt.Errorf("the image has %d bytes, but the device has only %d", t.size, room))
 	default: // there is something in its holes
@@ -81,7 +100,7 @@ func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 
 // Import copies a raw file or block device to the image. The image must contain only zeros and be
 // at least as large as the source. Holes in the source are not allocated. The written data is read
-// back and verified by checksum.
+// back and verified by checksum. The call fails with [ashlar.Conflict] if a file is modified meanwhile.
 func (i *Image) Import(ctx context.Context, f *os.File, o Transfer) error {
 	size, device, err := fileSize(f)
 	if err != nil {
@@ -109,7 +128,14 @@ func (i *Image) Import(ctx context.Context, f *os.File, o Transfer) error {
 	if t.size > i.Size() {
 		return ashlar.E("import", ashlar.TooBig, f.Name(), fmt.Errorf("the source has %d bytes, but the image has only %d", t.size, i.Size()))
 	}
-	return t.run(ctx)
+	if err := t.run(ctx); err != nil || device {
+		return err
+	}
+	now, err := f.Stat()
+	if err == nil && (now.Size() != st.Size() || !now.ModTime().Equal(st.ModTime())) {
+		err = ashlar.E("import", ashlar.Conflict, f.Name(), errors.New("the file was modified during the import; stop its writer, delete the incomplete image, and import again"))
+	}
+	return err
 }
 
 // dataID tells the data of an image from that of its snapshots.
@@ -169,6 +195,7 @@ type transfer struct {
 	sync  func(ctx context.Context) error
 	begin func() error // once the state is known to be this transfer's; nil for nothing
 
+	restart bool // the source is another instant each time, so recorded progress is ignored
 	resumed bool // the destination may have something already
 	reread  bool // the source may have changed since the copy was broken off
 	mu      sync.Mutex
@@ -359,6 +386,9 @@ func (t *transfer) open() error {
 	}
 	if s.Text() != t.header() {
 		return ashlar.E(t.what, ashlar.Exist, t.o.State, errors.New("this file records the progress of a different image transfer; remove it to start again"))
+	}
+	if t.restart {
+		return nil
 	}
 	t.resumed = true
 	for s.Scan() {

@@ -90,6 +90,7 @@ func (i *Image) changed(r *imageRecord) {
 		i.setLimits(r.Limits)
 	}
 	i.info, i.version = r.ImageInfo, r.version
+	i.replaced.Store(i.live && i.inode != r.Inode)
 	if i.inode == r.Inode {
 		i.d.Resized(r.Size)
 	}

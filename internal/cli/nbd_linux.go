@@ -57,7 +57,8 @@ writable server refuses all connections to that image. Stop its old clients,
 which would resend old writes, and then restart the server.
 
 An export stays bound to the image that had its name when the server started,
-even if you rename that image. To serve another image, restart the server.
+even if you rename that image. To serve another image, restart the server. If you
+delete or replace a served file, all requests for it fail.
 
 Anyone who can connect can read and write the images. By default, that includes
 every user of this machine. With --socket and no --listen, only you and root can

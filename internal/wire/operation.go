@@ -148,6 +148,8 @@ func Unnamed(body, reply Message) (inodes []ashlar.Inode) {
 	case *Entry:
 		if m, ok := body.(*Make); ok && m.Unnamed {
 			inodes = append(inodes, r.Attr.Inode)
+		} else if _, ok := body.(*CloneTemporary); ok && r.Attr.Inode != 0 {
+			inodes = append(inodes, r.Attr.Inode)
 		}
 	case *StagedFilesIn:
 		return Unnamed(body, &r.StagedFiles)

@@ -93,6 +93,8 @@ func cloneSource(body wire.Message) ashlar.Inode {
 		return m.Source
 	case *wire.CloneInto:
 		return m.Source
+	case *wire.CloneTemporary:
+		return m.Source
 	}
 	return 0
 }

@@ -10,8 +10,8 @@ import (
 // else is evaluated.
 func Opened(body, reply wire.Message) []ashlar.Inode {
 	e, ok := reply.(*wire.Entry)
-	if !ok {
-		return wire.Unnamed(body, reply)
+	if unnamed := wire.Unnamed(body, reply); !ok || unnamed != nil {
+		return unnamed
 	}
 	switch m := body.(type) {
 	case *wire.Open:

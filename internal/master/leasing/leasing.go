@@ -316,6 +316,8 @@ func AsksOf(body wire.Message) (inos []ashlar.Inode, keep ashlar.LeaseMode) {
 		return []ashlar.Inode{m.Parent}, ashlar.LeaseNone
 	case *wire.Rename:
 		return []ashlar.Inode{m.OldParent, m.NewParent}, ashlar.LeaseNone
+	case *wire.CloneTemporary:
+		return []ashlar.Inode{m.Source}, ashlar.LeaseNone
 	case *wire.CloneInto:
 		return []ashlar.Inode{m.Source, m.Target}, ashlar.LeaseNone
 	case *wire.Clone:

@@ -100,6 +100,8 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error
 	named := n.Inode
 	if source := cloneSource(o.Body); wire.InSnapshot(source) && key.Live(source) == namespace.SnapshotFile(tx, n.Inode) {
 		named = source
+	} else if _, temporary := o.Body.(*wire.CloneTemporary); temporary {
+		named = 0 // its client sends it past the cache
 	}
 	if inos := []ashlar.Inode{named}; t.Leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
 		return &Recall{Inodes: inos, Keep: ashlar.LeaseNone}

@@ -119,7 +119,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 		}
 		u := c.counted[i.Volume]
 		u.Inodes++
-		if i.Attr.Type == ashlar.TypeFile {
+		if i.Attr.Type == ashlar.TypeFile && !namespace.IsTemporaryClone(i) {
 			u.Bytes += i.Attr.Size
 		}
 		c.counted[i.Volume] = u

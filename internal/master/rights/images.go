@@ -21,6 +21,9 @@ import (
 // locks, image/UUID (docs/internals/format/image.md).
 const images = "image/"
 
+// A reader may take a temporary snapshot, which changes no contents and ends with its session.
+var _ = allow(inSession, func(c *check, m *wire.CloneTemporary) { c.sees(m.Source) })
+
 // hasImage tells whether a document is of an image in a pool whose images the key has.
 func (c *check) hasImage(name string) bool {
 	rest, image := strings.CutPrefix(name, images)

@@ -21,7 +21,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments ListSnapshots "
 	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
 	reads := strings.Fields(both + `Outcome FindVolume GetPool ListDirectoryPools Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
-		GetOwnerQuotas GetRoom
+		GetOwnerQuotas GetRoom CloneTemporary
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName GetImageWriter CheckBase HasBuckets`)
 	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
 		GetAllowance Reserve Grow Commit Commits RaiseLeases InheritLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot SetImageWriter ReportRestore RestoreObject`)

@@ -143,12 +143,13 @@ func sourceRisks(r *Report, references []reference, reports []state.Unresolved) 
 		if len(names) > stepsShown {
 			what += fmt.Sprintf(" (and %d more)", len(names)-stepsShown)
 		}
-		next := "restore it under that name, or change or remove what uses it"
+		severity, next := "warning", "restore it under that name, or change or remove what uses it"
 		if isFile := strings.Contains(source, ":"); isFile && strings.HasPrefix(names[0], "LUN ") {
-			next = "move the original file back; to serve another file at that path, remove all its LUNs and add them again"
+			severity = "unavailable"
+			next = "the LUN fails if its file was deleted or replaced, and otherwise when its gateway restarts: move the original file back; to serve another file at that path, remove all its LUNs and add them again"
 		}
 		out = append(out, wire.Risk{
-			Severity: "warning", Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
+			Severity: severity, Kind: wire.RiskSourceMissing, Subject: ashlar.Printable(source), What: what,
 			Next: next,
 		})
 	}

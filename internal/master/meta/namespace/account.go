@@ -157,7 +157,7 @@ func (o *op) limited(project uint32) (yes bool) {
 
 // bytesOf is what an inode counts towards limits of bytes.
 func bytesOf(i *Inode) int64 {
-	if i.Attr.Type == ashlar.TypeFile {
+	if i.Attr.Type == ashlar.TypeFile && !IsTemporaryClone(i) {
 		return int64(i.Attr.Size)
 	}
 	return 0

@@ -30,6 +30,10 @@ func (o *op) summaries() summaryOp  { return summaryOp{o} }
 
 // dispatchFeatures offers a request to each feature.
 func (o *op) dispatchFeatures(body wire.Message) (reply wire.Message, handled bool, err error) {
+	if m, ok := body.(*wire.CloneTemporary); ok {
+		reply, err = o.cloneTemporary(m)
+		return reply, true, err
+	}
 	if reply, handled, err = o.buckets().dispatchBucket(body); handled {
 		return reply, true, err
 	}

@@ -112,7 +112,7 @@ func (c *checker) countInodes(t *namespace.OwnerTable) map[wire.QuotaOwner]names
 		}
 		for _, owner := range []wire.QuotaOwner{{ID: i.Attr.UID}, {Group: true, ID: i.Attr.GID}} {
 			u := counted[owner]
-			if u.Inodes++; i.Attr.Type == ashlar.TypeFile {
+			if u.Inodes++; i.Attr.Type == ashlar.TypeFile && !namespace.IsTemporaryClone(&i) {
 				u.Bytes += i.Attr.Size
 			}
 			counted[owner] = u

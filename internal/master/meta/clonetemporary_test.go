@@ -1,0 +1,66 @@
+package meta_test
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
+	w := newWorld(t)
+	w.cut = true
+	do := func(m wire.Message) (*wire.Entry, error) {
+		r, err := w.do(m)
+		if n := meta.AsNeedCut(err); n != nil {
+			if err := namespace.BeginCut(&w.mem, n); err != nil {
+				t.Fatal(err)
+			}
+			r, err = w.do(m)
+		}
+		e, _ := r.(*wire.Entry)
+		return e, err
+	}
+	must := func(m wire.Message) *wire.Entry {
+		t.Helper()
+		e, err := do(m)
+		if p := checkInvariants(&w.mem); err != nil || len(p) > 0 {
+			t.Fatal(err, p)
+		}
+		return e
+	}
+	refused := func(m wire.Message, want ashlar.Kind) {
+		t.Helper()
+		if _, err := do(m); ashlar.KindOf(err) != want {
+			t.Errorf("%T: %v, want %v", m, err, want)
+		}
+	}
+	f := must(&wire.Make{Parent: w.root, Name: "f", Type: ashlar.TypeFile, Mode: 0o600})
+	clone := &wire.CloneTemporary{Source: f.Attr.Inode}
+	if e := must(clone); e.Attr.Inode != 0 {
+		t.Error("a file without data has a clone, which no limit would count")
+	}
+	must(&wire.Commit{Inode: f.Attr.Inode, Layer: f.Object.Layer, Gen: 1, Size: 1 << 20})
+	var last ashlar.Inode
+	for range namespace.TemporaryClonesMax {
+		last = must(clone).Attr.Inode
+	}
+	refused(clone, ashlar.TooManyLinks)
+	refused(&wire.CloneTemporary{Source: last}, ashlar.Invalid)
+	refused(&wire.Open{Inode: last, Write: true}, ashlar.NotOwner)
+	refused(&wire.Link{Inode: last, Parent: w.root, Name: "kept"}, ashlar.NotExist)
+
+	if err := namespace.Reap(&w.mem, last); err != nil {
+		t.Fatal(err)
+	}
+	w.mem.Commit()
+	if _, there := w.mem.Get(key.Inode(last)); there {
+		t.Error("the clone has outlived its last close")
+	}
+	must(clone)
+	w.cred = ashlar.Cred{UID: 7, GID: 7}
+	refused(clone, ashlar.Permission)
+}
