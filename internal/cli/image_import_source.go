@@ -9,8 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/diskimage"
 )
 
@@ -19,15 +21,34 @@ const unpackedName = ".ashlar-unpacked"
 
 // importSource turns the FILE of `image import` into a raw file, which can be copied and verified.
 type importSource struct {
-	g      *global
-	file   string
-	format string // the value of --format
+	g        *global
+	file     string
+	declared diskimage.Declaration
+	explicit bool // --format has given the format
 
 	// base is the beginning of the names of temporary files, and is empty if none are needed. It is
 	// file, or a name in tempDir if no file can be created next to file.
 	base    string
 	tempDir string
 	lock    io.Closer
+}
+
+// newImportSource combines the values of --format and --compression with the name of the file.
+func newImportSource(g *global, file, format, compression string) (*importSource, error) {
+	s := &importSource{g: g, file: file, declared: diskimage.DeclaredBy(file), explicit: format != "auto"}
+	switch {
+	case format == "raw":
+		s.declared = diskimage.Declaration{Format: format}
+	case slices.Contains(diskimage.Containers, format):
+		s.declared.Format = format
+	case s.explicit:
+		return nil, usagef("invalid --format %q: must be one of auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
+	}
+	if compression != "" && !slices.Contains(diskimage.Compressions, compression) {
+		return nil, usagef("invalid --compression %q: must be one of %s", compression, strings.Join(diskimage.Compressions, ", "))
+	}
+	s.declared.Compression = cmp.Or(compression, s.declared.Compression)
+	return s, nil
 }
 
 // prepare returns the name of the raw file. The caller must call cleanUp, also after an error.
@@ -44,31 +65,49 @@ func (s *importSource) prepare(ctx context.Context) (string, error) {
 			s.file = target
 		}
 	}
-	stream := mode == fs.ModeNamedPipe || mode == fs.ModeSocket
-	format, err := diskimage.Format{}, error(nil)
-	if !stream {
-		if format, err = s.detect(s.file); err != nil || format.Kind == diskimage.Raw {
-			return s.file, err
+	copied := mode == fs.ModeNamedPipe || mode == fs.ModeSocket || s.declared.Compression != ""
+	if !copied {
+		outer, err := s.declared.Detect(s.file)
+		if err != nil {
+			return "", err
+		}
+		if copied = s.declared.Unpacks(outer); !copied {
+			if err := s.accept(outer, true); err != nil || outer.Kind == diskimage.Raw {
+				return s.file, err
+			}
 		}
 	}
 	if err := s.reserve(mode.IsRegular()); err != nil {
 		return "", err
 	}
-	raw, unpacked := s.base+rawName, s.base+unpackedName
-	for _, kept := range []string{raw, unpacked} {
+	for _, kept := range []string{s.base + rawName, s.base + unpackedName} {
 		if converted(s.file, kept) {
 			return kept, nil
 		}
 	}
-	from := s.file
-	if stream || format.Kind == diskimage.Compressed {
+	before, _ := changeTime(s.file) // both times are zero where files have none
+	raw, err := s.transform(ctx, copied)
+	if after, _ := changeTime(s.file); err == nil && mode.IsRegular() && !after.Equal(before) {
+		err = hintf(failf(ashlar.Conflict, "cannot import %s: the file was modified during the import", s.file), "stop its writer, and import again")
+	}
+	return raw, err
+}
+
+// transform makes a raw temporary file. With copied, it first copies or decompresses FILE.
+func (s *importSource) transform(ctx context.Context, copied bool) (string, error) {
+	from, raw, unpacked := s.file, s.base+rawName, s.base+unpackedName
+	if copied {
 		if err := s.unpack(ctx, unpacked); err != nil {
 			return "", err
 		}
 		from = unpacked
-		if format, err = s.detect(from); err != nil || format.Kind == diskimage.Raw {
-			return from, err
-		}
+	}
+	format, err := s.declared.Detect(from)
+	if err != nil {
+		return "", err
+	}
+	if err := s.accept(format, !copied); err != nil || format.Kind == diskimage.Raw {
+		return from, err
 	}
 	if err := diskimage.Check(ctx, format.Name, from); err != nil {
 		return "", err
@@ -79,31 +118,31 @@ func (s *importSource) prepare(ctx context.Context) (string, error) {
 	return raw, os.RemoveAll(unpacked)
 }
 
-// detect returns the format of a file, and fails if it cannot be imported.
-func (s *importSource) detect(name string) (diskimage.Format, error) {
-	if s.format == "raw" {
-		return diskimage.Format{}, nil
-	}
-	f, err := diskimage.Detect(name)
-	if err != nil || f.Kind == diskimage.Compressed {
-		return f, err
-	}
-	if s.format != "auto" && s.format != f.Name {
-		return f, hintf(usagef("%s has the format %s, not %s", s.file, f.Name, s.format), "omit --format to detect the format automatically")
-	}
-	return f, s.accept(f, name == s.file)
-}
-
-// accept refuses a format that cannot be imported, and names the command to run. plain says that FILE itself
-// has the format: it is neither compressed nor a pipe.
+// accept refuses content that cannot be imported or is not declared, and names the next step. plain says that
+// FILE itself has the format: it is neither compressed nor a pipe.
 func (s *importSource) accept(f diskimage.Format, plain bool) error {
+	asRaw := "--format raw"
+	if s.declared.Compression != "" {
+		asRaw += " --compression " + s.declared.Compression
+	}
 	var why string
 	switch {
-	case f.Kind == diskimage.Unsupported:
-		why = "which cannot be imported as a disk"
+	case s.explicit && f.Name != s.declared.Format && !s.declared.Converts(f):
+		return hintf(usagef("%s has the format %s, not %s", s.file, f.Name, s.declared.Format), "check the file, and correct --format or --compression")
+	case f.Kind == diskimage.Raw:
+		return nil
+	case f.Kind == diskimage.Unsupported, f.Kind == diskimage.Compressed && s.declared.Compression != "":
+		why, f.Command = "which cannot be imported as a disk", cmp.Or(f.Command, f.Name+" -dc FILE >disk.img")
 	case f.Kind == diskimage.Dependent:
 		why = "and refers to other files (a backing file, a data file or extents), which the import does not open"
-	case f.Kind == diskimage.Container && !diskimage.CanConvert():
+	case !s.declared.Converts(f):
+		flag := "--format " + f.Name + " to convert it"
+		if f.Kind == diskimage.Compressed {
+			flag = "--compression " + f.Name + " to decompress it"
+		}
+		return hintf(usagef("cannot import %s: its content looks like %s, but its name does not say so, and a raw disk can hold such content too", s.file, f.Name),
+			"add %s, or %s if it is a raw disk", flag, asRaw)
+	case !diskimage.CanConvert():
 		why = "and converting it needs qemu-img: install qemu-utils (Debian) or qemu-img (RHEL)"
 	default:
 		return nil
@@ -112,7 +151,7 @@ func (s *importSource) accept(f diskimage.Format, plain bool) error {
 	if !plain {
 		run = "save the uncompressed content as FILE, run `" + f.Command + "`"
 	}
-	return hintf(usagef("%s has the format %s, %s", s.file, f.Name, why), "%s and import the result; --format raw imports the bytes unchanged", run)
+	return hintf(usagef("%s has the format %s, %s", s.file, f.Name, why), "%s and import the result; if it is a raw disk, add %s", run, asRaw)
 }
 
 // reserve chooses the place of temporary files, and locks it.
@@ -130,7 +169,7 @@ func (s *importSource) reserve(regular bool) (err error) {
 	return err
 }
 
-// unpack copies FILE to a temporary file, and decompresses it unless the format is raw.
+// unpack copies FILE to a temporary file, and decompresses it if that is declared.
 func (s *importSource) unpack(ctx context.Context, to string) (err error) {
 	in, size := s.g.In, int64(0)
 	if s.file != pipe {
@@ -146,19 +185,17 @@ func (s *importSource) unpack(ctx context.Context, to string) (err error) {
 	}
 	b := newBar(s.g, "reading", uint64(size), true)
 	defer func() { b.done(err) }()
-	in = progressReader{in, b}
-	if s.format != "raw" {
-		content, err := diskimage.Unpack(in)
-		if err != nil {
-			return fmt.Errorf("%s: %w", s.file, err)
-		}
-		defer content.Close()
+	content, err := diskimage.Unpack(progressReader{in, b}, s.declared)
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.file, err)
+	}
+	defer content.Close()
+	if s.declared.Format == "" { // a refusal should not take the whole copy
 		if err := s.accept(content.Format, false); err != nil {
 			return err
 		}
-		in = content
 	}
-	if err := diskimage.WriteSparse(ctx, to, in); err != nil {
+	if err := diskimage.WriteSparse(ctx, to, content); err != nil {
 		return fmt.Errorf("%s: %w", s.file, err)
 	}
 	return nil

@@ -36,7 +36,7 @@ func TestAnImportFindsTheFileBehindADescriptor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	source := &importSource{file: fmt.Sprint("/dev/fd/", f.Fd()), format: "auto"}
+	source := &importSource{file: fmt.Sprint("/dev/fd/", f.Fd())}
 	if got, err := source.prepare(t.Context()); err != nil || filepath.Base(got) != "disk" {
 		t.Errorf("the import reads %s: %v", got, err)
 	}

@@ -8,8 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -127,12 +125,12 @@ sparse: it has holes where the image has no data. The command reads the raw copy
 back and verifies its checksums. For qcow2, you need qemu-img, and space for a
 temporary raw copy next to FILE.
 
-To get a consistent copy of an image that is in use, export a snapshot. A direct
-export is inconsistent if a client writes to the image before the export is
-complete, even while the export is interrupted.
+The copy shows the image at one instant, even while it is in use. The command
+takes a temporary snapshot for that, which ends with the command. Like every
+snapshot, it lacks the data that is still cached on the client.
 
-To resume an interrupted export, repeat the command. The incomplete file is
-named FILE` + halfName + `.
+The incomplete file is named FILE` + halfName + `. To resume the interrupted export
+of a snapshot, repeat the command. Any other export starts over.
 
 With --overwrite, FILE can be an unused block device that is large enough.
 
@@ -142,7 +140,7 @@ image that has the older snapshot. For an incremental export, FILE can be - for
 standard output.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar image export disk1 /backup/disk1.img
+		Example: `  ashlar image export disk1 /backup/disk1.raw
   ashlar image export fast/db /backup/db.qcow2 --format qcow2
   ashlar image export disk1@tuesday /dev/sdb --overwrite
   ashlar image export disk1@tuesday /backup/tuesday.diff --since monday
@@ -155,6 +153,10 @@ standard output.
 			if err := checkExportFormat(format); err != nil {
 				return err
 			}
+			if d := diskimage.DeclaredBy(a[1]); format == "raw" && !c.Flags().Changed("format") && (d.Compression != "" || cmp.Or(d.Format, "raw") != "raw") {
+				return hintf(usagef("cannot export to %s: the file would be raw and uncompressed, but an import would trust its name", a[1]),
+					"end the name with .raw, or add --format")
+			}
 			if (format == "diff") != (since != "") {
 				return usagef("--format diff requires --since, and --since works only with --format diff")
 			}
@@ -166,7 +168,7 @@ standard output.
 			}
 			if a[1] == pipe {
 				return hintf(usagef("cannot export a full image to a pipe, because the copy must be read back for verification"),
-					"to write to a pipe, run `ashlar nbd serve IMAGE --read-only --socket S`, and then nbdcopy 'nbd+unix:///IMAGE?socket=S' -")
+					"to write to a pipe, run `ashlar nbd serve IMAGE@SNAPSHOT --socket S`, and then nbdcopy 'nbd+unix:///?socket=S' -")
 			}
 			return runImageExport(c.Context(), g, format, a[0], a[1], overwrite)
 		},
@@ -269,23 +271,26 @@ func exportRaw(ctx context.Context, g *global, cl *client.Client, name string, o
 }
 
 func newImageImportCmd(g *global) *cobra.Command {
-	var format string
+	var format, compression string
 	var block uint32
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "create an image from a file",
 		Long: `Creates an image from a file, a block device, or standard input (-). Large
 holes use no space. Except for a diff, the command reads the image back and
 verifies its checksums. Until the import is complete, the image is named
-IMAGE.incoming. Do not modify FILE during the import.
+IMAGE.incoming. The command fails if FILE is mounted, is open for writing, or is
+modified during the import.
 
-The format is detected automatically. Files compressed with gzip, xz, zstd or
-bzip2 are decompressed. The formats qcow2, qcow, qed, vmdk, vhdx, vhd and vdi
-are converted, which needs qemu-img. Archives, and images that refer to other
-files, are rejected, and the error shows the command that converts them.
+The name of FILE gives its format, as in disk.raw or disk.qcow2.xz. The
+extensions .gz, .xz, .zst and .bz2 are decompressed. The formats qcow2, qcow,
+qed, vmdk, vhdx, vhd and vdi are converted, which needs qemu-img. Archives, and
+images that refer to other files, are rejected, and the error shows the command
+that converts them.
 
-Use "--format raw" to import the bytes unchanged. Always do so for a raw disk
-that a virtual machine has written, because its contents could look like another
-format.
+A guest can write any content to a raw disk, so the content alone never decides.
+If it looks like a format that the name does not give, the command fails, and
+you must add --format or --compression. "--format raw" without --compression
+imports the bytes unchanged.
 
 Decompression, conversion and pipes need temporary space for the disk's data in
 the directory that contains FILE. If FILE is a pipe, a device or in a read-only
@@ -302,30 +307,40 @@ be open for writing. You can also resume an incremental import.
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image import debian.raw disk1
   ashlar image import debian.qcow2 fast/disk1
-  curl -fsS https://example.com/disk.raw.xz | ashlar image import - disk1
+  curl -fsS https://example.com/disk.raw.xz | ashlar image import - disk1 --compression xz
+  ashlar image import ubuntu-cloudimg.img disk1 --format qcow2
   ashlar image import tuesday.diff copy/disk1 --format diff`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
-			return runImageImport(c.Context(), g, format, block, a[0], a[1])
+			return runImageImport(c.Context(), g, format, compression, block, a[0], a[1])
 		},
 	}
-	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (detect it), raw, diff, or a disk format such as qcow2, which FILE is checked against")
+	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (from its name), raw, diff, or a disk format such as qcow2, which FILE is checked against")
+	c.Flags().StringVar(&compression, "compression", "", "compression of FILE: gzip, xz, zstd or bzip2 (default: from its name)")
 	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }
 
-func runImageImport(ctx context.Context, g *global, format string, block uint32, file, name string) error {
+func runImageImport(ctx context.Context, g *global, format, compression string, block uint32, file, name string) error {
 	if format == "diff" {
+		if compression != "" {
+			return usagef("--compression does not work with --format diff; decompress the file into a pipe instead")
+		}
 		return importDiff(ctx, g, file, name)
 	}
-	if format != "auto" && format != "raw" && !slices.Contains(diskimage.Containers, format) {
-		return usagef("invalid --format %q: must be one of auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
+	source, err := newImportSource(g, file, format, compression)
+	if err != nil {
+		return err
+	}
+	if st, err := os.Stat(file); file != pipe && err == nil && (st.Mode().IsRegular() || st.Mode().Type() == os.ModeDevice) {
+		if err := checkUnused(file, writers()); err != nil {
+			return err
+		}
 	}
 	// Decompressing and converting take long, so a wrong name has to fail first.
 	if err := g.images(ctx, func(cl *client.Client) error { return checkImageAbsent(ctx, cl, name) }); err != nil {
 		return err
 	}
-	source := &importSource{g: g, file: file, format: format}
 	raw, err := source.prepare(ctx)
 	if err == nil {
 		err = g.images(ctx, func(cl *client.Client) error { return importRaw(ctx, g, cl, block, raw, name) })

@@ -145,13 +145,13 @@ func TestEverySkippableFrameBeginsAZstdFile(t *testing.T) {
 	encoder, err := zstd.NewWriter(nil)
 	check(t, err)
 	for _, magic := range []string{"\x50\x2a\x4d\x18", "\x5f\x2a\x4d\x18"} {
-		check(t, unpack(t, encoder.EncodeAll(disk, []byte(magic+"\x01\x00\x00\x00x"))))
+		check(t, unpack(t, "zstd", encoder.EncodeAll(disk, []byte(magic+"\x01\x00\x00\x00x"))))
 		wantFile(t, "out", disk)
 	}
 }
 
-func unpack(t *testing.T, packed []byte) error {
-	s, err := Unpack(bytes.NewReader(packed))
+func unpack(t *testing.T, compression string, packed []byte) error {
+	s, err := Unpack(bytes.NewReader(packed), Declaration{Compression: compression})
 	if err != nil {
 		return err
 	}
@@ -160,23 +160,61 @@ func unpack(t *testing.T, packed []byte) error {
 }
 
 func TestCompressedFilesAreUnpackedWholeOrNotAtAll(t *testing.T) {
-	for _, command := range []string{"gzip <disk", "xz <disk", "xz -T2 --block-size=300K <disk", "zstd <disk", "bzip2 <disk", "xz <disk | gzip"} {
+	for _, command := range []string{"gzip <disk", "xz <disk", "xz -T2 --block-size=300K <disk", "zstd <disk", "bzip2 <disk"} {
 		t.Run(command, func(t *testing.T) {
 			disk := withDisk(t)
 			shell(t, command+" >in")
 			packed, err := os.ReadFile("in")
 			check(t, err)
-			check(t, unpack(t, packed))
+			compression := strings.Fields(command)[0]
+			check(t, unpack(t, compression, packed))
 			wantFile(t, "out", disk)
-			check(t, unpack(t, bytes.Repeat(packed, 2))) // as parallel compressors write
+			check(t, unpack(t, compression, bytes.Repeat(packed, 2))) // as parallel compressors write
 			wantFile(t, "out", bytes.Repeat(disk, 2))
 			// 12, 24 and 40 bytes from the ends are boundaries of xz blocks.
 			for _, size := range []int{10, 12, 13, 24, len(packed) / 2, len(packed) - 40, len(packed) - 24, len(packed) - 1} {
-				if err := unpack(t, packed[:size]); err == nil {
+				if err := unpack(t, compression, packed[:size]); err == nil {
 					t.Errorf("the first %d of %d bytes are accepted", size, len(packed))
 				}
 			}
 		})
+	}
+}
+
+func TestANameDeclaresAFormatAndACompression(t *testing.T) {
+	for name, want := range map[string]Declaration{
+		"a.QCOW2.xz": {"qcow2", "xz"}, "a.raw": {"raw", ""}, "a-flat.vmdk": {"raw", ""}, "a.img.gz": {"", "gzip"},
+		"a.img": {}, "a.qcow2/disk": {}, "a.gz.raw": {"raw", ""}, "/dev/sdb": {}, "-": {},
+	} {
+		if got := DeclaredBy(name); got != want {
+			t.Errorf("%s: %+v, want %+v", name, got, want)
+		}
+	}
+}
+
+func TestOnlyTheDeclaredCompressionIsUnpacked(t *testing.T) {
+	withDisk(t)
+	shell(t, "gzip <disk >inner; gzip <inner >in")
+	inner, err := os.ReadFile("inner")
+	check(t, err)
+	packed, err := os.ReadFile("in")
+	check(t, err)
+	for compression, want := range map[string][]byte{"gzip": inner, "": packed} {
+		check(t, unpack(t, compression, packed))
+		wantFile(t, "out", want)
+	}
+	if unpack(t, "xz", packed) == nil {
+		t.Error("gzip data is accepted as xz")
+	}
+}
+
+func TestTheGuestOfAFixedVHDCannotChooseItsFormat(t *testing.T) {
+	for inner, want := range map[string]Kind{"qcow2": Container, "vpc": Unsupported} {
+		withDisk(t)
+		shell(t, "qemu-img create -f "+inner+" disk 4M; truncate -s 1M disk; qemu-img convert -f raw -O vpc -o force_size,subformat=fixed disk in")
+		if f, err := (Declaration{Format: "vhd"}).Detect("in"); err != nil || f.Kind != want || !strings.HasPrefix(f.Name, "vhd") {
+			t.Errorf("the guest has written %s: %+v, %v", inner, f, err)
+		}
 	}
 }
 
@@ -193,7 +231,7 @@ func FuzzDetect(f *testing.F) {
 				t.Errorf("%+v", format)
 			}
 		}
-		if s, err := Unpack(bytes.NewReader(b)); err == nil {
+		if s, err := Unpack(bytes.NewReader(b), Declaration{Format: "qcow2"}); err == nil {
 			defer s.Close()
 			if got, _ := io.ReadAll(io.LimitReader(s, 1<<20)); detectHead(b).Kind != Compressed && !bytes.HasPrefix(b, got) {
 				t.Error("bytes that are not compressed have changed")

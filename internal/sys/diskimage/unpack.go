@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// layersMax is how many times a file may have been compressed.
-	layersMax = 4
 	// holeSize is the size of the runs of zeros that become holes.
 	holeSize = 64 << 10
 	// zstdWindowMax is the window of `zstd --long=31`.
@@ -29,30 +27,41 @@ type Stream struct {
 	io.Reader
 	// Format is the format of the content, detected from its first bytes.
 	Format Format
-	zstd   []*zstd.Decoder
+	zstd   *zstd.Decoder
 }
 
-// Unpack returns the decompressed content of a file. The caller must close it.
-func Unpack(r io.Reader) (*Stream, error) {
+// Unpack returns the content of a file, decompressed if the declaration says so. The caller must close it.
+func Unpack(r io.Reader, d Declaration) (*Stream, error) {
 	s := new(Stream)
-	for range layersMax + 1 {
-		buffered := bufio.NewReaderSize(r, holeSize)
-		head, err := buffered.Peek(headSize)
-		if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end
-			s.Close()
-			return nil, err
-		}
-		if s.Reader, s.Format = buffered, detectHead(head); s.Format.Kind != Compressed {
-			return s, nil
-		}
-		if r, err = s.decompress(buffered); err != nil {
-			s.Close()
-			return nil, decompressionError(s.Format.Name, err)
-		}
-		r = decompressor{r, s.Format.Name}
+	if err := s.start(r); err != nil {
+		return nil, err
 	}
-	s.Close()
-	return nil, fmt.Errorf("the file has more than %d nested layers of compression", layersMax)
+	if !d.Unpacks(s.Format) {
+		if d.Compression != "" {
+			return nil, fmt.Errorf("cannot decompress %s data: the content has the format %s", d.Compression, s.Format.Name)
+		}
+		return s, nil
+	}
+	r, err := s.decompress(s.Reader)
+	if err != nil {
+		return nil, decompressionError(s.Format.Name, err)
+	}
+	if err := s.start(decompressor{r, s.Format.Name}); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// start makes r the content, and detects its format.
+func (s *Stream) start(r io.Reader) error {
+	buffered := bufio.NewReaderSize(r, holeSize)
+	head, err := buffered.Peek(headSize)
+	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end
+		return err
+	}
+	s.Reader, s.Format = buffered, detectHead(head)
+	return nil
 }
 
 func (s *Stream) decompress(r io.Reader) (io.Reader, error) {
@@ -66,7 +75,7 @@ func (s *Stream) decompress(r io.Reader) (io.Reader, error) {
 	}
 	d, err := zstd.NewReader(r, zstd.WithDecoderMaxWindow(zstdWindowMax), zstd.WithDecoderConcurrency(1))
 	if err == nil {
-		s.zstd = append(s.zstd, d)
+		s.zstd = d
 	}
 	return d, err
 }
@@ -91,10 +100,10 @@ func (c *xzFooterCheck) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close releases the decoders.
+// Close releases the decoder.
 func (s *Stream) Close() {
-	for _, d := range s.zstd {
-		d.Close()
+	if s.zstd != nil {
+		s.zstd.Close()
 	}
 }
 
