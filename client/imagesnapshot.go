@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -116,8 +117,9 @@ func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string)
 	})
 }
 
-// RollbackImage reverts an image to the snapshot "[POOL/]NAME@SNAPSHOT". Data written since the
-// snapshot is discarded, but later snapshots are kept. The image must not be in use.
+// RollbackImage reverts an image to the snapshot "[POOL/]NAME@SNAPSHOT". All snapshots are kept.
+// The image must not be in use. The replaced contents go to the trash of the pool, unless that is off, as
+// the deleted image [BeforeRollback].
 func (c *Client) RollbackImage(ctx context.Context, name string) error {
 	n, err := parseSnapshot(name)
 	if err != nil {
@@ -139,17 +141,33 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 		if err := c.outlastReaders(ctx, r.UUID); err != nil {
 			return err
 		}
-		a, err := c.cloneImageFile(ctx, n.pool, s.Inode, imageFileName(n.name, newUUID(n.pool)))
-		if err != nil {
+		// Chunks record the file's name. The image's UUID in it tells a metadata restore about the rollback.
+		a, err := c.cloneImageFile(ctx, n.pool, s.Inode, imageFileName(n.name, r.UUID+"+"+newUUID(n.pool)))
+		if errors.Is(err, ashlar.TooManyLinks) {
+			return cmderr.Hintf(err, "earlier rollbacks count as clones: run `ashlar trash empty --image %s/%s --force`", n.pool, BeforeRollback(n.name))
+		} else if err != nil {
 			return err
 		}
 		replaced := r.Inode
+		kept := &imageRecord{ImageInfo: ImageInfo{
+			Pool: n.pool, Name: BeforeRollback(n.name), UUID: newUUID(n.pool), Size: r.Size, BlockSize: r.BlockSize, Created: c.now(), Inode: replaced,
+		}}
+		if err := c.markForTrash(ctx, kept); err != nil {
+			return err
+		}
 		r.Inode, r.Size = a.Inode, s.Size
 		if err := c.putImages(ctx, r); err != nil {
 			return err
 		}
 		return c.removeImageFiles(ctx, n.pool, replaced)
 	})
+}
+
+// BeforeRollback returns the name under which the trash keeps the contents that a rollback has replaced.
+// The name of the image must not include its pool.
+func BeforeRollback(image string) string {
+	const suffix = ".before-rollback"
+	return image[:min(len(image), imageWordMax-len(suffix))] + suffix
 }
 
 // CloneImage creates a writable copy-on-write clone of a snapshot, or of the current state of an

@@ -165,9 +165,9 @@ var offers = map[string]offer{
 	"image rename":            {grant: changes},
 	"image resize":            {grant: changes, flags: "shrink"},
 	"image snapshot create":   {grant: operates, noFile: true, args: "IMAGE...", flags: "name", needed: "name"},
-	"image snapshot delete":   {grant: destroys},
+	"image snapshot delete":   {grant: destroys, flags: "force"},
 	"image snapshot list":     {grant: shows, noFile: true},
-	"image snapshot rollback": {grant: destroys},
+	"image snapshot rollback": {grant: destroys, flags: "force"},
 
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},

@@ -323,7 +323,7 @@ snapshots, or a client has it open for writing. An image with snapshots needs
 
 "ashlar trash restore --image" brings the image back until the retention of its
 pool's trash ends, or the trash is purged for space. If that trash is off, the
-deletion is permanent. The space is freed in the background.
+deletion is permanent and needs --force. The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image delete disk1
@@ -331,6 +331,11 @@ deletion is permanent. The space is freed in the background.
 		Args: args(1, 1), ValidArgsFunction: g.completeImages,
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.images(c.Context(), func(cl *client.Client) error {
+				if !force {
+					if err := checkImageIsKept(c.Context(), cl, a[0]); err != nil {
+						return err
+					}
+				}
 				err := cl.DeleteImage(c.Context(), a[0], force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
 					err = hintf(err, "add --force to delete the image together with its snapshots")
@@ -344,6 +349,35 @@ deletion is permanent. The space is freed in the background.
 			})
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "also delete the image's snapshots")
+	c.Flags().BoolVar(&force, "force", false, "also delete the image's snapshots, or delete it although the trash is off")
 	return c
+}
+
+// checkImageIsKept fails if the trash would not keep a deleted image.
+func checkImageIsKept(ctx context.Context, cl *client.Client, name string) error {
+	i, err := cl.Image(ctx, name)
+	if errors.Is(err, ashlar.NotExist) { // the deletion reports it, and cleans up after an interrupted one
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if retention, err := imageTrashRetention(ctx, cl, i.Pool); err != nil || retention > 0 {
+		return err
+	}
+	return hintf(usagef("this permanently deletes image %s (%s, snapshots: %d), because the trash of its pool is off", i.Path(), size(i.Size), len(i.Snapshots)),
+		"to confirm: ashlar image delete %s --force", name)
+}
+
+// imageTrashRetention returns how many seconds the trash of a pool keeps images.
+func imageTrashRetention(ctx context.Context, cl *client.Client, pool string) (float64, error) {
+	st, err := cl.Admin().Summary(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range st.Images {
+		if i.Pool == pool {
+			return i.Trash.Retention, nil
+		}
+	}
+	return 0, nil
 }

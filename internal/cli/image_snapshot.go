@@ -20,7 +20,7 @@ func newImageSnapshotCmd(g *global) *cobra.Command {
 		`Manages read-only snapshots of images, written as IMAGE@NAME. You can export and
 clone them.`,
 		`  ashlar image snapshot create disk1@monday
-  ashlar image snapshot rollback disk1@monday`,
+  ashlar image snapshot rollback disk1@monday --force`,
 		newSnapshotCreateCmd(g), newSnapshotListCmd(g), newSnapshotDeleteCmd(g), newSnapshotRollbackCmd(g))
 }
 
@@ -121,19 +121,29 @@ func newSnapshotListCmd(g *global) *cobra.Command {
 }
 
 func newSnapshotDeleteCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "delete IMAGE@NAME", Short: "delete a snapshot of an image",
-		Long: `Deletes a snapshot of an image, unless an iSCSI target serves it. Its clones are
+		Long: `Deletes a snapshot of an image permanently, unless an iSCSI target serves it.
+Without --force, the command only names the snapshot and fails. Its clones are
 not affected. Space that no other snapshot or image uses is freed in the
 background.
 
 ` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar image snapshot delete disk1@monday
-  ashlar image snapshot delete fast/db@before-upgrade`,
+		Example: `  ashlar image snapshot delete disk1@monday --force
+  ashlar image snapshot delete fast/db@before-upgrade --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeSnapshots(1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.images(c.Context(), func(cl *client.Client) error {
+				if !force {
+					i, s, err := findImageSnapshot(c.Context(), cl, a[0])
+					if err != nil {
+						return err
+					}
+					return hintf(usagef("this permanently deletes snapshot %s@%s, taken at %s; the trash does not keep snapshots", i.Path(), s.Name, s.Created.Local().Format(time.DateTime)),
+						"to confirm: ashlar image snapshot delete %s --force", a[0])
+				}
 				if err := cl.DeleteImageSnapshot(c.Context(), a[0]); err != nil {
 					return err
 				}
@@ -142,31 +152,71 @@ background.
 			})
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "confirm the deletion")
+	return c
+}
+
+// findImageSnapshot looks up IMAGE@NAME.
+func findImageSnapshot(ctx context.Context, cl *client.Client, name string) (*client.ImageInfo, *client.ImageSnapshot, error) {
+	_, snapshot, ok := strings.Cut(name, "@")
+	if !ok {
+		return nil, nil, usagef("invalid snapshot %q: expected [POOL/]IMAGE@NAME", name)
+	}
+	i, err := cl.Image(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	return i, i.Snapshot(snapshot), nil
 }
 
 func newSnapshotRollbackCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "rollback IMAGE@NAME", Short: "restore an image from one of its snapshots",
 		Long: `Restores the size and contents that an image had when the snapshot was taken.
-The image must not be open for writing. Log out its iSCSI initiators first.
+Without --force, the command only says what it would replace, and fails. The
+image must not be open for writing. Log out its iSCSI initiators first.
 
-Data that was written after the snapshot is lost, unless a later snapshot
-contains it. All snapshots are kept.
+All snapshots are kept. The replaced contents go to the trash of the pool as the
+image IMAGE.before-rollback, unless that trash is off.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar image snapshot rollback disk1@monday
-  ashlar image snapshot create db@broken && ashlar image snapshot rollback db@good`,
+		Example: `  ashlar image snapshot rollback disk1@monday --force
+  ashlar trash restore --image disk1.before-rollback`,
 		Args: args(1, 1), ValidArgsFunction: g.completeSnapshots(1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.images(c.Context(), func(cl *client.Client) error {
-				if err := cl.RollbackImage(c.Context(), a[0]); err != nil {
-					return err
-				}
-				g.sayf("rolled the image back to %s", a[0])
-				return nil
-			})
+			return g.images(c.Context(), func(cl *client.Client) error { return runImageRollback(c.Context(), g, cl, a[0], force) })
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "confirm the rollback")
+	return c
+}
+
+func runImageRollback(ctx context.Context, g *global, cl *client.Client, name string, force bool) error {
+	i, s, err := findImageSnapshot(ctx, cl, name)
+	if err != nil {
+		return err
+	}
+	retention, err := imageTrashRetention(ctx, cl, i.Pool)
+	if err != nil {
+		return err
+	}
+	kept := "the trash of pool " + i.Pool + " is off, so it does not keep the replaced contents"
+	if retention > 0 {
+		kept = "the trash keeps the replaced contents for " + trashRetentionText(retention) + ", unless the pool is short of space"
+	}
+	if !force {
+		return hintf(usagef("this undoes all writes and resizes of image %s since %s; %s", i.Path(), s.Created.Local().Format(time.DateTime), kept),
+			"to confirm: ashlar image snapshot rollback %s --force", name)
+	}
+	if err := cl.RollbackImage(ctx, name); err != nil {
+		return err
+	}
+	g.sayf("rolled the image back to %s", name)
+	if retention > 0 {
+		g.sayf("%s; to get them back: ashlar trash restore --image %s/%s", kept, i.Pool, client.BeforeRollback(i.Name))
+	}
+	return nil
 }
 
 func newImageCloneCmd(g *global) *cobra.Command {
@@ -332,7 +382,7 @@ func importDiff(ctx context.Context, g *global, file, name string) error {
 	return g.images(ctx, func(cl *client.Client) error {
 		d, err := cl.ImportImageDiff(ctx, in, name)
 		if ashlar.KindOf(err) == ashlar.Conflict {
-			err = hintf(err, "use `ashlar image snapshot rollback` to restore the image to the snapshot on which the changes are based")
+			err = hintf(err, "use `ashlar image snapshot rollback --force` to restore the image to the snapshot on which the changes are based")
 		}
 		if err != nil {
 			return err

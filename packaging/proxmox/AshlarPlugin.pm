@@ -290,21 +290,23 @@ sub volume_rollback_is_possible ($class, $scfg, $storeid, $volname, $snapshot, @
 }
 
 sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapshot, @) {
+    my $image = image($scfg, $volname, $snapshot);
     attachment('detach', $storeid, image($scfg, $volname));
-    ashlar($storeid, ['image', 'snapshot', 'rollback', image($scfg, $volname, $snapshot)]);
+    ashlar($storeid, ['image', 'snapshot', 'rollback', $image, '--force']);
     return undef;
 }
 
 sub volume_snapshot_delete ($class, $scfg, $storeid, $volname, $snapshot, @) {
     my $image = image($scfg, $volname, $snapshot);
     attachment('detach', $storeid, $image);
-    ashlar($storeid, ['image', 'snapshot', 'delete', $image], tolerate => 'does not exist');
+    ashlar($storeid, ['image', 'snapshot', 'delete', $image, '--force'], tolerate => 'does not exist');
     return undef;
 }
 
 # Access by QEMU
 
-# Both hosts of a migration activate the disk. The image moves at the destination's first write.
+# Both hosts of a migration activate the disk. The image moves at the first write of the
+# destination, which Proxmox VE starts with -incoming.
 sub activate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
     attachment('attach', $storeid, image($scfg, $volname, $snapshot));
     return 1;

@@ -16,6 +16,7 @@ import (
 // image has the fields of an image's description that a run needs. docs/internals/format/image.md
 // has the format.
 type image struct {
+	UUID      string       `json:"uuid"`
 	Inode     ashlar.Inode `json:"inode"`
 	Size      uint64       `json:"size"`
 	BlockSize uint64       `json:"block_size"`
@@ -78,11 +79,30 @@ func imageName(path string) string {
 	return ""
 }
 
-// rolledBackTop returns the top layer of the newest file that has replaced the file of an image, or 0. A
-// rollback gives an image a clone of its snapshot as a new file, whose chunks record the image's name.
+// rolledBackImage returns the UUID of the image whose rollback has created the file with a path, or "".
+func rolledBackImage(path string) string {
+	uuid, _, ok := strings.Cut(path[strings.LastIndexByte(path, '.')+1:], "+")
+	if !ok || imageName(path) == "" {
+		return ""
+	}
+	return uuid
+}
+
+// rolledBackTop returns the top layer of the newest file that a rollback has given to an image, or 0. The
+// image's old file may still exist, because the trash keeps it.
 func (r *Run) rolledBackTop(i *namespace.Inode) ashlar.LayerID {
-	ino, ok := r.newImages[r.imageOf[i.Attr.Inode].document]
-	if !ok {
+	return r.topOf(r.rollbacks[r.imageOf[i.Attr.Inode].UUID])
+}
+
+// namesakeTop returns the top layer of the newest file with the name of an image, or 0. It finds a rollback
+// by a client before 0.16.0, which records only that name and deletes the old file.
+func (r *Run) namesakeTop(i *namespace.Inode) ashlar.LayerID {
+	return r.topOf(r.newImages[r.imageOf[i.Attr.Inode].document])
+}
+
+// topOf returns the top layer of a file that the metadata lacks, or 0.
+func (r *Run) topOf(ino ashlar.Inode) ashlar.LayerID {
+	if ino == 0 {
 		return 0
 	}
 	for _, id := range slices.Backward(r.linked(ownerTable, uint64(ino))) {

@@ -74,7 +74,7 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		}
 		return
 	}
-	top := cmp.Or(r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.rolledBackTop(i))
+	top := cmp.Or(r.rolledBackTop(i), r.ownedTop(i), r.follow(id, ino, true), r.frozenTop(i), r.namesakeTop(i))
 	if top != 0 || r.storedLayer(id).Parent == 0 {
 		r.update(i, top)
 		return

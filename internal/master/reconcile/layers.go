@@ -204,6 +204,9 @@ func (r *Run) AddChunks(g ashlar.PGID, chunks []wire.ChunkSummary, since int64) 
 		key.Store(r.Scratch, chunkTable.key(uint64(c.Layer), uint64(g), uint64(c.Index)), &chunk{c, g})
 		if name := imageName(c.Origin.Hint); name != "" && ashlar.LayerID(c.Origin.Owner) >= r.FirstNew {
 			r.newImages[name] = max(r.newImages[name], c.Origin.Owner)
+			if uuid := rolledBackImage(c.Origin.Hint); uuid != "" {
+				r.rollbacks[uuid] = max(r.rollbacks[uuid], c.Origin.Owner)
+			}
 		}
 		r.editLayer(c.Layer, func(l *layer) {
 			l.edit(g).hasChunks = true

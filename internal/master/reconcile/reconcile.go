@@ -62,6 +62,7 @@ type Run struct {
 	images    map[ashlar.VolumeID]bool // by volume: whether it holds images
 	imageOf   map[ashlar.Inode]image   // by the file that holds its data
 	newImages map[string]ashlar.Inode  // the newest file that the metadata lacks, by imageName
+	rollbacks map[string]ashlar.Inode  // likewise, by rolledBackImage
 	counts    map[string]uint64
 	// snapshots has the kind of change of the volume snapshots that are incomplete or in doubt, by path.
 	snapshots  map[string]string
@@ -76,6 +77,7 @@ func New(c Config) *Run {
 		Config: c, groups: map[ashlar.PGID]*placement.GroupSource{}, pools: map[uint32][]ashlar.PGID{},
 		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{},
 		snapshots: map[string]string{}, doubted: map[ashlar.VolumeID]bool{}, newImages: map[string]ashlar.Inode{},
+		rollbacks: map[string]ashlar.Inode{},
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]

@@ -79,10 +79,10 @@ func (s *shared) rollBackIdle() {
 	s.Check(p.write(s.Ctx, 0, 1))
 	s.Ashlar("image", "snapshot", "create", "shared@one")
 	s.Check(p.write(s.Ctx, 0, 2))
-	s.wantRefusal("is in use by", "image", "snapshot", "rollback", "shared@one")
+	s.wantRefusal("is in use by", "image", "snapshot", "rollback", "shared@one", "--force")
 	s.wantFirstBlock(p, 1, 2)
 	s.Eventually("the rollback succeeds", func() bool { // the session ends, and the image may be rebalanced
-		_, err := s.Try("image", "snapshot", "rollback", "shared@one")
+		_, err := s.Try("image", "snapshot", "rollback", "shared@one", "--force")
 		return err == nil
 	})
 	s.wantFirstBlock(s.path(other, "user"), 1, 1)
@@ -113,8 +113,8 @@ func (s *shared) fencePublished() {
 	s.wantRefusal("is published to", "image", "delete", "claim")
 	s.wantRefusal("is published to", "image", "rename", "claim", "other")
 	s.Ashlar("image", "snapshot", "create", "claim@one")
-	s.wantRefusal("is published to", "image", "snapshot", "rollback", "claim@one")
-	s.Ashlar("image", "snapshot", "delete", "claim@one")
+	s.wantRefusal("is published to", "image", "snapshot", "rollback", "claim@one", "--force")
+	s.Ashlar("image", "snapshot", "delete", "claim@one", "--force")
 	s.wantRefusal("is published to", "image", "resize", "claim", "8MiB", "--shrink")
 	if list := s.Ashlar("target", "published", "list"); !strings.Contains(list, p.Login.Initiator) {
 		s.T.Errorf("the list lacks the initiator:\n%s", list)

@@ -59,7 +59,7 @@ func whoChangedWhat(c *cluster) {
 		{"image create i --size 1MiB", "image default/i created"},
 		{"image snapshot create i@s", "snapshot default/i@s created"},
 		{"image resize i 2MiB", "image default/i changed: size 2097152 (was 1048576)"},
-		{"image snapshot rollback i@s", "image default/i changed: size 1048576 (was 2097152), its data was replaced"},
+		{"image snapshot rollback i@s --force", "image default/i changed: size 1048576 (was 2097152), its data was replaced"},
 		{"target create iqn.2026-01.com.example:t --lun default/i", "target iqn.2026-01.com.example:t created"},
 		{"tgtadm --mode account --op new --user u --password " + password, "account u created"},
 		{"export add main:/ --to 192.0.2.0/24", "export main:/ created"},
