@@ -62,9 +62,13 @@ func newImageAttachCmd(g *global) *cobra.Command {
 already running. Different options replace a server that has no clients. The
 attachment lasts until you detach it, delete the image or reboot.
 
-For live migration, attach the image on both hosts. A process takes the image
-over with its first write. Processes that connected earlier can then no longer
-write.
+A process owns the image from its first write until it disconnects, or until its
+host or server fails. Meanwhile, another process that writes gets I/O errors
+until you restart it.
+
+For live migration, attach the image on both hosts. The destination, a QEMU that
+was started with -incoming, takes the image over with its first write. QEMU also
+resumes a saved guest with -incoming, so attach with --unused before that.
 
 The server runs as a systemd unit, which restarts it after a crash. Without
 systemd it is a background process: run "ashlar image reattach" after a crash.
@@ -96,6 +100,7 @@ systemd it is a background process: run "ashlar image reattach" after a crash.
 	}
 	c.Flags().StringVar(&o.Socket, "socket", "", "path of the socket (default "+attach.DefaultDir+"/POOL/NAME.sock)")
 	c.Flags().BoolVar(&o.ReadOnly, "read-only", false, "reject writes")
+	c.Flags().BoolVar(&o.Unused, "unused", false, "fail if a client owns the image")
 	c.Flags().BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is acknowledged")
 	c.Flags().StringVar(&owner, "user", "", "name or ID of the user who can connect, besides root (default: you)")
 	return c

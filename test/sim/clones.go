@@ -34,7 +34,7 @@ func (w *worker) clone() {
 	}
 }
 
-// readTemporaryClone reads a file as an export does. Each block must be one that the file had during the request.
+// readTemporaryClone reads a file as an export does. Each block must have a value that the file had during the request.
 func (w *worker) readTemporaryClone(ctx context.Context, source *item) {
 	var e wire.Entry
 	call, cred := w.now(), ashlar.Cred{Checked: true}

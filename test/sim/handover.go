@@ -12,6 +12,7 @@ import (
 )
 
 // Each host starts guests on one attached image, without regard for the other hosts, and restarts their servers.
+// Most guests are the destination of a migration. The others get the image only while it has no owner.
 //
 // Writes are ordered by ticket, and then by time. A block must never return to a write before its last
 // durable one. A write that began after a newer ticket had written must neither succeed nor appear.
@@ -62,15 +63,15 @@ func (r *run) makeHandoverImage(ctx context.Context) error {
 // runAttachedGuest runs one guest until it is fenced.
 func (w *worker) runAttachedGuest() {
 	w.linger(8 * time.Second)
-	g := &attachedGuest{worker: w}
+	g := &attachedGuest{worker: w, state: nbdimage.NewDiskState(w.rng.IntN(4) != 0)}
 	for !g.state.Fenced && w.think() {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		tolerate(w.command(ctx, g.serve))
 		cancel()
 		w.linger(time.Second)
 	}
-	if n := g.state.Ticket.Number; g.state.Fenced && w.c.handover.attempted <= n {
-		w.wrong("ticket %d was fenced, although no newer ticket has sent a write", n)
+	if t := g.state.Ticket; g.state.Fenced && (t.Migration || t.Used) && w.c.handover.attempted <= t.Number {
+		w.wrong("ticket %d was fenced, although no newer ticket has sent a write", t.Number)
 	}
 }
 

@@ -98,7 +98,11 @@ func (t *clientTable) join(ctx context.Context, c net.Conn) (*nbd.Client, func(g
 	defer t.mu.Unlock()
 	m := t.members[p]
 	if m == nil {
-		m = &member{initial: clientRecord{process: p, Command: command, UUID: t.image.UUID}}
+		migration, err := p.receivesMigration()
+		if err != nil {
+			return nil, nil, err
+		}
+		m = &member{initial: clientRecord{process: p, Command: command, UUID: t.image.UUID, DiskState: nbdimage.NewDiskState(migration)}}
 	}
 	if err := t.open(ctx, m); err != nil {
 		return nil, nil, err

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -44,6 +45,14 @@ func parseStat(stat string) (command, started string, err error) {
 		return "", "", syscall.ESRCH
 	}
 	return stat[from+1 : to], fields[startTime], nil
+}
+
+// receivesMigration reports whether the process was started as the destination of a live migration. Only
+// QEMU's option -incoming makes it one, whichever program manages it.
+func (p process) receivesMigration() (bool, error) {
+	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.PID))
+	args := strings.Split(string(line), "\x00")
+	return slices.Contains(args, "-incoming") || slices.Contains(args, "--incoming"), err
 }
 
 // alive is false only if the process has certainly exited.

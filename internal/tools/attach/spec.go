@@ -37,6 +37,8 @@ type Options struct {
 	Cluster  string `json:"cluster"` // as for --cluster
 	// WriteThrough makes each write durable before it is acknowledged.
 	WriteThrough bool `json:"write_through,omitempty"`
+	// Unused makes Attach fail with ashlar.Busy if the image has an owner.
+	Unused bool `json:"-"`
 }
 
 // spec is all that a server needs to start. It does not depend on the environment or working directory.
@@ -107,8 +109,15 @@ func (s *spec) identify(ctx context.Context) error {
 }
 
 // checkOwner fails if an iSCSI gateway owns the image, because a gateway never hands an image over.
-// The check only saves time: the image's lock protects the data.
+// With Unused, it fails for every owner.
 func (s *spec) checkOwner(ctx context.Context, c *client.Client) error {
+	if s.Unused { // every key that may write can try the lock
+		image, err := c.OpenImage(ctx, s.Image, client.OpenImage{UUID: s.UUID})
+		if err != nil {
+			return err
+		}
+		return image.Close(ctx)
+	}
 	owner, _ := c.ImageOwner(ctx, s.UUID) // some keys may not see the owner
 	if !strings.HasPrefix(owner, gatewayPrefix) {
 		return nil

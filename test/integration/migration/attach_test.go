@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -68,7 +69,7 @@ func (s *shell) kill() {
 	s.cmd.Wait()
 }
 
-func TestOnlyTheWriteOfANewerClientTakesAnImageOver(t *testing.T) {
+func TestReadersAndOlderClientsDoNotTakeAnImageOver(t *testing.T) {
 	f, a, b := twoHosts(t)
 	oldest, writer, reader := b.connect(), a.connect(), b.connect()
 	for n := range 3 {
@@ -95,11 +96,29 @@ func TestOnlyTheWriteOfANewerClientTakesAnImageOver(t *testing.T) {
 	reader = b.connect()
 	writer.kill()
 	a.awaitOwner(false)
-	f.Ashlar("image", "snapshot", "rollback", "vm@s1")
+	f.Ashlar("image", "snapshot", "rollback", "vm@s1", "--force")
 	reader.fails("write -P 9 0 4k")
 	writer = a.connect()
 	writer.does("read -P 1 0 4k")
 	writer.does("write 0 4k")
+}
+
+func TestASecondStartDoesNotTakeTheImage(t *testing.T) {
+	_, a, b := twoHosts(t)
+	running := a.boot()
+	b.refuses("is in use by", "attach", "vm", "--unused")
+	second := []*shell{a.connect(), b.connect()}
+	for _, s := range second {
+		s.fails("write -P 9 512 512")
+		running.progresses(ring)
+	}
+	running.stop(syscall.SIGTERM)
+	a.awaitOwner(false)
+	for _, s := range second {
+		s.fails("write -P 9 512 512") // it may have cached blocks that the guest has changed
+	}
+	b.image("attach", "vm", "--unused")
+	b.boot().progresses(ring)
 }
 
 func TestAnAttachmentBelongsToOneImage(t *testing.T) {

@@ -91,11 +91,9 @@ func contents(f *harness.Fixture) string {
 	return string(data)
 }
 
-func TestOfTwoGuestsTheOlderOneStaysFenced(t *testing.T) {
+func TestAGuestStaysFencedAfterAFailover(t *testing.T) {
 	f, a, b := twoHosts(t)
 	for name, start := range map[string]func() *vm{
-		"on another host":  b.boot,
-		"on the same host": a.boot,
 		"while the old server hangs": func() *vm {
 			f.Check(syscall.Kill(a.PID, syscall.SIGSTOP))
 			defer syscall.Kill(a.PID, syscall.SIGCONT)

@@ -67,7 +67,12 @@ func (h *host) must(program string, args ...string) string {
 	return out
 }
 
-func (h *host) attachments() (all []struct{ Image, Socket string }) {
+type attachment struct {
+	Image, Socket string
+	PID           int
+}
+
+func (h *host) attachments() (all []attachment) {
 	h.T.Helper()
 	h.Check(json.Unmarshal([]byte(h.must(h.Binary, "image", "attachments", "-json")), &all))
 	return all

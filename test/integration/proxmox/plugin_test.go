@@ -277,8 +277,19 @@ func failover(a, b *host) {
 	disk := a.newDisk(190)
 	old := a.start(190, disk)
 	old.io("write -P 1 0 4k")
+	second := b.start(190, disk)
+	if second.tryIO("write -P 2 0 4k") == nil {
+		a.T.Fatal("wrong data: a second start has taken the disk of a running guest")
+	}
+	second.Stop(syscall.SIGKILL)
+	old.io("write -P 1 0 4k")
+
+	server := a.attachments()[0].PID
+	a.Check(syscall.Kill(server, syscall.SIGSTOP)) // the first host hangs
+	defer syscall.Kill(server, syscall.SIGCONT)
 	g := b.start(190, disk)
 	g.io("write -P 2 0 4k")
+	a.Check(syscall.Kill(server, syscall.SIGCONT))
 	a.activate(disk, nil)
 	if old.tryIO("write -P 3 0 4k") == nil {
 		a.T.Fatal("wrong data: the old guest can still write")

@@ -28,7 +28,8 @@ type DiskState struct {
 
 // Disk is an image as the nbd.Device of one client, such as a QEMU process.
 //
-//	reading --first write--> writing --a newer client writes--> fenced
+//	reading --first write--> writing --a migration's destination writes, or a failover--> fenced
+//	reading --first write, while another client uses the image--> fenced
 //
 // A reading Disk does not own the image, and caches nothing. A writing Disk serves every request as the
 // owner, so that a flush reports the loss of writes from before a restart. It releases the image on request
@@ -56,15 +57,21 @@ const (
 	owner
 )
 
-// OpenDisk returns the Disk of a new client if state is zero, and else continues an earlier Disk.
+// NewDiskState returns the state of a new client. migration says that it is the destination of a live migration.
+func NewDiskState(migration bool) DiskState {
+	return DiskState{Ticket: client.ImageTicket{Migration: migration}}
+}
+
+// OpenDisk returns the Disk of a new client if state comes from NewDiskState, and else continues an earlier Disk.
 // The Disk calls save before it relies on a new state.
 func OpenDisk(ctx context.Context, id Identity, state DiskState, save func(DiskState) error, log *slog.Logger) (*Disk, error) {
 	image, err := id.open(ctx, client.OpenImage{ReadOnly: true})
 	if err != nil {
 		return nil, err
 	}
-	if state == (DiskState{}) {
+	if migration := state.Ticket.Migration; state == NewDiskState(migration) {
 		if state.Ticket, err = image.NewTicket(ctx); err == nil {
+			state.Ticket.Migration = migration
 			err = save(state)
 		}
 		if err != nil {
@@ -173,7 +180,7 @@ func (d *Disk) acquire(ctx context.Context, need access) error {
 		return nil
 	}
 	if d.state.Fenced {
-		return ashlar.E("use image", ashlar.Fenced, d.id.Name, errors.New("a newer client has written to the image, or the image was rolled back; stop this client"))
+		return ashlar.E("use image", ashlar.Fenced, d.id.Name, errors.New("another client has the image, or the image was rolled back; stop this client"))
 	}
 	open := d.openReader
 	if need == owner || d.state.Ticket.Used {
