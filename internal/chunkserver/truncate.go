@@ -32,6 +32,9 @@ func (s *Server) handleCut(ctx context.Context, r *rpc.Request) (wire.Message, e
 // are queued behind it then have a lower generation, and are refused.
 func (m truncation) run(ctx context.Context) error {
 	t := m.t
+	if err := m.checkWriteMin(); err != nil {
+		return err
+	}
 	done := func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -56,8 +59,17 @@ func (m truncation) run(ctx context.Context) error {
 		t.mu.Lock()
 		t.layers.noteRaised(m.Layer, m.Gen)
 		t.mu.Unlock()
+		err = m.checkWriteMin()
 	}
 	return err
+}
+
+// checkWriteMin treats a truncation like a write. A freeze changes no data, so it needs only one replica.
+func (m truncation) checkWriteMin() error {
+	if !m.Truncate {
+		return nil
+	}
+	return m.t.checkWriteMin()
 }
 
 // apply truncates the layer on this replica. It records the generation last, as proof of completion.

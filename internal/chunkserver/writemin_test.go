@@ -37,6 +37,8 @@ func TestNothingIsAcknowledgedOnFewerCopiesThanWriteMin(t *testing.T) {
 		c.mustRead(1, 5, 0, 4096, pattern(8192, 1)[4096:]) // what there is can be read
 		g := c.groupNow(1)
 		wantKind(t, c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil), ashlar.NotReady)
+		cut := &wire.Cut{Group: 1, Epoch: g.Epoch, Layer: 5, Gen: 1, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: 100}}}
+		wantKind(t, c.nodes[0].cli.Call(t.Context(), g.Members[g.Primary()].Addr, cut, nil), ashlar.NotReady)
 		c.nodes[1].start()
 		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
 		err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
