@@ -31,7 +31,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		f.Binary = filepath.Join(f.Dir, "ashlar")
 		f.Check(harness.Build(f.Ctx, "cmd/ashlar", f.Binary))
 	}
-	f.Up("--nodes", "3", "--gateways", "3", "--s3")
+	f.Up("--nodes", "3", "--replicas", "2", "--gateways", "3", "--s3") // a node is decommissioned
 	t.Setenv("ASHLAR_CLUSTER", f.ClientFile())
 	t.Chdir(t.TempDir())
 	conf, err := admin.LoadConfig("")

@@ -59,7 +59,9 @@ type SetDisk = wire.SetDisk
 type SetNode = wire.SetNode
 
 // Deprecated: Use [admin.Conn.CreatePool] or [admin.Conn.UpdatePool].
-func (c *Client) SetPool(ctx context.Context, m *SetPool) error { return c.do(ctx, m, nil) }
+func (c *Client) SetPool(ctx context.Context, m *SetPool) error {
+	return c.do(ctx, &wire.ChangePool{SetPool: *m}, nil)
+}
 
 // Deprecated: Use [admin.Conn.CreateVolume] or [admin.Conn.UpdateVolume].
 func (c *Client) SetVolume(ctx context.Context, m *SetVolume) error {

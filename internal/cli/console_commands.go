@@ -203,10 +203,10 @@ var offers = map[string]offer{
 	"pool unassign":    {grant: changes},
 
 	"pool create": {grant: changes, flags: poolFlagNames},
-	"pool delete": {grant: destroys},
+	"pool delete": {grant: destroys, flags: "force"},
 	"pool info":   {grant: shows},
 	"pool list":   {grant: shows},
-	"pool set":    {grant: changes, flags: poolFlagNames},
+	"pool set":    {grant: changes, flags: poolFlagNames + " force"},
 
 	"quota get":    {grant: confides},
 	"quota list":   {grant: shows},

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -122,7 +121,7 @@ restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
-  ashlar dev up --dir ./try --nodes 5 --replicas 3 --volume scratch
+  ashlar dev up --dir ./try --nodes 5 --replicas 2 --volume scratch
   ashlar dev up --dir ./try --gateways 1
   ashlar dev up --dir ./try --s3
   ashlar dev up --dir ./try --portal 192.168.122.1:3260 --portal 192.168.122.1:3261`,
@@ -132,7 +131,7 @@ restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
 	f := c.Flags()
 	f.IntVar(&o.Nodes, "nodes", 0, fmt.Sprintf("number of nodes in a new cluster (default %d)", devcluster.NodesDefault))
 	f.IntVar(&o.BasePort, "base-port", 0, "port of n1 in a new cluster; the other initial nodes use the following ports (default: free ports)")
-	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("number of replicas in a new cluster (default %d, or 1 with one node)", config.DefaultReplicas))
+	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default: one for each node, up to 3)")
 	f.IntVar(&o.Gateways, "gateways", 0, "minimum number of nodes that are gateways for iSCSI, NFS and SMB")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which one gateway serves iSCSI; may be repeated")
 	f.StringVar(&o.Console, "console", "", "host:port of the web console of n1 (default: the previous run's, or a free port)")

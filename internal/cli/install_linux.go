@@ -63,7 +63,7 @@ directory on the root file system.
 	f.StringVar(&o.Data, "data", config.DefaultDataDir, "data directory, which holds the node's identity and metadata")
 	f.StringArrayVar(&o.Disks, "disk", nil, "directory in which to store file and image data, one per disk; may be repeated")
 	f.StringVar(&o.Rack, "rack", "", "name of this node's rack, for pools with the failure domain rack")
-	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default 2, or 1 with a single master)")
+	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default: one for each node with a disk, up to 3)")
 	f.BoolVar(&o.Gateway, "gateway", false, "make this node a gateway, which can serve iSCSI, NFS, SMB and S3")
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI; implies --gateway (default "+config.DefaultPortal+")")
 	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml, unless that file exists")

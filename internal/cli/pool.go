@@ -23,7 +23,7 @@ how many replicas it keeps, and its failure domain.
 
 A new cluster has one pool, named "default".`,
 		`  ashlar pool list
-  ashlar pool create fast --replicas 3 --labels ssd`,
+  ashlar pool create fast --labels ssd`,
 		newPoolListCmd(g), newPoolInfoCmd(g), newPoolCreateCmd(g), newPoolSetCmd(g), newPoolDeleteCmd(g),
 		newPoolAssignCmd(g), newPoolUnassignCmd(g), newPoolDirectoriesCmd(g))
 }
@@ -151,16 +151,13 @@ type poolOptions struct {
 	labels   []string
 	limit    string
 	after    time.Duration
+	force    bool
 }
 
-func (o *poolOptions) addFlags(c *cobra.Command, creating bool) {
+func (o *poolOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	def := uint8(0)
-	if creating {
-		def = config.DefaultReplicas
-	}
-	f.Uint8Var(&o.replicas, "replicas", def, "number of replicas, 1 to 5")
-	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged"+createDefault(c, "1"))
+	f.Uint8Var(&o.replicas, "replicas", 0, "number of replicas, 1 to 5"+createDefault(c, "3, or 2 until the pool has three failure domains"))
+	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged"+createDefault(c, "2 with three or more replicas, otherwise 1"))
 	f.StringVar(&o.domain, "domain", "", "failure domain: put each replica on a different disk, node or rack"+createDefault(c, "node"))
 	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB; \"default\" selects 200MiB")
 	f.DurationVar(&o.after, "repair-after", 0, "how long a node or disk can be absent before its replicas are recreated elsewhere"+
@@ -170,7 +167,7 @@ func (o *poolOptions) addFlags(c *cobra.Command, creating bool) {
 
 // parse checks the name of a pool and the flags, and converts the flags.
 func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
-	m := &admin.PoolOptions{Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels}
+	m := &admin.PoolOptions{Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels, Force: o.force}
 	if !config.ValidName(name) {
 		return nil, usagef("invalid pool name %q: %s", name, config.NameRule)
 	}
@@ -222,7 +219,7 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 matching disks span --write-min failure domains.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: `  ashlar pool create fast --replicas 3 --labels ssd
+		Example: `  ashlar pool create fast --labels ssd
   ashlar pool create scratch --replicas 1`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -233,7 +230,7 @@ matching disks span --write-min failure domains.
 			return changePool(c.Context(), g, a[0], "created", m.Labels, func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
 		},
 	}
-	o.addFlags(c, true)
+	o.addFlags(c)
 	return c
 }
 
@@ -264,6 +261,12 @@ func newPoolSetCmd(g *global) *cobra.Command {
 stay unchanged. Replicas are added, moved or removed in the background. "ashlar
 repair status" shows the copying.
 
+If you give --replicas alone, write-min follows it. With three or more replicas,
+write-min rises to 2 as soon as all data has two replicas. With fewer, it is 1.
+
+To lower the replicas, write-min or the failure domain of a pool that has
+volumes or images, you need --force.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool set default --replicas 3
   ashlar pool set default --repair-bandwidth 50MiB --repair-after 30m`,
@@ -282,57 +285,43 @@ repair status" shows the copying.
 			return changePool(c.Context(), g, a[0], "changed", m.Labels, func(conn *admin.Conn) error { return conn.UpdatePool(c.Context(), a[0], *m) })
 		},
 	}
-	o.addFlags(c, false)
+	o.addFlags(c)
+	c.Flags().BoolVar(&o.force, "force", false, "allow fewer replicas, a lower write-min or a smaller failure domain")
 	return c
 }
 
 func newPoolDeleteCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes, images or
-files, even in snapshots or a volume's trash, or is assigned to a directory. Its
-deleted images, and deleted volumes that use no other pool, are removed from the
-trash permanently.
+files, even in snapshots or the trash, or is assigned to a directory.
+
+With --force, it first erases the pool's deleted images from the trash, and its
+deleted volumes that use no other pool. Without --force, it lists them.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch
-  ashlar volume delete tmp --force && ashlar pool delete scratch`,
+  ashlar volume delete tmp --force && ashlar pool delete scratch --force`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.admin(func(cl *admin.Conn) error {
-				trashed := trashOfPool(c.Context(), cl, a[0])
-				err := cl.DeletePool(c.Context(), a[0])
-				if ashlar.KindOf(err) == ashlar.Busy {
-					err = hintf(err, "run `ashlar volume list` and `ashlar image list %s` to see the contents of the pool", a[0])
+			return g.admin(func(conn *admin.Conn) (err error) {
+				var erased []string
+				if force {
+					erased, err = conn.DeletePoolAndTrash(c.Context(), a[0])
+				} else {
+					err = conn.DeletePool(c.Context(), a[0])
 				}
-				if err != nil {
-					return err
+				if len(erased) > 0 {
+					g.sayf("erased from the trash: %s", strings.Join(erased, ", "))
 				}
-				g.sayf("deleted pool %s", a[0])
-				if len(trashed) > 0 {
-					g.sayf("also deleted from the trash, permanently: %s", strings.Join(trashed, ", "))
+				if err == nil {
+					g.sayf("deleted pool %s", a[0])
 				}
-				return nil
+				return err
 			})
 		},
 	}
-}
-
-// trashOfPool describes the volumes and images of a pool that are in the trash. It returns nil after an error.
-func trashOfPool(ctx context.Context, conn *admin.Conn, pool string) (trashed []string) {
-	st, err := conn.Summary(ctx)
-	if err != nil {
-		return nil
-	}
-	for _, v := range st.DeletedVolumes {
-		if v.Pool == pool {
-			trashed = append(trashed, "volume "+v.Name)
-		}
-	}
-	for _, i := range st.Images {
-		if i.Pool == pool && i.Trash.Entries > 0 {
-			trashed = append(trashed, "the pool's images")
-		}
-	}
-	return trashed
+	c.Flags().BoolVar(&force, "force", false, "permanently erase the pool's deleted volumes and images")
+	return c
 }

@@ -58,7 +58,7 @@ func TestAGoodFileFillsInDefaultsAndResolvesPaths(t *testing.T) {
 		Masters: []Master{{"n1", "127.0.0.1:9501"}, {"n2", "127.0.0.1:9502"}},
 		Disks:   []Disk{{Path: d + "/d1", Labels: []string{"ssd"}, Reserve: 64 << 20}},
 		Timing:  defaultTiming,
-		Pool:    Pool{Replicas: 2, RepairAfter: 10 * time.Minute},
+		Pool:    Pool{RepairAfter: 10 * time.Minute},
 		Console: Console{Listen: "127.0.0.1:9425"},
 	}
 	if diff := cmp.Diff(want, c); diff != "" {

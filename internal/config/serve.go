@@ -14,7 +14,6 @@ const (
 	DefaultNFSPort     = "2049"
 	DefaultServeFile   = "/etc/ashlar/ashlar.toml"
 	DefaultDataDir     = "/var/lib/ashlar" // of `ashlar install`
-	DefaultReplicas    = 2
 	DefaultLease       = 3 * time.Second
 	DefaultRenew       = 500 * time.Millisecond
 	DefaultDead        = 3500 * time.Millisecond
@@ -99,7 +98,7 @@ type Timing struct {
 
 // Pool is the policy of the pool that a new cluster starts with.
 type Pool struct {
-	Replicas    int
+	Replicas    int           // 0 follows the failure domains
 	RepairAfter time.Duration // absence after which a disk's copies are made elsewhere
 }
 

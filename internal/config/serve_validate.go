@@ -161,7 +161,6 @@ func duration(key, text string, to *time.Duration, def, lo, hi time.Duration, sr
 }
 
 func (f *serveFile) pool(c *Serve, src *source, a *all) {
-	c.Pool.Replicas = DefaultReplicas
 	if r := f.Pool.Replicas; r != nil {
 		c.Pool.Replicas = *r
 		if *r < 1 || *r > ashlar.ReplicasMax {

@@ -190,10 +190,10 @@ var NodeSettings = []Setting{
 			"It has no effect after `ashlar trust encrypt on`. Set it to `false` if there is a proxy or NAT between the nodes.",
 	},
 	{
-		Key: "pool.replicas", Type: "integer", Default: fmt.Sprintf("`%d`", DefaultReplicas),
+		Key: "pool.replicas", Type: "integer", Default: "one for each node with a disk, up to 3",
 		Applies: "use `ashlar pool set` instead",
 		Doc: fmt.Sprintf("The number of replicas in the pool `default` of a new cluster, from 1 to %d. ", ashlar.ReplicasMax) +
-			"The key is used only when the cluster is created.",
+			"The key is used only when the cluster is created. One of the first masters must have it.",
 	},
 	{
 		Key: "pool.repair_after", Type: "duration", Default: quoted(DefaultRepairAfter),

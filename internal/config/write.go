@@ -99,7 +99,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 	}
 	line("")
 	line("[pool] # applies only when the cluster is created; later, use `ashlar pool set`")
-	line("replicas = %d", s.Pool.Replicas)
+	if s.Pool.Replicas > 0 {
+		line("replicas = %d", s.Pool.Replicas)
+	}
 	if s.Pool.RepairAfter > 0 && s.Pool.RepairAfter != DefaultRepairAfter {
 		line("repair_after = %q", s.Pool.RepairAfter)
 	}

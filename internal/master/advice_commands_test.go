@@ -111,7 +111,7 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	switch {
 	case command == "pool set":
 		domains := map[string]ashlar.Domain{"disk": ashlar.DomainDisk, "node": ashlar.DomainNode}
-		return conn.UpdatePool(ctx, object, admin.PoolOptions{Replicas: uint8(*replicas), WriteMin: uint8(*writeMin), Domain: domains[*domain]})
+		return conn.UpdatePool(ctx, object, admin.PoolOptions{Replicas: uint8(*replicas), WriteMin: uint8(*writeMin), Domain: domains[*domain], Force: *force})
 	case command == "disk drain":
 		if err := conn.DrainDisk(ctx, ashlar.DiskID(disk)); err != nil || !*wait {
 			return err

@@ -34,7 +34,6 @@ var diskLayouts = []diskLayout{
 	{"two machines, two disks each", wire.SetPool{Replicas: 2}, 2, 2, true},
 	{"three machines, two replicas", wire.SetPool{Replicas: 2}, 3, 1, true},
 	{"three machines, three replicas", wire.SetPool{Replicas: 3}, 3, 1, false},
-	{"three machines, write-min 2", wire.SetPool{Replicas: 3, WriteMin: 2}, 3, 1, false},
 	{"three racks", wire.SetPool{Replicas: 3, Domain: ashlar.DomainRack}, 3, 1, false},
 	{"five machines", wire.SetPool{Replicas: 3}, 5, 1, true},
 }

@@ -115,7 +115,7 @@ func TestAdviceForAnExtraMasterWorksOnEveryRecommendedLayout(t *testing.T) {
 func TestAdviceForPoolSettingsWorksOnEveryRecommendedLayout(t *testing.T) {
 	onLayouts(t, 1, func(s *diskSite, _ bool) {
 		s.setPool(wire.SetPool{Replicas: 1, WriteMin: 1, Domain: ashlar.DomainRack})
-		s.Follow(s.Problem(wire.RiskPoolOneReplica, "to keep two replicas").Next)
+		s.Follow(s.Problem(wire.RiskPoolOneReplica, "to keep (two|three) replicas").Next)
 		s.Healthy(wire.RiskMastersCount)
 		if len(s.servers) > 1 {
 			s.setPool(wire.SetPool{Domain: ashlar.DomainDisk})
@@ -133,7 +133,7 @@ func TestAdviceForTooFewReplicasToWriteWorksOnEveryRecommendedLayout(t *testing.
 		eventually(s.t, "all groups accept writes", func() bool { return s.status().Health != unavailable })
 		s.Follow(s.Problem(wire.RiskRepairPaused, "").Next)
 		s.change(func() { s.working = append(s.working, 1); s.restart() })
-		s.healthy()
+		s.Healthy(wire.RiskMastersCount, wire.RiskPoolExposed)
 	})
 }
 

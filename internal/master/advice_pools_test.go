@@ -21,10 +21,9 @@ func newPool(t *testing.T, pool wire.SetPool, nodes, disks int) (c *cluster, ser
 	})
 	c.startAll()
 	c.racks = map[string]string{}
-	conn := c.dial("admin")
-	c.makeVolume(conn)
-	pool.Name, pool.Update = "default", true
-	c.do(conn, &pool, nil)
+	c.makeVolume(c.dial("admin"))
+	pool.Replicas = 0 // only the configuration can confirm them before the disks exist
+	c.setPool(pool)
 	for n := range nodes {
 		name := fmt.Sprint("s", n+1)
 		var ids []byte
@@ -43,7 +42,7 @@ func newPool(t *testing.T, pool wire.SetPool, nodes, disks int) (c *cluster, ser
 
 func (c *cluster) setPool(m wire.SetPool) {
 	m.Name, m.Update = "default", true
-	c.do(c.dial("admin"), &m, nil)
+	c.do(c.dial("admin"), &wire.ChangePool{SetPool: m, Force: true}, nil)
 }
 
 func TestAdviceForAPoolWithOneReplicaLeadsToAHealthyCluster(t *testing.T) {
@@ -74,14 +73,14 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 	}{
 		{2, 1, 1, "--domain disk"},
 		{3, 1, 2, "--replicas 2"},
-		{3, 3, 2, "--replicas 2 --write-min 2"},
+		{3, 3, 2, "--replicas 2"},
 	} {
 		t.Run(x.flags, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, _ := newPool(t, wire.SetPool{Replicas: x.replicas, WriteMin: x.writeMin, Domain: ashlar.DomainDisk}, x.nodes, 2)
 				c.setPool(wire.SetPool{Domain: ashlar.DomainNode})
 				a := c.administrator()
-				a.Follow(a.Problem(wire.RiskDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+"$").Next)
+				a.Follow(a.Problem(wire.RiskDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+" --force$").Next)
 				a.Healthy(wire.RiskMastersCount)
 			})
 		})

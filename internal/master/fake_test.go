@@ -35,8 +35,10 @@ type fakeServer struct {
 	deaf    atomic.Bool   // it gets no answer from other members
 	renewed atomic.Int64  // how many renewals succeeded
 	toCopy  uint64        // bytes that each of its syncing replicas still needs
-	copied  uint64        // bytes that it has sent to them
-	autoAck bool          // acknowledge fences and catch-ups at once
+
+	groupBytes uint64 // unless 0, the size that it reports for each group
+	copied     uint64 // bytes that it has sent to them
+	autoAck    bool   // acknowledge fences and catch-ups at once
 
 	mu       sync.Mutex
 	groups   map[ashlar.PGID]ashlar.Group
@@ -155,6 +157,9 @@ func (f *fakeServer) renew(ctx context.Context) {
 			m.Disks, m.Wall = slices.Clone(f.disks), m.Wall+int64(f.ahead)
 			m.Total, m.Free, m.Synced = 1<<40, f.room, f.copied
 			for _, g := range f.groups {
+				if f.groupBytes > 0 && len(m.Sizes) < wire.SizesMax {
+					m.Sizes = append(m.Sizes, wire.GroupSize{Group: g.ID, Bytes: f.groupBytes})
+				}
 				for _, x := range g.Members {
 					if f.toCopy > 0 && x.State == ashlar.Syncing && x.Node != f.reg.Node {
 						f.copied += 1 << 20

@@ -18,6 +18,7 @@ func (m *Master) handle(s registry) {
 	all(&wire.FindLeader{}, m.findLeader)
 	all(&wire.GetMasterState{}, m.getState)
 	all(&wire.GetRack{}, m.getRack)
+	all(&wire.GetInitialReplicas{}, m.getInitialReplicas)
 	all(&wire.RequestCheckpoint{}, m.sendRequested)
 	all(&wire.ListMetadataBackups{}, m.listMetadataBackups)
 	all(&wire.GetClock{}, m.getClock)

@@ -54,7 +54,7 @@ func newMachines(t *testing.T, l diskLayout) *machines {
 		}
 		return run(args...)
 	}
-	c.setPool(l.pool)
+	c.setPool(wire.SetPool{WriteMin: l.pool.WriteMin, Domain: l.pool.Domain})
 	for _, name := range c.names()[:l.nodes] {
 		s.startChunkserver(name)
 	}

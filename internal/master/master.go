@@ -58,10 +58,9 @@ import (
 
 // Defaults of Config.
 const (
-	LeaseDefault    = 3 * time.Second
-	DeadDefault     = 3500 * time.Millisecond
-	RenewDefault    = 500 * time.Millisecond
-	ReplicasDefault = 2
+	LeaseDefault = 3 * time.Second
+	DeadDefault  = 3500 * time.Millisecond
+	RenewDefault = 500 * time.Millisecond
 
 	OrphanGraceDefault = 10 * time.Minute
 )
@@ -101,7 +100,7 @@ type Config struct {
 	// Trash has the settings of the trash.
 	Trash trash.Config
 
-	Replicas    int           // of the default pool of a new cluster; 0 means ReplicasDefault
+	Replicas    int           // of the default pool of a new cluster; 0 follows the failure domains
 	RepairAfter time.Duration // 0 means placement.RepairAfterDefault
 	// Retries of background work; 0 means RenewDefault.
 	Tick time.Duration
@@ -173,9 +172,6 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Tick == 0 {
 		c.Tick = RenewDefault
-	}
-	if c.Replicas == 0 {
-		c.Replicas = ReplicasDefault
 	}
 	bad := func(what string) error { return ashlar.E("start master", ashlar.Invalid, c.Name, errors.New(what)) }
 	switch {

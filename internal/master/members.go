@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -16,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/upgrade"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/parallel"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -83,6 +85,14 @@ const initialCapability = int(wire.LatestCapability)
 
 // initCluster writes the first records of a new cluster.
 func (l *lead) initCluster() error {
+	if c, err := leader.Query(l, meta.LoadCluster); err != nil || c != nil {
+		return err
+	}
+	replicas := l.m.cfg.initialReplicas(l.ctx)
+	chosen := replicas > 0
+	if !chosen {
+		replicas = uint8(min(len(l.m.firstMembers()), 2)) // the leader raises it when the disks register
+	}
 	return l.Change(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
 		if c, err := meta.LoadCluster(tx); err != nil || c != nil {
 			return "", err
@@ -91,8 +101,32 @@ func (l *lead) initCluster() error {
 		if _, err := upgrade.Activate(tx, wire.Capability(initialCapability), nil); err != nil {
 			return "", err
 		}
-		return "new cluster", placement.CreateDefaultPool(tx, uint8(l.m.cfg.Replicas), len(l.m.cfg.Masters) > 1)
+		return "new cluster", placement.CreateDefaultPool(tx, replicas, chosen)
 	})
+}
+
+// initialReplicas returns the setting pool.replicas of this master, or else the highest of the other masters.
+// Only the machine that was installed first may have it, and any master can be the first leader.
+func (c *Config) initialReplicas(ctx context.Context) uint8 {
+	if c.Replicas > 0 {
+		return uint8(c.Replicas)
+	}
+	others := parallel.Map(ctx, memberCall, c.otherMasters(), func(ctx context.Context, p Peer) uint8 {
+		var reply wire.InitialReplicas
+		if c.RPC.Call(ctx, p.Addr, &wire.GetInitialReplicas{}, &reply) != nil {
+			return 0 // the cluster must start without that master, and the default is safe
+		}
+		return min(reply.Replicas, ashlar.ReplicasMax)
+	})
+	return slices.Max(append(others, 0))
+}
+
+// getInitialReplicas serves wire.GetInitialReplicas.
+func (m *Master) getInitialReplicas(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
+	}
+	return &wire.InitialReplicas{Replicas: uint8(m.cfg.Replicas)}, nil
 }
 
 // findHoldMax bounds how long a question for the leader is held.

@@ -318,7 +318,7 @@ func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placeme
 		r.note(fmt.Sprintf("the disks hold a pool that the metadata lacks; it is now called %s, and you must set its labels and rules again", name))
 	}
 	for _, p := range placed.Raised {
-		r.note(fmt.Sprintf("pool %s keeps the %d replicas that the disks hold, although the restored metadata had %d; to return to that number, run `ashlar pool set %[1]s --replicas %[3]d`",
+		r.note(fmt.Sprintf("pool %s keeps the %d replicas that the disks hold, although the restored metadata had %d; to return to that number, run `ashlar pool set %[1]s --replicas %[3]d --force`",
 			p.Name, p.To, p.From))
 	}
 	if len(placed.Missing) > 0 && !r.withoutMissing && !r.check {

@@ -34,7 +34,7 @@ func (f *File) FitPools(st *ashlar.Status) (notes []string) {
 		}
 		if n := max(countDomains(p, disks, st.Nodes), 1); n < int(p.Replicas) {
 			notes = append(notes, fmt.Sprintf("pool %s gets %d of %d replicas, because there are too few %ss", p.Name, n, p.Replicas, p.Domain))
-			raw["replicas"], raw["write_min"] = int64(n), int64(min(n, int(p.WriteMin)))
+			raw["replicas"], raw["write_min"] = int64(n), int64(p.redundancy().WithReplicas(uint8(n)).WriteMin)
 			p.Replicas = uint8(n)
 		}
 		notes = append(notes, f.fitTier(p, disks, st.Nodes)...)

@@ -78,7 +78,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		options, item any
 		renamed       string
 	}{
-		{admin.PoolOptions{}, pool{}, ""},
+		{admin.PoolOptions{}, pool{}, "Force Provisional"},
 		{admin.TierOptions{}, tier{}, ""},
 		{admin.VolumeOptions{}, volume{}, "Policy"},
 		{admin.VolumeChange{}, volume{}, "Policy Rename"},

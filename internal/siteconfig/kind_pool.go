@@ -68,6 +68,12 @@ type pool struct {
 	ImageTrash *time.Duration `json:"image_trash"`
 
 	trashEntries uint64
+	options      admin.PoolOptions // the replicas and write-min to request, and the consent to them
+}
+
+func (p *pool) redundancy() wire.Redundancy {
+	domain, _ := ashlar.ParseDomain(p.Domain) // checkPool reports an invalid one
+	return wire.Redundancy{Replicas: p.Replicas, WriteMin: p.WriteMin, Domain: domain}
 }
 
 var poolKind = &kind[pool]{
@@ -77,14 +83,33 @@ var poolKind = &kind[pool]{
 	},
 	nameOf: func(p *pool) string { return p.Name },
 	read:   readPools,
-	clean: func(_ context.Context, _ *review, want, have *pool) error {
-		if have != nil {
-			want.RepairAfter, want.RepairBandwidth = cmp.Or(want.RepairAfter, have.RepairAfter), cmp.Or(want.RepairBandwidth, have.RepairBandwidth)
+	clean:  cleanPool,
+	check:  checkPool,
+	put:    putPool,
+}
+
+// cleanPool gives the omitted settings of a pool the values that the masters will choose. The request leaves
+// them out, so that they do not count as an administrator's choice.
+func cleanPool(_ context.Context, r *review, want, have *pool) error {
+	if have == nil {
+		if have = new(pool); !r.given("replicas") {
+			want.Replicas = max(wire.DefaultReplicas(countDomains(want, r.disks, r.live.status.Nodes)), want.WriteMin)
 		}
+	}
+	want.RepairAfter, want.RepairBandwidth = cmp.Or(want.RepairAfter, have.RepairAfter), cmp.Or(want.RepairBandwidth, have.RepairBandwidth)
+	want.options = admin.PoolOptions{Force: r.options.Force, Provisional: r.options.Restoring}
+	if want.Replicas == have.Replicas && want.WriteMin == have.WriteMin {
 		return nil
-	},
-	check: checkPool,
-	put:   putPool,
+	}
+	if r.given("replicas") {
+		want.options.Replicas = want.Replicas
+	}
+	if r.given("write_min") {
+		want.options.WriteMin = want.WriteMin
+	} else {
+		want.WriteMin = have.redundancy().WithReplicas(want.Replicas).WriteMin
+	}
+	return nil
 }
 
 // fromSeconds converts a duration of the status.
@@ -128,7 +153,10 @@ func checkPool(_ context.Context, r *review, want, have *pool) error {
 		if err := r.checkReplicasForTier(want); err != nil {
 			return err
 		}
-		if err := r.risky(fmt.Sprintf("lowering replicas from %d to %d deletes replicas of the pool's data", have.Replicas, want.Replicas)); err != nil {
+	}
+	st := r.live.status
+	if effect := have.redundancy().Reduction(want.redundancy()); effect != "" && len(st.Volumes)+len(st.DeletedVolumes)+len(st.Images) > 0 {
+		if err := r.risky(effect); err != nil {
 			return err
 		}
 	}
@@ -182,12 +210,10 @@ func putPool(ctx context.Context, c *cluster, want, have *pool) error {
 	if have == nil {
 		set, have = c.conn.CreatePool, new(pool)
 	}
-	domain, _ := ashlar.ParseDomain(ifChanged(want.Domain, have.Domain))
-	err := set(ctx, want.Name, admin.PoolOptions{
-		Replicas: ifChanged(want.Replicas, have.Replicas), WriteMin: ifChanged(want.WriteMin, have.WriteMin), Domain: domain,
-		Labels:      append([]string{}, want.Labels...),
-		RepairAfter: ifChanged(want.RepairAfter, have.RepairAfter), RepairBandwidth: ifChanged(want.RepairBandwidth, have.RepairBandwidth),
-	})
+	o := want.options
+	o.Domain, o.Labels = ifChanged(want.redundancy().Domain, have.redundancy().Domain), append([]string{}, want.Labels...)
+	o.RepairAfter, o.RepairBandwidth = ifChanged(want.RepairAfter, have.RepairAfter), ifChanged(want.RepairBandwidth, have.RepairBandwidth)
+	err := set(ctx, want.Name, o)
 	if err != nil || !differs(want.ImageTrash, have.ImageTrash) {
 		return err
 	}

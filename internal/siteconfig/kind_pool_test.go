@@ -1,15 +1,61 @@
 package siteconfig
 
-import "testing"
+import (
+	"testing"
 
-func TestFewerReplicasNeedForce(t *testing.T) {
-	with := func(replicas uint8) *pool { return &pool{Name: "p", Domain: "node", Replicas: replicas, WriteMin: 1} }
-	for _, replicas := range []uint8{1, 2, 3} {
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+// reviewPool reviews the settings of a pool in a cluster of three nodes that has a volume.
+func reviewPool(t *testing.T, settings string, have *pool, o Options) (*pool, error) {
+	f, err := Parse("site.toml", []byte("pool = [{ name = 'p', "+settings+" }]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := threeByTwo()
+	st.Volumes = []ashlar.VolumeStatus{{Name: "v"}}
+	r := &review{raw: f.items[poolKind.name][0], planner: &planner{options: o, imagePools: map[string]bool{}, live: &cluster{status: st}, disks: st.Disks}}
+	want, err := poolKind.decode(r.raw, have)
+	if err == nil {
+		err = cleanPool(t.Context(), r, want, have)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return want, checkPool(t.Context(), r, want, have)
+}
+
+func TestLessRedundancyNeedsForce(t *testing.T) {
+	have := &pool{Name: "p", Domain: "node", Replicas: 3, WriteMin: 2}
+	for settings, less := range map[string]bool{
+		"replicas = 2": true, "write_min = 1": true, "domain = 'disk'": true, "replicas = 4": false, "write_min = 3": false, "domain = 'rack'": false,
+	} {
 		for _, force := range []bool{false, true} {
-			r := &review{planner: &planner{options: Options{Force: force}, imagePools: map[string]bool{}, live: &cluster{status: threeByTwo()}}}
-			if err := checkPool(t.Context(), r, with(replicas), with(2)); (err != nil) != (replicas < 2 && !force) {
-				t.Errorf("from 2 to %d replicas, force %t: %v", replicas, force, err)
+			if _, err := reviewPool(t, settings, have, Options{Force: force}); (err != nil) != (less && !force) {
+				t.Errorf("%s, force %t: %v", settings, force, err)
 			}
+		}
+	}
+}
+
+func TestOmittedRedundancyIsLeftToTheMasters(t *testing.T) {
+	two := &pool{Name: "p", Domain: "node", Replicas: 2, WriteMin: 1}
+	for _, x := range []struct {
+		settings           string
+		have               *pool
+		replicas, writeMin uint8
+		sent               admin.PoolOptions
+	}{
+		{"labels = []", nil, 3, 2, admin.PoolOptions{}},
+		{"replicas = 2", nil, 2, 1, admin.PoolOptions{Replicas: 2}},
+		{"replicas = 3", two, 3, 2, admin.PoolOptions{Replicas: 3}},
+		{"replicas = 3, write_min = 1", two, 3, 1, admin.PoolOptions{Replicas: 3, WriteMin: 1}},
+		{"repair_after = '1h'", two, 2, 1, admin.PoolOptions{}},
+	} {
+		p, err := reviewPool(t, x.settings, x.have, Options{})
+		if err != nil || p.Replicas != x.replicas || p.WriteMin != x.writeMin || p.options.Replicas != x.sent.Replicas || p.options.WriteMin != x.sent.WriteMin {
+			t.Errorf("%s gives %+v: %v", x.settings, p, err)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func TestATierIsValidatedAgainstItsPoolAndTheDisks(t *testing.T) {
 		{`tier = [{ pool = "p", code = "8+2" }]`, nil, "needs 10 disks with at most 2 in each node, but only 6"},
 		{`tier = [{ pool = "p", code = "4+2", labels = ["hdd"] }]`, nil, "but only 3"},
 		{`tier = [{ pool = "q", code = "2+1" }]` + "\n" + `pool = [{ name = "q" }]`, nil, "create"},
-		{`tier = [{ pool = "q", code = "4+2" }]` + "\n" + `pool = [{ name = "q" }]`, nil, "at least 3 replicas"},
+		{`tier = [{ pool = "q", code = "4+2" }]` + "\n" + `pool = [{ name = "q", replicas = 2 }]`, nil, "at least 3 replicas"},
 		{`pool = [{ name = "p", replicas = 2, write_min = 1 }]`, present(admin.TierOn), "change or remove the tier first"},
 	} {
 		f, err := Parse("site.toml", []byte(c.file))

@@ -43,6 +43,6 @@ var defaults = map[reflect.Type]any{
 	reflect.TypeFor[bucket]():           bucket{admin.BucketInfo{Versioning: admin.VersioningOff}},
 	reflect.TypeFor[consoleUser]():      consoleUser{User: access.User{Role: access.Viewer}},
 	reflect.TypeFor[image]():            image{BlockSize: 512},
-	reflect.TypeFor[pool]():             pool{Replicas: 2, WriteMin: 1, Domain: ashlar.DomainNode.String()},
+	reflect.TypeFor[pool]():             pool{Domain: ashlar.DomainNode.String()},
 	reflect.TypeFor[volume]():           volume{Pool: "default", Mode: "0755", ChunkSize: ashlar.DefaultPolicy.ChunkSize, StripeWidth: ashlar.DefaultPolicy.StripeWidth},
 }

@@ -145,8 +145,10 @@ type Options struct {
 	Skip func(*Change) bool
 	// DryRun validates and returns the changes, but makes none.
 	DryRun bool
-	// Force allows the changes that delete replicas, make stored data expire sooner, weaken security, or replace the SID of a used SMB server.
+	// Force allows the changes that reduce redundancy, make stored data expire sooner, weaken security, or replace the SID of a used SMB server.
 	Force bool
+	// Restoring says that the file comes from a backup. Its pool settings then confirm no reduced redundancy.
+	Restoring bool
 	// KeepGoing makes all possible changes, although others are invalid or fail.
 	KeepGoing bool
 	// KeyDir is the directory for the client files of new client keys. Without it, they are Manual changes.

@@ -51,6 +51,7 @@ const (
 	RiskGroupsDegraded    = "groups_degraded"
 	RiskDomainShared      = "domain_shared"
 	RiskPoolOneReplica    = "pool_one_replica"
+	RiskPoolExposed       = "pool_exposed"
 	RiskPoolDomainDisk    = "pool_domain_disk"
 	RiskPoolEmpty         = "pool_empty"
 	RiskPoolFilling       = "pool_filling"

@@ -127,7 +127,8 @@ func (n *node) start(delay time.Duration) (err error) {
 	n.client = rpc.NewClient(id, rpc.ClientOptions{Local: c.local, Clock: clk, Logger: n.log, Dial: refuse})
 	leader := masterconn.NewLeader(n.client, c.addrs(), clk, n.log)
 	n.master, err = master.Start(master.Config{
-		Name: n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, Ring: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
+		Replicas: 2,
+		Name:     n.name, Addr: n.addr(), Cluster: clusterID, Secret: secret, Ring: n.ring, Dir: path.Join(dataDir, "master"), FS: fsys,
 		Masters: c.peers(), Server: n.server, RPC: n.client, Clock: clk, Logger: n.log, RepairAfter: repairAfter,
 		SnapshotThresholdBytes: c.logBytes, SegmentBytes: 256 * kib, NoWitness: true, Chunkserver: true, Trash: trash.Config{Retention: -1},
 		Fatal: func(err error) { panic(fmt.Sprintf("the master of %s ended its process: %v", n.name, err)) },

@@ -99,7 +99,7 @@ func (c *Cluster) Configure(adjust func(*Host, *config.Serve)) error {
 	for _, h := range c.Hosts {
 		conf := &config.Serve{
 			Cluster: id, Name: h.Name, Listen: h.Addr(), Advertise: h.Addr(), Data: "data", Master: true, Chunkserver: true, Masters: masters,
-			Disks: []config.Disk{{Path: "disk", Reserve: 64 << 20}}, Pool: config.Pool{Replicas: config.DefaultReplicas},
+			Disks: []config.Disk{{Path: "disk", Reserve: 64 << 20}},
 		}
 		if adjust != nil {
 			adjust(h, conf)
@@ -115,6 +115,9 @@ func (c *Cluster) Configure(adjust func(*Host, *config.Serve)) error {
 	}
 	return config.WriteFile(c.ClientFile(), config.ClientText(id, masters, "secret", "main"), 0o644)
 }
+
+// TwoReplicas is an argument for Configure. Benchmarks use it, because the compared systems have two replicas.
+func TwoReplicas(_ *Host, conf *config.Serve) { conf.Pool.Replicas = 2 }
 
 // StartNode starts the node of a host. The flags are those of `ashlar serve`.
 func (c *Cluster) StartNode(h *Host, flags ...string) error {

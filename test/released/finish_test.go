@@ -64,6 +64,7 @@ func TestUpgradeFromThePreviousReleaseAndFinish(t *testing.T) {
 	a := f.Admin()
 	c.underLoad(t, func() {
 		a.Follow(a.Problem(wire.RiskUpgradeUnfinished, "upgrade finish").Next)
+		a.Follow(a.Problem(wire.RiskPoolExposed, "pool default has only 2 replicas").Next)
 		a.Healthy()
 		f.Dev("kill", node)
 		with(old, func() { _ = c.RunDev(f.Ctx, "start", node) }) // the node may exit at once

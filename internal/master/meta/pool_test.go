@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
@@ -134,7 +133,7 @@ func (w poolWorld) release() {
 func (w poolWorld) wantHeld(pool uint32, reason string) {
 	w.t.Helper()
 	w.release()
-	if err := meta.DeletePool(w.tx, w.env.Now, poolNames[pool]); !errors.Is(err, ashlar.Busy) {
+	if err := placement.DeletePool(w.tx, poolNames[pool]); !errors.Is(err, ashlar.Busy) {
 		w.t.Fatalf("although %s, the deletion of the pool returns %v", reason, err)
 	}
 	user := w.search().Users[namespace.ExtraPool{Volume: w.volume.ID, Pool: pool}]
@@ -349,7 +348,7 @@ func TestAPoolIsDeletedOnlyAfterItsLastUse(t *testing.T) {
 	w.dropSnapshot(s)
 
 	w.release()
-	w.check(meta.DeletePool(w.tx, w.env.Now, "safe"))
+	w.check(placement.DeletePool(w.tx, "safe"))
 	if _, left := w.tx.Get(key.DirectoryPool(w.volume.ID, dir)); left {
 		t.Error("the assignment of the deleted directory is left")
 	}
@@ -381,7 +380,7 @@ func TestADeletedVolumeWithSeveralPoolsKeepsThemAll(t *testing.T) {
 	w.must(&wire.EraseVolume{Volume: w.volume.ID})
 	_, err := namespace.ReapTree(w.tx, w.env.Now, w.opens, 100)
 	w.check(err)
-	w.check(errors.Join(meta.DeletePool(w.tx, w.env.Now, "safe"), meta.DeletePool(w.tx, w.env.Now, "default")))
+	w.check(errors.Join(placement.DeletePool(w.tx, "safe"), placement.DeletePool(w.tx, "default")))
 }
 
 // checkPools verifies N-11, and the sizes of the trashed files in each pool.

@@ -19,6 +19,11 @@ func (r *report) domains() {
 	x := placement.NewExplainer(r.v, r.Reports)
 	var racked *placement.Pool
 	for _, p := range r.v.Pools {
+		_, raising := r.v.NextRaise(r.Reports, p)
+		r.s.Redundant = r.s.Redundant && !raising
+		if !raising && p.Replicas > 1 && r.v.Exposed(p) {
+			r.exposed(p)
+		}
 		switch {
 		case !slices.ContainsFunc(r.v.Groups, func(g *placement.Group) bool { return g.Pool == p.ID }):
 		case p.Replicas == 1:
@@ -38,6 +43,29 @@ func (r *report) domains() {
 	}
 }
 
+// exposed reports a pool that acknowledges writes on one disk during maintenance, although it need not.
+func (r *report) exposed(p *placement.Pool) {
+	what, confirm := fmt.Sprintf("%d replicas", p.Replicas), fmt.Sprintf("--replicas %d", p.Replicas)
+	next := fmt.Sprintf("to keep every write on two %ss: ashlar pool set %s ", p.Domain, p.Name)
+	if p.Replicas >= wire.SafeReplicas {
+		what, confirm = "write-min 1", "--write-min 1"
+		next += "--write-min 2"
+	} else {
+		next = "check that the disks have space for a third replica; " + next + "--replicas 3 --write-min 2"
+	}
+	r.risk(topic{kind: wire.RiskPoolExposed, subject: p.Name}, warning,
+		fmt.Sprintf("pool %s has only %s: while %s down, a disk failure can lose acknowledged writes", p.Name, what, domainsDown(p)),
+		fmt.Sprintf("%s; if you accept the risk, confirm that with %s", next, confirm))
+}
+
+// domainsDown names the failure domains that must be down for a pool to write to its last replica.
+func domainsDown(p *placement.Pool) string {
+	if p.Replicas == 2 {
+		return fmt.Sprintf("one %s is", p.Domain)
+	}
+	return fmt.Sprintf("%d %ss are", p.Replicas-1, p.Domain)
+}
+
 // oneReplica reports a pool without redundancy. It is only a warning if an administrator
 // chose that, or if the pool has no second node.
 func (r *report) oneReplica(p *placement.Pool, chosen bool) {
@@ -45,11 +73,15 @@ func (r *report) oneReplica(p *placement.Pool, chosen bool) {
 	nodes := r.v.UsableDomains(p, ashlar.DomainNode)
 	next := "to keep two replicas: " + command
 	switch {
+	case r.v.UsableDomains(p, p.Domain) >= wire.SafeReplicas:
+		next = "to keep three replicas: ashlar pool set " + p.Name + " --replicas 3"
 	case r.v.UsableDomains(p, p.Domain) > 1:
 	case nodes > 1:
 		next += " --domain node"
 	case r.v.UsableDomains(p, ashlar.DomainDisk) > 1:
 		next = "to keep two replicas on different disks: " + command + " --domain disk"
+	case p.Choice.AutoReplicas:
+		next = "add a node with a disk; the pool then gets a second replica automatically"
 	default:
 		next = "add a node with a disk, then run: " + command
 	}
@@ -108,24 +140,22 @@ func (r *report) whyStuck(p *placement.Pool) string {
 	if have >= want {
 		return fmt.Sprintf("the disks of the other %ss are full or unreachable; delete data, or add a disk there", p.Domain)
 	}
-	lower := "--replicas 1 --write-min 1"
+	lower := "--replicas 1"
 	switch {
 	case r.v.UsableDomains(p, ashlar.DomainNode) >= want:
 		lower = "--domain node"
-	case have >= max(2, int(p.WriteMin)):
-		lower = fmt.Sprintf("--replicas %d", have)
 	case have >= 2:
-		lower = fmt.Sprintf("--replicas %[1]d --write-min %[1]d", have)
+		lower = fmt.Sprintf("--replicas %d", have)
 	case r.v.UsableDomains(p, ashlar.DomainDisk) >= want:
 		lower = "--domain disk"
 	case r.v.UsableDomains(p, ashlar.DomainDisk) >= 2:
-		lower = "--replicas 2 --write-min 1 --domain disk"
+		lower = "--replicas 2 --domain disk"
 	}
 	if p.Domain == ashlar.DomainDisk {
-		return fmt.Sprintf("the pool needs %d drives and has %d; disks on one file system or drive count as one; add a disk on another drive, or accept less protection: ashlar pool set %s %s",
+		return fmt.Sprintf("the pool needs %d drives and has %d; disks on one file system or drive count as one; add a disk on another drive, or accept less protection: ashlar pool set %s %s --force",
 			want, have, p.Name, lower)
 	}
-	return fmt.Sprintf("the pool needs %d %ss with a usable disk and has %d; start or add a node with a disk in another failure domain, or accept less protection: ashlar pool set %s %s",
+	return fmt.Sprintf("the pool needs %d %ss with a usable disk and has %d; start or add a node with a disk in another failure domain, or accept less protection: ashlar pool set %s %s --force",
 		want, p.Domain, have, p.Name, lower)
 }
 
@@ -149,7 +179,7 @@ func (r *report) masterRacks(p *placement.Pool) {
 			r.risk(topic{kind: wire.RiskMastersShareRack, subject: rack}, degraded,
 				fmt.Sprintf("masters %s are in rack %s: if the rack fails, the cluster stops and metadata may be lost", nodesShown(names), rack),
 				"run masters in at least three racks, so that a majority survives the loss of any one; "+
-					"if you do not need to survive the loss of a rack: ashlar pool set "+p.Name+" --domain node")
+					"if you do not need to survive the loss of a rack: ashlar pool set "+p.Name+" --domain node --force")
 		}
 	}
 }

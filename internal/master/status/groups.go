@@ -176,7 +176,7 @@ func (r *report) nextFor(state string, t *tally) string {
 		return "these groups are waiting for " + who + "; first try to bring one of their disks back; only if all are permanently lost, " +
 			"`ashlar lost list` lists the affected files, and `ashlar lost accept DISK...` continues without the disks"
 	case state == readOnly:
-		return "bring back " + cmp.Or(who, "a replica") + ", or lower write-min: ashlar pool set " + t.pool + " --write-min 1"
+		return "bring back " + cmp.Or(who, "a replica") + ", or lower write-min, so that new data is on only one disk: ashlar pool set " + t.pool + " --write-min 1 --force"
 	case t.paused:
 		return "repair is paused; to continue it: ashlar repair resume"
 	case t.left > 0 && r.done > 0:

@@ -62,6 +62,7 @@ var runbooks = map[string]string{
 	wire.RiskGroupsDegraded:    "operations/node-away.md",
 	wire.RiskDomainShared:      "operations/failure-domains.md#replicas-share-a-failure-domain",
 	wire.RiskPoolOneReplica:    "operations/failure-domains.md#pools-with-one-replica",
+	wire.RiskPoolExposed:       "operations/failure-domains.md#exposed-pools",
 	wire.RiskPoolDomainDisk:    "operations/failure-domains.md#pools-with-the-failure-domain-disk",
 	wire.RiskPoolEmpty:         "operations/disks.md#add-a-disk",
 	wire.RiskPoolFilling:       "operations/capacity.md#get-more-space",

@@ -244,9 +244,6 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 			}
 			s.Masters = append(s.Masters, p)
 		}
-		if s.Pool.Replicas == 0 {
-			s.Pool.Replicas = min(config.DefaultReplicas, len(s.Masters))
-		}
 		if o.ClusterID != "" {
 			return o.restoredCluster(s)
 		}
@@ -256,9 +253,6 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 	}
 	if o.ClusterID != "" {
 		return nil, cmderr.Usagef("--cluster-id needs --masters; with --join, the node gets the ID of the cluster that it joins")
-	}
-	if s.Pool.Replicas == 0 {
-		s.Pool.Replicas = config.DefaultReplicas
 	}
 	if o.Guest != nil {
 		s.Cluster, s.Masters = o.Guest.Cluster, firstMasters(o.Guest.Masters, o.Name)

@@ -11,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
-	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // Connect returns the Admin of the cluster that a client file names.
@@ -38,20 +37,6 @@ func (a connAdmin) EnsureVolume(ctx context.Context, name string) error {
 	owner := admin.VolumeOptions{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
 	if err := a.CreateVolume(ctx, name, owner); !errors.Is(err, ashlar.Exist) {
 		return err
-	}
-	return nil
-}
-
-// ConfirmOneReplica implements Admin. It leaves the pool alone if its replicas were raised meanwhile.
-func (a connAdmin) ConfirmOneReplica(ctx context.Context) error {
-	st, err := a.Status(ctx)
-	if err != nil {
-		return err
-	}
-	for _, p := range st.Pools {
-		if p.Name == state.DefaultPool && p.Replicas == 1 {
-			return a.UpdatePool(ctx, p.Name, admin.PoolOptions{Replicas: 1})
-		}
 	}
 	return nil
 }

@@ -19,8 +19,6 @@ type Admin interface {
 	Status(ctx context.Context) (*wire.Status, error)
 	// EnsureVolume makes a volume unless it is there.
 	EnsureVolume(ctx context.Context, name string) error
-	// ConfirmOneReplica tells the masters that a single replica in the default pool is intended.
-	ConfirmOneReplica(ctx context.Context) error
 	// GatewayDrained reports whether the masters confirm that a gateway is drained.
 	GatewayDrained(ctx context.Context, name string) (bool, error)
 	// EnsureS3 creates the S3 key unless it exists, and returns the cluster's CA certificate.

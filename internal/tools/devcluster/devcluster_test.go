@@ -78,7 +78,6 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 }
 
 func (f *fakeAdmin) EnsureVolume(context.Context, string) error           { return nil }
-func (f *fakeAdmin) ConfirmOneReplica(context.Context) error              { return nil }
 func (f *fakeAdmin) GatewayDrained(context.Context, string) (bool, error) { return false, nil }
 func (f *fakeAdmin) Close()                                               {}
 func (f *fakeAdmin) EnsureS3(context.Context, string, S3Credentials) ([]byte, error) {

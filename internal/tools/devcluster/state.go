@@ -34,7 +34,7 @@ const stateVersion = 1
 type State struct {
 	Version  int    `json:"version"`
 	Cluster  string `json:"cluster"`
-	Replicas int    `json:"replicas"`
+	Replicas int    `json:"replicas"` // 0 follows the number of nodes
 	Volume   string `json:"volume"`
 	Mount    string `json:"mount,omitempty"`
 	Nodes    []Node `json:"nodes"`

@@ -124,10 +124,7 @@ func newState(o Options, kept ports) (*State, error) {
 		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("cannot start %d nodes: the number must be between 1 and %d", n, NodesMax))
 	}
 	replicas := o.Replicas
-	if replicas == 0 {
-		replicas = min(config.DefaultReplicas, n)
-	}
-	if replicas < 1 || replicas > ashlar.ReplicasMax || replicas > n {
+	if replicas < 0 || replicas > ashlar.ReplicasMax || replicas > n {
 		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("cannot keep %d replicas on %d nodes: the number of replicas must be between 1 and %d, and each replica needs its own node", replicas, n, ashlar.ReplicasMax))
 	}
 	addrs, err := kept.choose(n, o.BasePort, nil)
@@ -213,7 +210,7 @@ func (s *State) merge(dir string, o Options, kept ports) error {
 		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster has %d nodes; omit --nodes, and add nodes with `ashlar dev add --dir %s`", len(s.Nodes), dir))
 	}
 	if o.Replicas != 0 && o.Replicas != s.Replicas {
-		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster was created with %d replicas; omit --replicas, and change the number with `ashlar pool set`", s.Replicas))
+		return ashlar.E("dev up", ashlar.Invalid, dir, errors.New("the existing cluster was created with another number of replicas; omit --replicas, and change the number with `ashlar pool set`"))
 	}
 	if o.S3 {
 		o.Gateways = max(o.Gateways, len(s.Nodes))
@@ -326,11 +323,6 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ende
 	}
 	if err := a.EnsureVolume(ctx, s.Volume); err != nil {
 		return "the volume " + s.Volume, err
-	}
-	if o.Replicas == 1 {
-		if err := a.ConfirmOneReplica(ctx); err != nil {
-			return "the default pool", err
-		}
 	}
 	for _, n := range s.Nodes {
 		if err := readyPortal(ctx, a, n.Name, n.Portal); err != nil {

@@ -183,7 +183,7 @@ func (r *restore) apply(ctx context.Context, stage siteconfig.Stage, keepGoing b
 	if r.record.has(stage) {
 		return nil
 	}
-	o := siteconfig.Options{Stages: []siteconfig.Stage{stage}, Force: true, KeepGoing: keepGoing, KeyDir: r.options.KeyDir, Progress: r.Change, Warn: r.Warn}
+	o := siteconfig.Options{Stages: []siteconfig.Stage{stage}, Force: true, Restoring: true, KeepGoing: keepGoing, KeyDir: r.options.KeyDir, Progress: r.Change, Warn: r.Warn}
 	var services *serviceProgress
 	if stage == siteconfig.Services {
 		services = newServiceProgress(&r.record, r.whole, r.config.Items())

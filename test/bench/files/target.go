@@ -92,7 +92,7 @@ func (a *ashlarTarget) dir() string  { return filepath.Join(a.mnt(), "w") }
 func (a *ashlarTarget) start(ctx context.Context) error {
 	var err error
 	if a.servers == nil {
-		a.up, err = harness.Start(ctx, a.bin, filepath.Join(a.root, "cluster"), "--volume", volume)
+		a.up, err = harness.Start(ctx, a.bin, filepath.Join(a.root, "cluster"), "--volume", volume, "--replicas", "2")
 	} else {
 		err = a.startOnServers(ctx)
 	}
@@ -109,7 +109,7 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 
 func (a *ashlarTarget) startOnServers(ctx context.Context) error {
 	a.up = &harness.Cluster{Binary: a.bin, Dir: a.root, Hosts: a.servers}
-	if err := a.up.Configure(nil); err != nil {
+	if err := a.up.Configure(harness.TwoReplicas); err != nil {
 		return err
 	}
 	if err := a.up.StartNodes(ctx); err != nil {

@@ -51,7 +51,10 @@ func (s *session) startAshlar(ctx context.Context, column string, sizes map[stri
 		}
 		a.diskDirs = append(a.diskDirs, dir)
 	}
-	err = a.Configure(func(h *harness.Host, c *config.Serve) { c.Disks[0].Path = a.diskDirs[slices.Index(a.Hosts, h)] })
+	err = a.Configure(func(h *harness.Host, c *config.Serve) {
+		harness.TwoReplicas(h, c)
+		c.Disks[0].Path = a.diskDirs[slices.Index(a.Hosts, h)]
+	})
 	if err != nil {
 		return nil, err
 	}

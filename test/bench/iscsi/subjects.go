@@ -98,7 +98,7 @@ var images = []struct{ pool, copies, label, gateway string }{
 
 // startCluster makes the images.
 func startCluster(ctx context.Context, bin, dir string, o *options, luns map[string][]lun) (*cluster, error) {
-	up, err := harness.Start(ctx, bin, dir, "--gateways", "3")
+	up, err := harness.Start(ctx, bin, dir, "--gateways", "3", "--replicas", "2")
 	if err != nil {
 		return nil, err
 	}

@@ -79,7 +79,7 @@ func (s *server) settle(ctx context.Context) {
 
 // startCluster starts three nodes, of which the first is a gateway, too. It is to be stopped also after an error.
 func startCluster(ctx context.Context, bin, dir string, port int) (*harness.Cluster, *server, error) {
-	c, err := harness.Start(ctx, bin, filepath.Join(dir, "cluster"), "--gateways", "1")
+	c, err := harness.Start(ctx, bin, filepath.Join(dir, "cluster"), "--gateways", "1", "--replicas", "2")
 	if err != nil {
 		return nil, nil, err
 	}

@@ -62,7 +62,7 @@ func (c *cluster) withFS(ctx context.Context, fn func(*file.FS) error) error {
 
 // with runs fn on a new cluster.
 func with(ctx context.Context, o *options, name string, fn func(*cluster, *client.Volume) error) error {
-	up, err := harness.Start(ctx, o.bin, filepath.Join(o.dir, name))
+	up, err := harness.Start(ctx, o.bin, filepath.Join(o.dir, name), "--replicas", "2")
 	if err != nil {
 		return err
 	}

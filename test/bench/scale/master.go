@@ -59,7 +59,8 @@ func withMaster(ctx context.Context, dir string, fn func(*masterconn.Conn) error
 	server, peers := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{})
 	defer peers.Close()
 	m, err := master.Start(master.Config{
-		Name: id.Name, Addr: addr, Cluster: clusterID, Secret: clusterSecret, Dir: dir, Server: server, RPC: peers, CacheBytes: kv.CacheFor(capBytes),
+		Replicas: 2,
+		Name:     id.Name, Addr: addr, Cluster: clusterID, Secret: clusterSecret, Dir: dir, Server: server, RPC: peers, CacheBytes: kv.CacheFor(capBytes),
 	})
 	if err != nil {
 		return errors.Join(err, ln.Close())

@@ -50,7 +50,7 @@ func measureNodes(ctx context.Context, r *report, o *options) error {
 // nodes took for them, in seconds: without what they take when nobody does anything.
 func costOfFiles(ctx context.Context, o *options, nodes, round int) (float64, error) {
 	dir := filepath.Join(o.dir, fmt.Sprintf("nodes-%d-%d", nodes, round))
-	c, err := harness.Start(ctx, o.bin, dir, "--nodes", strconv.Itoa(nodes))
+	c, err := harness.Start(ctx, o.bin, dir, "--nodes", strconv.Itoa(nodes), "--replicas", strconv.Itoa(min(nodes, 2)))
 	if err != nil {
 		return 0, err
 	}

@@ -53,7 +53,7 @@ func (c *cluster) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := c.Configure(nil); err != nil {
+	if err := c.Configure(harness.TwoReplicas); err != nil {
 		return err
 	}
 	for _, h := range c.Hosts {

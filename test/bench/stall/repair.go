@@ -109,7 +109,7 @@ func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) er
 		return err
 	}
 	began := time.Now()
-	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "3"); err != nil {
+	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "3", "--write-min", "1"); err != nil {
 		return err
 	}
 	var told []estimate
@@ -162,7 +162,7 @@ func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) er
 			seconds(first.left), seconds(first.at), seconds(took-first.at), verdict, good, len(told))
 	}
 	c.noteErrors(repairCase, errs)
-	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "2"); err != nil {
+	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "2", "--force"); err != nil {
 		return err
 	}
 	return c.whole(ctx)

@@ -17,7 +17,6 @@ import (
 func TestAFailedAndAWorkingDiskAreReplaced(t *testing.T) {
 	harness.Require(t, harness.Root)
 	c := start(t)
-	c.Ashlar("pool", "set", "default", "--replicas", "3")
 	v := c.volume()
 	c.Check(v.WriteFile("file", []byte("contents"), 0o644))
 	c.Check(v.Sync())

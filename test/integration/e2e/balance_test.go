@@ -41,7 +41,7 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 	for _, n := range []string{"n1", "n2", "n3"} {
 		c.AddMemoryDisk(n, smallSize)
 	}
-	c.run()
+	c.run("--replicas", "2")
 	c.well()
 	sums := map[string][sha256.Size]byte{}
 	step(t, "data is written", func() { c.fill(sums) })

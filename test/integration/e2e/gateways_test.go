@@ -188,7 +188,7 @@ func (s *shared) latency(node string) time.Duration {
 // longer than its lease, drained with its node, and asked to give it; an initiator at another
 // gateway waits a moment, and what it wrote is there.
 func TestAnImageOutlivesItsGateway(t *testing.T) {
-	s := startShared(t, 2)
+	s := startShared(t, 2, "--replicas", "2") // a node is drained
 	owner, other := s.owner()
 	t.Logf("a write takes %v by the active path, %v by the other", s.latency(owner), s.latency(other))
 	for _, f := range []struct {

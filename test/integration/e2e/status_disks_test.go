@@ -90,7 +90,7 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		w.see(wire.RiskGroupsReadOnly, "node/"+victim)
 		c.Dev("start", victim)
 		w.well()
-		c.Ashlar("pool", "set", "default", "--write-min", "1")
+		c.Ashlar("pool", "set", "default", "--replicas", "2", "--write-min", "1", "--force")
 	})
 	step(t, "repair is paused while a node returns", func() {
 		victim, _, _ := c.holder()

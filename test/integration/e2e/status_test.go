@@ -146,7 +146,7 @@ func startFaulty(t *testing.T) (c *cluster, fault func(lines ...string)) {
 	fault()
 	c = prepare(t)
 	c.Env = append(c.Env, faults.Env+"="+rules)
-	c.run()
+	c.run("--replicas", "2")
 	c.well()
 	return c, fault
 }

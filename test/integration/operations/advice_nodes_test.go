@@ -63,7 +63,7 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 		d.Problem(wire.RiskGroupsDegraded, "waiting for node n3 to return, or for a replacement disk")
 		n3.Serve()
 		d.Healthy()
-		n1.Sh("ashlar pool set default --replicas 2 --repair-after 10m")
+		n1.Sh("ashlar pool set default --replicas 2 --repair-after 10m --force")
 	})
 	d.step("writes need two replicas, and one is down", func() {
 		n1.Sh("ashlar pool set default --write-min 2")
@@ -71,7 +71,9 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 		d.Follow(d.Problem(wire.RiskGroupsReadOnly, "bring back node n3, or lower write-min").Next, "pool set")
 		d.rewrite()
 		n3.Serve()
-		d.Healthy()
+		d.Problem(wire.RiskPoolExposed, "confirm that with --replicas 2")
+		d.Healthy(wire.RiskPoolExposed)
+		n1.Sh("ashlar pool set default --replicas 2")
 	})
 	d.step("repair is paused while a node returns", func() {
 		n1.Sh("ashlar repair pause")
@@ -90,7 +92,7 @@ func TestAdviceForNodesThatAreDownLeadsToAHealthyCluster(t *testing.T) {
 		why := d.Follow(d.Problem(wire.RiskGroupsDegraded, "waiting for a suitable disk").Next, "why pg")
 		d.Follow(why, "pool set")
 		d.Healthy()
-		n1.Sh("ashlar pool set default --replicas 2")
+		n1.Sh("ashlar pool set default --replicas 2 --force")
 	})
 	d.checkData()
 }

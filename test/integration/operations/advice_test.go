@@ -22,10 +22,11 @@ type drill struct {
 }
 
 // newDrill starts a cluster whose nodes accept injected faults. When the test ends, the data must
-// be intact.
+// be intact. The pool has two replicas, so that three nodes can rebuild them.
 func newDrill(t *testing.T, l layout) *drill {
 	t.Helper()
 	l.sizes = slices.Repeat([]string{drillDiskSize}, 5)
+	l.install += " --replicas 2"
 	prepare := l.prepare
 	l.prepare = func(m *harness.Machine) {
 		if m.Inject(); prepare != nil {

@@ -28,7 +28,7 @@ func df(t *testing.T, m *harness.Machine, column string) int {
 
 func TestUnequalDisksStoreWhatDfPromisesAndARemovedSnapshotFreesSpace(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{sizes: []string{"100M", "100M", "1G"}, prepare: smallReserve})
+	c := newCluster(t, layout{sizes: []string{"100M", "100M", "1G"}, install: "--replicas 2", prepare: smallReserve})
 	client, admin := c.addClient("c", "10.0.0.9/24"), c.n(1).Admin()
 	promised := df(t, client, "avail")
 	client.Sh("head -c 30M /dev/urandom >/run/data; cp /run/data %s/file; mkdir %[1]s/fill", mountDir)
@@ -57,7 +57,7 @@ func TestUnequalDisksStoreWhatDfPromisesAndARemovedSnapshotFreesSpace(t *testing
 
 func TestWritersGetENOSPCWhenTheDisksRunOutOfInodes(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{mkfs: []string{"-N", "512"}})
+	c := newCluster(t, layout{mkfs: []string{"-N", "512"}, install: "--replicas 2"})
 	client, admin := c.addClient("c", "10.0.0.9/24"), c.n(1).Admin()
 	disk, _ := strconv.Atoi(strings.TrimSpace(c.n(1).Sh("stat -f -c %%d %s", diskDir)))
 	harness.Eventually(t, "the first heartbeats limit df to the inodes of the disks", func() bool { return df(t, client, "iavail") <= disk*3/2 })

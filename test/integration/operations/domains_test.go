@@ -12,7 +12,7 @@ import (
 
 func TestReplicasAreMovedApartAfterADiskMovesToAnotherNode(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{})
+	c := newCluster(t, layout{install: "--replicas 2"})
 	c.join(c.addMachine(), "--addr 10.0.0.4:9500")
 	harness.EventuallySucceeds(t, "the disk of n4 has a replica", func() error {
 		_, err := c.n(1).Try(`ashlar status --groups | grep " n4/4"`)

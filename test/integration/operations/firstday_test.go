@@ -72,7 +72,7 @@ echo '{"model_name": "Test Drive", "serial_number": "SERIAL-'$(hostname)'", "sma
 
 func TestAFailingDriveIsNamedAlsoAfterItsNodeHasDied(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{prepare: func(m *harness.Machine) {
+	c := newCluster(t, layout{install: "--replicas 2", prepare: func(m *harness.Machine) {
 		if err := os.WriteFile(m.Path("/usr/sbin/smartctl"), []byte(smartctl), 0o755); err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,6 @@ func TestAClusterGrownFromOneMachineOutlivesThatMachine(t *testing.T) {
 	}
 	a := c.n(1).Admin()
 	a.Follow(a.Problem(wire.RiskMastersCount, "node add n3").Next)
-	c.n(1).Sh("ashlar pool set default --replicas 2")
 	a.Healthy()
 	awaitText(t, client, "/etc/ashlar/client.toml", "n3=10.0.0.3:9500")
 	awaitText(t, c.n(2), "/var/lib/ashlar/masters.toml", "n3=10.0.0.3:9500")
@@ -57,7 +56,7 @@ func TestAClusterGrownFromOneMachineOutlivesThatMachine(t *testing.T) {
 
 func TestAReinstalledMasterRejoinsWithItsDisk(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{install: "--replicas 3"})
+	c := newCluster(t, layout{})
 	c.n(1).Sh("echo data >/run/f; ashlar fs cp /run/f main:/")
 	c.n(3).Reinstall()
 	c.join(c.n(3), "")
@@ -116,7 +115,7 @@ func TestNewAddressesReachStatusKeysAndTokens(t *testing.T) {
 
 func TestANodeGivesUpRolesAndKeepsRunning(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{})
+	c := newCluster(t, layout{install: "--replicas 2"})
 	a := c.n(1).Admin()
 	c.n(3).Stop()
 	c.n(3).Sh(`sed -i 's/, "chunkserver"//; /^\[\[disk/d; /^path/d' /etc/ashlar/ashlar.toml`)

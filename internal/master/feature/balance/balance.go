@@ -4,6 +4,7 @@ package balance
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -68,6 +69,11 @@ func (f *balancer) round(ctx context.Context) error {
 	// Planning is slow, so it runs outside of a transaction. Each batch checks its changes again.
 	facts, upgraded := f.l.Facts(v), f.upgraded.Load()
 	facts.OldMasters = upgraded == nil || now.Sub(*upgraded) > upgradedFor
+	for _, p := range v.Pools {
+		if r, _ := v.NextRaise(facts, p); r != nil {
+			return f.raise(ctx, r) // the plan must be made for the new settings
+		}
+	}
 	plan := f.planner.Plan(v, facts)
 	for !plan.Done() {
 		err := f.l.Change(ctx, func(tx meta.Tx, env *meta.Env) (string, error) { return "placement", plan.Apply(tx, env.Now) })
@@ -86,6 +92,18 @@ func (f *balancer) round(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// raise commits an automatic change of a pool, and starts another round.
+func (f *balancer) raise(ctx context.Context, r *placement.Raise) error {
+	defer f.term.Wakeups.Placement.Notify()
+	return f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
+		if applied, err := r.Apply(tx); !applied {
+			return "", err
+		}
+		what := fmt.Sprintf("changed automatically: replicas %d, write-min %d", r.To.Replicas, r.To.WriteMin)
+		return "raise pool " + r.Pool.Name, f.term.Events(tx, nil).Add(wire.Event{Kind: wire.EventPool, Subject: r.Pool.Name, What: what})
+	})
 }
 
 // probeMasters checks whether all masters can lead a cluster with many groups. Such masters know GetStatusPage.

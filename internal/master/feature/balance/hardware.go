@@ -24,6 +24,7 @@ func (f *balancer) operations() []leader.Operation {
 	planner := &f.term.Wakeups.Placement
 	return []leader.Operation{
 		{Request: &wire.SetPool{}, Apply: leader.Apply(setPool), Audit: audit.Event(setPoolEvent), Wakes: planner},
+		{Request: &wire.ChangePool{}, Apply: leader.Apply(changePool), Audit: audit.Event(changePoolEvent), Wakes: planner},
 		{Request: &wire.DeletePool{}, Apply: leader.Apply(deletePool), Audit: audit.Event(deletePoolEvent), Wakes: planner},
 		{Request: &wire.SetNode{}, Apply: leader.Apply(setNode), Audit: audit.Event(setNodeEvent), Wakes: planner},
 		{Request: &wire.ReportDevices{}, Serve: f.reportDevices, NodesOnly: true},
@@ -33,6 +34,12 @@ func (f *balancer) operations() []leader.Operation {
 func setPool(tx meta.Tx, _ int64, m *wire.SetPool) (string, error) {
 	return "set pool " + m.Name, placement.SetPool(tx, m)
 }
+
+func changePool(tx meta.Tx, _ int64, m *wire.ChangePool) (string, error) {
+	return "set pool " + m.Name, placement.ChangePool(tx, m)
+}
+
+func changePoolEvent(tx meta.Tx, m *wire.ChangePool) wire.Event { return setPoolEvent(tx, &m.SetPool) }
 
 func setPoolEvent(_ meta.Tx, m *wire.SetPool) wire.Event {
 	var d audit.Details
@@ -48,8 +55,8 @@ func setPoolEvent(_ meta.Tx, m *wire.SetPool) wire.Event {
 	return d.Event(wire.EventPool, m.Name, audit.Verb(!m.Update, "created"))
 }
 
-func deletePool(tx meta.Tx, now int64, m *wire.DeletePool) (string, error) {
-	return "delete pool " + m.Name, meta.DeletePool(tx, now, m.Name)
+func deletePool(tx meta.Tx, _ int64, m *wire.DeletePool) (string, error) {
+	return "delete pool " + m.Name, placement.DeletePool(tx, m.Name)
 }
 
 func deletePoolEvent(_ meta.Tx, m *wire.DeletePool) wire.Event {

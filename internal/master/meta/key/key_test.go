@@ -23,7 +23,7 @@ var every = map[string][]byte{
 	"0/node-uuid/01000000000000000000000000000000": key.NodeUUID([16]byte{1}), "0/node-disk/2/7": key.NodeDisk(2, 7),
 	"0/disk/7": key.Disk(7), "0/disk-uuid/02000000000000000000000000000000": key.DiskUUID([16]byte{2}),
 	"0/group/6": key.Group(6), "0/disk-group/7/6": key.DiskGroup(7, 6), "0/pool-group/1/6": key.PoolGroup(1, 6),
-	"0/pool-volume/1/2": key.PoolVolume(1, 2), "0/placement/3": key.Placement(3), "0/volume/2": key.Volume(2),
+	"0/pool-volume/1/2": key.PoolVolume(1, 2), "0/placement/3": key.Placement(3), "0/pool-choice/1": key.PoolChoice(1), "0/volume/2": key.Volume(2),
 	`0/volume-name/"main"`: key.VolumeName("main"), "1/usage/2": key.Usage(1, 2), "1/inode/5": key.Inode(ino),
 	`1/dentry/5/"a\xff"`: key.Dentry(ino, "a\xff"), "1/cookie/5/3": key.Cookie(ino, 3),
 	"1/link/5/6/7": key.Link(ino, ino+1, 7), `1/xattr/5/"user.x"`: key.Xattr(ino, "user.x"), "1/orphan/5": key.Orphan(ino),

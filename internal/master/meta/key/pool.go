@@ -13,6 +13,12 @@ const (
 	KindVolumePools   Kind = 0xe1 // volume -> the pools that may have its data
 )
 
+// KindPoolChoice maps a pool to the record of who decides its redundancy, since 0.16.0. It is in partition 0.
+const KindPoolChoice Kind = 0xe2
+
+// PoolChoice is the record of who decides the redundancy of a pool.
+func PoolChoice(pool uint32) []byte { return u32key(KindPoolChoice, pool) }
+
 // DirectoryPool is the pool that is assigned to a directory.
 func DirectoryPool(v ashlar.VolumeID, dir ashlar.Inode) []byte {
 	return binary.BigEndian.AppendUint64(u32key(KindDirectoryPool, v), uint64(dir))

@@ -49,7 +49,7 @@ var shapes = map[Kind]shape{
 	KindDeletedVolume: {"deleted-volume", "4"}, KindTrashClock: {"trash-clock", ""},
 	KindSummaryTerms: {"summary-terms", ""},
 
-	KindDirectoryPool: {"directory-pool", "48"}, KindVolumePools: {"volume-pools", "4"},
+	KindDirectoryPool: {"directory-pool", "48"}, KindVolumePools: {"volume-pools", "4"}, KindPoolChoice: {"pool-choice", "4"},
 
 	KindSnapshotSupport: {"snapshot-support", ""}, KindSnapshotting: {"snapshotting", ""}, KindSnapshotState: {"snapshot-state", "4"},
 	KindSnapshot: {"snapshot", "44"}, KindSnapshotWork: {"snapshot-work", "44"}, KindRollback: {"rollback", "4"},

@@ -48,7 +48,7 @@ func SearchPools(tx key.Tx, only uint32, earlier map[ExtraPool]ashlar.Inode, can
 			case vol == nil || only != 0 && p.ID != only:
 			case p.ID != vol.Pool:
 				extra, s.Users[e] = append(extra, e), 0
-			case inTrash && r.several(): // EraseDeletedVolumes spares it
+			case inTrash && r.several(): // `ashlar pool delete --force` must spare it
 				s.Users[e] = vol.Root
 			}
 		}

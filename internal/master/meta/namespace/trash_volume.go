@@ -75,18 +75,3 @@ func (o trashOp) eraseFromTrash(id ashlar.VolumeID, d *deletedVolume) error {
 	o.tx.Delete(key.DeletedVolume(id))
 	return o.eraseVolume(id, &d.Volume, root)
 }
-
-// EraseDeletedVolumes permanently deletes the volumes of a pool that are in the trash. It spares those
-// that may have data in other pools.
-func EraseDeletedVolumes(tx key.Tx, now int64, pool string) error {
-	all, err := Trashes(tx)
-	for n := 0; n < len(all) && err == nil; n++ {
-		if t := &all[n]; t.Deleted != nil && t.Volume.PoolName == pool && t.Pools == nil {
-			o := &op{tx: tx, env: &Env{Now: now}, name: "delete pool"}
-			if err = o.trash().eraseFromTrash(t.ID, &deletedVolume{Volume: t.Volume}); err == nil {
-				err = o.settle()
-			}
-		}
-	}
-	return err
-}

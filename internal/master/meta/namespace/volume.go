@@ -210,7 +210,8 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !m.Force && !o.snapshots().isEmptyVolume(v, root) {
+	// The volume of a pool's images has no place in the trash, so its deleted images would be erased.
+	if !m.Force && (!o.snapshots().isEmptyVolume(v, root) || isImageVolume(v) && o.trash().trashOf(id).Entries > 0) {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
 	o.env.Discarded.addVolume(id, v.Root)

@@ -13,8 +13,14 @@ import (
 // DefaultPool is the name of the pool that a new cluster has.
 const DefaultPool = "default"
 
-// SetPool creates a pool or changes one.
+// SetPool is ChangePool for a client before 0.16.0. Such a client cannot ask for force, and it sends its own
+// default as the number of replicas.
 func SetPool(tx Tx, m *wire.SetPool) error {
+	return ChangePool(tx, &wire.ChangePool{SetPool: *m, Force: true, Provisional: true})
+}
+
+// ChangePool creates a pool or changes one.
+func ChangePool(tx Tx, m *wire.ChangePool) error {
 	p, ok, err := FindPool(tx, m.Name)
 	switch {
 	case err != nil:
@@ -26,23 +32,22 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	case m.Name == "" || len(m.Name) > ashlar.NameMax:
 		return fail("create pool", ashlar.Invalid, m.Name, "a pool name must be 1 to 255 bytes long")
 	}
+	v, err := Load(tx)
+	if err != nil {
+		return err
+	}
 	if !ok {
-		p = &Pool{Name: m.Name, Replicas: 2, WriteMin: 1, Domain: ashlar.DomainNode, Labels: m.Labels}
+		p = &Pool{Name: m.Name, Domain: ashlar.DomainNode, Labels: m.Labels}
 	}
-	fewerReplicas := ok && m.Replicas > 0 && m.Replicas < p.Replicas
-	if m.Replicas > 0 {
-		p.Replicas = m.Replicas
-	}
-	if m.WriteMin > 0 {
-		p.WriteMin = m.WriteMin
-	}
+	before := p.redundancy()
 	if m.Domain != 0 {
 		p.Domain = m.Domain
 	}
 	if m.Relabel {
 		p.Labels = m.Labels
 	}
-	p.setRepair(m)
+	v.setRedundancy(p, m)
+	p.setRepair(&m.SetPool)
 	switch {
 	case m.RepairBytes > 0 && m.RepairBytes < wire.BandwidthMin:
 		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, wire.BandwidthMin))
@@ -63,22 +68,21 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 		if err := checkTier(tx, p); err != nil {
 			return err
 		}
+		if effect := before.Reduction(p.redundancy()); effect != "" && !m.Force && inUse(tx, p.ID) {
+			return fail("set pool", ashlar.Busy, m.Name, effect+"; to allow that, add --force")
+		}
 	} else {
-		if v, err := Load(tx); err != nil {
-			return err
-		} else if len(v.Pools) >= wire.PoolsMax {
+		if len(v.Pools) >= wire.PoolsMax {
 			return fail("create pool", ashlar.TooBig, m.Name, fmt.Sprintf("the cluster has reached the limit of %d pools", len(v.Pools)))
 		}
 		if p.ID, err = issue(tx, key.CounterPool); err != nil {
 			return err
 		}
 	}
-	if p.Name == DefaultPool && m.Replicas > 0 {
-		key.StoreMark(tx, replicasChosen())
-	}
 	putPool(tx, p)
+	key.Store(tx, key.PoolChoice(p.ID), &p.Choice)
 	key.StoreNumber(tx, key.PoolName(p.Name), uint64(p.ID))
-	if fewerReplicas {
+	if p.Replicas < before.Replicas {
 		return requireScrubs(tx, p.ID)
 	}
 	return nil
@@ -105,8 +109,17 @@ func FindPool(tx Tx, name string) (*Pool, bool, error) {
 		return nil, false, err
 	}
 	p := new(Pool)
-	ok, err = key.Load(tx, key.Pool(uint32(id)), p)
-	return p, ok, err
+	if ok, err = key.Load(tx, key.Pool(uint32(id)), p); !ok || err != nil {
+		return p, ok, err
+	}
+	return p, true, loadChoice(tx, p)
+}
+
+// inUse reports whether a volume uses a pool. That includes the volumes of images, and those in the trash.
+func inUse(tx Tx, pool uint32) (used bool) {
+	lo, hi := key.Range32(key.KindPoolVolume, pool)
+	tx.Scan(lo, hi, func(_, _ []byte) bool { used = true; return false })
+	return used
 }
 
 // DeletePool removes a pool that no volume uses, with its groups. Layers that
@@ -119,11 +132,8 @@ func DeletePool(tx Tx, name string) error {
 	if !ok {
 		return fail("delete pool", ashlar.NotExist, name, "")
 	}
-	used := false
-	lo, hi := key.Range32(key.KindPoolVolume, p.ID)
-	tx.Scan(lo, hi, func(_, _ []byte) bool { used = true; return false })
-	if used {
-		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar pool directories` shows the pools of all volumes")
+	if inUse(tx, p.ID) {
+		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar pool directories` shows the pools of all volumes, and `ashlar trash list --volumes` the deleted volumes")
 	}
 	v, err := Load(tx)
 	if err != nil {
@@ -142,6 +152,7 @@ func DeletePool(tx Tx, name string) error {
 		}
 	}
 	tx.Delete(key.Pool(p.ID))
+	tx.Delete(key.PoolChoice(p.ID))
 	tx.Delete(key.PoolName(name))
 	return nil
 }
@@ -262,7 +273,7 @@ func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 			return fail(op, ashlar.Busy, subject, fmt.Sprintf("no disk would remain to store the data of pool %s; add a disk to the pool first", p.Name))
 		}
 		return fail(op, ashlar.Busy, subject, fmt.Sprintf(
-			"pool %s has replicas set to %d, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
+			"pool %s has replicas set to %d, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d --force`",
 			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, after))
 	}
 	if why := v.withoutShardDisks(which, false); why != "" {

@@ -223,7 +223,7 @@ func (e *Explainer) missing(p *Pool, g *Group) *wire.MoveWhy {
 		}
 		out.Text += "; add such a disk"
 		if n := e.t.staying(p, g); n >= int(p.WriteMin) {
-			out.Text += fmt.Sprintf(", or lower the replica count: ashlar pool set %s --replicas %d", p.Name, n)
+			out.Text += fmt.Sprintf(", or lower the replica count: ashlar pool set %s --replicas %d --force", p.Name, n)
 		}
 	}
 	return out

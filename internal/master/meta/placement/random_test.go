@@ -200,11 +200,13 @@ func FuzzRecords(f *testing.F) {
 	f.Add(byte(1), key.Encode(&Disk{ID: 1, Path: "/d", Labels: []string{"ssd"}}))
 	f.Add(byte(2), key.Encode(&Node{ID: 1, Name: "n1"}))
 	f.Add(byte(3), key.Encode(&Pool{ID: 1, Name: "default"}))
+	f.Add(byte(4), key.Encode(&Choice{AutoReplicas: true, Confirmed: true}))
 	f.Fuzz(func(t *testing.T, which byte, b []byte) {
 		make := []func() key.Record{
 			func() key.Record { return new(Group) }, func() key.Record { return new(Disk) },
 			func() key.Record { return new(Node) }, func() key.Record { return new(Pool) },
-		}[which%4]
+			func() key.Record { return new(Choice) },
+		}[which%5]
 		r := make()
 		if key.Decode(b, r) != nil {
 			return

@@ -294,8 +294,8 @@ func (r *reconciler) pool(g *ashlar.Group) *Pool {
 	if p := r.v.Pool(g.Pool); p != nil {
 		return p
 	}
-	p := &Pool{ID: g.Pool, Name: fmt.Sprint("recovered-", g.Pool), WriteMin: 1, Domain: ashlar.DomainNode}
-	p.Replicas = uint8(min(max(len(g.Members), 1), ashlar.ReplicasMax))
+	settings := wire.Redundancy{}.WithReplicas(uint8(min(max(len(g.Members), 1), ashlar.ReplicasMax)))
+	p := &Pool{ID: g.Pool, Name: fmt.Sprint("recovered-", g.Pool), Replicas: settings.Replicas, WriteMin: settings.WriteMin, Domain: ashlar.DomainNode}
 	for slices.ContainsFunc(r.v.Pools, func(o *Pool) bool { return o.Name == p.Name }) {
 		p.Name += "-new"
 	}

@@ -38,6 +38,8 @@ type Pool struct {
 	RepairBytes uint64
 	RepairAfter int64
 	Paused      bool // nothing is repaired or moved
+
+	Choice Choice // a record of its own
 }
 
 // Fields implements key.Record.

@@ -64,6 +64,11 @@ func (v *View) loadHardware(tx Tx) (err error) {
 	if v.Pools, err = loadAll[Pool](tx, key.KindPool); err != nil {
 		return err
 	}
+	for _, p := range v.Pools {
+		if err := loadChoice(tx, p); err != nil {
+			return err
+		}
+	}
 	nodes, err := loadAll[Node](tx, key.KindNode)
 	if err != nil {
 		return err

@@ -1,0 +1,103 @@
+package wire
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// The messages for the redundancy of pools, since 0.16.0.
+const (
+	kindChangePool         Kind = 1740
+	kindGetInitialReplicas Kind = 1741
+	kindInitialReplicas    Kind = 1742
+)
+
+var (
+	_ = registerChange[ChangePool]()
+	_ = register[GetInitialReplicas]()
+	_ = register[InitialReplicas]()
+)
+
+// ChangePool is SetPool with a check for reduced redundancy. Answer: Empty.
+type ChangePool struct {
+	SetPool
+	// Force allows a change that reduces the redundancy of a pool in use.
+	Force bool
+	// Provisional says that Replicas and WriteMin are not an administrator's decision.
+	Provisional bool
+}
+
+// Kind implements Message.
+func (*ChangePool) Kind() Kind { return kindChangePool }
+
+// Fields implements Message.
+func (m *ChangePool) Fields(c *Codec) {
+	m.SetPool.Fields(c)
+	Bool(c, &m.Force)
+	Bool(c, &m.Provisional)
+}
+
+// GetInitialReplicas asks a master for the setting pool.replicas of its configuration. Answer: InitialReplicas.
+type GetInitialReplicas struct{}
+
+// Kind implements Message.
+func (*GetInitialReplicas) Kind() Kind { return kindGetInitialReplicas }
+
+// Fields implements Message.
+func (*GetInitialReplicas) Fields(*Codec) {}
+
+// InitialReplicas answers GetInitialReplicas.
+type InitialReplicas struct {
+	Replicas uint8 // 0 if the setting is absent
+}
+
+// Kind implements Message.
+func (*InitialReplicas) Kind() Kind { return kindInitialReplicas }
+
+// Fields implements Message.
+func (m *InitialReplicas) Fields(c *Codec) { U8(c, &m.Replicas) }
+
+// With these settings, an acknowledged write is in two failure domains, even while a third is down.
+const (
+	SafeReplicas = 3
+	SafeWriteMin = 2
+)
+
+// Redundancy is the settings of a pool that protect its data.
+type Redundancy struct {
+	Replicas, WriteMin uint8
+	Domain             ashlar.Domain
+}
+
+// DefaultReplicas returns the number of replicas of a new pool whose disks span a number of failure domains.
+func DefaultReplicas(domains int) uint8 { return uint8(min(max(domains, 2), SafeReplicas)) }
+
+// WithReplicas returns the settings with another number of replicas, and the write-min that follows from it.
+// After a reduction, writes still continue when one replica fails.
+func (r Redundancy) WithReplicas(n uint8) Redundancy {
+	if n < r.Replicas {
+		r.WriteMin = min(r.WriteMin, n-1)
+	}
+	r.Replicas, r.WriteMin = n, max(r.WriteMin, 1)
+	if n >= SafeReplicas {
+		r.WriteMin = max(r.WriteMin, SafeWriteMin)
+	}
+	return r
+}
+
+// Reduction describes the protection that a change to next removes. It returns "" if there is none.
+func (r Redundancy) Reduction(next Redundancy) string {
+	var effects []string
+	if next.Replicas < r.Replicas {
+		effects = append(effects, fmt.Sprintf("lowering replicas from %d to %d deletes replicas of the pool's data", r.Replicas, next.Replicas))
+	}
+	if next.WriteMin < r.WriteMin {
+		effects = append(effects, fmt.Sprintf("lowering write-min from %d to %d lets the pool acknowledge writes that are on fewer disks", r.WriteMin, next.WriteMin))
+	}
+	if next.Domain < r.Domain && r.Replicas > 1 && next.Replicas > 1 {
+		effects = append(effects, fmt.Sprintf("lowering the failure domain from %v to %v lets all replicas share one %[1]v", r.Domain, next.Domain))
+	}
+	return strings.Join(effects, ", and ")
+}
