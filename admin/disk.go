@@ -96,7 +96,7 @@ func (c *Conn) AcceptDisk(ctx context.Context, id ashlar.DiskID) error {
 // AcceptNewerDisk admits a disk that was missing during a metadata restore or a forced quorum. The disk
 // deletes its replicas of the groups that other disks serve, although they may have newer data.
 func (c *Conn) AcceptNewerDisk(ctx context.Context, id ashlar.DiskID) error {
-	_, err := c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
+	_, err := c.PlanRestoredDisk(ctx, id)
 	if err == nil { // the consent must not admit an outdated disk without a record of the loss
 		return cmderr.Hintf(ashlar.E("accept", ashlar.Conflict, fmt.Sprintf("disk %d", id), errors.New("the masters do not know of a metadata restore that the disk has missed")),
 			"if the disk was restored from a backup or snapshot, see `ashlar disk accept --help`")

@@ -135,10 +135,16 @@ func (c *Conn) AcceptLoss(ctx context.Context, plan *ashlar.Loss, progress ScanP
 	return loss, err
 }
 
+// PlanRestoredDisk returns the groups that would lose writes through [Conn.AcceptDisk]. It changes nothing.
+// Since 0.16.0.
+func (c *Conn) PlanRestoredDisk(ctx context.Context, id ashlar.DiskID) (*ashlar.Loss, error) {
+	return c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
+}
+
 // AcceptRestoredDisk is [Conn.AcceptDisk] with progress. It returns the record of the loss, or nil if
 // no group depends on the disk or the leader is older than 0.7.0. The progress function may be nil.
 func (c *Conn) AcceptRestoredDisk(ctx context.Context, id ashlar.DiskID, progress ScanProgress) (*ashlar.Loss, error) {
-	plan, err := c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
+	plan, err := c.PlanRestoredDisk(ctx, id)
 	switch {
 	case errors.Is(err, ashlar.Unsupported), err == nil && len(plan.Groups) == 0:
 		return nil, c.wire().Do(ctx, &wire.SetDisk{Disk: id, Accept: true}, nil)

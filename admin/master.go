@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -42,7 +43,30 @@ func (c *Conn) WaitMasterAdded(ctx context.Context, name string, learner bool) e
 	}
 }
 
-// RemoveMaster removes a master from the consensus group. The node keeps its other roles.
+// RemoveMaster removes a master from the consensus group. The node keeps its other roles. RemoveMaster
+// fails with [ashlar.Busy] if the master is running, and fewer than three running masters would remain.
+// [Conn.ForceRemoveRoles] allows that.
 func (c *Conn) RemoveMaster(ctx context.Context, name string) error {
+	st, err := c.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkSpareMaster(st, name); err != nil {
+		return err
+	}
 	return c.wire().Do(ctx, &wire.RemoveMaster{Name: name}, nil)
+}
+
+// safeMasters is the smallest number of masters that tolerates a failure.
+const safeMasters = 3
+
+// checkSpareMaster fails if the removal of a master would cost the metadata a replica that it needs.
+func checkSpareMaster(st *ashlar.Status, name string) error {
+	running := slices.DeleteFunc(slices.Clone(st.Masters), func(m ashlar.MasterStatus) bool { return !m.Alive || m.Learner })
+	// The masters refuse to remove the last one, even by force.
+	if len(running) > safeMasters || len(running) == 1 || !slices.ContainsFunc(running, func(m ashlar.MasterStatus) bool { return m.Name == name }) {
+		return nil
+	}
+	err := fmt.Errorf("this would lower the running masters from %d to %d, so the metadata would lose a replica, and one failure would stop the cluster", len(running), len(running)-1)
+	return cmderr.Hintf(ashlar.E("remove master", ashlar.Busy, name, err), "add another master first with `ashlar node add NAME`, or add --force")
 }

@@ -31,9 +31,11 @@ type MetadataBackupSettings struct {
 	Interval  *time.Duration // between two backups; 0 turns automatic backups off
 	Keep      *int           // number of backups to retain
 	Directory *string        // extra directory on every master that receives each backup; "" for none
+	Force     bool           // allows a lower Keep that deletes backups; since 0.16.0
 }
 
 // SetMetadataBackup changes the automatic backups of the metadata. [Conn.Status] reports the settings.
+// It fails with [ashlar.Busy] if the change needs MetadataBackupSettings.Force.
 func (c *Conn) SetMetadataBackup(ctx context.Context, s MetadataBackupSettings) error {
 	q := &wire.SetMetadataBackup{SetInterval: s.Interval != nil, SetDirectory: s.Directory != nil}
 	if s.Interval != nil {
@@ -45,10 +47,29 @@ func (c *Conn) SetMetadataBackup(ctx context.Context, s MetadataBackupSettings) 
 		}
 		q.Keep = uint32(min(*s.Keep, 1<<30))
 	}
+	if s.Keep != nil && !s.Force {
+		if err := c.checkBackupsKept(ctx, *s.Keep); err != nil {
+			return err
+		}
+	}
 	if s.Directory != nil {
 		q.Directory = *s.Directory
 	}
 	return c.wire().Call(ctx, q, nil)
+}
+
+// checkBackupsKept fails if a new retention would delete backups that the present one keeps.
+func (c *Conn) checkBackupsKept(ctx context.Context, keep int) error {
+	st, err := c.Summary(ctx)
+	if err != nil || st.MetadataBackup == nil || keep >= st.MetadataBackup.Keep {
+		return err
+	}
+	backups, err := c.MetadataBackups(ctx)
+	if err != nil || len(backups) <= keep {
+		return err
+	}
+	err = ashlar.E("change metadata backups", ashlar.Busy, "", fmt.Errorf("keeping only %d would delete %d of the %d backups", keep, len(backups)-keep, len(backups)))
+	return cmderr.Hintf(err, "to allow that, add --force")
 }
 
 // BackUpMetadata stores a backup of the metadata now, and waits until its copies are verified. The

@@ -81,8 +81,8 @@ func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainP
 //
 // A chunkserver must be empty and stopped. Otherwise RemoveNode fails with [ashlar.Busy] and
 // changes nothing. So first drain the node, wait until it is empty, and stop its process. A node
-// that is only a master may be running. The node can join again until you revoke its key,
-// "node:NAME", with [Conn.RevokeKey].
+// that is only a master may be running, within the limits of [Conn.RemoveMaster]. The node can join
+// again until you revoke its key, "node:NAME", with [Conn.RevokeKey].
 func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, err error) {
 	return c.RemoveRoles(ctx, name, NodeRoles{Master: true, Chunkserver: true, Gateway: true})
 }
@@ -90,6 +90,16 @@ func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, 
 // RemoveRoles is [Conn.RemoveNode] for some of a node's roles. The node keeps its other roles, and
 // may be running. RemoveRoles fails with [ashlar.NotExist] if the node has none of the given roles.
 func (c *Conn) RemoveRoles(ctx context.Context, name string, roles NodeRoles) (removed NodeRoles, err error) {
+	return c.removeRoles(ctx, name, roles, false)
+}
+
+// ForceRemoveRoles is [Conn.RemoveRoles], but it also removes a master that [Conn.RemoveMaster] refuses to remove.
+// Since 0.16.0.
+func (c *Conn) ForceRemoveRoles(ctx context.Context, name string, roles NodeRoles) (removed NodeRoles, err error) {
+	return c.removeRoles(ctx, name, roles, true)
+}
+
+func (c *Conn) removeRoles(ctx context.Context, name string, roles NodeRoles, force bool) (removed NodeRoles, err error) {
 	st, err := c.Status(ctx)
 	if err != nil {
 		return removed, err
@@ -105,7 +115,13 @@ func (c *Conn) RemoveRoles(ctx context.Context, name string, roles NodeRoles) (r
 		}
 		n = &Node{Name: name}
 	}
-	if roles.Chunkserver && n.Chunkserver != nil {
+	roles.Chunkserver = roles.Chunkserver && n.Chunkserver != nil
+	if roles.Master && !roles.Chunkserver && !force { // the removal of a chunkserver requires a stopped node
+		if err := checkSpareMaster(st, name); err != nil {
+			return removed, err
+		}
+	}
+	if roles.Chunkserver {
 		if err := c.removeChunkserver(ctx, n); err != nil {
 			return removed, err
 		}
@@ -118,7 +134,7 @@ func (c *Conn) RemoveRoles(ctx context.Context, name string, roles NodeRoles) (r
 		removed.Gateway = true
 	}
 	if roles.Master && n.Master != nil {
-		if err := c.RemoveMaster(ctx, name); err != nil {
+		if err := c.wire().Do(ctx, &wire.RemoveMaster{Name: name}, nil); err != nil {
 			return removed, cmderr.Hintf(err, "a majority of the remaining masters must be up; `ashlar node list` shows their state")
 		}
 		removed.Master = true

@@ -270,7 +270,7 @@ func newDiskUndrainCmd(g *global) *cobra.Command {
 }
 
 func newDiskAcceptCmd(g *global) *cobra.Command {
-	var discardNewer bool
+	var force, discardNewer bool
 	c := &cobra.Command{
 		Use: "accept DISK", Short: "admit a disk that is older or newer than the masters expect",
 		Long: `Admits a disk that the masters refuse, because it is older or newer than they
@@ -282,8 +282,9 @@ resynchronized automatically.
 
 If the masters detect that no disk has the newer data, they refuse the disk.
 "ashlar status" and the node's log give the reason. If the up-to-date disk
-still exists, put it back. Otherwise run this command. The writes that the disk
-lacks are then lost permanently, even though they were acknowledged as durable.
+still exists, put it back. Otherwise run this command with --force. The writes
+that the disk lacks are then lost permanently, even though they were
+acknowledged as durable.
 
 "ashlar lost list" shows beforehand which files may be affected. This command
 records that list, and "ashlar lost list LOSS" prints it afterwards.
@@ -297,7 +298,7 @@ docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk accept 2
-  ashlar disk accept 2 && ashlar status --wait
+  ashlar disk accept 2 --force && ashlar status --wait
   ashlar disk accept 3 --discard-newer`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -307,6 +308,9 @@ docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 				})
 			}
 			return changeDisk(g, a[0], "disk %d will be accepted with its outdated contents when its node next registers", func(conn *admin.Conn, id ashlar.DiskID) error {
+				if !force {
+					return refuseOlderDisk(c.Context(), conn, id)
+				}
 				b := newBar(g, "recording the affected files", 0, false)
 				loss, err := conn.AcceptRestoredDisk(c.Context(), id, b.set)
 				if b.done(err); err != nil || loss == nil || g.json {
@@ -317,7 +321,18 @@ docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 		},
 	}
 	c.Flags().BoolVar(&discardNewer, "discard-newer", false, "admit a disk that missed a metadata restore, and delete its newer replicas")
+	c.Flags().BoolVar(&force, "force", false, "confirm the loss of the writes that the disk lacks")
 	return c
+}
+
+// refuseOlderDisk returns the error that says what accepting a restored disk would lose.
+func refuseOlderDisk(ctx context.Context, conn *admin.Conn, id ashlar.DiskID) error {
+	plan, err := conn.PlanRestoredDisk(ctx, id)
+	if err != nil {
+		return err
+	}
+	return hintf(failf(ashlar.Conflict, "accepting disk %d permanently loses the writes that it lacks, in %s", id, count(len(plan.Groups), "placement group")),
+		"`ashlar lost list` lists the affected files; to accept the loss, add --force")
 }
 
 type diskRemoveOptions struct {

@@ -256,7 +256,8 @@ interrupted or failed.
 }
 
 func newLostForgetCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "forget LOSS", Short: "delete the record of a loss and its list of files",
 		Long: `Deletes the record of a loss and its list of affected files. The files do not
 change. The list cannot be recreated, so first restore or delete all files in
@@ -264,6 +265,7 @@ it, or save it with "ashlar lost list LOSS -json".
 
 In a pool with a cold tier, this also deletes the shards of the lost placement
 groups. Until then, "ashlar inspect rebuild" can recover encoded data from them.
+If the cluster has a cold tier, you therefore need --force.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lost forget 1
@@ -275,6 +277,11 @@ groups. Until then, "ashlar inspect rebuild" can recover encoded data from them.
 				return err
 			}
 			return g.admin(func(conn *admin.Conn) error {
+				if !force {
+					if err := checkNoShardsOfLoss(c.Context(), conn, id); err != nil {
+						return err
+					}
+				}
 				b := newBar(g, "deleting the list", 0, false)
 				err := conn.ForgetLoss(c.Context(), id, b.set)
 				if b.done(err); err == nil {
@@ -284,4 +291,21 @@ groups. Until then, "ashlar inspect rebuild" can recover encoded data from them.
 			})
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "confirm the deletion of the lost placement groups' shards")
+	return c
+}
+
+// checkNoShardsOfLoss fails if a cold tier may have shards of the groups that a loss has given up.
+func checkNoShardsOfLoss(ctx context.Context, conn *admin.Conn, id uint32) error {
+	loss, err := conn.Loss(ctx, id)
+	if err != nil {
+		return err
+	}
+	st, err := conn.Summary(ctx)
+	givenUp := len(loss.Groups) - loss.OlderReplicas()
+	if err != nil || len(st.Tiers) == 0 || !loss.Accepted || givenUp == 0 {
+		return err
+	}
+	return hintf(failf(ashlar.Conflict, "forgetting loss %d permanently deletes the cold tier's shards of its %s", id, count(givenUp, "placement group")),
+		"first recover the encoded data with `ashlar inspect rebuild`; then add --force")
 }

@@ -207,6 +207,7 @@ func newMetadataSetCmd(g *global) *cobra.Command {
 	var interval time.Duration
 	var keep int
 	var directory string
+	var force bool
 	c := &cobra.Command{
 		Use: "set", Short: "change the interval, retention or extra directory of metadata backups",
 		Long: `Changes the given settings of automatic metadata backups.
@@ -220,7 +221,7 @@ Use a separate directory for each cluster.
   ashlar metadata set --directory ""`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			var s admin.MetadataBackupSettings
+			s := admin.MetadataBackupSettings{Force: force}
 			if c.Flags().Changed("interval") {
 				s.Interval = &interval
 			}
@@ -235,12 +236,13 @@ Use a separate directory for each cluster.
 	}
 	c.Flags().DurationVar(&interval, "interval", 0, "time between two backups (1h in a new cluster); 0 turns automatic backups off")
 	c.Flags().IntVar(&keep, "keep", 0, "number of backups to keep (6 in a new cluster)")
+	c.Flags().BoolVar(&force, "force", false, "allow a lower --keep that deletes backups")
 	c.Flags().StringVar(&directory, "directory", "", `extra directory where the leader writes each backup, or "" for none`)
 	return c
 }
 
 func runMetadataSet(ctx context.Context, g *global, s admin.MetadataBackupSettings) error {
-	if s == (admin.MetadataBackupSettings{}) {
+	if s == (admin.MetadataBackupSettings{Force: s.Force}) {
 		return usagef("nothing to change: specify --interval, --keep or --directory")
 	}
 	return g.admin(func(a *admin.Conn) error {

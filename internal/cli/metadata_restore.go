@@ -200,20 +200,21 @@ func runMetadataChanges(ctx context.Context, g *global, a *admin.Conn, kinds []s
 }
 
 func newMetadataReleaseCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "release-cleanup", Short: "free space again after an inexact metadata restore",
 		Long: `Ends the hold on cleanup. After an inexact restore, the cluster keeps deleted
 files' data, merges no snapshot layers, and lets nothing in the trash expire.
 The data of a wrongly matched file therefore stays on the disks.
 
-First check the files that "ashlar metadata changes" lists, and the trash. The
-command does nothing if cleanup is not held.
+First check the files that "ashlar metadata changes" lists, and the trash. Then
+confirm with --force. The command does nothing if cleanup is not held.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar metadata release-cleanup\n  ashlar metadata release-cleanup -json",
+		Example: "  ashlar metadata release-cleanup --force\n  ashlar metadata release-cleanup --force -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := g.admin(func(a *admin.Conn) error { return a.ReleaseCleanup(c.Context()) }); err != nil {
+			if err := g.admin(func(a *admin.Conn) error { return releaseCleanup(c.Context(), a, force) }); err != nil {
 				return err
 			}
 			if g.json {
@@ -223,4 +224,18 @@ command does nothing if cleanup is not held.
 			return nil
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "confirm the deletion of the held data")
+	return c
+}
+
+func releaseCleanup(ctx context.Context, conn *admin.Conn, force bool) error {
+	if force {
+		return conn.ReleaseCleanup(ctx)
+	}
+	st, err := conn.Summary(ctx)
+	if err != nil || st.MetadataBackup == nil || !st.MetadataBackup.CleanupHeld {
+		return err
+	}
+	return hintf(failf(ashlar.Conflict, "releasing the cleanup permanently deletes the data that the restore has matched to deleted files, and the expired entries of the trash"),
+		"check the files that `ashlar metadata changes` lists, and the trash; then add --force")
 }

@@ -162,6 +162,7 @@ func newNodeInfoCmd(g *global) *cobra.Command {
 
 func newNodeRemoveCmd(g *global) *cobra.Command {
 	var roles []string
+	var force bool
 	c := &cobra.Command{
 		Use: "remove NODE", Short: "remove a node from the cluster",
 		Long: `Removes (decommissions) a node with all its roles. A chunkserver must be empty
@@ -169,7 +170,7 @@ and stopped: run "ashlar node drain", stop the node, and then remove it. Stop a
 gateway too. A node that is only a master exits when you remove it.
 
 "--role master" takes the master role from a running node, which continues to
-store data.
+store data. If fewer than three running masters would remain, you need --force.
 
 The node's certificate remains valid, so the node can join again. To prevent
 that, run "ashlar key revoke node:NODE".
@@ -179,14 +180,15 @@ that, run "ashlar key revoke node:NODE".
   ashlar node remove n3
   ashlar node remove n2 --role master`,
 		Args: args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error { return runNodeRemove(c.Context(), g, a[0], roles) },
+		RunE: func(c *cobra.Command, a []string) error { return runNodeRemove(c.Context(), g, a[0], roles, force) },
 	}
+	c.Flags().BoolVar(&force, "force", false, "remove a running master although fewer than three would remain")
 	c.Flags().StringSliceVar(&roles, "role", nil, "remove only this role: master, chunkserver or gateway; may be repeated (default: all roles)")
 	g.completeFlag(c, "role", cobra.FixedCompletions([]string{"master", "chunkserver", "gateway"}, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func runNodeRemove(ctx context.Context, g *global, name string, roleNames []string) error {
+func runNodeRemove(ctx context.Context, g *global, name string, roleNames []string, force bool) error {
 	all := roleNames == nil
 	roles := admin.NodeRoles{Master: all, Chunkserver: all, Gateway: all}
 	for _, r := range roleNames {
@@ -205,7 +207,11 @@ func runNodeRemove(ctx context.Context, g *global, name string, roleNames []stri
 		return usagef("invalid --role: the value is empty (is a shell variable unset?)")
 	}
 	return g.admin(func(a *admin.Conn) error {
-		removed, err := a.RemoveRoles(ctx, name, roles)
+		remove := a.RemoveRoles
+		if force {
+			remove = a.ForceRemoveRoles
+		}
+		removed, err := remove(ctx, name, roles)
 		if removed.Chunkserver {
 			g.sayf("removed %s as a chunkserver", name)
 		}

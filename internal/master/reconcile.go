@@ -196,7 +196,7 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 func (r *reconciliation) holdCleanup() error {
 	if !r.report.Exact {
 		key.StoreMark(r.tx, key.CleanupHold())
-		r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup`")
+		r.note("no space is freed until you have checked the changed files and run `ashlar metadata release-cleanup --force`")
 		r.note("the restore cannot list every file that was renamed, replaced or rolled back after this metadata was saved; " +
 			"if you had rolled a volume back, copy the files that you need from that snapshot before you delete it")
 	} else if !r.behind {

@@ -83,7 +83,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		{admin.VolumeOptions{}, volume{}, "Policy"},
 		{admin.VolumeChange{}, volume{}, "Policy Rename"},
 		{admin.ScrubSettings{}, scrub{}, "Off"},
-		{admin.MetadataBackupSettings{}, metadataBackup{}, ""},
+		{admin.MetadataBackupSettings{}, metadataBackup{}, "Force"},
 		{admin.KeyOptions{}, key{}, ""},
 		{client.CreateImage{}, image{}, ""},
 		{client.Limits{}, quota{}, ""},

@@ -72,6 +72,7 @@ var metadataBackupKind = &kind[metadataBackup]{
 		return err
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *metadataBackup) error {
-		return c.conn.SetMetadataBackup(ctx, admin.MetadataBackupSettings{Interval: &want.Interval, Keep: &want.Keep, Directory: &want.Directory})
+		// check has required the consent to a lower keep.
+		return c.conn.SetMetadataBackup(ctx, admin.MetadataBackupSettings{Interval: &want.Interval, Keep: &want.Keep, Directory: &want.Directory, Force: true})
 	},
 }

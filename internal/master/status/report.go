@@ -198,7 +198,7 @@ func (r *report) metadataBackup() {
 	}
 	if s.CleanupHeld {
 		r.risk(topic{kind: wire.RiskCleanupHeld}, warning, "no space is freed, because cleanup is held after an inexact metadata restore",
-			"check the files that `ashlar metadata changes` lists, and then run `ashlar metadata release-cleanup`")
+			"check the files that `ashlar metadata changes` lists, and then run `ashlar metadata release-cleanup --force`")
 	}
 	if r.BackupOverdue {
 		newest := "there is no backup of the metadata"

@@ -123,7 +123,7 @@ func TestANodeGivesUpRolesAndKeepsRunning(t *testing.T) {
 	a.Follow(a.Problem(wire.RiskNodeDown, "given up the chunkserver role").Next, "node drain")
 	a.Healthy()
 
-	c.n(1).Sh("ashlar node remove n2 --role master")
+	c.n(1).Sh("ashlar node remove n2 --role master --force")
 	awaitText(t, c.n(2), "/var/log/ashlar.log", "this node is no longer a master")
 	a.Follow(a.Problem(wire.RiskMastersCount, "node add n2").Next)
 	a.Healthy()

@@ -19,7 +19,7 @@ func forceQuorum(t *testing.T, m *harness.Machine, wantPlan string) {
 		t.Fatalf("the plan lacks %q:\n%s", wantPlan, plan)
 	}
 	m.Admin().Follow(plan, "node force-quorum")
-	m.Sh("ashlar metadata release-cleanup") // a cluster without a backup has no log archive
+	m.Sh("ashlar metadata release-cleanup --force") // a cluster without a backup has no log archive
 }
 
 // The other masters return together with their old metadata, which is a majority of the old group.

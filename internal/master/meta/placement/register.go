@@ -215,7 +215,7 @@ func (v *View) claimDisks(m *wire.Register, n *Node) (outdated, error) {
 }
 
 func insteadOf(d ashlar.DiskID) string {
-	return fmt.Sprintf("attach the up-to-date disk instead, or list the affected files with `ashlar lost list` and accept the older data with `ashlar disk accept %d`", d)
+	return fmt.Sprintf("attach the up-to-date disk instead, or list the affected files with `ashlar lost list` and accept the older data with `ashlar disk accept %d --force`", d)
 }
 
 // lastOn refuses disks that are older than they were and had the last copy of a group:
