@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -148,10 +149,10 @@ func (c *Conn) erasePoolTrash(ctx context.Context, st *ashlar.Status, pool strin
 			erase = append(erase, func() error { return c.EraseDeletedVolumeByID(ctx, v.Name, uint64(v.ID)) })
 		}
 	}
-	for _, i := range images {
-		if i.Pool == pool {
-			names = append(names, "image "+i.Path())
-			erase = append(erase, func() error { return c.EraseDeletedImageByID(ctx, i.Path(), i.ID) })
+	for _, v := range st.Images {
+		if v.Pool == pool && v.Trash.Entries > 0 {
+			names = append(names, describeDeletedImages(images, pool))
+			erase = append(erase, func() error { return c.emptyImageTrash(ctx, v) })
 		}
 	}
 	if len(names) > 0 && !force {
@@ -164,6 +165,29 @@ func (c *Conn) erasePoolTrash(ctx context.Context, st *ashlar.Status, pool strin
 		}
 	}
 	return names, nil
+}
+
+// describeDeletedImages describes a nonempty trash of images. It can also hold snapshots without their image.
+func describeDeletedImages(all []DeletedImage, pool string) string {
+	var names []string
+	for _, i := range all {
+		if i.Pool == pool {
+			names = append(names, "image "+i.Path())
+		}
+	}
+	return cmp.Or(strings.Join(names, ", "), "snapshots of deleted images")
+}
+
+func (c *Conn) emptyImageTrash(ctx context.Context, v ashlar.ImagesStatus) error {
+	job := &trashJob{volume: ashlar.VolumeID(v.Volume), subject: "the images of pool " + v.Pool}
+	for e, err := range c.trashEntries(ctx, job.volume, TrashFilter{}) {
+		if err != nil {
+			return err
+		}
+		job.entries = append(job.entries, e)
+	}
+	_, err := c.emptyTrash(ctx, job, nil)
+	return err
 }
 
 // PauseRepair stops repair and rebalancing in a pool until [Conn.ResumeRepair].

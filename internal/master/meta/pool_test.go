@@ -383,6 +383,23 @@ func TestADeletedVolumeWithSeveralPoolsKeepsThemAll(t *testing.T) {
 	w.check(errors.Join(placement.DeletePool(w.tx, "safe"), placement.DeletePool(w.tx, "default")))
 }
 
+func TestTheDeletionOfAPoolErasesNothingFromTheTrash(t *testing.T) {
+	w := newPoolWorld(t)
+	w.fileIn(w.volume.Root, "f")
+	w.must(&wire.DeleteVolume{Name: "v", Force: true})
+	if err := placement.DeletePool(w.tx, "default"); !errors.Is(err, ashlar.Busy) {
+		t.Errorf("the deletion of a pool with a deleted volume returns %v", err)
+	}
+	w.must(&wire.RestoreVolume{Volume: w.volume.ID, Name: "v"})
+
+	images := w.must(&wire.SetVolume{Name: ashlar.ImageVolume("safe"), Pool: "safe"}).(*wire.VolumeReply)
+	w.must(&wire.SetTrash{Volume: ashlar.ImageVolume("safe"), Retention: int64(time.Hour)})
+	image := w.fileIn(images.Root, "image")
+	w.must(&wire.SetXattr{Inode: image, Name: wire.TrashImageXattr, Value: []byte("{}")})
+	w.must(&wire.Remove{Parent: images.Root, Name: "image"})
+	w.wantRefusal(&wire.DeleteVolume{Name: ashlar.ImageVolume("safe")}, ashlar.NotEmpty)
+}
+
 // checkPools verifies N-11, and the sizes of the trashed files in each pool.
 func (w poolWorld) checkPools() {
 	w.t.Helper()
