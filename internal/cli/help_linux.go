@@ -46,7 +46,7 @@ var mountOptions = []helpEntry{
 		"Samba removes them first, so the mount sets them again if the same thread deletes the file within 10 seconds. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
 	{"remount", "As root, change these options of a mount: `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
-		"A remount also accepts `sync` and `dirsync`, but does not change when directory and attribute changes become durable. To change that, or any other option, unmount the volume and mount it again."},
+		"A remount fails if it adds `sync`, `dirsync`, `closesync` or `namesync`. To change these or any other option, unmount the volume and mount it again."},
 }
 
 // ignoredMountOptions follows the list of mount options.

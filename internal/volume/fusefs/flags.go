@@ -84,6 +84,9 @@ func Remount(o Options) error {
 	if m == nil || m.fsType != fsType {
 		return ashlar.E("remount", ashlar.Invalid, o.Dir, errors.New("no Ashlar volume is mounted on this directory; mount it without the remount option"))
 	}
+	if name := o.newDurability(); name != "" {
+		return ashlar.E("remount", ashlar.Invalid, o.Dir, fmt.Errorf("a remount cannot add the option %s; unmount the volume and mount it again", name))
+	}
 	_, bits := splitFlags(o.options())
 	switch err := unix.Mount("", o.Dir, "", unix.MS_REMOUNT|bits, ""); {
 	case errors.Is(err, unix.EBUSY):
@@ -94,6 +97,35 @@ func Remount(o Options) error {
 		return fmt.Errorf("cannot remount %s: %w", o.Dir, err)
 	}
 	return nil
+}
+
+// durabilityXattr is an attribute of the mount's root. It lists the result of durability.
+const durabilityXattr = "ashlar.durability"
+
+// durability returns the options that make changes durable earlier. They are fixed when a volume is mounted.
+func (o *Options) durability() (names []string) {
+	_, bits := splitFlags(o.options())
+	if bits&(unix.MS_SYNCHRONOUS|unix.MS_DIRSYNC) != 0 {
+		names = append(names, "sync or dirsync")
+	}
+	if o.CloseSync {
+		names = append(names, "closesync")
+	}
+	if o.NameSync {
+		names = append(names, "namesync")
+	}
+	return names
+}
+
+// newDurability returns an option of durability that the mount at o.Dir lacks, or "".
+func (o *Options) newDurability() string {
+	for _, name := range o.durability() {
+		has := make([]byte, 256)
+		if n, err := unix.Getxattr(o.Dir, durabilityXattr, has); err == nil && !strings.Contains(string(has[:n]), name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // held are the options of a mount that this process acts on, as the kernel has them.

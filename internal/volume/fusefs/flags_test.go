@@ -74,6 +74,16 @@ func TestAMountCanBeMadeReadOnlyAndWritableAgain(t *testing.T) {
 	}
 }
 
+func TestARemountDoesNotPromiseDurabilityThatTheMountLacks(t *testing.T) {
+	dir, _ := mountClient(t, filetest.New(), func(o *fusefs.Options) { o.CloseSync = true })
+	ok(t, fusefs.Remount(fusefs.Options{Dir: dir, CloseSync: true, Extra: []string{"nosuid"}}))
+	for _, o := range []fusefs.Options{{Dir: dir, NameSync: true}, {Dir: dir, Extra: []string{"sync"}}, {Dir: dir, Extra: []string{"dirsync"}}} {
+		if err := fusefs.Remount(o); err == nil || !strings.Contains(err.Error(), "cannot add the option") {
+			t.Errorf("%+v: %v", o, err)
+		}
+	}
+}
+
 func TestARemountSaysWhichReadsChangeAccessTimes(t *testing.T) {
 	dir, _ := mountClient(t, filetest.New(), func(o *fusefs.Options) { o.AccessTimes = fusefs.Noatime })
 	p := filepath.Join(dir, "d") // of a file the kernel may know what is in it, and not ask

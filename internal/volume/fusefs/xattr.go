@@ -1,6 +1,8 @@
 package fusefs
 
 import (
+	"strings"
+
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,6 +31,9 @@ func hasNot(a *ashlar.Attr, name string) bool {
 // size, of which an empty one is told the size alone.
 func (f *filesystem) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
 	f.below.asks(name)
+	if name == durabilityXattr && h.NodeId == rootNode {
+		return copyOut(dest, []byte(strings.Join(f.o.durability(), ",")))
+	}
 	if a, ok := f.fs.Known(f.inode(h.NodeId)); ok && hasNot(&a, name) {
 		return 0, fuse.ENODATA
 	}
