@@ -186,7 +186,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 // with hole, has none, its end included. found is false if there is none, or
 // off is not below the size.
 func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (at uint64, found bool, err error) {
-	err = h.reading(ctx, 0, 0, func() (err error) {
+	err = h.reading(ctx, h.demand(ashlar.LeaseShared, 0, 0), func() (err error) {
 		at, found, err = h.i.seek(ctx, off, hole)
 		return err
 	})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 )
 
@@ -46,27 +45,32 @@ func (c *caches) recalledLately(now clock.Time) bool {
 // Drops is how often caches above have dropped something of the file so far.
 func (h *Handle) Drops() uint64 { return h.i.caches.ended.Load() }
 
-// Rewritten is called when a write through a cache above was done, and before the
-// cache is told. It writes to its pages before it asks; if one of those was dropped
-// since before, which Drops returned then, or just before that, while the request was
-// on its way, somebody may have read what was there before the write into the cache
-// again, and that is dropped. A page that the cache
-// holds locked for the write itself, for which dropping it would wait, can not have
-// been dropped or read.
-func (h *Handle) Rewritten(before, off, n uint64) {
-	i, fs := h.i, h.i.fs
-	if h.flags&Direct != 0 || fs.o.Drop == nil || i.caches.begun.Load() == before && !i.caches.recalledLately(fs.o.Clock.Now()) {
-		return
+// DroppedSince reports whether a cache above may have dropped the pages of a write that is in
+// progress. before is the result of Drops when the write arrived. The cache changes its pages
+// before it sends the write, so a drop shortly before that time counts too.
+func (h *Handle) DroppedSince(before uint64) bool {
+	c := &h.i.caches
+	return c.begun.Load() != before || c.recalledLately(h.i.fs.o.Clock.Now())
+}
+
+// IsFilling reports whether a cache above is reading any of n bytes at off into its pages. A read
+// that still waits for the lease does not count.
+func (h *Handle) IsFilling(off, n uint64) bool {
+	return h.i.caches.reads.touch(names.Span{Off: off, End: off + n})
+}
+
+// PinLease gets the exclusive lease for a write of n bytes at off, and keeps it until unpin is called.
+// No other client can write between the writes of that time.
+func (h *Handle) PinLease(ctx context.Context, off, n uint64) (unpin func(), err error) {
+	end, err := h.use(ctx, ashlar.LeaseExclusive, off, n)
+	if err != nil {
+		return nil, err
 	}
-	page := names.PageSize - 1
-	pages := names.Span{Off: off &^ page, End: (off + n + page) &^ page}
-	ch := fs.Dropping(i.id, pages)
-	for since := fs.o.Clock.Now(); fs.o.Clock.Now().Sub(since) < names.DropMax; {
-		read := i.caches.reads.touch(pages) // who reads it holds it, and is waited for
-		if _ = fs.work.WaitAtMost(context.Background(), ch, names.DropLook); background.IsClosed(ch) || !read {
-			return
-		}
-	}
+	shut := h.i.fs.KeepGateOpen(h.i.id)
+	return func() {
+		shut()
+		end()
+	}, nil
 }
 
 // reads is the parts of a file that are being read through caches above, under a
@@ -95,32 +99,4 @@ func (r *reads) touch(s names.Span) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.ContainsFunc(r.parts, func(o names.Span) bool { return o.Off < s.End && s.Off < o.End })
-}
-
-// Misplaced is called when an append of n bytes, which a cache above took to go to
-// guess, where the file ended for it, went to off, and before the cache is told. What
-// it has in both places is dropped. The last page that it wrote to it may hold locked
-// for the write itself: then it did not have it whole, and reads it anew when somebody
-// asks. That one it drops once it is told.
-func (h *Handle) Misplaced(guess, off, n uint64) {
-	i, fs := h.i, h.i.fs
-	if fs.o.Drop == nil || n == 0 {
-		return
-	}
-	page := names.PageSize - 1
-	held := names.Span{Off: (guess + n - 1) &^ page, End: (guess+n-1)&^page + names.PageSize}
-	last := fs.Dropping(i.id, held)
-	var others []<-chan struct{}
-	for _, at := range []uint64{guess, off} {
-		from, to := at&^page, (at+n+page)&^page
-		for _, s := range []names.Span{{Off: from, End: min(to, held.Off)}, {Off: max(from, held.End), End: to}} {
-			if s.Off < s.End {
-				others = append(others, fs.Dropping(i.id, s))
-			}
-		}
-	}
-	for _, ch := range others {
-		_ = fs.work.WaitAtMost(context.Background(), ch, names.DropMax)
-	}
-	_ = fs.work.WaitAtMost(context.Background(), last, names.DropLook)
 }

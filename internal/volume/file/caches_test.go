@@ -53,7 +53,9 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 		if err == nil {
 			end()
 		}
-		h.Rewritten(before, 8192, 8)
+		if h.DroppedSince(before) { // as a mount does
+			<-fs.Dropping(7, names.Span{Off: 8192, End: 12288})
+		}
 		wrote <- err
 	}()
 	namestest.Until(t, "it waits", func() bool { return g.Asked(ashlar.LeaseExclusive) })
@@ -99,22 +101,15 @@ func TestAttributesAreToldWhileAnOpenIsUnderWay(t *testing.T) {
 
 // A write is in the pages of a cache above before its request gets here: if they are
 // dropped in between and read again, nothing here tells that from a read before it.
-func TestAPageThatWasReadAgainBeforeItsWriteArrivedIsDropped(t *testing.T) {
-	var mu sync.Mutex
-	var dropped []names.Span
-	fs := leasedFS(t, &namestest.Leader{}, func(_ ashlar.Inode, off, n uint64) {
-		mu.Lock()
-		defer mu.Unlock()
-		dropped = append(dropped, names.Span{Off: off, End: off + n})
-	})
+func TestADropBeforeAWriteArrivedIsReported(t *testing.T) {
+	fs := leasedFS(t, &namestest.Leader{}, func(ashlar.Inode, uint64, uint64) {})
 	i, err := fs.hold(t.Context(), 7, Read|Write)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h := fs.handle(i, Read|Write)
-	h.Rewritten(h.Drops(), 8192, 8)
-	if len(dropped) > 0 {
-		t.Errorf("dropped without any reason: %v", dropped)
+	if h.DroppedSince(h.Drops()) {
+		t.Error("a drop is reported, but there was none")
 	}
 	use := func(mode ashlar.LeaseMode) {
 		t.Helper()
@@ -130,54 +125,7 @@ func TestAPageThatWasReadAgainBeforeItsWriteArrivedIsDropped(t *testing.T) {
 	use(ashlar.LeaseShared) // the page is read again, without it
 	before := h.Drops()     // and now it is here
 	use(ashlar.LeaseExclusive)
-	h.Rewritten(before, 8192, 8)
-	mu.Lock()
-	defer mu.Unlock()
-	if !slices.Contains(dropped, names.Span{Off: 8192, End: 12288}) {
-		t.Errorf("dropped: %v", dropped)
+	if !h.DroppedSince(before) {
+		t.Error("the drop is not reported")
 	}
-}
-
-// The page of a write may be held for the write itself, and is then dropped only when
-// that was answered. Whoever reads elsewhere in the file is not waited for.
-func TestAWriteDoesNotWaitForReadsOfOtherPages(t *testing.T) {
-	held := make(chan struct{})
-	fs := leasedFS(t, &namestest.Leader{}, func(_ ashlar.Inode, off, _ uint64) {
-		if off == 8192 {
-			<-held
-		}
-	})
-	i, err := fs.hold(t.Context(), 7, Read|Write)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := fs.handle(i, Read|Write)
-	end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: 0, End: 4096}, Paged: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer end()
-	elsewhere, there := names.Span{Off: 0, End: 8192}, names.Span{Off: 8000, End: 16384}
-	i.caches.reads.begin(elsewhere)
-	defer i.caches.reads.end(elsewhere)
-	fs.files.Dropped(7)
-	began := time.Now()
-	h.Rewritten(h.Drops(), 8192, 8)
-	if took := time.Since(began); took >= names.DropMax {
-		t.Errorf("it took %v", took)
-	}
-	i.caches.reads.begin(there) // this one may hold the page, and have what was before
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		h.Rewritten(h.Drops(), 8192, 8)
-	}()
-	select {
-	case <-done:
-		t.Error("a page that is being read was not waited for")
-	case <-time.After(20 * names.DropLook):
-	}
-	i.caches.reads.end(there)
-	close(held)
-	<-done
 }

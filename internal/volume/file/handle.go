@@ -166,11 +166,27 @@ func (h *Handle) Object() wire.Object {
 // ReadAt fills p from off and returns how much there was: less than len(p)
 // only at the end of the file.
 func (h *Handle) ReadAt(ctx context.Context, p []byte, off uint64) (n int, err error) {
+	return h.readAt(ctx, p, h.demand(ashlar.LeaseShared, off, uint64(len(p))))
+}
+
+// ReadPages is ReadAt for a cache above that keeps the pages locked meanwhile. The kernel also
+// fills pages through a Direct handle, for a memory mapping.
+func (h *Handle) ReadPages(ctx context.Context, p []byte, off uint64) (n int, err error) {
+	d := h.demand(ashlar.LeaseShared, off, uint64(len(p)))
+	d.Paged = true
+	return h.readAt(ctx, p, d)
+}
+
+func (h *Handle) readAt(ctx context.Context, p []byte, d names.Demand) (n int, err error) {
 	if h.flags&Read == 0 {
 		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not open for reading"))
 	}
-	err = h.reading(ctx, off, uint64(len(p)), func() (err error) {
-		n, err = h.read(ctx, p, off)
+	err = h.reading(ctx, d, func() (err error) {
+		if d.Paged {
+			h.i.caches.reads.begin(d.Span)
+			defer h.i.caches.reads.end(d.Span)
+		}
+		n, err = h.read(ctx, p, d.Off)
 		return err
 	})
 	if err != nil {
@@ -181,10 +197,6 @@ func (h *Handle) ReadAt(ctx context.Context, p []byte, off uint64) (n int, err e
 
 // read is ReadAt under a lease.
 func (h *Handle) read(ctx context.Context, p []byte, off uint64) (int, error) {
-	if part := (names.Span{Off: off, End: off + uint64(len(p))}); h.flags&Direct == 0 {
-		h.i.caches.reads.begin(part)
-		defer h.i.caches.reads.end(part)
-	}
 	if !h.i.patches.any() {
 		if n, ok := h.fromFollower(ctx, p, off); ok {
 			return n, nil
@@ -353,26 +365,6 @@ func (h *Handle) Append(ctx context.Context, p []byte, guess uint64) (uint64, er
 		return off, err
 	}
 	return off, h.put(ctx, t, p, off)
-}
-
-// Bypassed tells whether a file is read past caches above: it is open here for writing so, or
-// it is empty, and who opens it waits for what is appended (tail -f).
-func (fs *FS) Bypassed(ino ashlar.Inode) bool {
-	if a, ok := fs.Known(ino); ok && a.Type == ashlar.TypeFile && a.Size == 0 {
-		return true
-	}
-	fs.files.mu.Lock()
-	defer fs.files.mu.Unlock()
-	i := fs.files.m[ino]
-	return i != nil && i.opens.writes > i.opens.paged
-}
-
-// Shadowed tells whether a cache above may just have read, through another
-// handle, what was there before a write through this one.
-func (h *Handle) Shadowed() bool {
-	h.i.fs.files.mu.Lock()
-	defer h.i.fs.files.mu.Unlock()
-	return h.flags&Direct != 0 && h.i.opens.cached > 0
 }
 
 // Bypasses tells whether the handle was opened with Direct.

@@ -13,7 +13,6 @@ type opens struct {
 	n          int  // handles, and what else needs the file's state
 	writes     int  // handles open for writing
 	paged      int  // of those, those that pages of a cache above may be written through
-	cached     int  // handles through which a cache above may read
 	registered bool // the leader knows that it is open
 	resent     bool // it was opened with Resent
 
@@ -25,9 +24,6 @@ type opens struct {
 func (o *opens) count(flags Flags, n int) {
 	o.n += n
 	o.resent = o.resent || flags&Resent != 0
-	if flags&Direct == 0 {
-		o.cached += n
-	}
 	if flags&Write != 0 {
 		o.writes += n
 		if flags&Direct == 0 {

@@ -34,13 +34,13 @@ func (i *inode) source(t *term) source {
 }
 
 // reading has f read the file under a shared lease, until its source stayed the same.
-func (h *Handle) reading(ctx context.Context, off, n uint64, f func() error) error {
+func (h *Handle) reading(ctx context.Context, d names.Demand, f func() error) error {
 	i := h.i
 	for {
 		if err := h.intact(); err != nil {
 			return err
 		}
-		t, end, err := i.fs.useIn(ctx, i, h.demand(ashlar.LeaseShared, off, n))
+		t, end, err := i.fs.useIn(ctx, i, d)
 		if err != nil {
 			return err
 		}

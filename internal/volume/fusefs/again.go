@@ -78,7 +78,8 @@ func (g *again) note(thread uint32) {
 func (g *again) expire(thread uint32, w *walk) {
 	for left := againFor; left > 0 && g.walkOf(thread) == w; {
 		<-time.After(againTick)
-		waiting := w.pending.Load() > 0 || blockedInKernel(thread)
+		blocked, _ := blockedInKernel(thread)
+		waiting := w.pending.Load() > 0 || blocked
 		if !waiting || w.requests.Load() > againRequests {
 			left -= againTick
 		}
@@ -94,9 +95,9 @@ func (g *again) expire(thread uint32, w *walk) {
 
 // blockedInKernel reports whether a thread is in uninterruptible sleep (proc_pid_stat(5)). It may then
 // wait for another thread's request, which locks a directory or looks up the same name.
-func blockedInKernel(thread uint32) bool {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread)) // the thread may be gone or invisible
-	return bytes.HasPrefix(b[bytes.LastIndexByte(b, ')')+1:], []byte(" D"))
+func blockedInKernel(thread uint32) (blocked, known bool) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread)) // the thread may be gone or invisible
+	return bytes.HasPrefix(b[bytes.LastIndexByte(b, ')')+1:], []byte(" D")), err == nil
 }
 
 // walkOf returns the second walk that a thread may be on, or nil.

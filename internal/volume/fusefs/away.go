@@ -48,6 +48,9 @@ func (f *filesystem) unlessAway(ctx context.Context) (context.Context, context.C
 // getAttr returns attributes, of what is gone, too, if somebody here may hold it.
 func (f *filesystem) getAttr(h *fuse.InHeader) (ashlar.Attr, error) {
 	ino := f.inode(h.NodeId)
+	if o, _ := f.refreshes.by(h.Pid); o != nil && o.Inode() == ino {
+		return o.Attr(), nil
+	}
 	ctx, cancel := f.context()
 	defer cancel()
 	if ino != f.fs.Root() {

@@ -22,13 +22,15 @@ type openFile struct {
 	// hidden says that reads through it count and may come out of the kernel's
 	// cache, without our being asked.
 	hidden bool
+	flags  file.Flags  // as claimed in openInodes
 	read   atomic.Bool // we were asked
 }
 
-// openFlags converts the flags of open(2). A file open for writing is also
-// read, for a partial page.
-func openFlags(flags uint32) file.Flags {
-	out := file.Read
+// openFlags converts the flags of open(2).
+func openFlags(flags uint32) (out file.Flags) {
+	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		out |= file.Read
+	}
 	if flags&syscall.O_ACCMODE != syscall.O_RDONLY {
 		out |= file.Write
 	}
@@ -41,14 +43,6 @@ func openFlags(flags uint32) file.Flags {
 	if flags&syscall.O_DIRECT != 0 {
 		out |= file.Through
 	}
-	// The kernel keeps no pages of what is read and written through a descriptor
-	// whose user says so, or that appends: where that goes is known only
-	// afterwards, and the kernel would put it where it thinks the end is. Nor of
-	// a file that is being written so (Open): what is appended while a page is
-	// read would be zeros in it.
-	if flags&syscall.O_DIRECT != 0 || out&(file.Append|file.Write) == file.Append|file.Write {
-		out |= file.Direct
-	}
 	return out
 }
 
@@ -56,7 +50,7 @@ func openFlags(flags uint32) file.Flags {
 // has cached is right, as it is told to drop it with the lease.
 func (f *filesystem) opened(h *file.Handle, flags file.Flags, by uint32, out *fuse.OpenOut) {
 	hidden := by&(syscall.O_ACCMODE|syscall.O_NOATIME) == 0 && flags&file.Direct == 0
-	out.Fh = f.files.add(&openFile{Handle: h, hidden: hidden})
+	out.Fh = f.files.add(&openFile{Handle: h, hidden: hidden, flags: flags})
 	out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	if flags&file.Direct != 0 {
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
@@ -70,22 +64,49 @@ func (f *filesystem) opened(h *file.Handle, flags file.Flags, by uint32, out *fu
 func (f *filesystem) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	ino, flags := f.inode(in.NodeId), openFlags(in.Flags)
-	if flags&file.Write == 0 && f.fs.Bypassed(ino) {
-		flags |= file.Direct
-	}
+	ino := f.inode(in.NodeId)
 	by := f.credFor(&in.InHeader, in.Flags&syscall.O_TRUNC != 0)
 	if !by.Checked && in.Flags&syscall.O_ACCMODE == syscall.O_RDWR { // the masters are told only that it writes
 		if err := f.fs.Access(ctx, by, ino, unix.R_OK); err != nil {
 			return f.refused(&in.InHeader, "open", err)
 		}
 	}
-	h, err := f.fs.Open(ctx, by, ino, flags)
+	h, flags, err := f.open(ctx, by, ino, openFlags(in.Flags))
 	if err != nil {
 		return f.refused(&in.InHeader, "open", err)
 	}
 	f.opened(h, flags, in.Flags, out)
 	return fuse.OK
+}
+
+// open opens a file in its cache mode, and returns the flags that it has claimed.
+func (f *filesystem) open(ctx context.Context, by ashlar.Cred, ino ashlar.Inode, flags file.Flags) (*file.Handle, file.Flags, error) {
+	a, known := f.fs.Known(ino)
+	flags = f.inodes.claim(ino, flags, known && a.Size == 0)
+	if flags&file.Truncate != 0 {
+		defer f.inodes.truncate(ino)()
+	}
+	h, err := f.fs.Open(ctx, by, ino, flags|file.Read) // a writer reads too, for a partial page
+	if err != nil {
+		f.inodes.release(ino, flags)
+	}
+	return h, flags, err
+}
+
+// create is open for a file that may not exist yet.
+func (f *filesystem) create(ctx context.Context, by ashlar.Cred, m *wire.Make, flags file.Flags) (*file.Handle, file.Flags, error) {
+	alone := new(openInode).mode(flags, false)
+	h, created, err := f.fs.Create(ctx, by, m, alone&^file.Truncate|file.Read)
+	if err != nil {
+		return nil, 0, err
+	}
+	if created {
+		return h, f.inodes.claim(h.Inode(), alone, false), nil
+	}
+	// Another client has just made the name, and the file may be open here already.
+	again, flags, err := f.open(ctx, by, h.Inode(), flags)
+	_ = h.Release(ctx) // nothing was written
+	return again, flags, err
 }
 
 // Create implements fuse.RawFileSystem.
@@ -94,7 +115,7 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 	defer cancel()
 	dir := f.inode(in.NodeId)
 	defer f.shown.change(dir)()
-	h, _, err := f.fs.Create(ctx, f.cred(&in.InHeader), &wire.Make{
+	h, flags, err := f.create(ctx, f.cred(&in.InHeader), &wire.Make{
 		Parent: dir, Name: name, Mode: uint16(in.Mode & ashlar.ModeMask),
 		Umask: uint16(in.Umask), Exclusive: in.Flags&syscall.O_EXCL != 0,
 	}, openFlags(in.Flags))
@@ -102,13 +123,14 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 		return f.unnamed(&in.InHeader, "create", err)
 	}
 	if err := f.named(ctx, &in.InHeader, nil); err != nil {
+		f.inodes.release(h.Inode(), flags)
 		_ = h.Release(ctx) // nothing was written
 		return f.unnamed(&in.InHeader, "create", err)
 	}
 	if f.o.NameSync && f.o.CloseSync && h.IsWrite() && in.Pid != 0 {
 		f.makers.Store(h.Inode(), in.Pid)
 	}
-	f.opened(h, openFlags(in.Flags), in.Flags, &out.OpenOut)
+	f.opened(h, flags, in.Flags, &out.OpenOut)
 	return f.entry(&in.InHeader, "create", dir, name, &out.EntryOut, h.Attr(), nil)
 }
 
@@ -117,14 +139,14 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 func (f *filesystem) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	h, _, err := f.fs.Create(ctx, f.cred(&in.InHeader), &wire.Make{
+	h, flags, err := f.create(ctx, f.cred(&in.InHeader), &wire.Make{
 		Parent: f.inode(in.NodeId), Mode: uint16(in.Mode & ashlar.ModeMask), Umask: uint16(in.Umask),
 		Exclusive: in.Flags&syscall.O_EXCL != 0, Unnamed: true,
 	}, openFlags(in.Flags))
 	if err != nil {
 		return f.unnamed(&in.InHeader, "tmpfile", err)
 	}
-	f.opened(h, openFlags(in.Flags), in.Flags, &out.OpenOut)
+	f.opened(h, flags, in.Flags, &out.OpenOut)
 	return f.entry(&in.InHeader, "tmpfile", f.inode(in.NodeId), "", &out.EntryOut, h.Attr(), nil)
 }
 
@@ -142,13 +164,24 @@ func (f *filesystem) read(in *fuse.ReadIn, buf []byte) (int, fuse.Status) {
 	}
 	ctx, cancel := f.context()
 	defer cancel()
-	n, err := h.ReadAt(ctx, buf[:min(len(buf), int(in.Size))], in.Offset)
+	read := h.ReadAt
+	if fillsPages(in) {
+		read = h.ReadPages
+	}
+	n, err := read(ctx, buf[:min(len(buf), int(in.Size))], in.Offset)
+	if err == nil && f.mayZeroFill(h, in, n) {
+		err = f.shrinkSize(h, in.Offset+uint64(n))
+	}
 	if err != nil {
 		return 0, f.status("read", err)
 	}
 	f.wasRead(h, in)
 	return n, fuse.OK
 }
+
+// fillsPages reports whether a read is for the page cache. Only a direct read has a lock owner
+// (fuse_direct_io in fs/fuse/file.c).
+func fillsPages(in *fuse.ReadIn) bool { return in.ReadFlags&fuse.READ_LOCKOWNER == 0 }
 
 func (f *filesystem) wasRead(h *openFile, in *fuse.ReadIn) {
 	h.read.Store(true)
@@ -175,6 +208,7 @@ func (f *filesystem) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (ui
 	defer cancel()
 	drops := h.Drops()
 	if in.WriteFlags&writeFromCache == 0 {
+		defer f.splits.take(h.Inode()).end()
 		room, err := h.Room(ctx, in.Offset, uint64(len(data)))
 		if err != nil {
 			return 0, f.status("write", err)
@@ -183,43 +217,55 @@ func (f *filesystem) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (ui
 		if err := f.killPrivileges(ctx, h, &in.InHeader, in.WriteFlags&writeKillPriv != 0, in.Offset, uint64(len(data))); err != nil {
 			return 0, f.status("write", err)
 		}
-	}
-	if err := f.write(ctx, h, in, data, drops); err != nil {
-		return 0, f.status("write", err)
-	}
-	if in.Flags&syscall.O_DSYNC != 0 && in.WriteFlags&writeFromCache == 0 {
-		if err := h.Sync(ctx, in.Flags&syscall.O_SYNC != syscall.O_SYNC); err != nil {
-			return 0, f.status("write", err)
+		if mayBeSplit(h, in) {
+			unpin, err := h.PinLease(ctx, in.Offset, uint64(in.Size))
+			if err != nil {
+				return 0, f.status("write", err)
+			}
+			defer f.splits.add(h.Inode(), &splitAppend{thread: in.Pid, unpin: unpin})
 		}
+	}
+	err := f.write(ctx, h, in, data, drops)
+	if err == nil && in.Flags&syscall.O_DSYNC != 0 && in.WriteFlags&writeFromCache == 0 {
+		err = h.Sync(ctx, in.Flags&syscall.O_SYNC != syscall.O_SYNC)
+	}
+	if err != nil {
+		f.dropped.add(h.Inode(), f.fs.IsOpen) // the file may have grown nevertheless
+		return 0, f.status("write", err)
 	}
 	return uint32(len(data)), fuse.OK
 }
 
-// write writes, and has the kernel drop what it may have cached wrongly since it had
-// dropped something so often.
+// write writes data, and invalidates the pages that may differ from the file afterwards. drops is the
+// result of Drops when the request arrived.
 func (f *filesystem) write(ctx context.Context, h *openFile, in *fuse.WriteIn, data []byte, drops uint64) (err error) {
-	off := in.Offset
-	switch {
-	case in.WriteFlags&writeFromCache != 0:
+	off, n := in.Offset, uint64(len(data))
+	if in.WriteFlags&writeFromCache != 0 {
 		return h.WriteBack(ctx, data, off)
-	case in.Flags&syscall.O_APPEND == 0:
-		err = h.WriteAt(ctx, data, off)
-	default:
+	}
+	appends := in.Flags&syscall.O_APPEND != 0
+	if appends || off+n > h.Attr().Size {
+		f.inodes.extend(h.Inode(), in.Pid)
+	}
+	if appends {
 		off, err = h.Append(ctx, data, in.Offset)
+	} else {
+		err = h.WriteAt(ctx, data, off)
 	}
-	switch n := uint64(len(data)); {
-	case err != nil:
-	case !h.Bypasses() && off != in.Offset: // it appends only since fcntl(2) said so
-		h.Misplaced(in.Offset, off, uint64(in.Size))
-	case !h.Bypasses():
-		h.Rewritten(drops, off, n)
-	case off != in.Offset || h.Shadowed():
-		// The kernel drops pages under what it does not write to its cache before it
-		// sends that here, and may have read them again meanwhile; and if others
-		// appended before, its idea of the end is old.
+	if err != nil || n == 0 {
+		return err
+	}
+	if off != in.Offset { // another client has changed the size
+		f.dropped.add(h.Inode(), f.fs.IsOpen)
+	}
+	switch {
+	case h.Bypasses():
+		// A memory mapping fills pages in either cache mode, and a closed file leaves its pages behind.
 		f.dropData(h.Inode(), off, n)
+	case off != in.Offset || h.DroppedSince(drops):
+		f.dropWritten(h, in.Offset, off, uint64(in.Size))
 	}
-	return err
+	return nil
 }
 
 // killPrivileges drops a file's privileges before a change of its data. The kernel may have locked the
@@ -274,6 +320,7 @@ func (f *filesystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx, cancel := f.context()
 	defer cancel()
+	f.splits.finish(h.Inode(), in.Pid)
 	if h.hidden && !h.read.Load() && f.accessed(h.Attr(), 0) {
 		f.dropAttr(h.Inode())
 	}
@@ -299,6 +346,7 @@ func (f *filesystem) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	}
 	ctx, cancel := f.context()
 	defer cancel()
+	f.splits.finish(h.Inode(), in.Pid)
 	return f.status("fsync", h.Sync(ctx, in.FsyncFlags&1 != 0))
 }
 
@@ -310,6 +358,7 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	ctx, cancel := f.context()
 	defer cancel()
+	f.inodes.release(h.Inode(), h.flags)
 	if err := h.Release(ctx); err != nil {
 		f.o.Logger.Error("data lost: cannot write buffered data at the last close of a file", "inode", h.Inode(), "err", err)
 	}

@@ -12,6 +12,9 @@
 // shortly before. While this process is stopped (SIGSTOP) for longer than that
 // nobody drops them: a program that reads a page then may see it as it was.
 //
+// The kernel fills a page with zeros beyond the end of the file, and shows them if its size of
+// the file is larger. cachemode.go and size.go keep the pages and that size in agreement.
+//
 // # Interrupts
 //
 // An interrupt (any signal to the caller, also those that a Go program sends
@@ -20,7 +23,7 @@
 //
 // # Lock order
 //
-// table.mu, shown.mu, told.mu, device.mu, below.mu, graves.mu, former.mu, moving.mu and
-// lately.mu are leaves, and dropped.mu but for those of package file; opening comes before
+// table.mu, shown.mu, told.mu, device.mu, below.mu, graves.mu, former.mu, moving.mu, openInodes.mu,
+// splitAppends.mu, refreshes.mu and lately.mu are leaves, and dropped.mu but for those of package file; opening comes before
 // all of them.
 package fusefs

@@ -76,23 +76,26 @@ type filesystem struct {
 	fs        *file.FS
 	numbering file.Numbering
 	// server is where the kernel is told things, nil before and after the mount.
-	server  atomic.Pointer[fuse.Server]
-	files   table[*openFile]
-	dirs    table[*openDir]
-	shown   shown
-	told    told
-	missed  missed
-	dropped dropped
-	device  device
-	below   below
-	gone    graves
-	former  former
-	moving  moving
-	lately  lately
-	ended   chan struct{} // closed when the kernel asks nothing any more
-	again   again
-	streams removedStreams
-	makers  sync.Map // by inode, the thread that has made a file that was never closed
+	server    atomic.Pointer[fuse.Server]
+	files     table[*openFile]
+	dirs      table[*openDir]
+	inodes    openInodes
+	refreshes refreshes
+	splits    splitAppends
+	shown     shown
+	told      told
+	missed    missed
+	dropped   dropped
+	device    device
+	below     below
+	gone      graves
+	former    former
+	moving    moving
+	lately    lately
+	ended     chan struct{} // closed when the kernel asks nothing any more
+	again     again
+	streams   removedStreams
+	makers    sync.Map // by inode, the thread that has made a file that was never closed
 }
 
 // String names the file system in the kernel's list of mounts.

@@ -107,7 +107,7 @@ func (d *requests) known(r *request) bool {
 		return name != "." && !f.again.any.Load() && f.fs.View().Finds(ino, name)
 	case opGetAttr:
 		_, ok := f.fs.Known(ino)
-		return ok && f.dropped.last(ino) == 0
+		return ok && f.dropped.last(ino) == 0 && !f.inodes.isExtending(ino, h.Pid)
 	case opGetXAttr:
 		a, ok := f.fs.Known(ino)
 		return ok && (hasNot(&a, r.name(unsafe.Sizeof(fuse.GetXAttrIn{}))) || f.fs.KnowsXattrs(ino))

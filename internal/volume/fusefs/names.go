@@ -44,6 +44,10 @@ func (f *filesystem) entry(by *fuse.InHeader, op string, dir ashlar.Inode, name 
 	f.fill(&out.Attr, &a)
 	v := f.fs.View()
 	out.SetAttrTimeout(f.keepNewAttr(v, &a))
+	if size, ok := f.sizeBeforeWrite(by, &a); ok {
+		out.Size = size
+		out.SetAttrTimeout(0)
+	}
 	var d time.Duration
 	if !checked { // otherwise every path walk has to look the link up again
 		d = f.keepName(v, dir, name, &a)
@@ -100,7 +104,12 @@ func (f *filesystem) Forget(node, _ uint64) {
 // GetAttr implements fuse.RawFileSystem.
 func (f *filesystem) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	a, err := f.getAttr(&in.InHeader)
-	return f.attr(&in.InHeader, "stat", out, a, err)
+	status := f.attr(&in.InHeader, "stat", out, a, err)
+	if size, ok := f.sizeBeforeWrite(&in.InHeader, &a); ok && err == nil {
+		out.Size = size
+		out.SetTimeout(0)
+	}
+	return status
 }
 
 func (f *filesystem) attr(by *fuse.InHeader, op string, out *fuse.AttrOut, a ashlar.Attr, err error) fuse.Status {
@@ -153,6 +162,9 @@ func (f *filesystem) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.At
 				return f.status("truncate", err)
 			}
 		}
+	}
+	if m.Valid&wire.SetSize != 0 {
+		defer f.inodes.truncate(m.Inode)()
 	}
 	a, err := f.fs.SetAttr(ctx, f.credFor(&in.InHeader, m.Valid&(wire.SetSize|wire.SetUID|wire.SetGID|wire.SetKill) != 0), m)
 	a, err = f.gone.change(m, a, f.altered(ctx, &in.InHeader, err))

@@ -327,7 +327,7 @@ func (d *requests) startRead(r *request) bool {
 		return false
 	}
 	return h.StartRead(r.payload(in.Size), in.Offset, func(n int, ok bool) {
-		if !ok {
+		if !ok || d.f.mayZeroFill(h, in, n) {
 			d.run(r)
 			return
 		}

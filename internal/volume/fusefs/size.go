@@ -1,7 +1,7 @@
 package fusefs
 
 import (
-	"os"
+	"errors"
 	"runtime"
 	"sync"
 	"time"
@@ -25,10 +25,9 @@ import (
 
 // dropped is what inodes the kernel was told to drop, so that it may have an old size.
 type dropped struct {
-	mu     sync.Mutex
-	m      map[ashlar.Inode]uint64 // which drop was the last
-	n      uint64
-	asking map[uint32]bool // threads of this process that have the kernel ask
+	mu sync.Mutex
+	m  map[ashlar.Inode]uint64 // which drop was the last
+	n  uint64
 }
 
 const (
@@ -40,6 +39,9 @@ const (
 	sizePatience = 100 * time.Millisecond
 	// sizePause is the pause before it is asked again.
 	sizePause = time.Millisecond
+	// shrinkPatience is how long a read waits for the kernel to learn of a truncation. A recall of the
+	// lease waits for that read, and warns after names.DropMax.
+	shrinkPatience = 2 * time.Second
 )
 
 // add notes that the kernel is about to be told to drop an inode.
@@ -76,33 +78,25 @@ func (d *dropped) settled(ino ashlar.Inode, last uint64) {
 	}
 }
 
-// asks notes that a thread of this process has the kernel ask, until end is called.
-func (d *dropped) asks(thread uint32) (end func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.asking == nil {
-		d.asking = map[uint32]bool{}
-	}
-	d.asking[thread] = true
-	return func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		delete(d.asking, thread)
-	}
+// seesSize reports whether this process can look at the kernel's size of a file while it serves a
+// request. It needs a file handle, and only root may open one.
+func (f *filesystem) seesSize(by *fuse.InHeader) bool {
+	_, own := f.refreshes.by(by.Pid)
+	return f.direct && !own && !isTwin(by.NodeId)
 }
 
-func (d *dropped) isAsking(thread uint32) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.asking[thread]
+// kernelSize returns the size that the kernel has cached for a descriptor of openInode.
+func kernelSize(fd int) (uint64, error) {
+	var st unix.Statx_t
+	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_SIZE, &st)
+	return st.Size, err
 }
 
 // settleSize returns when the kernel has the size that somebody is about to be told. before
 // is the last drop when the attributes were asked for.
 func (f *filesystem) settleSize(by *fuse.InHeader, a *ashlar.Attr, before uint64) {
 	last := f.dropped.last(a.Inode)
-	if last == 0 || a.Type != ashlar.TypeFile || !f.fs.IsOpen(a.Inode) || isTwin(by.NodeId) ||
-		f.dropped.isAsking(by.Pid) || os.Geteuid() != 0 { // file handles are root's
+	if last == 0 || a.Type != ashlar.TypeFile || !f.fs.IsOpen(a.Inode) || !f.seesSize(by) {
 		return
 	}
 	if err := f.askSize(a); err != nil {
@@ -123,18 +117,14 @@ func (f *filesystem) askSize(a *ashlar.Attr) error {
 	defer unix.Close(fd)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	defer f.dropped.asks(uint32(unix.Gettid()))()
-	var has, told unix.Statx_t
-	told.Size = a.Size
+	defer f.refreshes.begin(a.Inode, nil)()
+	told := a.Size
 	for end := time.Now().Add(sizePatience); ; <-time.After(sizePause) {
 		for range 2 {
-			if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_SIZE, &has); err != nil {
+			if has, err := kernelSize(fd); err != nil || has == told {
 				return err
 			}
-			if told.Size == has.Size {
-				return nil
-			}
-			if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_SIZE, &told); err != nil {
+			if told, err = f.fetchSize(fd, a.Inode, unix.AT_STATX_SYNC_AS_STAT, func() {}); err != nil {
 				return err
 			}
 		}
@@ -142,4 +132,71 @@ func (f *filesystem) askSize(a *ashlar.Attr) error {
 			return unix.ETIMEDOUT
 		}
 	}
+}
+
+// sizeBeforeWrite returns the size to report instead of a's, if a write through this mount has extended
+// the file and has not returned yet. With the new size, a program could map pages that the kernel does not
+// have yet (SIGBUS), or that are not invalidated yet and still end in zeros.
+func (f *filesystem) sizeBeforeWrite(by *fuse.InHeader, a *ashlar.Attr) (size uint64, ok bool) {
+	if !f.inodes.isExtending(a.Inode, by.Pid) || f.dropped.last(a.Inode) != 0 || !f.seesSize(by) {
+		return 0, false
+	}
+	fd, err := f.openInode(a)
+	if err != nil {
+		return 0, false
+	}
+	defer unix.Close(fd)
+	size, err = kernelSize(fd)
+	return size, err == nil && size < a.Size
+}
+
+// mayZeroFill reports whether the kernel may show zeros after the n bytes that a read has found. It fills
+// the rest of the pages with zeros, and lowers its size of the file only if no attributes have changed
+// during the read (fuse_read_update_size in fs/fuse/file.c).
+func (f *filesystem) mayZeroFill(h *openFile, in *fuse.ReadIn, n int) bool {
+	return n < int(in.Size) && fillsPages(in) && f.direct && (f.dropped.last(h.Inode()) != 0 || f.inodes.isTruncating(h.Inode()))
+}
+
+var errSizeUnstable = ashlar.E("read", ashlar.IO, "", errors.New("the file was truncated, and the kernel does not accept its new size; read it again"))
+
+// shrinkSize returns when the kernel's size of a file is not beyond both the file's end and end, where a
+// read has stopped. That read keeps its pages locked, so the lease stays here meanwhile.
+func (f *filesystem) shrinkSize(h *openFile, end uint64) error {
+	a := h.Attr()
+	fd, err := f.openInode(&a)
+	if err != nil {
+		f.o.Logger.Debug("cannot check the file size in the kernel's cache; it may be outdated", "inode", a.Inode, "err", err)
+		return nil
+	}
+	idle := make(chan struct{}, 1) // empty while refreshSize uses fd
+	idle <- struct{}{}
+	defer func() {
+		go func() {
+			<-idle
+			_ = unix.Close(fd) // nothing was written
+		}()
+	}()
+	for deadline := time.Now().Add(shrinkPatience); time.Now().Before(deadline); <-time.After(sizePause) {
+		if size, err := kernelSize(fd); err != nil || size <= max(end, h.Attr().Size) {
+			return err
+		}
+		if f.dropped.last(a.Inode) == 0 {
+			continue // the truncation is this kernel's own
+		}
+		select {
+		case <-idle:
+			go f.refreshSize(fd, h, func() { idle <- struct{}{} })
+		default:
+		}
+	}
+	return errSizeUnstable
+}
+
+// refreshSize makes the kernel fetch the attributes of h. The kernel stores a smaller size at once, but
+// then waits for the pages beyond it, which a read may hold.
+func (f *filesystem) refreshSize(fd int, h *openFile, fetched func()) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer f.refreshes.begin(h.Inode(), h)()
+	_, _ = f.fetchSize(fd, h.Inode(), unix.AT_STATX_FORCE_SYNC, fetched) // shrinkSize checks the result
 }

@@ -19,6 +19,10 @@ func (f *filesystem) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxO
 	if !isTwin(in.NodeId) {
 		out.SetTimeout(f.keepShownAttr(f.fs.View(), &a))
 	}
+	if size, ok := f.sizeBeforeWrite(&in.InHeader, &a); ok {
+		out.Size = size
+		out.SetTimeout(0)
+	}
 	return fuse.OK
 }
 

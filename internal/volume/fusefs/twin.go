@@ -172,28 +172,31 @@ const (
 	runningTries = 200
 )
 
-// renames tells whether a thread that waits for an answer is in rename(2), by
-// /proc/PID/syscall (proc(5)). It can not be told of one of io_uring, or of another
-// user if this process is not privileged.
+// renames tells whether a thread that waits for an answer is in rename(2).
 func renames(thread uint32) answer {
-	name := fmt.Sprintf("/proc/%d/syscall", thread)
 	for range runningTries {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			return perhaps
+		if is, running := inSystemCall(thread, renameCalls); !running {
+			return is
 		}
-		number, _, _ := bytes.Cut(bytes.TrimSpace(b), []byte{' '})
-		if string(number) == "running" { // it has asked, and does not wait yet
-			<-time.After(runningPause)
-			continue
-		}
-		switch n, err := strconv.Atoi(string(number)); {
-		case err != nil || n < 0:
-			return perhaps
-		case slices.Contains(renameCalls, n):
-			return yes
-		}
-		return no
+		<-time.After(runningPause) // it has asked, and does not wait yet
 	}
 	return perhaps
+}
+
+// inSystemCall tells whether a thread waits in one of some system calls, by /proc/PID/syscall
+// (proc(5)). That is unknown for a running thread, for one of io_uring, and for one of another
+// user if this process is not privileged.
+func inSystemCall(thread uint32, calls []int) (is answer, running bool) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
+	if err != nil {
+		return perhaps, false
+	}
+	number, _, _ := bytes.Cut(bytes.TrimSpace(b), []byte{' '})
+	switch n, err := strconv.Atoi(string(number)); {
+	case err != nil || n < 0:
+		return perhaps, string(number) == "running"
+	case slices.Contains(calls, n):
+		return yes, false
+	}
+	return no, false
 }

@@ -46,6 +46,7 @@ var ErrSessionLost = ashlar.E("write", ashlar.IO, "", errors.New("the session ex
 // uses is accesses to a file's data that rely on its lease. leases.mu guards it.
 type uses struct {
 	using int           // under way
+	pins  int           // of those, the ones that wait for further uses: see KeepGateOpen
 	begun uint64        // so far
 	clean bool          // when caches above dropped it, none was under way nor has begun since
 	idle  chan struct{} // closed when there are none
@@ -102,7 +103,25 @@ func (t *Tree) Use(ctx context.Context, ino ashlar.Inode, a Demand) (end func(),
 // open tells whether a use may begin. leases.mu must be held.
 func (x *Lease) open(cached bool) bool {
 	g := x.giving
-	return g == nil || g.done || !g.gate || cached
+	return g == nil || g.done || !g.gate || cached || x.pins > 0
+}
+
+// KeepGateOpen lets uses of a lease begin until shut is called, even if the lease is being given back.
+// The caller holds a use that ends only after further uses, which would otherwise wait for it.
+func (t *Tree) KeepGateOpen(ino ashlar.Inode) (shut func()) {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	x := l.m[ino]
+	if x == nil { // the session was lost
+		return func() {}
+	}
+	x.pins++
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		x.pins--
+	}
 }
 
 // begin counts a use. leases.mu must be held.
