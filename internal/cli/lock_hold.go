@@ -46,6 +46,9 @@ The command prints one line for each event:
   lost                  The lock was lost, and another client may get it soon.
                         Stop using the resource that it protects.
 
+The end of the output also means that the lock is gone. To have a program
+stopped when that happens, use "ashlar lock run".
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock hold config --mode PR
   coproc ashlar lock hold config; read -r held mode value <&${COPROC[0]}`,

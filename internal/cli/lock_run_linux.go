@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,24 +22,28 @@ func newLockRunCmd(g *global) *cobra.Command {
 	var o lockRunOptions
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- COMMAND [ARG]...", Short: "run a command while holding a named lock",
-		Long: `Waits for the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
-COMMAND gets the lock's name in the environment variable ASHLAR_LOCK. SIGINT,
-SIGTERM, SIGHUP and SIGQUIT are forwarded to COMMAND.
+		Long: `Waits for the lock NAME, runs COMMAND, and releases the lock when COMMAND and
+its background processes have exited. It does not wait for daemons, which have
+their own session. COMMAND gets the lock's name in the environment variable
+ASHLAR_LOCK.
 
 ashlar exits with the status of COMMAND. The status is 128 plus the signal
 number if a signal ended COMMAND, 127 if COMMAND was not found, and 126 if it
 could not be executed.
 
-ashlar renews the lock with the masters while COMMAND runs. If it cannot do so
-for 3 seconds (the default of the setting timing.lease), the lock is lost.
-ashlar then stops COMMAND: it sends SIGTERM, waits for the --grace time, sends
-SIGKILL, and exits with status 7. Keep --grace short. With the default settings,
-another client can acquire the lock as soon as half a second after it is lost.
+SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to COMMAND's process group. If
+standard input is a terminal, only SIGTERM is forwarded, and only to COMMAND.
+When COMMAND ends after a signal, ashlar stops the job: all descendants of
+COMMAND, including daemons, get SIGTERM, and after the --grace time SIGKILL.
 
-Signals go to COMMAND's process group. If standard input is a terminal, they go
-only to COMMAND, and only SIGTERM is forwarded. If ashlar itself is killed,
-COMMAND is killed too, unless it has changed its user or group. Its children
-keep running.
+If ashlar cannot renew the lock with the masters for 3 seconds (the default of
+the setting timing.lease), the lock is lost. ashlar then stops the job, and
+exits with status 7. It cuts the --grace time to a tenth of timing.lease, so
+that the job ends before another client can acquire the lock.
+
+A child process named job-supervisor holds the lock. If either process is
+killed, the other kills the job. ashlar waits for processes that it may not
+kill, such as those that sudo has started.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
@@ -52,16 +58,39 @@ keep running.
 		RunE:              func(c *cobra.Command, a []string) error { return runLockRun(c.Context(), g, o, a[0], a[1:]) },
 	}
 	o.addFlags(g, c)
-	c.Flags().DurationVar(&o.grace, "grace", 400*time.Millisecond, "time between SIGTERM and SIGKILL if the lock is lost")
+	c.Flags().DurationVar(&o.grace, "grace", 400*time.Millisecond, "time between SIGTERM and SIGKILL when the job is stopped")
 	return c
 }
 
+// lockHolder is set in the process that holds the lock of "lock run".
+var lockHolder *lockrun.Holder
+
+// becomeLockHolder makes this process continue the command line of its parent, "lock run".
+func becomeLockHolder() (err error) {
+	if lockHolder, err = lockrun.NewHolder(); err == nil {
+		os.Args = lockHolder.Args
+	}
+	return err
+}
+
 func runLockRun(ctx context.Context, g *global, o lockRunOptions, name string, command []string) error {
+	if lockHolder == nil {
+		return withLostStatus(withJobStatus(lockrun.Watch(name, g.args, g.In, g.Out, g.Err)))
+	}
+	ctx, cancel := lockHolder.WhileWatched(ctx)
+	defer cancel()
 	return g.withLock(ctx, o.lockOptions, name, func(l *client.Lock) error {
-		status, err := lockrun.Run(l, lockrun.Command{Args: command, Stdin: g.In, Stdout: g.Out, Stderr: g.Err, Grace: o.grace})
-		if status != 0 {
-			return exitError{status, cmp.Or(err, errSaid)}
+		if ctx.Err() != nil {
+			return fmt.Errorf("cannot run the command under lock %s: interrupted", name)
 		}
-		return err
+		return withJobStatus(lockHolder.Run(l, lockrun.Command{Args: command, Grace: o.grace}))
 	})
+}
+
+// withJobStatus makes ashlar exit with the status of a child process.
+func withJobStatus(status int, err error) error {
+	if status != 0 {
+		return exitError{status, cmp.Or(err, errSaid)}
+	}
+	return err
 }

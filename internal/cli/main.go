@@ -49,15 +49,17 @@ func (s stdio) terminal() bool {
 type global struct {
 	environment
 	stdio
-	cluster string // --cluster
-	json    bool   // --json
-	command string // as the event log is to have it
+	cluster string   // --cluster
+	json    bool     // --json
+	args    []string // the command line
+	command string   // as the event log is to have it
 }
 
 // Main runs one command line and returns its exit status. A context that is
 // canceled stops the command in order.
 func Main(ctx context.Context, args []string, std stdio) int {
 	g := newGlobal(std)
+	g.args = args
 	if name, rest, ok := calledAs(args); ok {
 		return runTgt(ctx, g, name, rest)
 	}

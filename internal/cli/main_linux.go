@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"fmt"
+	"os"
+
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/tools/lockrun"
 	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
-// runWatchdog runs this process as the watchdog of a mount or of floating addresses, and returns its exit
-// status. ok is false if the process was not started as a watchdog.
+// runWatchdog runs this process as the watchdog of a mount, of floating addresses or of a job under a lock,
+// and returns its exit status. ok is false if the process was not started as a watchdog.
 func runWatchdog() (status int, ok bool) {
 	var err error
 	switch {
@@ -15,6 +19,11 @@ func runWatchdog() (status int, ok bool) {
 		err = mount.RunWatchdog()
 	case address.IsGuard():
 		err = address.RunGuard()
+	case lockrun.IsHolder():
+		if err = becomeLockHolder(); err == nil {
+			return Run(version), true
+		}
+		fmt.Fprintln(os.Stderr, "ashlar:", err)
 	default:
 		return 0, false
 	}

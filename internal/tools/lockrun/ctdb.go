@@ -32,7 +32,7 @@ var ErrContended = errors.New("another client holds the lock")
 
 // ServeCTDB implements CTDB's mutex helper protocol. It opens a session with dial, tries once to take the
 // named lock, and writes the result to out. It holds the lock until ctx ends or the parent process exits.
-func ServeCTDB(ctx context.Context, dial func(context.Context) (*client.Client, error), name string, out io.Writer) error {
+func ServeCTDB(ctx context.Context, dial func(context.Context) (*client.Client, error), name string, out io.Writer) (err error) {
 	parent := os.Getppid()
 	c, err := dial(ctx)
 	if err != nil {
@@ -40,6 +40,9 @@ func ServeCTDB(ctx context.Context, dial func(context.Context) (*client.Client, 
 		return err
 	}
 	defer func() {
+		if errors.As(err, new(*LostError)) {
+			return // CTDB learns of the loss only when this process exits
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), unlockTimeout)
 		defer cancel()
 		_ = c.Close(ctx) // if it fails, the masters expire the session
@@ -57,6 +60,9 @@ func ServeCTDB(ctx context.Context, dial func(context.Context) (*client.Client, 
 	}
 	if _, err = fmt.Fprint(out, ctdbHeld); err == nil {
 		err = holdFor(ctx, parent, l)
+	}
+	if errors.As(err, new(*LostError)) {
+		return err
 	}
 	if gone := unlock(l); err == nil && errors.Is(gone, ashlar.NoSession) {
 		err = notRenewed(l)

@@ -1,4 +1,4 @@
-// Package lockrun holds a named lock on behalf of another program: a child process ([Run]), a script that
+// Package lockrun holds a named lock on behalf of another program: a child process ([Holder.Run]), a script that
 // sends commands ([Hold]), or CTDB ([ServeCTDB]). Each tells that program when the lock is lost, and
 // releases the lock before it returns.
 package lockrun
