@@ -40,6 +40,9 @@ type Share struct {
 	Users []string `json:"users"`
 	// Mode selects shared locks or durable handles. The default is ShareLocks.
 	Mode ShareMode `json:"mode"`
+	// SMBOnly declares that only SMB clients use the directory's files. Only then may they cache
+	// files (oplocks and leases), because other protocols cannot invalidate those caches.
+	SMBOnly bool `json:"smb_only"`
 	// Options holds further parameters of smb.conf(5). ShareOptions lists the allowed ones.
 	Options map[string]string `json:"options"`
 }
@@ -51,7 +54,8 @@ type ShareMode string
 const (
 	// ShareLocks makes byte-range locks also exclude NFS clients and mounts. It is the default.
 	ShareLocks ShareMode = "shared-locks"
-	// ShareDurable keeps files open for a client that has lost its connection.
+	// ShareDurable keeps files open for a client that has lost its connection. It takes effect
+	// only if the share is SMB-only or for Time Machine.
 	ShareDurable ShareMode = "durable-handles"
 )
 
@@ -94,6 +98,12 @@ func ShareOption(name string) (string, bool) {
 
 // Source returns the shared directory as VOLUME:/path.
 func (s *Share) Source() string { return s.Volume + ":" + s.Path }
+
+// ClientsCache reports whether SMB clients may get oplocks and leases.
+func (s *Share) ClientsCache() bool { return s.SMBOnly || s.TimeMachine() }
+
+// Durable reports whether the share has durable handles. SMB grants one only with an oplock or lease.
+func (s *Share) Durable() bool { return s.Mode == ShareDurable && s.ClientsCache() }
 
 // confValue reports whether Samba reads a value back from smb.conf unchanged.
 func confValue(s string) bool {

@@ -41,7 +41,7 @@ const (
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images provision read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
-	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode time-machine time-machine-size option"
+	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode smb-only time-machine time-machine-size option"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
 	targetFlagNames = "offline redirect sessions spread"
 	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ func newShareCmd(g *global) *cobra.Command {
 	return newNoun("share", "share directories over SMB with Windows and macOS clients",
 		`Manages SMB shares. Every SMB gateway serves every share. To start the SMB
 service and to manage its users, see "ashlar smb".`,
-		`  ashlar share add projects main:/projects --users @staff --mode durable-handles
+		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
 		newShareAddCmd(g), newShareSetCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
 }
@@ -45,7 +46,8 @@ func (o *shareFlags) addFlags(g *global, c *cobra.Command) {
 	f.BoolVar(&o.share.Hidden, "hidden", false, "hide the share from users who browse the server")
 	f.StringVar(&o.share.Comment, "comment", "", "description that users see when they browse the server")
 	f.StringVar((*string)(&o.share.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
-	f.BoolVar(&o.timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --mode durable-handles")
+	f.BoolVar(&o.share.SMBOnly, "smb-only", false, "let clients cache files, because no other protocol or command uses the directory")
+	f.BoolVar(&o.timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --smb-only and --mode durable-handles")
 	f.StringVar(&o.timeMachineSize, "time-machine-size", "", "with --time-machine: size of the disk, such as 1TiB; macOS deletes old backups to stay within it")
 	f.StringArrayVar(&o.options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
 	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
@@ -100,18 +102,24 @@ user may open it, unless you give --users. In any other share, put %U in PATH to
 give each user a separate directory. A missing directory is created when its
 user first connects. A change of homes can disconnect all SMB clients.
 
+SMB clients get no oplocks or leases by default, so they and all other clients
+see each other's writes at once. With --smb-only they cache files, which is
+faster. They then miss changes made by other means, such as mounts, NFS, S3 or a
+restore, and others miss their cached writes.
+
 A share can have either shared locks or durable handles, because Samba cannot
 combine them. Choose one with --mode:
 
   shared-locks     Byte-range locks also apply to NFS clients and mounts.
   durable-handles  Files stay open when a floating address moves or the network
-                   fails briefly, but not when the gateway fails.
+                   fails briefly, but not when the gateway fails. Without
+                   --smb-only, this mode works like shared-locks.
 
 ` + wrap("--option accepts these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", "") + `
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
+		Example: `  ashlar share add projects main:/projects --users @staff
   ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24
-  ashlar share add homes main:/home
+  ashlar share add homes main:/home --smb-only --mode durable-handles
   ashlar share add backups main:/backups/%U --time-machine --time-machine-size 1TiB`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -174,9 +182,29 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 			}
 		}
 		g.sayf("%s is shared as %s", s.Source(), s.Name)
+		g.warnOfIdleCaching(s)
 		g.warnOfNoGateway(ctx, f.c, "SMB")
 		return g.smbInForce(ctx)
 	})
+}
+
+// warnOfIdleCaching says if a share asks for a feature that only an SMB-only share gets.
+func (g *global) warnOfIdleCaching(s *admin.Share) {
+	oplocks := slices.Contains([]string{"yes", "true", "on", "1"}, strings.ToLower(s.Options["oplocks"]))
+	if !s.ClientsCache() && (oplocks || s.Mode == admin.ShareDurable) {
+		fmt.Fprintf(g.Err, "warning: share %s grants no oplocks or durable handles; if only SMB clients use its files, run `ashlar share set '%[1]s' --smb-only`\n", ashlar.Printable(s.Name))
+	}
+}
+
+// shareMode describes a share's mode and whether its clients cache files.
+func shareMode(s *admin.Share) string {
+	switch {
+	case s.SMBOnly:
+		return string(s.Mode) + ", smb-only"
+	case s.Mode == admin.ShareDurable && !s.Durable():
+		return string(s.Mode) + " (off without --smb-only)"
+	}
+	return string(s.Mode)
 }
 
 func newShareListCmd(g *global) *cobra.Command {
@@ -219,7 +247,7 @@ func printShares(g *global, all []admin.Share) {
 		for _, name := range slices.Sorted(maps.Keys(s.Options)) {
 			options = append(options, name+" = "+s.Options[name])
 		}
-		t.Add(s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, s.Mode, s.Comment, strings.Join(options, "; "))
+		t.Add(s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, shareMode(&s), s.Comment, strings.Join(options, "; "))
 	}
 	g.printTable(t)
 }

@@ -44,8 +44,10 @@ unsupported parameters that do not affect access. It lists everything that it
 skips.
 
 A Time Machine share gets the mode durable-handles. So does a share with
-"posix locking = no", unless it has "durable handles = no". smb.conf contains no
-passwords, so add the users with "ashlar smb user add".
+"posix locking = no", unless it has "durable handles = no". Other than Time
+Machine shares, none gets oplocks or durable handles until you run "ashlar share
+set NAME --smb-only". smb.conf contains no passwords, so add the users with
+"ashlar smb user add".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share import /etc/samba/smb.conf --map /gluster/share=main:/share

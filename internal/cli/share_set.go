@@ -27,9 +27,9 @@ replace the whole list. To turn a setting off, write it as --read-only=false.
 "ashlar share add --help" explains the settings.
 
 Users who lose access are disconnected from the share, and their open files are
-closed. All users are disconnected if the share becomes read-only or stops
-allowing guests, or if its directory, mode or options change. --to, --squash,
---encrypt and --time-machine count as options.
+closed. All users are disconnected if the share becomes read-only, stops
+allowing guests or stops being SMB-only, or if its directory, mode or options
+change. --to, --squash, --encrypt and --time-machine count as options.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share set payroll --comment Salaries
@@ -67,17 +67,19 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 		}
 	}
 	var was, now settingValues
+	var changed admin.Share
 	err := g.admin(func(a *admin.Conn) error {
 		return admin.ChangeShare(ctx, a, name, func(s *admin.Share) error {
 			was = shareSettings(s)
 			err := o.apply(c, s)
-			now = shareSettings(s)
+			now, changed = shareSettings(s), *s
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
+	g.warnOfIdleCaching(&changed)
 	return cmp.Or(g.printChangedSettings("share", name, was, now), g.smbInForce(ctx))
 }
 
@@ -104,6 +106,7 @@ func (o *shareSetFlags) apply(c *cobra.Command, s *admin.Share) error {
 	setIfGiven(c, "guest", &s.Guest, o.share.Guest)
 	setIfGiven(c, "hidden", &s.Hidden, o.share.Hidden)
 	setIfGiven(c, "comment", &s.Comment, o.share.Comment)
+	setIfGiven(c, "smb-only", &s.SMBOnly, o.share.SMBOnly)
 	setIfGiven(c, "mode", &s.Mode, o.share.Mode)
 
 	return o.applyOptions(c, s)
@@ -173,6 +176,7 @@ func shareSettings(s *admin.Share) settingValues {
 	v := settingValues{
 		"path": s.Source(), "users": cmp.Or(strings.Join(s.Users, ", "), "all users"), "comment": s.Comment, "mode": string(s.Mode),
 		"read-only": strconv.FormatBool(s.ReadOnly), "guest": strconv.FormatBool(s.Guest), "hidden": strconv.FormatBool(s.Hidden),
+		"smb-only": strconv.FormatBool(s.SMBOnly),
 	}
 	maps.Copy(v, s.Options)
 	return v

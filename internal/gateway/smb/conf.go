@@ -153,13 +153,17 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 		set("read only", s.ReadOnly)
 		set("guest ok", s.Guest)
 		set("browseable", !s.Hidden)
-		set("posix locking", s.Mode == admin.ShareLocks)
-		set("durable handles", s.Mode == admin.ShareDurable)
+		set("posix locking", !s.Durable())
+		set("durable handles", s.Durable())
 		if len(s.Users) > 0 {
 			set("valid users", `"`+strings.Join(s.Users, `" "`)+`"`)
 		}
 		for _, name := range slices.Sorted(maps.Keys(s.Options)) {
 			set(name, s.Options[name])
+		}
+		if !s.ClientsCache() { // after the options, which an import may have copied from another server
+			set("oplocks", false) // also denies leases. Clustering turns directory leases off.
+			set("level2 oplocks", false)
 		}
 		if s.Path == "/" {
 			set("veto files", "/.snapshots/"+strings.TrimPrefix(s.Options["veto files"], "/"))

@@ -77,6 +77,39 @@ func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 	}
 }
 
+func TestOnlyClientsOfAnSMBOnlyShareMayCacheFiles(t *testing.T) {
+	const uncached, cached, durable = "oplocks=false level2=false durable=false locks=true", "oplocks= level2= durable=false locks=true", "oplocks= level2= durable=true locks=false"
+	for name, c := range map[string]struct {
+		share admin.Share
+		want  string
+	}{
+		"default":          {admin.Share{}, uncached},
+		"imported":         {admin.Share{Options: map[string]string{"oplocks": "yes", "level2 oplocks": "yes"}}, uncached},
+		"durable":          {admin.Share{Mode: admin.ShareDurable}, uncached},
+		"SMB-only":         {admin.Share{SMBOnly: true}, cached},
+		"SMB-only durable": {admin.Share{SMBOnly: true, Mode: admin.ShareDurable}, durable},
+		"Time Machine":     {admin.Share{Mode: admin.ShareDurable, Options: map[string]string{admin.TimeMachineOption: "yes"}}, durable},
+	} {
+		c.share.Name, c.share.Volume = "s", "v"
+		check(t, c.share.Check())
+		last := map[string]string{}
+		for line := range strings.Lines(smbConf(admin.SMBServer{}, []admin.Share{c.share}, "")) {
+			key, value, _ := strings.Cut(strings.TrimSpace(line), " = ")
+			last[key] = value
+		}
+		got := "oplocks=" + last["oplocks"] + " level2=" + last["level2 oplocks"] + " durable=" + last["durable handles"] + " locks=" + last["posix locking"]
+		if got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestClientsLoseTheirCachesWhenAShareStopsBeingSMBOnly(t *testing.T) {
+	if got := closing(&admin.Share{Name: "s", SMBOnly: true}, []admin.Share{{Name: "s"}}); got != "close-share" {
+		t.Errorf("the clients get %q", got)
+	}
+}
+
 func FuzzAShareIsOneSection(f *testing.F) {
 	f.Add("pub", "/a b", "text", "@staff", "/*.tmp/")
 	f.Add("homes", "/it's/%D/%U", `%U"`, "%S", "")

@@ -65,7 +65,7 @@ func configureWith(t *testing.T, samba string) *site {
 	s.says("", "ashlar volume create main")
 	s.withMount("mkdir -m 777 locks durable")
 	s.sh(`
-		ashlar share add locks main:/locks; ashlar share add durable main:/durable --mode durable-handles
+		ashlar share add locks main:/locks; ashlar share add durable main:/durable --mode durable-handles --smb-only
 		for u in alice bob; do echo "$PASSWD" | ashlar smb user add $u; done
 		for a in $A $B; do ashlar address add $a/24 --interface eth0; done`)
 	return s

@@ -43,6 +43,9 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2", s.inTurn())),
 			"success: breaking1", "success: exclusive2")
 	})
+	s.run("a share grants no leases by default", func(s *site) {
+		s.has(s.sh("smbtorture //$N1/locks smb2.lease.upgrade smb2.oplock.batch1 || true"), "failure: upgrade", "failure: batch1")
+	})
 	s.run("a durable handle moves with its address", func(s *site) {
 		port := s.relay(false, func(i int) (netip.Addr, error) {
 			return s.a, s.script(s.Client, "ashlar address move $A "+s.Nodes[i%2].Name).Run()

@@ -81,7 +81,7 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 	// Each has shares of its own, as they leave things behind.
 	s.withMount("mkdir -m 777 {" + strings.Join(strings.Fields(suites), ",") + `}-{1,2}; sync .; for d in *-[12]; do
 		case $d in durable*) mode=durable-handles ;; *) mode=shared-locks ;; esac
-		ashlar share add $d main:/$d --mode $mode; done`)
+		ashlar share add $d main:/$d --mode $mode --smb-only; done`)
 	s.diskAtHeads()
 	s.sh("ashlar smb enable")
 	s.whole()
