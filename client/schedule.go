@@ -122,6 +122,26 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	return s, err
 }
 
+// SnapshotsLostTo returns the snapshots that the next run would delete only because s has replaced the
+// schedule of its name, oldest first.
+func (c *Client) SnapshotsLostTo(ctx context.Context, s admin.Schedule) ([]ScheduledSnapshot, error) {
+	if err := checkSchedule(&s); err != nil {
+		return nil, err
+	}
+	old, err := admin.ReadSchedule(ctx, c, s.Name)
+	if err != nil || old.Source() != s.Source() {
+		return nil, unlessGone(err)
+	}
+	have, err := c.ScheduledSnapshots(ctx, old)
+	if err != nil {
+		return nil, unlessGone(err)
+	}
+	next := time.Now().Add(time.Duration(s.Every) * time.Second)
+	have = append(have, ScheduledSnapshot{Taken: next})
+	lost := expired(&s, have, next)
+	return lost[min(len(lost), len(expired(&old, have, next))):], nil
+}
+
 // RemoveSchedule removes a schedule. If snapshots is set, it first waits for a snapshot in progress
 // and deletes all snapshots of the schedule. Otherwise they are kept until you delete them. It
 // fails with [ashlar.NotExist] if there is no such schedule. A schedule whose record is corrupt

@@ -1,14 +1,18 @@
 package client
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -46,12 +50,8 @@ func (s *snapshot) publish(a *ashlar.Attr, from entry, key string) (bool, error)
 	return done.Yes, err
 }
 
-// unmappedObjects restores the objects below a path whose keys are not paths, if their bucket still exists.
-func (v restore) unmappedObjects(from VolumeSnapshot, name string, o RestoreOptions) error {
-	saved, _, err := state.SavedBuckets(v.ctx, v.c.do, v.fs.Volume().ID, from.ID)
-	if err != nil || len(saved) == 0 {
-		return unlessRefused(err)
-	}
+// unmappedObjects restores the objects below a path whose keys are not paths. They can return only to their own bucket.
+func (v restore) unmappedObjects(from VolumeSnapshot, saved []wire.SavedBucket, name string, o RestoreOptions) error {
 	live, err := v.c.Admin().Buckets(v.ctx)
 	if err != nil {
 		return err
@@ -62,11 +62,20 @@ func (v restore) unmappedObjects(from VolumeSnapshot, name string, o RestoreOpti
 	}
 	s := v.newSnapshot(o.Restored)
 	s.overwrite = true
-	return s.withTempNames(func() error {
+	var left []string
+	err = s.withTempNames(func() error {
 		return s.inParallel(func(g *errgroup.Group) error {
 			for _, b := range saved {
-				dir, exists := dirs[b.ID]
-				if !exists || !strings.HasPrefix(dir, top) && !strings.HasPrefix(top, dir) {
+				dir, returns := dirs[b.ID]
+				if returns = returns && cmp.Or(o.To, name) == name; !returns {
+					var err error
+					if dir, err = v.prefixIn(from, b.Root); unlessRefused(err) != nil {
+						return err
+					} else if err != nil { // the caller could not read its objects either
+						continue
+					}
+				}
+				if !strings.HasPrefix(dir, top) && !strings.HasPrefix(top, dir) {
 					continue
 				}
 				err := state.EachBucketEntry(v.ctx, v.c.do, wire.ListBucketEntries{Volume: v.fs.Volume().ID, Root: b.Root, To: from.ID}, func(page *wire.BucketEntryList) (bool, error) {
@@ -74,7 +83,11 @@ func (v restore) unmappedObjects(from VolumeSnapshot, name string, o RestoreOpti
 						if e.Position != 0 { // only old versions follow
 							return false, nil
 						}
-						if src := dir + e.Key; strings.HasPrefix(src, top) {
+						switch src := dir + e.Key; {
+						case !strings.HasPrefix(src, top):
+						case !returns:
+							left = append(left, src)
+						default:
 							g.Go(func() error { return pathError("restore", src, s.unmappedObject(from, &b, e, src[1:], o.Overwrite)) })
 						}
 					}
@@ -87,6 +100,30 @@ func (v restore) unmappedObjects(from VolumeSnapshot, name string, o RestoreOpti
 			return nil
 		})
 	})
+	if err != nil || len(left) == 0 {
+		return err
+	}
+	err = ashlar.E("restore", ashlar.Unsupported, name, fmt.Errorf(
+		"the restore is incomplete: it has all files, but not %d of the S3 objects, such as %s, because their keys are not file paths", len(left), ashlar.Printable(left[0])))
+	return cmderr.Hintf(err, "such objects can return only to their own bucket: restore to the original path, or roll the volume back if the bucket was removed")
+}
+
+// prefixIn returns the path that a directory has in a snapshot, with a slash at both ends.
+func (v restore) prefixIn(from VolumeSnapshot, dir ashlar.Inode) (string, error) {
+	prefix := "/"
+	for dir = inodeIn(from.Root, dir); dir != from.Root; {
+		parent, err := v.fs.Lookup(v.ctx, v.cred, dir, "..")
+		if err != nil {
+			return "", err
+		}
+		entries, err := v.entries(parent.Inode)
+		n := slices.IndexFunc(entries, func(e *wire.DirEntry) bool { return e.Inode == dir })
+		if n < 0 {
+			return "", cmp.Or(err, refuse(ashlar.Stale))
+		}
+		prefix, dir = "/"+entries[n].Name+prefix, parent.Inode
+	}
+	return prefix, nil
 }
 
 // asPrefix returns a path with a slash at both ends.
@@ -96,8 +133,12 @@ func (s *snapshot) unmappedObject(from VolumeSnapshot, b *wire.SavedBucket, e wi
 	v := s.v
 	var live wire.BucketObject
 	err := v.c.do(v.ctx, &wire.GetObject{BucketRef: wire.BucketRef{Name: b.Name, ID: b.ID}, Key: e.Key}, &live)
-	if err != nil && !errors.Is(err, ashlar.NotExist) || err == nil && !live.Marker && (!overwrite || live.Inode == e.Inode) {
+	switch {
+	case errors.Is(err, ashlar.NotExist) || err == nil && live.Marker:
+	case err != nil || live.Inode == e.Inode:
 		return err
+	case !overwrite:
+		return refuse(ashlar.Exist)
 	}
 	a, err := v.fs.GetAttr(v.ctx, v.cred, inodeIn(from.Root, e.Inode))
 	if err != nil {

@@ -46,18 +46,23 @@ type RestoreOptions struct {
 // symbolic link that is new or has another target.
 //
 // In an S3 bucket, objects get their ETags and metadata back, and a replaced object becomes an old
-// version if the bucket has versioning. Without To, an administrator also gets the unmapped objects
-// below the path back.
+// version if the bucket has versioning. An administrator also gets the unmapped objects below the path back.
+// If they cannot return, because of To or because their bucket was removed, the restore fails with
+// [ashlar.Unsupported] after it has restored all files.
 func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
 	var buckets wire.BoolReply
 	if err := v.c.do(v.ctx, &wire.HasBuckets{Volume: v.fs.Volume().ID}, &buckets); err != nil && !errors.Is(masterconn.ExplainOldLeader(err), ashlar.Unsupported) {
 		return pathError("restore", name, err)
 	}
+	saved, _, err := state.SavedBuckets(v.ctx, v.c.do, v.fs.Volume().ID, from.ID)
+	if unlessRefused(err) != nil {
+		return pathError("restore", name, err)
+	}
 	r := restore{v, buckets.Yes}
-	if err := r.files(from, name, o); err != nil || !r.buckets || cmp.Or(o.To, name) != name {
+	if err := r.files(from, name, o); err != nil || len(saved) == 0 {
 		return err
 	}
-	return r.unmappedObjects(from, name, o)
+	return r.unmappedObjects(from, saved, name, o)
 }
 
 // restore is one call of RestoreFrom.

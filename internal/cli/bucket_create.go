@@ -154,14 +154,13 @@ func newBucketRemoveCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "remove a bucket and keep its files",
 		Long: `Stops serving a directory as an S3 bucket. The files stay in the directory. The
-bucket's policy, CORS and lifecycle rules, and unfinished uploads are deleted.
-If the bucket was created through the S3 API and is empty, its directory is
-removed too.
+bucket's policy, CORS and lifecycle rules are deleted. If the bucket was created
+through the S3 API and is empty, its directory is removed too.
 
-Some data exists only in S3: old versions, delete markers, and unmapped objects,
-such as a//b. If the bucket has such data, the command fails. With --force, it
-deletes that data, and still keeps the files. The deletion is permanent if the
-volume's trash is off. Otherwise objects and versions go to the trash.
+Some data exists only in S3: old versions, delete markers, unfinished uploads,
+and unmapped objects, such as a//b. If the bucket has such data, the command
+fails. With --force, it deletes that data, and still keeps the files. Objects
+and versions go to the volume's trash, unless it is off.
 
 To remove a bucket that has object lock, delete its objects first. Even --force
 cannot delete a locked version. The command fails when it reaches one.
@@ -176,7 +175,7 @@ for the old bucket have no access to the new one.
 			return g.admin(func(a *admin.Conn) error { return runBucketRemove(c.Context(), g, a, names[0], force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "delete old versions, delete markers and unmapped objects")
+	c.Flags().BoolVar(&force, "force", false, "delete old versions, delete markers, unfinished uploads and unmapped objects")
 	return c
 }
 
@@ -207,6 +206,12 @@ func runBucketRemove(ctx context.Context, g *global, a *admin.Conn, name string,
 // removeBucket removes a bucket with a progress bar, and explains a refusal.
 func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.BucketInfo, force bool) error {
 	entries := func(b *admin.BucketInfo) uint64 { return b.Versions + b.Unmapped + b.Uploads }
+	refusal := hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
+		"(old versions and delete markers: %d; objects whose keys are not valid file paths: %d; unfinished uploads: %d)", b.Name, b.Versions, b.Unmapped, b.Uploads),
+		"copy the data that you need over S3, then add --force to delete it")
+	if b.Uploads > 0 && !force { // the masters abort them, as Amazon S3 does
+		return refusal
+	}
 	total, progress := entries(b), &bar{}
 	err := a.RemoveBucket(ctx, &b.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: force, Progress: func(remaining *admin.BucketInfo) {
 		if progress.t == nil {
@@ -220,9 +225,7 @@ func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.Bucket
 		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: it has object lock and still contains files", b.Name),
 			"delete its objects first; a locked version can be deleted only after its retention has ended")
 	case errors.Is(err, ashlar.NotEmpty):
-		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
-			"(old versions and delete markers: %d; objects whose keys are not valid file paths: %d)", b.Name, b.Versions, b.Unmapped),
-			"copy the data that you need over S3, then add --force to delete it")
+		return refusal
 	case errors.Is(err, ashlar.NotOwner):
 		return hintf(failf(ashlar.NotOwner, "cannot remove bucket %s: it has a version that is under retention or legal hold", b.Name),
 			"wait until the retention has ended or remove the legal hold, then run the command again")

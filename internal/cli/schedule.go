@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"strings"
 	"time"
@@ -52,7 +54,7 @@ func (g *global) scheduleOwners(ctx context.Context, list []listedSnapshot) map[
 
 type scheduleOptions struct {
 	every, keep, at, zone string
-	replace               bool
+	replace, force        bool
 }
 
 func newScheduleAddCmd(g *global) *cobra.Command {
@@ -74,6 +76,9 @@ schedule always keeps a full set of snapshots: with "--every 1h --keep 2d", it
 keeps the newest 48, even after a long outage. To keep many recent snapshots and
 a few old ones, add several schedules.
 
+If --replace shortens the retention so that existing snapshots expire, the
+command lists them and needs --force.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
   ashlar snapshot schedule add nightly main:/projects --every 1d --at 22:30 --time-zone Europe/Berlin --keep 30d
@@ -94,6 +99,7 @@ a few old ones, add several schedules.
 	f.StringVar(&o.at, "at", "00:00", "time of day to align the schedule to, such as 22:30; for weekly schedules also a day, as in \"sun 22:30\" (Monday if omitted)")
 	f.StringVar(&o.zone, "time-zone", "UTC", "time zone of --at, such as Europe/Berlin")
 	f.BoolVar(&o.replace, "replace", false, "change an existing schedule; omitted flags return to their defaults, and --keep also applies to its snapshots")
+	f.BoolVar(&o.force, "force", false, "with --replace: accept that a shorter retention deletes existing snapshots")
 	return c
 }
 
@@ -126,6 +132,12 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		} else {
 			s.Image = source
 		}
+		if o.replace && !o.force {
+			if lost, err := f.c.SnapshotsLostTo(ctx, s); err != nil || len(lost) > 0 {
+				return cmp.Or(err, hintf(failf(ashlar.Conflict, "nothing was changed: the new retention would permanently delete %s", scheduledText(lost)),
+					"`ashlar snapshot schedule list %s` shows the snapshots; add --force to confirm", name))
+			}
+		}
 		switch s, err = f.c.AddSchedule(ctx, s, o.replace); {
 		case errors.Is(err, ashlar.Exist):
 			return hintf(err, "choose another name, or use --replace to change the times of the existing schedule (its source cannot change)")
@@ -140,6 +152,18 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 			s.Source(), timesText(&s), spanText(s.Keep), s.Name)
 		return nil
 	})
+}
+
+// scheduledText names some snapshots, which are in order of time.
+func scheduledText(list []client.ScheduledSnapshot) string {
+	switch n := len(list); n {
+	case 0:
+		return "its snapshots"
+	case 1:
+		return "the snapshot " + list[0].Name
+	default:
+		return fmt.Sprintf("%d snapshots, from %s to %s", n, list[0].Name, list[n-1].Name)
+	}
 }
 
 func localTime(t time.Time) string {
@@ -224,19 +248,22 @@ func printSchedules(g *global, all []schedule.Info) error {
 }
 
 func newScheduleRemoveCmd(g *global) *cobra.Command {
-	var snapshots bool
+	var snapshots, force bool
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "remove a snapshot schedule",
 		Long: `Removes a snapshot schedule. Its snapshots remain until you delete them, unless
-you add --delete-snapshots. A new schedule with the same name does not manage
-the old snapshots.
+you add --delete-snapshots and --force. A new schedule with the same name does
+not manage the old snapshots.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule remove hourly
-  ashlar snapshot schedule remove hourly --delete-snapshots`,
+  ashlar snapshot schedule remove hourly --delete-snapshots --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeSchedules,
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.session(c.Context(), func(cl *client.Client) error {
+				if snapshots && !force {
+					return refuseSnapshotDeletion(c.Context(), cl, a[0])
+				}
 				if err := cl.RemoveSchedule(c.Context(), a[0], snapshots); err != nil {
 					return scheduleHint(err)
 				}
@@ -250,7 +277,19 @@ the old snapshots.
 		},
 	}
 	c.Flags().BoolVar(&snapshots, "delete-snapshots", false, "also delete the snapshots that the schedule has taken")
+	c.Flags().BoolVar(&force, "force", false, "with --delete-snapshots: confirm the permanent deletion")
 	return c
+}
+
+// refuseSnapshotDeletion returns an error that names the snapshots of a schedule.
+func refuseSnapshotDeletion(ctx context.Context, c *client.Client, name string) error {
+	s, err := admin.ReadSchedule(ctx, c, name)
+	if err != nil {
+		return scheduleHint(err)
+	}
+	have, _ := c.ScheduledSnapshots(ctx, s) // this fails for a renamed source
+	return hintf(failf(ashlar.Conflict, "nothing was changed: removing schedule %s would permanently delete %s", name, scheduledText(have)),
+		"add --force to confirm, or omit --delete-snapshots to keep them")
 }
 
 func scheduleHint(err error) error {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -98,6 +100,7 @@ func pathInVolume(volume, arg string) (string, error) {
 
 func newVolumeSnapshotRestoreCmd(g *global) *cobra.Command {
 	var o client.RestoreOptions
+	var force bool
 	c := &cobra.Command{
 		Use: "restore VOLUME@NAME PATH", Short: "restore a file or directory tree from a snapshot",
 		Long: `Restores a file or a directory tree from a snapshot, to its original path or to
@@ -111,10 +114,10 @@ exist.
 
 The destination must not exist, unless you add --overwrite. Each file, except an
 unchanged original, is then replaced by its version in the snapshot. The
-replaced file goes to the trash, if any, or becomes an old S3 version. Files
-that the snapshot does not have are kept. If a replaced file has a hard link
-that is not restored, that link keeps the newer contents, and the command prints
-a warning.
+replaced file goes to the trash, or becomes an old S3 version. If the volume's
+trash is off, --overwrite therefore needs --force. Files that the snapshot does
+not have are kept. If a replaced file has a hard link that is not restored, that
+link keeps the newer contents, and the command prints a warning.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot restore main@monday /projects/report
@@ -132,13 +135,31 @@ a warning.
 				return usagef("the path is empty (is a shell variable unset?): write / to restore the whole volume")
 			}
 			return g.onSnapshot(c.Context(), a[0], "image clone", func(v *client.Volume, s client.VolumeSnapshot) error {
+				if o.Overwrite && !force {
+					if err := g.checkReplacedFilesAreKept(c.Context(), s); err != nil {
+						return err
+					}
+				}
 				return restoreFromSnapshot(g, v, s, a[1], o)
 			})
 		},
 	}
 	c.Flags().StringVar(&o.To, "to", "", "restore to this path in the volume instead of the original path")
 	c.Flags().BoolVar(&o.Overwrite, "overwrite", false, "replace existing files with their versions in the snapshot")
+	c.Flags().BoolVar(&force, "force", false, "with --overwrite: delete the replaced files permanently if the trash is off")
 	return c
+}
+
+// checkReplacedFilesAreKept fails if the volume of a snapshot has no trash.
+func (g *global) checkReplacedFilesAreKept(ctx context.Context, s client.VolumeSnapshot) error {
+	return g.admin(func(a *admin.Conn) error {
+		v, err := a.Volume(ctx, s.Volume)
+		if err != nil || v.Trash.Retention > 0 {
+			return err
+		}
+		return hintf(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
+			"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force", s, s.Volume)
+	})
 }
 
 // resolveRestoreTo converts the value of --to to a path in the volume. If the value ends with a slash
@@ -203,7 +224,7 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	case err != nil:
 		return err
 	case g.json:
-		return printJSON(g.Out, map[string]any{"snapshot": s, "path": ashlar.Name(to), "files": count.Load()})
+		return printJSON(g.Out, map[string]any{"snapshot": s, "path": ashlar.Name(to), "files": count.Load(), "split_links": append([]ashlar.Name{}, slices.Concat(split, separated)...)})
 	}
 	g.sayf("restored %s from snapshot %s (files and directories: %d)", ashlar.Printable(to), s, count.Load())
 	return nil

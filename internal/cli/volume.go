@@ -320,6 +320,9 @@ The space is freed in the background.
 					if v.Snapshots > 0 {
 						what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
 					}
+					if what += fmt.Sprintf("; it holds %s", table.Size(v.Bytes).Text); v.Trash.Retention == 0 {
+						what += ", and the deletion is permanent because its trash is off"
+					}
 					list := fmt.Sprintf("`ashlar fs ls %s:/`", a[0])
 					if v.Snapdir == ashlar.SnapdirHidden {
 						list += " (which omits /.snapshots)"

@@ -344,6 +344,11 @@ func (w *world) restoredInPlace() {
 	if _, err := w.Files.Stat("b/tags"); !errors.Is(err, ashlar.NotExist) {
 		w.t.Errorf("the directory of a deleted object is left: %v", err)
 	}
+	if err := w.Files.RestoreFrom(w.taken[0], "b", client.RestoreOptions{To: "copy"}); !errors.Is(err, ashlar.Unsupported) {
+		w.t.Errorf("a restore that leaves out a//b returned %v", err)
+	}
+	_, err := w.Files.Stat("copy/report")
+	w.must(errors.Join(err, w.Files.RestoreFrom(w.taken[0], "b/home", client.RestoreOptions{To: "home"})))
 }
 
 func (w *world) acls() {
