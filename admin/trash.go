@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"path"
@@ -58,7 +60,7 @@ func (f *TrashFilter) request(id ashlar.VolumeID) wire.ListTrash {
 }
 
 // isAt reports whether an entry has the filter's own path, with or without a trailing slash.
-func (f *TrashFilter) isAt(e *wire.TrashEntry) bool {
+func (f *TrashFilter) isAt(e *wire.Removal) bool {
 	return e.Path == f.path() || e.Path+"/" == f.path()
 }
 
@@ -97,6 +99,8 @@ type RestoreOptions struct {
 	// To, if set, is a free path in the same volume. The newest entry at the filter's path is
 	// restored there, a directory together with its deleted contents.
 	To string
+	// All also restores the entries that were deleted before their directory, and lock files.
+	All bool
 	// Progress may be nil.
 	Progress TrashProgress
 }
@@ -107,6 +111,10 @@ type TrashRestore struct {
 	// Skipped counts the entries that stay in the trash because their path is in use.
 	Skipped      uint64   `json:"skipped"`
 	SkippedPaths []string `json:"skipped_paths,omitempty"` // the first ten of them
+	// Earlier counts the entries that stay in the trash because they were deleted or replaced earlier than the
+	// restored ones. They do not make the restore incomplete.
+	Earlier      uint64   `json:"earlier"`
+	EarlierPaths []string `json:"earlier_paths,omitempty"` // the first ten of them
 	// Purged counts the entries that were deleted permanently while the restore was running.
 	Purged uint64 `json:"purged"`
 	// Missing is a lower bound for the selected entries that had been purged before the restore began.
@@ -115,8 +123,8 @@ type TrashRestore struct {
 	Damaged uint64 `json:"damaged"`
 }
 
-// skippedShown is the length of TrashRestore.SkippedPaths.
-const skippedShown = 10
+// pathsShown is the length of the lists in a TrashRestore.
+const pathsShown = 10
 
 // trashDo sends an operation on the trash. A read needs a session too, because it may recall leases.
 func (c *Conn) trashDo(ctx context.Context, req, reply wire.Message) error {
@@ -136,11 +144,11 @@ func (c *Conn) SetTrashRetention(ctx context.Context, volume string, retention t
 }
 
 // trashEntries yields the selected entries, newest first.
-func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilter) iter.Seq2[*wire.TrashEntry, error] {
-	return func(yield func(*wire.TrashEntry, error) bool) {
+func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilter) iter.Seq2[*wire.Removal, error] {
+	return func(yield func(*wire.Removal, error) bool) {
 		for m := f.request(id); ; {
-			var page wire.TrashPage
-			if err := c.trashDo(ctx, new(m), &page); err != nil {
+			var page wire.RemovalPage
+			if err := c.trashDo(ctx, &wire.ListRemovals{ListTrash: m}, &page); err != nil {
 				yield(nil, err)
 				return
 			}
@@ -201,7 +209,7 @@ func typeWord(t ashlar.FileType) string {
 type trashJob struct {
 	volume  ashlar.VolumeID
 	subject string // for the event log
-	entries []*wire.TrashEntry
+	entries []*wire.Removal
 }
 
 // selectTrash resolves a filter and lists its entries.
@@ -225,7 +233,7 @@ func (c *Conn) selectTrash(ctx context.Context, f *TrashFilter) (*trashJob, erro
 
 // runTrashJob sends the entries of a job in batches, and passes each result to handle.
 func (c *Conn) runTrashJob(ctx context.Context, job *trashJob, request func(wire.TrashBatch) wire.Message,
-	handle func(*wire.TrashEntry, wire.TrashResult), progress TrashProgress) error {
+	handle func(*wire.Removal, wire.TrashResult), progress TrashProgress) error {
 	total := uint64(len(job.entries))
 	for left := job.entries; len(left) > 0; {
 		batch := wire.TrashBatch{Volume: job.volume}
@@ -252,10 +260,12 @@ func (c *Conn) runTrashJob(ctx context.Context, job *trashJob, request func(wire
 	return nil
 }
 
-// RestoreTrash restores the selected entries, and the deleted directories above them. It never replaces
-// a file: of several entries for one path, the newest is restored. Each batch of entries is restored
-// atomically, so a second call continues an interrupted restore. It fails with [ashlar.NotExist] if no
-// entry matches.
+// RestoreTrash restores the selected entries, and the deleted directories above them. A deleted directory
+// returns as it was when it was deleted, and of several entries for one path the newest returns. It never
+// replaces a file. Each batch of entries is restored atomically, so a second call continues an interrupted restore.
+//
+// It fails with [ashlar.NotExist] if no entry matches. An incomplete restore returns its result and an error:
+// [ashlar.IO] if entries were purged or have lost data, and otherwise [ashlar.Exist] if paths were in use.
 func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions) (done TrashRestore, err error) {
 	job, err := c.selectTrash(ctx, &f)
 	if err != nil {
@@ -271,77 +281,129 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 		err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("the trash has no matching entry"))
 		return done, cmderr.Hintf(err, "`ashlar trash list %s` lists the trash of the volume", f.Volume)
 	}
-	if done.Missing, err = c.countMissing(ctx, job, f, o.To != "" || f.ID != 0); err != nil {
+	var top *wire.Removal
+	if o.To != "" || f.ID != 0 {
+		top = job.entries[0]
+	}
+	slices.SortFunc(job.entries, func(a, b *wire.Removal) int { return cmp.Compare(b.ID, a.ID) })
+	plan := planRestore(job.entries, top, o.All)
+	if done.Missing, err = c.countMissing(ctx, job.volume, f, plan, top != nil); err != nil {
 		return done, err
 	}
+	if o.To != "" { // the entries that stay in the trash follow their directory
+		from, to := top.Path, path.Clean("/"+o.To)
+		for _, e := range job.entries {
+			e.Path = to + strings.TrimPrefix(e.Path, from)
+		}
+	}
+	job.entries = plan.restore
 	err = c.runTrashJob(ctx, job, func(b wire.TrashBatch) wire.Message {
 		m := &wire.RestoreTrash{TrashBatch: b}
 		if b.Total > 0 {
 			m.To = o.To
 		}
 		return m
-	}, done.add, o.Progress)
-	return done, err
+	}, func(e *wire.Removal, result wire.TrashResult) {
+		asked := e == plan.restore[0] && f.isAt(e)
+		done.add(e, result, plan.outdated[e.ID] && !asked)
+	}, o.Progress)
+	for _, e := range plan.earlier {
+		done.addEarlier(e)
+	}
+	return done, cmp.Or(err, done.failure(f))
 }
 
-// countMissing counts the purged entries that a filter would have selected. With oneTree, it counts only
-// those below the job's own directories.
-func (c *Conn) countMissing(ctx context.Context, job *trashJob, f TrashFilter, oneTree bool) (missing uint64, err error) {
+// countMissing counts the purged entries that a plan would have restored. With oneTree, it counts only
+// those below the plan's own directories.
+func (c *Conn) countMissing(ctx context.Context, volume ashlar.VolumeID, f TrashFilter, plan restorePlan, oneTree bool) (missing uint64, err error) {
 	var gaps wire.TrashGaps
-	if err := c.trashDo(ctx, &wire.ListTrashGaps{ListTrash: f.request(job.volume)}, &gaps); err != nil && !errors.Is(err, ashlar.Unsupported) {
+	if err := c.trashDo(ctx, &wire.ListTrashGaps{ListTrash: f.request(volume)}, &gaps); err != nil {
 		return 0, err
 	}
-	own := map[ashlar.Inode]bool{}
-	for _, e := range job.entries {
-		if e.Type == ashlar.TypeDir {
-			own[e.Inode] = true
-		}
+	restored := map[ashlar.Inode]bool{}
+	for _, e := range plan.earlier {
+		restored[e.Inode] = false
+	}
+	for _, e := range plan.restore {
+		restored[e.Inode] = true
 	}
 	for _, g := range gaps.List {
-		if !oneTree || own[g.Dir] {
+		if wanted, listed := restored[g.Dir]; wanted || !listed && !oneTree {
 			missing += g.Entries
 		}
 	}
 	return missing, nil
 }
 
-func (r *TrashRestore) add(e *wire.TrashEntry, result wire.TrashResult) {
-	switch result {
-	case wire.TrashDone:
+func (r *TrashRestore) add(e *wire.Removal, result wire.TrashResult, outdated bool) {
+	switch {
+	case result == wire.TrashDone:
 		if r.Restored++; e.Damaged {
 			r.Damaged++
 		}
-	case wire.TrashTaken:
-		if r.Skipped++; len(r.SkippedPaths) < skippedShown {
+	case result == wire.TrashTaken && outdated:
+		r.addEarlier(e)
+	case result == wire.TrashTaken:
+		if r.Skipped++; len(r.SkippedPaths) < pathsShown {
 			r.SkippedPaths = append(r.SkippedPaths, e.Path)
 		}
-	case wire.TrashMissing:
-		if e.Type != ashlar.TypeDir { // a directory may have been restored for an entry below it
-			r.Purged++
-		}
+	case result == wire.TrashMissing && e.Type != ashlar.TypeDir: // a directory may have been restored for an entry below it
+		r.Purged++
 	}
 }
 
+func (r *TrashRestore) addEarlier(e *wire.Removal) {
+	if r.Earlier++; len(r.EarlierPaths) < pathsShown && !slices.Contains(r.EarlierPaths, e.Path) {
+		r.EarlierPaths = append(r.EarlierPaths, e.Path)
+	}
+}
+
+// failure returns the error of a restore that is incomplete, or nil.
+func (r *TrashRestore) failure(f TrashFilter) error {
+	fail := func(kind ashlar.Kind, hint, format string, args ...any) error {
+		return cmderr.Hintf(ashlar.E("restore", kind, f.String(), fmt.Errorf(format, args...)), "%s", hint)
+	}
+	const elsewhere = "restore the missing data from a snapshot or a backup; "
+	switch {
+	case r.Purged+r.Missing > 0:
+		return fail(ashlar.IO, elsewhere+"`ashlar events --kind trash` shows early purges",
+			"the restore is incomplete: the trash had already purged at least %d of the entries", r.Purged+r.Missing)
+	case r.Damaged > 0:
+		return fail(ashlar.IO, elsewhere+"`ashlar lost history` shows the loss",
+			"the restore is incomplete: %d of the restored files had data in a placement group that was given up", r.Damaged)
+	case r.Skipped > 0:
+		return fail(ashlar.Exist, "a restore never overwrites; rename the current files and run the command again, or give a free name with --to",
+			"the restore is incomplete: the path of %d of the entries is in use, so they stay in the trash and will expire", r.Skipped)
+	case r.Restored == 0 && r.Earlier > 0:
+		return fail(ashlar.Exist, "restore an entry by its own path, and give a free name with --to", "the trash has only files that newer ones have replaced")
+	}
+	return nil
+}
+
 // newestTree returns the newest entry with the path and ID of a filter, followed by the entries that were below that very directory.
-func newestTree(entries []*wire.TrashEntry, f TrashFilter) []*wire.TrashEntry {
-	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return f.isAt(e) && (f.ID == 0 || e.ID == f.ID) })
+func newestTree(entries []*wire.Removal, f TrashFilter) []*wire.Removal {
+	first := slices.IndexFunc(entries, func(e *wire.Removal) bool { return f.isAt(e) && (f.ID == 0 || e.ID == f.ID) })
 	if first < 0 {
 		return nil
 	}
-	children := map[ashlar.Inode][]*wire.TrashEntry{}
-	for _, e := range entries {
-		children[e.Parent] = append(children[e.Parent], e)
+	return treeOf(entries[first], childrenOf(entries))
+}
+
+// selectForDeletion is selectTrash for a path that needs no cleaning. Any other path could be the key of an
+// object that has left the trash, and its cleaned form would select other files.
+func (c *Conn) selectForDeletion(ctx context.Context, f TrashFilter) (*trashJob, error) {
+	given := f
+	job, err := c.selectTrash(ctx, &f)
+	if err == nil && f.ID == 0 && f.Path != given.Path && f.Path != "/"+strings.Trim(given.Path, "/") {
+		err = ashlar.E("empty trash", ashlar.NotExist, given.String(), errors.New("the trash has no entry with exactly this path"))
+		return nil, cmderr.Hintf(err, "if you mean %s, give that path", f)
 	}
-	tree := []*wire.TrashEntry{entries[first]}
-	for n := 0; n < len(tree); n++ {
-		tree = append(tree, children[tree[n].Inode]...)
-	}
-	return tree
+	return job, err
 }
 
 // EmptyTrash permanently deletes the selected entries, and returns their number. progress may be nil.
 func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProgress) (uint64, error) {
-	job, err := c.selectTrash(ctx, &f)
+	job, err := c.selectForDeletion(ctx, f)
 	if err != nil {
 		return 0, err
 	}
@@ -351,7 +413,7 @@ func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProg
 // EmptyTrashAndLinks is [Conn.EmptyTrash]. It also returns the paths of the entries outside the filter
 // that were deleted too. If all hard links of a file are in the trash, they end with the link that was deleted last.
 func (c *Conn) EmptyTrashAndLinks(ctx context.Context, f TrashFilter, progress TrashProgress) (deleted uint64, links []string, err error) {
-	job, err := c.selectTrash(ctx, &f)
+	job, err := c.selectForDeletion(ctx, f)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -391,7 +453,7 @@ func (c *Conn) olderLinks(ctx context.Context, job *trashJob) (map[uint64]string
 func (c *Conn) emptyTrash(ctx context.Context, job *trashJob, progress TrashProgress) (deleted uint64, err error) {
 	slices.Reverse(job.entries) // oldest first, so that an interruption leaves no file without its directory
 	err = c.runTrashJob(ctx, job, func(b wire.TrashBatch) wire.Message { return &wire.EmptyTrash{TrashBatch: b} },
-		func(_ *wire.TrashEntry, result wire.TrashResult) {
+		func(_ *wire.Removal, result wire.TrashResult) {
 			if result == wire.TrashDone {
 				deleted++
 			}

@@ -70,7 +70,7 @@ func (c *Conn) DeletedImages(ctx context.Context) ([]DeletedImage, error) {
 		}
 		volume := ashlar.VolumeID(pool.Volume)
 		var images []DeletedImage
-		snapshots := map[string][]*wire.TrashEntry{} // by the UUID of their image
+		snapshots := map[string][]*wire.Removal{} // by the UUID of their image
 		for e, err := range c.trashEntries(ctx, volume, TrashFilter{}) {
 			if err != nil {
 				return nil, err
@@ -134,7 +134,7 @@ func (c *Conn) EraseDeletedImageByID(ctx context.Context, name string, id uint64
 	job := &trashJob{volume: list[0].volume, subject: "image " + list[0].Path()}
 	for _, i := range list {
 		for _, entry := range i.Entries {
-			job.entries = append(job.entries, &wire.TrashEntry{ID: entry})
+			job.entries = append(job.entries, &wire.Removal{TrashEntry: wire.TrashEntry{ID: entry}})
 		}
 	}
 	_, err = c.emptyTrash(ctx, job, nil)

@@ -78,6 +78,8 @@ func (c cluster) testObjectsInTheTrash(t *testing.T) {
 	// With the ID of an entry that has left the trash, the cleaned path selects nothing.
 	_, err = conn.EmptyTrash(ctx, admin.TrashFilter{Volume: "objects", Path: "/one/../two", ID: entries[0].ID}, nil)
 	c.Check(err)
+	_, err = conn.EmptyTrash(ctx, at("/one/../two"), nil)
+	wantKind(t, "empty a key that has left the trash", err, ashlar.NotExist)
 	wantFiles("/two", "/two/kept")
 	if got := c.Ashlar("fs", "cat", "objects:/file"); got != "one/e//f" {
 		t.Errorf("the object of the removed bucket is restored as %q", got)

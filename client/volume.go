@@ -9,12 +9,14 @@ import (
 	"os"
 	"slices"
 	"sort"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -322,8 +324,15 @@ func (v *Volume) RemoveAll(name string) error {
 	if err != nil {
 		return removeError(name, err)
 	}
-	return v.removeTree(entry{dir, base}, name)
+	deleter := uint32(os.Getpid()) + treeRemovals.Add(1)<<pidBits
+	return v.WithContext(names.WithDeleter(v.ctx, deleter)).removeTree(entry{dir, base}, name)
 }
+
+// treeRemovals counts the calls of RemoveAll, so that the trash can tell them apart.
+var treeRemovals atomic.Uint32
+
+// pidBits is the size of a process ID in Linux.
+const pidBits = 22
 
 // removesAtOnce is how many files of a directory are removed at a time.
 const removesAtOnce = 16

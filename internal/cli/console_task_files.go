@@ -210,7 +210,7 @@ func (t *task) askRestore(ctx context.Context) (*console.Questions, error) {
 	} else if name := t.Answers["backup"]; name != "" {
 		from = "the backup " + name
 	} else if t.Answers["trash"] == "0" {
-		qs.Intro = "Restores everything that was deleted in " + ashlar.Printable(t.Answers["path"]) + " to its original place. No existing file is replaced."
+		qs.Intro = "Restores the deleted files in " + ashlar.Printable(t.Answers["path"]) + " to their original places. A deleted folder returns as it was when it was deleted. No existing file is replaced."
 		return qs, nil
 	}
 	qs.Intro = "Restores " + ashlar.Printable(t.Answers["path"]) + " from " + from + ". No existing file is replaced."

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
@@ -104,14 +106,21 @@ func (g *global) completeTrashVolumes(c *cobra.Command, a []string, _ string) (n
 func newTrashRestoreCmd(g *global) *cobra.Command {
 	var s trashSelection
 	var to string
+	var all bool
 	c := &cobra.Command{
 		Use: "restore [VOLUME:/PATH]", Short: "restore deleted files, an image or a volume",
-		Long: `Restores everything that was deleted at or below a path, with its owners, modes,
-times, extended attributes, ACLs, hard links and quotas. Deleted directories
-above the path are restored too. Use --since to leave out older deletions.
+		Long: `Restores the deleted files at or below a path, with their owners, modes, times,
+extended attributes, ACLs, hard links and quotas. Deleted directories above the
+path are restored too.
 
-A restore never overwrites. An entry whose path is in use is reported and stays
-in the trash, unless it is an S3 version. Use --to to choose another path. Of
+A deleted directory returns as it was when it was deleted. Files that were
+deleted or replaced earlier stay in the trash, and the command lists them. Add
+--all to restore them too. In a directory that still exists, all deleted files
+return except empty lock files. Use --since to leave out older deletions.
+
+A restore never overwrites. If a path is in use, its entry stays in the trash,
+unless it is an S3 version, and the command fails. Use --to to choose another
+path. The command also fails if entries were purged or have lost data. Of
 several entries for one path, the newest is restored. To get an older file,
 image or volume, add --id with the ID that "ashlar trash list -json" shows.
 
@@ -128,6 +137,8 @@ path as the argument instead.
 			err := s.check(c, a)
 			switch {
 			case err != nil:
+			case all && len(a) == 0:
+				return usagef("--all applies only to files")
 			case s.image != "":
 				err = restoreDeletedImage(c.Context(), g, s.image, s.id, to)
 			case s.volume != "":
@@ -135,9 +146,9 @@ path as the argument instead.
 					g.sayf("restored volume %s", cmp.Or(to, s.volume))
 				}
 			default:
-				err = restoreDeletedFiles(c.Context(), g, &s, a[0], to)
+				err = restoreDeletedFiles(c.Context(), g, &s, a[0], to, all)
 			}
-			if ashlar.KindOf(err) == ashlar.Exist {
+			if ashlar.KindOf(err) == ashlar.Exist && len(a) == 0 {
 				err = hintf(err, "a restore never overwrites; give a free name with --to")
 			}
 			return err
@@ -148,6 +159,7 @@ path as the argument instead.
 	f.StringVar(&s.image, "image", "", "restore the deleted image [POOL/]NAME with its snapshots")
 	f.StringVar(&s.volume, "volume", "", "restore the deleted volume of this name with its snapshots")
 	f.Uint64Var(&s.id, "id", 0, "restore the entry with this ID instead of the newest of its name")
+	f.BoolVar(&all, "all", false, "also restore files that were deleted before their directory, and lock files")
 	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
 	return c
 }
@@ -188,7 +200,7 @@ func restoreDeletedImage(ctx context.Context, g *global, name string, id uint64,
 	})
 }
 
-func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg, to string) error {
+func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg, to string, all bool) error {
 	f, err := s.filter(arg)
 	if err != nil {
 		return err
@@ -200,43 +212,43 @@ func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg,
 	}
 	return g.admin(func(conn *admin.Conn) error {
 		b := newBar(g, "restoring", 0, false)
-		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: to, Progress: b.set})
-		if b.done(err); err != nil {
+		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: to, All: all, Progress: b.set})
+		switch b.done(err); {
+		case done.Restored+done.Skipped+done.Earlier+done.Purged+done.Missing > 0 || err == nil:
+		case ashlar.KindOf(err) == ashlar.Exist:
+			return hintf(err, "a restore never overwrites; give a free name with --to")
+		default:
 			return err
 		}
 		if g.json {
-			err = printJSON(g.Out, done)
-		} else {
-			printTrashRestore(g, f, &done)
+			return cmp.Or(err, printJSON(g.Out, done))
 		}
-		switch {
-		case err != nil:
-		case done.Purged > 0:
-			err = failf(ashlar.IO, "cannot restore %s: they were purged from the trash during the restore; `ashlar events --kind trash` shows why", entriesText(done.Purged))
-		case done.Missing > 0:
-			err = hintf(failf(ashlar.IO, "the restore is incomplete: the trash had already purged at least %s below %s", entriesText(done.Missing), f),
-				"restore the missing files from a snapshot or a backup; `ashlar events --kind trash` shows early purges")
-		case done.Restored == 0 && done.Skipped > 0:
-			err = failf(ashlar.Exist, "cannot restore %s: the path of every matching entry is in use", f)
-		}
+		f.Path = cmp.Or(to, f.Path)
+		printTrashRestore(g, f, &done)
 		return err
 	})
 }
 
 func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore) {
-	g.sayf("restored %s", entriesText(done.Restored))
-	if done.Skipped > 0 {
-		g.sayf("left %s in the trash, because the path is in use:", entriesText(done.Skipped))
-		for _, path := range done.SkippedPaths {
+	list := func(n uint64, paths []string, reason string) {
+		g.sayf("left %s in the trash, %s:", entriesText(n), reason)
+		for _, path := range paths {
 			g.sayf("  %s:%s", f.Volume, ashlar.Printable(path))
 		}
-		if more := done.Skipped - uint64(len(done.SkippedPaths)); more > 0 {
-			g.sayf("  and %d more", more)
+		if more := n - uint64(len(paths)); more > 0 {
+			g.sayf("  and %d more, which `ashlar trash list %s` shows", more, shellQuoted(f.String()))
 		}
-		g.sayf("a directory counts as in use if more users can enter it than the deleted one; --to restores to another path")
 	}
-	if done.Damaged > 0 {
-		g.sayf("warning: %d of the restored files had data in a placement group that was given up; `ashlar lost history` shows the loss", done.Damaged)
+	g.sayf("restored %s", entriesText(done.Restored))
+	if done.Earlier > 0 {
+		list(done.Earlier, done.EarlierPaths, "deleted or replaced earlier")
+		g.sayf("to restore them too, if their paths are free: ashlar trash restore %s --all", shellQuoted(f.String()))
+	}
+	if done.Skipped > 0 {
+		list(done.Skipped, done.SkippedPaths, "because the path is in use")
+		first := done.SkippedPaths[0]
+		g.sayf("a directory counts as in use if more users can enter it than the deleted one")
+		g.sayf("to restore the first under another name: ashlar trash restore %s --to %s", shellQuoted(f.Volume+":"+first), shellQuoted(first+".restored"))
 	}
 }
 
@@ -262,14 +274,12 @@ To keep such a file, restore one of its links first.
 			if err := s.check(c, a); err != nil {
 				return err
 			}
-			if !force {
-				what := "its entries permanently"
-				if len(a) > 0 {
-					what += ", and can also delete their hard links elsewhere in the trash"
+			return g.admin(func(conn *admin.Conn) error {
+				if !force {
+					return refuseTrashEmpty(c.Context(), conn, &s, a)
 				}
-				return usagef("emptying the trash deletes %s; check them with `ashlar trash list`, then add --force", what)
-			}
-			return g.admin(func(conn *admin.Conn) error { return runTrashEmpty(c.Context(), g, conn, &s, a) })
+				return runTrashEmpty(c.Context(), g, conn, &s, a)
+			})
 		},
 	}
 	s.addTimeFlags(c)
@@ -279,6 +289,35 @@ To keep such a file, restore one of its links first.
 	f.Uint64Var(&s.id, "id", 0, "delete only the entry with this ID, including a directory's contents")
 	f.BoolVar(&force, "force", false, "confirm the permanent deletion")
 	return c
+}
+
+// refuseTrashEmpty returns an error that says what emptying the trash would delete.
+func refuseTrashEmpty(ctx context.Context, conn *admin.Conn, s *trashSelection, a []string) error {
+	const refusal = "nothing was deleted: emptying the trash permanently deletes %s; check with `ashlar trash list %s`, then add --force"
+	switch {
+	case s.volume != "":
+		return usagef(refusal, "the deleted volume "+s.volume+" with its files and snapshots", "--volumes")
+	case s.image != "":
+		return usagef(refusal, "the deleted image "+s.image+" with its snapshots", "--images")
+	}
+	f, err := s.filter(a[0])
+	if err != nil {
+		return err
+	}
+	f.ID = 0
+	list, err := conn.Trash(ctx, f, 0)
+	if err != nil {
+		return err
+	}
+	var size uint64
+	for _, e := range list {
+		size += e.Size
+	}
+	what := fmt.Sprintf("%s with %s at or below %s", entriesText(uint64(len(list))), table.Size(size).Text, f)
+	if s.id != 0 {
+		what = fmt.Sprintf("the entry %d and its contents, out of %s", s.id, what)
+	}
+	return usagef(refusal, what+", and can also delete their hard links elsewhere in the trash", shellQuoted(f.String()))
 }
 
 func runTrashEmpty(ctx context.Context, g *global, conn *admin.Conn, s *trashSelection, a []string) (err error) {

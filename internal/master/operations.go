@@ -63,7 +63,7 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.evaluated(ctx, o)
 	case *wire.WatchName:
 		return l.watchName(ctx, o, body)
-	case *wire.GetObject, *wire.ListObjects, *wire.ListParts, *wire.ListTrash:
+	case *wire.GetObject, *wire.ListObjects, *wire.ListParts, *wire.ListTrash, *wire.ListRemovals:
 		return l.readBucket(ctx, o)
 	case *wire.Open, *wire.TestLock, *wire.RecallDelegations:
 		return l.evaluated(ctx, o)

@@ -156,7 +156,15 @@ type Remove struct {
 	Name   string
 	Dir    bool
 	Closed ashlar.Inode
+	// Deleter, unless 0, identifies the process or the call that removes the name. The trash records it.
+	Deleter uint32
 }
+
+// The flags in the encoding of a Remove.
+const (
+	removeDir     uint8 = 1 << iota
+	removeDeleter       // the field Deleter follows
+)
 
 // Kind implements Message.
 func (*Remove) Kind() Kind { return kindRemove }
@@ -165,8 +173,24 @@ func (*Remove) Kind() Kind { return kindRemove }
 func (m *Remove) Fields(c *Codec) {
 	U64(c, &m.Parent)
 	Text(c, &m.Name, nameMax)
-	Bool(c, &m.Dir)
+	var flags uint8
+	if m.Dir {
+		flags |= removeDir
+	}
+	if m.Deleter != 0 {
+		flags |= removeDeleter
+	}
+	U8(c, &flags)
 	U64(c, &m.Closed)
+	if flags&removeDeleter != 0 {
+		U32(c, &m.Deleter)
+	}
+	if !c.reading {
+		return
+	}
+	if m.Dir = flags&removeDir != 0; flags > removeDir|removeDeleter || flags&removeDeleter != 0 && m.Deleter == 0 {
+		c.Fail("a removal has the invalid flags %#x", flags)
+	}
 }
 
 // Flags of Rename, as renameat2(2) numbers them.

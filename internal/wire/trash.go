@@ -15,6 +15,8 @@ const (
 	kindEraseVolume   Kind = 927
 	kindListTrashGaps Kind = 928 // since 0.12.0
 	kindTrashGaps     Kind = 929
+	kindListRemovals  Kind = 1800 // since 0.16.0
+	kindRemovalPage   Kind = 1801
 )
 
 var (
@@ -28,6 +30,8 @@ var (
 	_ = registerChange[EraseVolume]()
 	_ = register[ListTrashGaps]()
 	_ = register[TrashGaps]()
+	_ = register[ListRemovals]()
+	_ = register[RemovalPage]()
 )
 
 // Limits of these messages.
@@ -95,6 +99,20 @@ type TrashEntry struct {
 	Image []byte
 }
 
+func codeTrashEntry(c *Codec, e *TrashEntry) {
+	U64(c, &e.ID)
+	Text(c, &e.Path, trashPathMax)
+	U64(c, &e.Inode)
+	U64(c, &e.Parent)
+	U8(c, &e.Type)
+	U64(c, &e.Size)
+	U32(c, &e.Owner)
+	I64(c, &e.Deleted)
+	U32(c, &e.DeletedBy)
+	Bool(c, &e.Damaged)
+	Blob(c, &e.Image, ashlar.XattrValueMax)
+}
+
 // TrashPage is a part of a listing. It can be empty although more follows. Next is 0 after the last page.
 type TrashPage struct {
 	Entries []TrashEntry
@@ -106,18 +124,50 @@ func (*TrashPage) Kind() Kind { return kindTrashPage }
 
 // Fields implements Message.
 func (m *TrashPage) Fields(c *Codec) {
-	List(c, &m.Entries, TrashPageMax, func(c *Codec, e *TrashEntry) {
-		U64(c, &e.ID)
-		Text(c, &e.Path, trashPathMax)
-		U64(c, &e.Inode)
-		U64(c, &e.Parent)
-		U8(c, &e.Type)
-		U64(c, &e.Size)
-		U32(c, &e.Owner)
-		I64(c, &e.Deleted)
-		U32(c, &e.DeletedBy)
-		Bool(c, &e.Damaged)
-		Blob(c, &e.Image, ashlar.XattrValueMax)
+	List(c, &m.Entries, TrashPageMax, codeTrashEntry)
+	U64(c, &m.Next)
+}
+
+// ListRemovals is ListTrash with the circumstances of each entry. Answer: RemovalPage.
+type ListRemovals struct{ ListTrash }
+
+// Kind implements Message.
+func (*ListRemovals) Kind() Kind { return kindListRemovals }
+
+// Removal is a TrashEntry with the facts that tell one deletion of a tree from another.
+type Removal struct {
+	TrashEntry
+	// Created and Removed are the times at which the file was created and the name was removed. Unlike
+	// Deleted, they do not include the time that a client has buffered the change.
+	Created, Removed int64
+	Deleter          uint32 // as in Remove
+	// Siblings is the number of names that the directory had afterwards.
+	Siblings uint64
+	// Replaced says that a rename or an upload has given the name to another file.
+	Replaced bool
+	// ParentDeleted says that the directory was deleted afterwards. It may have been restored since.
+	ParentDeleted bool
+}
+
+// RemovalPage is as TrashPage.
+type RemovalPage struct {
+	Entries []Removal
+	Next    uint64
+}
+
+// Kind implements Message.
+func (*RemovalPage) Kind() Kind { return kindRemovalPage }
+
+// Fields implements Message.
+func (m *RemovalPage) Fields(c *Codec) {
+	List(c, &m.Entries, TrashPageMax, func(c *Codec, r *Removal) {
+		codeTrashEntry(c, &r.TrashEntry)
+		I64(c, &r.Created)
+		I64(c, &r.Removed)
+		U32(c, &r.Deleter)
+		U64(c, &r.Siblings)
+		Bool(c, &r.Replaced)
+		Bool(c, &r.ParentDeleted)
 	})
 	U64(c, &m.Next)
 }

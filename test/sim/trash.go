@@ -52,19 +52,23 @@ func (w *worker) deleteAndRestore() {
 	name := fmt.Sprintf("%d-%x", w.id, w.rng.Uint64())
 	defer func() { w.c.trace.add("client %d deletes and restores %s: %v", w.id, name, err) }()
 	var top, dir, file, back wire.Entry
-	var page wire.TrashPage
+	var page wire.RemovalPage
+	deleter := uint32(w.id) + 1
 	var reply wire.TrashResults
 	do(&wire.Lookup{Parent: w.c.volume.Root, Name: withTrash}, &top)
 	do(&wire.Make{Parent: top.Attr.Inode, Name: name, Type: ashlar.TypeDir, Mode: 0o750}, &dir)
 	do(&wire.Make{Parent: dir.Attr.Inode, Name: "file", Type: ashlar.TypeFile, Mode: 0o640}, &file)
-	do(&wire.Remove{Parent: dir.Attr.Inode, Name: "file"}, &wire.Entry{})
+	do(&wire.Remove{Parent: dir.Attr.Inode, Name: "file", Deleter: deleter}, &wire.Entry{})
 	do(&wire.Remove{Parent: top.Attr.Inode, Name: name, Dir: true}, &wire.Entry{})
-	list := &wire.ListTrash{Volume: w.c.volume.ID, Path: "/" + withTrash + "/" + name + "/file"}
+	list := &wire.ListRemovals{ListTrash: wire.ListTrash{Volume: w.c.volume.ID, Path: "/" + withTrash + "/" + name + "/file"}}
 	for do(list, &page) && len(page.Entries) == 0 && page.Next != 0 {
 		list.Before = page.Next
 	}
 	if err != nil || exTrashEntryMissing.applies(len(page.Entries) == 0) { // the trash has given way
 		return
+	}
+	if e := page.Entries[0]; e.Deleter != deleter || e.Replaced || e.Siblings != 0 || !e.ParentDeleted {
+		w.wrong("%s/file was removed by deleter %d before its directory, but has the entry %+v", name, deleter, e)
 	}
 	if !do(&wire.RestoreTrash{TrashBatch: wire.TrashBatch{Volume: list.Volume, IDs: []uint64{page.Entries[0].ID}}}, &reply) || exTrashEntryMissing.applies(reply.Results[0] != wire.TrashDone) {
 		return

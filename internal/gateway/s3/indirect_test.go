@@ -115,7 +115,9 @@ func (s *site) snapshot() client.VolumeSnapshot {
 func (s *site) restoreTrash() access {
 	s.must(s.v.Sync())
 	_, err := s.admin.RestoreTrash(s.ctx, admin.TrashFilter{Volume: s.Name}, admin.RestoreOptions{})
-	s.must(err)
+	if !errors.Is(err, ashlar.Exist) { // some paths are in use
+		s.must(err)
+	}
 	return s.byPath("b/")
 }
 

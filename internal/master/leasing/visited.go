@@ -37,7 +37,7 @@ func (v *Visited) AddListed(reply wire.Message) {
 // another session may have changed under an exclusive lease.
 func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
 	switch o.Body.(type) {
-	case wire.BucketMessage, *wire.ListTrash, *wire.RestoreTrash:
+	case wire.BucketMessage, *wire.ListTrash, *wire.ListRemovals, *wire.RestoreTrash:
 	default:
 		return meta.Evaluate(tx, env, o)
 	}

@@ -2,7 +2,6 @@ package fusefs
 
 import (
 	"context"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -288,13 +287,7 @@ func (f *filesystem) killPrivileges(ctx context.Context, h *openFile, by *fuse.I
 // groups returns the caller's supplementary groups, of which the kernel does
 // not tell with a request.
 func groups(h *fuse.InHeader) (out []uint32) {
-	b, err := os.ReadFile("/proc/" + strconv.FormatUint(uint64(h.Pid), 10) + "/status")
-	if err != nil {
-		return nil
-	}
-	_, rest, _ := strings.Cut(string(b), "\nGroups:")
-	list, _, _ := strings.Cut(rest, "\n")
-	for _, f := range strings.Fields(list) {
+	for f := range strings.FieldsSeq(threadStatus(h.Pid, "Groups")) {
 		if n, err := strconv.ParseUint(f, 10, 32); err == nil && len(out) < ashlar.GroupsMax {
 			out = append(out, uint32(n))
 		}

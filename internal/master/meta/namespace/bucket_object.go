@@ -109,6 +109,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 		return nil, err
 	}
 	b.env.Discarded.creates(s)
+	b.trashWork.replacing = true
 	id, err := b.supersede(s, current) // first, so that the quota counts only the difference
 	if err != nil {
 		return nil, err

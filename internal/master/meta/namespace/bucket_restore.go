@@ -143,6 +143,7 @@ func (o bucketsOp) replaceObject(m *wire.RestoreObject, i *Inode) (bool, error) 
 		return false, err
 	}
 	b.env.Discarded.creates(s)
+	b.trashWork.replacing = true
 	if r.Version, err = b.supersede(s, current); err != nil {
 		return false, err
 	}

@@ -209,7 +209,7 @@ func (o *op) makeDirectory(parent *Inode, name string, flags uint8) (*Inode, err
 // removeDirectory removes an empty directory.
 func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 	o.quota().noteQuota(dir, false)
-	o.trash().deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir)
+	o.trash().deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir, 0)
 	o.put(parent)
 }
 

@@ -347,7 +347,7 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		if b.summaries().mayHaveSummary(i) { // dropSummary would look up the name and the summary
 			b.tx.Delete(key.Summary(dir.Attr.Inode, s.name))
 		}
-		b.trash().deleteName(dir, s.name, s.entry, i)
+		b.trash().deleteName(dir, s.name, s.entry, i, 0)
 		b.put(dir)
 		return nil
 	case inFolder:

@@ -53,7 +53,7 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 	}
 	o.quota().noteQuota(i, false)
 	o.summaries().dropSummary(i)
-	o.trash().deleteName(dir, m.Name, d, i)
+	o.trash().deleteName(dir, m.Name, d, i, m.Deleter)
 	o.put(dir)
 	o.say(o.name).sayName(m.Parent, m.Name).say("inode").sayInode(d.Inode)
 	return o.entry(i), nil

@@ -237,7 +237,7 @@ func (o *op) moveName(v *move) {
 		cookie = v.toD.Cookie
 		o.setName(v.newDir.Attr.Inode, v.NewName, Dentry{v.from.Attr.Inode, v.from.Attr.Type, cookie})
 		o.touch(v.newDir)
-		o.trash().trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime)
+		o.trash().trashName(v.newDir, v.NewName, v.to, v.newDir.Attr.Mtime, removal{Replaced: true})
 		o.unlink(v.to, v.newDir.Attr.Inode, cookie)
 		// One directory came and one went, or none: newDir's Nlink stands.
 	}

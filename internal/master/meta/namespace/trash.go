@@ -28,6 +28,9 @@ type trashWork struct {
 	// splitsJournals is as in Call.
 	splitsJournals bool
 
+	// replacing says that the operation gives the names that it deletes to other files.
+	replacing bool
+
 	liveVolume ashlar.VolumeID // is known not to be deleted
 	bytes      int             // that links and layouts have added to the commit
 
@@ -109,16 +112,16 @@ func variableBytes(i *Inode) int {
 }
 
 // deleteName takes a name out of a directory, and puts it into the trash. The caller writes the directory.
-func (o trashOp) deleteName(dir *Inode, name string, d Dentry, i *Inode) {
+func (o trashOp) deleteName(dir *Inode, name string, d Dentry, i *Inode, deleter uint32) {
 	before := dir.Attr.Mtime
 	o.dropName(dir, name, d)
-	o.trashName(dir, name, i, before)
+	o.trashName(dir, name, i, before, removal{Deleter: deleter, Replaced: o.trashWork.replacing})
 	o.unlink(i, dir.Attr.Inode, d.Cookie)
 }
 
 // trashName adds the entry for a name that unlink is about to take from an inode. mtime is the
 // modification time that dir had with the name.
-func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
+func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64, r removal) {
 	v, ok := o.admittingVolume(i)
 	if !ok || o.holdOf(i).Entries > 0 { // a bucket keeps the file as an old version
 		return
@@ -126,7 +129,8 @@ func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 	if o.snapshots().inScheduledClone(v, dir, name, i) { // deleted snapshots do not go to the trash
 		return
 	}
-	e := &trashEntry{Parent: dir.Attr.Inode, Name: name, MtimeBefore: mtime, MtimeAfter: dir.Attr.Mtime}
+	r.Siblings, r.ParentGen = dir.Entries, dir.Attr.Gen
+	e := &trashEntry{Parent: dir.Attr.Inode, Name: name, MtimeBefore: mtime, MtimeAfter: dir.Attr.Mtime, removal: r}
 	o.in(i)
 	if a := o.quota().heads(i); a != nil {
 		e.BytesLimit, e.InodesLimit = a.BytesLimit, a.InodesLimit
@@ -137,7 +141,7 @@ func (o trashOp) trashName(dir *Inode, name string, i *Inode, mtime int64) {
 // trashKey adds the entry for an object without a path, if the object was the last reference to its file.
 func (b *bucketOp) trashKey(object string, i *Inode) {
 	if i.Attr.Nlink == 0 && b.holdOf(i).Entries == 0 && b.trash().admits(i) {
-		b.trash().addDeletion(i, &trashEntry{Parent: b.Root, Name: object, IsKey: true}, true)
+		b.trash().addDeletion(i, &trashEntry{Parent: b.Root, Name: object, IsKey: true, removal: removal{Replaced: b.trashWork.replacing}}, true)
 	}
 }
 
@@ -181,7 +185,7 @@ func (o trashOp) addEntry(v ashlar.VolumeID, e *trashEntry) {
 		t.First = t.Last
 	}
 	e.id, e.Clock = t.Last, o.trashClock()
-	o.tx.Set(key.TrashEntry(v, e.id), key.EncodeSize(e, 80+len(e.Name)))
+	o.tx.Set(key.TrashEntry(v, e.id), key.EncodeSize(e, 96+len(e.Name)))
 }
 
 func (o trashOp) dropEntry(v ashlar.VolumeID, id uint64) {
@@ -287,6 +291,8 @@ func (o trashOp) dispatchTrash(body wire.Message) (reply wire.Message, handled b
 		reply, err = o.setTrash(m)
 	case *wire.ListTrash:
 		reply, err = o.listTrash(m)
+	case *wire.ListRemovals:
+		reply, err = o.listRemovals(&m.ListTrash)
 	case *wire.ListTrashGaps:
 		reply, err = o.listGaps(m)
 	case *wire.RestoreTrash:

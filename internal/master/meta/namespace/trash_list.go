@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -95,8 +96,21 @@ func (p trashPaths) of(o *op, ino ashlar.Inode) string {
 	return path
 }
 
-// listTrash evaluates wire.ListTrash. One page covers a range of entry numbers.
+// listTrash evaluates wire.ListTrash.
 func (o trashOp) listTrash(m *wire.ListTrash) (wire.Message, error) {
+	removals, err := o.listRemovals(m)
+	if err != nil {
+		return nil, err
+	}
+	page := &wire.TrashPage{Next: removals.Next}
+	for n := range removals.Entries {
+		page.Entries = append(page.Entries, removals.Entries[n].TrashEntry)
+	}
+	return page, nil
+}
+
+// listRemovals evaluates wire.ListRemovals. One page covers a range of entry numbers.
+func (o trashOp) listRemovals(m *wire.ListTrash) (*wire.RemovalPage, error) {
 	o.name = "list trash"
 	vol, err := o.liveVolume(m.Volume)
 	if err != nil {
@@ -107,7 +121,7 @@ func (o trashOp) listTrash(m *wire.ListTrash) (wire.Message, error) {
 	if m.Before != 0 {
 		hi = min(hi, m.Before)
 	}
-	page := &wire.TrashPage{}
+	page := &wire.RemovalPage{}
 	if t.Entries == 0 || hi <= t.First {
 		return page, o.damage
 	}
@@ -116,6 +130,7 @@ func (o trashOp) listTrash(m *wire.ListTrash) (wire.Message, error) {
 		page.Next = lo
 	}
 	entries, paths, size := o.scanEntries(m.Volume, lo, hi, wire.TrashPageMax), trashPaths{}, 0
+	var dir *Inode // of the previous entry
 	top := strings.TrimSuffix(m.Path, "/")
 	for n := len(entries) - 1; n >= 0; n-- {
 		e := entries[n]
@@ -131,7 +146,14 @@ func (o trashOp) listTrash(m *wire.ListTrash) (wire.Message, error) {
 			continue
 		}
 		if i := o.restorable(e); i != nil {
-			shown := o.showEntry(e, i, path, isImageVolume(vol))
+			if dir == nil || dir.Attr.Inode != e.Parent {
+				dir = o.inodeIfAny(e.Parent)
+			}
+			shown := wire.Removal{
+				TrashEntry: o.showEntry(e, i, path, isImageVolume(vol)), Created: i.Attr.Btime, Removed: cmp.Or(e.MtimeAfter, e.Time),
+				Deleter: e.Deleter, Siblings: e.Siblings, Replaced: e.Replaced,
+				ParentDeleted: dir != nil && (dir.Attr.Nlink == 0 || e.ParentGen != 0 && e.ParentGen != dir.Attr.Gen),
+			}
 			page.Entries, size = append(page.Entries, shown), size+len(path)+len(shown.Image)
 		}
 	}

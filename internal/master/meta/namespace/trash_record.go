@@ -53,13 +53,22 @@ type trashEntry struct {
 	MtimeBefore, MtimeAfter int64
 	// The quota of a directory.
 	BytesLimit, InodesLimit uint64
+	removal
 
 	id uint64 // from the key
 }
 
-// Fields implements key.Record.
+// removal has the circumstances of a deletion. See wire.Removal.
+type removal struct {
+	Deleter   uint32
+	Replaced  bool
+	Siblings  uint64
+	ParentGen uint32 // changes when the directory is restored; 0 if it is not known
+}
+
+// Fields implements key.Record. Version 1 has no removal.
 func (e *trashEntry) Fields(c *wire.Codec) {
-	key.Version(c, 1)
+	extended := key.Extended(c, e.removal != removal{})
 	e.fields(c)
 	wire.U64(c, &e.Inode)
 	wire.U64(c, &e.Parent)
@@ -70,6 +79,12 @@ func (e *trashEntry) Fields(c *wire.Codec) {
 	wire.I64(c, &e.MtimeAfter)
 	wire.U64(c, &e.BytesLimit)
 	wire.U64(c, &e.InodesLimit)
+	if extended {
+		wire.U32(c, &e.Deleter)
+		wire.Bool(c, &e.Replaced)
+		wire.U64(c, &e.Siblings)
+		wire.U32(c, &e.ParentGen)
+	}
 }
 
 // trashMark is the record of an inode whose last name is in the trash.

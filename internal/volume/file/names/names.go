@@ -83,9 +83,17 @@ func (t *Tree) Link(ctx context.Context, cred ashlar.Cred, ino, parent ashlar.In
 	return t.DoEntry(ctx, cred, m)
 }
 
+type deleterKey struct{}
+
+// WithDeleter returns a context whose removals name their deleter. See wire.Remove.
+func WithDeleter(ctx context.Context, deleter uint32) context.Context {
+	return context.WithValue(ctx, deleterKey{}, deleter)
+}
+
 // Remove takes a name away: unlink, or rmdir with dir.
 func (t *Tree) Remove(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode, name string, dir bool) (ashlar.Attr, error) {
 	m := &wire.Remove{Parent: parent, Name: name, Dir: dir}
+	m.Deleter, _ = ctx.Value(deleterKey{}).(uint32)
 	if a, ok := t.ChangeHere(&cred, m); ok {
 		return a, nil
 	}
