@@ -81,6 +81,11 @@ func (h *holder) awaitRecall(ino ashlar.Inode) {
 	eventually(h.c.t, "the lease is recalled", func() bool { _, ok := h.asked()[ino]; return ok })
 }
 
+// extend reports a new size of a file.
+func (h *holder) extend(ino ashlar.Inode, size uint64) {
+	h.c.do(h.Conn, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: size}, &wire.Entry{})
+}
+
 // tryRaise asks for the exclusive lease on an inode, and reports whether it was granted.
 func (h *holder) tryRaise(ino ashlar.Inode) bool {
 	h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: ino})
@@ -107,7 +112,7 @@ func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
 				h.awaitRecall(ino)
 				pending(t, "the read", reading)
 				size++
-				g.c.do(h.Conn, &wire.Commit{Inode: file.Inode, Layer: file.Data.Layer, Gen: file.Data.Gen, Size: size}, &wire.Entry{})
+				h.extend(file.Inode, size)
 				h.give(ino, ashlar.LeaseShared, false)
 				ended(t, "the read", reading)
 			}
@@ -129,7 +134,7 @@ func TestAListingFromSummariesRecallsLeases(t *testing.T) {
 		var page wire.ObjectPage
 		reading := g.begin(&wire.ListObjects{BucketRef: testBucket, Limit: 9, Brief: true}, &page)
 		h.awaitRecall(file.Inode)
-		g.c.do(h.Conn, &wire.Commit{Inode: file.Inode, Layer: file.Data.Layer, Gen: file.Data.Gen, Size: file.Size + 1}, &wire.Entry{})
+		h.extend(file.Inode, file.Size+1)
 		h.give(file.Inode, ashlar.LeaseShared, false)
 		ended(t, "the listing", reading)
 		if len(page.Objects) != 1 || page.Objects[0].Size != file.Size+1 {

@@ -50,7 +50,7 @@ type VersionID uint64
 const (
 	// LatestVersion selects the newest version in a request.
 	LatestVersion VersionID = 0
-	// NullVersion is the ID of a version that was written without versioning, or by another protocol.
+	// NullVersion is the ID of a version that was uploaded without versioning.
 	NullVersion VersionID = 1
 )
 

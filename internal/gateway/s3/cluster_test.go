@@ -88,6 +88,8 @@ func TestOnACluster(t *testing.T) {
 		{"a copy takes or replaces the metadata", (*world).copies},
 		{"parts become an object with checksums", (*world).multipart},
 		{"versions and delete markers", (*world).versions},
+		{"a change of a file keeps the version of its object", (*world).changedVersions},
+		{"a file's version ID changes with its content", (*world).versionsOfFiles},
 		{"a locked version cannot be deleted", (*world).locks},
 		{"a bucket's configuration shows at every gateway", (*world).configuration},
 		{"unsupported requests change nothing", (*world).unsupported},

@@ -99,8 +99,12 @@ func (s *site) byKey(query string) access {
 // oldVersions hides each file behind a delete marker, and then calls change.
 func (s *site) oldVersions(change func(dir, marker string)) access {
 	s.ok(put, "?versioning", enableVersioning)
-	s.each(func(dir string) { change(dir, s.ok(del, dir+"/file", "").Version()) })
-	return s.byKey("?versionId=null")
+	ids := map[string]string{}
+	s.each(func(dir string) {
+		ids[dir] = s.ok(head, dir+"/file", "").Version()
+		change(dir, s.ok(del, dir+"/file", "").Version())
+	})
+	return func(u user, dir string) bool { return s.byKey("?versionId="+ids[dir])(u, dir) }
 }
 
 func (s *site) removeAll() { s.each(func(dir string) { s.must(s.v.RemoveAll("b/" + dir)) }) }

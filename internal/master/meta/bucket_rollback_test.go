@@ -29,6 +29,23 @@ func (w *bucketWorld) setLegalHold(name string) {
 	w.must(&wire.SetObject{BucketRef: w.ref, Key: name, SetLegalHold: true, Lock: wire.ObjectLock{LegalHold: wire.LegalHoldOn}})
 }
 
+func TestAChangeOfAFileKeepsTheVersionOfEachOfItsKeys(t *testing.T) {
+	w := newBucketWorld(t, 1, wire.BucketSettings{Versioning: wire.VersioningEnabled})
+	uploaded := w.put("f", 5)
+	f := w.at("/b/f")
+	w.must(&wire.Link{Inode: f, Parent: w.at("/b"), Name: "g"})
+	w.overwrite(f)
+	for _, name := range []string{"f", "g"} {
+		if o := w.get(name, uploaded.Version); o.Latest || o.Inode == f || o.Size != 5 || o.Info.ETag != uploaded.Info.ETag {
+			t.Errorf("the uploaded version of %s is %+v", name, o)
+		}
+	}
+	if n := len(w.listAll(wire.ListVersions)); n != 4 {
+		t.Errorf("two keys have %d versions after several changes, want 4", n)
+	}
+	w.checkInvariants()
+}
+
 func TestAChangedFileCannotGetItsOldETagAndVersionIDBack(t *testing.T) {
 	w := newBucketWorld(t, 1, withLock)
 	w.finishUpgrade()
@@ -48,9 +65,9 @@ func TestARollbackDoesNotReplaceLockedBytesThatHaveTheOldETag(t *testing.T) {
 	twin.Info.ETag = f.Info.ETag
 	w.must(twin)
 	source, target := w.at("/b/twin"), w.at("/b/f")
-	w.must(&wire.ImportBucket{BucketRef: w.ref, Traits: wire.BucketTraits{Settings: withLock}})
 	id := w.snapshot()
 	w.overwrite(target)
+	w.must(&wire.ImportBucket{BucketRef: w.ref, Traits: wire.BucketTraits{Settings: withLock}})
 	w.must(&wire.SetAttr{Inode: target, Valid: wire.SetMtime, Mtime: w.load(source).Attr.Mtime})
 	w.must(&wire.RestoreObject{Source: w.inSnapshot(source), Target: target})
 	w.setLegalHold("f")

@@ -264,7 +264,7 @@ func TestTheCloneOfALockedFileIsAnOrdinaryFile(t *testing.T) {
 	w := newBucketWorld(t, 0, withLock)
 	o := w.putLocked("a", wire.ObjectLock{Mode: wire.Compliance, Until: int64(time.Hour)})
 	clone := w.must(&wire.Clone{Source: o.Inode, Parent: w.at("/b"), Name: "copy"}).(*wire.Entry).Attr.Inode
-	if got := w.get("copy", wire.LatestVersion); got.Lock != (wire.ObjectLock{}) || got.Version != wire.NullVersion {
+	if got := w.get("copy", wire.LatestVersion); got.Lock != (wire.ObjectLock{}) || got.Version == o.Version {
 		t.Errorf("%+v", got)
 	}
 	w.must(&wire.Reserve{Inode: clone, Len: 1})

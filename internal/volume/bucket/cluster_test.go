@@ -400,11 +400,12 @@ func (w *world) oldVersions() {
 	}
 	v.expectVersion("open", first, "first")
 
-	// The version is writable again when it becomes current.
+	// The file is writable again when it becomes current, and a write keeps its version.
 	_, err = v.b.Delete(w.Ctx, wire.DeleteObject{Key: "open", Version: v.open("open", 0).Object.Version})
 	w.must(err)
 	w.overwrite("old/open", 0)
-	v.expectVersion("open", first, "changed")
+	v.expectVersion("open", first, "first")
+	v.expectVersion("open", wire.LatestVersion, "changed")
 
 	v.put("linked", []byte("first"))
 	first = v.open("linked", 0).Object.Version

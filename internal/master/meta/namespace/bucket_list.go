@@ -320,7 +320,7 @@ func (l *lister) resume(current []*version) (_ []*version, from uint64, below wi
 	switch {
 	case ok:
 		return nil, ^position + 1, math.MaxUint64, nil
-	case last == wire.NullVersion: // it has no place in the order of IDs, so no version may be left out
+	case !isOrdered(last): // no version may be left out
 		return current, 0, math.MaxUint64, err
 	}
 	return current, 0, last, err

@@ -56,7 +56,10 @@ func recordOf(a *ashlar.Attr, value []byte) (r objectRecord, own bool) {
 	if len(value) > 0 && key.Decode(value, &r) != nil {
 		r = objectRecord{}
 	}
-	if own = r.Inode == a.Inode; !own || r.Version == wire.LatestVersion {
+	switch own = r.Inode == a.Inode; {
+	case !own && a.Type == ashlar.TypeFile:
+		r.Version = generatedID(a)
+	case !own || r.Version == wire.LatestVersion:
 		r.Version = wire.NullVersion
 	}
 	switch {
@@ -75,6 +78,17 @@ func recordOf(a *ashlar.Attr, value []byte) (r objectRecord, own bool) {
 	r.Modified = a.Mtime
 	return r, own
 }
+
+// generatedID returns the version ID of a file without a record of its own. It changes with the file's content.
+func generatedID(a *ashlar.Attr) wire.VersionID {
+	const bits = 64 - ashlar.PartitionBits - 1
+	const spread = 0x9e3779b97f4a7c15 // Fibonacci hashing
+	return wire.VersionID(1<<bits | (uint64(a.Inode)*spread>>(64-bits)+a.Version)&(1<<bits-1))
+}
+
+// isOrdered reports whether an ID comes from the counter, so that it tells the age of its version. The
+// null version and generated IDs are lower than all such IDs.
+func isOrdered(id wire.VersionID) bool { return ashlar.PartitionOf(ashlar.Inode(id)) != 0 }
 
 // storeRecord writes the S3 metadata of an inode for its current content. The caller writes the inode.
 func (o bucketsOp) storeRecord(i *Inode, r *objectRecord) {

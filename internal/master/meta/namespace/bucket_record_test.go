@@ -27,7 +27,7 @@ func FuzzObjectRecord(f *testing.F) {
 		}
 		o.replaceXattr(i, recordXattr, value[:min(len(value), ashlar.XattrValueMax)])
 		r, own, err := o.buckets().loadRecord(i)
-		if err != nil || r.Version == wire.LatestVersion || !own && (r.Version != wire.NullVersion || r.Info.Parts != 0) {
+		if err != nil || r.Version == wire.LatestVersion || !own && (isOrdered(r.Version) || r.Info.Parts != 0) {
 			t.Fatalf("%+v, own %v: %v", r, own, err)
 		}
 		if _, err := wire.Encode(nil, &wire.BucketObject{Info: r.Info}); err != nil {

@@ -221,7 +221,7 @@ func (r *restorer) restoreKey(e *trashEntry, i *Inode, root ashlar.Inode, name s
 // yieldsTo reports whether a current object is older than a version, and can become an old version without a copy.
 func (b *bucketOp) yieldsTo(v *version, i *Inode, r *objectRecord) bool {
 	older := v.id < r.Version
-	if v.id == wire.NullVersion || r.Version == wire.NullVersion { // which has no place among the IDs
+	if !isOrdered(v.id) || !isOrdered(r.Version) {
 		order := cmp.Or(cmp.Compare(v.record.Arrived, r.Arrived), cmp.Compare(positionOf(v.id, v.inode), positionOf(r.Version, i)))
 		older = order < 0 && v.record.Inode == v.inode.Attr.Inode
 	}
@@ -231,7 +231,7 @@ func (b *bucketOp) yieldsTo(v *version, i *Inode, r *objectRecord) bool {
 // positionOf returns the position of a version that returns to the index. IDs and inode numbers come from the
 // same counter as positions, so it lies between the versions that were written before and after it.
 func positionOf(id wire.VersionID, i *Inode) uint64 {
-	if id == wire.NullVersion {
+	if !isOrdered(id) {
 		return uint64(i.Attr.Inode)
 	}
 	return uint64(id)

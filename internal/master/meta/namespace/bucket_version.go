@@ -148,7 +148,7 @@ func (b *bucketOp) findVersion(s *slot, current []*version, id wire.VersionID) (
 		return v, err
 	}
 	for _, v := range current { // the ID that current gave it while its own was taken
-		if id == wire.VersionID(v.inode.Attr.Inode) {
+		if id == wire.VersionID(v.inode.Attr.Inode) && (v.at == inFolder || v.record.Inode == v.inode.Attr.Inode) {
 			return v, nil
 		}
 	}
@@ -266,6 +266,14 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	if err != nil {
 		return err
 	}
+	if err := b.addSuperseded(s, v, i); err != nil {
+		return err
+	}
+	return b.vacate(s, v)
+}
+
+// addSuperseded adds a file with the content of a current object to the index of versions, and writes the inode.
+func (b *bucketOp) addSuperseded(s *slot, v *version, i *Inode) (err error) {
 	if v.at != inUnmapped {
 		b.storeOrigin(s, i)
 	}
@@ -281,7 +289,7 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	}
 	b.addOldFile(s.key, position, &oldVersion{ID: v.id, Time: b.env.Now}, i, summarized)
 	b.put(i)
-	return b.vacate(s, v)
+	return nil
 }
 
 // cloneVersion returns a file without a name that has the content and the metadata of a current
@@ -295,15 +303,20 @@ func (b *bucketOp) cloneVersion(v *version) (*Inode, error) {
 	if err != nil {
 		return nil, err
 	}
-	caller := b.cred
-	b.cred = &ashlar.Cred{} // to keep the owner and all attributes
-	i, err := b.copyInode(src, src)
-	if b.cred = caller; err != nil {
+	return b.buckets().copyVersion(src, &v.record, heads)
+}
+
+// copyVersion ends the freeze of a file, and returns its clone, which has no name. The caller counts and writes the clone.
+func (o bucketsOp) copyVersion(src *Inode, r *objectRecord, heads []ashlar.LayerID) (*Inode, error) {
+	caller := o.cred
+	o.cred = &ashlar.Cred{} // to keep the owner and all attributes
+	i, err := o.copyInode(src, src)
+	if o.cred = caller; err != nil {
 		return nil, err
 	}
 	i.Attr.Nlink = 0
-	b.buckets().storeRecord(i, &v.record)
-	return i, b.share(src, i, heads)
+	o.storeRecord(i, r)
+	return i, o.share(src, i, heads)
 }
 
 // folderFile returns an empty file without a name that has the metadata of a folder object.

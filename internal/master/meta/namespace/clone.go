@@ -153,7 +153,7 @@ func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
 	if err := o.share(from, i, heads); err != nil {
 		return nil, err
 	}
-	o.dropPrivileges(i)
+	o.contentChanged(i)
 	o.touch(i)
 	o.put(i)
 	o.say("clone").sayInode(src.Attr.Inode).say("over").sayInode(i.Attr.Inode)
@@ -241,8 +241,8 @@ func (o *op) thaw(i *Inode, heads []ashlar.LayerID) {
 	i.Object.Layer, i.Object.Gen, i.Cutting = heads[0], 1, false
 }
 
-// endFreeze ends a freeze that has made no clone. The second head passes to a restore's pending copy
-// or to the snapshots that share the file's data. Otherwise it is deleted.
+// endFreeze ends a freeze that has made no clone. The second head passes to a restore's pending copy,
+// to an old S3 version, or to the snapshots that share the file's data. Otherwise it is deleted.
 func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 	if to, err := o.takePendingCopy(r.Heads); err != nil {
 		return err
@@ -251,6 +251,11 @@ func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 		o.pools().useLayout(to)
 		o.put(to)
 		return err
+	}
+	if r.KeepsVersion {
+		if kept, err := o.buckets().keepVersion(i, r.Heads); kept || err != nil {
+			return err
+		}
 	}
 	groups := i.Object.Layout.AllGroups()
 	if err := o.stack(i, r.Heads, 0); err != nil {

@@ -32,6 +32,8 @@ type NeedCut struct {
 	Cuts    []wire.Cut // one for each group of the layout
 	// Enlarges says that the cut only prepares an image for a larger size.
 	Enlarges bool
+	// KeepsVersion says that the freeze ends by keeping the file's content as an old version of its S3 object.
+	KeepsVersion bool
 	// Op is the operation that needs the cut; BeginCut logs it, Cuts tells it
 	// to the next leader. It may be nil.
 	Op *wire.Operation
@@ -77,6 +79,9 @@ func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
 // resize makes a file size bytes long, or fails with a NeedCut. It changes
 // the record only; the caller writes it.
 func (o *op) resize(i *Inode, size uint64) error {
+	if err := o.buckets().checkVersionKept(i); err != nil {
+		return err
+	}
 	// A client takes a new size as its announcement of writes, so even a larger one ends the sharing.
 	if !o.getsFreshLayer(i, size) {
 		if err := o.snapshots().unshare(i); err != nil {
@@ -104,7 +109,7 @@ func (o *op) resize(i *Inode, size uint64) error {
 	if i.Cutting {
 		o.endCut(i, &done)
 	}
-	o.dropPrivileges(i)
+	o.contentChanged(i)
 	o.touch(i)
 	return nil
 }
@@ -198,7 +203,7 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 	case !n.Freeze && i.Attr.Nlink == 0 && IsTrashed(tx, n.Inode):
 		return o.fail(ashlar.Stale, "")
 	}
-	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size}
+	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size, KeepsVersion: n.KeepsVersion}
 	if n.Freeze {
 		p := ashlar.PartitionOf(n.Inode)
 		id, err := key.NextN(o.tx, p, key.CounterID, wire.HeadsMax)
@@ -254,6 +259,7 @@ func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
 	if err := o.setSize(i, min(i.Attr.Size, r.Size)); err != nil {
 		return err
 	}
+	o.buckets().endVersion(i)
 	o.touch(i)
 	o.put(i)
 	return o.settle()

@@ -76,8 +76,8 @@ func (o *op) open(m *wire.Open) (wire.Message, error) {
 	return o.named(i), nil
 }
 
-// writable reads a file whose data is about to change in place. If a snapshot shares the data, it fails
-// with a NeedCut.
+// writable reads a file whose data is about to change in place. If a snapshot or an S3 version needs
+// the present data, it fails with a NeedCut.
 func (o *op) writable(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.settledFile(ino)
 	if err != nil {
@@ -95,7 +95,16 @@ func (o *op) settledFile(ino ashlar.Inode) (*Inode, error) {
 	if i.Cutting {
 		return nil, o.reject(ashlar.NotReady, "a truncation or snapshot of the file is in progress")
 	}
-	return i, o.checkContent(i)
+	if err := o.checkContent(i); err != nil {
+		return nil, err
+	}
+	return i, o.buckets().checkVersionKept(i)
+}
+
+// contentChanged removes the state that applied only to the previous content of a file. The caller writes the inode.
+func (o *op) contentChanged(i *Inode) {
+	o.dropPrivileges(i)
+	o.buckets().endVersion(i)
 }
 
 // reserve evaluates wire.Reserve.
@@ -112,7 +121,7 @@ func (o *op) reserve(m *wire.Reserve) (wire.Message, error) {
 	if err := o.setSize(i, off+uint64(m.Len)); err != nil {
 		return nil, err
 	}
-	o.dropPrivileges(i)
+	o.contentChanged(i)
 	o.touch(i)
 	o.put(i)
 	o.say("reserve").sayInode(m.Inode).say("at").sayNumber(off).say("length").sayNumber(uint64(m.Len))
@@ -167,7 +176,7 @@ func behind(b *wire.Behind) *wire.SetAttr {
 
 // written notes data that was written.
 func (o *op) written(i *Inode, m *wire.Commit) {
-	o.dropPrivileges(i)
+	o.contentChanged(i)
 	changed := o.plausible(i.Attr.Ctime)
 	o.touch(i)
 	if m.Mtime != 0 { // the data was written then, and something else changed perhaps since

@@ -15,6 +15,7 @@ func records() []key.Record {
 		&Quota{}, &recount{}, &Bucket{}, &hold{}, &oldVersion{}, &upload{}, &part{}, &deletedPage{}, &mergeRecord{},
 		&volumePools{},
 		&OwnerTable{}, &OwnerUsage{}, &Usage{},
+		&trashEntry{}, &trashEntry{}, &cutRecord{},
 	}
 }
 
@@ -32,6 +33,7 @@ func FuzzRecords(f *testing.F) {
 		&Bucket{ID: 1, Root: 2}, &hold{Entries: 1}, &oldVersion{ID: 1}, &upload{SlotSize: 5}, &part{Claimed: 5}, &deletedPage{number: 3}, &mergeRecord{MergeUndecided, 7},
 		&volumePools{Revision: 2, List: []UsedPool{{ID: 1, Trashed: 5}, {ID: 2}}},
 		&OwnerTable{Volume: 1, Quotas: 2, End: 9}, &OwnerUsage{Inodes: 1, Own: wire.QuotaBytes, BytesLimit: 5}, &Usage{Inodes: 1, OwnerTable: 4},
+		&trashEntry{Name: "a"}, &trashEntry{Name: "a", removal: removal{Deleter: 7, Siblings: 2, ParentGen: 1}}, &cutRecord{Inode: 1, KeepsVersion: true},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeDir}, Entries: 1, NextCookie: 4},
 		&Inode{Attr: ashlar.Attr{Type: ashlar.TypeSymlink}, Target: "t"},
 	} {

@@ -36,6 +36,9 @@ func (o *op) layer(id ashlar.LayerID) (l Layer, ok bool, err error) {
 // stack puts heads over the layer of a file, which is frozen: the first is the
 // file's, the second another's.
 func (o *op) stack(i *Inode, heads []ashlar.LayerID, other ashlar.Inode) error {
+	if len(i.Object.Layout.Segments) == 0 { // no group has the layer, and discard would not remove its records
+		return nil
+	}
 	id := i.Object.Layer
 	l, _, err := o.layer(id)
 	if err != nil {

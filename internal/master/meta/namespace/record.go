@@ -189,6 +189,8 @@ type cutRecord struct {
 	Op []byte
 	// Heads are the layers that will lie over this one if it is frozen.
 	Heads []ashlar.LayerID
+	// KeepsVersion is as in NeedCut.
+	KeepsVersion bool
 }
 
 // cutOpMax bounds the operation in a cutRecord, in bytes.
@@ -196,7 +198,12 @@ const cutOpMax = 64 << 10
 
 // Fields implements key.Record.
 func (r *cutRecord) Fields(c *wire.Codec) {
-	v := key.VersionSince(c, 1, 3) // 1 had no operation, 2 no heads
+	v := uint8(3)
+	if c.Reading() || r.KeepsVersion {
+		v = 4
+	}
+	v = key.VersionSince(c, 1, v) // 1 had no operation, 2 no heads; 4 stands for KeepsVersion
+	r.KeepsVersion = v == 4
 	wire.U64(c, &r.Inode)
 	wire.U64(c, &r.Gen)
 	wire.U64(c, &r.Size)

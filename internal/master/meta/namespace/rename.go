@@ -48,6 +48,11 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.whiteout(v); err != nil {
 		return nil, err
 	}
+	if v.to != nil && !v.exchange() {
+		if err := o.buckets().keepReplaced(v.to); err != nil {
+			return nil, err
+		}
+	}
 	o.quota().noteQuota(v.from, true)
 	if o.summaries().dropSummary(v.from); v.to != nil {
 		o.quota().noteQuota(v.to, v.exchange())
