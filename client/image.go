@@ -141,6 +141,9 @@ func (c *Client) openImage(ctx context.Context, name string, o OpenImage) (*Imag
 	}
 	i := &Image{c: c, info: r.ImageInfo}
 	if !o.ReadOnly {
+		if err := r.checkNotIncoming(ctx, "open image"); err != nil {
+			return nil, err
+		}
 		if o.Ticket != nil {
 			i.owner, err = c.requestHandover(ctx, r, o.Ticket)
 		} else {

@@ -151,7 +151,7 @@ func (c *Client) ResizeImage(ctx context.Context, name string, size uint64, shri
 		return err
 	}
 	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
-		if err := checkGeometry(name, size, r.BlockSize); err != nil {
+		if err := errors.Join(r.checkNotIncoming(ctx, "resize image"), checkGeometry(name, size, r.BlockSize)); err != nil {
 			return err
 		}
 		was := r.Size
@@ -197,7 +197,7 @@ func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 			return err
 		}
 		gone := ashlar.Document{Name: ashlar.ImageDocument(old.pool, old.name), Version: r.version}
-		r.Name, r.version = n.name, 0
+		r.Name, r.version, r.Importing, r.Checkpoint = n.name, 0, "", "" // no transfer may resume in it
 		d, err := r.document()
 		if err != nil {
 			return err

@@ -152,7 +152,7 @@ func (c *Client) beginChanges(ctx context.Context, from, tmp imageName, d *Image
 	if _, err := c.cloneImage(ctx, from.String(), tmp.String(), d.To.UUID); err != nil {
 		return false, err
 	}
-	return false, c.ResizeImage(ctx, tmp.String(), d.To.Size, true)
+	return false, c.ResizeImage(context.WithValue(ctx, asImporter{}, true), tmp.String(), d.To.Size, true)
 }
 
 // brokenOffWait is how long an import that goes on waits for the one that was broken
@@ -164,7 +164,7 @@ const brokenOffWait = 15 * time.Second
 // OpenIncoming then waits a limited time for the image to be released.
 func (c *Client) OpenIncoming(ctx context.Context, name string, resumed bool) (*Image, error) {
 	return afterBrokenOff(ctx, resumed, func(ctx context.Context, wait bool) (*Image, error) {
-		return c.OpenImage(ctx, name, OpenImage{Wait: wait})
+		return c.OpenImage(context.WithValue(ctx, asImporter{}, true), name, OpenImage{Wait: wait})
 	})
 }
 

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -139,4 +140,16 @@ func (w *ImageChanges) publish(ctx context.Context, n imageName, d *ImageDiff) e
 		}
 		return c.putRenamed(ctx, old, r.Path(), gone, doc)
 	})
+}
+
+// asImporter marks the context of the calls with which a transfer changes its own temporary image.
+type asImporter struct{}
+
+// checkNotIncoming refuses any other change of the temporary image of a transfer, because the
+// change would become a part of the transferred snapshot.
+func (r *imageRecord) checkNotIncoming(ctx context.Context, op string) error {
+	if r.Importing == "" || !strings.HasSuffix(r.Name, ImageIncoming) || ctx.Value(asImporter{}) != nil {
+		return nil
+	}
+	return ashlar.E(op, ashlar.ReadOnly, r.Path(), errors.New("the image belongs to an unfinished transfer; finish the transfer, or abandon it by renaming or deleting the image"))
 }

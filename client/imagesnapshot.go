@@ -130,6 +130,9 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 		if s == nil {
 			return ashlar.E("roll back image", ashlar.NotExist, n.String(), nil)
 		}
+		if err := r.checkNotIncoming(ctx, "roll back image"); err != nil {
+			return err
+		}
 		if err := c.notPublished(ctx, "roll back image", r.Path()); err != nil {
 			return err
 		}

@@ -22,8 +22,9 @@ the copy through that snapshot: a volume itself changes during a transfer.
 
 A full stream needs an empty volume, or the name of a new image. A stream of
 changes needs a target that is unchanged since the older snapshot. A volume must
-have received that snapshot. Repeat an interrupted transfer to resume it.
-Concatenated streams are applied in order.
+have received that snapshot. Repeat an interrupted transfer to resume it. It
+fails if another client changes the volume before it ends. Concatenated streams
+are applied in order.
 
 A full stream can also be unpacked into a new or empty directory VOLUME:/PATH,
 or with --local into a directory or a raw file on this Linux machine. Unpacking

@@ -49,6 +49,7 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 func (l *lead) permit(r *rpc.Request) error {
 	h := &r.Peer.Holder
 	if o, ok := r.Msg.(*wire.Operation); ok {
+		o.Client = r.Peer.Incarnation
 		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
 		o.OldImageWriter = r.Peer.Build.Capability < wire.CapabilityImageWriters
 		o.OldSnapshotReader = r.Peer.Build.Capability < wire.CapabilityBucketSnapshots

@@ -23,7 +23,7 @@ import (
 // dataChanges are the changes that applications cause. They need no row in the operation table.
 const dataChanges = `CloneTemporary SetAttr Make Link Remove Rename SetXattr RemoveXattr Reserve Commit Commits Grow Accessed Journal JournalCommit
 	Replay ReserveInodes Clone CloneInto CloneTogether SetImageWriter SetLock SetName DelegateLocks ReturnLocks ReclaimLocks
-	TakeTenant AdoptTenant LapseTenant
+	TakeTenant AdoptTenant LapseTenant WatchVolume
 	StageFiles StageFilesIn PutObject DeleteObject ExpireObject SetObject SetObjectACL BeginUpload ClaimPart CommitPart AbortUpload ImportEntry ImportObject RestoreObject`
 
 func TestEveryAdministrativeChangeHasAHandlerAndAnAuditRule(t *testing.T) {

@@ -116,6 +116,8 @@ type Operation struct {
 	OldSnapshotReader bool
 	// OldCloser is not sent. The leader notes here that the client may commit a closed file without CommitClosed.
 	OldCloser bool
+	// Client is not sent. The leader notes here the incarnation of the peer, which outlasts its sessions.
+	Client ashlar.Incarnation
 }
 
 // Kind implements Message.

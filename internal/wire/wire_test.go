@@ -63,7 +63,7 @@ func fill(v reflect.Value, n *uint64, depth int) {
 func normal(m Message) {
 	switch m := m.(type) {
 	case *Operation:
-		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser = false, false, false, false
+		m.SplitsJournals, m.OldImageWriter, m.OldSnapshotReader, m.OldCloser, m.Client = false, false, false, false, 0
 	case *Write:
 		m.Data = nil
 	case *Forward:

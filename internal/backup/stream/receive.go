@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -67,7 +69,7 @@ func errDiverged(target, base string) error {
 }
 
 func errOtherForm(volume string, s Snapshot) error {
-	cause := "with its S3 buckets, but the stream lacks them; send it with an administrator's key and release 0.12.0 or later"
+	cause := "with its S3 buckets, but the stream lacks them; send it with an administrator's key"
 	if strings.HasSuffix(s.ID, withBuckets) {
 		cause = "without its S3 buckets, but the stream has them; receive a full stream into a new volume"
 	}
@@ -83,6 +85,7 @@ func origin(source string, s Snapshot) string {
 // ReceiveVolume makes a volume a copy of the stream's snapshot, and then takes a snapshot with the
 // same name. A full stream needs an empty volume. An incremental stream needs a volume that has
 // received its older snapshot. A call that was interrupted can be repeated, and then resumes.
+// It fails with [ashlar.Conflict] if another client has changed the volume since the transfer began.
 func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume string, o ReceiveOptions) (result Received, err error) {
 	if src.Header().Image {
 		return result, ashlar.E("receive", ashlar.Invalid, volume, errors.New("the stream holds an image, not a volume"))
@@ -117,6 +120,7 @@ func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume str
 		}
 	}()
 	t := &transfer{dir: stateName(c, fs.Volume().ID), identity: VolumeIdentity(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, docs: c, src: src, opts: o}
+	t.sessions, t.session = plumbing.Sessions(c), c.Session()
 	err = t.run(locked)
 	// If the lock is lost, the canceled context makes Close drop the writes that are still buffered.
 	err = errors.Join(err, fs.Close(locked))
@@ -133,6 +137,8 @@ type transfer struct {
 	volume   *client.Volume
 	fs       *file.FS
 	docs     ashlar.DocumentStore
+	sessions masterconn.Sessions
+	session  ashlar.SessionID // which holds the lock
 	src      Source
 	opts     ReceiveOptions
 	result   Received
@@ -157,7 +163,7 @@ func (t *transfer) run(ctx context.Context) error {
 		return err
 	case find(h.To) >= 0:
 		t.result.Existed = true
-		return nil
+		return t.watch(ctx, wire.WatchEnd) // an interrupted call may have left it
 	case find(otherForm(h.To)) >= 0:
 		return errOtherForm(name, h.To)
 	case !h.Full() && find(otherForm(h.From)) >= 0:
@@ -171,32 +177,100 @@ func (t *transfer) run(ctx context.Context) error {
 			"changes cannot be sent back from a copy to its original, or between unrelated volumes; receive a full stream into a new volume", h.From.Name))
 	case !h.Full() && find(h.From) < 0:
 		return ashlar.E("receive", ashlar.NotExist, name, fmt.Errorf("the stream starts from snapshot %q, which the volume has not received; send from a snapshot that both sides have", h.From.Name))
-	case saved.From == want.From && saved.To == want.To:
-		want = saved
+	}
+	if saved.From == want.From && saved.To == want.To {
+		switch err := t.watch(ctx, wire.WatchResume); {
+		case err == nil:
+			return t.receive(ctx, saved)
+		case !errors.Is(err, ashlar.Conflict) || !t.opts.KeepDiverged || h.Full() || h.Start != Position{}:
+			return t.explainWriter(err)
+		}
+	}
+	switch {
 	case h.Start != Position{}:
 		return ashlar.E("receive", ashlar.Invalid, name, errors.New("the volume has no interrupted transfer of this stream; send it without --resume"))
 	case h.Full():
-		err = t.checkEmpty()
+		err = t.begin(ctx, saved, t.checkEmpty)
 	default:
-		err = t.returnTo(ctx, snapshots[find(h.From)])
+		err = t.beginAt(ctx, saved, snapshots[find(h.From)])
 	}
 	if err != nil {
 		return err
 	}
+	return t.receive(ctx, want)
+}
+
+// receive applies the stream from a position on, and takes the snapshot.
+func (t *transfer) receive(ctx context.Context, p progress) error {
 	state, err := openState(ctx, t.fs, t.dir)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(apply(ctx, t.src, state, want, t.opts), state.close(ctx)); err != nil {
+	if err := errors.Join(apply(ctx, t.src, state, p, t.opts), state.close(ctx)); err != nil {
+		if changed := t.watch(ctx, wire.WatchCheck); errors.Is(changed, ashlar.Conflict) {
+			return errors.Join(err, t.explainWriter(changed))
+		}
 		return err
 	}
 	if err := t.recordCopies(ctx); err != nil {
 		return err
 	}
-	if _, err := t.volume.CreateSnapshot(client.SnapshotOptions{Name: h.To.Name, Owner: want.To}); err != nil {
+	if _, err := t.volume.CreateSnapshot(client.SnapshotOptions{Name: t.src.Header().To.Name, Owner: p.To}); err != nil {
+		return t.explainWriter(err)
+	}
+	return errors.Join(state.save(ctx, progress{}), t.watch(ctx, wire.WatchEnd))
+}
+
+// watch makes the masters record whether another client changes the volume. They then refuse the received snapshot.
+func (t *transfer) watch(ctx context.Context, step wire.WatchStep) error {
+	h := t.src.Header()
+	m := &wire.WatchVolume{Volume: t.fs.Volume().ID, Owner: origin(h.Source, h.To), Step: step}
+	return t.sessions.DoIn(ctx, t.session, superuser, m, &wire.Empty{})
+}
+
+// begin abandons any unfinished transfer and starts the watch. It calls check before, so that a refused stream
+// abandons nothing, and again afterwards, because the volume may have changed in between.
+func (t *transfer) begin(ctx context.Context, unfinished progress, check func() error) error {
+	err := check()
+	if err == nil && unfinished != (progress{}) { // the new watch must not vouch for it
+		err = t.volume.RemoveXattr(path.Join(client.SnapshotsDir, t.dir), progressName)
+	}
+	if err == nil {
+		err = t.watch(ctx, wire.WatchBegin)
+	}
+	if err != nil {
 		return err
 	}
-	return state.save(ctx, progress{})
+	return check()
+}
+
+// beginAt is begin for a volume that must equal a received snapshot.
+func (t *transfer) beginAt(ctx context.Context, unfinished progress, base client.VolumeSnapshot) error {
+	diverged := false
+	err := t.begin(ctx, unfinished, func() error {
+		err := t.checkUnchanged(ctx, base)
+		if diverged = errors.Is(err, ashlar.Conflict) && t.opts.KeepDiverged; diverged {
+			return nil
+		}
+		return err
+	})
+	if err == nil && diverged {
+		t.result.Diverged = divergedName()
+		_, err = t.volume.Rollback(base, t.result.Diverged, nil)
+	}
+	return err
+}
+
+// explainWriter adds the next step to a failure of the watch.
+func (t *transfer) explainWriter(err error) error {
+	if !errors.Is(err, ashlar.Conflict) {
+		return err
+	}
+	next := "send the changes again without --resume, and add --keep-diverged to keep the volume's state in a snapshot and roll back"
+	if h := t.src.Header(); h.Full() {
+		next = "receive the stream into a new volume"
+	}
+	return ashlar.E("receive", ashlar.Conflict, t.volume.Name(), errors.New("the target has changed during the transfer, so it differs from the sent snapshot; stop its other writers, then "+next))
 }
 
 // checkEmpty allows only the directory of the snapshots.
@@ -208,25 +282,19 @@ func (t *transfer) checkEmpty() error {
 	return err
 }
 
-// returnTo makes sure that the volume equals a received snapshot.
-func (t *transfer) returnTo(ctx context.Context, base client.VolumeSnapshot) error {
+// checkUnchanged fails with ashlar.Conflict if the volume differs from a received snapshot.
+func (t *transfer) checkUnchanged(ctx context.Context, base client.VolumeSnapshot) error {
 	own, err := stateInodes(t.volume, t.dir)
 	if err != nil {
 		return err
 	}
 	diverged := errDiverged(t.volume.Name(), base.Name)
-	err = eachChange(ctx, t.fs, base.ID, 0, func(changes []wire.Change) error {
+	return eachChange(ctx, t.fs, base.ID, 0, func(changes []wire.Change) error {
 		if slices.ContainsFunc(changes, func(c wire.Change) bool { return !slices.Contains(own, c.Inode&inodeMask) }) {
 			return diverged
 		}
 		return nil
 	})
-	if !errors.Is(err, ashlar.Conflict) || !t.opts.KeepDiverged {
-		return err
-	}
-	t.result.Diverged = divergedName()
-	_, err = t.volume.Rollback(base, t.result.Diverged, nil)
-	return err
 }
 
 // ResumePosition returns the position from which an interrupted transfer into a volume or image can resume.
@@ -239,19 +307,39 @@ func ResumePosition(ctx context.Context, c *client.Client, target string, image 
 		at, _, err := parseCheckpoint(token)
 		return at, err
 	}
-	v, err := c.Volume(ctx, target)
-	if err != nil {
+	id, saved, err := unfinishedTransfer(ctx, c, target)
+	if err != nil || saved == (progress{}) {
 		return Position{}, err
+	}
+	err = plumbing.Wire(c.Admin()).Do(ctx, &wire.WatchVolume{Volume: id, Owner: saved.To, Step: wire.WatchCheck}, &wire.Empty{})
+	if errors.Is(err, ashlar.Conflict) { // the transfer can only start again
+		return Position{}, nil
+	}
+	return saved.Next, err
+}
+
+// unfinishedTransfer returns zero progress if the volume has none.
+func unfinishedTransfer(ctx context.Context, c *client.Client, volume string) (id ashlar.VolumeID, p progress, err error) {
+	v, err := c.Volume(ctx, volume)
+	if err != nil {
+		return id, p, err
 	}
 	v = v.WithContext(ctx).WithCred(superuser)
 	snapshots, err := v.Snapshots()
 	if err != nil {
-		return Position{}, err
+		return id, p, err
 	}
-	id, err := c.VolumeID(ctx, target)
-	if err != nil {
-		return Position{}, err
+	if id, err = c.VolumeID(ctx, volume); err == nil {
+		p, err = readProgress(v, stateName(c, id), snapshots)
 	}
-	saved, err := readProgress(v, stateName(c, id), snapshots)
-	return saved.Next, err
+	return id, p, err
+}
+
+// CheckNoTransfer fails with [ashlar.Busy] while a volume has only a part of a stream, and so shows no instant of its source.
+func CheckNoTransfer(ctx context.Context, c *client.Client, op, volume string) error {
+	_, p, err := unfinishedTransfer(ctx, c, volume)
+	if err != nil || p == (progress{}) {
+		return err
+	}
+	return ashlar.E(op, ashlar.Busy, volume, errors.New("the volume has an unfinished transfer; finish it, or return to the last received snapshot with `ashlar snapshot rollback`"))
 }

@@ -162,6 +162,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		TrashRetention: env.TrashRetention, Discarded: env.Discarded,
 	}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals, OldSnapshotReader: o.OldSnapshotReader, OldCloser: o.OldCloser}
+	call.Client = o.Client
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
 		return changeBucket(tx, &ns, &call)
 	}

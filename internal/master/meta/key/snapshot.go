@@ -21,6 +21,9 @@ const (
 // KindSnapdirVisible is in partition 0, since 0.12.0: volume whose /.snapshots an administrator has made visible.
 const KindSnapdirVisible Kind = 0x86
 
+// KindVolumeWatch is in partition 0, since 0.16.0: volume -> its only writer during a transfer.
+const KindVolumeWatch Kind = 0x8d
+
 // Kinds of volume snapshots in a volume's partition, since 0.10.0.
 const (
 	KindSaved      Kind = 0x88 // versioned key, snapshot -> its value in that snapshot
@@ -70,6 +73,9 @@ func Snapshot(v ashlar.VolumeID, slot ashlar.Partition) []byte {
 func SnapshotWork(v ashlar.VolumeID, slot ashlar.Partition) []byte {
 	return pair32(KindSnapshotWork, v, uint32(slot))
 }
+
+// VolumeWatch records whether a volume has had only one writer.
+func VolumeWatch(v ashlar.VolumeID) []byte { return u32key(KindVolumeWatch, v) }
 
 // SnapdirVisible marks a volume whose /.snapshots an administrator has made visible.
 func SnapdirVisible(v ashlar.VolumeID) []byte { return u32key(KindSnapdirVisible, v) }

@@ -55,7 +55,7 @@ var shapes = map[Kind]shape{
 	KindSnapshot: {"snapshot", "44"}, KindSnapshotWork: {"snapshot-work", "44"}, KindRollback: {"rollback", "4"},
 	KindSaved: {"saved", "81s"}, KindSavedIndex: {"saved-index", "4881s"}, KindRetained: {"retained", "8"},
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"}, KindSnapdirVisible: {"snapdir-visible", "4"},
-	KindBucketSnapshots: {"bucket-snapshots", ""}, KindBucketCopy: {"bucket-copy", "881"},
+	KindBucketSnapshots: {"bucket-snapshots", ""}, KindBucketCopy: {"bucket-copy", "881"}, KindVolumeWatch: {"volume-watch", "4"},
 
 	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
 	KindRemovedDisk: {"removed-disk", "u"}, KindReplacement: {"replacement", "4"}, KindSlowDrain: {"slow-drain", "4"},

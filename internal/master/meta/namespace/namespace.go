@@ -132,6 +132,8 @@ type Call struct {
 	Cred    *ashlar.Cred
 	Body    wire.Message
 	By      *wire.Holder // the key that asks, nil for who administers
+	// Client is as in wire.Operation.
+	Client ashlar.Incarnation
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
 	// SplitsJournals, OldSnapshotReader and OldCloser are as in wire.Operation.
@@ -155,6 +157,8 @@ type op struct {
 
 	by       *wire.Holder // as in Call
 	reserved Reserved     // of its numbers, those looked at last
+
+	incarnation ashlar.Incarnation // of the client
 
 	// What is counted towards quotas and the volume, written once at the end.
 	volume    ashlar.VolumeID
@@ -181,6 +185,7 @@ type op struct {
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
 	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true, oldSnapshotReader: call.OldSnapshotReader, oldCloser: call.OldCloser}
 	o.trashWork.now, o.trashWork.splitsJournals = env.Now, call.SplitsJournals
+	o.incarnation = call.Client
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
 		return nil, "", handled, err

@@ -230,6 +230,8 @@ func (o snapshotOp) dispatchSnapshot(body wire.Message) (reply wire.Message, ok 
 		reply, err = o.createSnapshot(m)
 	case *wire.DeleteSnapshot:
 		reply, err = o.deleteSnapshot(m)
+	case *wire.WatchVolume:
+		reply, err = o.watchVolume(m)
 	case *wire.SetSnapdir:
 		reply, err = o.setSnapdir(m)
 	default:

@@ -22,6 +22,7 @@ import (
 type NeedSnapshot struct {
 	wire.CreateSnapshot
 	Session ashlar.SessionID
+	Client  ashlar.Incarnation
 	// Rollback is the ID of the snapshot that the volume then returns to, or 0.
 	Rollback uint64
 	// Now and Uptime are the time of the request, on the two clocks of object lock.
@@ -37,7 +38,7 @@ func (*NeedSnapshot) Unwrap() error { return ashlar.NotReady }
 // createSnapshot evaluates wire.CreateSnapshot and wire.RollbackSnapshot.
 func (o snapshotOp) createSnapshot(body wire.Message) (wire.Message, error) {
 	o.name, o.client = "create snapshot", false
-	need := &NeedSnapshot{Session: o.session, Now: o.env.Now, Uptime: o.env.Uptime}
+	need := &NeedSnapshot{Session: o.session, Client: o.incarnation, Now: o.env.Now, Uptime: o.env.Uptime}
 	switch m := body.(type) {
 	case *wire.CreateSnapshot:
 		need.CreateSnapshot = *m
@@ -72,7 +73,7 @@ func (o snapshotOp) checkNewSnapshot(n *NeedSnapshot) (*Volume, []*Snapshot, err
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := o.checkSnapshotCount(all, n.Temporary); err != nil {
+	if err := cmp.Or(o.checkSnapshotCount(all, n.Temporary), o.checkWatch(&n.CreateSnapshot)); err != nil {
 		return nil, nil, err
 	}
 	if n.Temporary {
@@ -202,7 +203,7 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	o.snapshots().storeSnapshotState(n.Volume, append(all, s), dir)
 	o.snapshots().guardSnapshots()
 	if n.Rollback != 0 {
-		err = o.snapshots().beginRollback(v, n, s.ID)
+		err = cmp.Or(o.snapshots().beginRollback(v, n, s.ID), o.snapshots().noteRollback(n))
 	}
 	return s, cmp.Or(err, o.damage)
 }

@@ -135,6 +135,9 @@ func (o snapshotOp) saveInode(k, value []byte) error {
 		o.snapshotCache.owner = 0
 	}
 	next, err := decodeInode(ino, value)
+	if next != nil {
+		err = o.noteChange(next)
+	}
 	if err != nil {
 		return err
 	}

@@ -232,6 +232,7 @@ func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
 	}
 	o.pools().detachAll(id, v)
 	o.tx.Delete(key.SnapdirVisible(id))
+	o.tx.Delete(key.VolumeWatch(id))
 	root.Attr.Nlink = 0
 	if root.Entries > 0 {
 		o.put(root)
