@@ -21,14 +21,23 @@ const (
 	checkpointEvery = 30 * time.Second
 )
 
+// lostAndFound is the directory that the root of a new ext4 file system has.
+const lostAndFound = "lost+found"
+
 // node is a file or directory of a restore's target. No method follows a symbolic link.
 type node interface {
 	// create makes a new entry in this directory. It fails if the name exists.
 	create(ctx context.Context, r *Record) (node, error)
 	// open returns the file or directory that an earlier call of create has made from the same record.
 	open(ctx context.Context, r *Record) (node, error)
-	// lookup fails unless this directory has an entry.
-	lookup(ctx context.Context, name string) error
+	// stat describes an entry of this directory.
+	stat(ctx context.Context, name string) (stamp, error)
+	// keeps reports whether an entry with the stamp have is what this file system makes of the attributes in want.
+	keeps(have, want stamp) bool
+	// read returns up to bufferMax bytes of a regular file in this directory.
+	read(ctx context.Context, name string) ([]byte, error)
+	// walk calls visit for each entry of this directory, whose path is dir. It enters those for which visit returns true.
+	walk(ctx context.Context, dir string, visit func(path string, s stamp) bool) error
 	// names returns the first entries of this directory, except those that every empty file system may have.
 	names(ctx context.Context) ([]string, error)
 	// link gives the file at a path below this directory another name.
@@ -57,7 +66,8 @@ type directory struct {
 	inode      ashlar.Inode
 	path       string
 	attributes *Record
-	users      atomic.Int32 // the builder, the tasks in this directory, and the open subdirectories
+	sum        atomic.Uint64 // see audit
+	users      atomic.Int32  // the builder, the tasks in this directory, and the open subdirectories
 }
 
 // builder creates a tree from a full stream. It relies on the order of such a stream: the records
@@ -87,6 +97,7 @@ type builder struct {
 // linkedFile is the first name of a file that may get more names.
 type linkedFile struct {
 	dir, name string // the files of a directory share the memory of its path
+	want      stamp
 	written   sync.WaitGroup
 }
 
@@ -117,7 +128,10 @@ func build(ctx context.Context, src Source, root node, j *journal, o RestoreOpti
 		err = errOrder
 	}
 	if b.tasks.Wait(); err == nil && b.err == nil {
-		return b.root.attributes, root.sync(ctx)
+		if err := root.sync(ctx); err != nil {
+			return nil, err
+		}
+		return b.root.attributes, j.audit.check(ctx, b.root, j)
 	}
 	failure := b.err
 	if failure == nil {
@@ -190,9 +204,14 @@ func (b *builder) start(ctx context.Context, name string, task func() error) {
 // release ends one use of a directory. The last use completes it, because a new entry would change its times.
 func (b *builder) release(ctx context.Context, d *directory) {
 	for ; d != b.root && d.users.Add(-1) == 0; d = d.parent {
-		if d.node != nil {
-			_ = b.fail(d.path, errors.Join(d.node.setAttributes(ctx, d.attributes), d.node.close(ctx)))
+		if d.node == nil {
+			continue
 		}
+		err := errors.Join(d.node.setAttributes(ctx, d.attributes), d.node.close(ctx))
+		if err == nil {
+			err = b.journal.finished(ctx, d.parent, path.Base(d.path), d.sum.Load())
+		}
+		_ = b.fail(d.path, err)
 	}
 }
 
@@ -222,7 +241,7 @@ func (b *builder) add(ctx context.Context, r *Record) error {
 		dir.users.Add(1)
 		b.start(ctx, r.Name, func() (err error) {
 			defer close(sub.created)
-			sub.node, err = b.journal.create(ctx, dir, r)
+			sub.node, err = b.journal.create(ctx, dir, r.Name, r, func(stamp) (bool, error) { return false, nil })
 			if n, inVolume := sub.node.(*volumeNode); err == nil && inVolume {
 				err = b.pools.assign(ctx, n, sub.path, r.Inode)
 			}
@@ -247,7 +266,7 @@ func (b *builder) addToFile(ctx context.Context, r *Record) error {
 		}
 		return b.fail(f.path(), f.add(ctx, r))
 	case Attributes:
-		first := &linkedFile{dir: f.dir.path, name: f.create.Name}
+		first := &linkedFile{dir: f.dir.path, name: f.create.Name, want: f.stampOf(r)}
 		first.written.Add(1)
 		if b.file = nil; r.Nlink > 1 {
 			b.linked[r.Inode] = first
@@ -262,19 +281,23 @@ func (b *builder) addToFile(ctx context.Context, r *Record) error {
 }
 
 func (b *builder) link(ctx context.Context, dir *directory, r *Record, first *linkedFile) error {
-	if dir.node == nil {
+	if dir.node == nil || b.journal.wasLost["/"+path.Join(dir.path, r.Name)] {
 		return nil
 	}
 	if r.At.Before(b.journal.start) {
-		return b.journal.checkRestored(ctx, dir, r.Name)
+		return b.journal.checkRestored(ctx, dir, r.Name, first.want)
 	}
 	first.written.Wait()
 	old := path.Join(first.dir, first.name)
-	err := b.journal.replace(ctx, dir, r.Name, func() error { return b.root.node.link(ctx, old, dir.node, r.Name) })
+	isCopy := func(have stamp) (bool, error) { return dir.node.keeps(have, first.want), nil }
+	err := b.journal.replace(ctx, dir, r.Name, isCopy, func() error { return b.root.node.link(ctx, old, dir.node, r.Name) })
 	if isMissing(err) {
 		err = refusal{fmt.Errorf("it is a hard link to %s, which is lost", ashlar.Printable("/"+old))}
 	}
-	return b.journal.tolerate(dir, r.Name, err)
+	if err != nil {
+		return b.journal.tolerate(dir, r.Name, err)
+	}
+	return b.journal.finished(ctx, dir, r.Name, 0)
 }
 
 // sendJoined is src.Send, but joins MoreXattrs records to their Attributes record.

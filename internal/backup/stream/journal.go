@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io/fs"
 	"path"
 	"strings"
@@ -32,6 +33,7 @@ type journal struct {
 	resumed bool
 	start   Position        // the last checkpoint of that restore
 	wasLost map[string]bool // the paths that it had lost until then
+	audit   audit
 
 	mu    sync.Mutex
 	lost  []LostFile
@@ -49,9 +51,9 @@ func journalName(h Header) string { return journalPrefix + h.Backup + "." + h.Nu
 // openJournal makes sure that a directory is empty, or that o.Resume allows the restore that has begun
 // in it to continue. target is the directory's name for messages. The caller must close the journal.
 func openJournal(ctx context.Context, h Header, dir node, target string, o RestoreOptions) (*journal, error) {
-	j := &journal{name: journalName(h), isSingleFile: h.File != "", wasLost: map[string]bool{}}
+	j := &journal{name: journalName(h), isSingleFile: h.File != "", wasLost: map[string]bool{}, audit: audit{seed: maphash.MakeSeed()}}
 	file := &Record{Kind: Create, Type: ashlar.TypeFile, Name: j.name}
-	err := dir.lookup(ctx, j.name)
+	_, err := dir.stat(ctx, j.name)
 	switch j.resumed = err == nil && h.Numbering != ""; {
 	case j.resumed && !o.Resume:
 		return nil, cmderr.Hintf(errNotEmpty(target), "it has an unfinished restore of this backup; to continue that restore, add --resume")
@@ -174,10 +176,13 @@ func (j *journal) tolerate(dir *directory, name string, err error) error {
 	return nil
 }
 
-// create makes an entry, or reuses the entry from an interrupted restore. It returns nil if the
-// entry or its directory is lost.
-func (j *journal) create(ctx context.Context, dir *directory, r *Record) (n node, err error) {
-	if dir.node == nil || j.wasLost["/"+path.Join(dir.path, r.Name)] {
+// ownership reports whether an existing entry has nothing that the stream lacks, so that a restore may replace it.
+type ownership func(stamp) (bool, error)
+
+// create makes the entry of a record, or reuses the directory from an interrupted restore. It returns nil if the
+// entry or its directory is lost. final is the name that the entry gets in the end.
+func (j *journal) create(ctx context.Context, dir *directory, final string, r *Record, isOwn ownership) (n node, err error) {
+	if dir.node == nil || j.wasLost["/"+path.Join(dir.path, final)] {
 		return nil, nil
 	}
 	create := func() error {
@@ -186,17 +191,26 @@ func (j *journal) create(ctx context.Context, dir *directory, r *Record) (n node
 		}
 		return err
 	}
-	if err := j.replace(ctx, dir, r.Name, create); err != nil {
-		return nil, j.tolerate(dir, r.Name, err)
+	if err := j.replace(ctx, dir, r.Name, isOwn, create); err != nil {
+		return nil, j.tolerate(dir, final, err)
 	}
 	return n, nil
 }
 
 // replace calls create. If an interrupted restore has made the name after its last checkpoint, that
 // file may be incomplete. replace then deletes it, and calls create again.
-func (j *journal) replace(ctx context.Context, dir *directory, name string, create func() error) error {
+func (j *journal) replace(ctx context.Context, dir *directory, name string, isOwn ownership, create func() error) error {
 	if err := create(); !j.resumed || !isExisting(err) {
 		return err
+	}
+	have, err := dir.node.stat(ctx, name)
+	if err != nil {
+		return err
+	}
+	if own, err := isOwn(have); err != nil {
+		return err
+	} else if !own {
+		return refusal{errors.New(problemChanged)}
 	}
 	if err := dir.node.remove(ctx, name, false); err != nil {
 		return err
@@ -204,16 +218,31 @@ func (j *journal) replace(ctx context.Context, dir *directory, name string, crea
 	return create()
 }
 
-// checkRestored makes sure that a file from before the checkpoint still exists.
-func (j *journal) checkRestored(ctx context.Context, dir *directory, name string) error {
+// finished adds an entry to the audit. below is as in [audit.add].
+func (j *journal) finished(ctx context.Context, dir *directory, name string, below uint64) error {
+	s, err := dir.node.stat(ctx, name)
+	if err == nil {
+		j.audit.add(dir, name, s, below)
+	}
+	return err
+}
+
+// checkRestored makes sure that a file is as the interrupted restore has left it.
+func (j *journal) checkRestored(ctx context.Context, dir *directory, name string, want stamp) error {
 	p := path.Join(dir.path, name)
 	if j.wasLost["/"+p] {
 		return nil
 	}
-	if err := dir.node.lookup(ctx, name); !isMissing(err) {
+	switch have, err := dir.node.stat(ctx, name); {
+	case isMissing(err):
+		j.lose(p, "it was deleted or moved after the interrupted restore had written it", "")
+	case err != nil:
 		return err
+	case !dir.node.keeps(have, want):
+		j.lose(p, problemChanged, "")
+	default:
+		j.audit.add(dir, name, have, 0)
 	}
-	j.lose(p, "it was deleted or moved after the interrupted restore had written it", "")
 	return nil
 }
 

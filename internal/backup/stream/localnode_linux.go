@@ -18,9 +18,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
-// lostAndFound is the directory that the root of a new ext4 file system has.
-const lostAndFound = "lost+found"
-
 // localNode is a file or directory of this machine. It is reached through the descriptor of its directory.
 type localNode struct {
 	skipped *skippedAttributes
@@ -125,10 +122,6 @@ func isWithoutModes(fd int) bool {
 	return unix.Fstatfs(fd, &st) == nil && (st.Type == unix.MSDOS_SUPER_MAGIC || st.Type == unix.EXFAT_SUPER_MAGIC)
 }
 
-func (n *localNode) lookup(_ context.Context, name string) error {
-	return unix.Fstatat(n.fd, name, new(unix.Stat_t), unix.AT_SYMLINK_NOFOLLOW)
-}
-
 // list returns the first entries of a subdirectory.
 func (n *localNode) list(name string) ([]string, error) {
 	c := n.child(&Record{Name: name})
@@ -179,7 +172,7 @@ func (n *localNode) rename(ctx context.Context, name string, dir node, newName s
 		return n.remove(ctx, name, false)
 	}
 	// Some FUSE file systems also lack hard links.
-	if err := to.lookup(ctx, newName); err == nil {
+	if _, err := to.stat(ctx, newName); err == nil {
 		return unix.EEXIST
 	} else if !isMissing(err) {
 		return err

@@ -17,8 +17,8 @@ import (
 
 // RestoreOptions holds the options of a restore into a directory.
 type RestoreOptions struct {
-	// Resume continues an interrupted restore of the same backup, if the target has one. It replaces the files
-	// after that restore's last checkpoint. The restore of a single file or an image always resumes.
+	// Resume continues an interrupted restore of the same backup, if the target has one. It replaces no data that
+	// the backup lacks. The restore of a single file or an image always resumes.
 	Resume bool
 	// CheckpointEvery is the time between two points from which a restore can resume. 0 selects the default.
 	CheckpointEvery time.Duration
@@ -40,7 +40,7 @@ type Restored struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// LostFile is a file or directory whose data is damaged, or which the target cannot store.
+// LostFile is a file or directory whose data is damaged, which the target cannot store, or which another program has changed.
 type LostFile struct {
 	Path    ashlar.Name `json:"path"` // from the target directory, or the name of an image
 	Problem string      `json:"problem"`

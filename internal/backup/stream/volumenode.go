@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -61,9 +62,32 @@ func (n *volumeNode) open(ctx context.Context, r *Record) (node, error) {
 	return c, err
 }
 
-func (n *volumeNode) lookup(ctx context.Context, name string) error {
-	_, err := n.fs.Lookup(ctx, superuser, n.inode, name)
-	return err
+func stampOf(a ashlar.Attr) stamp { return newStamp(a.Type, a.Mode, a.UID, a.GID, a.Size, a.Mtime) }
+
+func (n *volumeNode) stat(ctx context.Context, name string) (stamp, error) {
+	a, err := n.fs.Lookup(ctx, superuser, n.inode, name)
+	return stampOf(a), err
+}
+
+func (n *volumeNode) keeps(have, want stamp) bool { return have == want }
+
+func (n *volumeNode) read(ctx context.Context, name string) ([]byte, error) {
+	c, err := n.open(ctx, &Record{Name: name, Type: ashlar.TypeFile})
+	if err != nil {
+		return nil, err
+	}
+	h, b := c.(*volumeNode).handle, make([]byte, bufferMax)
+	size, err := h.ReadAt(ctx, b, 0)
+	return b[:size], errors.Join(err, h.Close(ctx))
+}
+
+func (n *volumeNode) walk(ctx context.Context, dir string, visit func(string, stamp) bool) error {
+	return eachEntry(ctx, n.fs, n.inode, func(e *wire.DirEntry) error {
+		if name := path.Join(dir, e.Name); visit(name, stampOf(e.Attr)) {
+			return (&volumeNode{fs: n.fs, inode: e.Inode}).walk(ctx, name, visit)
+		}
+		return nil
+	})
 }
 
 func (n *volumeNode) names(ctx context.Context) (names []string, err error) {
@@ -80,9 +104,9 @@ func (n *volumeNode) names(ctx context.Context) (names []string, err error) {
 }
 
 // resolve returns the inode at a path below this directory.
-func (n *volumeNode) resolve(ctx context.Context, path string) (ashlar.Inode, error) {
+func (n *volumeNode) resolve(ctx context.Context, name string) (ashlar.Inode, error) {
 	ino := n.inode
-	for component := range strings.SplitSeq(path, "/") {
+	for component := range strings.SplitSeq(name, "/") {
 		a, err := n.fs.Lookup(ctx, superuser, ino, component)
 		if err != nil {
 			return 0, err
