@@ -48,7 +48,8 @@ type BucketOptions struct {
 // CreateBucket makes a directory a bucket. It fails with:
 //
 //   - [ashlar.Exist] if the name is in use,
-//   - [ashlar.Busy] if the directory belongs to another bucket, or exists although Creator is set,
+//   - [ashlar.Busy] if the directory belongs to another bucket, exists although Creator is set, or
+//     overlaps the copy of a bucket (see [Conn.CheckBucketDirectory]),
 //   - [ashlar.TooBig] if the cluster has [BucketsMax] buckets,
 //   - [ashlar.Version] if a master runs a release without buckets, and [ashlar.NotReady] if a master
 //     does not respond. Such a master might become the leader and then ignore object lock.
@@ -68,6 +69,9 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	}
 	if len(existing) >= BucketsMax {
 		return nil, ashlar.E("create bucket", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d buckets", BucketsMax))
+	}
+	if err := c.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
+		return nil, err
 	}
 	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
 		return nil, err

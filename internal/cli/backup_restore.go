@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,8 +23,8 @@ import (
 // restoreTargetHelp describes the argument TARGET.
 const restoreTargetHelp = `For a volume, TARGET is VOLUME:/PATH, a directory that is empty or does not
 exist. For an image, it is the name of a new image. With --local, TARGET is a
-directory or a raw image file on this Linux machine. Only --resume overwrites
-files. Run a local restore as root to keep owners and devices.
+directory or a raw image file on this Linux machine. Run a local restore as root
+to keep owners and devices.
 
 If --path names a file, TARGET may also be a directory that is not empty. If
 TARGET does not exist and has the name of that file, it becomes the file.`
@@ -103,6 +104,7 @@ func newBackupRestoreCmd(g *global) *cobra.Command {
 index and up to about 4 GiB of data in the temporary directory. Without STORE,
 the default is the newest backup that this cluster's job has made, if any. The
 restore continues past damaged file data, names each lost file, and then fails.
+It also fails if another program changes the target before the restore ends.
 
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
@@ -129,7 +131,7 @@ restore continues past damaged file data, names each lost file, and then fails.
 	o.addSelection(c, "restore only this file, or the contents of this directory, into TARGET")
 	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
 	c.Flags().BoolVar(&versions, "versions", false, "with --path in a bucket, add old versions and unmapped objects")
-	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore, and replace its unfinished files")
+	c.Flags().BoolVar(&resume, "resume", false, "continue an interrupted restore")
 	return c
 }
 
@@ -191,10 +193,13 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 			return errors.Join(err, failed)
 		})
 	}
-	switch bar.done(err); {
-	case err != nil && len(result.Lost) == 0:
+	if bar.done(err); err != nil && len(result.Lost) == 0 {
 		return err
-	case g.json:
+	}
+	if slices.ContainsFunc(result.Buckets, func(b buckets.Result) bool { return b.Problem != "" && !b.OriginalExists }) {
+		err = errors.Join(err, errBucketsIncomplete(target))
+	}
+	if g.json {
 		return errors.Join(err, printJSON(g.Out, result))
 	}
 	g.warnOfRestore(result.Restored)

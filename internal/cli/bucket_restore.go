@@ -23,7 +23,8 @@ func newBucketRestoreCmd(g *global) *cobra.Command {
 versions and object locks. "ashlar receive" leaves such copies. A copy that no
 administrator received or restored there needs --name, and loses its access
 settings. The command changes the volume, which then refuses further incremental
-streams. Repeat an interrupted run.
+streams. It refuses a volume with an unfinished transfer. Repeat an interrupted
+run.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar bucket restore copy:\n  ashlar bucket restore copy:/photos --name photos-monday",
@@ -47,13 +48,17 @@ func runBucketRestore(ctx context.Context, g *global, c *client.Client, dir remo
 	case err == nil && len(results) == 0:
 		return ashlar.E("restore bucket", ashlar.NotExist, source, errors.New("the directory holds no copy of a bucket; to serve its files, use `ashlar bucket create`"))
 	case err == nil && slices.ContainsFunc(results, func(r buckets.Result) bool { return r.Problem != "" }):
-		err = ashlar.E("restore bucket", ashlar.Exist, source, errors.New("not all buckets were restored completely"))
+		err = errBucketsIncomplete(source)
 	}
 	if g.json {
 		return errors.Join(err, printJSON(g.Out, results))
 	}
 	g.reportBuckets(results)
 	return err
+}
+
+func errBucketsIncomplete(source string) error {
+	return ashlar.E("restore bucket", ashlar.Exist, source, errors.New("not all buckets were restored completely"))
 }
 
 // restoreBuckets is buckets.Restore with a progress bar.
@@ -67,7 +72,9 @@ func (g *global) restoreBuckets(ctx context.Context, c *client.Client, volume, d
 
 func (g *global) reportBuckets(results []buckets.Result) {
 	for _, r := range results {
-		if r.Problem != "" {
+		if r.OriginalExists {
+			fmt.Fprintf(g.Err, "note: the copy of the bucket in %s is not served, because the original still is: %s\n", ashlar.Printable(r.Source), ashlar.Printable(r.Problem))
+		} else if r.Problem != "" {
 			fmt.Fprintf(g.Err, "warning: the bucket in %s is not completely restored: %s\n", ashlar.Printable(r.Source), ashlar.Printable(r.Problem))
 		} else {
 			g.sayf("restored bucket %q at %s (objects: %d, old versions: %d)", r.Name, ashlar.Printable(r.Source), r.Objects, r.Versions)

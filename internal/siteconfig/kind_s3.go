@@ -201,6 +201,9 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 	if other := r.bucketDirs[b.Source()]; other != "" {
 		return errors.New("the directory belongs to bucket " + other)
 	}
+	if err := r.live.conn.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
+		return err
+	}
 	_, err := r.claimDirectory(ctx, directory{b.Volume, b.Path})
 	if err == nil {
 		r.bucketDirs[b.Source()] = b.Name

@@ -62,6 +62,8 @@ type Result struct {
 	Versions uint64 `json:"versions"` // old versions and delete markers
 	// Problem says why the copy has not become a bucket, or why a part of it is left.
 	Problem string `json:"problem,omitempty"`
+	// OriginalExists is set if the only problem is that the cluster still serves the original bucket under the name.
+	OriginalExists bool `json:"original_exists,omitempty"`
 	// Warning says what an administrator must check in a restored bucket.
 	Warning string `json:"warning,omitempty"`
 	// Ignored has the settings of a copy that may be forged, if they differ from those of a new bucket.
@@ -92,6 +94,11 @@ func Restore(ctx context.Context, c *client.Client, volume, dir string, o Option
 		return []Result{{Source: source, Problem: fmt.Sprintf("only an administrator can restore buckets; ask for `ashlar bucket restore %s`", source)}}, nil
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot restore the S3 buckets in %s:%s: %w", volume, path.Join("/", dir), err)
+	}
+	if o.All && o.Name == "" {
+		if err := stream.CheckNoTransfer(ctx, c, "restore bucket", volume); err != nil {
+			return nil, err
+		}
 	}
 	if r.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
 		return nil, err
@@ -176,6 +183,7 @@ func (r *restorer) restore(ctx context.Context, b *bucketCopy, copies []*bucketC
 		return result, err
 	}
 	if result.Problem = r.obstacle(b, copies, target, begun, result); result.Problem != "" {
+		result.OriginalExists = target == nil && b.known && slices.ContainsFunc(r.live, func(x admin.BucketInfo) bool { return x.Name == result.Name && x.ID == b.state.ID })
 		return result, nil
 	}
 	if err := r.activate(ctx); err != nil {
@@ -221,7 +229,7 @@ func (r *restorer) activate(ctx context.Context) error {
 // obstacle returns the reason why a copy must stay as it is, or "". target is the bucket in its directory, or nil.
 func (r *restorer) obstacle(b *bucketCopy, copies []*bucketCopy, target *admin.Bucket, begun *importRecord, result Result) string {
 	switch {
-	case target != nil && begun == nil && r.opts.All:
+	case target != nil && begun == nil && r.opts.All && !b.known:
 		return fmt.Sprintf("the directory belongs to bucket %s, and no restore into that bucket has begun with %s, which may be outdated or forged; "+
 			"to get its versions, restore the backup into a new directory", target.Name, b.stateName)
 	case target != nil:

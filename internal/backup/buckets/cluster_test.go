@@ -99,6 +99,9 @@ func TestOnACluster(t *testing.T) {
 		{"an existing bucket gets the versions of a copy with lost settings", (*world).lostSettingsInABucket},
 		{"the snapshot directory of a bucket at the root becomes no object", (*world).atRoot},
 		{"a folder with the name of the snapshot directory is restored", (*world).snapshotsFolder},
+		{"no bucket is created in, above or below a copy", (*world).createdOnACopy},
+		{"a bucket that was created before the transfer gets the versions", (*world).createdBeforeTheCopy},
+		{"a transfer fails if another client changes its volume", (*world).otherWriter},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := &world{t: t, ctx: f.Ctx, c: clients[0], user: user, name: fmt.Sprint("test", n), rng: rand.New(rand.NewPCG(uint64(n), 0))}

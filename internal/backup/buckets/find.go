@@ -208,7 +208,7 @@ func (r *restorer) omissions(s *search, top directory) (results []Result) {
 	for _, name := range slices.Sorted(maps.Keys(r.opts.Stream.Buckets)) {
 		if !found[name] && (r.opts.Stream.Path == "" || s.marks[name]) { // otherwise it lies outside the restored path
 			results = append(results, Result{Name: name, Source: r.volume + ":" + top.path,
-				Problem: fmt.Sprintf("the settings of bucket %s are missing or damaged; restore another backup, or serve its files with `ashlar bucket create`", name)})
+				Problem: fmt.Sprintf("the settings of bucket %s are missing or damaged; restore another backup, or serve its files with `ashlar bucket restore DIRECTORY --name NAME` or `ashlar bucket create`", name)})
 		}
 	}
 	return results

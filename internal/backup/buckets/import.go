@@ -134,7 +134,7 @@ func (im *importer) isBucket(mark string) bool {
 // isCopy reports whether a directory is the copy of a bucket.
 func (im *importer) isCopy(ctx context.Context, dir ashlar.Inode) (bool, error) {
 	for n := 0; ; n++ {
-		name := stream.BucketStateName(n)
+		name := wire.BucketStateName(n)
 		a, err := im.fs.Lookup(ctx, superuser, dir, name)
 		if errors.Is(err, ashlar.NotExist) {
 			return false, nil

@@ -10,7 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/backup/stream"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -78,7 +77,7 @@ func (r *restorer) moveState(ctx context.Context, b *bucketCopy, bucket string) 
 		return err
 	}
 	for n := 0; ; n++ {
-		m := &wire.Rename{OldParent: b.inode, OldName: b.stateName, NewParent: root.inode, NewName: stream.BucketStateName(n), Flags: wire.RenameNoReplace}
+		m := &wire.Rename{OldParent: b.inode, OldName: b.stateName, NewParent: root.inode, NewName: wire.BucketStateName(n), Flags: wire.RenameNoReplace}
 		if _, _, err := r.fs.Rename(ctx, superuser, m); err == nil {
 			b.directory, b.stateName = root, m.NewName
 			return nil

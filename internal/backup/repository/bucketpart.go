@@ -75,7 +75,7 @@ func (rd *Reader) describePart(top string) error {
 		}
 	}
 	for n := 0; err == nil; n++ {
-		rd.header.PartState = stream.BucketStateName(n)
+		rd.header.PartState = wire.BucketStateName(n)
 		_, err = rd.lookup(path.Join(top, rd.header.PartState))
 	}
 	if errors.Is(err, ashlar.NotExist) {

@@ -3,7 +3,6 @@ package stream
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -21,7 +20,7 @@ type KnownCopies struct {
 
 // ReadKnownCopies returns the records of a volume.
 func ReadKnownCopies(ctx context.Context, docs ashlar.DocumentStore, volume ashlar.VolumeID) (*KnownCopies, error) {
-	k := &KnownCopies{docs: docs, prefix: fmt.Sprintf("bucket-copy/%d/", volume)}
+	k := &KnownCopies{docs: docs, prefix: wire.BucketCopyDocuments(volume)}
 	return k, k.read(ctx)
 }
 

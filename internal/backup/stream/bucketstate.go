@@ -17,10 +17,9 @@ import (
 // can therefore store a bucket. Package buckets turns the copy into a bucket again.
 
 const (
-	// BucketStateDir is the name of a state directory, or its prefix if a file has that name. The
-	// directory has the extended attribute wire.SavedBucketXattr, whose value is the name of the bucket.
-	BucketStateDir = ".ashlar-bucket"
-	// IndirectCopy replaces that value on an ordinary directory of the source, which root on a mount may have written.
+	// BucketStateDir is the name of a state directory.
+	BucketStateDir = wire.BucketStateDir
+	// IndirectCopy replaces the value of wire.SavedBucketXattr on an ordinary directory of the source, which root on a mount may have written.
 	IndirectCopy = "(indirect)"
 	// BucketStateFile is the file in a state directory that holds a [BucketState].
 	BucketStateFile = "bucket.json"
@@ -76,14 +75,6 @@ func (s *BucketState) Traits() wire.BucketTraits {
 	return wire.BucketTraits{Created: s.Created, Generation: s.Generation, OwnsDirectory: s.OwnsDirectory, Settings: wire.BucketSettings{
 		Versioning: s.Versioning, ObjectLock: s.ObjectLock, DefaultMode: s.DefaultMode, DefaultDays: s.DefaultDays, DefaultYears: s.DefaultYears,
 	}}
-}
-
-// BucketStateName returns the nth candidate for the name of a state directory, counting from 0.
-func BucketStateName(n int) string {
-	if n == 0 {
-		return BucketStateDir
-	}
-	return fmt.Sprintf("%s.%d", BucketStateDir, n)
 }
 
 // BucketDigest identifies a state directory by its absolute path and the contents of its [BucketStateFile].

@@ -25,8 +25,8 @@ func (w *treeWalk) savedObject(ctx context.Context, set *bucketSet, ino ashlar.I
 // stateName returns the first name for a state directory that is free in a bucket's directory.
 func (s *VolumeSource) stateName(ctx context.Context, snapshot client.VolumeSnapshot, b *savedBucket) (string, error) {
 	for n := 0; ; n++ {
-		if _, err := s.fs.Lookup(ctx, superuser, in(snapshot, b.Root), BucketStateName(n)); errors.Is(err, ashlar.NotExist) {
-			return BucketStateName(n), nil
+		if _, err := s.fs.Lookup(ctx, superuser, in(snapshot, b.Root), wire.BucketStateName(n)); errors.Is(err, ashlar.NotExist) {
+			return wire.BucketStateName(n), nil
 		} else if err != nil {
 			return "", err
 		}

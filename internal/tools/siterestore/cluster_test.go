@@ -272,8 +272,11 @@ func TestARetryImportsVersionsOnlyIntoTheRestoredBucket(t *testing.T) {
 			}
 			if s.store.damaged = nil; c.replace {
 				s.removeBucket()
+				v, stateDir := s.volume("new"), "b/"+wire.BucketStateDir
+				s.Check(v.Rename(stateDir, "aside")) // it would prevent the new bucket
 				_, err := s.c.Admin().CreateBucket(s.Ctx, "photos", admin.BucketOptions{Volume: "new", Path: "/b", Versioning: true})
 				s.Check(err)
+				s.Check(v.Rename("aside", stateDir))
 			}
 			_, err := s.restore(s.Ctx, func(siteconfig.Change) {})
 			s.Check(err)
