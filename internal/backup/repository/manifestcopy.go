@@ -43,14 +43,11 @@ func (r *Repository) scanWithCopies(ctx context.Context) (*catalog, error) {
 			names = append(names, c.manifestCopies(id)...)
 		}
 	}
-	intact := maps.Clone(c.manifests)
 	if err := c.readManifests(ctx, names); err != nil {
 		return nil, err
 	}
-	for id, m := range c.manifests {
-		if m.isCopy = intact[id] == nil; m.isCopy {
-			delete(c.failures, id)
-		}
+	for id := range c.manifests {
+		delete(c.failures, id)
 	}
 	c.sort()
 	return c, nil
@@ -62,7 +59,7 @@ func (r *Repository) loadWithCopies(ctx context.Context) (*catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, c.failure()
+	return c, c.tolerateRefusals()
 }
 
 func (c *catalog) manifestCopies(id string) []string {

@@ -42,7 +42,7 @@ func (c *catalog) rank(m *manifest, known map[*manifest]rank) rank {
 	}
 	known[m] = r // ends the recursion in a chain that depends on itself
 	switch parent := c.manifests[m.Backup.Parent]; {
-	case m.isCopy && c.followers[m.Backup.ID] != 0: // a later writer has not seen this number, and may have reused it
+	case m.Sequence != 0 && c.followers[m.Backup.ID] != 0: // a later writer may have been unable to read this number, and may have reused it
 		r = rank{sequence: min(2*m.Sequence, 2*c.followers[m.Backup.ID]-1), time: m.Backup.Snapshot.Created}
 	case m.Sequence != 0:
 		r = rank{sequence: 2 * m.Sequence, time: m.Backup.Snapshot.Created}

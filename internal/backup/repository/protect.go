@@ -102,13 +102,12 @@ func (c *catalog) checkDeletion(ids []string, o DeleteOptions) error {
 		return fmt.Errorf("the later backups of its chain depend on it (%d, up to %s); to delete them too, add --dependents", len(ids)-1, ids[len(ids)-1])
 	}
 	m := c.manifests[ids[0]]
-	if m == nil {
-		return nil
-	}
 	var suspects []string
 	for _, other := range c.unreadable(o.Incomplete) {
-		stored := len(c.objects[other]) > 0 || c.protected[other]
-		if stored && timeOfID(other) >= timeOfID(ids[0]) && slices.Contains(c.chainsContinuedBy([]string{other}, func(Backup) bool { return true }), m.Backup.Chain) {
+		switch stored := len(c.objects[other]) > 0 || c.protected[other]; {
+		case !stored || other == ids[0] || timeOfID(other) < timeOfID(ids[0]):
+		case m == nil && c.refused[other] != nil && other > ids[0] && !c.hasFullBetween(ids[0], other),
+			m != nil && slices.Contains(c.chainsContinuedBy([]string{other}, func(Backup) bool { return true }), m.Backup.Chain):
 			suspects = append(suspects, other)
 		}
 	}
@@ -116,4 +115,12 @@ func (c *catalog) checkDeletion(ids []string, o DeleteOptions) error {
 		return errors.New("backups without a readable manifest may depend on it; delete these first: " + strings.Join(suspects, ", "))
 	}
 	return nil
+}
+
+// hasFullBetween reports whether a readable full backup was taken between two backups.
+func (c *catalog) hasFullBetween(older, newer string) bool {
+	return slices.ContainsFunc(c.ordered, func(m *manifest) bool {
+		t := timeOfID(m.Backup.ID)
+		return m.Backup.Parent == "" && timeOfID(older) < t && t < timeOfID(newer)
+	})
 }

@@ -32,7 +32,7 @@ type PruneOptions struct {
 }
 
 // Prune deletes the backups that no kept, selected or protected backup depends on, and returns them.
-// It always keeps the newest chain, and each source's newest chain that lacks no object.
+// It always keeps the newest chain, and each source's newest chain with a backup that lacks no object and no data.
 //
 // It also deletes the backups in o.Incomplete that began before a complete one. It deletes no other
 // backup whose manifest is missing or damaged. If the store refuses a deletion, Prune continues with the other chains.
@@ -82,14 +82,15 @@ func (c *catalog) needed(o PruneOptions) map[string]bool {
 		if restorable[m.Backup.Source] {
 			continue
 		}
-		if _, whole := c.extensible(m, m.Backup.Recipients); whole {
+		if _, whole := c.extensible(m, m.Backup.Recipients); whole && len(m.Backup.Unreadable) == 0 {
 			chains[m.Backup.Chain], restorable[m.Backup.Source] = true, true
 		}
 	}
 	// A backup that has left no object was usually pruned, so only a recent successor lets it keep a chain.
 	unreadable := c.unreadable(o.Incomplete)
 	stored := slices.DeleteFunc(slices.Clone(unreadable), func(id string) bool { return len(c.objects[id]) == 0 })
-	protected := slices.DeleteFunc(slices.Clone(unreadable), func(id string) bool { return !c.protected[id] })
+	// An archived backup is intact, and never expires.
+	protected := slices.DeleteFunc(slices.Clone(unreadable), func(id string) bool { return !c.protected[id] && c.refused[id] == nil })
 	for _, chain := range slices.Concat(
 		c.chainsContinuedBy(unreadable, o.Keep),
 		c.chainsContinuedBy(stored, wanted),

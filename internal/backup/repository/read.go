@@ -127,14 +127,28 @@ var ErrNoBackup = cmderr.Hintf(ashlar.E("read backup", ashlar.NotExist, "", erro
 
 // defaultBackup returns the ID of the newest backup. It never passes over one that may be newer.
 func (c *catalog) defaultBackup() (string, error) {
-	id, err := c.newestID()
-	switch err = cmp.Or(c.failure(), err); {
+	err := c.tolerateRefusals()
+	id, damage := c.newestID()
+	switch err = cmp.Or(err, damage); {
 	case err != nil && id != "":
 		return "", cmderr.Hintf(err, "to use the newest readable backup instead, add --backup %s", id)
 	case err == nil && id == "":
 		return "", ErrNoBackup
+	case err == nil && c.isShared():
+		return "", cmderr.Hintf(ashlar.E("read backup", ashlar.Conflict, c.repo.job, errors.New("several sources write backups under this job name in turn, so the newest one may be of another cluster")),
+			"choose one from `ashlar backup list` with --backup, or omit the store to use this cluster's job")
 	}
 	return id, err
+}
+
+// isShared reports whether the caller has not named its source, and another source has written between two backups of the newest one.
+func (c *catalog) isShared() bool {
+	if c.repo.source != "" || len(c.repo.expected) > 0 || len(c.ordered) == 0 {
+		return false
+	}
+	source := c.ordered[len(c.ordered)-1].Backup.Source
+	first := slices.IndexFunc(c.ordered, func(m *manifest) bool { return m.Backup.Source == source })
+	return slices.ContainsFunc(c.ordered[first:], func(m *manifest) bool { return m.Backup.Source != source })
 }
 
 // suggestEarlier adds the next step to damage that prevents every restore from a backup.

@@ -105,6 +105,11 @@ type Backup struct {
 	Archived  bool `json:"archived,omitempty"`
 }
 
+// LacksData reports whether the cluster could not read some data of the backup or of its members.
+func (b *Backup) LacksData() bool {
+	return len(b.Unreadable) > 0 || slices.ContainsFunc(b.Members, func(m Member) bool { return m.LacksData })
+}
+
 // Progress counts the work of one backup.
 type Progress struct {
 	Files  uint64 `json:"files"`  // new or changed inodes
@@ -128,8 +133,6 @@ type manifest struct {
 	Sequence uint64 `json:"sequence,omitempty"`
 	// Follows has the IDs of earlier backups whose own sequence number may be unknown.
 	Follows []string `json:"follows,omitempty"`
-
-	isCopy bool // the original is unreadable
 }
 
 // Damage describes an object that is missing or damaged.
@@ -137,10 +140,15 @@ type Damage struct {
 	Backup  string `json:"backup"`
 	Object  string `json:"object"`
 	Problem string `json:"problem"`
+	// Archived is set if the object may be intact, but is in an archive storage class.
+	Archived bool `json:"archived,omitempty"`
 }
 
 // Error names the backup and the object.
 func (d *Damage) Error() string {
+	if d.Archived {
+		return fmt.Sprintf("backup %s is archived: %s: %s", d.Backup, d.Object, d.Problem)
+	}
 	return fmt.Sprintf("backup %s is damaged: %s: %s", d.Backup, d.Object, d.Problem)
 }
 
@@ -150,6 +158,7 @@ func (d *Damage) Unwrap() error { return ashlar.E("read backup", ashlar.Corrupt,
 const (
 	problemMissing    = "the object is missing"
 	problemUnreadable = "reading the object fails with an I/O error"
+	problemArchived   = "the object is in an archive storage class; restore it from there first"
 	problemChecksum   = "the checksum does not match"
 )
 
@@ -210,6 +219,7 @@ type catalog struct {
 	ordered   []*manifest          // oldest first
 	damage    []Damage             // unreadable manifests, and the missing manifests of expected backups
 	failures  map[string]error     // by backup ID: why a manifest that may be intact was not read
+	refused   map[string]*Damage   // by backup ID: the failures for which the store refuses this one manifest
 	sequence  uint64               // the highest of all manifests
 	followers map[string]uint64    // by backup ID: the lowest sequence number of a manifest that has it in Follows
 	protected map[string]bool      // by backup ID
@@ -222,15 +232,20 @@ func (r *Repository) load(ctx context.Context) (*catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, c.failure()
+	return c, c.tolerateRefusals()
 }
 
-// failure returns an error if the catalog lacks a manifest that may be intact.
-func (c *catalog) failure() error {
-	if len(c.failures) == 0 {
-		return nil
+// tolerateRefusals counts a manifest that the store refuses to return as damage, so that an old backup cannot
+// stop new ones. It returns any other reason why the catalog lacks a manifest that may be intact.
+func (c *catalog) tolerateRefusals() error {
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(c.failures))) {
+		if c.refused[id] == nil {
+			return c.failures[id]
+		}
+		delete(c.failures, id)
+		c.damage = append(c.damage, *c.refused[id])
 	}
-	return c.failures[slices.Max(slices.Collect(maps.Keys(c.failures)))]
+	return nil
 }
 
 // scan is like load, but leaves the errors of single manifests in the catalog.
@@ -241,6 +256,7 @@ func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 	}
 	c := &catalog{repo: r, sizes: map[string]int64{}, objects: map[string][]string{}, manifests: map[string]*manifest{}, failures: map[string]error{}}
 	c.protected, c.archived = map[string]bool{}, map[string]bool{}
+	c.refused = map[string]*Damage{}
 	var names []string // of the manifests
 	for _, o := range objects {
 		id, file, _ := strings.Cut(strings.TrimPrefix(o.Name, r.job+"/"), "/")
@@ -261,7 +277,7 @@ func (r *Repository) scan(ctx context.Context) (*catalog, error) {
 		return nil, err
 	}
 	for _, id := range r.expected {
-		if c.manifests[id] == nil && !slices.ContainsFunc(c.damage, func(d Damage) bool { return d.Backup == id }) {
+		if c.manifests[id] == nil && c.failures[id] == nil && !slices.ContainsFunc(c.damage, func(d Damage) bool { return d.Backup == id }) {
 			c.damage = append(c.damage, *damaged(r.name(id, "*", manifestSuffix), problemMissing))
 		}
 	}
@@ -288,8 +304,23 @@ func (c *catalog) readManifests(ctx context.Context, names []string) error {
 		if err := c.addManifest(id, name, &manifests[i], errs[i]); err != nil {
 			c.failures[id] = err
 		}
+		if d := c.refusal(name, errs[i]); d != nil && c.refused[id] == nil {
+			c.refused[id] = d
+		}
 	}
 	return nil
+}
+
+// refusal describes the error of a read if the store refuses that one object. Otherwise it returns nil.
+func (c *catalog) refusal(name string, err error) *Damage {
+	if !store.IsRefusal(err) || store.IsWrongKey(err) || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	d := damaged(name, err.Error())
+	if d.Archived = c.archived[name] || store.IsArchived(err); d.Archived {
+		d.Problem = problemArchived
+	}
+	return d
 }
 
 // addManifest takes the result of reading a manifest.
@@ -341,9 +372,9 @@ func (c *catalog) chain(id string) (chain []*manifest, err error) {
 		case m == nil && next == id:
 			err = ashlar.E("read backup", ashlar.NotExist, id, fmt.Errorf("job %s has no complete backup with this ID in %s", c.repo.job, c.repo.store))
 		case m == nil:
-			err = &Damage{id, c.repo.name(next, "*", manifestSuffix), "the manifest of an earlier backup in the chain is missing"}
+			err = &Damage{Backup: id, Object: c.repo.name(next, "*", manifestSuffix), Problem: "the manifest of an earlier backup in the chain is missing"}
 		case len(chain) == len(c.manifests):
-			err = &Damage{id, c.repo.name(next, "*", manifestSuffix), "the backup depends on itself"}
+			err = &Damage{Backup: id, Object: c.repo.name(next, "*", manifestSuffix), Problem: "the backup depends on itself"}
 		default:
 			chain, next = append(chain, m), m.Backup.Parent
 		}
@@ -421,7 +452,7 @@ func (c *catalog) newestID() (id string, err error) {
 }
 
 // Base returns the backup on which the next incremental backup should build. It returns nil if a
-// full backup is due: there is no backup, the keys have changed, the newest chain lacks an object
+// full backup is due: there is no backup, the keys have changed, the newest chain is archived, lacks an object
 // or too much data, its increments outweigh its full backup, or too much of its data is obsolete.
 func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, error) {
 	c, err := r.load(ctx)
@@ -433,7 +464,7 @@ func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, er
 		return nil, nil
 	}
 	chain, ok := c.extensible(newest, recipients)
-	if !ok || len(chain) >= chainMax || len(newest.Backup.Unreadable) >= unreadableMax {
+	if !ok || c.archivedIn(newest.Backup.ID) != "" || len(chain) >= chainMax || len(newest.Backup.Unreadable) >= unreadableMax {
 		return nil, nil
 	}
 	var increments uint64
@@ -444,6 +475,26 @@ func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, er
 		return nil, nil
 	}
 	return &newest.Backup, nil
+}
+
+// Archived returns the ID of an archived backup that a restore of id needs, or "".
+func (r *Repository) Archived(ctx context.Context, id string) (string, error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return "", err
+	}
+	return c.archivedIn(id), nil
+}
+
+func (c *catalog) archivedIn(id string) string {
+	chain, err := c.chain(id)
+	if d, ok := errors.AsType[*Damage](err); ok && d.Archived {
+		return d.Backup
+	}
+	if i := slices.IndexFunc(chain, func(m *manifest) bool { return c.archived[m.Backup.ID] }); i >= 0 {
+		return chain[i].Backup.ID
+	}
+	return ""
 }
 
 // extensible returns the chain of a backup, and reports whether it is whole and has the given keys.

@@ -28,6 +28,8 @@ type Member struct {
 	Full   bool      `json:"full,omitempty"`
 	// Stale is set if the member's backup has failed, so that Backup is an earlier one.
 	Stale bool `json:"stale,omitempty"`
+	// LacksData is set if Backup has unreadable ranges.
+	LacksData bool `json:"lacks_data,omitempty"`
 	Progress
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"filippo.io/age"
 
@@ -87,7 +88,7 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 			} else if err != nil {
 				return found, err
 			}
-			if s.IndexCopy {
+			if index := r.name(m.Backup.ID, s.IndexSum, indexSuffix); s.IndexCopy && (o.Select == nil || !c.archived[index] || o.Select(index, true)) {
 				if _, err := r.readIndexCopy(ctx, m.Backup.ID, s); note(err) != nil {
 					return found, err
 				}
@@ -101,6 +102,17 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 		return found, &KeyError{needKey, len(manifests)}
 	}
 	return found, nil
+}
+
+// CheckReadable reads the manifest of one backup. It fails if the store accepts objects, but returns none.
+func (r *Repository) CheckReadable(ctx context.Context, id string) error {
+	objects, err := r.store.List(ctx, r.job+"/"+id+"/")
+	for _, o := range objects {
+		if err == nil && strings.HasSuffix(o.Name, manifestSuffix) {
+			_, err = r.store.Read(ctx, o.Name, 0, 1)
+		}
+	}
+	return err
 }
 
 func (r *Repository) verifySegment(ctx context.Context, name string, s segment, identities []age.Identity) error {

@@ -152,7 +152,7 @@ func (w *writer) resume(ctx context.Context, c *catalog) (stream.Position, error
 			continue
 		}
 		r := new(receipt)
-		if err := w.repo.readJSON(ctx, name, r); errors.Is(err, ashlar.Corrupt) {
+		if err := w.repo.readJSON(ctx, name, r); errors.Is(err, ashlar.Corrupt) || c.refusal(name, err) != nil {
 			continue // its segment is written again
 		} else if err != nil {
 			return stream.Position{}, err

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -110,6 +111,7 @@ type Option func(*settings)
 
 type settings struct {
 	token  string
+	own    string // see Outside
 	notify func(string)
 }
 
@@ -123,6 +125,11 @@ func applyOptions(options []Option) (s settings) {
 // SessionToken gives the token of temporary credentials.
 func SessionToken(token string) Option {
 	return func(s *settings) { s.token = strings.TrimSpace(token) }
+}
+
+// Outside makes every request to an S3 gateway of a cluster fail with [ErrInsideCluster].
+func Outside(cluster ashlar.ClusterID) Option {
+	return func(s *settings) { s.own = cluster.String() }
 }
 
 // OnRetry makes the store call notify about once a minute while it retries failed requests, and with

@@ -136,6 +136,12 @@ func IsRefusal(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || statusOf(err)/100 == 4 && !temporary(err)
 }
 
+// IsArchived reports whether a read has failed because the object is in an archive storage class.
+func IsArchived(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	return ok && e.Code == "InvalidObjectState"
+}
+
 // isUnsupported reports whether the server lacks a feature that a request uses. Some send the code with the status 400.
 func isUnsupported(err error) bool {
 	e, ok := errors.AsType[*serverError](err)

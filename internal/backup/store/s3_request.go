@@ -49,6 +49,7 @@ type bucket struct {
 	prefix string // empty, or with a slash at its end
 	secret *sigv4.Secret
 	token  string
+	own    string // see Outside
 	http   *http.Client
 	pacer  pacer
 
@@ -86,7 +87,7 @@ func newBucket(c Config, secret string, clk clock.Clock, options ...Option) (*bu
 		o.notify = func(string) {}
 	}
 	b := &bucket{
-		config: c, base: *base, name: name, prefix: prefix, secret: sigv4.NewSecret(secret), token: o.token, pacer: newPacer(c.Bandwidth, clk),
+		config: c, base: *base, name: name, prefix: prefix, secret: sigv4.NewSecret(secret), token: o.token, own: o.own, pacer: newPacer(c.Bandwidth, clk),
 		http: &http.Client{Transport: transport, CheckRedirect: noRedirect}, retrier: retrier{clock: clk, notices: notices{notify: o.notify}},
 	}
 	b.route.Store(&route{base.Host, cmp.Or(c.Region, "us-east-1")})
@@ -159,6 +160,9 @@ func (b *bucket) attempt(ctx context.Context, via *route, r request, digest [sha
 	}
 	defer resp.Body.Close()
 	b.responded.Store(true)
+	if b.own != "" && resp.Header.Get("X-Amz-Id-2") == b.own {
+		return nil, fmt.Errorf("%s is an S3 gateway of this cluster, %w", b.config.Endpoint, ErrInsideCluster)
+	}
 	body, err := readBody(r, resp, watched(resp.Body))
 	switch {
 	case errors.Is(err, errTooLarge):

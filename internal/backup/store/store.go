@@ -46,6 +46,9 @@ type Object struct {
 // It does not match fs.ErrNotExist, because it says nothing about a single object.
 var ErrNoStore = errors.New("not a backup store")
 
+// ErrInsideCluster ends the description of a location that would not survive the cluster whose backups it gets.
+var ErrInsideCluster = errors.New("so the backups would be lost with the cluster: choose a place outside it")
+
 // markerName is an object that Prepare creates in every store. List never returns it.
 // A bucket gets it too, so that a copy of the bucket is a valid directory store.
 const (
@@ -65,14 +68,16 @@ func Prepare(ctx context.Context, s Store) error {
 		return d.prepare(ctx)
 	}
 	ctx = context.WithValue(ctx, checkKey{}, true)
-	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil {
+	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil && !IsArchived(err) {
 		return err
 	}
 	if _, err := s.List(ctx, markerName); err != nil {
 		return err
 	}
-	_, err := s.Read(ctx, markerName, 0, ToEnd)
-	return err
+	if _, err := s.Read(ctx, markerName, 0, ToEnd); !IsArchived(err) {
+		return err
+	}
+	return nil
 }
 
 func checkName(name string) error {
