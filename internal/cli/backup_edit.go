@@ -35,7 +35,11 @@ func newBackupDeleteCmd(g *global) *cobra.Command {
 	edit := c.RunE
 	c.RunE = func(c *cobra.Command, a []string) error {
 		if !force {
-			return hintf(failf(ashlar.Conflict, "nothing was deleted: backup %s would be lost permanently", ashlar.Printable(a[1])), "to confirm, add --force")
+			what := "backup " + ashlar.Printable(a[1])
+			if e.Dependents {
+				what += " and all later backups of its chain"
+			}
+			return hintf(failf(ashlar.Conflict, "nothing was deleted: %s would be lost permanently", what), "to confirm, add --force")
 		}
 		return edit(c, a)
 	}

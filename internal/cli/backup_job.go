@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
@@ -66,6 +67,7 @@ type jobOptions struct {
 	store                  storeOptions
 	settings               job.Settings
 	at, bandwidth, keyFile string
+	force                  bool
 }
 
 func (o *jobOptions) addFlags(c *cobra.Command) {
@@ -128,7 +130,8 @@ The cluster stores the secret key encrypted.
 
 Without --node, any node can run an S3 job, and another continues if it fails. A
 directory is a path on the node that --node names. Name several nodes only if
-they all mount the same shared directory.
+they all mount the same shared directory. The cluster's own buckets, volumes,
+disks and data directories are refused.
 
 A backup is deleted when it is older than --keep, unless it is protected,
 another backup needs it, or its source was replaced outside a site job. The job
@@ -136,8 +139,7 @@ always keeps a full set: with "--every 1d --keep 30d", it keeps the newest 30
 backups, whatever their age. --keep-daily, --keep-weekly and --keep-monthly
 retain further backups. With them, --keep defaults to the interval.
 
-By default, the job verifies the next of 60 parts of its data each day, unless
-you add it before an upgrade is finished.` + backupJobExits,
+By default, the job verifies the next of 60 parts of its data each day.` + backupJobExits,
 		Example: `  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key --at 22:30
   ashlar backup add db fast/db s3://backups/site-a --endpoint https://s3.example.com --access-key KEY --key-file backup.key --every 1h`,
 		Args: args(3, 3),
@@ -207,7 +209,7 @@ func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location s
 		case state.Backup.Error != "":
 			return errors.Join(fmt.Errorf("cannot add backup job %s: node %s: %s", name, state.Backup.Node, state.Backup.Error), job.Remove(ctx, c, name))
 		case checking.Err() != nil && ctx.Err() == nil:
-			fmt.Fprintln(g.Err, "warning: no node has checked the store yet; its nodes are busy, down or older than 0.10.0")
+			fmt.Fprintln(g.Err, "warning: no node has checked the store yet; its nodes are busy or down")
 		default:
 			return err
 		}
@@ -226,8 +228,8 @@ func newBackupSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set JOB", Short: "change the schedule, retention, keys or credentials of a backup job",
 		Long: `Changes the settings that you give. A running backup continues with the new
-settings. New keys or patterns restart it. A shorter --keep also applies to the
-existing backups.
+settings. New keys or patterns restart it. A shorter retention also applies to
+the existing backups, so it needs --force.
 
 --key-file and --public-key replace all keys of the job, and --exclude replaces
 all patterns. Changed keys or patterns cause a full backup. Keep the old private
@@ -242,6 +244,7 @@ again.` + backupJobExits,
 		RunE: func(c *cobra.Command, a []string) error { return o.set(c, g, a[0]) },
 	}
 	o.addFlags(c)
+	c.Flags().BoolVar(&o.force, "force", false, "confirm a retention that deletes existing backups sooner")
 	return c
 }
 
@@ -264,7 +267,7 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 	}
 	var keyErr error
 	edit := func(s *job.Settings) (err error) {
-		n := 0
+		n, old := 0, *s
 		for flag, apply := range map[string]func(){
 			"key-file": func() { s.PublicKeys = given.PublicKeys }, "public-key": func() { s.PublicKeys = given.PublicKeys },
 			"node": func() { s.Nodes = given.Nodes }, "bandwidth": func() { s.Bandwidth = given.Bandwidth },
@@ -287,6 +290,10 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			s.Offset, err = parseAt(o.at, s.Every)
 		} else if n == 0 && secret == "" {
 			err = usagef("no setting is given; see `ashlar backup set --help`")
+		}
+		if err == nil && !o.force && s.Keep >= s.Every && s.Every > 0 && s.KeepsLess(&old) {
+			return hintf(failf(ashlar.Conflict, "nothing was changed: job %s keeps its backups for %s, and at least the newest %d; it would permanently delete those beyond %s and the newest %d",
+				name, keepText(&old), old.Keep/old.Every, keepText(s), s.Keep/s.Every), "to confirm, add --force")
 		}
 		if err == nil && secret != "" && s.IsS3() {
 			if err := g.checkPermanentKey(s.Config); err != nil {

@@ -92,7 +92,7 @@ func (g *global) printBackups(all []listedBackup) error {
 		if b.Protected {
 			keptAs = job.KeptProtected
 		}
-		t.Add(b.Job, b.ID, b.Name, b.Snapshot.Created.Local().Format(time.DateTime), kind, table.Size(b.Stored), backupNotes(keptAs, b.Archived))
+		t.Add(b.Job, b.ID, b.Name, b.Snapshot.Created.Local().Format(time.DateTime), kind, table.Size(b.Stored), backupNotes(keptAs, b.Archived, b.LacksData()))
 	}
 	g.printTable(t)
 	return nil

@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"time"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +19,8 @@ func newBackupRunCmd(g *global) *cobra.Command {
 		Use: "run JOB", Short: "take a backup now, or verify the backups now",
 		Long: `Asks the cluster for a backup of the source as it is now, and waits for it. An
 unfinished backup is completed first, unless you give --full. A node does the
-work, so it continues if you interrupt this command.` + backupJobExits,
+work, so it continues if you interrupt this command. The command fails if the
+backup lacks unreadable data, or if the verification has to skip an archive.` + backupJobExits,
 		Example: `  ashlar backup run nightly
   ashlar backup run nightly --verify`,
 		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,
@@ -31,7 +30,7 @@ work, so it continues if you interrupt this command.` + backupJobExits,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.full, "full", false, "take a full backup, which depends on no earlier one")
-	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare the job's unarchived backups with their checksums")
+	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare the job's backups with their checksums")
 	f.BoolVar(&o.newStore, "new-store", false, "accept an empty directory as the store, as after you replaced its disk")
 	f.BoolVar(&o.detach, "detach", false, "do not wait for the result")
 	return c
@@ -78,25 +77,26 @@ func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, nam
 		return err
 	case o.verify && len(s.Damage) > 0:
 		return hintf(failf(ashlar.Corrupt, "%v", &s.Damage[0]), "run `ashlar backup status %s` to see all damaged backups", name)
+	case o.verify && s.Unverified:
+		err = hintf(failf(ashlar.IO, "cannot verify the backups of job %s that are in an archive storage class; the others are intact", name),
+			"run `ashlar backup list %s` to see them", name)
+	case !o.verify && s.Last.LacksData:
+		err = hintf(failf(ashlar.IO, "backup %s lacks data that the cluster could not read; all other data is stored", s.Last.ID),
+			"repair, restore or delete the named files, and run the command again")
+	}
+	switch {
 	case g.json:
-		return printJSON(g.Out, s)
+		return errors.Join(err, printJSON(g.Out, s))
+	case err != nil:
 	case o.verify:
 		g.sayf("verified the backups of job %s and found no damage", name)
-		return g.warnOfUnverified(ctx, a, name)
 	default:
 		g.sayf("%s backup %s is complete: %s of data, %s stored", backupType(s.Last), s.Last.ID, size(s.Last.Bytes), size(s.Last.Stored))
+	}
+	if !o.verify {
 		g.sayBackupWarnings(&s)
 		g.warnOfForeignBackup(name, &s)
 		g.warnOfArchive(name, &s)
-	}
-	return nil
-}
-
-// warnOfUnverified says that a verification has skipped the archived backups of a job, if it has any.
-func (g *global) warnOfUnverified(ctx context.Context, a *admin.Conn, name string) error {
-	_, backups, err := job.Describe(ctx, a, name, time.Now())
-	if slices.ContainsFunc(backups, func(b job.Entry) bool { return b.Archived }) {
-		fmt.Fprintf(g.Err, "warning: objects in an archive storage class were not verified; `ashlar backup status %s` marks their backups\n", name)
 	}
 	return err
 }

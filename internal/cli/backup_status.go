@@ -216,7 +216,7 @@ func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) 
 			if strings.Contains(b.KeptAs, job.KeptProtected) {
 				unprotected, protected = "", b.ID
 			}
-			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived), unprotected, protected)
+			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored), backupNotes(b.KeptAs, b.Archived, b.LacksData), unprotected, protected)
 		}
 		g.sayf("")
 		g.printTable(t)
@@ -224,12 +224,15 @@ func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) 
 	return nil
 }
 
-// backupNotes says why a backup is kept, and whether it is in an archive storage class.
-func backupNotes(keptAs string, archived bool) string {
+// backupNotes says why a backup is kept, and what hinders its restore.
+func backupNotes(keptAs string, archived, lacksData bool) string {
 	if archived {
-		return strings.TrimPrefix(keptAs+", archived", ", ")
+		keptAs += ", archived"
 	}
-	return keptAs
+	if lacksData {
+		keptAs += ", lacks data"
+	}
+	return strings.TrimPrefix(keptAs, ", ")
 }
 
 // backupSettingsTable has only text, because the console right-aligns a column that has a number.

@@ -81,7 +81,7 @@ var offers = map[string]offer{
 	"backup remove":    {grant: destroys},
 	"backup restore":   {grant: changes, args: "JOB DESTINATION", flags: "source backup path versions key-file resume"},
 	"backup run":       {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
-	"backup set":       {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
+	"backup set":       {grant: changes, flags: backupFlagNames + " force", secret: "S3 secret key, only with an access key"},
 	"backup status":    {grant: shows, flags: "uncovered"},
 	"backup unprotect": {grant: destroys},
 

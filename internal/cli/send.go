@@ -14,7 +14,7 @@ import (
 )
 
 func newSendCmd(g *global) *cobra.Command {
-	var image bool
+	var image, filesOnly bool
 	var from, token string
 	c := &cobra.Command{
 		Use: "send SOURCE@SNAPSHOT", Short: "write a snapshot of a volume or image as a stream",
@@ -59,14 +59,15 @@ neither compressed nor encrypted.
 				if err != nil {
 					return err
 				}
-				for _, w := range src.Warnings() {
-					fmt.Fprintln(g.Err, "warning:", w)
+				if lacks := src.Warnings(); len(lacks) > 0 && !filesOnly {
+					return errors.Join(hintf(fmt.Errorf("cannot send all of %s: %s", a[0], strings.Join(lacks, "; ")), "to accept a stream with only the files, add --files-only"), src.Close(ctx))
 				}
 				return errors.Join(send(src), src.Close(ctx))
 			})
 		},
 	}
 	c.Flags().BoolVar(&image, "image", false, "SOURCE is an image")
+	c.Flags().BoolVar(&filesOnly, "files-only", false, "accept a stream without the versions, locks and settings of buckets, if those cannot be read")
 	c.Flags().StringVar(&from, "from", "", "send only the changes since this snapshot")
 	c.Flags().StringVar(&token, "resume", "", "omit what the target has, as the output of \"ashlar receive --token\" says")
 	return c

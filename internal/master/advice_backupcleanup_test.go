@@ -18,7 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// restrictedBackups is a store that can refuse deletions and manifests, and list its objects as archived.
+// restrictedBackups is a store that can refuse deletions and manifests, and archive its objects.
 type restrictedBackups struct {
 	store.Memory
 	appendOnly, noManifests bool
@@ -37,6 +37,13 @@ func (s *restrictedBackups) Delete(ctx context.Context, name string) error {
 		return fs.ErrPermission
 	}
 	return s.Memory.Delete(ctx, name)
+}
+
+func (s *restrictedBackups) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	if s.archived[name] {
+		return nil, fs.ErrPermission
+	}
+	return s.Memory.Read(ctx, name, offset, length)
 }
 
 func (s *restrictedBackups) List(ctx context.Context, prefix string) ([]store.Object, error) {
@@ -84,8 +91,14 @@ func TestAdviceForARefusedDeletionAndAnArchivedBackupLeadsToAHealthyCluster(t *t
 		for _, o := range objects {
 			backups.archived[o.Name] = true
 		}
-		request(backupjob.Requests{Backup: 1})
-		c.ok(work())
+		request(backupjob.Requests{Verify: 1})
+		c.ok(c.withClient(func(cl *client.Client) error {
+			open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+			return backupjob.Worker{Client: cl, Node: "n1", Now: time.Now, OpenStore: open}.Verify(c.ctx(), "j")
+		}))
+		if s, _, err := backupjob.Describe(c.ctx(), conn, "j", time.Now()); err != nil || !s.Unverified || len(s.Damage) > 0 {
+			t.Errorf("the verification of an archive gives %+v, %v", s.State, err)
+		}
 		a.Problem(wire.RiskBackupJobDamaged, "archive storage class.*\n.*--full")
 		request(backupjob.Requests{Backup: 1, Full: 1})
 		c.ok(work())

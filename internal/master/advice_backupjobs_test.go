@@ -1,8 +1,10 @@
 package master
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +48,32 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 		addOld("any")
 		a.Follow(a.Problem(wire.RiskBackupJobOverdue, "and start the backup").Next)
 		runOn("n1", "any")
+		a.Healthy()
+
+		lacking, err := state.Find(c.ctx(), conn, "backup-state/any")
+		c.ok(err)
+		lacking.Value = bytes.Replace(lacking.Value, []byte(`"last":{`), []byte(`"last":{"lacks_data":true,`), 1)
+		c.ok(conn.PutDocuments(c.ctx(), lacking))
+		a.Problem(wire.RiskBackupJobDamaged, "lacks data that the cluster could not read.*\n.*and take a backup")
+		_, err = backupjob.Request(c.ctx(), conn, "any", backupjob.Requests{Backup: 1})
+		c.ok(err)
+		c.ok(c.withClient(func(cl *client.Client) error {
+			open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+			later := func() time.Time { return time.Now().Add(time.Second) } // for another snapshot name
+			return backupjob.Worker{Client: cl, Node: "n1", Now: later, OpenStore: open}.Backup(c.ctx(), "any")
+		}))
+		a.Healthy()
+
+		addOld("inside")
+		err = c.withClient(func(cl *client.Client) error {
+			open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+			refuse := func(context.Context, string) error { return store.ErrInsideCluster }
+			return backupjob.Worker{Client: cl, Node: "n1", Now: time.Now, OpenStore: open, CheckDirectory: refuse}.Backup(c.ctx(), "inside")
+		})
+		if !errors.Is(err, store.ErrInsideCluster) {
+			t.Errorf("a backup into the cluster: %v", err)
+		}
+		a.Follow(a.Problem(wire.RiskBackupJobFailed, "add a job with a store outside the cluster, and then remove this one").Next)
 		a.Healthy()
 
 		record, err := state.Find(c.ctx(), conn, "backup/any")

@@ -124,6 +124,8 @@ type Config struct {
 	NoWitness bool
 	// CheckUnlocked, unless it is nil, fails for the extra directory of backups while its device is locked.
 	CheckUnlocked func(paths ...string) error
+	// CheckOutside, unless it is nil, fails for an extra directory that would be lost with the cluster.
+	CheckOutside func(ctx context.Context, dir string) error
 	// Chunkserver says that this node also runs a chunkserver on Server. The
 	// master then waits for its disks before it founds a cluster.
 	Chunkserver bool

@@ -215,7 +215,10 @@ func (c *Config) unpack(ctx context.Context, id string, at ashlar.MetadataCopy, 
 }
 
 func (c *Config) backupPlaces() *metabackup.Places {
-	return &metabackup.Places{Cluster: c.Cluster, Name: c.Name, Addr: c.Addr, RPC: c.RPC, FS: c.FS, DirectoryBusy: c.recovery.directoryBusy, CheckUnlocked: c.CheckUnlocked}
+	return &metabackup.Places{
+		Cluster: c.Cluster, Name: c.Name, Addr: c.Addr, RPC: c.RPC, FS: c.FS, DirectoryBusy: c.recovery.directoryBusy,
+		CheckUnlocked: c.CheckUnlocked, CheckOutside: c.CheckOutside,
+	}
 }
 
 // listMetadataBackups serves wire.ListMetadataBackups. It needs no leader.

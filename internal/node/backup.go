@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/backup/storecheck"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/siteconfig"
 )
@@ -17,13 +18,17 @@ func (n *Node) startBackupJobs(ctx context.Context) (stop func()) {
 	wg.Go(func() {
 		job.Serve(ctx, job.Node{
 			Name: n.conf.Name, Documents: n.conn, IsMaster: n.master.Active, Leads: n.master.Leads,
-			Dial: n.dialForBackup, Now: n.clusterNow, Logger: n.log, Export: siteconfig.ExportForBackup,
+			Dial: n.dialForBackup, Now: n.clusterNow, Logger: n.log, Export: siteconfig.ExportForBackup, CheckDirectory: n.checkBackupDirectory,
 		})
 	})
 	return func() {
 		cancel()
 		wg.Wait()
 	}
+}
+
+func (n *Node) checkBackupDirectory(ctx context.Context, dir string) error {
+	return storecheck.Node{Conn: n.conn, Data: n.conf.Data}.Check(ctx, dir)
 }
 
 func (n *Node) dialForBackup(ctx context.Context, name string) (*client.Client, error) {

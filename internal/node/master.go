@@ -33,7 +33,7 @@ func (n *Node) startMaster() (err error) {
 			os.Exit(1)
 		},
 		Masters: peersOf(c.Masters), Learned: peersOf(n.storedMasters),
-		CheckUnlocked: encryption.ThisMachine().CheckUnlocked,
+		CheckUnlocked: encryption.ThisMachine().CheckUnlocked, CheckOutside: n.checkBackupDirectory,
 	}
 	if !c.Chunkserver && c.Gateway == nil { // otherwise the node continues with its other roles
 		conf.OnRemoved = func() {

@@ -103,8 +103,7 @@ var jobKind = &kind[backupJob]{
 	check: checkJob,
 	put: func(ctx context.Context, c *cluster, want, have *backupJob) (err error) {
 		if have == nil {
-			_, err = job.Add(ctx, c.client, want.Settings, want.SecretKey)
-			return err
+			return addJob(ctx, c, want)
 		}
 		_, err = job.Set(ctx, c.conn, want.Name, func(s *job.Settings) error {
 			*s = want.Settings
@@ -112,6 +111,18 @@ var jobKind = &kind[backupJob]{
 		}, want.SecretKey)
 		return err
 	},
+}
+
+func addJob(ctx context.Context, c *cluster, want *backupJob) error {
+	j, err := job.Add(ctx, c.client, want.Settings, want.SecretKey)
+	if err != nil {
+		return err
+	}
+	refusal, err := job.StoreRefusal(ctx, c.docs, j)
+	if refusal != "" {
+		return errors.Join(errors.New(refusal), job.Remove(ctx, c.client, j.Name))
+	}
+	return err
 }
 
 func readJobs(ctx context.Context, c *cluster) (all []backupJob, _ error) {
@@ -155,8 +166,7 @@ func checkJob(ctx context.Context, r *review, want, have *backupJob) (err error)
 	if err := want.Check(ctx, r.live.conn, want.SecretKey, have == nil); err != nil {
 		return err
 	}
-	if have != nil && (shortens(want.Keep, want.Every, have.Keep, have.Every) ||
-		want.KeepDaily < have.KeepDaily || want.KeepWeekly < have.KeepWeekly || want.KeepMonthly < have.KeepMonthly) {
+	if have != nil && want.KeepsLess(&have.Settings) {
 		return r.risky("the new retention deletes backups sooner")
 	}
 	return nil

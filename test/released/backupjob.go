@@ -4,12 +4,17 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // BackedUpVolume names a volume and its backup job, in the cluster of a commit that has backup jobs. A directory
-// store would need a fixed path, so the store is a bucket of the cluster itself. Its first backup has the file
+// store would need a fixed path, so the store is a bucket of the cluster itself: see [Cluster.ProxyS3]. Its first backup has the file
 // "first", and an increment adds the file "second".
 const BackedUpVolume = "backed-up"
 
@@ -22,13 +27,31 @@ func (c *Cluster) HasBackupJob() bool {
 	return err == nil
 }
 
-// MakeBackupJob creates the volume, the job and its backups. It needs the buckets.
-func (c *Cluster) MakeBackupJob(ctx context.Context) error {
+// ProxyS3 serves the cluster's S3 gateway without the header by which a job recognizes and refuses its own
+// cluster. It returns the flags that lead a job there.
+func (c *Cluster) ProxyS3() (flags []string, stop func(), err error) {
 	key, err := c.s3Key()
 	secret := filepath.Join(filepath.Dir(c.Dir), "s3-secret")
 	if err = errors.Join(err, os.WriteFile(secret, []byte(key.Secret), 0o600)); err != nil {
+		return nil, nil, err
+	}
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(s3Endpoint, "http://")})
+	proxy.Transport = &http.Transport{DisableCompression: true}
+	proxy.ModifyResponse = func(r *http.Response) error {
+		r.Header.Del("X-Amz-Id-2")
+		return nil
+	}
+	server := httptest.NewServer(proxy)
+	return []string{"--endpoint", server.URL, "--access-key", key.AccessKey, "--secret-key-file", secret}, server.Close, nil
+}
+
+// MakeBackupJob creates the volume, the job and its backups. It needs the buckets.
+func (c *Cluster) MakeBackupJob(ctx context.Context) error {
+	store, stop, err := c.ProxyS3()
+	if err != nil {
 		return err
 	}
+	defer stop()
 	for _, args := range [][]string{
 		{"volume", "create", BackedUpVolume},
 		{"backup", "keygen", c.BackupKey()},
@@ -40,8 +63,8 @@ func (c *Cluster) MakeBackupJob(ctx context.Context) error {
 	if err := c.putBackedUp(ctx, "first"); err != nil {
 		return err
 	}
-	if _, err := c.Run(ctx, "backup", "add", BackedUpVolume, BackedUpVolume+":", "s3://"+PlainBucket+"/backups", "--every", "100y", "--keep", "100y",
-		"--key-file", c.BackupKey(), "--endpoint", s3Endpoint, "--access-key", key.AccessKey, "--secret-key-file", secret); err != nil {
+	add := []string{"backup", "add", BackedUpVolume, BackedUpVolume + ":", "s3://" + PlainBucket + "/backups", "--every", "100y", "--keep", "100y", "--key-file", c.BackupKey()}
+	if _, err := c.Run(ctx, append(add, store...)...); err != nil {
 		return err
 	}
 	if _, err := c.Run(ctx, "backup", "run", BackedUpVolume); err != nil { // waits for the first backup

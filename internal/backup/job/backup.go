@@ -19,8 +19,13 @@ import (
 // warningsMax is how many warnings of a backup the state keeps.
 const warningsMax = 8
 
+const archiveWarning = "older backups are in an archive storage class, so the job cannot verify or expire them; `ashlar backup list` names them"
+
 // maintain does the work that is due under the job's backup lock.
 func (r *run) maintain(ctx context.Context, s State) error {
+	if err := r.checkOutside(ctx, s.StoreCheck); err != nil {
+		return err
+	}
 	if r.job.editPending(&s) && r.job.Requests.Prepare == s.Done.Prepare { // an edit needs a prepared store
 		if err := r.applyEdit(ctx); err != nil {
 			return err
@@ -51,9 +56,6 @@ func (r *run) prepareStore(ctx context.Context) error {
 		if err := store.Prepare(ctx, r.store); err != nil {
 			return err
 		}
-	}
-	if err := r.checkStoreIsOutside(ctx); err != nil {
-		return err
 	}
 	// "backup add" waits only for this update, and prints the warning. The backup reports the failures.
 	source, _ := r.source().identity(ctx)
@@ -88,6 +90,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	if lost, err = r.withoutPruned(ctx, lost, repo.Expected()); err != nil {
 		return err
 	}
+	lost, archived := withoutArchived(lost)
 	foreign := s.foreign(backups, source)
 	backups = slices.DeleteFunc(backups, func(b repository.Backup) bool { return b.Source != source })
 	snapshots, err := src.snapshots(ctx)
@@ -121,6 +124,15 @@ func (r *run) backup(ctx context.Context, s State) error {
 		done = backups[i]
 	} else if done, warnings, err = r.write(ctx, src, source, snapshots, pending); err != nil {
 		return err
+	}
+	if len(lost) > 0 { // the store may refuse all reads
+		if err := r.job.openRepository(r.store).CheckReadable(ctx, done.ID); err != nil {
+			return err
+		}
+	}
+	warnings = slices.DeleteFunc(slices.Clone(warnings), func(w string) bool { return w == archiveWarning })
+	if archived {
+		warnings = append(warnings, archiveWarning)
 	}
 	if warning != "" && !slices.Contains(warnings, warning) {
 		warnings = slices.Concat([]string{warning}, warnings)

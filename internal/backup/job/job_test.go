@@ -54,6 +54,7 @@ func TestABackupIsDueByScheduleRequestOrRetry(t *testing.T) {
 		"failed very often":     {failed(1000, 7), 20 * time.Minute},
 		"changed after failing": {failed(3, 6), 0},
 	} {
+		c.state.StoreCheck.Route = hourly().route()
 		if in := backupTask.due(hourly(), &c.state, now).Sub(now); in != c.in {
 			t.Errorf("%s: due in %v, want %v", name, in, c.in)
 		}

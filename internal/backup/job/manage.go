@@ -126,8 +126,28 @@ func (j *Job) checkNotRemoving() error {
 }
 
 // Set changes the settings of a job. An empty secretKey keeps the stored key. A running backup
-// resumes with the new settings.
+// resumes with the new settings. Set takes the change back if it leads to a store inside the cluster.
 func Set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) error, secretKey string) (*Job, error) {
+	old, err := Read(ctx, a, name)
+	if err != nil {
+		return nil, err
+	}
+	j, err := set(ctx, a, name, edit, secretKey)
+	if err != nil || j.route() == old.route() {
+		return j, err
+	}
+	refusal, err := StoreRefusal(ctx, a, j)
+	if refusal == "" {
+		return j, err
+	}
+	_, err = change(ctx, a, name, func(j *Job) error {
+		j.Settings, j.Sealed = old.Settings, old.Sealed
+		return nil
+	})
+	return nil, errors.Join(fmt.Errorf("cannot change backup job %s: %s", name, refusal), err)
+}
+
+func set(ctx context.Context, a *admin.Conn, name string, edit func(*Settings) error, secretKey string) (*Job, error) {
 	return change(ctx, a, name, func(j *Job) error {
 		nodes, sealName := slices.Clone(j.Nodes), j.sealName()
 		if err := errors.Join(j.checkNotRemoving(), edit(&j.Settings)); err != nil {

@@ -36,10 +36,11 @@ var errStalled = errors.New("the backup makes no progress; check `ashlar status`
 type MemberTotals struct {
 	Count int `json:"count"`
 	// The other fields are as in [State].
-	Stored    uint64              `json:"stored_bytes"`
-	Damage    []repository.Damage `json:"damage,omitempty"`
-	NeedsFull bool                `json:"needs_full,omitempty"`
-	Archived  string              `json:"archived_backup,omitempty"`
+	Stored     uint64              `json:"stored_bytes"`
+	Damage     []repository.Damage `json:"damage,omitempty"`
+	NeedsFull  bool                `json:"needs_full,omitempty"`
+	Archived   string              `json:"archived_backup,omitempty"`
+	Unverified bool                `json:"unverified,omitempty"`
 }
 
 // withMembers returns the state as users see it.
@@ -47,6 +48,7 @@ func (s State) withMembers() State {
 	s.Stored += s.Members.Stored
 	s.Damage = slices.Concat(s.Members.Damage, s.Damage)
 	s.NeedsFull, s.Archived = s.NeedsFull || s.Members.NeedsFull, cmp.Or(s.Archived, s.Members.Archived)
+	s.Unverified = s.Unverified || s.Members.Unverified
 	return s
 }
 
@@ -290,7 +292,7 @@ func (r *run) recordMemberTotals(ctx context.Context) error {
 	var t MemberTotals
 	for _, key := range keys {
 		s := states[key]
-		t.Stored, t.Damage = t.Stored+s.Stored, append(t.Damage, s.Damage...)
+		t.Stored, t.Damage, t.Unverified = t.Stored+s.Stored, append(t.Damage, s.Damage...), t.Unverified || s.Unverified
 		if existing[key] { // no full backup can replace the backups of a deleted member
 			t.Count, t.NeedsFull, t.Archived = t.Count+1, t.NeedsFull || s.NeedsFull, cmp.Or(t.Archived, s.Archived)
 		}

@@ -113,14 +113,31 @@ func TestTheHistoryListsAnOldProtectedBackupAndTheStoreMustHaveIt(t *testing.T) 
 	}
 }
 
-func TestAJobIsNotOKWhileItsNewestChainIsArchived(t *testing.T) {
-	in := inventory{backups: []repository.Backup{{ID: "1", Chain: "1", Archived: true}, {ID: "2", Chain: "1"}, {ID: "3", Chain: "3"}}}
-	for last, want := range map[string]string{"2": Damaged, "3": OK} {
-		in.state.Last = Entry{ID: last, Taken: midnight}
-		in.state.Archived = in.archived()
-		if got := statusOf(hourly(), in.state, midnight).Health; got != want {
-			t.Errorf("after backup %s, the job is %s", last, got)
+func TestAJobIsNotOKWhileItsNewestBackupIsArchivedOrLacksData(t *testing.T) {
+	b := repository.Backup{ID: "2", Snapshot: stream.Snapshot{Created: midnight}}
+	lacking, site := b, b
+	lacking.Unreadable, site.Members = []stream.Range{{Inode: 2}}, []repository.Member{{}, {LacksData: true}}
+	for i, c := range []struct {
+		state State
+		want  string
+	}{
+		{State{Last: entryOf(b)}, OK}, {State{Last: entryOf(b), Archived: "1"}, Damaged},
+		{State{Last: entryOf(lacking)}, Damaged}, {State{Last: entryOf(site)}, Damaged},
+	} {
+		if got := statusOf(hourly(), c.state, midnight).Health; got != c.want {
+			t.Errorf("job %d is %s", i, got)
 		}
+	}
+}
+
+func TestAStoreIsCheckedAtOnceAfterAnUpgradeAndAfterAChangeOfItsNodes(t *testing.T) {
+	j, s := hourly(), &State{Last: Entry{Taken: midnight}}
+	isDue := func() bool { return !backupTask.due(j, s, midnight).After(midnight) }
+	unchecked := isDue()
+	s.StoreCheck.Route = j.route()
+	checked := isDue()
+	if j.Nodes = []string{"other"}; !unchecked || checked || !isDue() {
+		t.Errorf("due: %v without a check, %v with one, %v after the change", unchecked, checked, isDue())
 	}
 }
 

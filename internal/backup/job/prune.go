@@ -177,7 +177,11 @@ func (r *run) recordHistory(ctx context.Context) error {
 	for _, b := range in.backups {
 		stored += b.Stored
 	}
-	return r.update(ctx, func(s *State) { s.Kept, s.Stored, s.Archived = len(in.backups), stored, in.archived() })
+	archived, err := r.repo.Archived(ctx, in.state.Last.ID)
+	if err != nil {
+		return err
+	}
+	return r.update(ctx, func(s *State) { s.Kept, s.Stored, s.Archived = len(in.backups), stored, archived })
 }
 
 // history returns at most historyMax backups, oldest first. Half of them are reserved for protected and periodic backups.
@@ -206,18 +210,4 @@ func (in *inventory) history() []Entry {
 		*drop--
 		return *drop >= 0
 	})
-}
-
-// archived returns the oldest archived backup in the chain of the last backup, or "".
-func (in *inventory) archived() (id string) {
-	var chain string
-	for _, b := range slices.Backward(in.backups) {
-		if b.ID == in.state.Last.ID {
-			chain = b.Chain
-		}
-		if b.Chain == chain && b.Archived {
-			id = b.ID
-		}
-	}
-	return id
 }

@@ -29,6 +29,12 @@ func (s *Settings) chainAge() int64 {
 	return max(chainAgeMin, s.Keep, int64(max(s.KeepDaily, 7*s.KeepWeekly, 31*s.KeepMonthly))*daySeconds)
 }
 
+// KeepsLess reports whether the retention would delete a backup that an earlier one keeps, by age or by number.
+func (s *Settings) KeepsLess(old *Settings) bool {
+	return s.Keep < old.Keep || s.Keep/s.Every < old.Keep/old.Every ||
+		s.KeepDaily < old.KeepDaily || s.KeepWeekly < old.KeepWeekly || s.KeepMonthly < old.KeepMonthly
+}
+
 // expired returns the IDs of the backups that are older than Keep. backups are sorted, oldest first.
 //
 // The newest Keep/Every backups never expire, so neither an outage nor a wrong clock deletes the history.

@@ -25,6 +25,8 @@ type Worker struct {
 	Now    func() time.Time
 	// OpenStore returns the store of a job. nil means [Job.OpenStore].
 	OpenStore func(context.Context, *Job) (store.Store, error)
+	// CheckDirectory, unless nil, fails with [store.ErrInsideCluster] for a directory that would be lost with the cluster.
+	CheckDirectory func(ctx context.Context, dir string) error
 	// Export returns the configuration for a site backup.
 	Export ExportFunc
 	// Ignore, unless nil, hides sources from a site job. The simulation sets it for the data of its other workloads.
@@ -135,7 +137,7 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	} else if !r.job.IsS3() { // A run must not wait for a directory, because another disk may appear there.
 		r.store, err = r.job.OpenStore(ctx, r.Client.Admin())
 	} else {
-		r.store, err = r.job.OpenStore(ctx, r.Client.Admin(), store.OnRetry(func(text string) { r.retrying.Store(text) }))
+		r.store, err = r.job.OpenStore(ctx, r.Client.Admin(), store.Outside(r.Client.Cluster()), store.OnRetry(func(text string) { r.retrying.Store(text) }))
 	}
 	if r.view = r.store; r.Cache != nil {
 		r.view = r.Cache.ForBackup(r.store)

@@ -36,10 +36,11 @@ type Node struct {
 	Dial   func(ctx context.Context, job string) (*client.Client, error)
 	Now    func() time.Time
 	Logger *slog.Logger
-	// OpenStore, Export and Ignore are as in [Worker].
-	OpenStore func(context.Context, *Job) (store.Store, error)
-	Export    ExportFunc
-	Ignore    func(Source) bool
+	// The other fields are as in [Worker].
+	CheckDirectory func(ctx context.Context, dir string) error
+	OpenStore      func(context.Context, *Job) (store.Store, error)
+	Export         ExportFunc
+	Ignore         func(Source) bool
 }
 
 type service struct {
@@ -132,7 +133,7 @@ func (s *service) yield(j *Job, t *TaskState) time.Duration {
 func (s *service) attempt(ctx context.Context, j *Job, t *task, cache *repository.Cache, work func(Worker, context.Context, string) error) {
 	c, err := s.Dial(ctx, j.Name)
 	if err == nil {
-		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore, Export: s.Export, Ignore: s.Ignore, Cache: cache}, ctx, j.Name)
+		err = work(Worker{Client: c, Node: s.Name, Now: s.Now, OpenStore: s.OpenStore, CheckDirectory: s.CheckDirectory, Export: s.Export, Ignore: s.Ignore, Cache: cache}, ctx, j.Name)
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		_ = c.Close(closing) // otherwise the session expires

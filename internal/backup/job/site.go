@@ -45,7 +45,7 @@ func (r *run) backupSite(ctx context.Context, s State) error {
 		failed, attempted := outcomes[src]
 		site.members = append(site.members, repository.Member{
 			Name: src.String(), Key: src.key, Backup: ms.Last.ID, Taken: ms.Last.Taken, Full: ms.Last.Full, Progress: ms.Last.Progress,
-			Stale: failed != nil && ms.Cleanup == "",
+			Stale: failed != nil && ms.Cleanup == "", LacksData: ms.Last.LacksData,
 		})
 		if failed != nil {
 			failures = append(failures, fmt.Sprintf("%s: %.250s", src.describe(), failed))

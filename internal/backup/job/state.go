@@ -31,6 +31,8 @@ type State struct {
 	Verify TaskState `json:"verify"`
 	Done   Requests  `json:"done"`
 
+	StoreCheck StoreCheck `json:"store_check,omitzero"`
+
 	// Last is the newest complete backup.
 	Last Entry `json:"last,omitzero"`
 	// SourceID identifies the volume or image of Last. Release 0.10.0 omits it.
@@ -56,6 +58,8 @@ type State struct {
 
 	// Verified is the end of the last verification.
 	Verified time.Time `json:"verified,omitzero"`
+	// Unverified is set if that verification has skipped objects in an archive storage class.
+	Unverified bool `json:"unverified,omitempty"`
 	// PartsVerified counts the partial verifications, and thereby selects the next part.
 	PartsVerified int `json:"parts_verified,omitempty"`
 	// Damage has one damaged object of each damaged backup, newest first.
@@ -129,6 +133,8 @@ type Entry struct {
 	// KeptAs says why a backup is kept, unless it is just recent. It is one of the Kept constants.
 	KeptAs   string `json:"kept_as,omitempty"`
 	Archived bool   `json:"archived,omitempty"`
+	// LacksData is set if the cluster could not read some of the data.
+	LacksData bool `json:"lacks_data,omitempty"`
 	repository.Progress
 }
 
@@ -136,7 +142,7 @@ type Entry struct {
 func (e *Entry) isSelected() bool { return e.KeptAs != "" && e.KeptAs != KeptNeeded }
 
 func entryOf(b repository.Backup) Entry {
-	e := Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Archived: b.Archived, Progress: b.Progress}
+	e := Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Archived: b.Archived, LacksData: b.LacksData(), Progress: b.Progress}
 	for _, m := range b.Members {
 		e.Full, e.Files, e.Bytes, e.Stored = e.Full && m.Full, e.Files+m.Files, e.Bytes+m.Bytes, e.Stored+m.Stored
 	}
@@ -242,7 +248,9 @@ type task struct {
 var (
 	backupTask = &task{
 		name: "backup", lock: jobDocuments, state: func(s *State) *TaskState { return &s.Backup },
-		requested: func(j *Job, s *State) bool { return j.backupRequested(s) || j.editPending(s) },
+		requested: func(j *Job, s *State) bool {
+			return j.backupRequested(s) || j.editPending(s) || s.StoreCheck.Route != j.route()
+		},
 		scheduled: (*Job).scheduled,
 	}
 	verifyTask = &task{

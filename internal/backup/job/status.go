@@ -47,7 +47,7 @@ func statusOf(j *Job, s State, now time.Time) Status {
 	switch {
 	case s.Backup.Error != "" || s.Verify.Error != "":
 		st.Health = Failed
-	case s.NeedsFull || s.Archived != "":
+	case s.NeedsFull || s.Archived != "" || s.Last.LacksData:
 		st.Health = Damaged
 	case st.Overdue:
 		st.Health = Overdue

@@ -22,6 +22,12 @@ func summarize(damage []repository.Damage) []repository.Damage {
 	return damage[:min(len(damage), damageMax)]
 }
 
+// withoutArchived removes the objects that are only archived, and reports whether there were any.
+func withoutArchived(found []repository.Damage) (damage []repository.Damage, archived bool) {
+	damage = slices.DeleteFunc(slices.Clone(found), func(d repository.Damage) bool { return d.Archived })
+	return damage, len(damage) < len(found)
+}
+
 // setDamage records the summarized damage. Damage to a further backup asks for a full backup.
 func (s *State) setDamage(damage []repository.Damage) {
 	isNew := slices.ContainsFunc(damage, func(d repository.Damage) bool { return !s.isDamaged(d.Backup) })
@@ -66,13 +72,18 @@ func (r *run) verify(ctx context.Context, s State) error {
 	if err != nil {
 		return err
 	}
-	damage, err := repo.Verify(ctx, repository.VerifyOptions{Progress: r.setProgress, Select: s.selectPart(parts)})
+	inPart, skipped := s.selectPart(parts), false
+	damage, err := repo.Verify(ctx, repository.VerifyOptions{Progress: r.setProgress, Select: func(object string, archived bool) bool {
+		skipped = skipped || archived
+		return inPart(object, archived)
+	}})
 	if err == nil && r.job.Site {
 		err = r.verifyMembers(ctx, requested)
 	}
 	if err != nil {
 		return err
 	}
+	damage, archived := withoutArchived(damage)
 	damage = summarize(damage)
 	if len(damage) == 0 && r.job.member == "" {
 		// Backups skip the pruning during a verification. The next backup reports a failure of it.
@@ -82,7 +93,7 @@ func (r *run) verify(ctx context.Context, s State) error {
 	}
 	r.finish = func(s *State) {
 		s.setDamage(damage)
-		s.Verified, s.Done.Verify = r.Now().UTC(), r.job.Requests.Verify
+		s.Verified, s.Done.Verify, s.Unverified = r.Now().UTC(), r.job.Requests.Verify, skipped || archived
 		if parts > 1 {
 			s.PartsVerified++
 		}

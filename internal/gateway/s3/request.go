@@ -78,6 +78,7 @@ func (s *Server) serveHTTP(out http.ResponseWriter, in *http.Request) {
 	}
 	r.set("Server", "Ashlar")
 	r.set("x-amz-request-id", r.id)
+	r.set("x-amz-id-2", s.hostID)
 	if err := r.serve(); err != nil {
 		r.sendError(err)
 	}

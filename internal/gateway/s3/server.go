@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -38,6 +39,8 @@ const (
 // Config is the configuration of a Server.
 type Config struct {
 	Store *bucket.Store
+	// Cluster is sent in every response, so that a backup job recognizes its own cluster at any address.
+	Cluster ashlar.ClusterID
 	// Secret is the cluster's secret. It decrypts the secrets of S3 keys.
 	Secret []byte
 	Clock  clock.Clock  // nil means clock.Real
@@ -59,6 +62,7 @@ type Server struct {
 	acceptor *socket.Acceptor
 	admin    *admin.Conn
 	catalog  *catalog
+	hostID   string        // see Config.Cluster
 	requests atomic.Uint64 // the last request ID
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -78,7 +82,7 @@ func New(conf Config) *Server {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
 	admitted := min(connectionsMax, cmp.Or(conf.Connections, socket.OpenFilesMax()/4))
-	s := &Server{conf: conf, log: socket.NewLog(conf.Logger), anonymousMax: int32(admitted / 2)}
+	s := &Server{conf: conf, log: socket.NewLog(conf.Logger), hostID: conf.Cluster.String(), anonymousMax: int32(admitted / 2)}
 	s.acceptor = socket.NewAcceptor(admitted, min(halfOpenMax, admitted/2), s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.requests.Store(uint64(conf.Clock.Wall()))

@@ -37,6 +37,10 @@ func BackupRisks(s *job.Status) (out []wire.Risk) {
 		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup cannot be restored directly, because backup %s is in an archive storage class", name, ashlar.Printable(s.Archived)),
 			"remove the bucket's lifecycle rule that archives objects, and take a full backup: ashlar backup run "+name+" --full")
 	}
+	if s.Last.LacksData && !s.NeedsFull && s.Archived == "" {
+		add(wire.RiskBackupJobDamaged, fmt.Sprintf("backup job %s: the newest backup lacks data that the cluster could not read", name),
+			"repair, restore or delete the files that `ashlar backup status "+name+"` names, and take a backup: ashlar backup run "+name)
+	}
 	if s.Overdue {
 		add(wire.RiskBackupJobOverdue, fmt.Sprintf("backup job %s is overdue: the backup that was due at %s is not complete", name, s.Next.Local().Format(time.DateTime)),
 			backupOverdueAdvice(s, name))
@@ -48,6 +52,8 @@ func backupFailureAdvice(s *job.Status, name string) string {
 	switch {
 	case s.Corrupt:
 		return "remove the job, which keeps its backups, and then add it again; to remove it: ashlar backup remove " + name
+	case s.StoreCheck.Refusal != "":
+		return "add a job with a store outside the cluster, and then remove this one: ashlar backup remove " + name
 	case s.Cleanup != "" && s.Backup.Error != "":
 		return "allow the job to delete; it retries the deletion and continues its backups; to retry now with a new backup: ashlar backup run " + name
 	case s.Backup.Error == "":

@@ -161,3 +161,20 @@ func FuzzOutsideTextBecomesOnePrintableLine(f *testing.F) {
 		}
 	})
 }
+
+func TestTheEnclosingDirectoriesFollowBindMountsAndEndAtTheFileSystem(t *testing.T) {
+	const table = `1 0 8:1 / / rw - ext4 /dev/sda1 rw
+2 1 8:17 / /srv/disk rw - xfs /dev/sdb1 rw
+3 1 8:17 /x /mnt/bound rw - xfs /dev/sdb1 rw
+4 2 8:33 / /srv/disk/usb rw - xfs /dev/sdc1 rw
+`
+	for dir, want := range map[string]string{
+		"/mnt/bound/y":    "/srv/disk/x/y /srv/disk/x /srv/disk /mnt/bound/y /mnt/bound",
+		"/srv/disk/usb/y": "/srv/disk/usb/y /srv/disk/usb",
+		"/srv":            "/srv /",
+	} {
+		if got := strings.Join(enclosing(table, dir), " "); got != want {
+			t.Errorf("%s lies in %s", dir, got)
+		}
+	}
+}

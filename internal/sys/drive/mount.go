@@ -18,6 +18,7 @@ import (
 // Mount is a mounted file system.
 type Mount struct {
 	Dir     string   // the mount point
+	Root    string   // the directory of the file system that is mounted, which a bind mount chooses
 	Number  string   // the device number as MAJOR:MINOR, which identifies the file system
 	Type    string   // such as ext4
 	Source  string   // such as /dev/sdb1
@@ -73,19 +74,56 @@ func MountAt(path string) (_ Mount, ok bool, _ error) {
 // findMount returns the innermost mount above a path, from a table in the format of
 // proc_pid_mountinfo(5). Of several mounts on one directory, the last one is visible.
 func findMount(table, path string) (found Mount, ok bool) {
-	for line := range strings.Lines(table) {
-		mount, fileSystem, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")
-		a, b := strings.Split(mount, " "), strings.Split(fileSystem, " ")
-		if len(a) < 6 || len(b) < 3 {
-			continue
-		}
-		dir := unescape(a[4])
-		if len(dir) >= len(found.Dir) && strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") {
-			options := slices.Concat(strings.Split(a[5], ","), strings.Split(b[2], ","))
-			found, ok = Mount{Dir: dir, Number: a[2], Type: b[0], Source: unescape(b[1]), Options: options}, true
+	for _, m := range parseMounts(table) {
+		if _, above := cutDir(path, m.Dir); above && len(m.Dir) >= len(found.Dir) {
+			found, ok = m, true
 		}
 	}
 	return found, ok
+}
+
+func parseMounts(table string) (all []Mount) {
+	for line := range strings.Lines(table) {
+		mount, fileSystem, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")
+		if a, b := strings.Split(mount, " "), strings.Split(fileSystem, " "); len(a) >= 6 && len(b) >= 3 {
+			options := slices.Concat(strings.Split(a[5], ","), strings.Split(b[2], ","))
+			all = append(all, Mount{Dir: unescape(a[4]), Root: unescape(a[3]), Number: a[2], Type: b[0], Source: unescape(b[1]), Options: options})
+		}
+	}
+	return all
+}
+
+// cutDir returns the rest of a path that is dir or lies below it.
+func cutDir(path, dir string) (rest string, ok bool) {
+	return strings.CutPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+// Enclosing returns a directory and the directories above it in its own file system, under all names that
+// the mounts of this machine give them. dir must be absolute, and have no symbolic links.
+func Enclosing(dir string) ([]string, error) {
+	table, err := os.ReadFile("/proc/self/mountinfo")
+	return enclosing(string(table), dir), err
+}
+
+func enclosing(table, dir string) (dirs []string) {
+	own, _ := findMount(table, dir)
+	rest, _ := cutDir(dir, own.Dir)
+	inside := filepath.Join(own.Root, rest)
+	for _, m := range parseMounts(table) {
+		rest, ok := cutDir(inside, m.Root)
+		if !ok || m.Number != own.Number {
+			continue
+		}
+		for name := filepath.Join(m.Dir, rest); ; name = filepath.Dir(name) {
+			if visible, _ := findMount(table, name); visible.Number == m.Number { // another mount may cover it
+				dirs = append(dirs, name)
+			}
+			if len(name) <= len(m.Dir) {
+				break
+			}
+		}
+	}
+	return dirs
 }
 
 var octalEscape = regexp.MustCompile(`\\[0-3][0-7][0-7]`)

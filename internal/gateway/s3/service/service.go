@@ -56,6 +56,7 @@ type Config struct {
 	Domains     []string
 	Connections int    // see s3.Config
 	Secret      []byte // of the cluster
+	Cluster     ashlar.ClusterID
 	Documents   ashlar.DocumentStore
 	// Dial opens the session for S3. It is called when there is first something to serve.
 	Dial   func(context.Context) (*bucket.Store, error)
@@ -225,7 +226,7 @@ func (s *Service) connect(ctx context.Context) (err error) {
 		return err
 	}
 	s.server = s3.New(s3.Config{
-		Store: s.store, Secret: s.conf.Secret, Logger: s.conf.Logger, Meter: s.conf.Meter, Connections: s.conf.Connections,
+		Store: s.store, Cluster: s.conf.Cluster, Secret: s.conf.Secret, Logger: s.conf.Logger, Meter: s.conf.Meter, Connections: s.conf.Connections,
 		Domains: func() []string { return *s.domains.Load() },
 		TLS: &tls.Config{
 			MinVersion:     tls.VersionTLS12,

@@ -178,6 +178,9 @@ func (f *manager) setMetadataBackup(ctx context.Context, r *rpc.Request) (wire.M
 	case q.Directory != "" && !path.IsAbs(q.Directory):
 		return invalid("the directory must be an absolute path that exists on every master")
 	}
+	if err := f.places.checkOutside(ctx, q.Directory); err != nil {
+		return invalid("%w", err)
+	}
 	return &wire.Empty{}, f.l.Change(ctx, func(tx meta.Tx, _ *meta.Env) (string, error) {
 		rec, err := loadRecord(tx)
 		if err != nil {

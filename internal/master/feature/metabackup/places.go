@@ -30,6 +30,8 @@ const (
 	directoryReserve = 5
 	// directoryTimeout is how long the extra directory may take to list its files.
 	directoryTimeout = 3 * time.Second
+	// outsideTimeout limits Places.CheckOutside.
+	outsideTimeout = 10 * time.Second
 	// nodeTimeout is how long a chunkserver may take to list its files.
 	nodeTimeout = 5 * time.Second
 )
@@ -44,6 +46,8 @@ type Places struct {
 	DirectoryBusy chan struct{}
 	// CheckUnlocked, unless it is nil, fails for the extra directory while its device is locked.
 	CheckUnlocked func(paths ...string) error
+	// CheckOutside, unless it is nil, fails for an extra directory that would be lost with the cluster.
+	CheckOutside func(ctx context.Context, dir string) error
 }
 
 // backupPlace is a data disk or the extra directory, with the backups that it holds.
@@ -176,6 +180,28 @@ func chooseDisks(places []*backupPlace, v *placement.View, archive []wire.UUID, 
 		chosen, rest = append(chosen, best), slices.DeleteFunc(rest, func(p *backupPlace) bool { return p == best })
 	}
 	return chosen
+}
+
+// checkOutside must precede a write to the extra directory. Reading the backups in it needs no check.
+func (c *Places) checkOutside(ctx context.Context, name string) error {
+	if c.CheckOutside == nil || name == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, outsideTimeout)
+	defer cancel()
+	if err := c.CheckOutside(ctx, name); err != nil {
+		return fmt.Errorf("cannot use the directory %s on master %s: %w", name, c.Name, err)
+	}
+	return nil
+}
+
+// directoryForWriting is directory for a new backup.
+func (c *Places) directoryForWriting(ctx context.Context, name string) (*backupPlace, error) {
+	p, err := c.directory(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return p, c.checkOutside(ctx, name)
 }
 
 // directory returns the extra directory. It lists only the backups of this cluster.

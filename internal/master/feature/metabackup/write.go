@@ -58,7 +58,7 @@ func (f *manager) storeBackup(ctx context.Context, j *leader.Job, rec *record) (
 	var failures []error
 	keys, keysErr := leader.Query(f.l, loadRecoveryKeys)
 	if rec.Directory != "" {
-		if dir, err := f.places.directory(ctx, rec.Directory); cmp.Or(err, keysErr) != nil {
+		if dir, err := f.places.directoryForWriting(ctx, rec.Directory); cmp.Or(err, keysErr) != nil {
 			failures = append(failures, cmp.Or(err, keysErr))
 		} else {
 			extra = append(extra, dir)
