@@ -16,10 +16,10 @@ import (
 )
 
 func newUpgradeCmd(g *global) *cobra.Command {
-	return newNoun("upgrade", "follow and finish a rolling upgrade",
-		`You upgrade a cluster by installing a new release and restarting one node at a
-time. The cluster keeps its old formats, so that you can downgrade, until you
-run "ashlar upgrade finish" or use a feature that needs the new formats.`,
+	return newNoun("upgrade", "follow and finish an upgrade",
+		`You upgrade a cluster by installing the new release on all nodes and restarting
+them together. Some features stay off until you run "ashlar upgrade finish".
+You cannot downgrade.`,
 		"  ashlar upgrade status\n  ashlar upgrade finish", newUpgradeStatusCmd(g), newUpgradeFinishCmd(g))
 }
 
@@ -77,7 +77,7 @@ func runUpgradeStatus(ctx context.Context, g *global, a *admin.Conn) error {
 	case u.Finished:
 		g.sayf("the upgrade is finished")
 	default:
-		g.sayf("next: when you no longer need the option to downgrade, run `ashlar upgrade finish`")
+		g.sayf("next: run `ashlar upgrade finish`")
 	}
 	return nil
 }

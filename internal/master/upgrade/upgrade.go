@@ -164,7 +164,7 @@ func Status(active wire.Capability, nodes []Node) (s *ashlar.UpgradeStatus, prob
 		problems = append(problems, wire.Risk{
 			Kind: wire.RiskUpgradeUnfinished, Severity: "warning",
 			What: "all nodes are upgraded, but some features and protections of the new release are still off",
-			Next: "when you no longer need the option to downgrade, run `ashlar upgrade finish`",
+			Next: "run `ashlar upgrade finish`",
 		})
 	}
 	return s, problems
