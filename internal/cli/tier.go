@@ -117,9 +117,7 @@ func runTierSet(ctx context.Context, g *global, conn *admin.Conn, pool string, e
 	if edit(&settings); settings.Code == (admin.TierCode{}) {
 		return hintf(usagef("pool %s has no tier settings yet, so --code is required", pool), "`ashlar tier set --help` compares the codes")
 	}
-	if err := conn.SetTier(ctx, pool, settings); errors.Is(err, ashlar.Conflict) {
-		return usagef("%v", err)
-	} else if err != nil {
+	if err := conn.SetTier(ctx, pool, settings); err != nil {
 		return err
 	}
 	g.sayf("set the cold tier of pool %s", pool)

@@ -96,8 +96,8 @@ func (c *Cluster) checkRedundancy(next *placement.Tier) error {
 		return nil
 	}
 	fewer := func(what string, before, after int) error {
-		return refuse("set the tier of pool", ashlar.Conflict, stored.Name,
-			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d; add --force to confirm", what, before, after)
+		return refuse("set the tier of pool", ashlar.Busy, stored.Name,
+			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d; to allow that, add --force", what, before, after)
 	}
 	if next.Code.Parity < old.Parity {
 		return fewer("drive", int(old.Parity), int(next.Code.Parity))
