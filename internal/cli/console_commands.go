@@ -242,11 +242,11 @@ var offers = map[string]offer{
 	"snapshot create":          {grant: operates},
 	"snapshot delete":          {grant: destroys, flags: "force"},
 	"snapshot list":            {grant: shows, flags: "space"},
-	"snapshot restore":         {grant: destroys, flags: "to overwrite"},
+	"snapshot restore":         {grant: destroys, flags: "to overwrite force"},
 	"snapshot rollback":        {grant: destroys, flags: "save-as force bucket-settings", undoable: true},
-	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
+	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace force"},
 	"snapshot schedule list":   {grant: shows},
-	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots"},
+	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots force"},
 
 	"target account add":    {grant: changes, secret: "secret"},
 	"target account bind":   {grant: changes, flags: "outgoing"},
@@ -283,7 +283,7 @@ var offers = map[string]offer{
 
 	"trash empty":   {grant: destroys, flags: "since until image volume id force"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
-	"trash restore": {grant: changes, flags: "since until image volume id to"},
+	"trash restore": {grant: changes, flags: "since until image volume id to all"},
 	"trash set":     {grant: changes, flags: "keep images force"},
 	"trash status":  {grant: shows},
 
