@@ -70,10 +70,10 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	if len(existing) >= BucketsMax {
 		return nil, ashlar.E("create bucket", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d buckets", BucketsMax))
 	}
-	if err := c.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
+	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
 		return nil, err
 	}
-	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
+	if err := c.CheckBucketDirectory(ctx, b.Volume, b.Path); err != nil {
 		return nil, err
 	}
 	if err := activateForBucket(ctx, c, nil, m.Documents.Documents[0].Value); err != nil {

@@ -75,7 +75,7 @@ func TestRotatingASnapshotTouchesTheSameChunksAtAnyImageSize(t *testing.T) {
 	c, err := client.Dial(f.Ctx, f.ClientFile())
 	f.Check(err)
 	defer c.Close(f.Ctx)
-	want := [2]int{400, 200} // two replicas of 100 chunks, in both layers and then in the lower one
+	want := [2]int{600, 300} // three replicas of 100 chunks, in both layers and then in the lower one
 	for _, size := range []int64{1 << 30, 10 << 30} {
 		if got := chunksTouchedByRotation(t, f, c, size); got != want {
 			t.Errorf("%d GiB: the deletions have touched %v chunk files, want %v", size>>30, got, want)

@@ -58,7 +58,7 @@ func runBucketRestore(ctx context.Context, g *global, c *client.Client, dir remo
 }
 
 func errBucketsIncomplete(source string) error {
-	return ashlar.E("restore bucket", ashlar.Exist, source, errors.New("not all buckets were restored completely"))
+	return failf(ashlar.Exist, "not all buckets in %s were restored completely", source)
 }
 
 // restoreBuckets is buckets.Restore with a progress bar.

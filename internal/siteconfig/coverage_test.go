@@ -79,7 +79,7 @@ func TestEveryOptionOfAWorkflowIsASetting(t *testing.T) {
 		renamed       string
 	}{
 		{admin.PoolOptions{}, pool{}, "Force Provisional"},
-		{admin.TierOptions{}, tier{}, ""},
+		{admin.TierOptions{}, tier{}, "Force"},
 		{admin.VolumeOptions{}, volume{}, "Policy"},
 		{admin.VolumeChange{}, volume{}, "Policy Rename"},
 		{admin.ScrubSettings{}, scrub{}, "Off"},

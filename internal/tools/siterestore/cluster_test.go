@@ -225,7 +225,8 @@ func (s *site) backUpDamaged(config string, keepSettings bool) {
 	s.damageSegments(intact)
 }
 
-// createBucket creates the volume "old" with the bucket "photos", which has an object with an old version.
+// createBucket creates the volume "old" with the bucket "photos", which has an object with three old versions:
+// two uploads, and the data that was written over the first one.
 func (s *site) createBucket() *client.Volume {
 	a := s.c.Admin()
 	s.Check(a.CreateVolume(s.Ctx, "old", admin.VolumeOptions{}))
@@ -260,7 +261,7 @@ func TestARetryImportsVersionsOnlyIntoTheRestoredBucket(t *testing.T) {
 		keepSettings, replace bool
 		versions              int
 	}{
-		"a bucket from the configuration": {false, false, 1},
+		"a bucket from the configuration": {false, false, 3},
 		"a later bucket with the name":    {true, true, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
