@@ -49,6 +49,8 @@ type comparison struct {
 	view *view
 	duty duty
 
+	waited time.Duration // for holders that did not answer
+
 	mu      sync.Mutex
 	blocked uint64
 }
@@ -68,7 +70,7 @@ func (c *comparison) runIfDue(ctx context.Context) {
 		return // the repair is paused
 	}
 	missing, err := c.measure(ctx, vanished)
-	listed := d.clock.Now().Sub(began)
+	listed := d.clock.Now().Sub(began) - c.waited // a timeout is no work, and must not delay the next attempt
 	if missing {
 		err = c.rebuildAll(ctx)
 	}
@@ -193,7 +195,7 @@ func (c *comparison) eachMissing(ctx context.Context, visit func(*holderSource) 
 		}
 		return visit(from)
 	})
-	switch {
+	switch c.waited += l.waited; {
 	case err != nil:
 		return err
 	case l.failed[c.disk.ID] != nil:

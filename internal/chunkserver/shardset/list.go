@@ -2,8 +2,10 @@ package shardset
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/parallel"
@@ -60,6 +62,7 @@ type listing struct {
 	view    *view
 	cursors []*listCursor
 	failed  map[ashlar.DiskID]error // the disks whose lists have broken off
+	waited  time.Duration           // for the requests that have failed
 }
 
 // listCursor is the position in the list of one disk.
@@ -126,9 +129,13 @@ func (l *listing) fill(ctx context.Context) {
 		}
 	}
 	if len(empty) > 0 {
+		began := l.client.cfg.Clock.Now()
 		errs := parallel.Map(ctx, callTimeout, empty, func(ctx context.Context, c *listCursor) error {
 			return l.client.call(ctx, l.view, c.request.Disk, &c.request, &c.page)
 		})
+		if errors.Join(errs...) != nil {
+			l.waited += l.client.cfg.Clock.Now().Sub(began)
+		}
 		for i, c := range empty {
 			if errs[i] != nil {
 				l.failed[c.request.Disk], c.page = errs[i], wire.ShardList{}

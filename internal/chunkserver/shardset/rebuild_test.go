@@ -259,6 +259,20 @@ func TestAMemberRebuildsAShardThatVanishedWhileItWasStopped(t *testing.T) {
 	})
 }
 
+func TestASilentHolderDoesNotDelayTheNextComparison(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s, n := c.store(2, false), c.nodes[0]
+		must(t, n.mem.Remove(shardPath(s, 0)))
+		c.nodes[1].mute.Store(true)
+		c.restart(n)
+		c.pass(3 * callTimeout)
+		c.nodes[1].mute.Store(false)
+		if c.pass(2*callTimeout + retryMax); !n.has(s, 0) {
+			t.Errorf("%+v", c.holding(n))
+		}
+	})
+}
+
 func TestADamagedShardCountsAsMissingUntilItIsRebuilt(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		s, n := c.store(2, false), c.nodes[0]
