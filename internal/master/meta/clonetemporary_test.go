@@ -53,6 +53,14 @@ func TestTemporaryClonesAreReadOnlyLimitedAndReaped(t *testing.T) {
 	refused(&wire.Open{Inode: last, Write: true}, ashlar.NotOwner)
 	refused(&wire.Link{Inode: last, Parent: w.root, Name: "kept"}, ashlar.NotExist)
 
+	// A metadata restore empties a clone whose data is gone. That must not lower the usage of the volume.
+	emptied := &namespace.Content{Object: must(&wire.GetAttr{Inode: last}).Object}
+	if err := namespace.SetContent(&w.mem, 1, last, emptied); err != nil {
+		t.Fatal(err)
+	}
+	w.mem.Commit()
+	must(&wire.GetAttr{Inode: last})
+
 	if err := namespace.Reap(&w.mem, last); err != nil {
 		t.Fatal(err)
 	}

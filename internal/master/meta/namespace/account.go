@@ -206,8 +206,10 @@ func (o *op) setSize(i *Inode, size uint64) error {
 		return nil
 	}
 	o.in(i)
-	if err := o.chargeAll(&i.Attr, 0, int64(size)-int64(i.Attr.Size)); err != nil {
-		return err
+	if !IsTemporaryClone(i) { // as in bytesOf
+		if err := o.chargeAll(&i.Attr, 0, int64(size)-int64(i.Attr.Size)); err != nil {
+			return err
+		}
 	}
 	i.Attr.Size = size
 	return nil
