@@ -192,6 +192,7 @@ var workloads = []struct {
 	{withRollbacks, (*worker).copyBucket},
 	{withOwnerQuotas, (*worker).changeOwners},
 	{withHandover, (*worker).runAttachedGuest},
+	{withDeadMounts, (*worker).killMount},
 }
 
 // run starts the client's workers.

@@ -52,7 +52,7 @@ var percent = map[string]int{
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 	withMerges: 35, withChurn: 30, withInodes: 50, withQuotaMoves: 20, withLarge: 20, withSmallFiles: 35, withStreams: 15,
 	withVolumeSnapshots: 35, withRollbacks: 20,
-	withTier: 40, withPools: 35, withOwnerQuotas: 35,
+	withTier: 40, withPools: 35, withOwnerQuotas: 35, withDeadMounts: 25,
 	withBackupJobs: 15, withSchedules: 15, withNBD: 35, withHandover: 30, withRotation: 40, withUpgrade: 15,
 
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
