@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // RestoreDirectory writes a full stream of a volume into a local directory. The directory must be empty or not
@@ -48,7 +50,10 @@ func restoreLocally(ctx context.Context, src Source, dir string,
 	defer unix.Close(fd)
 	skipped := new(skippedAttributes)
 	result, err := restore(ctx, src, &localNode{skipped: skipped, kind: ashlar.TypeDir, fd: fd, isTop: true}, dir, o)
-	result.Warnings = skipped.warnings()
+	if result.Warnings = skipped.warnings(); err == nil && skipped.fails {
+		err = cmderr.Hintf(fmt.Errorf("%s has the data of all files, but the restore is incomplete: %s", dir, strings.Join(result.Warnings, "; ")),
+			"if you need these attributes, restore as root to a file system that supports them")
+	}
 	return result, err
 }
 

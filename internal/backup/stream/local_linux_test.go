@@ -98,6 +98,16 @@ func TestARestoreContinuesPastAnEntryThatTheTargetRefuses(t *testing.T) {
 	check(t, err)
 }
 
+func TestARestoreFailsAfterAllFilesIfTheTargetRefusesAnAttribute(t *testing.T) {
+	dir, records := t.TempDir(), tree(Record{Name: "first", Type: ashlar.TypeFile}, Record{Name: "second", Type: ashlar.TypeFile})
+	records[1].Xattrs = []Xattr{{"unknown.name", []byte("1")}} // Linux supports no such namespace
+	if result, err := RestoreDirectory(t.Context(), records, dir, RestoreOptions{}); err == nil || len(result.Warnings) != 1 {
+		t.Error(result, err)
+	}
+	_, err := os.Stat(dir + "/second")
+	check(t, err)
+}
+
 func TestATargetMayHaveOnlyAnEmptyLostAndFound(t *testing.T) {
 	for sub, want := range map[string]error{"": nil, "/#12": ashlar.NotEmpty} {
 		dir := t.TempDir()

@@ -235,7 +235,7 @@ func (n *localNode) setAttributes(_ context.Context, r *Record) error {
 	}
 	mode := uint32(r.Mode)
 	if err := unix.Fchownat(n.dir, n.name, int(r.UID), int(r.GID), unix.AT_SYMLINK_NOFOLLOW); err != nil {
-		if err := n.skipped.tolerate("the owner", err); err != nil {
+		if err := n.skipped.tolerate(theOwner, err); err != nil {
 			return err
 		}
 		mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid // they would grant the rights of another user
@@ -284,7 +284,11 @@ func (n *localNode) close(context.Context) error {
 type skippedAttributes struct {
 	mu     sync.Mutex
 	counts map[string]int
+	fails  bool // the user could expect to get one of them
 }
+
+// theOwner is the attribute that only root can expect to restore.
+const theOwner = "the owner"
 
 // tolerate counts such an error, and returns any other. Some file systems report ENOSPC or ERANGE for
 // extended attributes that exceed their limit.
@@ -298,6 +302,7 @@ func (s *skippedAttributes) tolerate(what string, err error) error {
 		s.counts = map[string]int{}
 	}
 	s.counts[fmt.Sprintf("%s (%v)", what, err)]++
+	s.fails = s.fails || what != theOwner || os.Geteuid() == 0
 	return nil
 }
 
