@@ -46,12 +46,13 @@ var imageKind = &kind[image]{
 		}
 		return nil
 	},
-	check: func(_ context.Context, r *review, want, have *image) error {
+	check: func(ctx context.Context, r *review, want, have *image) error {
 		pool, name, _ := strings.Cut(want.Name, "/")
 		err := cmp.Or(client.CreateImage{Size: want.Size, BlockSize: want.BlockSize}.Check(want.Name), want.Limits.Check(), r.needPool(pool))
 		if err == nil && have == nil {
 			r.imagePools[pool] = true
 			r.images[want.Name] = &client.ImageInfo{Pool: pool, Name: name, UUID: want.Name, Size: want.Size, BlockSize: want.BlockSize}
+			return checkImageNotInTrash(ctx, r, want.Name)
 		}
 		return err
 	},
@@ -67,6 +68,24 @@ var imageKind = &kind[image]{
 		}
 		return c.client.SetImageLimits(ctx, want.Name, want.Limits)
 	},
+}
+
+// checkImageNotInTrash keeps an empty image from taking the name, and thus the LUNs, of one that can still be restored.
+func checkImageNotInTrash(ctx context.Context, r *review, name string) error {
+	if r.deletedImages == nil {
+		deleted, err := r.live.conn.DeletedImages(ctx)
+		if err != nil {
+			return err
+		}
+		r.deletedImages = map[string]bool{}
+		for _, i := range deleted {
+			r.deletedImages[i.Path()] = true
+		}
+	}
+	if r.deletedImages[name] {
+		return r.risky("an empty image would take the name of one in the trash, which `ashlar trash restore --image " + name + "` brings back")
+	}
+	return nil
 }
 
 // ImageLimits returns the limits of the images that have any, by POOL/NAME.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"time"
 
@@ -65,8 +66,11 @@ var volumeKind = &kind[volume]{
 		if want.Snapdir != "" && !want.Snapdir.Valid() {
 			return fmt.Errorf("invalid snapdir %q: expected hidden or visible", want.Snapdir)
 		}
-		if err := cmp.Or(checkNames("name", want.Name), want.policy().Validate(), r.needPool(want.Pool)); err != nil || have == nil {
+		if err := cmp.Or(checkNames("name", want.Name), want.policy().Validate(), r.needPool(want.Pool)); err != nil {
 			return err
+		}
+		if have == nil {
+			return checkVolumeNotInTrash(r, want.Name)
 		}
 		if want.Pool != have.Pool {
 			if err := r.needAssignablePool(want.Pool); err != nil {
@@ -76,6 +80,14 @@ var volumeKind = &kind[volume]{
 		return checkTrash(r, want.Trash, have.Trash, r.live.volumeStatus(want.Name).Trash.Entries)
 	},
 	put: putVolume,
+}
+
+// checkVolumeNotInTrash keeps an empty volume from taking the name of one that can still be restored.
+func checkVolumeNotInTrash(r *review, name string) error {
+	if slices.ContainsFunc(r.live.status.DeletedVolumes, func(v ashlar.DeletedVolume) bool { return v.Name == name }) {
+		return r.risky("an empty volume would take the name of one in the trash, which `ashlar trash restore --volume " + name + "` brings back")
+	}
+	return nil
 }
 
 func readVolumes(ctx context.Context, c *cluster) (all []volume, _ error) {

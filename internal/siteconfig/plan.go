@@ -29,6 +29,7 @@ type planner struct {
 	created        map[[2]string]bool // the valid creations, by kind and name
 	images         map[string]*client.ImageInfo
 	imagePools     map[string]bool // the pools that get their volume for images
+	deletedImages  map[string]bool // by POOL/NAME; nil until it is read
 	schedules      []admin.Schedule
 	bucketDirs     map[string]string   // the buckets by their VOLUME:/path
 	accessKeys     map[string]string   // the S3 keys by their access key
