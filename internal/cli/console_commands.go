@@ -147,7 +147,7 @@ var offers = map[string]offer{
 	"fs ls":       {grant: confides, flags: "snapshot"},
 	"fs mkdir":    {grant: changes, flags: "parents owner mode", silent: true},
 	"fs rm":       {grant: destroys, flags: "recursive force", silent: true},
-	"fs snapshot": {grant: changes, flags: "replace", silent: true},
+	"fs snapshot": {grant: changes, flags: "replace force", silent: true},
 
 	"gateway drain":   {grant: operates},
 	"gateway info":    {grant: shows},

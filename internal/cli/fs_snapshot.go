@@ -18,6 +18,7 @@ type snapshotOptions struct {
 	leftovers bool
 	recursive bool
 	replace   bool
+	force     bool
 }
 
 func newFSSnapshotCmd(g *global) *cobra.Command {
@@ -30,13 +31,14 @@ df count the snapshot at its full size.
 Both paths must be in the same volume. You can also give paths on a mounted
 volume. If COPY is an existing directory, the snapshot is created inside it.
 Otherwise COPY must not exist. To restore a file from its snapshot, give the
-snapshot first and the file second, and add --replace.
+snapshot first and the file second, and add --replace. The trash keeps the
+replaced contents as NAME.before-replace. Without a trash, you need --force.
 
 The whole file or tree is captured at a single point in time, even while clients
 write to it. COPY is writable, and takes one inode for each file. For a
 read-only snapshot of a whole volume, use "ashlar snapshot create". While a node
 may be too old for volume snapshots, each file is captured at its own point in
-time instead, and the command prints a warning.
+time instead. The command then keeps COPY, but fails.
 
 The snapshot appears under its name when it is complete and on stable storage. A
 snapshot that fails removes its files. If the command is killed or cannot reach
@@ -65,6 +67,7 @@ killed "ashlar snapshot restore --overwrite".
 		},
 	}
 	c.Flags().BoolVar(&o.replace, "replace", false, "replace the contents of the existing file COPY, which must not be open")
+	c.Flags().BoolVar(&o.force, "force", false, "with --replace: discard the replaced contents if the trash cannot keep them")
 	c.Flags().BoolVar(&o.leftovers, "leftovers", false, "list the temporary directories of interrupted and running snapshots in a directory")
 	c.Flags().BoolVar(&o.recursive, "recursive", false, "with --leftovers, also search the subdirectories")
 	return c
@@ -104,7 +107,7 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 			return err
 		}
 		if o.replace {
-			return v.Restore(dst.name, src.name)
+			return o.replaceFile(ctx, g, v, src, dst)
 		}
 		if fi, err := v.Stat(dst.name); err == nil && fi.IsDir() && src.name != "." {
 			dst.name = path.Join(dst.name, path.Base(src.name))
@@ -112,13 +115,37 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 		b := newBar(g, "files and directories", 0, false)
 		var notAtomic error
 		err = v.SnapshotTree(src.name, dst.name, client.TreeOptions{Made: func(string) { b.add(1) }, NotAtomic: func(cause error) { notAtomic = cause }})
-		if b.done(err); notAtomic != nil {
-			fmt.Fprintf(g.Err, "ashlar: warning: the files of %s were not captured at a single point in time: %s\n"+
-				"  next: if the files must match each other, remove the cause or stop the programs that write to them, and take the snapshot again\n",
-				ashlar.Printable(from), printableError(notAtomic))
+		if b.done(err); err == nil && notAtomic != nil {
+			return hintf(failf(ashlar.Conflict, "the snapshot was created, but the files of %s were not captured at a single point in time: %s", from, printableError(notAtomic)),
+				"if the files must match each other, remove the cause or stop the programs that write to them, and take the snapshot again")
 		}
 		return err
 	})
+}
+
+// replacedSuffix ends the name under which the trash keeps the contents that --replace has discarded.
+const replacedSuffix = ".before-replace"
+
+// replaceFile gives dst the contents of src, and moves a clone of its old contents to the trash.
+func (o *snapshotOptions) replaceFile(ctx context.Context, g *global, v *client.Volume, src, dst remote) error {
+	old, err := v.Lstat(dst.name)
+	if err != nil || !old.Mode().IsRegular() || old.Size() == 0 { // there is nothing to keep
+		return v.Restore(dst.name, src.name)
+	}
+	kept := dst.name + replacedSuffix
+	on, err := g.hasTrash(ctx, dst.volume)
+	if err == nil && !on {
+		err = fmt.Errorf("the trash of volume %s is off", dst.volume)
+	} else if err == nil {
+		err = v.Clone(dst.name, kept)
+	}
+	switch {
+	case err == nil:
+		return errors.Join(v.Restore(dst.name, src.name), v.Remove(kept))
+	case o.force:
+		return v.Restore(dst.name, src.name)
+	}
+	return hintf(failf(ashlar.Conflict, "nothing was replaced: the contents of %s would be lost permanently: %s", dst.text, printableError(err)), "to allow that, add --force")
 }
 
 // checkSnapshotDirectory fails if the directory that is to hold a snapshot is missing. For the snapshot

@@ -152,14 +152,20 @@ link keeps the newer contents, and the command prints a warning.
 
 // checkReplacedFilesAreKept fails if the volume of a snapshot has no trash.
 func (g *global) checkReplacedFilesAreKept(ctx context.Context, s client.VolumeSnapshot) error {
-	return g.admin(func(a *admin.Conn) error {
-		v, err := a.Volume(ctx, s.Volume)
-		if err != nil || v.Trash.Retention > 0 {
-			return err
-		}
-		return hintf(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
-			"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force", s, s.Volume)
+	if on, err := g.hasTrash(ctx, s.Volume); err != nil || on {
+		return err
+	}
+	return hintf(failf(ashlar.Conflict, "nothing was restored: the trash of volume %s is off, so the files that --overwrite replaces would be lost permanently", s.Volume),
+		"`ashlar snapshot diff %s` lists the changed files; turn the trash on with `ashlar trash set %s --keep 1d`, or add --force", s, s.Volume)
+}
+
+func (g *global) hasTrash(ctx context.Context, volume string) (on bool, err error) {
+	err = g.admin(func(a *admin.Conn) error {
+		v, err := a.Volume(ctx, volume)
+		on = err == nil && v.Trash.Retention > 0
+		return err
 	})
+	return on, err
 }
 
 // resolveRestoreTo converts the value of --to to a path in the volume. If the value ends with a slash
