@@ -259,7 +259,7 @@ func (c *cluster) spoil(hint string, all bool, at int64) {
 			c.T.Fatal(err)
 		}
 	}
-	if spoiled == 0 || all && spoiled != 2 {
+	if spoiled == 0 || all && spoiled != 3 {
 		c.T.Fatalf("%d chunks of %s are spoiled", spoiled, hint)
 	}
 }
