@@ -153,8 +153,8 @@ func noSuchBucket(name string) error {
 // may call change more than once. change may set all fields but Name, ID, Volume, Path and Created, and
 // is responsible for their syntax.
 //
-// The first use of ACLs or PublicAccessBlock needs 0.13.0 on all nodes, and ends the option to downgrade
-// them. docs must be a [Conn] for such a change.
+// The first use of ACLs or PublicAccessBlock needs 0.13.0 on all nodes.
+// docs must be a [Conn] for such a change.
 //
 // ChangeBucket fails with [ashlar.NotExist] if the bucket was removed, even if its name is in use
 // again. It fails with [ashlar.TooBig] if the record would exceed [BucketRecordMax].

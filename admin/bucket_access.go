@@ -94,7 +94,7 @@ func CheckTrustedProxies(networks []netip.Prefix) error {
 // SetTrustedProxies replaces the trusted proxies. For a request from one of them, the S3 gateways take the
 // client's address and protocol from the headers X-Forwarded-For and X-Forwarded-Proto.
 //
-// The first proxy needs 0.13.0 on all nodes, and ends the option to downgrade them.
+// The first proxy needs 0.13.0 on all nodes.
 func (c *Conn) SetTrustedProxies(ctx context.Context, networks []netip.Prefix) error {
 	err := CheckTrustedProxies(networks)
 	if err == nil && len(networks) > 0 {

@@ -113,8 +113,7 @@ func (c *Conn) CheckEncryption(ctx context.Context) error {
 }
 
 // RequireEncryption sets whether the nodes refuse locations that are not encrypted. Turning that on
-// fails unless [Conn.CheckEncryption] succeeds. It needs 0.13.0 on all nodes, and
-// ends the option to downgrade them.
+// fails unless [Conn.CheckEncryption] succeeds. It needs 0.13.0 on all nodes.
 func (c *Conn) RequireEncryption(ctx context.Context, required bool) error {
 	if required {
 		err := c.CheckEncryption(ctx)
@@ -129,8 +128,7 @@ func (c *Conn) RequireEncryption(ctx context.Context, required bool) error {
 }
 
 // SetRecoveryKeys sets the age public keys for new copies of metadata backups outside the data disks.
-// Without keys, the copies are not encrypted. Setting a key needs 0.13.0 on all nodes, and ends the
-// option to downgrade them.
+// Without keys, the copies are not encrypted. Setting a key needs 0.13.0 on all nodes.
 func (c *Conn) SetRecoveryKeys(ctx context.Context, keys []string) error {
 	keys, err := agefile.CleanKeys(keys)
 	if err == nil && len(keys) > 0 {

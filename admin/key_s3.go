@@ -61,7 +61,7 @@ type S3Key struct {
 	// S3 API. The key has all rights on those buckets.
 	CreateIn string `json:"create_in,omitempty"`
 	// DataOnly keeps the key from changing the configuration of any bucket, whatever a policy allows.
-	// Its first use needs 0.12.0 on all nodes, and ends the option to downgrade them.
+	// Its first use needs 0.12.0 on all nodes.
 	DataOnly bool `json:"data_only,omitempty"`
 	// BypassGovernance allows the key to delete objects under governance retention.
 	BypassGovernance bool      `json:"bypass_governance"`

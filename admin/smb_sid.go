@@ -49,8 +49,7 @@ func CheckSMBSID(sid string) error {
 }
 
 // SetSMBSID replaces the SID of the server, which restarts Samba. Local users lose the rights that
-// access control lists give them under the old SID. SetSMBSID needs 0.12.0 on all nodes, and ends the
-// option to downgrade them.
+// access control lists give them under the old SID. SetSMBSID needs 0.12.0 on all nodes.
 func (c *Conn) SetSMBSID(ctx context.Context, sid string) error {
 	if err := CheckSMBSID(sid); err != nil {
 		return err

@@ -31,6 +31,7 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
   running  A backup is in progress.
   overdue  A backup has been due for longer than the job's --grace.
   damaged  A backup is damaged, missing or archived, with no full backup since.
+           Or the newest backup lacks data that the cluster could not read.
   failed   The last backup or verification failed and will be retried, or the
            job's record is corrupt.` + backupJobExits,
 		Example: `  ashlar backup status

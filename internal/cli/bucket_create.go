@@ -58,8 +58,8 @@ rename the directory later, the bucket serves it under its new path.
 NAME must have 3 to 63 lowercase letters, digits, dots or hyphens, must begin
 and end with a letter or digit, and must follow S3's other naming rules.
 
-With --versioning, an overwrite or delete over S3 keeps the old version. Changes
-on a mount, over NFS or over SMB do not keep the old version.
+With --versioning, an overwrite or delete over S3 keeps the old version. So does
+the first change of an uploaded object on a mount, over NFS or over SMB.
 
 With --object-lock, S3 clients can lock objects, so that they cannot be changed
 or deleted over any protocol. It also turns versioning on. You cannot turn

@@ -23,8 +23,7 @@ func newBucketRetentionSetCmd(g *global) *cobra.Command {
 		Long: `Sets the longest retention period for new and extended object locks, in days (90d)
 or years (7y). Existing locks do not change. No bucket's default may be longer.
 
-All nodes must support this setting. Afterwards, you cannot downgrade them to a
-release that lacks it.
+All nodes must support this setting.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar bucket retention set 90d\n  ashlar bucket retention set 7y",

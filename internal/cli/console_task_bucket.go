@@ -78,7 +78,7 @@ func (t *task) planBucketKey(name, key string) {
 		return slices.Insert(out, 1, console.Instruction{
 			Title: "The key is not limited to objects yet", Text: "ashlar key set " + key + " --data-only",
 			Note: "The key can also change the bucket's policy, lifecycle rules and versioning, and turn on object lock. " +
-				"The limit was not set, because it would prevent a downgrade. Run this command after `ashlar upgrade finish`.",
+				"The limit was not set, because the upgrade is not finished. Run this command after `ashlar upgrade finish`.",
 		}), nil
 	}
 }

@@ -29,7 +29,6 @@ name, list it again with "ashlar key set". A bucket policy can allow more.
 
 Give applications keys with --data-only. Otherwise a key for a whole bucket may
 also change its policy, lifecycle rules and versioning, and turn on object lock.
-After the first data-only key, you cannot downgrade to a release without them.
 
 File permissions also apply to S3 requests. By default, an S3 key acts as the
 user who owns the bucket's directory. Use --uid and --gid to choose another user.

@@ -159,7 +159,7 @@ func reportLoss(ctx context.Context, g *global, conn *admin.Conn, loss *ashlar.L
 	if err == nil && slices.ContainsFunc(st.Tiers, func(t ashlar.TierStatus) bool { return t.Sets.Unavailable > 0 }) {
 		defer g.sayf("encoded data is unreadable too, which the record does not show; to list its files: ashlar lost list")
 	} else if err == nil && len(st.Tiers) > 0 && loss.Files > 0 {
-		defer g.sayf("`ashlar inspect rebuild` can recover encoded data from its shards, until you run `ashlar lost forget %d`", loss.ID)
+		defer g.sayf("`ashlar inspect rebuild` can recover encoded data from its shards, until you run `ashlar lost forget %d --force`", loss.ID)
 	}
 	if loss.Files == 0 {
 		g.sayf("recorded as loss %d: no file is affected", loss.ID)

@@ -34,7 +34,7 @@ each damaged copy that it skips. A FILE is first copied to a data disk.
 
 With a complete archive, you lose at most the last second of metadata changes.
 Otherwise you lose the changes after its end. If the command reports an inexact
-restore, cleanup is held until you run "ashlar metadata release-cleanup".
+restore, no space is freed until "ashlar metadata release-cleanup --force".
 Files keep their newest data, and data without a name goes to lost+found in its
 volume, or to a volume recovered-N. All client sessions and locks end, and
 unfinished S3 uploads are aborted.

@@ -62,7 +62,7 @@ data would survive fewer failures than with its present replicas or tier.
 The command also cancels an unfinished "ashlar tier off".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar tier set default --code 2+1
+		Example: `  ashlar tier set default --code 4+2
   ashlar tier set default --code 4+2 --labels hdd --after 1d --compress
   ashlar tier set default --after 7d --compress=false`,
 		Args: args(1, 1), ValidArgsFunction: g.completeFirstFromStatus(poolNames),

@@ -32,7 +32,7 @@ func (r *report) tiers() {
 		} else if h.AwaitsForget {
 			r.risk(topic{kind: wire.RiskTierPaused, subject: h.Pool.Name}, warning,
 				fmt.Sprintf("the removal of the cold tier of pool %s is waiting, because the tier has shards of lost placement groups", h.Pool.Name),
-				"`ashlar inspect rebuild` can recover data from these shards; to delete them, run `ashlar lost forget` for each loss that `ashlar lost history` lists")
+				"`ashlar inspect rebuild` can recover data from these shards; to delete them, run `ashlar lost forget` with --force for each loss that `ashlar lost history` lists")
 		}
 		if n := len(h.Retaining); n > 0 {
 			r.risk(topic{kind: wire.RiskTierRetaining, subject: h.Pool.Name}, warning,

@@ -300,7 +300,7 @@ func (c *Cluster) describeRemoval(p *pool, h *Health, recalled bool) {
 	if h.Awaited = c.awaitedForRemoval(p); len(h.Awaited) > 0 {
 		h.Paused = "disks that are out of service may still have shards"
 	} else if recalled && c.LossRecorded && slices.ContainsFunc(p.sets, func(s *placement.ShardSet) bool { return !c.isObsolete(s) }) {
-		h.AwaitsForget, h.Paused = true, "the shards of lost placement groups stay until you run `ashlar lost forget`"
+		h.AwaitsForget, h.Paused = true, "the shards of lost placement groups stay until you run `ashlar lost forget` with --force"
 	}
 }
 
