@@ -99,7 +99,7 @@ type RestoreOptions struct {
 	// To, if set, is a free path in the same volume. The newest entry at the filter's path is
 	// restored there, a directory together with its deleted contents.
 	To string
-	// All also restores the entries that were deleted before their directory, and lock files.
+	// All also restores the entries that were deleted before their directory, and old journals and lock files.
 	All bool
 	// Progress may be nil.
 	Progress TrashProgress
@@ -263,6 +263,7 @@ func (c *Conn) runTrashJob(ctx context.Context, job *trashJob, request func(wire
 // RestoreTrash restores the selected entries, and the deleted directories above them. A deleted directory
 // returns as it was when it was deleted, and of several entries for one path the newest returns. It never
 // replaces a file. Each batch of entries is restored atomically, so a second call continues an interrupted restore.
+// After a complete restore, it restores nothing more.
 //
 // It fails with [ashlar.NotExist] if no entry matches. An incomplete restore returns its result and an error:
 // [ashlar.IO] if entries were purged or have lost data, and otherwise [ashlar.Exist] if paths were in use.
@@ -286,8 +287,13 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 		top = job.entries[0]
 	}
 	slices.SortFunc(job.entries, func(a, b *wire.Removal) int { return cmp.Compare(b.ID, a.ID) })
-	plan := planRestore(job.entries, top, o.All)
+	plan := planRestore(job.entries, f.isAt, top, o.All)
 	if done.Missing, err = c.countMissing(ctx, job.volume, f, plan, top != nil); err != nil {
+		return done, err
+	}
+	marks := &trashJob{volume: job.volume, subject: job.subject, entries: plan.toMark()}
+	if err := c.runTrashJob(ctx, marks, func(b wire.TrashBatch) wire.Message { return &wire.LeaveInTrash{TrashBatch: b} },
+		func(*wire.Removal, wire.TrashResult) {}, nil); err != nil {
 		return done, err
 	}
 	if o.To != "" { // the entries that stay in the trash follow their directory
@@ -375,7 +381,8 @@ func (r *TrashRestore) failure(f TrashFilter) error {
 		return fail(ashlar.Exist, "a restore never overwrites; rename the current files and run the command again, or give a free name with --to",
 			"the restore is incomplete: the path of %d of the entries is in use, so they stay in the trash and will expire", r.Skipped)
 	case r.Restored == 0 && r.Earlier > 0:
-		return fail(ashlar.Exist, "restore an entry by its own path, and give a free name with --to", "the trash has only files that newer ones have replaced")
+		return fail(ashlar.Exist, "restore an entry by its own path, and give a free name with --to if the path is in use",
+			"nothing was restored: the trash has only temporary files, and files that were deleted or replaced earlier")
 	}
 	return nil
 }

@@ -24,8 +24,6 @@ const (
 	paceFactor = 5
 	// creationPause is the pause that the creation of a file between two removals counts as.
 	creationPause = 10 * time.Second
-	// lockFileAge is the age below which an empty file that is removed alone counts as a lock file.
-	lockFileAge = time.Minute
 )
 
 // restorePlan divides the entries that a filter has selected. Both lists have the newest entry first.
@@ -36,12 +34,13 @@ type restorePlan struct {
 	outdated map[uint64]bool
 }
 
-// planRestore plans the restore of entries, which are in order of descending ID. If top is not nil, the
-// entries are the tree of top, which is restored first. With all, no entry is left out.
-func planRestore(entries []*wire.Removal, top *wire.Removal, all bool) restorePlan {
-	chosen := map[*wire.Removal]bool{top: true}
+// planRestore plans the restore of entries, which are in order of descending ID. named reports whether the
+// user has given an entry's own path. If top is not nil, the entries are the tree of top, which is restored
+// first. With all, no entry is left out.
+func planRestore(entries []*wire.Removal, named func(*wire.Removal) bool, top *wire.Removal, all bool) restorePlan {
+	var chosen map[*wire.Removal]bool
 	if !all {
-		chosen = lastDeletions(entries, top)
+		chosen = lastDeletions(candidates(entries, named, top), named)
 	}
 	p := restorePlan{outdated: map[uint64]bool{}}
 	if top != nil {
@@ -61,8 +60,31 @@ func planRestore(entries []*wire.Removal, top *wire.Removal, all bool) restorePl
 	return p
 }
 
-// lastDeletions returns the last deletion of each deleted tree, and the entries of other directories except lock files.
-func lastDeletions(entries []*wire.Removal, top *wire.Removal) map[*wire.Removal]bool {
+// toMark returns the earlier entries that need the mark of [wire.LeaveInTrash]. The mark of a directory
+// covers its tree, so that the tree can still be restored by its own path.
+func (p restorePlan) toMark() []*wire.Removal {
+	left := map[ashlar.Inode]bool{}
+	for _, e := range p.earlier {
+		left[e.Inode] = true
+	}
+	return slices.DeleteFunc(slices.Clone(p.earlier), func(e *wire.Removal) bool { return e.Left || left[e.Parent] })
+}
+
+// candidates returns the entries except those that a restore has left, and those that their own program has removed.
+func candidates(entries []*wire.Removal, named func(*wire.Removal) bool, top *wire.Removal) []*wire.Removal {
+	children, excluded := childrenOf(entries), map[*wire.Removal]bool{}
+	for _, e := range entries {
+		if e != top && !excluded[e] && (e.Left || !named(e) && isRemovedByOwner(e)) {
+			for _, below := range treeOf(e, children) {
+				excluded[below] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e *wire.Removal) bool { return excluded[e] })
+}
+
+// lastDeletions returns the last deletion of each deleted tree, and the entries of other directories except temporary files.
+func lastDeletions(entries []*wire.Removal, named func(*wire.Removal) bool) map[*wire.Removal]bool {
 	children, listed := childrenOf(entries), map[ashlar.Inode]bool{}
 	for _, e := range entries {
 		listed[e.Inode] = true
@@ -71,7 +93,7 @@ func lastDeletions(entries []*wire.Removal, top *wire.Removal) map[*wire.Removal
 	for _, e := range entries {
 		switch {
 		case listed[e.Parent]:
-		case e.ParentDeleted && e != top:
+		case e.ParentDeleted && !named(e):
 			remains = append(remains, treeOf(e, children)...)
 		default:
 			roots = append(roots, e)
@@ -89,10 +111,10 @@ func lastDeletions(entries []*wire.Removal, top *wire.Removal) map[*wire.Removal
 			choose(newTimeline(treeOf(e, children), e).lastDeletion())
 		}
 	}
-	if locks := newTimeline(roots, nil).lockFiles(); len(locks) < len(chosen) {
-		for _, e := range locks {
-			delete(chosen, e)
-		}
+	temporary := slices.DeleteFunc(newTimeline(roots, nil).temporaryFiles(), named)
+	onlyChoice := len(temporary) == len(chosen)
+	for _, e := range temporary {
+		chosen[e] = onlyChoice && !hasTemporaryName(e)
 	}
 	dropOlderDirectories(entries, children, chosen)
 	return chosen
@@ -192,13 +214,13 @@ func (t timeline) lastDeletion() []*wire.Removal {
 	for n, e := range t.removals {
 		// If the next removal in the directory has left the trash, the length of the pause is not known.
 		if n > 0 && !t.continues(n, files, e.Siblings > siblings[e.Parent]) {
-			return byLastDeleter(t.removals[:n])
+			return t.byLastDeleter(n)
 		}
 		if siblings[e.Parent] = e.Siblings + 1; e.Type != ashlar.TypeDir {
 			files = append(files, e)
 		}
 	}
-	return byLastDeleter(t.removals)
+	return t.byLastDeleter(len(t.removals))
 }
 
 // continues reports whether removal n belongs to the deletion of the newer ones, of which files are not directories.
@@ -235,42 +257,40 @@ func (t timeline) pace(n int, files []*wire.Removal) time.Duration {
 	return 0
 }
 
-// byLastDeleter drops the removals of others that precede a recursive deletion. A deletion is not
-// recursive if its last deleter has removed only directories or only one name, as rmdir does.
-func byLastDeleter(removals []*wire.Removal) []*wire.Removal {
-	oldest, recursive := 0, false
+// byLastDeleter returns the newest count removals, except those of others that precede the work of the last deleter.
+// They stay if they removed more files and lead straight into it, as in `rm -r d/*; rm -r d`. If the last
+// deleter has removed only directories, as rmdir does, they stay in any case.
+func (t timeline) byLastDeleter(count int) []*wire.Removal {
+	removals, start, active := t.removals[:count], 0, map[deleter]bool{}
 	for n, e := range removals {
 		if deleterOf(e) == deleterOf(removals[0]) {
-			oldest, recursive = n, recursive || e.Type != ashlar.TypeDir
+			start = n + 1
 		}
 	}
-	if !recursive || oldest == 0 {
+	for _, e := range removals[:start] {
+		active[deleterOf(e)] = true
+	}
+	for start < count && active[deleterOf(removals[start])] {
+		start++
+	}
+	own, burst := countFiles(removals[:start]), start
+	for burst < count && t.follows(burst, pauseMin) {
+		burst++
+	}
+	switch {
+	case own == 0 || start == 1:
 		return removals
+	case countFiles(removals[start:burst]) > own:
+		return removals[:burst]
 	}
-	concurrent := map[deleter]bool{}
-	for n, e := range removals {
-		if n <= oldest {
-			concurrent[deleterOf(e)] = true
-		} else if !concurrent[deleterOf(e)] {
-			return removals[:n]
-		}
-	}
-	return removals
+	return removals[:start]
 }
 
-// lockFiles returns the short-lived empty files that were not removed together with anything else.
-func (t timeline) lockFiles() (locks []*wire.Removal) {
-	isOther := func(e *wire.Removal) bool {
-		return e.Type != ashlar.TypeFile || e.Size > 0 || time.Duration(e.Removed-e.Created) >= lockFileAge
-	}
-	for start, n := 0, 1; start < len(t.removals); n++ {
-		if n < len(t.removals) && t.follows(n, pauseMin) && deleterOf(t.removals[n]) == deleterOf(t.removals[start]) {
-			continue
+func countFiles(removals []*wire.Removal) (files int) {
+	for _, e := range removals {
+		if e.Type != ashlar.TypeDir {
+			files++
 		}
-		if burst := t.removals[start:n]; !slices.ContainsFunc(burst, isOther) {
-			locks = append(locks, burst...)
-		}
-		start = n
 	}
-	return locks
+	return files
 }

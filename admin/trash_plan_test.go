@@ -26,14 +26,14 @@ func (h *history) step() int64 {
 	return int64(h.now)
 }
 
-// create makes files, and directories for the names that end with a slash. Names that end with .lock are empty.
+// create makes files, and directories for the names that end with a slash. The file "empty" and lock files are empty.
 func (h *history) create(names ...string) {
 	for _, name := range names {
 		h.inodes++
 		e := &wire.Removal{TrashEntry: wire.TrashEntry{Path: path.Clean(name), Inode: h.inodes, Type: ashlar.TypeFile}, Created: h.step()}
 		if strings.HasSuffix(name, "/") {
 			e.Type = ashlar.TypeDir
-		} else if !strings.HasSuffix(name, ".lock") {
+		} else if !strings.HasSuffix(name, ".lock") && path.Base(name) != "empty" {
 			e.Size = 1
 		}
 		if dir := h.live[path.Dir(e.Path)]; dir != nil {
@@ -80,6 +80,7 @@ func TestARestoreLeavesEarlierDeletionsInTheTrash(t *testing.T) {
 	for n := range 200 {
 		many = append(many, fmt.Sprint("d/", n))
 	}
+	isD := func(e *wire.Removal) bool { return e.Path == "d" }
 	tree := []string{"d/a", "d/b", "d/c", "d"}
 	slowly := func(h *history, nextProcess uint32) {
 		for _, name := range append([]string{"d/x"}, tree...) {
@@ -148,20 +149,49 @@ func TestARestoreLeavesEarlierDeletionsInTheTrash(t *testing.T) {
 			h.by(3, time.Hour).remove("d/a")
 		}},
 		{"an empty file among others", "", func(h *history) { h.create("d/y.lock"); h.remove("d/y.lock", "d/a") }},
-		{"only an empty file", "", func(h *history) { h.create("d/y.lock"); h.remove("d/y.lock") }},
+		{"only an empty file", "", func(h *history) { h.create("d/empty"); h.remove("d/empty") }},
+		{"only a lock file", "d/y.lock", func(h *history) { h.create("d/y.lock"); h.remove("d/y.lock") }},
+		{"a program's lock file among its other removals", "d/y.lock", func(h *history) {
+			h.create("d/y.lock")
+			h.by(1, 0).remove("d/a")
+			h.by(wire.DeleterOwner, 0).remove("d/y.lock")
+		}},
+		{"a journal before another file of a directory that exists", "d/a-journal", func(h *history) {
+			h.create("d/a-journal")
+			h.remove("d/a-journal", "d/b")
+		}},
+		{"a journal before its database in a directory that exists", "d/a-journal", func(h *history) {
+			h.create("d/a-journal")
+			h.by(1, time.Hour).remove("d/a-journal")
+			h.by(2, 0).remove("d/a", "d/b")
+		}},
+		{"a journal with its database", "", func(h *history) { h.create("d/a-wal"); h.remove("d/a-wal", "d/a") }},
+		{"a program that commits and deletes the directory", "d/a-journal", func(h *history) {
+			h.create("d/a-journal")
+			h.by(wire.DeleterOwner, 0).remove("d/a-journal")
+			h.by(1, 0).remove("d/x", "d/a", "d/b", "d/c", "d")
+		}},
+		{"most files, and at once the rest", "", func(h *history) { h.by(1, 0).remove("d/x", "d/a", "d/b"); h.by(2, 0).remove("d/c", "d") }},
 	} {
 		h := &history{live: map[string]*wire.Removal{}}
 		h.create("d/", "d/a", "d/b", "d/c", "d/x")
 		c.run(h)
 		var earlier []string
-		for _, e := range slices.Backward(planRestore(h.entries, nil, false).earlier) {
+		plan := planRestore(h.entries, isD, nil, false)
+		for _, e := range slices.Backward(plan.earlier) {
 			earlier = append(earlier, e.Path)
 		}
 		if got := strings.Join(earlier, " "); got != c.earlier {
 			t.Errorf("%s: the restore leaves %q, want %q", c.name, got, c.earlier)
 		}
-		if p := planRestore(h.entries, nil, true); len(p.restore) != len(h.entries) {
+		if p := planRestore(h.entries, isD, nil, true); len(p.restore) != len(h.entries) {
 			t.Errorf("%s: with All, the restore takes %d of %d entries", c.name, len(p.restore), len(h.entries))
+		}
+		for _, e := range plan.toMark() {
+			e.Left = true
+		}
+		if again := planRestore(plan.earlier, isD, nil, false).restore; len(again) > 0 {
+			t.Errorf("%s: a second restore takes %s", c.name, again[0].Path)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newTrashCmd(g *global) *cobra.Command {
@@ -116,7 +118,8 @@ path are restored too.
 A deleted directory returns as it was when it was deleted. Files that were
 deleted or replaced earlier stay in the trash, and the command lists them. Add
 --all to restore them too. In a directory that still exists, all deleted files
-return except empty lock files. Use --since to leave out older deletions.
+return except old lock files and SQLite journals. Use --since to leave out older
+deletions.
 
 A restore never overwrites. If a path is in use, its entry stays in the trash,
 unless it is an S3 version, and the command fails. Use --to to choose another
@@ -159,7 +162,7 @@ path as the argument instead.
 	f.StringVar(&s.image, "image", "", "restore the deleted image [POOL/]NAME with its snapshots")
 	f.StringVar(&s.volume, "volume", "", "restore the deleted volume of this name with its snapshots")
 	f.Uint64Var(&s.id, "id", 0, "restore the entry with this ID instead of the newest of its name")
-	f.BoolVar(&all, "all", false, "also restore files that were deleted before their directory, and lock files")
+	f.BoolVar(&all, "all", false, "also restore files that were deleted before their directory, and old lock files and journals")
 	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
 	return c
 }
@@ -242,7 +245,11 @@ func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore)
 	g.sayf("restored %s", entriesText(done.Restored))
 	if done.Earlier > 0 {
 		list(done.Earlier, done.EarlierPaths, "deleted or replaced earlier")
-		g.sayf("to restore them too, if their paths are free: ashlar trash restore %s --all", shellQuoted(f.String()))
+		if slices.ContainsFunc(done.EarlierPaths, isJournal) {
+			g.sayf("an old journal would undo changes of its database, so restore the others by their paths if you need them")
+		} else {
+			g.sayf("to restore them too, if their paths are free: ashlar trash restore %s --all", shellQuoted(f.String()))
+		}
 	}
 	if done.Skipped > 0 {
 		list(done.Skipped, done.SkippedPaths, "because the path is in use")
@@ -250,6 +257,11 @@ func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore)
 		g.sayf("a directory counts as in use if more users can enter it than the deleted one")
 		g.sayf("to restore the first under another name: ashlar trash restore %s --to %s", shellQuoted(f.Volume+":"+first), shellQuoted(first+".restored"))
 	}
+}
+
+func isJournal(path string) bool {
+	_, ok := wire.DatabaseOf(path)
+	return ok
 }
 
 func newTrashEmptyCmd(g *global) *cobra.Command {

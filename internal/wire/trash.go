@@ -17,6 +17,7 @@ const (
 	kindTrashGaps     Kind = 929
 	kindListRemovals  Kind = 1800 // since 0.16.0
 	kindRemovalPage   Kind = 1801
+	kindLeaveInTrash  Kind = 1802
 )
 
 var (
@@ -32,6 +33,7 @@ var (
 	_ = register[TrashGaps]()
 	_ = register[ListRemovals]()
 	_ = register[RemovalPage]()
+	_ = registerChange[LeaveInTrash]()
 )
 
 // Limits of these messages.
@@ -147,6 +149,9 @@ type Removal struct {
 	Replaced bool
 	// ParentDeleted says that the directory was deleted afterwards. It may have been restored since.
 	ParentDeleted bool
+	// Left says that a restore has left the entry in the trash. It is not set for an entry that has the
+	// path of the request, if that path is free.
+	Left bool
 }
 
 // RemovalPage is as TrashPage.
@@ -168,6 +173,7 @@ func (m *RemovalPage) Fields(c *Codec) {
 		U64(c, &r.Siblings)
 		Bool(c, &r.Replaced)
 		Bool(c, &r.ParentDeleted)
+		Bool(c, &r.Left)
 	})
 	U64(c, &m.Next)
 }
@@ -213,12 +219,22 @@ func (*EmptyTrash) Kind() Kind { return kindEmptyTrash }
 // Fields implements Message.
 func (m *EmptyTrash) Fields(c *Codec) { m.fields(c) }
 
+// LeaveInTrash marks entries as older than the deletion that a restore undoes. A repeated restore
+// then leaves them too. Answer: TrashResults.
+type LeaveInTrash struct{ TrashBatch }
+
+// Kind implements Message.
+func (*LeaveInTrash) Kind() Kind { return kindLeaveInTrash }
+
+// Fields implements Message.
+func (m *LeaveInTrash) Fields(c *Codec) { m.fields(c) }
+
 // TrashResult is the outcome for one entry of a TrashBatch.
 type TrashResult uint8
 
 // The outcomes.
 const (
-	TrashDone    TrashResult = iota // the entry was restored or deleted
+	TrashDone    TrashResult = iota // the entry was restored, deleted or marked
 	TrashMissing                    // the entry is not in the trash any more
 	TrashTaken                      // another file has the name, or the name of a directory above it
 	TrashMerged                     // a directory has the name, and receives the contents of this directory

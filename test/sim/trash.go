@@ -70,7 +70,9 @@ func (w *worker) deleteAndRestore() {
 	if e := page.Entries[0]; e.Deleter != deleter || e.Replaced || e.Siblings != 0 || !e.ParentDeleted {
 		w.wrong("%s/file was removed by deleter %d before its directory, but has the entry %+v", name, deleter, e)
 	}
-	if !do(&wire.RestoreTrash{TrashBatch: wire.TrashBatch{Volume: list.Volume, IDs: []uint64{page.Entries[0].ID}}}, &reply) || exTrashEntryMissing.applies(reply.Results[0] != wire.TrashDone) {
+	batch := wire.TrashBatch{Volume: list.Volume, IDs: []uint64{page.Entries[0].ID}}
+	do(&wire.LeaveInTrash{TrashBatch: batch}, &reply) // a marked entry must still return whole
+	if !do(&wire.RestoreTrash{TrashBatch: batch}, &reply) || exTrashEntryMissing.applies(reply.Results[0] != wire.TrashDone) {
 		return
 	}
 	if do(&wire.Lookup{Parent: dir.Attr.Inode, Name: "file"}, &back) {

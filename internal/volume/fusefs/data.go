@@ -129,6 +129,7 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 	if f.o.NameSync && f.o.CloseSync && h.IsWrite() && in.Pid != 0 {
 		f.makers.Store(h.Inode(), in.Pid)
 	}
+	f.deleters.created(in.Pid, dir, name)
 	f.opened(h, flags, in.Flags, &out.OpenOut)
 	return f.entry(&in.InHeader, "create", dir, name, &out.EntryOut, h.Attr(), nil)
 }

@@ -82,6 +82,7 @@ func (f *filesystem) readdir(in *fuse.ReadIn, plus bool, add func(d *wire.DirEnt
 	defer d.mu.Unlock()
 	if in.Offset == 0 {
 		d.reply, d.Listing = nil, file.Listing{} // from the start: look again
+		f.deleters.listed(f.inode(in.NodeId))
 	}
 	for pos := in.Offset; ; {
 		after := uint64(0)

@@ -95,7 +95,7 @@ type filesystem struct {
 	ended     chan struct{} // closed when the kernel asks nothing any more
 	again     again
 	streams   removedStreams
-	processes processCache
+	deleters  deleters
 	makers    sync.Map // by inode, the thread that has made a file that was never closed
 }
 

@@ -87,7 +87,7 @@ func (f *filesystem) removeName(ctx context.Context, by *fuse.InHeader, name str
 			restored = f.restoreStreams(ctx, cred, s)
 		}
 	}
-	a, err := f.fs.Remove(names.WithDeleter(ctx, f.processes.of(by.Pid)), cred, parent, name, isDir)
+	a, err := f.fs.Remove(names.WithDeleter(ctx, f.deleters.of(by.Pid, parent, name)), cred, parent, name, isDir)
 	if err != nil {
 		for _, stream := range restored {
 			_ = f.fs.RemoveXattr(ctx, cred, s.inode, stream) // the caller gets the error of the deletion

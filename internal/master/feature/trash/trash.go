@@ -69,6 +69,7 @@ func (k *Purger) Feature() leader.Feature {
 			{Request: &wire.RestoreTrash{}, Audit: audit.Event(func(_ meta.Tx, m *wire.RestoreTrash) wire.Event {
 				return startEvent("restore", m.Path, m.Total)
 			})},
+			{Request: &wire.LeaveInTrash{}, Audit: audit.None}, // the restore that follows has the event
 			{Request: &wire.EmptyTrash{}, Audit: audit.Event(func(_ meta.Tx, m *wire.EmptyTrash) wire.Event {
 				return startEvent("permanent deletion", m.Path, m.Total)
 			})},

@@ -297,6 +297,8 @@ func (o trashOp) dispatchTrash(body wire.Message) (reply wire.Message, handled b
 		reply, err = o.listGaps(m)
 	case *wire.RestoreTrash:
 		reply, err = o.restoreTrash(m)
+	case *wire.LeaveInTrash:
+		reply, err = o.leaveInTrash(m)
 	case *wire.EmptyTrash:
 		reply, err = o.emptyTrash(m)
 	case *wire.RestoreVolume:

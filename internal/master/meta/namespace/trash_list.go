@@ -153,11 +153,17 @@ func (o trashOp) listRemovals(m *wire.ListTrash) (*wire.RemovalPage, error) {
 				TrashEntry: o.showEntry(e, i, path, isImageVolume(vol)), Created: i.Attr.Btime, Removed: cmp.Or(e.MtimeAfter, e.Time),
 				Deleter: e.Deleter, Siblings: e.Siblings, Replaced: e.Replaced,
 				ParentDeleted: dir != nil && (dir.Attr.Nlink == 0 || e.ParentGen != 0 && e.ParentGen != dir.Attr.Gen),
+				Left:          e.Left && (path != top || o.isTaken(dir, e.Name)),
 			}
 			page.Entries, size = append(page.Entries, shown), size+len(path)+len(shown.Image)
 		}
 	}
 	return page, o.damage
+}
+
+// isTaken reports whether a directory, which may be nil, has a name.
+func (o trashOp) isTaken(dir *Inode, name string) bool {
+	return dir != nil && o.loadTrashRecord(key.Dentry(dir.Attr.Inode, name), new(Dentry))
 }
 
 func (o trashOp) showEntry(e *trashEntry, i *Inode, path string, image bool) wire.TrashEntry {

@@ -64,6 +64,7 @@ type removal struct {
 	Replaced  bool
 	Siblings  uint64
 	ParentGen uint32 // changes when the directory is restored; 0 if it is not known
+	Left      bool   // see wire.LeaveInTrash
 }
 
 // Fields implements key.Record. Version 1 has no removal.
@@ -84,6 +85,7 @@ func (e *trashEntry) Fields(c *wire.Codec) {
 		wire.Bool(c, &e.Replaced)
 		wire.U64(c, &e.Siblings)
 		wire.U32(c, &e.ParentGen)
+		wire.Bool(c, &e.Left)
 	}
 }
 

@@ -46,6 +46,20 @@ func (o trashOp) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
 	})
 }
 
+// leaveInTrash evaluates wire.LeaveInTrash.
+func (o trashOp) leaveInTrash(m *wire.LeaveInTrash) (wire.Message, error) {
+	o.name = "leave in trash"
+	if _, err := o.liveVolume(m.Volume); err != nil {
+		return nil, err
+	}
+	return o.eachEntry(&m.TrashBatch, func(e *trashEntry) (wire.TrashResult, error) {
+		e.Left = true
+		o.trashWork.bytes += trashEntryBytes + len(e.Name)
+		o.tx.Set(key.TrashEntry(m.Volume, e.id), key.Encode(e))
+		return wire.TrashDone, nil
+	})
+}
+
 // eachEntry calls fn for as many entries of a batch as fit into the commit.
 func (o trashOp) eachEntry(b *wire.TrashBatch, fn func(*trashEntry) (wire.TrashResult, error)) (_ wire.Message, err error) {
 	reply := &wire.TrashResults{}
