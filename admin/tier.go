@@ -102,7 +102,7 @@ func FindTier(st *ashlar.Status, pool string) (ashlar.TierStatus, error) {
 // SetTier gives a pool a cold tier, or replaces all settings of its tier. It also cancels a
 // [Conn.RemoveTier] that has not finished. The masters refuse a code that the pool's replicas or the
 // disks cannot protect. SetTier fails with [ashlar.NoSpace] if the encoded data would not fit, and with
-// [ashlar.Busy] if it needs [TierOptions.Force]. It fails with [ashlar.Version] unless all nodes have release 0.15.0 or
+// [ashlar.Invalid] if it needs [TierOptions.Force]. It fails with [ashlar.Version] unless all nodes have release 0.15.0 or
 // later, and afterwards the cluster cannot return to an older release.
 func (c *Conn) SetTier(ctx context.Context, pool string, o TierOptions) error {
 	if _, err := ParseTierCode(o.Code.String()); err != nil {

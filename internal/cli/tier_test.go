@@ -95,8 +95,8 @@ func TestTierSetKeepsTheSettingsThatAreLeftOut(t *testing.T) {
 }
 
 func TestTierSetAsksForForceAndSendsIt(t *testing.T) {
-	l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Busy, "", errors.New("add --force"))}
-	l.expect(t, "set default --code 2+1", exitFailed, "add --force")
+	l := &tierLeader{tiers: []ashlar.TierStatus{hddTier}, refusal: ashlar.E("set", ashlar.Invalid, "", errors.New("add --force"))}
+	l.expect(t, "set default --code 2+1", exitUsage, "add --force")
 	l.refusal = nil
 	l.expect(t, "set default --code 2+1 --force", exitOK)
 	if m, ok := l.changes[1].(*wire.ForceTier); !ok || m.Code.Parity != 1 {

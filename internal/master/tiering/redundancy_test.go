@@ -88,7 +88,7 @@ func TestLessRedundancyNeedsForce(t *testing.T) {
 	w := newTierWorld(t, code42, 6, 2, 10)
 	for text, code := range map[string]wire.Code{"drives that the pool's idle data can lose at once would drop from 2 to 1": code21, "nodes": {Data: 8, Parity: 2}} {
 		_, err := w.cluster().Change(&wire.SetTier{Pool: "p", Code: code}, false)
-		expectRefusal(t, err, ashlar.Busy, text)
+		expectRefusal(t, err, ashlar.Invalid, text)
 		_, err = w.cluster().Change(&wire.SetTier{Pool: "p", Code: code}, true)
 		w.must(err)
 	}
@@ -103,7 +103,7 @@ func TestAFirstTierNeedsForceIfItWeakensExistingData(t *testing.T) {
 	w.must(err)
 	c.f.Size = func(ashlar.PGID) (uint64, bool) { return shardSize, true }
 	_, err = c.Change(m, false)
-	expectRefusal(t, err, ashlar.Busy, "from 2 to 1")
+	expectRefusal(t, err, ashlar.Invalid, "from 2 to 1")
 }
 
 // withFree returns the cluster as if other data left each disk only some shards' worth of space.

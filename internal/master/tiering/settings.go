@@ -96,7 +96,7 @@ func (c *Cluster) checkRedundancy(next *placement.Tier) error {
 		return nil
 	}
 	fewer := func(what string, before, after int) error {
-		return refuse("set the tier of pool", ashlar.Busy, stored.Name,
+		return refuse("set the tier of pool", ashlar.Invalid, stored.Name,
 			"the number of %ss that the pool's idle data can lose at once would drop from %d to %d; to allow that, add --force", what, before, after)
 	}
 	if next.Code.Parity < old.Parity {
