@@ -435,6 +435,15 @@ func (v *Volume) chown(name string, uid, gid int, follow bool) error {
 // Chtimes changes the access and modification times of a file. A zero time leaves that timestamp
 // unchanged.
 func (v *Volume) Chtimes(name string, atime, mtime time.Time) error {
+	return v.chtimes(name, atime, mtime, true)
+}
+
+// Lchtimes is like [Volume.Chtimes], but changes a symbolic link itself instead of its target.
+func (v *Volume) Lchtimes(name string, atime, mtime time.Time) error {
+	return v.chtimes(name, atime, mtime, false)
+}
+
+func (v *Volume) chtimes(name string, atime, mtime time.Time, follow bool) error {
 	m := new(wire.SetAttr)
 	if !atime.IsZero() {
 		m.Valid, m.Atime = m.Valid|wire.SetAtime, atime.UnixNano()
@@ -442,7 +451,7 @@ func (v *Volume) Chtimes(name string, atime, mtime time.Time) error {
 	if !mtime.IsZero() {
 		m.Valid, m.Mtime = m.Valid|wire.SetMtime, mtime.UnixNano()
 	}
-	return v.set("chtimes", name, true, m)
+	return v.set("chtimes", name, follow, m)
 }
 
 // Truncate changes the size of a file.

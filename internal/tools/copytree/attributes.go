@@ -15,6 +15,9 @@ import (
 // selinuxLabel is assigned by the policy of the machine that uses a file, so it is not copied.
 const selinuxLabel = "security.selinux"
 
+// windowsACL is where Samba stores a file's ACL.
+const windowsACL = "security.NTACL"
+
 // omissions records the attributes that the destination has refused. The copy continues without them.
 type omissions struct {
 	count int
@@ -53,9 +56,12 @@ func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
 		}
 	}
 	if fi.Mode()&fs.ModeSymlink != 0 {
+		if err := dst.tree.Lchtimes(dst.name, st.atime, fi.ModTime()); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
 		return nil
 	}
-	lostACL, err := c.xattrs(src, dst)
+	lostACL, err := c.xattrs(src, dst, fi.IsDir())
 	if err != nil {
 		return fmt.Errorf("cannot copy the extended attributes of %s to %s: %w", src.text, dst.text, err)
 	}
@@ -68,8 +74,15 @@ func (c *Copier) attributes(src, dst Path, fi fs.FileInfo) error {
 	return dst.tree.Chtimes(dst.name, st.atime, fi.ModTime())
 }
 
+// describesSource reports whether a copy may have an extended attribute only if its source has it. A new file
+// inherits ACLs from its directory, and an overwritten one has the attributes of its old contents. An existing
+// directory keeps its other entries, so it also keeps the attributes that grant no access.
+func describesSource(name string, isDir bool) bool {
+	return name == acl.Access || name == acl.Default || name == windowsACL || !isDir && strings.HasPrefix(name, "user.")
+}
+
 // xattrs copies the extended attributes, which include the ACLs. It reports whether the access ACL was refused.
-func (c *Copier) xattrs(src, dst Path) (lostACL bool, _ error) {
+func (c *Copier) xattrs(src, dst Path, isDir bool) (lostACL bool, _ error) {
 	names, err := src.tree.ListXattr(src.name)
 	if err != nil {
 		return false, err
@@ -78,8 +91,8 @@ func (c *Copier) xattrs(src, dst Path) (lostACL bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	for _, name := range []string{acl.Access, acl.Default} { // a new file inherits them from its directory
-		if slices.Contains(existing, name) && !slices.Contains(names, name) {
+	for _, name := range existing {
+		if describesSource(name, isDir) && !slices.Contains(names, name) {
 			if err := dst.tree.RemoveXattr(dst.name, name); err != nil {
 				return false, err
 			}

@@ -92,7 +92,7 @@ func (c *Copier) Size() uint64 { return c.total }
 func (c *Copier) Run(ctx context.Context, p Progress) error {
 	c.progress, c.buf = p, make([]byte, copyBuffer)
 	for _, src := range c.from {
-		if err := c.copy(ctx, src.Path, c.destination(src.Path)); err != nil {
+		if err := c.copy(ctx, src.Path, c.destination(src.Path), named); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (c *Copier) stat(s Path) (fs.FileInfo, error) {
 }
 
 // copy copies a file or a tree.
-func (c *Copier) copy(ctx context.Context, src, dst Path) error {
+func (c *Copier) copy(ctx context.Context, src, dst Path, at place) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -131,6 +131,9 @@ func (c *Copier) copy(ctx context.Context, src, dst Path) error {
 	}
 	if c.o.Archive && c.linked(src, dst, fi) {
 		return nil
+	}
+	if err := c.unshare(src, dst, fi, at); err != nil {
+		return err
 	}
 	switch {
 	case fi.IsDir():
@@ -159,68 +162,21 @@ func (c *Copier) initialMode(fi fs.FileInfo) fs.FileMode {
 
 func (c *Copier) dir(ctx context.Context, src, dst Path, fi fs.FileInfo) error {
 	const ownerAccess = 0o700 // so that its entries can be created
+	at := inNewDirectory
 	if err := dst.tree.Mkdir(dst.name, c.initialMode(fi)|ownerAccess); err != nil {
 		if have, serr := dst.tree.Stat(dst.name); serr != nil || !have.IsDir() {
 			return err
 		}
+		at = inExistingDirectory
 	}
 	ds, err := src.tree.ReadDir(src.name)
 	if err != nil {
 		return err
 	}
 	for _, d := range ds {
-		if err := c.copy(ctx, src.join(d.Name()), dst.join(d.Name())); err != nil {
+		if err := c.copy(ctx, src.join(d.Name()), dst.join(d.Name()), at); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func symlink(src, dst Path) error {
-	target, err := src.tree.ReadLink(src.name)
-	if err != nil {
-		return err
-	}
-	if fi, err := dst.tree.Lstat(dst.name); err == nil && fi.Mode()&fs.ModeSymlink != 0 {
-		if err := dst.tree.Remove(dst.name); err != nil {
-			return err
-		}
-	}
-	return dst.tree.Symlink(target, dst.name)
-}
-
-// linked creates dst as a hard link if src was already copied under another name, and reports whether it did.
-func (c *Copier) linked(src, dst Path, fi fs.FileInfo) bool {
-	st := statOf(fi)
-	if st.links < 2 || !fi.Mode().IsRegular() {
-		return false
-	}
-	first, ok := c.links[st.id]
-	if !ok {
-		c.links[st.id] = dst
-		return false
-	}
-	if err := hardLink(src, first, dst, fi); err != nil {
-		c.omitted.add("the hard link", dst, err)
-		return false
-	}
-	c.progress.Bytes(int(fi.Size()))
-	return true
-}
-
-// hardLink makes dst another name of first, which is a copy of src. It replaces an existing file.
-func hardLink(src, first, dst Path, fi fs.FileInfo) error {
-	if existing, err := dst.tree.Lstat(dst.name); err == nil && !existing.IsDir() {
-		copied, err := first.tree.Stat(first.name)
-		switch {
-		case err != nil || sameFile(first, dst, copied, existing):
-			return err
-		case sameFile(src, dst, fi, existing):
-			return sameFileError(src, dst)
-		}
-		if err := dst.tree.Remove(dst.name); err != nil {
-			return err
-		}
-	}
-	return dst.tree.Link(first.name, dst.name)
 }

@@ -3,13 +3,16 @@ package copytree
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
@@ -28,16 +31,18 @@ func setXattr(t *testing.T, name, attr, value string) {
 
 func TestAnArchiveCopyHasTheAttributesOfItsSource(t *testing.T) {
 	t.Chdir(t.TempDir())
-	writeFiles(t, "src/private", "src/plain", "dst/other")
+	writeFiles(t, "src/private", "src/plain", "dst/src/private")
+	setXattr(t, "dst/src/private", "user.old", "stale")
+	setXattr(t, "dst/src", acl.Default, privateACL)
 	setXattr(t, "src/private", "user.color", "red")
 	setXattr(t, "src/private", acl.Access, privateACL)
-	setXattr(t, "dst", acl.Default, privateACL)
 	if err := run(t, Options{Archive: true}, Local("dst"), Local("src")); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []struct{ name, attr, value string }{
 		{"dst/src/private", "user.color", "red"},
 		{"dst/src/private", acl.Access, privateACL},
+		{"dst/src/private", "user.old", ""},
 		{"dst/src/plain", acl.Access, ""},
 		{"dst/src", acl.Default, ""},
 	} {
@@ -92,5 +97,56 @@ func TestASparseFileStaysSparse(t *testing.T) {
 				t.Errorf("the copy uses %d bytes (%v)", st.Blocks*512, err)
 			}
 		})
+	}
+}
+
+func TestACopyDoesNotWriteThroughTheLinksOfAnEarlierCopy(t *testing.T) {
+	for name, link := range map[string]func(old, name string) error{"hard": os.Link, "symbolic": func(_, name string) error { return os.Symlink("a", name) }} {
+		for _, o := range []Options{{Archive: true}, {Recursive: true}} {
+			t.Run(fmt.Sprint(name, o), func(t *testing.T) {
+				t.Chdir(t.TempDir())
+				writeFiles(t, "src/a", "src/b", "dst/src/a")
+				if err := errors.Join(link("dst/src/a", "dst/src/b"), run(t, o, Local("dst"), Local("src"))); err != nil {
+					t.Fatal(err)
+				}
+				for _, want := range []string{"src/a", "src/b"} {
+					if got, err := os.ReadFile("dst/" + want); string(got) != want {
+						t.Errorf("the copy of %s contains %q (%v)", want, got, err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestADirectoryIsNotCopiedThroughASymbolicLink(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/new/f", "dst/src/old/f")
+	if err := os.Symlink("old", "dst/src/new"); err != nil {
+		t.Fatal(err)
+	}
+	if err := run(t, Options{Archive: true}, Local("dst"), Local("src")); !errors.Is(err, ashlar.NotDir) {
+		t.Errorf("the copy returned %v, want %v", err, ashlar.NotDir)
+	}
+	if got, err := os.ReadFile("dst/src/old/f"); string(got) != "dst/src/old/f" {
+		t.Errorf("the file behind the link contains %q (%v)", got, err)
+	}
+}
+
+func TestAnArchiveCopyKeepsTheTimesAndHardLinksOfSymbolicLinks(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeFiles(t, "src/f")
+	then := time.Unix(1e9, 0)
+	if err := errors.Join(os.Symlink("f", "src/a"), os.Link("src/a", "src/b"), localTree{}.Lchtimes("src/a", then, then),
+		run(t, Options{Archive: true}, Local("dst"), Local("src"))); err != nil {
+		t.Fatal(err)
+	}
+	a, errA := os.Lstat("dst/a")
+	b, errB := os.Lstat("dst/b")
+	if err := errors.Join(errA, errB); err != nil {
+		t.Fatal(err)
+	}
+	if !os.SameFile(a, b) || !a.ModTime().Equal(then) {
+		t.Errorf("one file: %v, modified at %v; want one file, modified at %v", os.SameFile(a, b), a.ModTime(), then)
 	}
 }

@@ -44,6 +44,7 @@ type tree interface {
 	Lchown(name string, uid, gid int) error
 	Chmod(name string, mode fs.FileMode) error
 	Chtimes(name string, atime, mtime time.Time) error
+	Lchtimes(name string, atime, mtime time.Time) error
 	ListXattr(name string) ([]string, error)
 	GetXattr(name, attr string) ([]byte, error)
 	SetXattr(name, attr string, value []byte, flags int) error
