@@ -42,8 +42,9 @@ exits with status 7. It cuts the --grace time to a tenth of timing.lease, so
 that the job ends before another client can acquire the lock.
 
 A child process named job-supervisor holds the lock. If either process is
-killed, the other kills the job. ashlar waits for processes that it may not
-kill, such as those that sudo has started.
+killed, the other kills the job. If both get SIGKILL at once, the kernel kills
+only COMMAND itself. In a systemd service, systemd then kills the rest. ashlar
+waits for processes that it may not kill, such as those that sudo has started.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
