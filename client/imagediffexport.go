@@ -57,6 +57,9 @@ func (c *Client) exportDiff(ctx context.Context, from, to string, f func(older, 
 		return err
 	}
 	if err = state.CheckBase(ctx, c.do, from, &wire.CheckBase{Inode: older.inode}); err == nil {
+		d.Samples, err = sampleBase(ctx, older, newer)
+	}
+	if err == nil {
 		err = f(older, newer, d)
 	}
 	return errors.Join(err, newer.Close(ctx), older.Close(ctx))

@@ -38,6 +38,8 @@ type ImageDiff struct {
 	From      ImageSnapshot `json:"from"`       // the older snapshot
 	To        ImageSnapshot `json:"to"`         // the newer snapshot
 	BlockSize uint32        `json:"block_size"` // logical block size of the image
+	// Samples identify the contents of the older snapshot. Files of 0.15.0 and earlier have none.
+	Samples []ImageSample `json:"samples,omitempty"`
 }
 
 type diffWriter struct {

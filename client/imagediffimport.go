@@ -62,7 +62,7 @@ func sameSnapshot(have, want *ImageSnapshot) bool {
 }
 
 // baseByName is sameSnapshot, but also accepts any snapshot that was taken locally. A raw or qcow2 file has no identity,
-// so the user takes the first snapshot after importing the file.
+// so the user takes the first snapshot after importing the file. The diff's samples then check its contents.
 func baseByName(have, want *ImageSnapshot) bool {
 	return have.Origin == "" || sameSnapshot(have, want)
 }
@@ -222,7 +222,7 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, is
 		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s is based on this snapshot, which the destination image does not"+
 			" have; import the snapshot first", d.Image))
 	case !isBase(s, &d.From) || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
-		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; start from a snapshot that one image has received from the other (to send changes back to an original, upgrade the sender to 0.12.0)", d.Image))
+		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; start from a snapshot that one image has received from the other", d.Image))
 	}
 	if err := r.takesSnapshot("import diff", d.To.Name); err != nil {
 		return err
@@ -231,7 +231,10 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, is
 	if err == nil && changed {
 		err = ashlar.E("import diff", ashlar.Conflict, r.Path(), fmt.Errorf("the image was modified after snapshot %s, and the import would discard those changes; roll the image back first", from.snapshot))
 	}
-	return err
+	if err != nil || sameSnapshot(s, &d.From) {
+		return err
+	}
+	return c.checkSamples(ctx, from, d)
 }
 
 var errChanged = errors.New("the image was modified after the snapshot that the diff is based on")

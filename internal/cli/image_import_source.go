@@ -129,6 +129,9 @@ func (s *importSource) accept(f diskimage.Format, plain bool) error {
 	switch {
 	case s.explicit && f.Name != s.declared.Format && !s.declared.Converts(f):
 		return hintf(usagef("%s has the format %s, not %s", s.file, f.Name, s.declared.Format), "check the file, and correct --format or --compression")
+	case f.Kind == diskimage.Raw && slices.Contains(diskimage.Containers, s.declared.Format):
+		return hintf(usagef("cannot import %s: its name says %s, but it does not have that format, so it may be damaged or incomplete", s.file, s.declared.Format),
+			"copy or download the file again, or add %s if it is a raw disk", asRaw)
 	case f.Kind == diskimage.Raw:
 		return nil
 	case f.Kind == diskimage.Unsupported, f.Kind == diskimage.Compressed && s.declared.Compression != "":
