@@ -53,12 +53,15 @@ type slotState struct {
 	drop backoff
 }
 
-// holding returns the report about the position's repair. Every shard that is known to be missing or damaged counts in it.
+// holding returns the report about the position's repair. Every shard that is known to be missing or damaged counts in it,
+// unless it is beyond repair. Each read queues such a shard again, and the primary reports its blocks as lost.
 func (s *slotState) holding(vanished shardstore.Vanished) wire.Holding {
 	h := s.report
 	h.MissingBytes += vanished.Bytes - min(vanished.Bytes, s.measured.Bytes)
 	for _, id := range s.damaged {
-		h.MissingBytes += uint64(id.ShardSize)
+		if !slices.Contains(s.beyondRepair, id) {
+			h.MissingBytes += uint64(id.ShardSize)
+		}
 	}
 	h.Blocked += uint64(min(s.blocked, len(s.damaged)))
 	return h

@@ -291,6 +291,24 @@ func TestADamagedShardCountsAsMissingUntilItIsRebuilt(t *testing.T) {
 	})
 }
 
+func TestAShardBeyondRepairIsNotReportedAsBeingRebuilt(t *testing.T) {
+	run(t, code21, func(t *testing.T, c *cluster) {
+		s, n := c.store(2, false), c.nodes[0]
+		for page := range int(s.ID.ShardSize) / pageSize {
+			c.damage(s, 0, page)
+			c.damage(s, 1, page)
+		}
+		n.Scrub(t.Context(), 0, func(Scrubbed) {})
+		c.pass(10 * time.Second)
+		c.nodes[1].down.Store(true) // so that the next attempt stays in the queue
+		n.Scrub(t.Context(), 0, func(Scrubbed) {})
+		c.pass(10 * time.Second)
+		if h := c.holding(n); h.MissingBytes != 0 {
+			t.Errorf("%+v", h)
+		}
+	})
+}
+
 func TestTheShardsOfAnUnmountedDiskAreNotLost(t *testing.T) {
 	run(t, code21, func(t *testing.T, c *cluster) {
 		s := c.store(2, false)
