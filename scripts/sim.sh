@@ -61,6 +61,8 @@ CGO_ENABLED=0 GOGC=400 go test -c -vet=off -gcflags=all=-dwarf=false -ldflags=-w
 # The next build may replace the file, so run the binary through a descriptor.
 exec 8<"$out/sim.test" 9>&-
 sim=/proc/self/fd/8
+# The collector would free the threads' buffers for profiles, which the runtime goes on writing to.
+export GODEBUG=profstackdepth=0
 
 case " $* " in
 *" -seed "*) # as test/sim runs it among others, down to the number of arguments
