@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,23 @@ func TestTheTrashAndSnapshotsOverNFS(t *testing.T) {
 		n.restoreFromTrash()
 		n.readSnapshot()
 		c.Check(m.Unmount(c.Ctx))
+	}
+}
+
+// SQLite would use an old journal to undo the transaction that it belonged to.
+func TestARestoreLeavesAJournalThatItsProgramHasRemoved(t *testing.T) {
+	c := start(t, "--nodes", "1", "--replicas", "1")
+	dir := filepath.Join(c.mnt, "app")
+	c.Check(os.Mkdir(dir, 0o755))
+	c.put(dir+"/db", []byte("committed"))
+	c.put(dir+"/db-journal", []byte("old pages"))
+	c.Check(os.Remove(dir + "/db-journal"))
+	c.Check(os.RemoveAll(dir))
+	c.put(c.mnt+"/other", nil) // the sync also publishes the deletions
+
+	c.Ashlar("trash", "restore", "main:/app")
+	if got := c.Ashlar("fs", "ls", "main:/app"); !strings.Contains(got, " db") || strings.Contains(got, "db-journal") {
+		t.Errorf("the restored directory should have only db:\n%s", got)
 	}
 }
 
