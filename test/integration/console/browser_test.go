@@ -203,7 +203,7 @@ func TestAnOpenPageShowsWhatBreaks(t *testing.T) {
 	c.Dev("kill", leader)
 	b.Sees("#health", "at risk")
 	b.Sees("[data-kind=node_down]", "node "+leader+" has been down")
-	b.Sees(".problem", "re-replication of its data starts in")
+	b.Sees(".problem", "start the node; the other nodes cannot take all its replicas")
 	b.Await(`document.querySelector(".problem").dataset.kind === "node_down" && !document.querySelector("[href^='/run/node/remove']")`)
 	b.Sees(".tiles .bad", "down")
 	b.Sees(".events", leader)

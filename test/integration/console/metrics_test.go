@@ -54,7 +54,8 @@ func (c *worked) freePort() string {
 }
 
 func startWorked(t *testing.T) *worked {
-	c := &worked{cluster: start(t, "--target", "--gateways", "1")}
+	// With two replicas, one dead node raises the alert about the last copy.
+	c := &worked{cluster: start(t, "--target", "--gateways", "1", "--replicas", "2")}
 	s, err := devcluster.Load(c.Dir)
 	c.Check(err)
 	c.portal = s.Nodes[0].Portal
