@@ -115,6 +115,8 @@ type TrashRestore struct {
 	// restored ones. They do not make the restore incomplete.
 	Earlier      uint64   `json:"earlier"`
 	EarlierPaths []string `json:"earlier_paths,omitempty"` // the first ten of them
+	// Journals counts the SQLite journals among the earlier entries. Restoring one would undo changes of its database.
+	Journals uint64 `json:"journals,omitempty"`
 	// Purged counts the entries that were deleted permanently while the restore was running.
 	Purged uint64 `json:"purged"`
 	// Missing is a lower bound for the selected entries that had been purged before the restore began.
@@ -359,6 +361,9 @@ func (r *TrashRestore) add(e *wire.Removal, result wire.TrashResult, outdated bo
 }
 
 func (r *TrashRestore) addEarlier(e *wire.Removal) {
+	if isJournal(e) {
+		r.Journals++
+	}
 	if r.Earlier++; len(r.EarlierPaths) < pathsShown && !slices.Contains(r.EarlierPaths, e.Path) {
 		r.EarlierPaths = append(r.EarlierPaths, e.Path)
 	}

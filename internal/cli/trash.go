@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/state"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newTrashCmd(g *global) *cobra.Command {
@@ -245,7 +243,7 @@ func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore)
 	g.sayf("restored %s", entriesText(done.Restored))
 	if done.Earlier > 0 {
 		list(done.Earlier, done.EarlierPaths, "deleted or replaced earlier")
-		if slices.ContainsFunc(done.EarlierPaths, isJournal) {
+		if done.Journals > 0 {
 			g.sayf("an old journal would undo changes of its database, so restore the others by their paths if you need them")
 		} else {
 			g.sayf("to restore them too, if their paths are free: ashlar trash restore %s --all", shellQuoted(f.String()))
@@ -257,11 +255,6 @@ func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore)
 		g.sayf("a directory counts as in use if more users can enter it than the deleted one")
 		g.sayf("to restore the first under another name: ashlar trash restore %s --to %s", shellQuoted(f.Volume+":"+first), shellQuoted(first+".restored"))
 	}
-}
-
-func isJournal(path string) bool {
-	_, ok := wire.DatabaseOf(path)
-	return ok
 }
 
 func newTrashEmptyCmd(g *global) *cobra.Command {

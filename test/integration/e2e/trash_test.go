@@ -46,7 +46,9 @@ func TestARestoreLeavesAJournalThatItsProgramHasRemoved(t *testing.T) {
 	c.Check(os.RemoveAll(dir))
 	c.put(c.mnt+"/other", nil) // the sync also publishes the deletions
 
-	c.Ashlar("trash", "restore", "main:/app")
+	if out := c.Ashlar("trash", "restore", "main:/app"); !strings.Contains(out, "an old journal would undo") {
+		t.Errorf("the restore does not explain the journal:\n%s", out)
+	}
 	if got := c.Ashlar("fs", "ls", "main:/app"); !strings.Contains(got, " db") || strings.Contains(got, "db-journal") {
 		t.Errorf("the restored directory should have only db:\n%s", got)
 	}
