@@ -161,7 +161,7 @@ func TestAnUpgradedPoolIsReportedButNotChanged(t *testing.T) {
 			s.addNode()
 			a := s.administrator()
 			problem := a.Problem(wire.RiskPoolExposed, "can lose acknowledged writes\n.*to keep every write on two nodes: ashlar pool set default .*--write-min 2")
-			time.Sleep(time.Minute)
+			time.Sleep(time.Minute) //nolint:forbidigo // in the bubble
 			s.want("default", int(x.replicas), 1)
 			if x.confirm != nil {
 				s.update(*x.confirm)
@@ -209,7 +209,7 @@ func TestAPoolIsNotRaisedOntoADiskThatItWouldFill(t *testing.T) {
 		for _, f := range s.servers {
 			f.snapshot(func() { f.groupBytes = 10 << 30 })
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) //nolint:forbidigo // in the bubble
 		small := s.addNode()
 		s.administrator().Problem(wire.RiskPoolExposed, "check that the disks have space for a third replica")
 		s.want("default", 2, 1)
@@ -224,7 +224,7 @@ func TestWriteMinFollowsTheReplicasWithoutStoppingWrites(t *testing.T) {
 		a := s.administrator()
 		s.setPool(wire.SetPool{Pause: true})
 		a.Follow(a.Problem(wire.RiskPoolOneReplica, "to keep three replicas").Next)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) //nolint:forbidigo // in the bubble
 		s.want("default", 3, 1)
 		s.setPool(wire.SetPool{Resume: true})
 		a.Healthy(wire.RiskMastersCount)

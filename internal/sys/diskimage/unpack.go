@@ -57,7 +57,7 @@ func Unpack(r io.Reader, d Declaration) (*Stream, error) {
 func (s *Stream) start(r io.Reader) error {
 	buffered := bufio.NewReaderSize(r, holeSize)
 	head, err := buffered.Peek(headSize)
-	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end
+	if err != nil && err != io.EOF { // only io.EOF itself is a clean end
 		return err
 	}
 	s.Reader, s.Format = buffered, detectHead(head)
