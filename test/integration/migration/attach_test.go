@@ -203,6 +203,7 @@ func TestTheLimitsOfAnImageApplyToAConnectedClient(t *testing.T) {
 	for flag, fivePerSecond := range map[string]string{"--iops": "5", "--bandwidth": "320KiB"} {
 		f.Ashlar("image", "limit", "vm", flag, fivePerSecond, "--burst", "1ms")
 		f.Eventually("the limit applies", slow)
+		f.Check(s.flushAndQuit())
 		if s = a.connect(); !slow() {
 			t.Errorf("%s does not apply to a new client", flag)
 		}

@@ -158,7 +158,7 @@ func TestAGuestOutlivesItsServerAndItsSession(t *testing.T) {
 
 func TestTheDiskOfARunningGuestGrows(t *testing.T) {
 	f, a, _ := twoHosts(t)
-	idle := a.startQEMU("-boot", "order=a,strict=on") // it finds no floppy disk
+	idle := a.startQEMU("-device", "ide-cd,bus=ide.1,bootindex=0", "-boot", "strict=on") // it finds no CD, and halts
 	busy := a.boot()
 	f.Ashlar("image", "resize", "vm", "1GiB")
 	a.image("reattach", "vm")
