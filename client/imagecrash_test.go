@@ -83,10 +83,10 @@ func changesOfB(t *testing.T) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	o := &diffWriter{w: bufio.NewWriter(&out)}
-	ok(t, o.header(&ImageDiff{
+	ok(t, o.header(&diffHeader{ImageDiff: ImageDiff{
 		Image: "default/b", BlockSize: 512,
 		From: ImageSnapshot{Name: "one", Size: 4 << 30}, To: ImageSnapshot{Name: "two", UUID: "origin", Size: 5 << 30},
-	}))
+	}}))
 	ok(t, o.record(0, bytes.Repeat([]byte("d"), dataBlock)))
 	ok(t, o.record(7*dataBlock, make([]byte, 2*dataBlock)))
 	ok(t, o.record(4<<30, bytes.Repeat([]byte("e"), dataBlock)))

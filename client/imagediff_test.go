@@ -16,7 +16,7 @@ import (
 func diffFile(t testing.TB) []byte {
 	var b bytes.Buffer
 	o := &diffWriter{w: bufio.NewWriter(&b)}
-	err := o.header(&ImageDiff{Image: "default/a", From: ImageSnapshot{Name: "one"}, To: ImageSnapshot{Name: "two"}, BlockSize: 512})
+	err := o.header(&diffHeader{ImageDiff: ImageDiff{Image: "default/a", From: ImageSnapshot{Name: "one"}, To: ImageSnapshot{Name: "two"}, BlockSize: 512}})
 	for off, p := range map[uint64][]byte{4096: bytes.Repeat([]byte{7}, 4096)} {
 		if err == nil {
 			err = o.record(off, p)
@@ -35,7 +35,7 @@ func diffFile(t testing.TB) []byte {
 }
 
 // readDiff reads a whole file and returns its records, of zeros as zeros.
-func readDiff(b []byte) (d *ImageDiff, bytes uint64, err error) {
+func readDiff(b []byte) (d *diffHeader, bytes uint64, err error) {
 	in := &diffReader{r: bufio.NewReader(newReader(b))}
 	if d, err = in.header(); err != nil {
 		return nil, 0, err
@@ -118,7 +118,7 @@ func TestAnImportOfChangesGoesOnWhereItWasBrokenOff(t *testing.T) {
 	const records = 8
 	var b bytes.Buffer
 	o := &diffWriter{w: bufio.NewWriter(&b)}
-	ok(t, o.header(&ImageDiff{}))
+	ok(t, o.header(&diffHeader{}))
 	want := bytes.Repeat([]byte{0xee}, 2*records*4096)
 	for k := range records {
 		p := bytes.Repeat([]byte{byte(k)}, 4096) // the first is of zeros
@@ -230,7 +230,7 @@ func TestChangesThatDoNotFitAreRefusedAtOnce(t *testing.T) {
 		t.Helper()
 		var b bytes.Buffer
 		o := &diffWriter{w: bufio.NewWriter(&b)}
-		ok(t, o.header(&d))
+		ok(t, o.header(&diffHeader{ImageDiff: d}))
 		ok(t, o.end())
 		if _, err := c.ImportImageDiff(ctx, &b, "b"); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", what, err, want)

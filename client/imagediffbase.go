@@ -17,14 +17,14 @@ const (
 	diffSampleSize = 1 << 20
 )
 
-// ImageSample is the checksum of 1 MiB of a snapshot, or of the rest of it.
-type ImageSample struct {
+// imageSample is the checksum of 1 MiB of a snapshot, or of the rest of it.
+type imageSample struct {
 	Offset uint64 `json:"offset"` // in bytes
 	CRC    uint32 `json:"crc"`    // CRC-32C
 }
 
 // sampleBase divides the older snapshot of a diff into equal parts, and returns a sample of each.
-func sampleBase(ctx context.Context, older, newer *Image) (samples []ImageSample, _ error) {
+func sampleBase(ctx context.Context, older, newer *Image) (samples []imageSample, _ error) {
 	size, buf := older.Size(), make([]byte, diffSampleSize)
 	part := (size + diffSamples*diffSampleSize - 1) / (diffSamples * diffSampleSize) * diffSampleSize
 	for start := uint64(0); start < size; start += part {
@@ -57,24 +57,24 @@ func firstInUse(ctx context.Context, older, newer *Image, off, n uint64) (_ uint
 	return off, err
 }
 
-func (i *Image) sample(ctx context.Context, off uint64, buf []byte) (ImageSample, error) {
+func (i *Image) sample(ctx context.Context, off uint64, buf []byte) (imageSample, error) {
 	if off >= i.Size() {
-		return ImageSample{}, badDiff("the diff file is damaged: a sample lies beyond the end of the image")
+		return imageSample{}, badDiff("the diff file is damaged: a sample lies beyond the end of the image")
 	}
 	buf = buf[:min(uint64(len(buf)), i.Size()-off)]
 	err := i.ReadAt(ctx, buf, off)
-	return ImageSample{off, crc32.Checksum(buf, castagnoli)}, err
+	return imageSample{off, crc32.Checksum(buf, castagnoli)}, err
 }
 
 // checkSamples fails if a snapshot differs from the samples of a diff.
-func (c *Client) checkSamples(ctx context.Context, base imageName, d *ImageDiff) (err error) {
+func (c *Client) checkSamples(ctx context.Context, base imageName, d *ImageDiff, samples []imageSample) (err error) {
 	img, err := c.OpenImage(ctx, base.String(), OpenImage{ReadOnly: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, img.Close(ctx)) }()
 	buf := make([]byte, diffSampleSize)
-	for _, want := range d.Samples {
+	for _, want := range samples {
 		if got, err := img.sample(ctx, want.Offset, buf); err != nil {
 			return err
 		} else if got != want {

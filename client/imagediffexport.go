@@ -17,7 +17,7 @@ import (
 // ExportImageDiff writes the changes between two snapshots of an image to w as a diff file. Use it
 // for incremental backups. [Client.ImportImageDiff] applies the diff.
 func (c *Client) ExportImageDiff(ctx context.Context, from, to string, w io.Writer) error {
-	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *ImageDiff) error {
+	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *diffHeader) error {
 		out := &diffWriter{w: bufio.NewWriterSize(w, 1<<20)}
 		if err := out.header(d); err != nil {
 			return err
@@ -32,7 +32,7 @@ func (c *Client) ExportImageDiff(ctx context.Context, from, to string, w io.Writ
 //
 // If progress is not nil, it is called with the current position in the image, in bytes.
 func (c *Client) ExportImageDiffFile(ctx context.Context, from, to string, f *os.File, progress func(done uint64)) error {
-	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *ImageDiff) error {
+	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *diffHeader) error {
 		for try := 0; ; try++ {
 			has, err := readPartDiff(f, d)
 			switch {
@@ -51,16 +51,17 @@ func (c *Client) ExportImageDiffFile(ctx context.Context, from, to string, f *os
 	})
 }
 
-func (c *Client) exportDiff(ctx context.Context, from, to string, f func(older, newer *Image, d *ImageDiff) error) error {
+func (c *Client) exportDiff(ctx context.Context, from, to string, f func(older, newer *Image, d *diffHeader) error) error {
 	older, newer, d, err := c.openSnapshots(ctx, from, to)
 	if err != nil {
 		return err
 	}
+	h := &diffHeader{ImageDiff: *d}
 	if err = state.CheckBase(ctx, c.do, from, &wire.CheckBase{Inode: older.inode}); err == nil {
-		d.Samples, err = sampleBase(ctx, older, newer)
+		h.Samples, err = sampleBase(ctx, older, newer)
 	}
 	if err == nil {
-		err = f(older, newer, d)
+		err = f(older, newer, h)
 	}
 	return errors.Join(err, newer.Close(ctx), older.Close(ctx))
 }
@@ -74,7 +75,7 @@ type partDiff struct {
 }
 
 // readPartDiff reads what a file has of changes, up to what is damaged or cut off.
-func readPartDiff(f *os.File, d *ImageDiff) (*partDiff, error) {
+func readPartDiff(f *os.File, d *diffHeader) (*partDiff, error) {
 	var b bytes.Buffer
 	want := &diffWriter{w: bufio.NewWriter(&b)}
 	if err := errors.Join(want.header(d), want.w.Flush()); err != nil {
@@ -113,7 +114,7 @@ func ignoreEnd(err error) error {
 }
 
 // goOn writes what a file has not of changes.
-func (has *partDiff) goOn(ctx context.Context, f *os.File, older, newer *Image, d *ImageDiff, progress func(uint64)) error {
+func (has *partDiff) goOn(ctx context.Context, f *os.File, older, newer *Image, d *diffHeader, progress func(uint64)) error {
 	if err := f.Truncate(has.size); err != nil {
 		return err
 	}

@@ -38,8 +38,13 @@ type ImageDiff struct {
 	From      ImageSnapshot `json:"from"`       // the older snapshot
 	To        ImageSnapshot `json:"to"`         // the newer snapshot
 	BlockSize uint32        `json:"block_size"` // logical block size of the image
+}
+
+// diffHeader is the JSON header of a diff file.
+type diffHeader struct {
+	ImageDiff
 	// Samples identify the contents of the older snapshot. Files of 0.15.0 and earlier have none.
-	Samples []ImageSample `json:"samples,omitempty"`
+	Samples []imageSample `json:"samples,omitempty"`
 }
 
 type diffWriter struct {
@@ -47,7 +52,7 @@ type diffWriter struct {
 	records uint64
 }
 
-func (o *diffWriter) header(d *ImageDiff) error {
+func (o *diffWriter) header(d *diffHeader) error {
 	j, err := json.Marshal(d)
 	if err != nil {
 		return err
@@ -92,7 +97,7 @@ func badDiff(why string) error {
 }
 
 // header reads the beginning.
-func (in *diffReader) header() (*ImageDiff, error) {
+func (in *diffReader) header() (*diffHeader, error) {
 	head := make([]byte, 16)
 	if _, err := io.ReadFull(in.r, head); err != nil || string(head[:8]) != diffMagic {
 		return nil, badDiff("the input is not an Ashlar image diff file")
@@ -112,7 +117,7 @@ func (in *diffReader) header() (*ImageDiff, error) {
 	if binary.LittleEndian.Uint32(rest[n:]) != sum {
 		return nil, badDiff("the header of the diff file is damaged")
 	}
-	d := new(ImageDiff)
+	d := new(diffHeader)
 	if err := json.Unmarshal(rest[:n], d); err != nil {
 		return nil, badDiff(err.Error())
 	}

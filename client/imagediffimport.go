@@ -31,15 +31,16 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 		return nil, err
 	}
 	in := &diffReader{r: bufio.NewReaderSize(r, 1<<20)}
-	d, err := in.header()
+	h, err := in.header()
 	if err != nil {
 		return nil, err
 	}
+	d := &h.ImageDiff
 	if !imageWord(d.From.Name) || !imageWord(d.To.Name) || d.To.UUID == "" {
 		return nil, badDiff("the header of the diff file does not contain valid snapshot names")
 	}
 	applied := false
-	err = c.applyChanges(ctx, n, d, baseByName, func(img *Image, resumed bool) error {
+	err = c.applyChanges(ctx, n, d, baseRule{local: true, samples: h.Samples}, func(img *Image, resumed bool) error {
 		applied = true
 		return applyDiff(ctx, img.d, in, resumed)
 	})
@@ -52,24 +53,23 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 	return d, nil
 }
 
-// baseMatch reports whether a snapshot of the destination may stand for the older snapshot of a diff.
-// Both have the same name.
-type baseMatch func(have, want *ImageSnapshot) bool
+// baseRule says which snapshot of the destination may stand for the older snapshot of a diff. Both have the
+// same name, and sameSnapshot is always enough.
+type baseRule struct {
+	// local also accepts a snapshot that was taken locally, if it has the samples. A raw or qcow2 file has no
+	// identity, so the user takes the first snapshot after importing the file.
+	local   bool
+	samples []imageSample
+}
 
 // sameSnapshot reports whether two snapshots are identical, or copies of the same original.
 func sameSnapshot(have, want *ImageSnapshot) bool {
 	return slices.ContainsFunc([]string{have.UUID, have.origin()}, func(id string) bool { return id == want.UUID || id == want.Origin })
 }
 
-// baseByName is sameSnapshot, but also accepts any snapshot that was taken locally. A raw or qcow2 file has no identity,
-// so the user takes the first snapshot after importing the file. The diff's samples then check its contents.
-func baseByName(have, want *ImageSnapshot) bool {
-	return have.Origin == "" || sameSnapshot(have, want)
-}
-
 // applyChanges calls apply with a clone of the snapshot d.From, which then replaces the image. It
 // does nothing if the image already has the snapshot d.To.
-func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, isBase baseMatch, apply func(img *Image, resumed bool) error) error {
+func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, base baseRule, apply func(img *Image, resumed bool) error) error {
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, is
 	if err != nil {
 		return err
 	}
-	err = c.importChanges(ctx, l, n, d, isBase, apply)
+	err = c.importChanges(ctx, l, n, d, base, apply)
 	if uerr := unlock(l); !errors.Is(uerr, ashlar.NoSession) { // or it went with the session
 		err = errors.Join(err, uerr)
 	}
@@ -102,12 +102,12 @@ func (c *Client) ownChanged(ctx context.Context, n imageName, d *ImageDiff) (*Lo
 }
 
 // importChanges makes changes to an image that is owned by a lock.
-func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, isBase baseMatch, apply func(*Image, bool) error) error {
+func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, base baseRule, apply func(*Image, bool) error) error {
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil { // whom it was waited for has made them
 		return err
 	}
 	from, tmp := imageName{n.pool, n.name, d.From.Name}, n.incoming()
-	if err := c.mayChange(ctx, from, d, isBase); err != nil {
+	if err := c.mayChange(ctx, from, d, base); err != nil {
 		return err
 	}
 	resumed, err := c.beginChanges(ctx, from, tmp, d)
@@ -211,7 +211,7 @@ func (c *Client) hasChanges(ctx context.Context, n imageName, d *ImageDiff) (boo
 
 // mayChange refuses changes to an image that is not as it was at the snapshot that they
 // begin with.
-func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, isBase baseMatch) error {
+func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, base baseRule) error {
 	r, err := c.imageRecord(ctx, from)
 	if err != nil {
 		return err
@@ -221,7 +221,7 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, is
 	case s == nil:
 		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s is based on this snapshot, which the destination image does not"+
 			" have; import the snapshot first", d.Image))
-	case !isBase(s, &d.From) || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
+	case !sameSnapshot(s, &d.From) && (!base.local || s.Origin != "") || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
 		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; start from a snapshot that one image has received from the other", d.Image))
 	}
 	if err := r.takesSnapshot("import diff", d.To.Name); err != nil {
@@ -234,7 +234,7 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff, is
 	if err != nil || sameSnapshot(s, &d.From) {
 		return err
 	}
-	return c.checkSamples(ctx, from, d)
+	return c.checkSamples(ctx, from, d, base.samples)
 }
 
 var errChanged = errors.New("the image was modified after the snapshot that the diff is based on")

@@ -64,11 +64,7 @@ func (c *Client) ReceiveImage(ctx context.Context, name string, d *ImageDiff, wr
 		return img.Sync(ctx)
 	}
 	if d.From.Name != "" {
-		isBase := sameSnapshot
-		if d.From.UUID == "" {
-			isBase = baseByName
-		}
-		return c.applyChanges(ctx, n, d, isBase, apply)
+		return c.applyChanges(ctx, n, d, baseRule{local: d.From.UUID == ""}, apply)
 	}
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil && !errors.Is(err, ashlar.NotExist) {
 		return err
