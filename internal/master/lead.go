@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/feature/releases"
 	"github.com/ashlarfs/ashlar/internal/master/feature/volume"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leader"
@@ -110,6 +111,10 @@ func newLead(m *Master, term, previous uint64) *lead {
 	l.leases.OnExclusiveEnd = l.preconditions.Changes.NoteWriter
 	l.failureProven, l.nodesChanged = l.wakeups.Failure.Subscribe(), l.wakeups.Placement.Subscribe()
 	l.queue <- newRequest(l.announce)
+	l.queue <- newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+		note, err := releases.Migrate(tx, env) // before any other change. After an error, a task retries and reports it
+		return nil, note, err
+	})
 
 	l.info = &leader.Term{
 		Context: l.ctx, Number: term, Leader: m.cfg.Name, Cluster: m.cfg.Cluster, History: 1, Began: m.clk.Now(),

@@ -40,7 +40,10 @@ func (f *Registry) Feature() leader.Feature {
 			{Request: &wire.Activate{}, Serve: f.activate},
 			{Request: &wire.GetCapability{}, Serve: f.activeCapability},
 		},
-		Tasks: []leader.Task{{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)}},
+		Tasks: []leader.Task{
+			{Name: "record the releases of the nodes", Every: saveEvery, Step: leader.Pass(f.saveReleases)},
+			{Name: "convert the metadata of an earlier release", Every: saveEvery, Step: leader.Pass(f.retryMigrations)},
+		},
 		Load: func(tx meta.Tx) error {
 			f.releases.Announce(f.term.Leader, wire.ThisBuild())
 			return upgrade.Check(tx, f.term.Leader, wire.ThisBuild())
@@ -95,6 +98,19 @@ func (f *Registry) saveReleases(ctx context.Context) error {
 		}
 		return "releases of the nodes", err
 	})
+}
+
+// Migrate is the transaction that runs the pending migrations.
+func Migrate(tx meta.Tx, env *meta.Env) (note string, err error) {
+	return "metadata migrated", upgrade.Migrate(tx, env.Now)
+}
+
+// retryMigrations runs the migrations if they have failed at the start of the term.
+func (f *Registry) retryMigrations(ctx context.Context) error {
+	if done, err := leader.Query(f.l, func(tx meta.Tx) (bool, error) { return upgrade.Migrated(tx) }); err != nil || done {
+		return err
+	}
+	return f.l.Change(ctx, Migrate)
 }
 
 // activeCapability serves wire.GetCapability.

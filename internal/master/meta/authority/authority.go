@@ -60,9 +60,19 @@ func Found(tx key.Tx, now int64, certificate, sealed []byte) (changed bool, err 
 	if err != nil || s.Version != 0 {
 		return false, err
 	}
-	s.Authority, s.Sealed = certificate, sealed
+	s.Authority, s.Sealed, s.EncryptData = certificate, sealed, true
 	s.publish(tx, now)
 	return true, nil
+}
+
+// EncryptData turns on the encryption of data in transit, if the cluster has an authority.
+func EncryptData(tx key.Tx, now int64) error {
+	s, err := Load(tx)
+	if err == nil && s.Version != 0 && !s.EncryptData {
+		s.EncryptData = true
+		s.publish(tx, now)
+	}
+	return err
 }
 
 // Set evaluates wire.SetTrust. There must be an authority.

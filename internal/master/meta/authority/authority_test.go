@@ -66,11 +66,10 @@ func TestALateSwitchDoesNotUndoALaterOne(t *testing.T) {
 		wire.SetTrust
 		want error
 	}{
-		{wire.SetTrust{Version: 100, Change: wire.EncryptData}, nil},
-		{wire.SetTrust{Version: 100, Change: wire.EncryptData}, nil},
-		{wire.SetTrust{Version: 101, Change: wire.AuthenticateData}, nil},
-		{wire.SetTrust{Version: 102, Change: wire.EncryptData}, nil},
-		{wire.SetTrust{Version: 101, Change: wire.AuthenticateData}, ashlar.Conflict},
+		{wire.SetTrust{Version: 100, Change: wire.AuthenticateData}, nil},
+		{wire.SetTrust{Version: 100, Change: wire.AuthenticateData}, nil},
+		{wire.SetTrust{Version: 101, Change: wire.EncryptData}, nil},
+		{wire.SetTrust{Version: 100, Change: wire.AuthenticateData}, ashlar.Conflict},
 	} {
 		if _, err := Set(tx, 0, &step.SetTrust); !errors.Is(err, step.want) {
 			t.Errorf("step %d: %v", i, err)

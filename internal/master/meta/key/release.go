@@ -6,7 +6,11 @@ import "github.com/ashlarfs/ashlar/internal/wire"
 const (
 	KindCapability Kind = 0xa0 // the active capability
 	KindNodeBuild  Kind = 0xa1 // name of a node -> its last known release
+	KindMigrations Kind = 0xa2 // the number of migrations that have run, since 0.16.0
 )
+
+// Migrations is the number of migrations that have run.
+func Migrations() []byte { return make0(KindMigrations, 0) }
 
 // Capability is the highest capability that is in use.
 func Capability() []byte { return make0(KindCapability, 0) }

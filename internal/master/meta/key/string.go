@@ -57,7 +57,7 @@ var shapes = map[Kind]shape{
 	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"}, KindSnapdirVisible: {"snapdir-visible", "4"},
 	KindBucketSnapshots: {"bucket-snapshots", ""}, KindBucketCopy: {"bucket-copy", "881"}, KindVolumeWatch: {"volume-watch", "4"},
 
-	KindCapability: {"capability", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
+	KindCapability: {"capability", ""}, KindMigrations: {"migrations", ""}, KindNodeBuild: {"node-build", "s"}, KindImageWriter: {"image-writer", "8"},
 	KindRemovedDisk: {"removed-disk", "u"}, KindReplacement: {"replacement", "4"}, KindSlowDrain: {"slow-drain", "4"},
 	KindTrashGaps: {"trash-gaps", "4"}, KindRecovery: {"recovery", "4"},
 
