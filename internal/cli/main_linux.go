@@ -5,18 +5,21 @@ import (
 	"os"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/node/watchdog"
 	"github.com/ashlarfs/ashlar/internal/tools/lockrun"
 	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
-// runWatchdog runs this process as the watchdog of a mount, of floating addresses or of a job under a lock,
+// runWatchdog runs this process as the watchdog of a node, of a mount, of floating addresses or of a job under a lock,
 // and returns its exit status. ok is false if the process was not started as a watchdog.
 func runWatchdog() (status int, ok bool) {
 	var err error
 	switch {
 	case fusefs.IsGuard():
 		err = mount.RunWatchdog()
+	case watchdog.IsWatchdog():
+		err = watchdog.Run()
 	case address.IsGuard():
 		err = address.RunGuard()
 	case lockrun.IsHolder():

@@ -399,7 +399,7 @@ var environmentVariables = []struct {
 	}},
 	{"Variables that Ashlar sets", "Do not set these variables yourself.", []helpEntry{
 		{"ASHLAR_LOCK", "The name of the lock, in the environment of a command that ‹ashlar lock run› starts."},
-		{"ASHLAR_MOUNT_READY_FD, ASHLAR_MOUNT_GUARD, ASHLAR_ADDRESS_GUARD, ASHLAR_LOCK_HOLDER", "Internal. They identify the background process of a mount, the watchdogs of a mount and of floating addresses, and the child process of ‹ashlar lock run›."},
+		{"ASHLAR_MOUNT_READY_FD, ASHLAR_MOUNT_GUARD, ASHLAR_NODE_WATCHDOG, ASHLAR_ADDRESS_GUARD, ASHLAR_LOCK_HOLDER", "Internal. They identify the background process of a mount, the watchdogs of a mount, of a node and of floating addresses, and the child process of ‹ashlar lock run›."},
 	}},
 	{"Testing", "Do not set these variables in production.", []helpEntry{
 		{"ASHLAR_FAULTS", "A file with fault injection rules. A node that has this variable simulates disk errors and clock jumps."},

@@ -137,6 +137,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		c.t.Fatal(err)
 	}
 	n.master = m
+	n.server.HandleDeathNotices(m.witnesses.verify)
 	ln, err := c.net.Listen(p.Addr)
 	if err != nil {
 		c.t.Fatal(err)

@@ -76,13 +76,16 @@ func (l *lead) restarted(q *wire.Register) *placement.Node {
 	return nil
 }
 
+// identifyTimeout limits the handshake of confirmSender.
+const identifyTimeout = time.Second
+
 // confirmSender checks that a registration that would replace n comes from a running process. A delayed
 // registration of an earlier process does not prove that n has stopped serving (I-6).
 func (l *lead) confirmSender(ctx context.Context, sender *rpc.Peer, n *placement.Node) error {
 	if n == nil || sender.Local || sender.Incarnation == n.Process { // Predates orders the attempts of one process
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, proveAsk)
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	running, err := l.m.cfg.RPC.Identify(ctx, n.Addr)
 	if err == nil && running == sender.Incarnation {

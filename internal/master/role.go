@@ -341,6 +341,11 @@ func (r *Role) handle() {
 	r.cfg.Server.Handle((&wire.RestoreMetadata{}).Kind(), r.whenActive(r.restoreMetadata))
 	r.cfg.Server.Handle((&wire.ForceQuorum{}).Kind(), r.whenActive(r.forceQuorum))
 	r.cfg.Server.Handle((&wire.GetForceState{}).Kind(), r.whenActive(r.getForceState))
+	r.cfg.Server.HandleDeathNotices(func(notice *wire.DeathNotice) {
+		if m := r.now.Load().master; m != nil {
+			m.witnesses.verify(notice)
+		}
+	})
 	known := handlers{}
 	(&Master{}).handle(known)
 	for k, h := range known {

@@ -2,38 +2,28 @@ package master
 
 import (
 	"context"
-	"net/netip"
 	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/sys/backoff"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Pace and limits of proving deaths.
 const (
-	// proveFor is how long after the end of its witness connection a process
-	// is asked for where it listened; a process that ends closes its
-	// descriptors one after the other.
-	proveFor = 2 * time.Second
-	// proveAsk is how long one attempt may take, proveMin and proveMax bound
-	// the pauses between them.
-	proveAsk = time.Second
-	proveMin = time.Millisecond
-	proveMax = 50 * time.Millisecond
-	// proveTogether is how long a proven death waits for others that are being
-	// proven: processes that ended together are taken out together.
+	// proveTogether is how long a proven death waits for the notices of other processes whose
+	// connections have just ended, so that processes that were killed together are taken out together.
 	proveTogether = 100 * time.Millisecond
-	// witnessedMax is how many processes are remembered that have ended.
+	// provePoll is how often the leader looks for those notices.
+	provePoll = time.Millisecond
+	// witnessedMax is how many processes without a connection are remembered.
 	witnessedMax = 1024
 )
 
-// witnesses is what this master has seen of the processes of the cluster, each
-// of which keeps a connection to it for as long as it lives. It is kept while
-// following too: a leader whose own node has just died leaves followers that
-// know it. docs/internals/protocol/cluster.md says why it proves what it proves.
+// witnesses knows the processes of the cluster's nodes, and which of them are proven dead.
+// A follower keeps it too, because it may lead after the leader's process has died.
+// See "Proof of death" in docs/internals/protocol/cluster.md.
 type witnesses struct {
 	m  *Master
 	wg sync.WaitGroup
@@ -46,12 +36,12 @@ type witnesses struct {
 
 // process is one process of the cluster, from its first witness connection.
 type process struct {
-	id      ashlar.Incarnation
-	name    string
-	last    wire.Witness
-	open    int  // witness connections that stand
-	proving bool // they ended as they do with the process
-	dead    bool // and where it listened nobody listens
+	id           ashlar.Incarnation
+	name         string
+	last         wire.Witness
+	open         int        // witness connections
+	disconnected clock.Time // when the last of them ended
+	dead         bool       // its death notice has arrived
 }
 
 func newWitnesses(m *Master) *witnesses {
@@ -64,12 +54,7 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 		return nil, err
 	}
 	q := *r.Msg.(*wire.Witness)
-	if m.cfg.NoWitness || q.From == "" || r.Peer.Local || r.Peer.Incarnation == 0 {
-		return &wire.Empty{}, nil
-	}
-	if !sameAddr(q.From, r.Peer.Addr) {
-		m.log.Info("a node connects through NAT or a proxy, so a crash of its process is detected only after a timeout",
-			"peer", r.Peer.Name, "from", q.From, "seen", r.Peer.Addr)
+	if m.cfg.NoWitness || q.Digest == [len(q.Digest)]byte{} || r.Peer.Local || r.Peer.Incarnation == 0 {
 		return &wire.Empty{}, nil
 	}
 	m.witnesses.take(r.Peer, &q, r.Conn)
@@ -78,16 +63,6 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 		n.MemberStarted(uint64(q.Member), q.Life)
 	}
 	return &wire.Empty{}, nil
-}
-
-// sameAddr tells whether two texts are one address.
-func sameAddr(a, b string) bool {
-	x, xerr := netip.ParseAddrPort(a)
-	y, yerr := netip.ParseAddrPort(b)
-	if xerr != nil || yerr != nil {
-		return a == b // not of TCP
-	}
-	return x.Port() == y.Port() && x.Addr().Unmap().WithZone("") == y.Addr().Unmap().WithZone("")
 }
 
 func (w *witnesses) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) {
@@ -106,76 +81,51 @@ func (w *witnesses) take(peer *rpc.Peer, q *wire.Witness, conn *rpc.ServerConn) 
 	w.wg.Go(func() {
 		select {
 		case <-conn.Closed():
-			w.lost(p, conn.EndedCleanly())
+			w.disconnect(p)
 		case <-w.m.ctx.Done():
 			conn.Close() // so that the next master of this process is told of the other one
 		}
 	})
 }
 
-// lost is called when a witness connection has ended. Only a clean end means
-// something, and only if no other connection of the process stands.
-func (w *witnesses) lost(p *process, clean bool) {
+// disconnect records the end of a witness connection. That proves nothing, because an attacker on
+// the network can forge a FIN or a reset.
+func (w *witnesses) disconnect(p *process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	p.open--
-	if p.open > 0 || p.dead || p.proving || w.closed {
+	if p.open--; p.open > 0 {
 		return
 	}
-	// Nobody signs a FIN or a refusal. Where data is encrypted the network is not believed.
-	if !clean || w.m.cfg.Ring.Trust().EncryptData {
-		w.forget(p)
-		return
-	}
-	p.proving = true
-	w.wg.Go(func() { w.prove(p) })
-}
-
-// forget bounds the memory of processes without a connection. mu must be held.
-func (w *witnesses) forget(p *process) {
+	p.disconnected = w.m.clk.Now()
 	w.ended = append(w.ended, p.id)
 	for len(w.ended) > witnessedMax {
-		if old := w.by[w.ended[0]]; old != nil && old.open == 0 && !old.proving {
+		if old := w.by[w.ended[0]]; old != nil && old.open == 0 {
 			delete(w.by, old.id)
 		}
 		w.ended = w.ended[1:]
 	}
 }
 
-// prove looks whether anybody listens where the process did.
-func (w *witnesses) prove(p *process) {
-	ctx, cancel := context.WithTimeout(w.m.ctx, proveFor)
-	defer cancel()
-	refused := false
-	pause := backoff.Backoff{Min: proveMin, Max: proveMax}
-	for ctx.Err() == nil {
-		if refused = w.refused(ctx, p.last.Addr); refused {
-			break
-		}
-		pause.Wait(ctx, w.m.clk)
-	}
+// verify takes a process for dead if the notice matches the digest that the process announced (I-6).
+// The notice comes from an unauthenticated connection.
+func (w *witnesses) verify(notice *wire.DeathNotice) {
+	digest := notice.Digest()
 	w.mu.Lock()
-	p.proving = false
-	p.dead = refused && p.open == 0
-	dead := p.dead
-	w.forget(p)
-	w.mu.Unlock()
-	if !dead {
+	p := w.by[notice.Process]
+	if w.closed || p == nil || p.dead || p.last.Digest != digest {
+		w.mu.Unlock()
 		return
 	}
-	w.m.log.Warn("the process of a node has exited", "peer", p.name, "addr", p.last.Addr, "process", p.id)
-	if n := w.m.node.Load(); n != nil && p.last.Member != 0 {
-		n.LeaderIsDead(uint64(p.last.Member), p.last.Life)
+	p.dead = true
+	last := p.last
+	w.mu.Unlock()
+	w.m.log.Warn("the process of a node has exited", "peer", p.name, "addr", last.Addr, "process", p.id)
+	if n := w.m.node.Load(); n != nil && last.Member != 0 {
+		n.LeaderIsDead(uint64(last.Member), last.Life)
 	}
 	if l := w.m.lead.Load(); l != nil {
 		l.wakeups.Failure.Notify()
 	}
-}
-
-func (w *witnesses) refused(ctx context.Context, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, proveAsk)
-	defer cancel()
-	return w.m.cfg.RPC.Refused(ctx, addr)
 }
 
 // isDead tells whether a process is proven dead.
@@ -189,12 +139,13 @@ func (w *witnesses) isDead(id ashlar.Incarnation) bool {
 	return p != nil && p.dead
 }
 
-// undecided tells whether a process may be proven dead any moment.
+// undecided reports whether a death notice may be on its way, because a connection has just ended.
 func (w *witnesses) undecided() bool {
+	now := w.m.clk.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.by {
-		if p.proving {
+		if p.open == 0 && !p.dead && now.Sub(p.disconnected) < proveTogether {
 			return true
 		}
 	}
@@ -213,7 +164,7 @@ func (w *witnesses) close() {
 func (l *lead) awaitOthers() {
 	end := l.m.clk.Now().Add(proveTogether)
 	for l.m.witnesses.undecided() && l.m.clk.Now().Before(end) && l.ctx.Err() == nil {
-		t := timeout(l.m.clk, proveMin)
+		t := timeout(l.m.clk, provePoll)
 		select {
 		case <-t.c:
 		case <-l.ctx.Done():

@@ -19,12 +19,43 @@ import (
 // patient makes silence alone tell nothing for as long as a test lasts.
 func patient(cfg *Config) { cfg.Dead = time.Hour }
 
+// testWatchdog holds the death notice of a process.
+type testWatchdog struct {
+	c      *cluster
+	notice wire.DeathNotice
+
+	mu      sync.Mutex
+	masters []string
+}
+
+func (c *cluster) watchdog(process ashlar.Incarnation) *testWatchdog {
+	return &testWatchdog{c: c, notice: wire.DeathNotice{Process: process, Token: [32]byte{1, byte(process)}}}
+}
+
+func (w *testWatchdog) Digest() [32]byte { return w.notice.Digest() }
+
+func (w *testWatchdog) SetMasters(addrs []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.masters = addrs
+}
+
+// send gives a notice to the masters that still run.
+func (w *testWatchdog) send(notice wire.DeathNotice) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, addr := range w.masters {
+		_ = rpc.SendDeathNotice(w.c.net.Dial, addr, &notice)
+	}
+}
+
 // witnessed is a chunkserver that keeps witness connections as a process does.
 type witnessed struct {
 	*fakeServer
 	net    sockets
 	client *rpc.Client
 	w      *masterconn.Witnesses
+	dog    *testWatchdog
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -33,21 +64,13 @@ type witnessed struct {
 
 func (c *cluster) witnessed(name string, inc ashlar.Incarnation, disk byte) *witnessed {
 	c.t.Helper()
-	s := &witnessed{fakeServer: c.fakeServer(name, inc, disk), net: &c.net}
+	s := &witnessed{fakeServer: c.fakeServer(name, inc, disk), net: &c.net, dog: c.watchdog(inc)}
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: inc, Secret: testSecret}
 	s.client = rpc.NewClient(id, rpc.ClientOptions{Dial: s.dial})
 	l := masterconn.NewLeader(s.client, c.addrs(), clock.Real, testLogger(name))
-	s.w = masterconn.KeepWitnesses(masterconn.WitnessConfig{RPC: s.client, Leader: l, Addr: s.addr})
+	s.w = masterconn.KeepWitnesses(masterconn.WitnessConfig{RPC: s.client, Leader: l, Addr: s.addr, Watchdog: s.dog})
 	c.t.Cleanup(s.end)
-	<-s.w.Tried() // closing a connection with an unread reply resets it, and a reset proves nothing
-	eventually(c.t, "every master has a witness of "+name, func() bool {
-		for _, n := range c.nodes {
-			if n.master.witnesses.standing(inc) == 0 {
-				return false
-			}
-		}
-		return true
-	})
+	<-s.w.Tried()
 	return s
 }
 
@@ -86,6 +109,7 @@ func (s *witnessed) end() {
 func (s *witnessed) die() {
 	s.fakeServer.stop()
 	s.end()
+	s.dog.send(s.dog.notice)
 }
 
 // standing counts a process's witness connections.
@@ -141,16 +165,17 @@ func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
 	})
 }
 
-// What a live process can show too is no proof (I-6): each of these is done to
-// one, and then another really ends.
-func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
-	for name, do := range map[string]func(t *testing.T, s *witnessed){
-		"a reset connection, and nobody listening": func(t *testing.T, s *witnessed) {
-			s.reset(t)
-			s.server.Close()
+// An attacker on the network can forge the end of a connection and a refusal, and can send any
+// notice that it has seen. The process lives, so it must keep its leases (I-6).
+func TestNothingThatTheNetworkCanForgeProvesADeath(t *testing.T) {
+	for name, forge := range map[string]func(t *testing.T, s, other *witnessed){
+		"a reset":    func(t *testing.T, s, _ *witnessed) { s.reset(t) },
+		"a FIN":      func(_ *testing.T, s, _ *witnessed) { s.end() },
+		"no token":   func(_ *testing.T, s, _ *witnessed) { s.end(); s.dog.send(wire.DeathNotice{Process: 101}) },
+		"the digest": func(_ *testing.T, s, _ *witnessed) { s.dog.send(wire.DeathNotice{Process: 101, Token: s.dog.Digest()}) },
+		"another's token": func(_ *testing.T, s, o *witnessed) {
+			s.dog.send(wire.DeathNotice{Process: 101, Token: o.dog.notice.Token})
 		},
-		"a clean end while somebody listens": func(_ *testing.T, s *witnessed) { s.end() },
-		"nobody listening":                   func(_ *testing.T, s *witnessed) { s.server.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -158,11 +183,9 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 				c.startAll()
 				c.leader()
 				s, control := c.witnessed("aa", 101, 1), c.witnessed("bb", 102, 2)
-				do(t, s)
-				w := c.nodes["m1"].master.witnesses
-				eventually(c.t, "it is looked into", func() bool {
-					return (w.standing(101) == 0 || name == "nobody listening") && !w.undecided()
-				})
+				s.server.Close() // its address refuses connections
+				forge(t, s, control)
+				clock.Sleep(t.Context(), clock.Real, 10*time.Second)
 				control.die()
 				eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
 				if !c.up(s.reg.Node) {
@@ -173,28 +196,16 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 	}
 }
 
-func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
+func TestADeathIsProvenAfterTheConnectionWasReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, patient)
 		c.startAll()
 		c.leader()
-		s, control := c.fakeServer("aa", 101, 1), c.witnessed("bb", 102, 2)
-		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
-		client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
-		defer client.Close()
-		conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(net.Addr) wire.Message {
-			return &wire.Witness{Addr: s.addr, From: "192.0.2.1:77"} // what the process sees of it
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.server.Close()
-		conn.Close()
-		control.die()
-		eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
-		if !c.up(s.reg.Node) {
-			t.Fatal("a proxy's connection was taken for the process's")
-		}
+		s := c.witnessed("aa", 101, 1)
+		s.reset(t)
+		eventually(t, "the connection has ended", func() bool { return c.nodes["m1"].master.witnesses.standing(101) == 0 })
+		s.die()
+		eventually(t, "the node is down", func() bool { return !c.up(s.reg.Node) })
 	})
 }
 
@@ -203,36 +214,10 @@ func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
 		c.startAll()
 		c.leader()
-		s := c.fakeServer("aa", 101, 1)
-		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
-		client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
-		defer client.Close()
-		conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(local net.Addr) wire.Message {
-			return &wire.Witness{Addr: s.addr, From: local.String()}
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if c.nodes["m1"].master.witnesses.standing(101) != 0 {
-			t.Fatal("it is watched nevertheless")
-		}
-		conn.Close()
-	})
-}
-
-func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, patient)
-		c.startAll()
-		c.leader()
-		s, m := c.witnessed("aa", 101, 1), c.nodes["m1"].master
-		next := *m.cfg.Ring.Trust()
-		next.Version, next.EncryptData = next.Version+100, true
-		m.cfg.Ring.SetTrust(&next)
-		s.die()
-		eventually(t, "its end is seen", func() bool { return m.witnesses.standing(101) == 0 && !m.witnesses.undecided() })
-		if m.witnesses.isDead(101) {
-			t.Error("it was taken for proof")
+		c.witnessed("aa", 101, 1).die()
+		synctest.Wait()
+		if c.nodes["m1"].master.witnesses.isDead(101) {
+			t.Fatal("the notice was accepted")
 		}
 	})
 }
@@ -244,7 +229,7 @@ func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 		c.leader()
 		lead := c.leader().name
 		n := c.nodes[lead]
-		ws := c.processOf(n, 900)
+		dog := c.processOf(n, 900)
 		eventually(c.t, "the others have its witness", func() bool {
 			for name, o := range c.nodes {
 				if name != lead && o.master.witnesses.standing(900) == 0 {
@@ -263,7 +248,7 @@ func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 		})
 		before := time.Now()
 		c.kill(lead)
-		ws.Close()
+		dog.send(dog.notice)
 		c.leader()
 		if took := time.Since(before); took > 10*time.Second {
 			t.Fatalf("took %v", took)
@@ -272,14 +257,15 @@ func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 }
 
 // processOf keeps witness connections for the process that a master is.
-func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *masterconn.Witnesses {
+func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *testWatchdog {
+	dog := c.watchdog(inc)
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: inc, Secret: testSecret}
 	client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
 	l := masterconn.NewLeader(client, c.addrs(), clock.Real, testLogger(n.name))
 	w := masterconn.KeepWitnesses(masterconn.WitnessConfig{
-		RPC: client, Leader: l, Addr: c.peer(n.name).Addr, Member: n.master.Member,
+		RPC: client, Leader: l, Addr: c.peer(n.name).Addr, Member: n.master.Member, Watchdog: dog,
 	})
 	c.t.Cleanup(func() { w.Close(); client.Close() })
-	<-w.Tried() // as in witnessed
-	return w
+	<-w.Tried()
+	return dog
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/node/hostcheck"
+	"github.com/ashlarfs/ashlar/internal/node/watchdog"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -90,10 +91,7 @@ type Node struct {
 	local    *rpc.Local // connects the clients in this process to its server
 	leader   *masterconn.Leader
 	conn     *admin.Conn // for reading the cluster's state
-	// witnesses are the liveness connections to the masters. They are never closed, because the masters
-	// take a closed one as proof that the process is dead. The kernel closes them when it exits.
-	witnesses *masterconn.Witnesses
-	process   ashlar.Incarnation
+	process  ashlar.Incarnation
 
 	// storedMasters is from the node's last run. newMasters holds the leader's newest list.
 	storedMasters []config.Master
@@ -253,18 +251,17 @@ func (n *Node) start(ctx context.Context) error {
 	return nil
 }
 
-// openWitnesses opens the liveness connections to the masters. The node must do so before it takes its
-// first lease.
+// openWitnesses starts the watchdog and announces this process to the masters, until the process exits.
+// The node must do so before it takes its first lease.
 func (n *Node) openWitnesses(ctx context.Context) {
+	c := masterconn.WitnessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, Logger: n.log}
 	if n.conf.Timing.NoWitness {
 		n.process = 0
+	} else {
+		c.Watchdog = watchdog.Start(n.process, n.log)
 	}
-	c := masterconn.WitnessConfig{
-		RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Member: n.master.Member, NoProof: n.conf.Timing.NoWitness, Logger: n.log,
-	}
-	n.witnesses = masterconn.KeepWitnesses(c)
 	select {
-	case <-n.witnesses.Tried():
+	case <-masterconn.KeepWitnesses(c).Tried():
 	case <-ctx.Done():
 	}
 }

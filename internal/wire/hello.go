@@ -2,12 +2,10 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-// Preface is what a connecting side sends before its Hello, so that anything
-// that is not Ashlar is told apart by its first bytes.
+// Preface begins a connection without TLS. One Hello or DeathNotice follows it.
 const Preface = "ASHLAR1\n"
 
-// NonceSize and ProofSize are the sizes of handshake randoms and of the
-// HMAC-SHA256 that proves the cluster secret, in bytes.
+// NonceSize and ProofSize are the sizes of a nonce and of an HMAC-SHA256, in bytes.
 const (
 	NonceSize = 32
 	ProofSize = 32
@@ -22,10 +20,10 @@ const (
 	RoleNode   Role = 2 // a master, a chunkserver, or both in one process
 )
 
+// Kind 4 ended the handshake without TLS.
 const (
 	kindHello      Kind = 2
 	kindHelloReply Kind = 3
-	kindHelloProof Kind = 4
 	kindEmpty      Kind = 5
 	kindGreeting   Kind = 320
 	kindWelcome    Kind = 321
@@ -34,13 +32,12 @@ const (
 var (
 	_ = register[Hello]()
 	_ = register[HelloReply]()
-	_ = register[HelloProof]()
 	_ = register[Empty]()
 	_ = register[Greeting]()
 	_ = register[Welcome]()
 )
 
-// FeatureTLS is in a Hello outside of TLS whose sender has tried that first.
+// FeatureTLS is set in a Hello outside of TLS. It makes servers up to 0.15.0 refuse that Hello.
 const FeatureTLS = 1 << 63
 
 // CommandLineMax is the longest Greeting.Command, in bytes.
@@ -79,16 +76,9 @@ func (m *Welcome) Fields(c *Codec) {
 	Bool(c, &m.Encrypt)
 }
 
-// Hello says who connects. Without TLS the handshake is
-//
-//	connecting            accepting
-//	Preface, Hello  --->
-//	                <---  HelloReply with Proof of the secret over both
-//	HelloProof      --->
-//
-// after which each side knows that the other has the cluster secret. A zero
-// Cluster (a client that was given only addresses) matches any; the proof
-// still covers what the other side answered.
+// Hello says who connects, as part of a Greeting. A zero Cluster (a client that was given only
+// addresses) matches any. A server refuses a Hello outside of TLS, and its error tells the sender
+// whether the cluster is the wrong one.
 type Hello struct {
 	Cluster     ashlar.ClusterID
 	History     ashlar.History
@@ -147,17 +137,6 @@ func (m *HelloReply) Fields(c *Codec) {
 	Fixed(c, m.Nonce[:])
 	Fixed(c, m.Proof[:])
 }
-
-// HelloProof ends the handshake.
-type HelloProof struct {
-	Proof [ProofSize]byte
-}
-
-// Kind implements Message.
-func (*HelloProof) Kind() Kind { return kindHelloProof }
-
-// Fields implements Message.
-func (m *HelloProof) Fields(c *Codec) { Fixed(c, m.Proof[:]) }
 
 // Empty is the answer that says only that it was done.
 type Empty struct{}

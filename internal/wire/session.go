@@ -12,7 +12,6 @@ const (
 	kindSessionHello     Kind = 22
 	kindSessionClose     Kind = 23
 	kindTicket           Kind = 24
-	kindWitness          Kind = 25
 	kindOutcome          Kind = 26
 	kindOutcomeReply     Kind = 27
 )
@@ -27,7 +26,6 @@ var (
 	_ = register[SessionHello]()
 	_ = register[SessionClose]()
 	_ = register[Ticket]()
-	_ = register[Witness]()
 	_ = register[Outcome]()
 	_ = register[OutcomeReply]()
 )
@@ -104,7 +102,7 @@ type SessionOpen struct {
 	// Leases says that it watches for recalls and may hold leases.
 	Leases bool
 	// Process is the process of the cluster that the session ends with, 0 for none:
-	// one that is proven dead by its witness connections.
+	// one that is proven dead by its DeathNotice.
 	Process ashlar.Incarnation
 }
 
@@ -256,33 +254,6 @@ func (m *Ticket) Signed(c *Codec) {
 	U64(c, &m.Session)
 	U64(c, &m.Incarnation)
 	I64(c, &m.Expires)
-}
-
-// Witness is all that is ever sent on a connection which a process of the
-// cluster keeps to a master for as long as it lives, by whose end the master
-// knows that it is over. The process is the one of the handshake. Answer:
-// Empty; nothing follows in either direction.
-type Witness struct {
-	// Addr is where the process listens until it ends.
-	Addr string
-	// From is the connection's address at the process. If it is empty, or the master sees another
-	// address, the end of the connection proves nothing.
-	From string
-	// Member and Life are which member of the consensus group the process is,
-	// 0 for none, and how often that was started.
-	Member ashlar.MemberID
-	Life   uint64
-}
-
-// Kind implements Message.
-func (*Witness) Kind() Kind { return kindWitness }
-
-// Fields implements Message.
-func (m *Witness) Fields(c *Codec) {
-	Text(c, &m.Addr, textMax)
-	Text(c, &m.From, textMax)
-	U64(c, &m.Member)
-	U64(c, &m.Life)
 }
 
 // Outcome asks, in an operation of another session, what became of a change of one

@@ -57,6 +57,7 @@ type process struct {
 	chunkserver *chunkserver.Server
 	gateway     *gatewayRole
 	witnesses   *masterconn.Witnesses
+	watchdog    *watchdog // nil without proof of death
 }
 
 // start runs a new process on the machine. It comes up by itself.
@@ -110,7 +111,11 @@ func (p *process) start() error {
 		}
 	}
 	leader := masterconn.NewLeader(p.client, c.masterAddrs(), m.clock, log)
-	w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, NoProof: c.conf.NoWitness, Clock: m.clock, Logger: log}
+	w := masterconn.WitnessConfig{RPC: p.client, Leader: leader, Addr: m.addr, Clock: m.clock, Logger: log}
+	if !c.conf.NoWitness {
+		p.watchdog = newWatchdog(m, id.Incarnation)
+		w.Watchdog = p.watchdog
+	}
 	if p.master != nil {
 		w.Member = p.master.Member
 	}
@@ -180,6 +185,7 @@ func (m *Machine) kill() {
 	m.c.trace.add("kill %s", m.name)
 	hold(m.proc.node, true)
 	m.c.net.Kill(m.name)
+	m.proc.watchdog.report()
 	for _, d := range m.disks {
 		d.ReleaseLocks()
 		if !m.proc.stopped {
@@ -268,6 +274,7 @@ func (m *Machine) stop() error {
 	if err := <-done; err != nil {
 		return fmt.Errorf("stop %s: %w", m.name, err)
 	}
+	p.watchdog.report()
 	return eventually(leakTimeout, func() error {
 		if n := goroutines(p.node); n > 0 {
 			return fmt.Errorf("stop %s: %d goroutines are left", m.name, n)

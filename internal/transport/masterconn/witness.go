@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,14 @@ const (
 	witnessDial  = time.Second
 )
 
+// Watchdog outlives a process, and then sends its wire.DeathNotice to the masters.
+type Watchdog interface {
+	// Digest returns the digest of the notice.
+	Digest() [32]byte
+	// SetMasters replaces the addresses that receive the notice. It must not block.
+	SetMasters(addrs []string)
+}
+
 // WitnessConfig says for what process witness connections are kept.
 type WitnessConfig struct {
 	RPC    *rpc.Client
@@ -29,15 +38,14 @@ type WitnessConfig struct {
 	// Member returns which member of the consensus group the process is, and
 	// how often that was started; nil for none, and zeros while it is none.
 	Member func() (ashlar.MemberID, uint64)
-	// NoProof keeps the masters from taking the end of a connection as proof of death. They still learn
-	// of the node, which an empty master needs to find the cluster's disks and backups.
-	NoProof bool
-	Clock   clock.Clock
-	Logger  *slog.Logger
+	// Watchdog is nil if the death of the process is never proven. The masters still learn of the
+	// node, which an empty master needs to find the cluster's disks and backups.
+	Watchdog Watchdog
+	Clock    clock.Clock
+	Logger   *slog.Logger
 }
 
-// Witnesses keeps a witness connection to every master, by whose end they
-// know that this process is over.
+// Witnesses announces this process to every master, and again whenever a connection has ended.
 type Witnesses struct {
 	cfg   WitnessConfig
 	ctx   context.Context
@@ -45,17 +53,17 @@ type Witnesses struct {
 	tasks sync.WaitGroup
 	first chan struct{} // closed when every master was tried once
 
-	mu     sync.Mutex
-	closed bool
-	to     map[string]*witness // by address
+	mu       sync.Mutex
+	to       map[string]*witness // by address
+	resolved map[string]string   // the IP address and port at which each master was last reached
 }
 
-// witness is what is kept to one master.
+// witness is the connection to one master.
 type witness struct {
 	dialing bool
-	local   bool            // it is this process
-	said    wire.Witness    // on the newest connection
-	conns   []*rpc.Standing // that stand; more than one once the process became a member
+	local   bool          // the master is in this process
+	said    wire.Witness  // on conn
+	conn    *rpc.Standing // nil if there is none
 }
 
 // KeepWitnesses begins to keep them.
@@ -66,7 +74,7 @@ func KeepWitnesses(cfg WitnessConfig) *Witnesses {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	w := &Witnesses{cfg: cfg, first: make(chan struct{}), to: map[string]*witness{}}
+	w := &Witnesses{cfg: cfg, first: make(chan struct{}), to: map[string]*witness{}, resolved: map[string]string{}}
 	w.ctx, w.end = context.WithCancel(context.Background())
 	var tried sync.WaitGroup
 	w.open(&tried)
@@ -82,20 +90,9 @@ func KeepWitnesses(cfg WitnessConfig) *Witnesses {
 // at the beginning. A process waits for it before it takes its first lease.
 func (w *Witnesses) Tried() <-chan struct{} { return w.first }
 
-// Close closes the connections. It is for tests, and for processes that end
-// at once: masters take it for the end of the process.
+// Close closes the connections.
 func (w *Witnesses) Close() {
 	w.end()
-	w.mu.Lock()
-	w.closed = true
-	var conns []*rpc.Standing
-	for _, t := range w.to {
-		conns = append(conns, t.conns...)
-	}
-	w.mu.Unlock()
-	for _, c := range conns {
-		c.Close()
-	}
 	w.tasks.Wait()
 }
 
@@ -115,7 +112,7 @@ func (w *Witnesses) keep() {
 // open dials every master that has no connection, or none that says what there
 // is to say now, or only an outdated one.
 func (w *Witnesses) open(tried *sync.WaitGroup) {
-	m := w.message("")
+	m := w.message()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, addr := range w.cfg.Leader.current() {
@@ -124,9 +121,7 @@ func (w *Witnesses) open(tried *sync.WaitGroup) {
 			t = &witness{}
 			w.to[addr] = t
 		}
-		said := t.said
-		said.From = ""
-		if w.closed || t.dialing || t.local || len(t.conns) > 0 && said == *m && !t.conns[len(t.conns)-1].Outdated() {
+		if t.dialing || t.local || t.conn != nil && t.said == m && !t.conn.Outdated() {
 			continue
 		}
 		t.dialing = true
@@ -134,7 +129,7 @@ func (w *Witnesses) open(tried *sync.WaitGroup) {
 			tried.Add(1)
 		}
 		w.tasks.Go(func() {
-			w.dial(addr, t)
+			w.dial(addr, t, m)
 			if tried != nil {
 				tried.Done()
 			}
@@ -142,10 +137,10 @@ func (w *Witnesses) open(tried *sync.WaitGroup) {
 	}
 }
 
-func (w *Witnesses) message(from string) *wire.Witness {
-	m := &wire.Witness{Addr: w.cfg.Addr}
-	if !w.cfg.NoProof {
-		m.From = from
+func (w *Witnesses) message() wire.Witness {
+	m := wire.Witness{Addr: w.cfg.Addr}
+	if w.cfg.Watchdog != nil {
+		m.Digest = w.cfg.Watchdog.Digest()
 	}
 	if w.cfg.Member != nil {
 		m.Member, m.Life = w.cfg.Member()
@@ -153,14 +148,10 @@ func (w *Witnesses) message(from string) *wire.Witness {
 	return m
 }
 
-func (w *Witnesses) dial(addr string, t *witness) {
+func (w *Witnesses) dial(addr string, t *witness, m wire.Witness) {
 	ctx, cancel := context.WithTimeout(w.ctx, witnessDial)
 	defer cancel()
-	var said wire.Witness
-	c, err := w.cfg.RPC.Stand(ctx, addr, func(local net.Addr) wire.Message {
-		said = *w.message(local.String())
-		return &said
-	})
+	c, err := w.cfg.RPC.Stand(ctx, addr, &m)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	t.dialing = false
@@ -169,26 +160,27 @@ func (w *Witnesses) dial(addr string, t *witness) {
 		w.cfg.Logger.Debug("cannot open the liveness connection to a master", "to", addr, "err", err)
 		return
 	}
-	if w.closed {
-		go c.Close()
-		return
+	if t.conn != nil {
+		w.tasks.Go(t.conn.Close)
 	}
-	for _, old := range t.conns {
-		if old.Outdated() {
-			old.Reset()
-		}
+	t.conn, t.said = c, m
+	w.tasks.Go(func() { w.hold(t, c) })
+	if w.cfg.Watchdog != nil && w.resolved[addr] != c.RemoteAddr() {
+		w.resolved[addr] = c.RemoteAddr()
+		w.cfg.Watchdog.SetMasters(slices.Compact(slices.Sorted(maps.Values(w.resolved))))
 	}
-	t.said = said
-	t.conns = append(t.conns, c)
-	w.tasks.Go(func() {
-		<-c.Ended()
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		for i := range t.conns {
-			if t.conns[i] == c {
-				t.conns = append(t.conns[:i:i], t.conns[i+1:]...)
-				break
-			}
-		}
-	})
+}
+
+// hold keeps a connection until it fails, is replaced, or Close is called.
+func (w *Witnesses) hold(t *witness, c *rpc.Standing) {
+	select {
+	case <-c.Ended():
+	case <-w.ctx.Done():
+		c.Close()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if t.conn == c {
+		t.conn = nil
+	}
 }

@@ -8,12 +8,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // errNoTLS is of the kind of a server that is down, since others may do.
 var errNoTLS = ashlar.E("handshake", ashlar.Unreachable, "",
-	errors.New("the server does not support TLS; either it is not an Ashlar node, or it runs an older release and must be upgraded"))
+	errors.New("the server does not support TLS; check that the address and port belong to an Ashlar node"))
 
 // Identify returns the process that listens at addr now, by a new handshake.
 func (c *Client) Identify(ctx context.Context, addr string) (ashlar.Incarnation, error) {
@@ -44,11 +43,8 @@ func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) 
 	l, peer, err := c.shake(ctx, addr, func(l *link) (*Peer, error) { return connect(l, &id, k) })
 	switch {
 	case err == nil:
-	case notTLS(err) && (len(id.Secret) == 0 || id.Ring.Trust().SecretRetired || id.encrypts()):
-		err = errNoTLS
 	case notTLS(err):
-		id.Features |= wire.FeatureTLS
-		l, peer, err = c.shake(ctx, addr, func(l *link) (*Peer, error) { return connectPlain(l, &id) })
+		err = errNoTLS
 	case kindOf(err) == ashlar.Auth && !id.Cluster.IsZero() && !errors.As(err, new(*refusedError)):
 		if other := c.askCluster(ctx, id.Cluster, addr); kindOf(other) == ashlar.WrongCluster {
 			err = other
@@ -63,23 +59,6 @@ func (c *Client) dialAs(ctx context.Context, id Identity, addr string, k class) 
 	conn := newClientConn(c, addr, peer, l)
 	conn.certified = certified
 	return conn, nil
-}
-
-// askCluster returns why a server refuses a Hello that names the cluster and nobody. Between
-// two clusters TLS fails before either has said which it is.
-func (c *Client) askCluster(ctx context.Context, cluster ashlar.ClusterID, addr string) error {
-	_, _, err := c.shake(ctx, addr, func(l *link) (*Peer, error) {
-		nobody := Identity{Cluster: cluster, Role: wire.RoleClient, Features: wire.FeatureTLS}
-		err := sendHandshake(l, []byte(wire.Preface), new(nobody.hello()))
-		if err == nil {
-			_, err = receiveHandshake(l, new(wire.HelloReply))
-		}
-		if err == nil {
-			err = errNoTLS
-		}
-		return nil, err
-	})
-	return err
 }
 
 // shake connects to addr and does a handshake.

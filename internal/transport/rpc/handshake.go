@@ -65,7 +65,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 		return nil, err
 	}
 	var welcome wire.Welcome
-	if _, err := receiveHandshake(l, &welcome); distrusted(err) {
+	if err := receiveHandshake(l, &welcome); distrusted(err) {
 		return nil, denied("the server rejected the client's certificate")
 	} else if err != nil {
 		return nil, err
@@ -75,44 +75,46 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	}
 	var p *privacy
 	if greeting.Records {
-		p = &privacy{ring: id.Ring, always: id.encrypts()}
+		p = &privacy{ring: id.Ring, always: id.encrypts(), node: id.Role == wire.RoleNode}
 		p.asked.Store(welcome.Encrypt)
 	}
 	return l.server(&welcome.Reply, h), l.establish(t, p, true)
 }
 
-// accept does the accepting side's handshake, of the protocol that the first byte is of.
-// enter is asked last whether there is room.
-func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, error) {
+// accept does the accepting side's handshake. enter is asked last whether there is room.
+// A connection without TLS gets no peer: accept returns its death notice, or refuses it.
+func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, *wire.DeathNotice, error) {
 	if err := l.conn.SetDeadline(time.Now().Add(HandshakeTimeout)); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	first, err := l.raw.Peek(1)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var peer *Peer
-	if first[0] == tlsHandshake {
-		t, h, terr := l.startTLS(id.Ring.Server)
-		if distrusted(terr) {
-			return nil, denied("the client has neither this cluster's secret nor a key or join token that the server knows")
-		} else if terr != nil {
-			return nil, terr
+	if first[0] != tlsHandshake {
+		notice, err := acceptPreface(l, id)
+		if err != nil {
+			return nil, nil, refuse(l, err)
 		}
-		peer, err = welcome(l, id, t, h, enter)
-	} else if peer, err = acceptPlain(l, id); err == nil {
-		err = enter(peer)
+		return nil, notice, nil
 	}
+	t, h, err := l.startTLS(id.Ring.Server)
+	if distrusted(err) {
+		return nil, nil, denied("the client has neither this cluster's secret nor a key or join token that the server knows")
+	} else if err != nil {
+		return nil, nil, err
+	}
+	peer, err := welcome(l, id, t, h, enter)
 	if err != nil {
-		return nil, refuse(l, err)
+		return nil, nil, refuse(l, err)
 	}
-	return peer, l.conn.SetDeadline(time.Time{})
+	return peer, nil, l.conn.SetDeadline(time.Time{})
 }
 
 // welcome does what follows the accepting side's handshake of TLS.
 func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer) error) (*Peer, error) {
 	var greeting wire.Greeting
-	if _, err := receiveHandshake(l, &greeting); err != nil {
+	if err := receiveHandshake(l, &greeting); err != nil {
 		return nil, err
 	}
 	peer, reply, err := l.client(id, &greeting.Hello, h)
@@ -125,7 +127,7 @@ func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer
 	}
 	var p *privacy
 	if greeting.Records {
-		p = &privacy{ring: id.Ring, always: h.Encrypt}
+		p = &privacy{ring: id.Ring, always: h.Encrypt, node: true}
 	}
 	if err := sendHandshake(l, nil, &wire.Welcome{Reply: *reply, Encrypt: p != nil && p.tell()}); err != nil {
 		return nil, err
@@ -233,37 +235,37 @@ func sendHandshake(c io.Writer, before []byte, m wire.Message) error {
 	return err
 }
 
-// receiveHandshake reads exactly one frame into m and returns its body.
-func receiveHandshake(c io.Reader, m wire.Message) ([]byte, error) {
+// receiveHandshake reads exactly one frame into m.
+func receiveHandshake(c io.Reader, m wire.Message) error {
 	var hb [wire.HeaderSize]byte
 	if _, err := io.ReadFull(c, hb[:]); err != nil {
-		return nil, err
+		return err
 	}
 	var h header
 	if err := h.parse(hb[:]); err != nil || h.payload != 0 {
-		return nil, notAshlar(errors.Join(err))
+		return notAshlar(errors.Join(err))
 	}
 	failed := h.flags&wire.FlagError != 0
 	refusal := new(wire.ErrorMessage)
 	switch {
 	case failed && h.kind == refusal.Kind() && h.body <= 8*handshakeMax:
 	case failed || h.kind != m.Kind() || h.body > handshakeMax:
-		return nil, notAshlar(nil)
+		return notAshlar(nil)
 	}
 	body := make([]byte, h.body)
 	if _, err := io.ReadFull(c, body); err != nil {
-		return nil, err
+		return err
 	}
 	if failed {
 		if err := wire.Decode(body, refusal); err != nil {
-			return nil, notAshlar(err)
+			return notAshlar(err)
 		}
-		return nil, &refusedError{remoteError(refusal)}
+		return &refusedError{remoteError(refusal)}
 	}
 	if err := wire.Decode(body, m); err != nil {
-		return nil, notAshlar(err)
+		return notAshlar(err)
 	}
-	return body, nil
+	return nil
 }
 
 func notAshlar(err error) error {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -47,26 +48,19 @@ func TestAHandshakeIsRefusedWithAReasonOnBothSides(t *testing.T) {
 		"history": {func(id *Identity) { id.History = 2 }, ashlar.WrongCluster, "history"},
 		"role":    {func(id *Identity) { id.Role = 9 }, ashlar.Invalid, "role 9"},
 	} {
-		for protocol, connect := range protocols {
-			t.Run(name+"/"+protocol, func(t *testing.T) {
-				f, refused := refusals(t)
-				id := testID
-				c.change(&id)
-				if _, err := connect(dialLink(t, f.addr), new(id.withRing())); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-					t.Errorf("client: %v", err)
-				}
-				waitFor(t, func() bool { return refused() != nil })
-				if err := refused(); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-					t.Errorf("server: %v", err)
-				}
-			})
-		}
+		t.Run(name, func(t *testing.T) {
+			f, refused := refusals(t)
+			id := testID
+			c.change(&id)
+			if _, err := connect(dialLink(t, f.addr), new(id.withRing()), classControl); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+				t.Errorf("client: %v", err)
+			}
+			waitFor(t, func() bool { return refused() != nil })
+			if err := refused(); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+				t.Errorf("server: %v", err)
+			}
+		})
 	}
-}
-
-var protocols = map[string]func(*link, *Identity) (*Peer, error){
-	"plain": connectPlain,
-	"tls":   func(l *link, id *Identity) (*Peer, error) { return connect(l, id, classControl) },
 }
 
 func anybody(*Peer) error { return nil }
@@ -118,51 +112,34 @@ func TestNoSecretIsNotASecret(t *testing.T) {
 	f := &fixture{srv: NewServer(nothing, ServerOptions{})}
 	f.listen(t, "127.0.0.1:0")
 	defer f.srv.Close()
-	for name, connect := range protocols {
-		if _, err := connect(dialLink(t, f.addr), &nothing); !errors.Is(err, ashlar.Auth) {
-			t.Errorf("%s: %v", name, err)
-		}
+	if _, err := connect(dialLink(t, f.addr), &nothing, classControl); !errors.Is(err, ashlar.Auth) {
+		t.Error(err)
 	}
 }
 
-func TestEachSideProvesTheSecretOverEverythingSaid(t *testing.T) {
-	a := transcript{hello: []byte("hello"), reply: []byte("reply")}
-	p := a.proof([]byte("s"), labelAccepting)
-	for name, q := range map[string][wire.ProofSize]byte{
-		"other side":   a.proof([]byte("s"), labelDialing),
-		"other secret": a.proof([]byte("t"), labelAccepting),
-		"other hello":  (&transcript{[]byte("hellO"), a.reply}).proof([]byte("s"), labelAccepting),
-		"other reply":  (&transcript{a.hello, []byte("replY")}).proof([]byte("s"), labelAccepting),
-		"shifted":      (&transcript{[]byte("hellor"), []byte("eply")}).proof([]byte("s"), labelAccepting),
-	} {
-		if p == q {
-			t.Errorf("%s: the same proof", name)
-		}
+func TestAClientWithoutTLSIsToldToUpgrade(t *testing.T) {
+	f, _ := refusals(t)
+	l := dialLink(t, f.addr)
+	if err := sendHandshake(l, []byte(wire.Preface), new(testID.hello())); err != nil {
+		t.Fatal(err)
+	}
+	if err := receiveHandshake(l, new(wire.HelloReply)); !errors.Is(err, ashlar.Version) || !strings.Contains(err.Error(), "upgrade the client") {
+		t.Error(err)
 	}
 }
 
-func TestAReplayedOrReflectedHandshakeIsRefused(t *testing.T) {
-	f, refused := refusals(t)
-	nc, err := net.Dial("tcp", f.addr)
-	if err != nil {
-		t.Fatal(err)
+func TestADeathNoticeOpensNoConnectionForRequests(t *testing.T) {
+	notices := make(chan wire.DeathNotice, 1)
+	s := newSite(t, ServerOptions{}, func(s *Server) { s.HandleDeathNotices(func(n *wire.DeathNotice) { notices <- *n }) })
+	want := wire.DeathNotice{Process: 7, Token: [32]byte{1, 2, 3}}
+	l := dialLink(t, s.addr)
+	l.Write(slices.Concat([]byte(wire.Preface), must(newFrame(header{}, &want)).head, must(newFrame(header{id: 1}, new(wire.GetAttr))).head))
+	if got := <-notices; got != want {
+		t.Errorf("received %v", got)
 	}
-	defer func() { _ = nc.Close() }()
-	if err := sendHandshake(nc, []byte(wire.Preface), &wire.Hello{VersionMin: 1, VersionMax: 1, Role: wire.RoleClient}); err != nil {
-		t.Fatal(err)
+	if answer, _ := io.ReadAll(l); len(answer) > 0 || s.runs.Load() != 0 {
+		t.Errorf("%d requests were served, and the answer is %q", s.runs.Load(), answer)
 	}
-	var reply wire.HelloReply
-	if _, err := receiveHandshake(nc, &reply); err != nil {
-		t.Fatal(err)
-	}
-	if err := sendHandshake(nc, nil, &wire.HelloProof{Proof: reply.Proof}); err != nil {
-		t.Fatal(err)
-	}
-	var e *refusedError
-	if _, err := receiveHandshake(nc, new(wire.Empty)); !errors.As(err, &e) || !errors.Is(err, ashlar.Auth) {
-		t.Errorf("%v", err)
-	}
-	waitFor(t, func() bool { return errors.Is(refused(), ashlar.Auth) })
 }
 
 func TestGarbageIsRefusedAndDoesNoHarm(t *testing.T) {
@@ -214,7 +191,7 @@ func TestAServerOfSomethingElseIsNamedAsSuch(t *testing.T) {
 	}()
 	cli := NewClient(testID, ClientOptions{})
 	defer cli.Close()
-	if err := cli.Call(t.Context(), ln.Addr().String(), &wire.GetAttr{}, nil); !errors.Is(err, ashlar.Version) {
+	if err := cli.Call(t.Context(), ln.Addr().String(), &wire.GetAttr{}, nil); err == nil || !strings.Contains(err.Error(), "belong to an Ashlar node") {
 		t.Errorf("%v", err)
 	}
 }
@@ -271,22 +248,21 @@ func FuzzHandshake(f *testing.F) {
 	no, _ := newFrame(header{flags: wire.FlagError | wire.FlagResponse}, errorMessage(ashlar.Auth))
 	f.Add(append([]byte(wire.Preface), hello.head...))
 	f.Add(append([]byte(wire.Preface), no.head...))
+	f.Add(append([]byte(wire.Preface), must(newFrame(header{}, &wire.DeathNotice{Process: 1})).head...))
 	f.Add(reply.head)
 	f.Add(no.head)
 	id := testID.withRing()
 	var first, second bytes.Buffer // flights of TLS
 	_, _ = connect(newLink(recorded{feed{r: &second}, &first}), &id, classData)
 	f.Add(bytes.Clone(first.Bytes()))
-	_, _ = accept(newLink(recorded{feed{r: &first}, &second}), &id, anybody)
+	_, _, _ = accept(newLink(recorded{feed{r: &first}, &second}), &id, anybody)
 	f.Add(second.Bytes())
 	f.Fuzz(func(t *testing.T, in []byte) {
-		if _, err := accept(fed(in), &id, anybody); err == nil {
+		if peer, _, _ := accept(fed(in), &id, anybody); peer != nil {
 			t.Error("let in without knowing the nonce")
 		}
-		for _, connect := range protocols {
-			if _, err := connect(fed(in), &id); err == nil {
-				t.Error("trusted without knowing the nonce")
-			}
+		if _, err := connect(fed(in), &id, classControl); err == nil {
+			t.Error("trusted without knowing the nonce")
 		}
 	})
 }

@@ -58,7 +58,7 @@ func stuck(t *testing.T) (addr string, conns <-chan *link) {
 			}
 			t.Cleanup(func() { _ = c.Close() })
 			l := newLink(c)
-			if _, err := accept(l, new(testID.withRing()), anybody); err == nil { // a client may end during it
+			if _, _, err := accept(l, new(testID.withRing()), anybody); err == nil { // a client may end during it
 				ch <- l
 			}
 		}

@@ -10,9 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
-// link is a connection, and the form that frames have on it: in TLS (tls.go), in
-// records (record.go), or plain. Whichever it is, deadlines, writing and closing are the
-// socket's own.
+// link is a connection, and the form that frames have on it: in TLS (tls.go) or in
+// records (record.go). Deadlines, writing and closing are the socket's own.
 type link struct {
 	conn     net.Conn
 	socket   io.Reader
@@ -39,9 +38,9 @@ var (
 	errCutShort = errors.New("the connection was closed in the middle of a message, so the received data is incomplete")
 )
 
-// newLink returns a plain link.
+// newLink returns a link that is ready for a handshake.
 func newLink(c net.Conn) *link {
-	l := &link{conn: c, socket: socket.NewReader(c, nil), out: plain{}}
+	l := &link{conn: c, socket: socket.NewReader(c, nil), out: unencrypted{}}
 	l.raw = bufio.NewReaderSize(counted{l.socket, &l.received}, handshakeMax)
 	l.in = l.raw
 	return l

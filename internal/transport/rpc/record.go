@@ -77,12 +77,17 @@ func must[T any](v T, err error) T {
 type privacy struct {
 	ring   *trust.Ring
 	always bool        // the key of one side says so
+	node   bool        // this side is a node, which learns the cluster's setting
 	asked  atomic.Bool // by the last that was heard of the other side
 	said   atomic.Bool // the last that the other side was told
 }
 
-// wanted tells whether this side does.
-func (p *privacy) wanted() bool { return p.always || p.ring.Trust().EncryptData }
+// wanted tells whether this side does. A node encrypts until it knows the cluster's setting.
+// A client follows the server, which states its choice before the first request.
+func (p *privacy) wanted() bool {
+	t := p.ring.Trust()
+	return p.always || t.EncryptData || p.node && t.Version == 0
+}
 
 // tell is wanted for who passes it on.
 func (p *privacy) tell() bool {

@@ -46,13 +46,8 @@ func admits(r *trust.Ring, server *Peer) error {
 // outdated tells whether the connection rests on the secret although certificates might do, or
 // its keys are worn.
 func (c *clientConn) outdated() bool {
-	switch c.link.out.(type) {
-	case plain: // it ends with the old server
-		return false
-	case *tlsStream:
-		if max(c.link.received.Load(), c.w.wrote.Load()) > tlsBytesMax {
-			return true
-		}
+	if _, ok := c.link.out.(*tlsStream); ok && max(c.link.received.Load(), c.w.wrote.Load()) > tlsBytesMax {
+		return true
 	}
 	return c.peer.Holder.Kind == wire.HolderSecret && c.client.id.Ring.Credential() != nil &&
 		(!c.certified || c.client.o.Clock.Now().Sub(c.made) >= renewAfter)

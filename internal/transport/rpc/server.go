@@ -77,6 +77,8 @@ type Server struct {
 	idle     atomic.Int32  // how many of them there are
 	relief   relief
 
+	onDeathNotice func(*wire.DeathNotice)
+
 	mu        sync.Mutex
 	closed    bool
 	listeners map[net.Listener]string
@@ -176,16 +178,19 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	giveUp(c)
 	l := newLink(c)
 	var share *share
-	peer, err := accept(l, &s.id, func(p *Peer) (err error) {
+	peer, notice, err := accept(l, &s.id, func(p *Peer) (err error) {
 		if !slot.Admit() {
 			return errNoRoom
 		}
 		share, err = s.ledger.open(p)
 		return err
 	})
+	if notice != nil && s.onDeathNotice != nil {
+		s.onDeathNotice(notice)
+	}
 	s.mu.Lock()
 	delete(s.shaking, number)
-	if err != nil || s.closed {
+	if err != nil || notice != nil || s.closed {
 		s.mu.Unlock()
 		share.close()
 		_ = c.Close()

@@ -32,7 +32,6 @@ type ServerConn struct {
 	cancel context.CancelFunc
 	value  atomic.Value
 	tab    meter.Tab
-	clean  atomic.Bool // the peer ended it between two requests
 
 	mu       sync.Mutex
 	room     sync.Cond // signalled when one of the counts below falls, and at the end
@@ -165,9 +164,6 @@ func (c *ServerConn) readLoop() bool {
 		}
 		if err == nil {
 			continue
-		}
-		if err == io.EOF && c.br.Buffered() == 0 { //nolint:errorlint // of a wrapped one it is not known where it came
-			c.clean.Store(true) // before anybody hears that it is closed
 		}
 		c.close(err)
 		if garbled(err) {

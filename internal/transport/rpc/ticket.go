@@ -9,14 +9,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Labels under which keys are derived from the cluster secret and proofs are
-// made; each use has its own.
-const (
-	labelHandshake = "ashlar handshake key 1"
-	labelTicket    = "ashlar ticket key 1"
-	labelAccepting = "ashlar accepting side"
-	labelDialing   = "ashlar connecting side"
-)
+// labelTicket derives the key of tickets from the cluster secret.
+const labelTicket = "ashlar ticket key 1"
 
 func deriveKey(secret []byte, label string) []byte {
 	h := hmac.New(sha256.New, secret)

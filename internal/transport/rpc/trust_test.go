@@ -3,9 +3,7 @@ package rpc
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
-	"io"
 	"net"
 	"net/netip"
 	"strings"
@@ -172,22 +170,19 @@ func TestWhatIsWithdrawnEndsItsConnections(t *testing.T) {
 
 func (s *site) retire() { s.Change(func(t *wire.Trust) { t.SecretRetired = true }) }
 
-func TestAWitnessThatIsWithdrawnHasNotEnded(t *testing.T) {
+func TestARevocationEndsAStandingConnection(t *testing.T) {
 	for _, ofServer := range []bool{false, true} {
 		s := newSite(t, ServerOptions{})
 		ring := s.Node("a")
 		cli := NewClient(holding(ring), ClientOptions{})
 		defer cli.Close()
-		w := must(cli.Stand(t.Context(), s.addr, func(net.Addr) wire.Message { return new(wire.GetAttr) }))
-		c := s.srv.standing()[0]
+		w := must(cli.Stand(t.Context(), s.addr, new(wire.GetAttr)))
 		if ofServer {
 			ring = s.srv.id.Ring
 		}
 		s.Revoke(ring)
 		<-w.Ended()
-		if waitFor(t, func() bool { return len(s.srv.standing()) == 0 }); c.EndedCleanly() {
-			t.Error("it looks as if the process had ended")
-		}
+		waitFor(t, func() bool { return len(s.srv.standing()) == 0 })
 	}
 }
 
@@ -236,12 +231,22 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	ahead := s.Node("a")
 	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
 	check("a node that has heard it first", s.client(holding(ahead)), false)
+	check("a node that has not heard it yet", s.client(testID), false)
 	conn := cli.existingTarget(s.addr).first(classData)
 	for _, on := range []bool{true, false} {
 		s.Change(func(t *wire.Trust) { t.EncryptData = on })
 		waitFor(t, func() bool { return conn.link.privacy.asked.Load() == on })
 		check("a connection that stands", cli, !on)
-		check("a new one", s.client(testID), !on)
+		check("a new one", s.client(holding(trust.NewRing(testID.Secret, nil))), !on)
+	}
+}
+
+func TestAServerEncryptsUntilItKnowsTheSetting(t *testing.T) {
+	f, _ := refusals(t)
+	l := dialLink(t, f.addr)
+	must(connect(l, new(holding(trust.NewRing(testID.Secret, nil))), classData))
+	if !l.privacy.asked.Load() {
+		t.Error("the server has not asked for encryption")
 	}
 }
 
@@ -281,56 +286,15 @@ func TestEachDirectionOfEachConnectionHasItsOwnKey(t *testing.T) {
 	}
 }
 
-func TestAnOldClientIsServedUntilTheSecretIsRetired(t *testing.T) {
+func TestAClientDoesNotFallBackFromTLS(t *testing.T) {
 	s := newSite(t, ServerOptions{})
-	l := dialLink(t, s.addr)
-	must(connectPlain(l, &testID))
-	l.Write(must(newFrame(header{id: 1}, new(wire.GetAttr))).head)
-	if _, err := readFrame(l); err != nil {
-		t.Fatal(err)
-	}
-	s.retire()
-	if _, err := io.ReadAll(l); err != nil {
+	s.meddle.Store(new(func(b []byte) []byte { return append([]byte{0}, b...) })) // the server then answers without TLS
+	if err := s.call(s.client(testID), new(wire.GetAttr)); !errors.Is(err, ashlar.Unreachable) {
 		t.Error(err)
 	}
-	if _, err := connectPlain(dialLink(t, s.addr), &testID); !errors.Is(err, ashlar.Auth) || !strings.Contains(err.Error(), "retired") {
-		t.Error(err)
-	}
-}
-
-// Who spoils the first byte has a new server answer as an old one does. Real old ones are
-// in test/released.
-func TestTwoSidesThatSpeakTLSSpeakNothingElse(t *testing.T) {
-	s := newSite(t, ServerOptions{})
-	strip := func(b []byte) []byte {
-		features := testID.hello().Features
-		return bytes.Replace(b, binary.LittleEndian.AppendUint64(nil, features|wire.FeatureTLS), binary.LittleEndian.AppendUint64(nil, features), 1)
-	}
-	retired := testID
-	retired.Ring = s.Node(testID.Name)
-	retired.Ring.SetTrust(&wire.Trust{Version: 9, SecretRetired: true})
-	for _, c := range []struct {
-		id   Identity
-		then func([]byte) []byte
-		says string
-	}{
-		{testID, bytes.Clone, "both sides support TLS"},
-		{testID, strip, "cluster secret"},
-		{retired, bytes.Clone, "upgraded"},
-		{holding(s.Key("k", wire.Rights{})), bytes.Clone, "upgraded"},
-	} {
-		s.meddle.Store(new(func(b []byte) []byte {
-			s.meddle.Store(new(func(b []byte) []byte {
-				if bytes.HasPrefix(b, []byte(wire.Preface)) {
-					return c.then(b)
-				}
-				s.meddle.Store(&c.then) // this is the alert
-				return b
-			}))
-			return append([]byte{0}, b...)
-		}))
-		if err := s.call(s.client(c.id), new(wire.GetAttr)); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%v, want %s", err, c.says)
-		}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if bytes.Contains(s.sent, []byte(wire.Preface)) {
+		t.Error("the client has sent a handshake without TLS")
 	}
 }

@@ -145,7 +145,7 @@ func (w *writer) seal() net.Buffers {
 	w.out = outputPool.Get().(*output)
 	bufs, err := w.out.fill(w.sealer, w.active)
 	if err != nil {
-		_ = abortConn{w.conn}.Close()
+		_ = w.conn.Close()
 	}
 	return bufs
 }
