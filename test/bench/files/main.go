@@ -100,9 +100,7 @@ func parseFlags() (*options, error) {
 	if min(o.reps, o.files, o.small, o.tree) < 1 || min(o.run, o.snapshotEvery) <= 0 || o.size < mib || o.size%mib != 0 {
 		return nil, errors.New("all counts and times must be positive, and -size must be a multiple of 1 MiB")
 	}
-	if slices.Contains(o.targets, before) { // This binary shows the cost of TLS, which is no regression.
-		o.before, o.oneMachine = cmp.Or(o.before, "bin/ashlar-before"), true
-	} else if !slices.Contains(o.targets, self) {
+	if !slices.Contains(o.targets, self) {
 		o.before = figures.NoPrevious
 	} else if o.before != figures.NoPrevious {
 		o.targets = append(o.targets, previous)
@@ -192,9 +190,7 @@ func run(ctx context.Context, o *options) (err error) {
 		if name == self || name == previous {
 			compared = append(compared, t)
 		}
-		if name == encrypted && slices.Contains(o.targets, before) {
-			pairs = append(pairs, figures.Pair{Subject: name, Other: before})
-		} else if name == snapshots {
+		if name == snapshots {
 			pairs = append(pairs, figures.Pair{Subject: name, Other: self})
 		} else if name != self {
 			pairs = append(pairs, figures.Pair{Subject: self, Other: name})

@@ -14,7 +14,7 @@ import (
 
 const serverCount = 3
 
-var targetNames = []string{"local", passthroughWord, self, encrypted, snapshots, before, "moosefs", "gluster"}
+var targetNames = []string{"local", passthroughWord, self, unencrypted, snapshots, "moosefs", "gluster"}
 
 // newTarget prepares a target and its servers. It returns nil for a peer that is not installed.
 func newTarget(ctx context.Context, o *options, name string, subnet int) (target, error) {
@@ -45,7 +45,7 @@ func newTarget(ctx context.Context, o *options, name string, subnet int) (target
 		return &gluster{root: root, servers: servers}, nil
 	case name == snapshots:
 		return &snapshotTarget{ashlarTarget: ashlarTarget{column: name, bin: o.bin, root: root, servers: servers}, interval: o.snapshotEvery}, nil
-	case slices.Contains([]string{previous, before}, name):
+	case name == previous:
 		return &ashlarTarget{column: name, bin: o.before, root: root, servers: servers}, nil
 	}
 	return &ashlarTarget{column: name, bin: o.bin, root: root, servers: servers}, nil

@@ -99,8 +99,8 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.column == encrypted {
-		if _, err := a.up.Run(ctx, "trust", "encrypt", "on"); err != nil {
+	if a.column == unencrypted {
+		if _, err := a.up.Run(ctx, "trust", "encrypt", "off"); err != nil {
 			return err
 		}
 	}

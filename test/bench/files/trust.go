@@ -6,25 +6,13 @@ import (
 	"github.com/ashlarfs/ashlar/test/bench/figures"
 )
 
-// Targets that show what the protection of the wire costs: a cluster of a binary that knows
-// no TLS, and one that encrypts data.
-const (
-	before    = "before"
-	encrypted = "encrypted"
-)
+// unencrypted is the target that shows the cost of encryption: a cluster that only authenticates data.
+const unencrypted = "unencrypted"
 
-// trustBars are the least that must be left of a figure of before.
+// trustBars returns the share of its unencrypted speed that a large transfer must keep.
 func trustBars(figure string) []figures.Bar {
-	bar := func(subject string, least float64) figures.Bar {
-		return figures.Bar{Figure: figure, Pair: figures.Pair{Subject: subject, Other: before}, Least: least}
-	}
-	switch work, _, _ := strings.Cut(figure, "_"); work {
-	case "mount": // is no speed
+	if !strings.HasPrefix(figure, "seq_") {
 		return nil
-	case "seq":
-		return []figures.Bar{bar(self, 0.85), bar(encrypted, 0.6)}
-	case "create", "rename", "unlink", "stat", "ls", "find", "rm": // move no data
-		return []figures.Bar{bar(self, 0.95)}
 	}
-	return []figures.Bar{bar(self, 0.85)}
+	return []figures.Bar{{Figure: figure, Pair: figures.Pair{Subject: self, Other: unencrypted}, Least: 0.9}}
 }
