@@ -23,6 +23,9 @@ import (
 // First is the first released commit.
 const First = "e0b5218"
 
+// FirstWithTLS is the last commit of 0.4.0. Older releases cannot connect to a node.
+const FirstWithTLS = "97ecdbb2"
+
 // Previous is the last commit of 0.11.0, the last release without `ashlar upgrade finish`.
 const Previous = "a557b39b"
 

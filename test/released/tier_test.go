@@ -50,9 +50,9 @@ func tierStillWorks(t *testing.T, c *Cluster, list string) {
 	}
 }
 
-func TestTheFirstReleaseMountsEncodedFiles(t *testing.T) {
+func TestTheOldestClientMountsEncodedFiles(t *testing.T) {
 	t.Parallel()
-	old, err := Binary(t.Context(), First)
+	old, err := Binary(t.Context(), FirstWithTLS)
 	if err != nil {
 		withoutHistory(t, err)
 	}

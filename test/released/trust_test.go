@@ -27,7 +27,7 @@ func (c *Cluster) awaitCertificates(t *testing.T) {
 func (c *Cluster) retire(t *testing.T, old string) (listed string) {
 	t.Helper()
 	key := filepath.Join(c.Dir, "ops.toml")
-	if _, err := c.Run(t.Context(), "key", "create", "ops", "--admin", "--output", key); err != nil {
+	if _, err := c.Run(t.Context(), "key", "create", "upgrader", "--admin", "--output", key); err != nil {
 		t.Fatal(err)
 	}
 	retire := []string{"--cluster", key, "trust", "retire-secret"}

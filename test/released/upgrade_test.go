@@ -26,13 +26,17 @@ import (
 // mount of the released ashlar as long as that is let in, and everything else stays as it was.
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	t.Parallel()
-	old, present := first(t), harness.Binary()
+	present := harness.Binary()
+	old, err := Binary(t.Context(), FirstWithTLS)
+	if err != nil {
+		withoutHistory(t, err)
+	}
 	harness.Require(t, harness.FUSE)
 	if !harness.IsolateTest(t) {
 		return
 	}
 	dir := t.TempDir()
-	if err := Unpack(t.Context(), filepath.Join("testdata", First, "cluster.tar.xz"), dir); err != nil {
+	if err := Unpack(t.Context(), filepath.Join("testdata", FirstWithTLS, "cluster.tar.xz"), dir); err != nil {
 		t.Fatal(err)
 	}
 	c, err := Open(t.Context(), old, dir)

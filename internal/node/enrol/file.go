@@ -37,7 +37,7 @@ func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*t
 	if err != nil {
 		return nil, err
 	}
-	ring.SetTrust(t)
+	ring.RestoreTrust(t)
 	if c.Holder.Name == name { // a node that was renamed needs another
 		ring.SetCredential(c)
 	}

@@ -82,12 +82,9 @@ type privacy struct {
 	said   atomic.Bool // the last that the other side was told
 }
 
-// wanted tells whether this side does. A node encrypts until it knows the cluster's setting.
+// wanted tells whether this side does. A node encrypts until the masters have told it not to.
 // A client follows the server, which states its choice before the first request.
-func (p *privacy) wanted() bool {
-	t := p.ring.Trust()
-	return p.always || t.EncryptData || p.node && t.Version == 0
-}
+func (p *privacy) wanted() bool { return p.always || p.node && !p.ring.AllowsClearData() }
 
 // tell is wanted for who passes it on.
 func (p *privacy) tell() bool {

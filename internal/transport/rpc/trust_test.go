@@ -230,7 +230,13 @@ func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
 	check("a key that encrypts", s.client(holding(s.Key("k", wire.Rights{Encrypt: true}))), false)
 	ahead := s.Node("a")
 	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
-	check("a node that has heard it first", s.client(holding(ahead)), false)
+	node := func(r *trust.Ring) *Client { return s.client(Identity{Role: wire.RoleNode, Name: "a", Ring: r}) }
+	check("a node that has heard it first", node(ahead), false)
+	restarted := s.Node("a")
+	restarted.RestoreTrust(restarted.Trust())
+	check("a node that has only its stored setting", node(restarted), false)
+	restarted.SetTrust(restarted.Trust())
+	check("a node whose stored setting was confirmed", node(restarted), true)
 	check("a node that has not heard it yet", s.client(testID), false)
 	conn := cli.existingTarget(s.addr).first(classData)
 	for _, on := range []bool{true, false} {

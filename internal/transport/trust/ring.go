@@ -30,6 +30,7 @@ type Ring struct {
 	trust      atomic.Pointer[wire.Trust]
 	find       func() // sets the two anew; may be nil
 	grants     grantCache
+	informed   atomic.Bool // trust has come from the masters since this process started
 
 	findSuccessorKey atomic.Pointer[func(wire.KeyID) ([]byte, error)] // see AcceptPredecessors
 
@@ -71,6 +72,9 @@ func (r *Ring) Trust() *wire.Trust { return r.trust.Load() }
 
 // SetTrust takes in what the masters say, unless something later was heard.
 func (r *Ring) SetTrust(t *wire.Trust) {
+	if t.Version != 0 {
+		defer r.informed.Store(true)
+	}
 	for {
 		old := r.trust.Load()
 		if t.Version == 0 || t.Version <= old.Version && bytes.Equal(t.Authority, old.Authority) {

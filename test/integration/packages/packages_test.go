@@ -69,7 +69,7 @@ func apart(t *testing.T) (dir string, ok bool) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	first, err := released.Binary(t.Context(), released.First)
+	first, err := released.Binary(t.Context(), released.FirstWithTLS)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestPackages(t *testing.T) {
 	t.Run("image", func(t *testing.T) { testImage(t, dir) })
 }
 
-// testDeb makes a cluster with the first release, upgrades it node by node, and takes a node away.
+// testDeb makes a cluster with an old release, upgrades it node by node, and takes a node away.
 func testDeb(t *testing.T, dir string) {
 	old, latest := one(t, dir, "ashlar_*.deb"), one(t, dist(t), "ashlar_*.deb")
 	system := os.Getenv(systemEnv)
