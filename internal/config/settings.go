@@ -186,8 +186,8 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "timing.witness", Type: "boolean", Default: "`true`",
-		Doc: "Whether to fail over as soon as a closed connection proves that a process has exited, instead of waiting for `dead`. " +
-			"It has no effect after `ashlar trust encrypt on`. Set it to `false` if there is a proxy or NAT between the nodes.",
+		Doc: "Whether the node runs a watchdog process that reports the node's exit, so that the masters fail over without waiting for `dead`. " +
+			"A master with the value `false` ignores such reports.",
 	},
 	{
 		Key: "pool.replicas", Type: "integer", Default: "one for each node with a disk, up to 3",

@@ -17,14 +17,8 @@ import (
 // relay is a link made slow: it stands between two interfaces and carries every
 // frame from one to the other, held back for as long as the shapes in force say.
 //
-// It carries frames and is no end of any connection. That is how a slow link
-// stays true about death (docs/internals/protocol/cluster.md): a FIN, an RST and a refused
-// connect that a master sees come from the kernel of the node, some time ago,
-// and nobody else. A relay of TCP connections would, when it ends itself, send
-// the FIN of a witness connection and then refuse to be connected to, both parts
-// of the proof, for a node that lives; or would accept for one that is dead.
-// When this one ends there is silence, which proves nothing
-// (TestARelayThatEndsSaysNothingOfTheDead).
+// It is no end of any connection, so a FIN, a reset or a refusal always comes from the
+// kernel of a node. When the relay ends there is only silence.
 type relay struct {
 	pipes [2]*pipe // to the node, from the node
 	wg    sync.WaitGroup
