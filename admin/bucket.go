@@ -59,6 +59,11 @@ type Bucket struct {
 	// PolicyByOwner means that the key Owner has set the policy. The uploads and deletes that the policy
 	// allows to everyone then act as that key's user.
 	PolicyByOwner bool `json:"policy_by_owner,omitempty"`
+
+	// OwnerID is the access key of the key Owner. If it is empty, the owner is the first key that had the name.
+	OwnerID string `json:"owner_id,omitempty"`
+	// PolicyKeys lists the access keys of the keys with ReusesName that the policy means. See [Bucket.SetPolicy].
+	PolicyKeys []string `json:"policy_keys,omitempty"`
 }
 
 // Source returns the directory as VOLUME:/path.

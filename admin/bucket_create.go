@@ -111,6 +111,7 @@ func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, c
 		}
 		volume, parent, _ := strings.Cut(k.CreateIn, ":")
 		b.Volume, b.Path, b.Owner, m.NewDirectory = volume, path.Join("/", parent, name), k.Name, true
+		b.OwnerID = k.AccessKey
 		cred, m.AsOwner = k.Cred()
 	}
 	if err := checkName("volume", b.Volume); err != nil {

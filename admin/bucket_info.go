@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
@@ -191,7 +192,7 @@ func (c *Conn) UpdateBucket(ctx context.Context, b *Bucket, change BucketChange)
 	return c.doBucket(ctx, b, m)
 }
 
-// S3Endpoints lists the URLs at which the gateways serve S3, by gateway. It omits floating addresses,
+// S3Endpoints lists the URLs at which the gateways serve S3, HTTPS first. It omits floating addresses,
 // and the gateways that are drained or were stopped cleanly. The gateways open their ports shortly
 // after the first bucket or S3 key is created.
 func (c *Conn) S3Endpoints(ctx context.Context) ([]string, error) {
@@ -209,5 +210,7 @@ func (c *Conn) S3Endpoints(ctx context.Context) ([]string, error) {
 			endpoints = append(endpoints, reports[g.Name].Endpoints...)
 		}
 	}
+	plain := func(url string) int { return strings.Index(url, "http:") } // -1 for HTTPS
+	slices.SortStableFunc(endpoints, func(a, b string) int { return plain(a) - plain(b) })
 	return endpoints, nil
 }

@@ -203,7 +203,7 @@ func (c cluster) testKeys(t *testing.T) {
 	c.Check(err)
 	defer web.Close()
 	wantKind(t, "create a volume with a read-only key", web.CreateVolume(c.Ctx, "mine", admin.VolumeOptions{}), ashlar.Permission)
-	_, _, err = c.conn.CreateKey(c.Ctx, "web", admin.KeyOptions{})
+	_, _, err = c.conn.CreateKey(c.Ctx, "web", admin.KeyOptions{AllVolumes: true})
 	wantKind(t, "create a key twice", err, ashlar.Exist)
 
 	r, err := c.conn.RevokeKey(c.Ctx, "web", false)

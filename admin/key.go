@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -25,25 +24,29 @@ const (
 	KeyRangesMax  = 64  // entries of KeyOptions.From
 )
 
-// KeyOptions holds the rights of a new key. You cannot change them later. With the zero value, the
-// key can read and write all volumes and images, but cannot administer the cluster.
+// KeyOptions holds the rights of a new key. You can change only Owner and Expires later. A key needs a
+// scope: set Volumes, Images, AllVolumes or Admin.
 type KeyOptions struct {
 	Admin    bool // the key is an administrator key, which has all rights
 	ReadOnly bool // the key cannot modify data
 	Squash   bool // root is mapped to nobody, and the masters check permissions
 	Encrypt  bool // the key's data is encrypted on the network, whatever the cluster's setting
 
-	// Volumes restricts the key to these volumes. The first one becomes the default volume of the
+	// AllVolumes lets the key use all present and future volumes and images.
+	AllVolumes bool
+	// Volumes lets the key use these volumes. The first one becomes the default volume of the
 	// client file.
 	Volumes []string
-	// Images restricts the key to the images of these pools, which must already contain images. If
-	// Volumes or Images is set, the key has access only to the entries of the two lists.
+	// Images lets the key use the images of these pools, which must already contain images.
 	Images []string
 	// From restricts the key to clients in these networks.
 	From []netip.Prefix
 	// Provision also lets the key manage the images of the pools in Images, with their snapshots and
 	// iSCSI targets, and the directory quotas in Volumes. The pools may be empty.
 	Provision bool
+
+	Owner   string    // the person or team that is responsible for the key
+	Expires time.Time // when the masters revoke the key; zero means never
 }
 
 // Key describes the key of a client or node.
@@ -61,6 +64,11 @@ type Key struct {
 	By        string         `json:"created_by"`       // name of the creator's key, or "secret"
 	Revoked   time.Time      `json:"revoked,omitzero"` // zero while the key is valid
 	Provision bool           `json:"provision"`        // see KeyOptions
+	Owner     string         `json:"owner"`            // see KeyOptions
+	Expires   time.Time      `json:"expires,omitzero"` // see KeyOptions
+	// LastUsed is the time of the key's last request or open connection. It is zero if no use is recorded.
+	// After a change of leader, it can be up to 15 minutes too early.
+	LastUsed time.Time `json:"last_used,omitzero"`
 }
 
 func describeKey(k *wire.Key, st *ashlar.Status) Key {
@@ -72,9 +80,7 @@ func describeKey(k *wire.Key, st *ashlar.Status) Key {
 	for _, id := range h.Volumes {
 		key.Volumes = append(key.Volumes, volumeName(st, id))
 	}
-	if k.Revoked != 0 {
-		key.Revoked = time.Unix(0, k.Revoked)
-	}
+	key.Revoked = timeOrZero(k.Revoked)
 	return key
 }
 
@@ -104,10 +110,15 @@ func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
 	if err != nil {
 		return nil, err
 	}
+	details, err := c.keyDetails(ctx)
+	if err != nil {
+		return nil, err
+	}
 	keys := make([]Key, len(list.Keys))
 	for i := range list.Keys {
-		keys[i] = describeKey(&list.Keys[i], st)
-		keys[i].Created = time.Unix(0, list.Keys[i].Created)
+		k, d := &keys[i], details[list.Keys[i].Holder.ID.Ref()]
+		*k = describeKey(&list.Keys[i], st)
+		k.Created, k.Owner, k.Expires, k.LastUsed = time.Unix(0, list.Keys[i].Created), d.Owner, timeOrZero(d.Expires), timeOrZero(d.LastUsed)
 	}
 	return keys, nil
 }
@@ -147,6 +158,11 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	if err != nil {
 		return Key{}, nil, err
 	}
+	key := describeKey(&wire.Key{Holder: cred.Holder}, st)
+	key.Owner, key.Expires = o.Owner, o.Expires
+	if err := c.setFirstDetails(ctx, key.ID, &o); err != nil { // the private key is discarded, so this only frees the name
+		return Key{}, nil, errors.Join(err, c.wire().Call(ctx, &wire.Revoke{ID: cred.Holder.ID}, nil))
+	}
 	text, err := cred.Text(nil)
 	if err != nil {
 		return Key{}, nil, err
@@ -159,27 +175,44 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	if len(o.Volumes) > 0 {
 		volume = strings.TrimSpace(o.Volumes[0])
 	}
-	return describeKey(&wire.Key{Holder: cred.Holder}, st), config.KeyText(cluster, masters, volume, text), nil
+	return key, config.KeyText(cluster, masters, volume, text), nil
+}
+
+// setFirstDetails stores the owner and the expiry of a new key, if it has any.
+func (c *Conn) setFirstDetails(ctx context.Context, id string, o *KeyOptions) error {
+	if o.Owner == "" && o.Expires.IsZero() {
+		return nil
+	}
+	return c.SetKeyDetails(ctx, id, o.Owner, o.Expires)
 }
 
 // ImportKey gives rights in this cluster to a key of a cluster that it has replaced. id is the [Key.ID] in
 // that cluster. The key's client file works once "ashlar config apply" has added that cluster's successor key.
 func (c *Conn) ImportKey(ctx context.Context, name, id string, o KeyOptions) error {
-	number, err := strconv.ParseUint(id, 16, 64)
+	number, err := parseKeyID("import key", name, id)
 	if err != nil {
-		return ashlar.E("import key", ashlar.Invalid, name, errors.New("the ID is not a hexadecimal number"))
+		return err
+	}
+	switch revoked, err := state.Find(ctx, c, revokedKeyDocuments+number.String()); {
+	case err != nil:
+		return err
+	case revoked.Version != 0:
+		return ashlar.E("import key", ashlar.Auth, name, errors.New("this key was revoked"))
 	}
 	holder, _, err := c.newKeyHolder(ctx, name, o)
 	if err != nil {
 		return err
 	}
-	holder.ID = wire.KeyID(number)
+	if err := c.setFirstDetails(ctx, id, &o); err != nil { // first, so that the key never lacks its expiry
+		return err
+	}
+	holder.ID = number
 	return c.wire().Call(ctx, &wire.ImportKey{Holder: holder}, nil)
 }
 
 // newKeyHolder validates a new key, and resolves its rights.
 func (c *Conn) newKeyHolder(ctx context.Context, name string, o KeyOptions) (h wire.Holder, _ *ashlar.Status, _ error) {
-	if err := o.Check(name); err != nil {
+	if err := cmp.Or(o.Check(name), checkNotExpired(name, o.Expires)); err != nil {
 		return h, nil, err
 	}
 	st, err := c.Summary(ctx)
@@ -232,12 +265,24 @@ func (o *KeyOptions) Check(name string) error {
 		return ashlar.E("key", ashlar.Invalid, name, fmt.Errorf("a provisioning key must name 1 to %d image pools and volumes", KeyVolumesMax-1))
 	case len(o.Images) > 0 && o.Squash:
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key that squashes root cannot use images, because root owns them"))
-	case scope > KeyVolumesMax || len(o.From) > KeyRangesMax:
-		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
-	case slices.ContainsFunc(o.From, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
+	case scope == 0 && !o.AllVolumes && !o.Admin:
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key needs a scope: list its volumes or image pools, or allow all volumes explicitly"))
+	case scope > 0 && o.AllVolumes:
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key for all volumes cannot also list volumes or image pools"))
+	case scope > KeyVolumesMax:
+		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d volumes", KeyVolumesMax))
+	}
+	return cmp.Or(checkKeyRanges(name, o.From), checkName("key", name), checkKeyDetails(name, o.Owner, o.Expires))
+}
+
+func checkKeyRanges(name string, from []netip.Prefix) error {
+	switch {
+	case len(from) > KeyRangesMax:
+		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d address ranges", KeyRangesMax))
+	case slices.ContainsFunc(from, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("one of the key's address ranges is not a valid IPv4 or IPv6 network"))
 	}
-	return checkName("key", name)
+	return nil
 }
 
 // rights resolves the names of volumes and pools.
@@ -295,7 +340,7 @@ type Revocation struct {
 
 // RevokeKey permanently revokes a key, given by name or ID. Within a second the cluster closes its
 // connections and ends its sessions. The name becomes free. The ID of an S3 key is its access key.
-// The record of an S3 key is deleted, and the gateways refuse its further requests.
+// The gateways refuse the further requests of an S3 key, and no key can get its access key again.
 //
 // RevokeKey refuses the caller's own key. It fails with [ashlar.Busy] for a master that the quorum
 // needs and, unless force is set, for any node that is still part of the cluster.
@@ -316,7 +361,7 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	}
 	valid := slices.ContainsFunc(named, func(k wire.Key) bool { return k.Revoked == 0 })
 	if k := findS3Key(s3Keys, key); k != nil && !valid {
-		if err := state.Remove(ctx, c, "revoke", S3KeyDocuments, k.Name); err != nil {
+		if err := c.RecordRevocation(ctx, RevokedKey{ID: k.AccessKey, Name: k.Name, S3: true, Revoked: time.Now().UTC()}); err != nil {
 			return nil, err
 		}
 		return &Revocation{Name: k.Name, IDs: []string{k.AccessKey}}, nil

@@ -58,16 +58,29 @@ type S3Key struct {
 	UID *uint32 `json:"uid,omitempty"`
 	GID *uint32 `json:"gid,omitempty"` // see UID
 	// CreateIn is a directory, as VOLUME:/path, in which the key may create buckets through the
-	// S3 API. The key has all rights on those buckets.
+	// S3 API. The key has all rights on those buckets, even with DataOnly.
 	CreateIn string `json:"create_in,omitempty"`
-	// DataOnly keeps the key from changing the configuration of any bucket, whatever a policy allows.
-	// Its first use needs 0.12.0 on all nodes.
+	// DataOnly keeps the key from changing the configuration of the buckets that it does not own,
+	// whatever a policy allows. A new key gets it unless you set Configure.
 	DataOnly bool `json:"data_only,omitempty"`
 	// BypassGovernance allows the key to delete objects under governance retention.
 	BypassGovernance bool      `json:"bypass_governance"`
 	Created          time.Time `json:"created"`    // time of creation
 	By               string    `json:"created_by"` // name of the creator's key, or "secret"
+
+	Owner   string    `json:"owner,omitempty"`  // the person or team that is responsible for the key
+	Expires time.Time `json:"expires,omitzero"` // when the gateways begin to refuse the key; zero means never
+	// ReusesName means that an earlier key may have had the name. The key does not get the rights that
+	// buckets have given to that name. See [Conn.InheritS3Rights].
+	ReusesName bool `json:"reuses_name,omitempty"`
+
+	// Configure is an option of [Conn.CreateS3Key]. It lets the key change the policy, lifecycle rules,
+	// versioning and object lock of the whole buckets in Buckets.
+	Configure bool `json:"-"`
 }
+
+// Expired reports whether the key's expiry has passed at a time.
+func (k *S3Key) Expired(now time.Time) bool { return !k.Expires.IsZero() && !now.Before(k.Expires) }
 
 // Secret decrypts the secret access key with the cluster's secret from [Conn.Secret].
 func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
@@ -78,11 +91,10 @@ func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
 	return string(secret), nil
 }
 
-// Owns reports whether a key with the same name and the same CreateIn has created b. A key that
-// replaces a revoked key with both unchanged therefore takes over the buckets.
+// Owns reports whether the key has created or inherited b, and b is in the key's CreateIn.
 func (k *S3Key) Owns(b *Bucket) bool {
 	volume, parent, creates := strings.Cut(k.CreateIn, ":")
-	return creates && b.Owner == k.Name && b.Volume == volume && path.Dir(b.Path) == parent
+	return creates && k.IsOwner(b) && b.Volume == volume && path.Dir(b.Path) == parent
 }
 
 // Prefixes returns the prefixes of the objects in b that the key may use. The result contains ""
@@ -103,7 +115,7 @@ func (k *S3Key) Prefixes(b *Bucket) (prefixes []string) {
 // help of a policy.
 func (k *S3Key) Configures() bool {
 	whole := func(entry string) bool { return !strings.Contains(entry, "/") }
-	return !k.ReadOnly && !k.DataOnly && (k.CreateIn != "" || slices.ContainsFunc(k.Buckets, whole))
+	return !k.ReadOnly && (k.CreateIn != "" || !k.DataOnly && slices.ContainsFunc(k.Buckets, whole))
 }
 
 // Admits reports whether a client at addr may use the key.
@@ -129,9 +141,9 @@ func ReadS3Keys(ctx context.Context, docs ashlar.DocumentReader) ([]S3Key, uint6
 
 // CreateS3Key stores the key k and returns its secret access key. It generates the access key and
 // the secret, unless you pass both to keep the credentials of another S3 server. It also sets
-// Sealed, BucketIDs, Created and By. The named buckets must exist. [Conn.RevokeKey] revokes the key.
+// Sealed, BucketIDs, DataOnly, ReusesName, Created and By. The named buckets must exist. [Conn.RevokeKey] revokes the key.
 //
-// CreateS3Key fails with [ashlar.Exist] if a valid key has the same name or access key.
+// CreateS3Key fails with [ashlar.Exist] if a valid key has the same name, or if any key has or had the access key.
 func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string, error) {
 	if err := cmp.Or(k.Check(), k.CheckCredentials(secret)); err != nil {
 		return "", err
@@ -145,11 +157,17 @@ func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string
 
 // S3KeyCreator creates many S3 keys, and reads the existing keys only once. It is not safe for concurrent use.
 type S3KeyCreator struct {
+	// Trusted has the names of the buckets whose owner and policy already mean the new keys.
+	Trusted map[string]bool
+
 	conn          *Conn
 	caller        string
 	clusterSecret []byte
 	names         map[string]bool   // of the valid keys of all kinds
 	accessKeys    map[string]string // the names of the S3 keys
+	revokedIDs    map[string]bool
+	revokedNames  map[string]bool     // of S3 keys
+	referrers     map[string][]string // see namesInBuckets
 }
 
 // S3KeyCreator reads the existing keys. The result does not notice keys that others create later.
@@ -171,15 +189,29 @@ func (c *Conn) S3KeyCreator(ctx context.Context) (*S3KeyCreator, error) {
 	for _, o := range others {
 		s.names[o.Name], s.accessKeys[o.AccessKey] = true, o.Name
 	}
+	revoked, err := ReadRevokedKeys(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	s.revokedIDs, s.revokedNames = map[string]bool{}, map[string]bool{}
+	for _, o := range revoked {
+		s.revokedIDs[o.ID], s.revokedNames[o.Name] = true, s.revokedNames[o.Name] || o.S3
+	}
+	buckets, _, err := ReadBuckets(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	s.referrers = namesInBuckets(buckets)
 	s.clusterSecret, err = c.Secret(ctx)
 	return s, err
 }
 
 // Create is like [Conn.CreateS3Key].
 func (s *S3KeyCreator) Create(ctx context.Context, k *S3Key, secret string) (_ string, err error) {
-	if err := cmp.Or(k.Check(), k.CheckCredentials(secret)); err != nil {
+	if err := cmp.Or(k.Check(), k.CheckCredentials(secret), checkNotExpired(k.Name, k.Expires)); err != nil {
 		return "", err
 	}
+	k.DataOnly, k.ReusesName = k.DataOnly || !k.Configure, k.ReusesName || s.reuses(k.Name)
 	if secret == "" {
 		k.AccessKey, secret = "ASH"+rand.Text()[:17], (rand.Text() + rand.Text())[:40]
 	}
@@ -215,7 +247,7 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		return err
 	}
 	missing := cmderr.Hintf(ashlar.E("S3 key", ashlar.NotExist, key, nil),
-		"`ashlar key list` lists all keys; only S3 keys can be changed, so replace any other key with a new one")
+		"`ashlar key list` lists all keys; only the rights of S3 keys can be changed, so replace any other key with a new one")
 	found := findS3Key(all, key)
 	if found == nil {
 		return missing
@@ -228,9 +260,14 @@ func (c *Conn) ChangeS3Key(ctx context.Context, key string, change func(*S3Key) 
 		if err := change(k); err != nil {
 			return err
 		}
-		k.Name, k.AccessKey, k.Sealed = was.Name, was.AccessKey, was.Sealed
+		k.Name, k.AccessKey, k.Sealed, k.ReusesName = was.Name, was.AccessKey, was.Sealed, was.ReusesName
 		if err := k.Check(); err != nil {
 			return err
+		}
+		if !k.Expires.Equal(was.Expires) {
+			if err := checkNotExpired(k.Name, k.Expires); err != nil {
+				return err
+			}
 		}
 		if k.CreateIn != was.CreateIn {
 			if err := c.checkCreateIn(ctx, k); err != nil {
@@ -276,7 +313,7 @@ func (k *S3Key) CheckCredentials(secret string) error {
 
 // Check refuses a key that is wrong in every cluster, and normalizes the others.
 func (k *S3Key) Check() error {
-	if err := (&KeyOptions{From: k.From}).Check(k.Name); err != nil {
+	if err := cmp.Or(checkKeyRanges(k.Name, k.From), checkName("key", k.Name), checkKeyDetails(k.Name, k.Owner, k.Expires)); err != nil {
 		return err
 	}
 	volume, dir, _ := strings.Cut(k.CreateIn, ":")
@@ -292,8 +329,6 @@ func (k *S3Key) Check() error {
 		rule = "a prefix is empty; to allow a whole bucket, write its name without a slash"
 	case k.ReadOnly && (k.CreateIn != "" || k.BypassGovernance):
 		rule = "a read-only key can neither create buckets nor bypass governance retention"
-	case k.DataOnly && k.CreateIn != "":
-		rule = "a data-only key cannot create buckets"
 	case (k.UID == nil) != (k.GID == nil):
 		rule = "the user ID and the group ID must be set together"
 	case k.CreateIn != "" && (volume == "" || !strings.HasPrefix(dir, "/") || !utf8.ValidString(dir)):
@@ -305,6 +340,7 @@ func (k *S3Key) Check() error {
 	if k.CreateIn != "" {
 		k.CreateIn = volume + ":" + rooted(dir)
 	}
+	k.Expires = k.Expires.UTC()
 	k.Buckets, k.From = append([]string{}, k.Buckets...), append([]netip.Prefix{}, k.From...)
 	for i, p := range k.From {
 		k.From[i] = p.Masked()
@@ -326,6 +362,9 @@ func (s *S3KeyCreator) resolve(ctx context.Context, k *S3Key) error {
 		return keyNameTaken(k.Name)
 	case other != "":
 		return ashlar.E("key", ashlar.Exist, k.Name, fmt.Errorf("the key %s has the same access key", other))
+	case s.revokedIDs[k.AccessKey] || s.revokedNames[k.AccessKey]: // a policy can name a key in both ways
+		return cmderr.Hintf(ashlar.E("key", ashlar.Exist, k.Name, fmt.Errorf("the key %s was revoked, and cannot be used again", k.AccessKey)),
+			"choose another access key, or have one generated")
 	case len(s.accessKeys) >= S3KeysMax:
 		return ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the cluster can have at most %d S3 keys", S3KeysMax))
 	}

@@ -122,13 +122,20 @@ func putSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 	})
 }
 
-// RemoveSMBUser deletes the password and the privileges of a user, which prevents new logins. It
+// RemoveSMBUser deletes the password and the privileges of a user, and removes the user from all shares. It
 // fails with [ashlar.NotExist] if there is no such user.
 func RemoveSMBUser(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	if smbUserName.MatchString(name) { // otherwise it may name a group
 		if err := RevokeSMBPrivileges(ctx, docs, name); err != nil && !errors.Is(err, ashlar.NotExist) {
 			return err
 		}
+	}
+	d, err := state.Find(ctx, docs, smbUserPrefix+strings.ToLower(name))
+	if err == nil && d.Version != 0 {
+		err = removeUserFromShares(ctx, docs, name)
+	}
+	if err != nil {
+		return err
 	}
 	return state.Remove(ctx, docs, "remove user", smbUserPrefix, strings.ToLower(name))
 }

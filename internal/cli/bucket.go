@@ -28,7 +28,7 @@ By default, every gateway serves every bucket on ports 9000 (HTTP) and 9443
 secret) from "ashlar key create --s3". "ashlar trust authority" prints the CA of
 the default HTTPS certificate.`,
 		`  ashlar bucket create backups main:/backups
-  ashlar key create restic --s3 --bucket backups --data-only`,
+  ashlar key create restic --s3 --bucket backups`,
 		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRetentionCmd(g), newBucketProxyCmd(g), newBucketRestoreCmd(g), newBucketRemoveCmd(g))
 }
 
@@ -120,6 +120,8 @@ type bucketDetails struct {
 	*admin.BucketInfo
 	Keys      []string `json:"keys"`      // names of the keys that may use the bucket or a part of it
 	Endpoints []string `json:"endpoints"` // URLs of the gateways
+
+	ownerRevoked bool
 }
 
 func detailsOfBucket(ctx context.Context, a *admin.Conn, b *admin.BucketInfo) (*bucketDetails, error) {
@@ -128,6 +130,7 @@ func detailsOfBucket(ctx context.Context, a *admin.Conn, b *admin.BucketInfo) (*
 		return nil, err
 	}
 	d := &bucketDetails{BucketInfo: b, Keys: []string{}}
+	d.ownerRevoked = !slices.ContainsFunc(keys, func(k admin.S3Key) bool { return k.IsOwner(&b.Bucket) })
 	for i := range keys {
 		if len(keys[i].Prefixes(&b.Bucket)) > 0 {
 			d.Keys = append(d.Keys, keys[i].Name)
@@ -151,7 +154,7 @@ func runBucketInfo(ctx context.Context, g *global, a *admin.Conn, name string) e
 	}
 	g.sayf("bucket: %s\ndirectory: %s\ncreated: %s", b.Name, b.Source(), b.Created.Local().Format(time.DateTime))
 	if b.Owner != "" {
-		g.sayf("owner: %s", b.Owner)
+		g.sayf("owner: %s", b.Owner+map[bool]string{true: " (revoked)"}[d.ownerRevoked])
 	}
 	g.sayf("versioning: %s\nobject lock: %s\naccess: %s", b.Versioning, objectLockText(b), bucketAccess(b))
 	if block := blockText(b.Block()); block != "" {
@@ -160,7 +163,7 @@ func runBucketInfo(ctx context.Context, g *global, a *admin.Conn, name string) e
 	if b.Location != "" {
 		g.sayf("location: %s", b.Location)
 	}
-	g.sayf("keys: %s\nendpoints: %s", orNone(strings.Join(d.Keys, ", ")), orNone(strings.Join(d.Endpoints, " ")))
+	g.sayf("keys: %s\nendpoints: %s", orNone(strings.Join(d.Keys, ", ")), orNone(strings.Join(secureEndpoints(d.Endpoints), " ")))
 	g.sayf("old versions and delete markers: %d\nunfinished uploads: %d\nunmapped objects: %d", b.Versions, b.Uploads, b.Unmapped)
 	for _, tag := range slices.Sorted(maps.Keys(b.Tags)) {
 		g.sayf("tag: %s=%s", tag, b.Tags[tag])

@@ -145,7 +145,7 @@ func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string,
 	if len(d.Keys) > 0 {
 		g.sayf("these keys may use all buckets, including this one: %s", strings.Join(d.Keys, ", "))
 	}
-	g.sayf("next: create a key with `ashlar key create NAME --s3 --bucket %s --data-only`", name)
+	g.sayf("next: create a key with `ashlar key create NAME --s3 --bucket %s`", name)
 	return nil
 }
 

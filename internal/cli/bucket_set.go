@@ -126,12 +126,16 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 			return err
 		}
 	}
+	keys, _, err := admin.ReadS3Keys(ctx, a)
+	if err != nil {
+		return err
+	}
 	_, err = admin.ChangeBucket(ctx, a, &b.Bucket, func(b *admin.Bucket) {
 		if o.hasPublicRead {
 			b.PublicRead = o.publicRead
 		}
 		if o.removePolicy || policyText != "" {
-			b.Policy, b.PolicyByOwner = policyText, false
+			b.SetPolicy(policyText, false, keys)
 		}
 		o.access.apply(b)
 	})

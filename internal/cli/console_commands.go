@@ -39,7 +39,7 @@ const bearerToken = "bearer token, if the server requires one"
 const (
 	backupFlagNames = "public-key every at time-zone keep keep-daily keep-weekly keep-monthly exclude full-every verify-every verify-parts grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
-	keyFlagNames    = "volume images provision read-only squash from admin encrypt s3 bucket data-only uid gid create-in bypass-governance access-key"
+	keyFlagNames    = "volume images all-volumes provision read-only squash from admin encrypt owner expires s3 bucket configure data-only inherit uid gid create-in bypass-governance access-key"
 	exportFlagNames = "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"
 	shareFlagNames  = "comment users to squash encrypt read-only guest hidden mode smb-only time-machine time-machine-size option"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
@@ -172,7 +172,7 @@ var offers = map[string]offer{
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: destroys, flags: "force unlisted"},
-	"key set":    {grant: changes, flags: "bucket read-only data-only from uid gid create-in bypass-governance clear"},
+	"key set":    {grant: changes, flags: "owner expires bucket read-only data-only from uid gid create-in bypass-governance inherit clear force"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 

@@ -44,7 +44,7 @@ var editors = map[string]editor{
 	"image resize":            {current: imageValues(imageSizeValues), names: 1, replaces: true},
 	"key set": {
 		current: viaAdmin(keyValues), names: 1, together: []string{"uid", "gid"},
-		emptied: map[string]string{"bucket": "clear=bucket", "from": "clear=from", "uid": "clear=uid", "gid": "clear=uid", "create-in": "clear=create-in"},
+		emptied: map[string]string{"bucket": "clear=bucket", "from": "clear=from", "uid": "clear=uid", "gid": "clear=uid", "create-in": "clear=create-in", "owner": "clear=owner", "expires": "expires=never"},
 	},
 	"metadata set": {current: metadataValues},
 	"pool set":     {current: poolValues, names: 1},
@@ -301,12 +301,15 @@ func keyValues(ctx context.Context, a *admin.Conn, call console.Call) settingVal
 		}
 		values := asFields(map[string]any{
 			"bucket": k.Buckets, "read-only": k.ReadOnly, "data-only": k.DataOnly, "from": texts(k.From), "uid": "", "gid": "",
-			"create-in": k.CreateIn, "bypass-governance": k.BypassGovernance,
+			"create-in": k.CreateIn, "bypass-governance": k.BypassGovernance, "owner": k.Owner, "expires": timeOrNever(k.Expires),
 		})
 		if cred, asOwner := k.Cred(); !asOwner {
 			values["uid"], values["gid"] = fmt.Sprint(cred.UID), fmt.Sprint(cred.GID)
 		}
 		return values
+	}
+	if k, _ := findClientKey(ctx, a, call.Args[0]); k != nil {
+		return keyDetailSettings(k.Owner, k.Expires)
 	}
 	return nil
 }

@@ -60,27 +60,12 @@ func (t *task) planBucket(ctx context.Context) error {
 	default:
 		t.run("Create the bucket", "bucket create", []string{name, dir.text}, "versioning", t.Answers["versioning"]).Quiet = true
 	}
-	t.planBucketKey(name, key)
-	return nil
-}
-
-// planBucketKey plans the key of a bucket, and the result of the task.
-func (t *task) planBucketKey(name, key string) {
-	// A key that is limited to data ends the option to downgrade, so it waits for the end of an upgrade.
-	upgraded := t.Status.Upgrade != nil && t.Status.Upgrade.Finished
-	t.run("Create the key", "key create", []string{key}, "s3", "true", "bucket", name, "data-only", map[bool]string{true: "true"}[upgraded]).Quiet = true
+	t.run("Create the key", "key create", []string{key}, "s3", "true", "bucket", name).Quiet = true
 	t.plan.Done, t.plan.Page, t.plan.PageName = "The bucket "+name+" is ready", "/bucket?name="+name, "Show the bucket"
 	t.plan.Finish = func(ctx context.Context, printed string) ([]console.Instruction, error) {
-		out := t.s3Instructions(ctx, name, printed)
-		if upgraded {
-			return out, nil
-		}
-		return slices.Insert(out, 1, console.Instruction{
-			Title: "The key is not limited to objects yet", Text: "ashlar key set " + key + " --data-only",
-			Note: "The key can also change the bucket's policy, lifecycle rules and versioning, and turn on object lock. " +
-				"The limit was not set, because the upgrade is not finished. Run this command after `ashlar upgrade finish`.",
-		}), nil
+		return t.s3Instructions(ctx, name, printed), nil
 	}
+	return nil
 }
 
 // existingBucket returns the bucket with a name, or nil. It fails if the name of the key is in use.
@@ -139,9 +124,6 @@ func (t *task) s3Instructions(ctx context.Context, bucket, printed string) []con
 	}}
 	if strings.HasPrefix(endpoint, "https:") {
 		out = slices.Insert(out, 1, authorityInstruction(authority))
-	}
-	if plain := byScheme["http"]; plain != "" && plain != endpoint {
-		out = append(out, console.Instruction{Title: "Without encryption", Note: "On a trusted network, a client can also use " + plain + "."})
 	}
 	if len(endpoints) == 0 {
 		return append(out, console.Instruction{Title: "No gateway serves S3 yet", Note: "The overview shows the reason. The bucket's page lists the endpoints later."})

@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"testing"
 	"testing/fstest"
 
@@ -37,23 +36,6 @@ func TestThePermissionsFormSavesOnlyTheFieldsThatTheUserChanged(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%q: the commands get %s, want %s", edited, got, want)
-		}
-	}
-}
-
-func TestTheBucketTaskSaysWhenItsKeyIsNotLimitedToObjects(t *testing.T) {
-	for _, finished := range []bool{false, true} {
-		st := &ashlar.Status{Upgrade: &ashlar.UpgradeStatus{Finished: finished}}
-		task := &task{Request: &console.Request{Status: st}, g: newConsoleGlobal(madeUpNode{madeUp: makeUp(1, 1, "a")}, console.Call{Status: st}, &console.Output{})}
-		task.planBucketKey("photos", "app")
-		result, err := task.plan.Finish(canceled(t.Context()), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		limited := task.plan.Steps[0].Call.Flags["data-only"] != nil
-		warned := slices.ContainsFunc(result, func(i console.Instruction) bool { return i.Text == "ashlar key set app --data-only" })
-		if limited != finished || warned == finished {
-			t.Errorf("upgrade finished: %v, key limited: %v, warning shown: %v", finished, limited, warned)
 		}
 	}
 }

@@ -344,6 +344,6 @@ func (t *task) smbInstructions(ctx context.Context, s *admin.Share, user string)
 	return slices.Concat(warnings, []console.Instruction{
 		{Title: "Windows", Note: "Enter this in the address bar of File Explorer. " + login, Text: `\\` + windows + `\` + s.Name},
 		{Title: "macOS", Note: "In the Finder, choose Go, and then Connect to Server. " + login, Text: "smb://" + unix + "/" + url.PathEscape(s.Name)},
-		{Title: "Linux", Note: "Run this as root. It needs the package cifs-utils.", Text: "mount -t cifs " + shellQuoted("//"+host+"/"+s.Name) + " /mnt -o " + shellQuoted(option)},
+		{Title: "Linux", Note: "Run this as root. It needs the package cifs-utils.", Text: "mount -t cifs " + shellQuoted("//"+host+"/"+s.Name) + " /mnt -o " + shellQuoted(option+",nosuid,nodev")},
 	}, failoverAdvice(fixed)), nil
 }

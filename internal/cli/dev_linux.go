@@ -115,7 +115,7 @@ To try iSCSI, add --target, which serves a small test image to this machine. The
 With --s3, every node is a gateway and serves S3 on its own HTTP and HTTPS
 ports. The command creates the bucket "demo", and a key that may use all buckets
 and create more. The buckets are directories under /buckets in the volume. The
-"ready" line shows the endpoint of n1 and the key, which stay the same after a
+"ready" line shows the HTTPS endpoint of n1 and the key, which stay the same after a
 restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
 "ashlar dev status -json" shows the endpoints of all nodes.
 
@@ -185,7 +185,7 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 		sayConsole(ctx, g, c.ClientFile())
 		if o.S3 {
 			s3 := c.S3Access(s)
-			line += fmt.Sprintf(" s3=%s access_key=%s secret_key=%s", s3.Endpoint, s3.AccessKey, s3.SecretKey)
+			line += fmt.Sprintf(" s3=%s access_key=%s secret_key=%s", s3.HTTPSEndpoint, s3.AccessKey, s3.SecretKey)
 			fmt.Fprintf(g.Err, "dev: to use S3, run: . %s && aws s3 ls s3://%s\n", s3.EnvFile, s3.Bucket)
 		}
 		if mountErr != nil {
@@ -344,7 +344,7 @@ func runDevStatus(ctx context.Context, g *global, dir string) error {
 		g.sayf("volume %s mounted at %s by pid %d", st.Volume, st.Mount, st.MountID)
 	}
 	if st.S3 != nil {
-		g.sayf("S3 at %s and %s; the key is in %s", st.S3.Endpoint, st.S3.HTTPSEndpoint, st.S3.EnvFile)
+		g.sayf("S3 at %s; the key and the CA are in %s", st.S3.HTTPSEndpoint, st.S3.EnvFile)
 	}
 	return nil
 }

@@ -22,6 +22,8 @@ type environment interface {
 	connect() (*admin.Conn, error)
 	// mountName returns the name of the cluster for an example of a mount, or anyCluster.
 	mountName() string
+	// userName names the person who runs the command.
+	userName() string
 	// clientConfig returns the configuration for a session, and the default volume, if any.
 	clientConfig() (conf client.Config, volume string, err error)
 	// endSession closes a session that has written no file.

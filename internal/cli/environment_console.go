@@ -47,6 +47,11 @@ func newConsoleGlobal(n consoleNode, call console.Call, out *console.Output) *gl
 // forPage reports whether the command fills a page. Otherwise a user has submitted its form.
 func (e *consoleEnv) forPage() bool { return e.call.By == "" }
 
+func (e *consoleEnv) userName() string {
+	user, _, _ := strings.Cut(e.call.By, " from ")
+	return user
+}
+
 // identity names the user and the command for the event log.
 func (e *consoleEnv) identity() client.Config {
 	conf := e.n.ClientConfig(console.SessionPrefix)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/user"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -159,4 +160,13 @@ func (terminalEnv) hidesFileNames() bool { return false }
 
 func (terminalEnv) completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc) {
 	_ = c.RegisterFlagCompletionFunc(flag, f) // fails only for a flag that does not exist
+}
+
+func (e terminalEnv) userName() string {
+	host, _ := os.Hostname() // the user alone is still useful
+	name := fmt.Sprint(os.Getuid())
+	if u, err := user.LookupId(name); err == nil {
+		name = u.Username
+	}
+	return cmp.Or(os.Getenv("SUDO_USER"), name) + "@" + host
 }

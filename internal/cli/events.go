@@ -73,12 +73,20 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	if d, err := config.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
-	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime, time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
-		}
+	if t, ok := parseLocalTime(text, now.Location()); ok {
+		return t, nil
 	}
 	return time.Time{}, usagef(`invalid --since %q: use an age such as 30m, 12h or 7d, or a time such as 2026-12-24 or "2026-12-24 18:00"`, text)
+}
+
+// parseLocalTime reads a date, with or without a time of day.
+func parseLocalTime(text string, zone *time.Location) (_ time.Time, ok bool) {
+	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime, time.RFC3339} {
+		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
 
 func runEvents(ctx context.Context, g *global, o eventsOptions) error {

@@ -31,7 +31,7 @@ Without Kerberos, the server trusts the user IDs that clients send. In that
 case, export a directory only to machines whose administrators you trust with
 all files in it.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
-  mount -t nfs -o vers=4.2 10.0.0.1:/main/projects /mnt      # on a client
+  mount -t nfs -o vers=4.2,nosuid,nodev 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
 		newExportAddCmd(g), newExportSetCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
 		newExportClientsCmd(g), newExportEvictCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
@@ -242,7 +242,7 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
 	}
-	options := "vers=4.2"
+	options := "vers=4.2,nosuid,nodev"
 	if !r.TakesSec(admin.SecSys) {
 		options, host = options+",sec="+r.Flavors()[0], "HOST" // of the principal nfs/HOST
 		fixed = false

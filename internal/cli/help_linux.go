@@ -35,7 +35,9 @@ var mountOptions = []helpEntry{
 	{"closesync", "Make the data written to a file durable before `close` returns."},
 	{"namesync", "Make each change to directory entries or attributes durable before the call returns, like `dirsync`. " +
 		"Together with `closesync`, there is one exception, which speeds up copying: if a program creates a file and sets its attributes, such as the mode, those become durable only when it closes the file."},
-	{"nodev, nosuid, noexec, nosymfollow", "`nodev` blocks device files. `nosuid` ignores setuid bits and file capabilities. `noexec` prevents running programs. `nosymfollow` prevents following symbolic links. " +
+	{"allow_suid, allow_dev", "`allow_suid` makes setuid bits and file capabilities work, and `allow_dev` makes device files work. Use them only if you trust everyone who can write to the volume. " +
+		"`ashlar mount` also accepts `suid` and `dev`, but mount(8) drops those."},
+	{"nodev, nosuid, noexec, nosymfollow", "`nodev` blocks device files, and `nosuid` ignores setuid bits and file capabilities. Both are the default. `noexec` prevents running programs. `nosymfollow` prevents following symbolic links. " +
 		"Unless root mounts the volume, `nodev` and `nosuid` always apply, and `nosymfollow` and `nodiratime` are ignored."},
 	{"ino32", "Show only inode numbers that fit into 32 bits, for 32-bit programs that were built without large file support. Two files can then show the same number."},
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
@@ -45,7 +47,7 @@ var mountOptions = []helpEntry{
 	{"keepstreams", "Keep the alternate data streams of a file in the trash when Samba deletes the file. " +
 		"Samba removes them first, so the mount sets them again if the same thread deletes the file within 10 seconds. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
-	{"remount", "As root, change these options of a mount: `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
+	{"remount", "As root, change these options of a mount: `ro`, `rw`, the access time options, `allow_suid`, `allow_dev`, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
 		"A remount fails if it adds `sync`, `dirsync`, `closesync` or `namesync`. To change these or any other option, unmount the volume and mount it again."},
 }
 

@@ -55,8 +55,11 @@ func newKeyListCmd(g *global) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "list", Short: "list the keys of clients and nodes",
-		Long: `Lists the valid keys of clients and nodes. For each key, BY shows who created it
-and MAY shows its rights. The ID of an S3 key is its access key.
+		Long: `Lists the keys of clients and nodes that are not revoked. For each key, BY shows
+who created it and MAY shows its rights. The ID of an S3 key is its access key.
+
+LAST-USED is the time of the last request or open connection. After a change of
+leader, it can be up to 15 minutes too early.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar key list
@@ -66,7 +69,7 @@ and MAY shows its rights. The ID of an S3 key is its access key.
 			return g.admin(func(a *admin.Conn) error { return runKeyList(c.Context(), g, a, all) })
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "include revoked keys, except S3 keys")
+	c.Flags().BoolVar(&all, "all", false, "include revoked keys")
 	return c
 }
 
@@ -83,16 +86,17 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 			entries = append(entries, keyEntry{Key: k, rights: "nothing: revoked " + k.Revoked.Format(time.DateTime)})
 		}
 	}
-	s3Keys, err := listS3Keys(ctx, a)
+	s3Keys, err := listS3Keys(ctx, a, all)
 	if err != nil {
 		return err
 	}
 	if entries = append(entries, s3Keys...); g.json {
 		return printJSON(g.Out, entries)
 	}
-	t := table.New("name", "id", "created", "by", "may").WithHidden("s3-key")
+	t := table.New("name", "id", "created", "by", "owner", "last-used", "expires", "may").WithHidden("editable")
 	for _, k := range entries {
-		t.Add(k.Name, k.ID, k.Created.Format(time.DateTime), k.By, k.rights, map[bool]string{true: k.Name}[k.S3 != nil])
+		created, editable := map[bool]string{true: timeOrNever(k.Created)}[!k.Created.IsZero()], k.Revoked.IsZero() && !strings.HasPrefix(k.Name, "node:")
+		t.Add(k.Name, k.ID, created, k.By, k.Owner, timeOrNever(k.LastUsed), timeOrNever(k.Expires), k.rights, map[bool]string{true: k.Name}[editable])
 	}
 	g.printTable(t)
 	return nil
@@ -105,10 +109,12 @@ func newKeyRevokeCmd(g *global) *cobra.Command {
 		Long: `Revokes a key permanently. Normally within a second, the connections that use
 the key are closed, their sessions end and their locks are released. Writes that
 are still buffered on the client are discarded. You can reuse the name for a new
-key.
+key, which gets none of the old key's rights. "ashlar config apply" never brings
+a revoked key back.
 
 For an S3 key, the gateways refuse all further requests, including those with
-presigned URLs. The key's buckets and objects remain.
+presigned URLs. Its access key cannot be used again. The key's buckets and
+objects remain.
 
 Use node:NAME to revoke the keys of a node, for example after its machine or
 disk was stolen or disposed of. If the node is still a member of the cluster,

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,9 +19,10 @@ import (
 
 type keyOptions struct {
 	admin.KeyOptions
-	from   []string
-	output string
-	s3     s3KeyOptions
+	from    []string
+	output  string
+	details keyDetailFlags
+	s3      s3KeyOptions
 }
 
 func newKeyCreateCmd(g *global) *cobra.Command {
@@ -31,32 +33,44 @@ func newKeyCreateCmd(g *global) *cobra.Command {
 generated locally and is stored only in this file. Copy the file to the client
 as /etc/ashlar/client.toml with mode 0600, or pass it with --cluster.
 
-By default, a key can read and write all volumes and images. It cannot create,
-snapshot or delete them, or otherwise administer the cluster. With --volume or
---images, it can use only the volumes and pools that you list.
+A key needs a scope. With --volume or --images, it can read and write the
+volumes and pools that you list. With --all-volumes, it can read and write all
+present and future volumes and images. Only a key with --admin can create,
+snapshot or delete volumes, or otherwise administer the cluster.
+
+With --expires, the cluster revokes the key at that time. "ashlar status" warns
+during the last 14 days if the key is in use.
 
 The rights are part of the key's certificate. To change them, create a new key
-and revoke the old one. You can change an S3 key with "ashlar key set".
+and revoke the old one. "ashlar key set" changes the owner and the expiry of any
+key, and the rights of an S3 key.
 
 ` + s3KeyHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
   ashlar key create kubernetes --provision --images default --volume main
-  ashlar key create ops --admin --output ~/ashlar.toml
-  ashlar key create restic --s3 --bucket backups/host1/ --data-only --output restic.env
+  ashlar key create ops --admin --owner anna --expires 90d --output ~/ashlar.toml
+  ashlar key create restic --s3 --bucket backups/host1/ --output restic.env
   ashlar key create team --s3 --create-in main:/buckets --uid 2001 --gid 2001`,
 		Args: args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {
+			if o.Owner = o.details.owner; !c.Flags().Changed("owner") {
+				o.Owner = g.userName()
+			}
 			if err := o.check(names[0]); err != nil {
 				return err
 			}
 			if err := o.s3.check(g, c); err != nil {
 				return err
 			}
+			if !o.s3.enabled && !o.Admin && !o.AllVolumes && len(o.Volumes)+len(o.Images) == 0 {
+				return usagef("a key needs a scope; give --volume VOLUME, --images POOL, --all-volumes or --admin")
+			}
 			return g.admin(func(a *admin.Conn) error { return runKeyCreate(c.Context(), g, a, names[0], &o) })
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.Volumes, "volume", nil, "restrict the key to this volume; may be repeated (default: all, or none with --images)")
+	f.StringSliceVar(&o.Volumes, "volume", nil, "allow the key to use this volume; may be repeated")
+	f.BoolVar(&o.AllVolumes, "all-volumes", false, "allow the key to use all present and future volumes and images")
 	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use the images of this pool; may be repeated")
 	f.BoolVar(&o.Provision, "provision", false, "also allow managing images and directory quotas, in only the listed pools and volumes")
 	f.BoolVar(&o.ReadOnly, "read-only", false, "allow only reads")
@@ -65,6 +79,7 @@ and revoke the old one. You can change an S3 key with "ashlar key set".
 	f.BoolVar(&o.Admin, "admin", false, "allow everything, including administration")
 	f.BoolVar(&o.Encrypt, "encrypt", false, "always encrypt this client's data in transit, regardless of \"ashlar trust encrypt\"")
 	f.StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml, or - with --s3)")
+	o.details.add(f, " (default: you)")
 	o.s3.addFlags(g, c)
 	g.completeFlag(c, "images", g.completeImagePools)
 	g.completeFlag(c, "volume", g.completeVolumeNames)
@@ -79,13 +94,21 @@ func (o *keyOptions) check(name string) error {
 	if o.Provision && (o.Admin || o.ReadOnly || o.Squash || len(o.Volumes)+len(o.Images) == 0) {
 		return usagef("--provision needs --images or --volume, and cannot be combined with --admin, --read-only or --squash")
 	}
+	if o.AllVolumes && len(o.Volumes)+len(o.Images) > 0 {
+		return usagef("--all-volumes cannot be combined with --volume or --images")
+	}
 	if len(o.Images) > 0 && o.Squash {
 		return usagef("--images cannot be combined with --squash, because images are owned by root")
 	}
 	if len(o.Volumes)+len(o.Images) > admin.KeyVolumesMax || len(o.from) > admin.KeyRangesMax {
 		return usagef("too many restrictions: a key can list at most %d volumes and pools, and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
 	}
-	return o.parseFrom()
+	return cmp.Or(o.parseFrom(), o.parseExpiry())
+}
+
+func (o *keyOptions) parseExpiry() (err error) {
+	o.Expires, err = o.details.expiry(time.Now())
+	return err
 }
 
 func (o *keyOptions) parseFrom() error {
@@ -148,7 +171,7 @@ func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o 
 	if g.json {
 		return printJSON(g.Out, map[string]string{"name": name, "id": info.ID, "file": file})
 	}
-	g.sayf("key %s may %s\nwritten: %s\nnext: copy the file to the client as %s, with mode 0600", name, keyRights(&info), file, config.DefaultClientFile)
+	g.sayf("key %s may %s\nwritten: %s\nnext: copy the file to the client as %s, with mode 0600", name, keyRights(&info)+untilText(info.Expires), file, config.DefaultClientFile)
 	return nil
 }
 

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,24 +21,27 @@ import (
 const s3SecretEnv = "ASHLAR_S3_SECRET_KEY"
 
 const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. It prints the
-access key and the secret as shell commands. To see the secret again, run
-"ashlar config export --secrets".
+access key, the secret, the HTTPS endpoint and the cluster's CA certificate as
+shell commands. To see the secret again, run "ashlar config export --secrets".
 
 An S3 key may use the buckets that you list with --bucket. "--bucket
 BUCKET/PREFIX" allows only the objects whose names begin with PREFIX. "--bucket
 '*'" allows all present and future buckets. If you remove a bucket and reuse its
 name, list it again with "ashlar key set". A bucket policy can allow more.
 
-Give applications keys with --data-only. Otherwise a key for a whole bucket may
-also change its policy, lifecycle rules and versioning, and turn on object lock.
+An S3 key is data-only: it can use objects, but cannot configure buckets. With
+--configure, a key for a whole bucket may also change its policy, lifecycle
+rules and versioning, and turn on object lock.
 
 File permissions also apply to S3 requests. By default, an S3 key acts as the
 user who owns the bucket's directory. Use --uid and --gid to choose another user.
 
 With --create-in, the key may create buckets through the S3 API, and owns those
-buckets. An owner may also bypass governance retention. If you revoke the key
-and create another with the same name and the same --create-in directory, the
-new key owns the buckets.
+buckets. An owner may configure them, and bypass governance retention.
+
+A new S3 key does not get the buckets of a revoked key with the same name, or
+the rights that existing bucket policies give to that name. To hand them over,
+add --inherit. The gateways refuse an expired S3 key until you extend it.
 
 To reuse credentials from another S3 server, give --access-key. Its secret is
 read from --secret-file, or else from ` + s3SecretEnv + `, or else from the
@@ -46,14 +51,15 @@ terminal or standard input.
 
 // The flags of "key create" that apply to only one kind of key.
 var (
-	s3KeyFlags     = []string{"bucket", "data-only", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
-	clientKeyFlags = []string{"volume", "images", "provision", "squash", "admin", "encrypt"}
+	s3KeyFlags     = []string{"bucket", "data-only", "configure", "inherit", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
+	clientKeyFlags = []string{"volume", "all-volumes", "images", "provision", "squash", "admin", "encrypt"}
 )
 
 // s3KeyOptions are the flags of "key create" for an S3 key.
 type s3KeyOptions struct {
 	enabled    bool
 	key        admin.S3Key
+	inherit    bool
 	uid, gid   string
 	secretFile string
 	secret     string
@@ -63,7 +69,9 @@ func (o *s3KeyOptions) addFlags(g *global, c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVar(&o.enabled, "s3", false, "create an access key and a secret for the S3 API")
 	f.StringArrayVar(&o.key.Buckets, "bucket", nil, "with --s3: allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
-	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not creating or configuring buckets")
+	f.BoolVar(&o.key.DataOnly, "data-only", false, "with --s3: allow using objects, but not configuring buckets; this is the default")
+	f.BoolVar(&o.key.Configure, "configure", false, "with --s3: also allow configuring the listed buckets, which includes publishing and locking them")
+	f.BoolVar(&o.inherit, "inherit", false, "with --s3: take over the buckets and policy rights of earlier keys with this name")
 	f.StringVar(&o.uid, "uid", "", "with --s3: act as this numeric user `ID` (default: the owner of the bucket's directory)")
 	f.StringVar(&o.gid, "gid", "", "with --s3: act as this numeric group `ID`; required with --uid")
 	f.StringVar(&o.key.CreateIn, "create-in", "", "with --s3: allow creating buckets, as directories in `VOLUME:/PATH`")
@@ -92,7 +100,7 @@ func (o *s3KeyOptions) check(g *global, c *cobra.Command) (err error) {
 	case o.secretFile != "" && o.key.AccessKey == "":
 		return usagef("--secret-file requires --access-key")
 	}
-	if err := o.parseRights(g); err != nil {
+	if err := o.parseRights(g, c); err != nil {
 		return err
 	}
 	prompt := ""
@@ -105,7 +113,15 @@ func (o *s3KeyOptions) check(g *global, c *cobra.Command) (err error) {
 }
 
 // parseRights completes the key from the flags that "key create" and "key set" share.
-func (o *s3KeyOptions) parseRights(g *global) (err error) {
+func (o *s3KeyOptions) parseRights(g *global, c *cobra.Command) (err error) {
+	switch dataOnly, configure := c.Flags().Changed("data-only"), c.Flags().Changed("configure"); {
+	case dataOnly && configure && o.key.DataOnly == o.key.Configure:
+		return usagef("--data-only and --configure contradict each other; give one of them")
+	case o.key.DataOnly && o.key.CreateIn != "":
+		return usagef("--data-only cannot be combined with --create-in, because a key may configure the buckets that it creates")
+	case dataOnly:
+		o.key.Configure = !o.key.DataOnly
+	}
 	if (o.uid == "") != (o.gid == "") {
 		return usagef("--uid and --gid must be given together")
 	}
@@ -149,17 +165,25 @@ func runS3KeyCreate(ctx context.Context, g *global, a *admin.Conn, name, file st
 		return err
 	}
 	k := &o.s3.key
-	k.Name, k.ReadOnly, k.From = name, o.ReadOnly, o.From
+	k.Name, k.ReadOnly, k.From, k.Owner, k.Expires = name, o.ReadOnly, o.From, o.Owner, o.Expires
 	secret, err := a.CreateS3Key(ctx, k, o.s3.secret)
 	if err != nil {
 		return err
 	}
+	if o.s3.inherit {
+		buckets = inheritForNewKey(ctx, g, a, k, buckets)
+	}
+	for i := range buckets {
+		if k.CouldInherit(&buckets[i]) {
+			fmt.Fprintf(g.Err, "ashlar: bucket %s refers to an earlier key named %s; to give those rights to the new key, run `ashlar key set %[2]s --inherit`\n", buckets[i].Name, name)
+		}
+	}
 	endpoints := awaitS3(ctx, g, a)
-	rights := s3KeyRights(k, buckets)
+	rights := s3KeyRights(k, buckets) + untilText(k.Expires)
 	text := fmt.Appendf(nil, "# key %s may %s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n",
 		name, ashlar.Escaped(rights), shellQuoted(k.AccessKey), shellQuoted(secret))
 	if len(endpoints) > 0 {
-		text = fmt.Appendf(text, "export AWS_ENDPOINT_URL=%s\n", shellQuoted(endpoints[0]))
+		text = append(text, s3EndpointCommands(ctx, a, endpoints[0])...)
 	}
 	result := map[string]any{"name": name, "id": k.AccessKey, "access_key": k.AccessKey, "endpoints": endpoints}
 	if file == "-" {
@@ -177,6 +201,19 @@ func runS3KeyCreate(ctx context.Context, g *global, a *admin.Conn, name, file st
 	}
 	g.sayf("key %s may %s\nwritten: %s\nnext: load the file into a shell with the command `.`, or copy its values to the S3 client", name, rights, file)
 	return nil
+}
+
+// inheritForNewKey returns the buckets after a key has inherited its rights. It only warns of a failure, because
+// the key's secret must still be shown.
+func inheritForNewKey(ctx context.Context, g *global, a *admin.Conn, k *admin.S3Key, before []admin.Bucket) []admin.Bucket {
+	_, err := a.InheritS3Rights(ctx, k)
+	after, _, readErr := admin.ReadBuckets(ctx, a)
+	if err = cmp.Or(err, readErr); err != nil {
+		fmt.Fprintf(g.Err, "ashlar: warning: cannot hand over the rights of earlier keys: %v\n", err)
+		return before
+	}
+	awaitS3Caches(ctx)
+	return after
 }
 
 // s3KeyBuckets describes the buckets that a key lists, and names those that it owns.
@@ -211,8 +248,8 @@ func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
 	}
 	add(len(scope) > 0 && k.ReadOnly, "read %s", strings.Join(scope, " "))
 	add(len(scope) > 0 && !k.ReadOnly, "read and write %s", strings.Join(scope, " "))
-	add(k.Configures(), "configure buckets")
-	add(k.DataOnly, "data only")
+	add(k.Configures() && !k.DataOnly, "configure buckets")
+	add(k.DataOnly && !k.ReadOnly && len(scope) > 0, "data only")
 	add(k.CreateIn != "", "create buckets in %s", k.CreateIn)
 	add(len(owned) > 0, "manage its own buckets (%d)", len(owned))
 	add(k.BypassGovernance, "bypass governance retention")
@@ -242,12 +279,16 @@ type s3KeyEntry struct {
 }
 
 // listS3Keys returns the entries of "key list" for the S3 keys.
-func listS3Keys(ctx context.Context, a *admin.Conn) ([]keyEntry, error) {
+func listS3Keys(ctx context.Context, a *admin.Conn, withRevoked bool) ([]keyEntry, error) {
 	keys, _, err := admin.ReadS3Keys(ctx, a)
 	if err != nil {
 		return nil, err
 	}
 	buckets, _, err := admin.ReadBuckets(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	uses, err := a.S3KeyUses(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -257,11 +298,24 @@ func listS3Keys(ctx context.Context, a *admin.Conn) ([]keyEntry, error) {
 		entries[i] = keyEntry{
 			Key: admin.Key{
 				Name: k.Name, ID: k.AccessKey, Volumes: []string{}, ReadOnly: k.ReadOnly, From: append([]netip.Prefix{}, k.From...),
-				Created: k.Created.Local(), By: k.By,
+				Created: k.Created.Local(), By: k.By, Owner: k.Owner, Expires: k.Expires.Local(), LastUsed: uses[k.AccessKey],
 			},
 			S3:     &s3KeyEntry{k.AccessKey, k.Buckets, k.UID, k.GID, k.CreateIn, k.BypassGovernance, k.DataOnly, k.Configures()},
 			rights: s3KeyRights(k, buckets),
 		}
+		if k.Expired(time.Now()) {
+			entries[i].rights = "nothing: expired"
+		}
 	}
-	return entries, nil
+	if !withRevoked {
+		return entries, nil
+	}
+	revoked, err := admin.ReadRevokedKeys(ctx, a)
+	for _, r := range revoked {
+		if r.S3 {
+			k := admin.Key{Name: r.Name, ID: r.ID, Volumes: []string{}, From: []netip.Prefix{}, Revoked: r.Revoked.Local(), LastUsed: uses[r.ID]}
+			entries = append(entries, keyEntry{k, &s3KeyEntry{AccessKey: r.ID, Buckets: []string{}}, "nothing: revoked " + timeOrNever(r.Revoked)})
+		}
+	}
+	return entries, err
 }

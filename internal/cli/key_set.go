@@ -2,78 +2,163 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 )
 
 // keyClearNames are the values of "key set --clear".
-var keyClearNames = []string{"bucket", "from", "uid", "create-in"}
+var keyClearNames = []string{"bucket", "from", "uid", "create-in", "owner"}
 
 type keySetFlags struct {
 	keyOptions
 	clear []string
+	force bool
 }
 
 func newKeySetCmd(g *global) *cobra.Command {
 	var o keySetFlags
 	c := &cobra.Command{
-		Use: "set NAME|ID", Short: "change some rights of an S3 key",
-		Long: `Changes the given rights of a key. Only S3 keys can be changed. The access key
-and the secret stay the same. --bucket and --from replace the whole list. To
-turn a setting off, write it as --read-only=false.
+		Use: "set NAME|ID", Short: "change the owner or expiry of a key, or the rights of an S3 key",
+		Long: `Changes the given settings of a key. --owner and --expires apply to client keys
+and S3 keys, and all other settings only to S3 keys. The key's credentials stay
+the same. --bucket and --from replace the whole list. To turn a setting off,
+write it as --read-only=false.
 
-A key owns only the buckets created under its name in its current --create-in
-directory. "ashlar key create --help" explains the settings.
+A change that gives the key more access or a longer life needs --force.
+
+A key owns only the buckets that it has created or inherited in its current
+--create-in directory. "ashlar key create --help" explains the settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key set restic --read-only
-  ashlar key set web --bucket photos --bucket videos --clear from`,
+  ashlar key set web --bucket photos --bucket videos --clear from --force
+  ashlar key set laptop --owner anna --expires 2027-12-24`,
 		Args: args(1, 1), ValidArgsFunction: g.completeKeys,
 		RunE: func(c *cobra.Command, a []string) error { return o.run(g, c, a[0]) },
 	}
 	f, k := c.Flags(), &o.s3.key
 	f.StringArrayVar(&k.Buckets, "bucket", nil, "allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
 	f.BoolVar(&k.ReadOnly, "read-only", false, "allow only reads")
-	f.BoolVar(&k.DataOnly, "data-only", false, "allow using objects, but not creating or configuring buckets")
+	f.BoolVar(&k.DataOnly, "data-only", false, "allow using objects, but not configuring buckets")
+	f.BoolVar(&k.Configure, "configure", false, "also allow configuring the listed buckets; the opposite of --data-only")
+	f.BoolVar(&o.s3.inherit, "inherit", false, "take over the buckets and policy rights of earlier keys with this name")
+	f.BoolVar(&o.force, "force", false, "allow a change that gives the key more access or a longer life")
+	o.details.add(f, "")
 	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated")
 	f.StringVar(&o.s3.uid, "uid", "", "act as this numeric user `ID`")
 	f.StringVar(&o.s3.gid, "gid", "", "act as this numeric group `ID`; required with --uid")
 	f.StringVar(&k.CreateIn, "create-in", "", "allow creating buckets, as directories in `VOLUME:/PATH`")
 	f.BoolVar(&k.BypassGovernance, "bypass-governance", false, "allow deleting objects that are under governance retention")
-	f.StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: bucket, from (allow any address), uid (act as the directory's owner) or create-in; may be repeated")
+	f.StringSliceVar(&o.clear, "clear", nil, "remove a `SETTING`: bucket, from (allow any address), uid (act as the directory's owner), create-in or owner; may be repeated")
 	g.completeFlag(c, "bucket", g.completeBuckets)
 	g.completeFlag(c, "clear", cobra.FixedCompletions(keyClearNames, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 func (o *keySetFlags) run(g *global, c *cobra.Command, name string) error {
-	if !givesFlag(c) {
+	if !givesFlag(c, "force") {
 		return usagef("nothing to set; give a flag such as --bucket or --read-only")
 	}
-	if err := cmp.Or(o.parseFrom(), o.s3.parseRights(g)); err != nil {
+	if err := cmp.Or(o.parseFrom(), o.parseExpiry(), o.s3.parseRights(g, c)); err != nil {
 		return err
 	}
 	return g.admin(func(a *admin.Conn) error {
-		buckets, _, err := admin.ReadBuckets(c.Context(), a)
+		k, err := findClientKey(c.Context(), a, name)
+		switch {
+		case err != nil:
+			return err
+		case k != nil && o.changesOnlyDetails(c):
+			return o.setClientKey(g, c, a, k)
+		}
+		return o.setS3Key(g, c, a, name)
+	})
+}
+
+// findClientKey returns the valid client or node key with a name or ID, or nil.
+func findClientKey(ctx context.Context, a *admin.Conn, name string) (*admin.Key, error) {
+	keys, err := a.Keys(ctx)
+	i := slices.IndexFunc(keys, func(k admin.Key) bool { return k.Revoked.IsZero() && (k.Name == name || k.ID == strings.ToLower(name)) })
+	if i < 0 {
+		return nil, err
+	}
+	return &keys[i], nil
+}
+
+func (o *keySetFlags) changesOnlyDetails(c *cobra.Command) bool {
+	return !givesFlag(c, "owner", "expires", "force", "clear") && !slices.ContainsFunc(o.clear, func(name string) bool { return name != "owner" })
+}
+
+func (o *keySetFlags) applyDetails(c *cobra.Command, owner *string, expires *time.Time) {
+	if slices.Contains(o.clear, "owner") {
+		*owner = ""
+	}
+	setIfGiven(c, "owner", owner, o.details.owner)
+	setIfGiven(c, "expires", expires, o.Expires)
+}
+
+// confirm refuses a change with which a key gains something, unless it is forced.
+func (o *keySetFlags) confirm(name string, gains ...string) error {
+	if o.force || len(gains) == 0 {
+		return nil
+	}
+	return hintf(failf(ashlar.Conflict, "cannot change key %s without --force: %s", name, strings.Join(gains, ", and ")), "add --force if you intend that")
+}
+
+func (o *keySetFlags) setClientKey(g *global, c *cobra.Command, a *admin.Conn, was *admin.Key) error {
+	k := *was
+	if o.applyDetails(c, &k.Owner, &k.Expires); admin.ExtendsExpiry(k.Expires, was.Expires) {
+		if err := o.confirm(k.Name, "the key would stay valid for longer"); err != nil {
+			return err
+		}
+	}
+	if err := a.SetKeyDetails(c.Context(), k.ID, k.Owner, k.Expires); err != nil {
+		return err
+	}
+	return g.printChangedSettings("key", k.Name, keyDetailSettings(was.Owner, was.Expires), keyDetailSettings(k.Owner, k.Expires))
+}
+
+func (o *keySetFlags) setS3Key(g *global, c *cobra.Command, a *admin.Conn, name string) error {
+	ctx := c.Context()
+	buckets, _, err := admin.ReadBuckets(ctx, a)
+	if err != nil {
+		return err
+	}
+	for _, entry := range o.s3.key.Buckets { // a wrong name is reported before the need for --force
+		if bucket, _, _ := strings.Cut(entry, "/"); entry != admin.AllBuckets {
+			if _, err := admin.ReadBucket(ctx, a, bucket); err != nil {
+				return err
+			}
+		}
+	}
+	var before settingValues
+	var now *admin.S3Key
+	if err := a.ChangeS3Key(ctx, name, func(k *admin.S3Key) error {
+		was := *k
+		before, now = keySettings(k, buckets), k
+		return cmp.Or(o.apply(c, k), k.Check(), o.confirm(k.Name, k.Gains(&was)...))
+	}); err != nil {
+		return err
+	}
+	after := keySettings(now, buckets)
+	if o.s3.inherit {
+		inherited, err := a.InheritS3Rights(ctx, now)
 		if err != nil {
 			return err
 		}
-		var was settingValues
-		var now *admin.S3Key
-		if err := a.ChangeS3Key(c.Context(), name, func(k *admin.S3Key) error {
-			was, now = keySettings(k, buckets), k
-			return o.apply(c, k)
-		}); err != nil {
-			return err
-		}
-		awaitS3Caches(c.Context())
-		return g.printChangedSettings("key", now.Name, was, keySettings(now, buckets))
-	})
+		after["inherited buckets"] = strings.Join(inherited, " ")
+	}
+	awaitS3Caches(ctx)
+	return g.printChangedSettings("key", now.Name, before, after)
 }
 
 func (o *keySetFlags) apply(c *cobra.Command, k *admin.S3Key) error {
@@ -87,6 +172,7 @@ func (o *keySetFlags) apply(c *cobra.Command, k *admin.S3Key) error {
 			k.UID, k.GID = nil, nil
 		case "create-in":
 			k.CreateIn = ""
+		case "owner": // see applyDetails
 		default:
 			return usagef("invalid --clear %q: must be one of %s", name, strings.Join(keyClearNames, ", "))
 		}
@@ -96,12 +182,18 @@ func (o *keySetFlags) apply(c *cobra.Command, k *admin.S3Key) error {
 	setIfGiven(c, "bucket", &k.BucketIDs, nil) // the names mean today's buckets
 	setIfGiven(c, "read-only", &k.ReadOnly, given.ReadOnly)
 	setIfGiven(c, "data-only", &k.DataOnly, given.DataOnly)
+	setIfGiven(c, "configure", &k.DataOnly, !given.Configure)
 	setIfGiven(c, "from", &k.From, o.From)
 	setIfGiven(c, "uid", &k.UID, given.UID)
 	setIfGiven(c, "gid", &k.GID, given.GID)
 	setIfGiven(c, "create-in", &k.CreateIn, given.CreateIn)
 	setIfGiven(c, "bypass-governance", &k.BypassGovernance, given.BypassGovernance)
+	o.applyDetails(c, &k.Owner, &k.Expires)
 	return nil
+}
+
+func keyDetailSettings(owner string, expires time.Time) settingValues {
+	return settingValues{"owner": owner, "expires": timeOrNever(expires)}
 }
 
 func keySettings(k *admin.S3Key, buckets []admin.Bucket) settingValues {
@@ -112,6 +204,7 @@ func keySettings(k *admin.S3Key, buckets []admin.Bucket) settingValues {
 		"read-only": strconv.FormatBool(k.ReadOnly), "bypass-governance": strconv.FormatBool(k.BypassGovernance),
 		"data-only": strconv.FormatBool(k.DataOnly),
 	}
+	maps.Copy(v, keyDetailSettings(k.Owner, k.Expires))
 	if cred, asOwner := k.Cred(); !asOwner {
 		v["uid"], v["gid"] = fmt.Sprint(cred.UID), fmt.Sprint(cred.GID)
 	}

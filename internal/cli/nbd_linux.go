@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -19,9 +20,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd/nbdimage"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
-
-// nbdPort is the one that NBD has.
-const nbdPort = "10809"
 
 func newNBDCmd(g *global) *cobra.Command {
 	return newNoun("nbd", "serve images to QEMU and other NBD clients",
@@ -60,11 +58,13 @@ An export stays bound to the image that had its name when the server started,
 even if you rename that image. To serve another image, restart the server. If you
 delete or replace a served file, all requests for it fail.
 
-Anyone who can connect can read and write the images. By default, that includes
-every user of this machine. With --socket and no --listen, only you and root can
-connect.
+By default, the server listens on a Unix socket that only you and root can open.
+Its path follows from the first image, so it stays the same after a restart. For
+root, it is in /run/ashlar-serve. For other users, it is in ashlar-serve under
+$XDG_RUNTIME_DIR, or else under ~/.cache.
 
-To serve over a network, use --listen. With --tls-cert, TLS is required unless
+To serve over TCP, use --listen. Anyone who can connect can then read and write
+the images, including every user of this machine. With --tls-cert, TLS is required unless
 you add --tls-optional. To authenticate clients, add --tls-clients.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -78,8 +78,8 @@ you add --tls-optional. To authenticate clients, add --tls-clients.
 		RunE: func(c *cobra.Command, a []string) error { return runNBDServe(c.Context(), g, o, a) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.listen, "listen", "", "TCP address to listen on (default 127.0.0.1:"+nbdPort+", unless you give --socket)")
-	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path")
+	f.StringVar(&o.listen, "listen", "", "TCP address to listen on, such as :10809")
+	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path (default: a private path, unless you give --listen)")
 	f.BoolVar(&o.readOnly, "read-only", false, "reject writes, and allow another process to write to the images")
 	f.BoolVar(&o.writeThrough, "write-through", false, "make each write durable before it is acknowledged")
 	f.StringVar(&o.cert, "tls-cert", "", "PEM file with the server's certificate")
@@ -123,10 +123,31 @@ func (o *nbdOptions) tls(g *global) (*tls.Config, error) {
 	return c, nil
 }
 
-// listeners listens where the options say.
-func (o *nbdOptions) listeners(ctx context.Context) (all []net.Listener, err error) {
+// defaultNBDSocket returns the path of the socket for an image, in a directory of this user.
+func defaultNBDSocket(image string) (_ string, err error) {
+	dir := os.Getenv("XDG_RUNTIME_DIR")
+	if os.Geteuid() == 0 {
+		dir = "/run"
+	} else if dir == "" {
+		dir, err = os.UserCacheDir()
+	}
+	if dir = filepath.Join(dir, "ashlar-serve"); err == nil {
+		err = os.MkdirAll(dir, 0o700)
+	}
+	if err != nil {
+		return "", hintf(err, "choose a path with --socket")
+	}
+	// An image's name can be too long for a socket, and can contain characters that a URI must escape.
+	digest := sha256.Sum256([]byte(image))
+	return filepath.Join(dir, fmt.Sprintf("%x.sock", digest[:8])), nil
+}
+
+// listeners listens where the options say. The default socket is named after image.
+func (o *nbdOptions) listeners(ctx context.Context, image string) (all []net.Listener, err error) {
 	if o.listen == "" && o.socket == "" {
-		o.listen = net.JoinHostPort("127.0.0.1", nbdPort)
+		if o.socket, err = defaultNBDSocket(image); err != nil {
+			return nil, err
+		}
 	}
 	if o.listen != "" {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", o.listen)
@@ -192,7 +213,7 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 	if err != nil {
 		return err
 	}
-	ls, err := o.listeners(ctx)
+	ls, err := o.listeners(ctx, names[0])
 	if err != nil {
 		return err
 	}

@@ -114,6 +114,9 @@ func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "remove an SMB user",
 		Long: `Deletes a user's SMB password and privileges, and closes the user's connections.
+It also removes the name from the users, "write list" and "admin users" of all
+shares, so that a later user with that name does not get those rights.
+
 The user's files remain. So does the Unix account, unless the gateways created it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/feature/dirpool"
 	"github.com/ashlarfs/ashlar/internal/master/feature/disks"
 	"github.com/ashlarfs/ashlar/internal/master/feature/eventlog"
+	"github.com/ashlarfs/ashlar/internal/master/feature/keydetails"
 	"github.com/ashlarfs/ashlar/internal/master/feature/keys"
 	"github.com/ashlarfs/ashlar/internal/master/feature/logarchive"
 	"github.com/ashlarfs/ashlar/internal/master/feature/loss"
@@ -39,6 +40,7 @@ type features struct {
 	buckets  *bucket.Manager
 	events   *eventlog.Log
 	keys     *keys.Manager
+	keyUses  *keydetails.Tracker
 	nfs      *nfs.Manager
 	reclaim  *reclaim.Reclaimer
 	records  *records.Watcher
@@ -58,6 +60,7 @@ func newFeatures(l *lead) *features {
 		buckets:  bucket.New(l),
 		events:   eventlog.New(l),
 		keys:     keys.New(l, cfg.Secret, cfg.Ring, cfg.Server.Peers),
+		keyUses:  keydetails.New(l, cfg.Ring, cfg.Server.Peers),
 		nfs:      nfs.New(l, gatewaySessions{l}),
 		reclaim:  reclaim.New(archive.ForCleanup()),
 		records:  records.New(l),
@@ -79,6 +82,7 @@ func newFeatures(l *lead) *features {
 		dirpool.New(l, space.AllowanceTime),
 		f.events.Feature(),
 		f.keys.Feature(),
+		f.keyUses.Feature(),
 		loss.New(l),
 		metabackup.New(l, m.store, archive, cfg.backupPlaces(), m.memberNames, f.keys.Version),
 		f.nfs.Feature(),

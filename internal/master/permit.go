@@ -31,6 +31,7 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 	if err := l.features.keys.Admit(ctx, r); err != nil {
 		return nil, l.m.wrap(err)
 	}
+	l.features.keyUses.Note(&r.Peer.Holder)
 	if err := l.permit(r); err != nil {
 		return nil, err
 	}

@@ -288,7 +288,10 @@ func (r *reconciliation) keepTrust(now int64) error {
 	if reopened {
 		r.note("the cluster secret admits nodes and clients again; when all nodes have certificates, run `ashlar trust retire-secret`")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return authority.RevokeS3KeysAgain(r.tx, now)
 }
 
 func (r *reconciliation) note(text string) { r.report.Notes = append(r.report.Notes, text) }

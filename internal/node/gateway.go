@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -98,12 +99,15 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	addresses, ready := startAddresses(n, c, g, samba, objects, dir)
 	nfsConf := nfsConfig(n, c)
 	nfsConf.Network, nfsConf.Ready, nfsConf.Reloader = addresses, ready, &r.exports
+	keyUses := state.NewKeyUses()
+	nfsConf.TLS.KeyUsed = func(id wire.KeyID) { keyUses.Note(id.Ref()) }
 	serversCtx, stopServers := context.WithCancel(context.WithoutCancel(ctx))
 	serversEnded := make(chan struct{})
 	go func() {
 		defer close(serversEnded)
 		var others sync.WaitGroup
 		defer others.Wait()
+		others.Go(func() { keyUses.Run(serversCtx, clock.Real, n.leader.Call) })
 		others.Go(func() {
 			dns.Run(serversCtx, dns.Config{Name: n.conf.Name, Documents: c, Addresses: addresses, ServesS3: objects.InUse, Logger: n.log})
 		})

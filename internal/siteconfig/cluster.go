@@ -24,6 +24,9 @@ type cluster struct {
 	force   bool // Options.Force
 	warn    func(string)
 	s3Keys  *admin.S3KeyCreator // nil until the first S3 key is created
+
+	keys        *keyIndex       // see review.knownKeys
+	fileBuckets map[string]bool // the buckets that the file lists
 }
 
 func openCluster(ctx context.Context, c *client.Client, warn func(string)) (*cluster, error) {

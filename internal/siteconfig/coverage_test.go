@@ -20,7 +20,7 @@ var exportedRecords = map[string]section{
 	"encryption": encryptionKind,
 	"export/":    exportKind, "export-keytab": keytabKind, "export-principal/": principalKind,
 	"image/": imageKind, "owner/": imageOwnerKind, "iscsi": discoveryKind, "portal/": portalKind, "target/": targetKind,
-	"predecessor/": trustKind, "s3key/": s3KeyKind, "s3retention": s3Kind, "s3proxies": s3Kind, "schedule/": scheduleKind, "zone/": zoneKind,
+	"predecessor/": trustKind, "revoked-key/": revokedKeyKind, "s3key/": s3KeyKind, "s3retention": s3Kind, "s3proxies": s3Kind, "schedule/": scheduleKind, "zone/": zoneKind,
 	"smb/privilege/": smbPrivilegeKind, "smb/server": smbKind, "smb/sid": smbKind, "smb/share/": shareKind, "smb/user/": smbUserKind,
 }
 

@@ -59,7 +59,8 @@ func Parse(name string, text []byte) (*File, error) {
 		return nil, invalidError(fmt.Sprintf("%s: the file is larger than %d MiB", name, FileMax>>20))
 	}
 	// A policy of several lines must not change when an editor saves the file with CRLF.
-	tables, err := config.DecodeTables(name, bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")))
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
+	tables, err := config.DecodeTables(name, text)
 	if err != nil {
 		return nil, err
 	}
@@ -76,6 +77,7 @@ func Parse(name string, text []byte) (*File, error) {
 	if len(problems) > 0 {
 		return nil, invalidError(name + ": " + strings.Join(problems, "\n"+name+": "))
 	}
+	f.keepOldKeyRights(text)
 	return f, nil
 }
 

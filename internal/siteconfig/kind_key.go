@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
@@ -20,42 +21,60 @@ import (
 
 // key has the rights of a client key.
 type key struct {
-	Name      string         `json:"name"`
-	Admin     bool           `json:"admin"`
-	Provision bool           `json:"provision"`
-	Volumes   []string       `json:"volumes"`
-	Images    []string       `json:"images"`
-	ReadOnly  bool           `json:"read_only"`
-	Squash    bool           `json:"squash"`
-	Encrypt   bool           `json:"encrypt"`
-	From      []netip.Prefix `json:"from"`
-	// ID lets a successor of the cluster accept the existing client file. Without it, a key needs a new file.
+	Name       string         `json:"name"`
+	Admin      bool           `json:"admin"`
+	Provision  bool           `json:"provision"`
+	AllVolumes bool           `json:"all_volumes"`
+	Volumes    []string       `json:"volumes"`
+	Images     []string       `json:"images"`
+	ReadOnly   bool           `json:"read_only"`
+	Squash     bool           `json:"squash"`
+	Encrypt    bool           `json:"encrypt"`
+	From       []netip.Prefix `json:"from"`
+	Owner      string         `json:"owner"`
+	Expires    time.Time      `json:"expires"`
+	// ID tells the key from others with its name. It lets a successor of the cluster accept the existing client file.
 	ID string `json:"id"`
 }
 
 func (k *key) options() *admin.KeyOptions {
-	return &admin.KeyOptions{Admin: k.Admin, Provision: k.Provision, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt, Volumes: k.Volumes, Images: k.Images, From: k.From}
+	return &admin.KeyOptions{
+		Admin: k.Admin, Provision: k.Provision, ReadOnly: k.ReadOnly, Squash: k.Squash, Encrypt: k.Encrypt,
+		AllVolumes: k.AllVolumes, Volumes: k.Volumes, Images: k.Images, From: k.From, Owner: k.Owner, Expires: k.Expires,
+	}
 }
+
+func isNodeKey(k *admin.Key) bool { return strings.HasPrefix(k.Name, "node:") }
 
 func (k *key) normalize() {
 	k.Volumes, k.Images = slices.Compact(slices.Sorted(slices.Values(k.Volumes))), slices.Compact(slices.Sorted(slices.Values(k.Images)))
 	k.From = convert(k.From, func(p *netip.Prefix) netip.Prefix { return p.Masked() })
+	k.AllVolumes, k.Expires = k.AllVolumes && !k.Admin, k.Expires.UTC()
 }
 
 func (c *cluster) keyFile(k *key) string { return filepath.Join(c.keyDir, k.Name+".toml") }
 
 var keyKind = &kind[key]{
-	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}, secrets: []string{"id"}},
+	kindInfo: kindInfo{name: "key", stage: Services, required: []string{"name"}, kept: []string{"id", "owner"}},
 	nameOf:   func(k *key) string { return k.Name },
 	read:     readKeys,
-	clean: func(_ context.Context, _ *review, want, have *key) error {
-		if want.normalize(); have != nil { // the key may have been replaced since the export
+	clean: func(ctx context.Context, r *review, want, have *key) error {
+		if err := r.skipEndedKey(ctx, want.ID, want.Expires, have != nil); err != nil {
+			return err
+		}
+		if want.normalize(); have != nil { // an earlier run may have given the key a new client file
 			want.ID = have.ID
+		}
+		if !want.Admin && !want.AllVolumes && len(want.Volumes)+len(want.Images) == 0 {
+			return errors.New("a key needs a scope; add volumes, images, all_volumes = true or admin = true")
 		}
 		return want.options().Check(want.Name)
 	},
 	check: checkKey,
-	put: func(ctx context.Context, c *cluster, want, _ *key) error {
+	put: func(ctx context.Context, c *cluster, want, have *key) error {
+		if have != nil {
+			return c.conn.SetKeyDetails(ctx, have.ID, want.Owner, want.Expires)
+		}
 		if want.ID != "" {
 			return c.conn.ImportKey(ctx, want.Name, want.ID, *want.options())
 		}
@@ -66,10 +85,11 @@ var keyKind = &kind[key]{
 func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 	keys, err := c.conn.Keys(ctx)
 	for _, listed := range keys {
-		if !listed.Revoked.IsZero() || strings.HasPrefix(listed.Name, "node:") {
+		if !listed.Revoked.IsZero() || isNodeKey(&listed) {
 			continue
 		}
 		k := key{Name: listed.Name, ID: listed.ID, Admin: listed.Admin, Provision: listed.Provision, ReadOnly: listed.ReadOnly, Squash: listed.Squash, Encrypt: listed.Encrypt, From: listed.From}
+		k.AllVolumes, k.Owner, k.Expires = len(listed.Volumes) == 0, listed.Owner, listed.Expires
 		for _, name := range listed.Volumes {
 			if pool, ok := strings.CutPrefix(name, "images:"); ok {
 				k.Images = append(k.Images, pool)
@@ -78,7 +98,7 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 			}
 		}
 		switch k.normalize(); {
-		case len(listed.Volumes) > 0 && len(k.Volumes)+len(k.Images) == 0: // empty lists would allow all volumes
+		case len(listed.Volumes) > 0 && len(k.Volumes)+len(k.Images) == 0:
 			c.warnf("key %s is left out, because all its volumes were deleted", k.Name)
 		case len(all) > 0 && all[len(all)-1].Name == k.Name: // possible after a metadata restore
 			c.warnf("a second key with the name %s is left out", k.Name)
@@ -90,12 +110,16 @@ func readKeys(ctx context.Context, c *cluster) (all []key, _ error) {
 }
 
 func checkKey(ctx context.Context, r *review, want, have *key) error {
+	if have != nil {
+		return checkKeyChange(r, want, have)
+	}
 	if err := r.claimKeyID(ctx, want); err != nil {
 		return err
 	}
 	switch {
-	case have != nil:
-		return errors.New("the rights of a key cannot be changed; choose another name, or revoke the key first")
+	case want.ID == "" && r.live.keys.revokedNames[want.Name]: // the file may be older than the revocation
+		r.manual("a key with this name was revoked, so it is left out; remove it from the file, or create the new key with `ashlar key create`")
+		return errManual
 	case want.Admin && (want.ReadOnly || want.Squash || len(want.Volumes)+len(want.Images) > 0):
 		return errors.New("an administrator key cannot be read-only, squashed or restricted to volumes")
 	case want.Name == "secret" || want.Name == "token":
@@ -129,8 +153,20 @@ func checkKey(ctx context.Context, r *review, want, have *key) error {
 	return nil
 }
 
+func checkKeyChange(r *review, want, have *key) error {
+	switch {
+	case slices.ContainsFunc(r.change.Settings, func(d Difference) bool { return d.Key != "owner" && d.Key != "expires" }):
+		return errors.New("the rights of a key cannot be changed; choose another name, or replace the key with `ashlar key revoke` and `ashlar key create`")
+	case !want.Expires.IsZero() && !want.Expires.After(time.Now()):
+		return errors.New("the expiry must be in the future")
+	case admin.ExtendsExpiry(want.Expires, have.Expires):
+		return r.risky("the key would stay valid for longer")
+	}
+	return nil
+}
+
 // claimKeyID removes the ID of a key whose client file cannot work in this cluster. That is the case if the
-// cluster has no predecessor, or already knows the ID, as it does after a revocation.
+// cluster has no predecessor, or already knows the ID.
 func (r *review) claimKeyID(ctx context.Context, k *key) error {
 	if k.ID == "" {
 		return nil

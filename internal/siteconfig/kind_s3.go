@@ -95,7 +95,8 @@ var bucketKind = &kind[bucket]{
 		all, err := c.conn.Buckets(ctx)
 		return convert(all, func(b *admin.BucketInfo) bucket { return bucket{*b} }), err
 	},
-	clean: func(_ context.Context, r *review, want, _ *bucket) error {
+	clean: func(_ context.Context, r *review, want, have *bucket) error {
+		keepKeyBindings(r, want, have)
 		if want.Path = rooted(want.Path); want.ObjectLock && !r.given("versioning") {
 			want.Versioning = admin.VersioningEnabled
 		}
@@ -257,11 +258,17 @@ var s3KeyKind = &kind[s3Key]{
 	kindInfo: kindInfo{
 		name: "s3_key", stage: Services,
 		required: []string{"name", "access_key"}, secrets: []string{"secret_key"}, fixed: []string{"access_key", "secret_key"},
+		kept: []string{"data_only", "owner"},
 	},
 	nameOf: func(k *s3Key) string { return k.Name },
 	read:   readS3Keys,
-	clean:  func(_ context.Context, _ *review, want, _ *s3Key) error { return want.Check() },
-	check:  checkS3Key,
+	clean: func(ctx context.Context, r *review, want, have *s3Key) error {
+		if have != nil {
+			want.ReusesName = have.ReusesName
+		}
+		return cmp.Or(want.Check(), r.skipEndedKey(ctx, want.AccessKey, want.Expires, have != nil))
+	},
+	check: checkS3Key,
 	put: func(ctx context.Context, c *cluster, want, have *s3Key) error {
 		if have == nil {
 			return c.createS3Key(ctx, want)
@@ -281,10 +288,21 @@ func (c *cluster) createS3Key(ctx context.Context, k *s3Key) error {
 		if err != nil {
 			return err
 		}
-		c.s3Keys = creator
+		c.s3Keys, creator.Trusted = creator, c.fileBuckets
 	}
+	k.Configure = !k.DataOnly
 	_, err := c.s3Keys.Create(ctx, &k.S3Key, k.SecretKey)
 	return err
+}
+
+// keepKeyBindings keeps the keys that an unchanged owner or policy means, unless the file names their IDs.
+func keepKeyBindings(r *review, want, have *bucket) {
+	if have != nil && want.Owner == have.Owner && !r.given("owner_id") {
+		want.OwnerID = have.OwnerID
+	}
+	if have != nil && want.Policy == have.Policy && !r.given("policy_keys") {
+		want.PolicyKeys = have.PolicyKeys
+	}
 }
 
 func readS3Keys(ctx context.Context, c *cluster) (all []s3Key, _ error) {
@@ -333,8 +351,13 @@ func checkS3Key(ctx context.Context, r *review, want, have *s3Key) (err error) {
 		err = cmp.Or(err, r.needUpgrade("data_only"))
 	}
 	switch {
-	case err != nil || have != nil:
+	case err != nil:
 		return err
+	case have != nil:
+		if gains := want.Gains(&have.S3Key); len(gains) > 0 {
+			return r.risky(strings.Join(gains, ", and "))
+		}
+		return nil
 	case want.SecretKey == "":
 		return missingSecret("secret_key")
 	}

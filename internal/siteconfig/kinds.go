@@ -14,7 +14,7 @@ var kinds = []section{
 	imageKind,
 	encryptionKind,
 	scrubKind, metadataBackupKind,
-	s3Kind, bucketKind, s3KeyKind, keyKind, quotaKind,
+	s3Kind, bucketKind, revokedKeyKind, s3KeyKind, keyKind, quotaKind,
 	directoryPoolKind,
 	userQuotaKind, groupQuotaKind,
 	addressKind, zoneKind,
@@ -44,5 +44,6 @@ var defaults = map[reflect.Type]any{
 	reflect.TypeFor[consoleUser]():      consoleUser{User: access.User{Role: access.Viewer}},
 	reflect.TypeFor[image]():            image{BlockSize: 512},
 	reflect.TypeFor[pool]():             pool{Domain: ashlar.DomainNode.String()},
+	reflect.TypeFor[s3Key]():            s3Key{S3Key: admin.S3Key{DataOnly: true}},
 	reflect.TypeFor[volume]():           volume{Pool: "default", Mode: "0755", ChunkSize: ashlar.DefaultPolicy.ChunkSize, StripeWidth: ashlar.DefaultPolicy.StripeWidth},
 }

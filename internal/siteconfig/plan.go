@@ -48,6 +48,10 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 		return nil, err
 	}
 	live.keyDir, live.force = o.KeyDir, o.Force
+	live.fileBuckets = map[string]bool{}
+	for _, b := range f.Buckets() {
+		live.fileBuckets[b.Name] = true
+	}
 	p := &planner{
 		options: o, extras: extras, live: live, changes: []Change{},
 		created: map[[2]string]bool{}, images: map[string]*client.ImageInfo{}, imagePools: map[string]bool{},

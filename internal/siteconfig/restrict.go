@@ -160,7 +160,7 @@ func (r *restriction) restrictKey(item string, raw rawItem) error {
 	err := cmp.Or(
 		r.keepElements(item, raw, "volumes", func(name string) error { return r.lacks(name + ":") }),
 		r.keepElements(item, raw, "images", func(pool string) error { return r.lacks(pool + "/") }))
-	if k, _ := keyKind.decode(raw, nil); len(k.Volumes)+len(k.Images) == 0 { // empty lists would allow all volumes
+	if k, _ := keyKind.decode(raw, nil); len(k.Volumes)+len(k.Images) == 0 {
 		return err
 	}
 	return nil

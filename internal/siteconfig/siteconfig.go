@@ -90,7 +90,7 @@ func Export(ctx context.Context, c *client.Client, o ExportOptions) ([]byte, err
 		return nil, err
 	}
 	var b strings.Builder
-	b.WriteString("# The configuration of an Ashlar cluster, for `ashlar config apply`.\n")
+	b.WriteString(exportHeading + keysHeading)
 	if o.Secrets {
 		b.WriteString("# This file contains secrets.\n")
 	}

@@ -20,6 +20,8 @@ const s3Gateways = "s3gateway/"
 type S3Gateway struct {
 	// Endpoints lists the URLs at which the gateway listens, without floating addresses.
 	Endpoints []string `json:"endpoints,omitempty"`
+	// OwnCertificate means that the administrator has supplied the certificate for HTTPS, so the cluster's CA has not signed it.
+	OwnCertificate bool `json:"own_certificate,omitempty"`
 	// Problem is the reason why some or all S3 clients cannot use the gateway, or empty.
 	Problem string `json:"problem,omitempty"`
 	// Lifecycle is the error of the gateway's last run of the lifecycle rules, or empty.

@@ -78,6 +78,7 @@ const (
 	RiskSMB               = "smb"
 	RiskS3                = "s3"
 	RiskS3Lifecycle       = "s3_lifecycle"
+	RiskKeyExpiring       = "key_expiring"
 	RiskAlertUndelivered  = "alert_undelivered"
 	RiskOther             = "other" // said by a leader of a release without kinds
 )

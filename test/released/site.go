@@ -74,12 +74,18 @@ func (c *Cluster) makeClonesVolume(ctx context.Context) error {
 	if err := os.WriteFile(local, clonedData(), 0o644); err != nil {
 		return err
 	}
+	widenKey := "key set objects --bucket " + PlainBucket + " --bucket " + LockedBucket + " --bucket " + importedBucket
+	if help, err := c.Run(ctx, "key", "set", "--help"); err != nil {
+		return err
+	} else if strings.Contains(help, "--force") { // since 0.16.0
+		widenKey += " --force"
+	}
 	if err := c.runAll(ctx,
 		"volume create "+clonesVolume,
 		"fs cp "+local+" "+clonesVolume+":/original",
 		"fs snapshot "+clonesVolume+":/original "+clonesVolume+":/clone",
 		"bucket create "+importedBucket+" "+clonesVolume+":/objects --versioning",
-		"key set objects --bucket "+PlainBucket+" --bucket "+LockedBucket+" --bucket "+importedBucket,
+		widenKey,
 	); err != nil {
 		return err
 	}

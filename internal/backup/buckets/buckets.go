@@ -281,7 +281,7 @@ func (r *restorer) create(ctx context.Context, b *bucketCopy, name string, saved
 	if err := admin.CheckBucketName(name); err != nil {
 		return nil, err
 	}
-	record := admin.Bucket{Name: name, ID: b.state.ID, Volume: r.volume, Path: b.path, Created: saved.Created, Owner: saved.Owner}
+	record := admin.Bucket{Name: name, ID: b.state.ID, Volume: r.volume, Path: b.path, Created: saved.Created, Owner: saved.Owner, OwnerID: saved.OwnerID}
 	if name != b.state.Name || !b.known {
 		record.ID = b.newID(b.state.ID, name)
 	}
@@ -329,7 +329,7 @@ func (r *restorer) fill(ctx context.Context, b *bucketCopy, target, saved *admin
 		x.ACLs, x.PublicACL, x.Location = x.ACLs || saved.ACLs, x.PublicACL || saved.PublicACL, cmp.Or(x.Location, saved.Location)
 		x.PublicAccessBlock = cmp.Or(x.PublicAccessBlock, saved.PublicAccessBlock)
 		if x.Policy == "" {
-			x.PolicyByOwner = saved.PolicyByOwner
+			x.PolicyByOwner, x.PolicyKeys = saved.PolicyByOwner, saved.PolicyKeys
 		}
 		x.PublicRead = x.PublicRead || saved.PublicRead
 		x.Policy, x.CORS, x.Lifecycle = cmp.Or(x.Policy, saved.Policy), cmp.Or(x.CORS, saved.CORS), cmp.Or(x.Lifecycle, saved.Lifecycle)

@@ -57,7 +57,7 @@ func TestOnACluster(t *testing.T) {
 		f.Check(err)
 		defer clients[n].Close(f.Ctx)
 	}
-	_, text, err := clients[0].Admin().CreateKey(f.Ctx, "user", admin.KeyOptions{})
+	_, text, err := clients[0].Admin().CreateKey(f.Ctx, "user", admin.KeyOptions{AllVolumes: true})
 	f.Check(err)
 	userFile := filepath.Join(f.Dir, "user.conf")
 	f.Check(os.WriteFile(userFile, text, 0o600))

@@ -17,6 +17,8 @@ type TLS struct {
 	CertificateFile, KeyFile string
 	// IdentifyPredecessorKey, unless nil, identifies a certificate that the cluster's CA has not signed.
 	IdentifyPredecessorKey func(certificate []byte) (wire.Holder, error)
+	// KeyUsed, unless nil, is called for each request whose key is accepted.
+	KeyUsed func(wire.KeyID)
 }
 
 // Certificate implements oncrpc.Securer.
@@ -58,6 +60,8 @@ func (c *request) keyRefused() bool {
 	err := c.s.tls.Ring.Admits(c.key(), c.call.Conn.Remote.String())
 	if err != nil {
 		c.s.log.Info("nfs: rejected a client's TLS key", "client", c.call.Conn.Remote, "err", err)
+	} else if c.s.tls.KeyUsed != nil {
+		c.s.tls.KeyUsed(c.key().ID)
 	}
 	return err != nil
 }

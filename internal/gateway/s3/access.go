@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
@@ -64,10 +65,14 @@ func (r *request) authenticate() error {
 	if err := r.signature.Verify(r.in, k.secret, r.hostBucket); err != nil {
 		return err
 	}
+	if k.Expired(r.now()) {
+		return s3err.AccessDenied.New("Access Denied because the key expired at %s.", k.Expires.Format(time.RFC3339))
+	}
 	if !k.Admits(r.origin.addr) {
 		return s3err.AccessDenied.New("Access Denied because the key must not be used from the address %s.", r.origin.addr)
 	}
 	r.caller = k
+	r.server.keyUses.Note(k.ref)
 	if !r.conn.admit(false) {
 		return errSlowDown
 	}
@@ -130,8 +135,9 @@ func (r *request) view(c *bucketConfig, p permission) (*bucket.Bucket, error) {
 		switch {
 		case k.ReadOnly:
 			return nil, s3err.AccessDenied.New("Access Denied because the key is read-only.")
-		case k.DataOnly && !changesData(p.action):
-			return nil, s3err.AccessDenied.New("Access Denied because the key is data-only, so it cannot configure buckets.")
+		case k.DataOnly && !changesData(p.action) && !k.Owns(&c.Bucket):
+			return nil, s3err.AccessDenied.New("Access Denied because the key is data-only, so it cannot configure buckets. " +
+				"An administrator can allow that with `ashlar key set NAME --configure --force`.")
 		}
 	}
 	decision, selected, err := r.decide(c, &p)
@@ -205,7 +211,11 @@ func (r *request) decide(c *bucketConfig, p *permission) (decision policy.Decisi
 	if p.object != nil {
 		q.ExistingTags = p.object.Info.Tags
 	}
-	if decision = c.policy.Evaluate(&q); decision != policy.Allow {
+	if decision = c.policy.Evaluate(&q); decision == policy.Allow && r.caller != nil && !r.caller.NamedInPolicy(&c.Bucket) {
+		q.KeyName = policy.UnknownKey // the name still counts where it denies
+		decision = c.policy.Evaluate(&q)
+	}
+	if decision != policy.Allow {
 		return decision, false, nil
 	}
 	if selected = c.policy.SelectsCaller(&q); onPolicy && !selected { // the key could add its own name

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -97,6 +98,8 @@ func TestOnACluster(t *testing.T) {
 		{"a key has only its rights", (*world).keyRights},
 		{"a user's quota limits the uploads of a key", (*world).userQuota},
 		{"a policy allows and denies", (*world).policies},
+		{"a new key does not get the policy rights of its name", (*world).reusedKeyNames},
+		{"a name in an older policy only denies", (*world).namesWithoutKeys},
 		{"a public policy gives a key the rights of an anonymous client", (*world).publicPolicies},
 		{"no indirect path gives a user more than the live file", (*world).indirectPaths},
 		{"a data-only key cannot configure its bucket", (*world).dataOnly},
@@ -155,7 +158,7 @@ func (c *cluster) newName() string {
 
 // newKey creates a key, and returns a client of the world's gateway with it.
 func (w *world) newKey(k admin.S3Key) *s3test.Client {
-	k.Name = w.newName()
+	k.Name, k.Configure = cmp.Or(k.Name, w.newName()), !k.DataOnly
 	secret, err := w.admin.CreateS3Key(w.ctx, &k, "")
 	w.must(err)
 	return &s3test.Client{Endpoint: "http://" + w.addr, AccessKey: k.AccessKey, Secret: secret}

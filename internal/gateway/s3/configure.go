@@ -160,12 +160,16 @@ func (r *request) putPolicy() error {
 	if r.config.Block().BlockPublicPolicy && p.Public() {
 		return blocked("BlockPublicPolicy")
 	}
-	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy, b.PolicyByOwner = string(data), r.caller.Owns(b) })
+	keys, _, err := admin.ReadS3Keys(r.ctx, r.server.admin)
+	if err != nil {
+		return err
+	}
+	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.SetPolicy(string(data), r.caller.Owns(b), keys) })
 }
 
 // deletePolicy serves DeleteBucketPolicy.
 func (r *request) deletePolicy() error {
-	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.Policy, b.PolicyByOwner = "", false })
+	return r.configure(http.StatusNoContent, func(b *admin.Bucket) { b.SetPolicy("", false, nil) })
 }
 
 // getPolicyStatus serves GetBucketPolicyStatus.

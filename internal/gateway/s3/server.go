@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
@@ -62,6 +63,7 @@ type Server struct {
 	acceptor *socket.Acceptor
 	admin    *admin.Conn
 	catalog  *catalog
+	keyUses  *state.KeyUses
 	hostID   string        // see Config.Cluster
 	requests atomic.Uint64 // the last request ID
 	ctx      context.Context
@@ -88,6 +90,8 @@ func New(conf Config) *Server {
 	s.requests.Store(uint64(conf.Clock.Wall()))
 	s.admin = plumbing.BucketConn(conf.Store, conf.Secret)
 	s.catalog = newCatalog(&s.conf, s.admin)
+	s.keyUses = state.NewKeyUses()
+	s.tasks.Go(func() { s.keyUses.Run(s.ctx, conf.Clock, conf.Store.Route().Call) })
 	s.tasks.Go(func() { s.catalog.run(s.ctx) })
 	s.tasks.Go(func() { s.catalog.watch(s.ctx, admin.BucketDocuments) })
 	s.tasks.Go(func() { s.catalog.watch(s.ctx, admin.S3KeyDocuments) })

@@ -59,6 +59,7 @@ func (c *bucketConfig) ref(asOwner bool) wire.BucketRef {
 type accessKey struct {
 	admin.S3Key
 	secret *sigv4.Secret
+	ref    wire.KeyRef
 }
 
 // update returns the snapshot of the given documents. It parses only those that have changed.
@@ -128,7 +129,7 @@ func parseKey(conf *Config, d ashlar.Document) (*accessKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.secret = sigv4.NewSecret(secret)
+	k.secret, k.ref = sigv4.NewSecret(secret), wire.S3KeyRef(k.AccessKey)
 	return k, nil
 }
 
@@ -139,7 +140,7 @@ type owner struct{ id, name string }
 var clusterOwner = owner{"ashlar", "ashlar"}
 
 func (s *snapshot) ownerOf(c *bucketConfig) owner {
-	if k := s.byName[c.Owner]; k != nil {
+	if k := s.byName[c.Owner]; k != nil && k.IsOwner(&c.Bucket) {
 		return owner{k.AccessKey, k.Name}
 	}
 	return clusterOwner

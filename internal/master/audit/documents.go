@@ -64,6 +64,7 @@ var families = []family{
 	{prefix: ownerPrefix, kind: wire.EventImage, shared: true},
 	{prefix: "portal/", kind: wire.EventTarget, label: "portal ", quiet: []string{"addr", "made"}},
 	{prefix: "predecessor/", kind: wire.EventTrust, label: "predecessor ", secret: true},
+	{prefix: "revoked-key/"},
 	{prefix: "s3gateway/"},
 	{prefix: s3KeyPrefix, kind: wire.EventKey, quiet: []string{"name", "sealed", "bucket_ids", "created", "created_by"}},
 	{prefix: "s3lifecycle"},

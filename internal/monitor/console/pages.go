@@ -215,7 +215,7 @@ var pages = []*page{
 			each:    []action{{"Edit", "export principal add: {principal}"}, {"Remove", "export principal remove: {principal}"}},
 		},
 	}},
-	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"Create a bucket with a key", "/task/bucket"}, {"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true --data-only=true"}}, panels: []panel{
+	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"Create a bucket with a key", "/task/bucket"}, {"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true"}}, panels: []panel{
 		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients.", each: []action{{"Edit", "bucket set: {bucket}"}}},
 		{title: "Object lock", command: "bucket retention status", every: seldom, actions: []action{{"Edit", "bucket retention set"}}},
 		{title: "Proxies", command: "bucket proxy status", every: seldom, actions: []action{{"Edit", "bucket proxy set"}}},
@@ -260,7 +260,7 @@ var pages = []*page{
 			each:    []action{{"Edit", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
 		},
 		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
-		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Edit", "key set: {s3-key}"}, {"Revoke", "key revoke: {id}"}}},
+		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Edit", "key set: {editable}"}, {"Revoke", "key revoke: {id}"}}},
 		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Edit", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
 	}},
 	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},

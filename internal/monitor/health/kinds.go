@@ -88,6 +88,7 @@ var runbooks = map[string]string{
 	wire.RiskSourceMissing:     "troubleshoot/problems.md#source_missing",
 	wire.RiskSMB:               "operations/smb.md",
 	wire.RiskS3:                "troubleshoot/problems.md#s3",
+	wire.RiskKeyExpiring:       "troubleshoot/problems.md#key_expiring",
 	wire.RiskS3Lifecycle:       "troubleshoot/problems.md#s3_lifecycle",
 	wire.RiskAlertUndelivered:  "operations/alerts.md#delivery",
 	wire.RiskOther:             "troubleshoot/problems.md#other",

@@ -80,7 +80,7 @@ func prepareAndMount(ctx context.Context, h handle, d disk, dir string, o *spec.
 			return fmt.Errorf("cannot mount %s: %w; take a snapshot, and run `e2fsck %s` on this node", h, err, d.path())
 		}
 	}
-	if err := mount(ctx, found, d.path(), dir, slices.Concat(f.options, o.MountFlags)); err != nil {
+	if err := mount(ctx, found, d.path(), dir, slices.Concat(safeOptions, f.options, o.MountFlags)); err != nil {
 		return fmt.Errorf("cannot mount %s: %w; check the storage class's mountOptions and the node's kernel log", h, err)
 	}
 	return nil

@@ -44,6 +44,9 @@ func occupied(m drive.Mount) error {
 	return errorf(codes.AlreadyExists, "%s already has a different mount: %s (%s, %s)", m.Dir, m.Source, m.Type, m.Options[0])
 }
 
+// safeOptions precede the options of a volume, so that a storage class can override them with suid and dev.
+var safeOptions = []string{"nosuid", "nodev"}
+
 func mount(ctx context.Context, fsType, source, dir string, options []string) error {
 	_, err := run(ctx, "mount", "-t", fsType, "-o", strings.Join(options, ","), "--", source, dir)
 	return err
@@ -67,7 +70,7 @@ func mountNFS(ctx context.Context, h handle, published map[string]string, dir st
 	if !strings.Contains(strings.Join(flags, ","), "vers=") {
 		options = append(options, "vers=4.2")
 	}
-	if err := mount(ctx, "nfs", source, dir, append(options, flags...)); err != nil {
+	if err := mount(ctx, "nfs", source, dir, slices.Concat(safeOptions, options, flags)); err != nil {
 		return fmt.Errorf("cannot mount %s: %w; check the storage class's mountOptions and %q, and that `ashlar export list` shows %s:/ for this node",
 			source, err, keyExport, h.container)
 	}
@@ -97,9 +100,19 @@ func bind(ctx context.Context, source, target string, readOnly bool) error {
 	}
 	options := []string{"bind"}
 	if readOnly {
-		options = append(options, "ro")
+		staged, _, err := drive.MountAt(source)
+		if err != nil {
+			return err
+		}
+		options = readOnlyBind(staged)
 	}
 	return mount(ctx, "none", source, target, options)
+}
+
+// readOnlyBind returns the options for a read-only bind mount of m. Such a mount loses the flags that it does not repeat.
+func readOnlyBind(m drive.Mount) []string {
+	kept := slices.DeleteFunc([]string{"nosuid", "nodev", "noexec"}, func(o string) bool { return !slices.Contains(m.Options, o) })
+	return append(kept, "bind", "ro")
 }
 
 // completeBind checks an existing mount. A read-only bind mount takes two steps, and the second may be missing.
@@ -114,7 +127,7 @@ func completeBind(ctx context.Context, source string, from fs.FileInfo, m drive.
 	case !os.SameFile(from, to), isReadOnly(m) && !readOnly && !isReadOnly(staged):
 		err = occupied(m)
 	case readOnly && !isReadOnly(m):
-		_, err = run(ctx, "mount", "-o", "remount,bind,ro", "--", m.Dir)
+		_, err = run(ctx, "mount", "-o", "remount,"+strings.Join(readOnlyBind(staged), ","), "--", m.Dir)
 	}
 	return err
 }

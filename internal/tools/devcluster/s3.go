@@ -56,24 +56,44 @@ func (c *Cluster) S3Access(s *State) *S3Access {
 	}
 }
 
-// script returns the contents of the EnvFile. It does not set AWS_CA_BUNDLE, which would replace
-// the system's CA certificates.
+// script returns the contents of the EnvFile.
 func (a *S3Access) script() []byte {
 	b := []byte("# S3 settings of a local Ashlar cluster. To use them in a shell, run: . THIS-FILE\n")
 	for _, v := range [][2]string{
-		{"AWS_ENDPOINT_URL", a.Endpoint}, {"AWS_ACCESS_KEY_ID", a.AccessKey}, {"AWS_SECRET_ACCESS_KEY", a.SecretKey},
+		{"AWS_ENDPOINT_URL", a.HTTPSEndpoint}, {"AWS_CA_BUNDLE", a.bundleFile()}, {"CURL_CA_BUNDLE", a.bundleFile()},
+		{"AWS_ACCESS_KEY_ID", a.AccessKey}, {"AWS_SECRET_ACCESS_KEY", a.SecretKey},
 		{"AWS_REGION", a.Region}, {"AWS_DEFAULT_REGION", a.Region},
-		{"S3_BUCKET", a.Bucket}, {"S3_HTTPS_URL", a.HTTPSEndpoint}, {"S3_CA_FILE", a.CAFile},
+		{"S3_BUCKET", a.Bucket}, {"S3_HTTP_URL", a.Endpoint}, {"S3_HTTPS_URL", a.HTTPSEndpoint}, {"S3_CA_FILE", a.CAFile},
 	} {
 		b = fmt.Appendf(b, "export %s='%s'\n", v[0], strings.ReplaceAll(v[1], "'", `'\''`))
 	}
 	return b
 }
 
+// bundleFile has the cluster's CA and the system's CAs, so that a shell with the EnvFile still trusts other servers.
+func (a *S3Access) bundleFile() string { return filepath.Join(filepath.Dir(a.CAFile), "ca-bundle.pem") }
+
+// systemAuthorities returns the CA certificates of this machine, if they are in one of the usual files.
+func systemAuthorities() []byte {
+	for _, file := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"} {
+		if text, err := os.ReadFile(file); err == nil {
+			return text
+		}
+	}
+	return nil
+}
+
+func newS3Credentials() *S3Credentials {
+	return &S3Credentials{AccessKey: "ASH" + rand.Text()[:17], SecretKey: (rand.Text() + rand.Text())[:40]}
+}
+
+// errS3KeyRevoked means that the cluster never accepts the credentials again.
+var errS3KeyRevoked = errors.New("the S3 key was revoked")
+
 // addS3 gives every node its S3 ports, and the cluster its credentials. The nodes must be gateways.
 func (s *State) addS3(kept ports) error {
 	if s.S3 == nil {
-		s.S3 = &S3Credentials{AccessKey: "ASH" + rand.Text()[:17], SecretKey: (rand.Text() + rand.Text())[:40]}
+		s.S3 = newS3Credentials()
 	}
 	for i := range s.Nodes {
 		if n := &s.Nodes[i]; n.S3 == "" {
@@ -106,10 +126,16 @@ func addS3Settings(file string, n Node) error {
 
 // readyS3 creates the key and the files for clients, and waits until every gateway serves S3.
 func (c *Cluster) readyS3(ctx context.Context, a Admin, s *State) (at string, err error) {
-	access := c.S3Access(s)
 	authority, err := a.EnsureS3(ctx, s.Volume, *s.S3)
-	if err == nil {
-		err = errors.Join(config.WriteFile(access.CAFile, authority, 0o644), config.WriteFile(access.EnvFile, access.script(), 0o600))
+	if errors.Is(err, errS3KeyRevoked) {
+		s.S3 = newS3Credentials()
+		if err = s.save(c.Dir); err == nil {
+			authority, err = a.EnsureS3(ctx, s.Volume, *s.S3)
+		}
+	}
+	if access := c.S3Access(s); err == nil {
+		err = errors.Join(config.WriteFile(access.CAFile, authority, 0o644), config.WriteFile(access.EnvFile, access.script(), 0o600),
+			config.WriteFile(access.bundleFile(), slices.Concat(authority, systemAuthorities()), 0o644))
 	}
 	if err != nil {
 		return "the S3 key", err
@@ -147,13 +173,22 @@ func (a connAdmin) EnsureS3(ctx context.Context, volume string, cred S3Credentia
 	if err != nil || slices.ContainsFunc(keys, func(k admin.S3Key) bool { return k.AccessKey == cred.AccessKey }) {
 		return trust.Certificate, err
 	}
+	switch revoked, err := admin.ReadRevokedKeys(ctx, a); {
+	case err != nil:
+		return nil, err
+	case slices.ContainsFunc(revoked, func(k admin.RevokedKey) bool { return k.ID == cred.AccessKey }):
+		return nil, errS3KeyRevoked
+	}
 	key := &admin.S3Key{
 		Name: s3KeyName, AccessKey: cred.AccessKey, Buckets: []string{admin.AllBuckets}, CreateIn: volume + ":" + s3Directory, BypassGovernance: true,
+		Configure: true,
 	}
 	_, err = a.CreateBucket(ctx, s3Bucket, admin.BucketOptions{Creator: key})
 	if err != nil && !errors.Is(err, ashlar.Exist) && !errors.Is(err, ashlar.Busy) {
 		return nil, err
 	}
-	_, err = a.CreateS3Key(ctx, key, cred.SecretKey)
+	if _, err = a.CreateS3Key(ctx, key, cred.SecretKey); err == nil { // it may replace a revoked key
+		_, err = a.InheritS3Rights(ctx, key)
+	}
 	return trust.Certificate, err
 }

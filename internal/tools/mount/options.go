@@ -147,6 +147,8 @@ func (o *Options) parseList() error {
 			if o.spoolDir = value; !filepath.IsAbs(value) {
 				err = errors.New("expected the absolute path of a directory")
 			}
+		case "allow_suid", "allow_dev": // mount(8) does not pass suid and dev to its helpers
+			o.fuse.Extra = append(o.fuse.Extra, strings.TrimPrefix(key, "allow_"))
 		case "ino32":
 			o.fuse.Ino32 = true
 		case "quotamove":

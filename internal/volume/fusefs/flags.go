@@ -34,9 +34,10 @@ var flags = map[string]flag{
 	"nosymfollow": {bit: unix.MS_NOSYMFOLLOW}, "symfollow": {bit: unix.MS_NOSYMFOLLOW, clear: true},
 }
 
-// splitFlags splits mount options into the kernel's flags and the others. As for
-// every file system, suid, dev and exec hold unless an option says otherwise.
+// splitFlags splits mount options into the kernel's flags and the others. The flags
+// include nosuid and nodev unless an option says otherwise, because every client of a volume can plant such files.
 func splitFlags(options []string) (rest []string, bits uintptr) {
+	bits = unix.MS_NOSUID | unix.MS_NODEV
 	for _, o := range options {
 		switch f, ok := flags[o]; {
 		case !ok:
@@ -87,7 +88,9 @@ func Remount(o Options) error {
 	if name := o.newDurability(); name != "" {
 		return ashlar.E("remount", ashlar.Invalid, o.Dir, fmt.Errorf("a remount cannot add the option %s; unmount the volume and mount it again", name))
 	}
-	_, bits := splitFlags(o.options())
+	// mount(8) omits suid and dev, so both keep their state unless an option names them.
+	kept := slices.DeleteFunc([]string{"suid", "dev"}, func(name string) bool { return slices.Contains(m.options, "no"+name) })
+	_, bits := splitFlags(append(kept, o.options()...))
 	switch err := unix.Mount("", o.Dir, "", unix.MS_REMOUNT|bits, ""); {
 	case errors.Is(err, unix.EBUSY):
 		return ashlar.E("remount", ashlar.Busy, o.Dir, errors.New("files on this mount are open for writing; `fuser -vm DIR` lists the processes"))

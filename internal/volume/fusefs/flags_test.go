@@ -17,8 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
-// Mounted by root without more ado: programs keep setuid, and device files work.
-func TestAMountByRootKeepsSetuidAndDeviceFiles(t *testing.T) {
+func TestSetuidProgramsAndDeviceFilesWorkOnlyOnRequest(t *testing.T) {
 	dir := mount(t, filetest.New())
 	program, null := filepath.Join(dir, "id"), filepath.Join(dir, "null")
 	id, err := exec.LookPath("id")
@@ -37,16 +36,22 @@ func TestAMountByRootKeepsSetuidAndDeviceFiles(t *testing.T) {
 		ok(t, err)
 		return strings.TrimSpace(string(out))
 	}
-	if got := uid(); got != "12" {
-		t.Errorf("a program that is setuid to 12 runs as %s", got)
+	check := func(when, wantUID string, wantErr error) {
+		t.Helper()
+		if got := uid(); got != wantUID {
+			t.Errorf("%s: a program that is setuid to 12 runs as %s", when, got)
+		}
+		if err := os.WriteFile(null, []byte("x"), 0); !errors.Is(err, wantErr) {
+			t.Errorf("%s: writing to a device file returns %v", when, err)
+		}
 	}
-	ok(t, os.WriteFile(null, []byte("x"), 0))
-	ok(t, fusefs.Remount(fusefs.Options{Dir: dir, Extra: []string{"nosuid", "nodev"}}))
-	if got := uid(); got != "0" {
-		t.Errorf("with nosuid it runs as %s", got)
-	}
-	if err := os.WriteFile(null, []byte("x"), 0); !errors.Is(err, syscall.EACCES) {
-		t.Errorf("with nodev a device file says %v", err)
+	check("by default", "0", syscall.EACCES)
+	for _, step := range []struct {
+		options, uid string
+		err          error
+	}{{"noatime", "0", syscall.EACCES}, {"suid", "12", syscall.EACCES}, {"dev", "12", nil}, {"noatime", "12", nil}, {"nosuid nodev", "0", syscall.EACCES}} {
+		ok(t, fusefs.Remount(fusefs.Options{Dir: dir, Extra: strings.Fields(step.options)}))
+		check("after a remount with "+step.options, step.uid, step.err)
 	}
 }
 

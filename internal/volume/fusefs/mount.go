@@ -213,8 +213,9 @@ func mountPoint(dir string) string {
 
 // mountInfo is a line of /proc/self/mountinfo.
 type mountInfo struct {
-	device string // major:minor
-	fsType string
+	device  string // major:minor
+	fsType  string
+	options []string // of the mount point
 }
 
 // findMount returns the topmost mount at a path, nil if there is none.
@@ -234,10 +235,10 @@ func scanMounts(r io.Reader, dir string) (m *mountInfo, err error) {
 	for s.Scan() {
 		left, right, ok := strings.Cut(s.Text(), " - ")
 		l, rt := strings.Fields(left), strings.Fields(right)
-		if !ok || len(l) < 5 || len(rt) < 1 || unescape(l[4]) != dir {
+		if !ok || len(l) < 6 || len(rt) < 1 || unescape(l[4]) != dir {
 			continue
 		}
-		m = &mountInfo{device: l[2], fsType: rt[0]}
+		m = &mountInfo{device: l[2], fsType: rt[0], options: strings.Split(l[5], ",")}
 	}
 	return m, s.Err()
 }

@@ -138,7 +138,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.fill("#q-password", "twelve-letters")
 	u.submit()
 	u.inspect("task/smb-done")
-	if got, want := u.text("Linux"), "mount -t cifs '//"+floating+"/Q1 plans' /mnt -o username=alice"; got != want {
+	if got, want := u.text("Linux"), "mount -t cifs '//"+floating+"/Q1 plans' /mnt -o username=alice,nosuid,nodev"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	on(m.Client, "smbclient '"+u.text("Windows")+"' -U alice%twelve-letters -c 'put /etc/passwd file'")
@@ -174,7 +174,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.fill("#q-clients", client)
 	u.submit()
 	u.inspect("task/nfs-done")
-	if got, want := u.text("Linux"), "mount -t nfs -o vers=4.2 "+floating+":/main/builds /mnt"; got != want {
+	if got, want := u.text("Linux"), "mount -t nfs -o vers=4.2,nosuid,nodev "+floating+":/main/builds /mnt"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	on(m.Client, "nfs-cp /etc/passwd 'nfs://"+floating+"/main/builds/file'")

@@ -83,7 +83,7 @@ func TestNewAddressesReachStatusKeysAndTokens(t *testing.T) {
 		c.n(1).Admin().Healthy()
 		for _, command := range []string{
 			"ashlar node list",
-			"ashlar key create k$$ --output -",
+			"ashlar key create k$$ --all-volumes --output -",
 			"d=$(mktemp -d); ashlar node token | ashlar install --name x$$ --addr 10.9.9.9:9500 --gateway --dir $d --data $d --join -; cat $d/ashlar.toml",
 		} {
 			out := c.n(1).Sh("%s", command)

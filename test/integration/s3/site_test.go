@@ -50,7 +50,7 @@ func startSite(t *testing.T, own map[string]string) *site {
 	s.eventually("ashlar volume create main")
 	s.sh(`ashlar address add $ADDRESS/24 --interface eth0; ashlar trust authority >$CA`)
 	var k key
-	s.check(json.Unmarshal([]byte(s.sh("ashlar key create clients --s3 --bucket '*' -json 2>/dev/null")), &k))
+	s.check(json.Unmarshal([]byte(s.sh("ashlar key create clients --s3 --bucket '*' --configure -json 2>/dev/null")), &k))
 	s.env = append(s.env, "AWS_ACCESS_KEY_ID="+k.AccessKey, "AWS_SECRET_ACCESS_KEY="+k.SecretKey)
 	s.awaitRecovery()
 	return s

@@ -88,7 +88,7 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 	}
 	laptop := c.nfsDialer(at, "laptop", "--volume", "main")
 	c.check(create("laptop", laptop))
-	if create("reader", c.nfsDialer(at, "reader", "--read-only")) == nil {
+	if create("reader", c.nfsDialer(at, "reader", "--all-volumes", "--read-only")) == nil {
 		t.Error("a key that only reads has made a file")
 	}
 	conn, err := laptop(ctx)

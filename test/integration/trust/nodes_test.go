@@ -19,7 +19,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	ops := n1.keyFor("ops", "--admin")
 	ops.sh(`sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' etc/client.toml`) // as Notepad saves it
 	ops.fails(`printf '\377\376#\0' >wide.toml; ashlar key list --cluster wide.toml`, "save it as UTF-8")
-	n1.keyFor("web", "").fails("ashlar node token", "not an administrator key")
+	n1.keyFor("web", "--all-volumes").fails("ashlar node token", "not an administrator key")
 	n1.until("ashlar trust retire-secret")
 
 	token, spare := ops.sh("ashlar node token"), ops.sh("ashlar node token")
@@ -165,7 +165,7 @@ func TestClocksTenYearsOffShutNobodyOut(t *testing.T) {
 			n2.until("ashlar trust retire-secret")
 			n2.sh("ashlar status --wait --timeout 1m; ashlar volume create main; echo kept >file; ashlar fs cp file main:/file")
 		}
-		lost := n2.keyFor("lost", "")
+		lost := n2.keyFor("lost", "--all-volumes")
 		n2.sh("ashlar key revoke lost")
 		lost.fails(useFiles, "key lost was revoked")
 		keys = append(keys, n2.keyFor("key"+string(rune('a'+i)), "--volume main"))

@@ -33,12 +33,12 @@ func TestWhoMayDoWhat(t *testing.T) {
 	}
 	keys := map[string]string{
 		"boss":     c.key("boss", "--admin"),
-		"all":      c.key("all"),
+		"all":      c.key("all", "--all-volumes"),
 		"writer":   c.key("writer", "--volume", "main"),
 		"reader":   c.key("reader", "--volume", "main", "--read-only"),
 		"squashed": c.key("squashed", "--volume", "main", "--squash"),
 		"guests":   c.key("guests", "--images", "default"),
-		"far":      c.key("far", "--from", "192.0.2.0/24"),
+		"far":      c.key("far", "--all-volumes", "--from", "192.0.2.0/24"),
 	}
 	for _, part := range []struct {
 		name string

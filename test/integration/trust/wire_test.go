@@ -40,7 +40,7 @@ func TestTheWireShowsNoNamesAndContentsOnlyIfEncryptionIsOff(t *testing.T) {
 		m.serves()
 	}
 	a.sh("ashlar status --wait --timeout 1m; ashlar volume create private-volume")
-	usual, careful := a.keyFor("private-usual", ""), a.keyFor("private-careful", "--encrypt")
+	usual, careful := a.keyFor("private-usual", "--all-volumes"), a.keyFor("private-careful", "--all-volumes --encrypt")
 
 	// look runs a command that moves a file, and looks at all that was sent since the last.
 	look := func(m *machine, line, content string, readable bool) {

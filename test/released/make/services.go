@@ -25,8 +25,8 @@ func (c *making) services(ctx context.Context) error {
 	for _, l := range []string{
 		"key create reader --volume small --read-only --squash --encrypt --from 127.0.0.0/8 --output " + c.Key("reader"),
 		"key create writer --volume small --images default --output " + c.Key("writer"),
-		"key create far --from 192.0.2.0/24 --output " + c.Key("far"),
-		"key create lost --output " + c.Key("lost"),
+		"key create far --volume small --from 192.0.2.0/24 --output " + c.Key("far"),
+		"key create lost --volume small --output " + c.Key("lost"),
 		"key revoke lost",
 		"export add main:/ --to 127.0.0.0/8 --any-port --squash none",
 		"export add small:/ --to 192.0.2.0/24 --read-only --xprtsec mtls",

@@ -1,7 +1,7 @@
 // Package policy parses and evaluates bucket policies.
 //
 // A principal is "*", or a key. A policy names a key by its name, by its access key, or as
-// arn:aws:iam::ACCOUNT:user/NAME with any account.
+// arn:aws:iam::ACCOUNT:user/NAME with any account. Package admin decides which key a name means.
 package policy
 
 import (
@@ -86,8 +86,8 @@ func (p *Policy) Evaluate(r *Request) Decision {
 	return decision
 }
 
-// unknownKey is neither a valid key name nor a valid access key.
-const unknownKey = "\x00"
+// UnknownKey is neither a valid key name nor a valid access key.
+const UnknownKey = "\x00"
 
 // SelectsCaller reports whether a statement allows a request because of the key that has signed it.
 // A principal, a condition or a policy variable can select the key. A statement that would also
@@ -95,7 +95,7 @@ const unknownKey = "\x00"
 func (p *Policy) SelectsCaller(r *Request) bool {
 	action, resource := r.target()
 	other := *r
-	other.KeyName, other.AccessKey = unknownKey, unknownKey
+	other.KeyName, other.AccessKey = UnknownKey, UnknownKey
 	return p != nil && r.KeyName != "" && slices.ContainsFunc(p.statements, func(s statement) bool {
 		return !s.deny && s.applies(r, action, resource) && !s.applies(&other, action, resource)
 	})

@@ -52,6 +52,8 @@ type Config struct {
 	HTTP, HTTPS string
 	// Certificate is called for each TLS connection.
 	Certificate func() (*tls.Certificate, error)
+	// OwnCertificate is reported as in state.S3Gateway.
+	OwnCertificate bool
 	// Domains are the names under which BUCKET.NAME addresses a bucket, besides the DNS zones.
 	Domains     []string
 	Connections int    // see s3.Config
@@ -203,6 +205,7 @@ func (s *Service) update(ctx context.Context, network Network) (report state.S3G
 		problems = append(problems, fmt.Sprintf("cannot open a session with the masters: %v", err))
 	} else {
 		report.Endpoints, problems = s.openPorts(ctx, network)
+		report.OwnCertificate = s.conf.OwnCertificate
 	}
 	if failure := s.lifecycle.Load(); failure != nil {
 		report.Lifecycle = *failure

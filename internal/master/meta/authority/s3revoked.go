@@ -1,0 +1,66 @@
+package authority
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The record of an S3 key is deleted at its revocation, so older metadata still has it. The key's ID therefore
+// also joins the revoked IDs, which all nodes remember.
+
+// RememberRevoked adds the ID of an S3 key to the revoked IDs. It leaves half of their limit to the other keys.
+func RememberRevoked(tx key.Tx, now int64, id wire.KeyID) error {
+	s, err := Load(tx)
+	if err != nil {
+		return err
+	}
+	if i, found := slices.BinarySearch(s.Revoked, id); !found && s.Version != 0 && s.Keys < wire.KeysMax/2 {
+		s.Keys, s.Revoked = s.Keys+1, slices.Insert(s.Revoked, i, id)
+		s.publish(tx, now)
+	}
+	return nil
+}
+
+// RevokeS3KeysAgain revokes the S3 keys of restored metadata whose IDs are revoked. It must follow [Reconcile].
+func RevokeS3KeysAgain(tx key.Tx, now int64) error {
+	s, err := Load(tx)
+	if err != nil {
+		return err
+	}
+	var changes []*wire.PutDocuments
+	lo, hi := key.DocumentRange(wire.S3KeyDocuments)
+	tx.Scan(lo, hi, func(k, v []byte) bool {
+		var d key.DocumentRecord
+		var s3 struct {
+			AccessKey string `json:"access_key"`
+		}
+		if key.Decode(v, &d) != nil || json.Unmarshal(d.Value, &s3) != nil { // no gateway accepts such a key
+			return true
+		}
+		if _, revoked := slices.BinarySearch(s.Revoked, wire.S3KeyID(s3.AccessKey)); revoked {
+			name, _ := key.DocumentName(k)
+			record, _ := json.Marshal(map[string]any{ // as admin.RevokedKey; these types always have an encoding
+				"id": s3.AccessKey, "name": strings.TrimPrefix(name, wire.S3KeyDocuments), "s3": true, "revoked": time.Unix(0, now).UTC(),
+			})
+			changes = append(changes, &wire.PutDocuments{Documents: []wire.Document{
+				{Name: name, Version: d.Version, Delete: true}, {Name: wire.RevokedKeyDocuments + s3.AccessKey, Value: record},
+			}})
+		}
+		return true
+	})
+	for _, m := range changes {
+		if _, exists := tx.Get(key.Document(m.Documents[1].Name)); exists {
+			m.Documents = m.Documents[:1]
+		}
+		if _, _, _, err := document.Evaluate(tx, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}

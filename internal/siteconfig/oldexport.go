@@ -1,0 +1,26 @@
+package siteconfig
+
+import "bytes"
+
+// The first lines of an export. Exports before 0.16.0 lack the second.
+const (
+	exportHeading = "# The configuration of an Ashlar cluster, for `ashlar config apply`.\n"
+	keysHeading   = "# A key needs a scope. An S3 key is data-only unless it has data_only = false.\n"
+)
+
+// keepOldKeyRights writes out the rights that an export before 0.16.0 has expressed by omitting a setting.
+func (f *File) keepOldKeyRights(text []byte) {
+	if !bytes.Contains(text, []byte(exportHeading)) || bytes.Contains(text, []byte(keysHeading)) {
+		return
+	}
+	for _, raw := range f.items[keyKind.name] {
+		if k, _ := keyKind.decode(raw, nil); !k.Admin && len(k.Volumes)+len(k.Images) == 0 && raw["all_volumes"] == nil {
+			raw["all_volumes"] = true
+		}
+	}
+	for _, raw := range f.items[s3KeyKind.name] {
+		if raw["data_only"] == nil {
+			raw["data_only"] = false
+		}
+	}
+}
