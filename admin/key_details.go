@@ -18,7 +18,7 @@ import (
 )
 
 // KeyOwnerMax is the length of the longest owner of a key, in bytes.
-const KeyOwnerMax = wire.KeyOwnerMax
+const KeyOwnerMax = 128
 
 // expiryYearMax is the last year that nanoseconds since 1970 cover completely.
 const expiryYearMax = 2261

@@ -53,6 +53,7 @@ var notOffered = map[string][]string{
 		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
 		"backup ls --endpoint", "backup ls --region", "backup ls --virtual-hosted", "backup ls --access-key", "backup ls --ca-file",
 	},
+	"is the opposite of --data-only":    {"key set --configure"},
 	"would show stored secrets":         {"config export --secrets"},
 	"is for a cluster without a leader": {"node force-quorum"},
 	"is another name for --force":       {"snapshot delete --yes", "snapshot rollback --yes"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/feature/keydetails"
 	"github.com/ashlarfs/ashlar/internal/master/feature/metabackup"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -291,7 +292,7 @@ func (r *reconciliation) keepTrust(now int64) error {
 	if err != nil {
 		return err
 	}
-	return authority.RevokeS3KeysAgain(r.tx, now)
+	return keydetails.RevokeS3KeysAgain(r.tx, now)
 }
 
 func (r *reconciliation) note(text string) { r.report.Notes = append(r.report.Notes, text) }

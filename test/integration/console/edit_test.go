@@ -31,7 +31,7 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		{"buckets", "bucket/set", "--versioning", "enabled", "suspended", "bucket set photos --versioning suspended"},
 		{"buckets", "bucket/retention/set", "arg1", "36525d", "90d", "bucket retention set 90d"},
 		{"buckets", "bucket/proxy/set", "arg1", "none", "10.0.0.5", "bucket proxy set 10.0.0.5"},
-		{"access", "key/set", "--uid", "5", "7", "key set app --gid 6 --uid 7"},
+		{"access", "key/set", "--expires", "never", "90d", "key set app --expires 90d"},
 		{"access", "console/user/set", "--role", "viewer", "operator", "console user set carol --role operator"},
 		{"volumes", "volume/set", "--rename", "main", "", ""},
 		{"volumes", "snapshot/schedule/add", "--keep", "1w", "2w", "snapshot schedule add nightly main:/ --at 22:30 --every 1d --keep 2w --replace --time-zone UTC"},

@@ -2,6 +2,7 @@ package authority
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -74,4 +75,18 @@ func ScanDetails(tx key.Tx, after wire.KeyRef, f func(wire.KeyDetails) bool) (er
 		return err == nil && f(r.KeyDetails)
 	})
 	return err
+}
+
+// RememberRevoked adds the ID of an S3 key to the revoked IDs, which all nodes remember. It leaves half of
+// their limit to the other keys.
+func RememberRevoked(tx key.Tx, now int64, id wire.KeyID) error {
+	s, err := Load(tx)
+	if err != nil {
+		return err
+	}
+	if i, found := slices.BinarySearch(s.Revoked, id); !found && s.Version != 0 && s.Keys < wire.KeysMax/2 {
+		s.Keys, s.Revoked = s.Keys+1, slices.Insert(s.Revoked, i, id)
+		s.publish(tx, now)
+	}
+	return nil
 }

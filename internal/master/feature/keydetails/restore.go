@@ -1,4 +1,4 @@
-package authority
+package keydetails
 
 import (
 	"encoding/json"
@@ -6,30 +6,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The record of an S3 key is deleted at its revocation, so older metadata still has it. The key's ID therefore
-// also joins the revoked IDs, which all nodes remember.
-
-// RememberRevoked adds the ID of an S3 key to the revoked IDs. It leaves half of their limit to the other keys.
-func RememberRevoked(tx key.Tx, now int64, id wire.KeyID) error {
-	s, err := Load(tx)
-	if err != nil {
-		return err
-	}
-	if i, found := slices.BinarySearch(s.Revoked, id); !found && s.Version != 0 && s.Keys < wire.KeysMax/2 {
-		s.Keys, s.Revoked = s.Keys+1, slices.Insert(s.Revoked, i, id)
-		s.publish(tx, now)
-	}
-	return nil
-}
-
-// RevokeS3KeysAgain revokes the S3 keys of restored metadata whose IDs are revoked. It must follow [Reconcile].
+// RevokeS3KeysAgain revokes the S3 keys of restored metadata whose IDs are revoked. It must follow [authority.Reconcile].
 func RevokeS3KeysAgain(tx key.Tx, now int64) error {
-	s, err := Load(tx)
+	s, err := authority.Load(tx)
 	if err != nil {
 		return err
 	}
