@@ -4,7 +4,6 @@ package released
 
 import (
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -26,10 +25,7 @@ func (c *Cluster) awaitCertificates(t *testing.T) {
 // Its mount of the old ashlar is shut out; one with a key goes on, and lists what there is then.
 func (c *Cluster) retire(t *testing.T, old string) (listed string) {
 	t.Helper()
-	key := filepath.Join(c.Dir, "ops.toml")
-	if _, err := c.Run(t.Context(), "key", "create", "upgrader", "--admin", "--output", key); err != nil {
-		t.Fatal(err)
-	}
+	key := c.Key("ops")
 	retire := []string{"--cluster", key, "trust", "retire-secret"}
 	if _, err := c.Run(t.Context(), retire...); err == nil || !strings.Contains(err.Error(), "still connected with the secret") {
 		t.Fatalf("with an old mount: %v", err)
