@@ -36,6 +36,9 @@ type Export struct {
 	Mount string `json:"mount"`
 	// Rules determine which clients have access. An export needs at least one rule.
 	Rules []ExportRule `json:"rules"`
+	// Directory is maintained by the cluster, which changes Path when the directory of an inner export is
+	// renamed. AddExports and ChangeExport ignore it.
+	Directory ExportDirectory `json:"directory,omitzero"`
 	// AnonymousRoot lets AddExports accept rules that squash users to user 0 or group 0. It is not
 	// stored.
 	AnonymousRoot bool `json:"-"`
@@ -198,8 +201,8 @@ func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) e
 		for _, e := range add {
 			e.Path = rooted(e.Path)
 			old := all[e.Source()]
-			if old != nil {
-				e.Mount = cmp.Or(e.Mount, old.Mount)
+			if e.Directory = (ExportDirectory{}); old != nil {
+				e.Mount, e.Directory = cmp.Or(e.Mount, old.Mount), old.Directory
 				kept := slices.DeleteFunc(slices.Clone(old.Rules), func(o ExportRule) bool {
 					return slices.ContainsFunc(e.Rules, func(r ExportRule) bool { return sameRule(r.To, o.To) })
 				})
@@ -238,10 +241,11 @@ func ChangeExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 		if e == nil {
 			return cmderr.Hintf(ashlar.E("export", ashlar.NotExist, source, nil), "run `ashlar export list` to see the exports")
 		}
+		directory := e.Directory
 		if err := change(e); err != nil {
 			return err
 		}
-		if e.Source() != source {
+		if e.Directory = directory; e.Source() != source {
 			return ashlar.E("export", ashlar.Invalid, source, errors.New("the directory of an export cannot be changed"))
 		}
 		return cmp.Or(e.Check(), e.checkAnonymous(), e.checkMountIsFree(all))
@@ -339,7 +343,7 @@ func changeExports(ctx context.Context, docs ashlar.DocumentStore, edit func(map
 		if len(put) > wire.DocumentsMax {
 			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("cannot change %d exports in one request; the limit is %d", len(put), wire.DocumentsMax))
 		}
-		if err = docs.PutDocuments(ctx, put...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+		if err = docs.PutDocuments(ctx, put...); !state.Raced(err) {
 			return err
 		}
 	}

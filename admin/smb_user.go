@@ -56,7 +56,7 @@ func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 	}
 	hash, err := v.Open(u.Name, u.Sealed)
 	if err != nil {
-		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was encrypted with a different cluster secret; set it again with `ashlar smb user add`"))
+		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was encrypted with a different cluster secret; set it again with `ashlar smb user set`"))
 	}
 	return hash, nil
 }

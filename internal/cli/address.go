@@ -121,11 +121,18 @@ func runAddressAdd(ctx context.Context, g *global, s *admin.Conn, a admin.Addres
 	err := s.AddAddress(ctx, a)
 	if errors.Is(err, ashlar.Exist) {
 		all, _, _ := admin.ReadAddresses(ctx, s) // on failure, the general hint follows
-		if old := admin.FindAddress(all, a.Net.Addr()); old != nil && (old.Interface != a.Interface || old.Net != a.Net) {
+		old := admin.FindAddress(all, a.Net.Addr())
+		if old != nil {
+			if a.Group, a.Moving = old.Group, old.Moving; a == *old {
+				g.sayf("%s exists with these settings", a.Net.Addr())
+				return nil
+			}
+		}
+		if old != nil && (old.Interface != a.Interface || old.Net != a.Net) {
 			return hintf(err, "it is configured as %s on interface %s; to change that, run `ashlar address remove %s` and add the address again",
 				old.Net, old.Interface, a.Net.Addr())
 		}
-		return hintf(err, "`ashlar address list` shows which gateway holds it, and `ashlar address move` moves it")
+		return hintf(err, "`ashlar address set` changes its settings, and `ashlar address move` moves it")
 	}
 	if err != nil {
 		return gatewayHint(err)

@@ -89,7 +89,7 @@ func (o *receiverOptions) add(ctx context.Context, g *global) (err error) {
 		}
 		err = conf.Add(ctx, s, secret, &o.Receiver, o.cred)
 		if errors.Is(err, ashlar.Exist) {
-			return hintf(err, "choose another --name, or first run `ashlar alert remove %s`", o.Name)
+			return hintf(err, "choose another --name, or change the receiver with `ashlar alert edit %s`", o.Name)
 		} else if err == nil {
 			g.sayf("receiver %s is added: %s; test it with `ashlar alert test %[1]s`", o.Name, o.Where())
 		}

@@ -197,9 +197,17 @@ func (o *jobOptions) add(cmd *cobra.Command, g *global, name, source, location s
 		if err := applyDefaults(ctx, c.Admin(), &s, cmd.Flags().Changed); err != nil {
 			return err
 		}
+		_, missing := job.Read(ctx, c, name)
 		j, err := job.Add(ctx, c, s, secret)
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case errors.Is(missing, ashlar.NotExist): // only a new job is checked, and removed if the check fails
+		case g.json:
+			return printJSON(g.Out, j.Settings)
+		default:
+			g.sayf("backup job %s exists with these settings", name)
+			return nil
 		}
 		checking, cancel := context.WithTimeout(ctx, storeCheckTimeout)
 		defer cancel()

@@ -84,7 +84,7 @@ func isPublicPolicy(text, bucket string) bool {
 func (o *accessFlags) checkBlock(b admin.Bucket, publicRead bool, policyText string) error {
 	if o.apply(&b); b.Block().BlockPublicPolicy && (publicRead || isPublicPolicy(policyText, b.Name)) {
 		return hintf(failf(ashlar.Conflict, "cannot make bucket %s public: its public access block has BlockPublicPolicy", b.Name),
-			"to allow public access, use --%s none", blockFlag)
+			"to allow public access, use --%s none --force", blockFlag)
 	}
 	return nil
 }

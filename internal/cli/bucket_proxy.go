@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"strings"
@@ -8,12 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newBucketProxyCmd(g *global) *cobra.Command {
 	return newNoun("proxy", "trust HTTP proxies in front of the S3 gateways",
 		"S3 gateways take a client's address and protocol from a trusted proxy's headers.\nThe console takes the address too.",
-		"  ashlar bucket proxy set 10.0.0.5\n  ashlar bucket proxy status", newBucketProxySetCmd(g), newBucketProxyStatusCmd(g))
+		"  ashlar bucket proxy set 10.0.0.5\n  ashlar bucket proxy status", g.weakens(newBucketProxySetCmd(g)), newBucketProxyStatusCmd(g))
 }
 
 func newBucketProxySetCmd(g *global) *cobra.Command {
@@ -23,8 +25,11 @@ func newBucketProxySetCmd(g *global) *cobra.Command {
 "none". Every proxy must append to X-Forwarded-For and set X-Forwarded-Proto.
 Otherwise its clients can forge them.
 
+Removing a proxy needs --force. So does adding one, once the cluster has a
+bucket or an S3 key.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar bucket proxy set 10.0.0.5 10.0.1.0/28\n  ashlar bucket proxy set none",
+		Example: "  ashlar bucket proxy set 10.0.0.5 10.0.1.0/28\n  ashlar bucket proxy set none --force",
 		Args:    args(1, -1), ValidArgsFunction: cobra.FixedCompletions([]string{"none"}, cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(c *cobra.Command, words []string) error {
 			networks, err := parseProxies(words)
@@ -32,6 +37,14 @@ Otherwise its clients can forge them.
 				return err
 			}
 			return g.admin(func(a *admin.Conn) error {
+				was, err := a.TrustedProxies(c.Context())
+				if err != nil {
+					return err
+				}
+				effects, err := weakening.Proxies(c.Context(), a, was, networks)
+				if err := cmp.Or(err, g.confirm(effects)); err != nil {
+					return err
+				}
 				if err := a.SetTrustedProxies(c.Context(), networks); err != nil {
 					return err
 				}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newBucketRetentionCmd(g *global) *cobra.Command {
@@ -14,7 +15,7 @@ func newBucketRetentionCmd(g *global) *cobra.Command {
 		`Nobody can delete an object that is locked in compliance mode, or its bucket or
 volume, until its retention period ends. The maximum retention limits that period
 in all buckets. It is 100 years unless you lower it.`,
-		"  ashlar bucket retention set 1y\n  ashlar bucket retention status", newBucketRetentionSetCmd(g), newBucketRetentionStatusCmd(g))
+		"  ashlar bucket retention set 1y\n  ashlar bucket retention status", g.weakens(newBucketRetentionSetCmd(g)), newBucketRetentionStatusCmd(g))
 }
 
 func newBucketRetentionSetCmd(g *global) *cobra.Command {
@@ -22,6 +23,7 @@ func newBucketRetentionSetCmd(g *global) *cobra.Command {
 		Use: "set MAXIMUM", Short: "set the maximum retention of new object locks",
 		Long: `Sets the longest retention period for new and extended object locks, in days (90d)
 or years (7y). Existing locks do not change. No bucket's default may be longer.
+Raising the maximum needs --force.
 
 All nodes must support this setting.
 
@@ -34,6 +36,15 @@ All nodes must support this setting.
 				return usagef("invalid maximum retention %q: must be a number of days or years, such as 90d or 7y", a[0])
 			}
 			return g.admin(func(a *admin.Conn) error {
+				was, err := a.MaxRetentionDays(c.Context())
+				if err != nil {
+					return err
+				}
+				if days := 365*limit.Years + limit.Days; days <= 366*admin.RetentionYearsMax && limit.Years <= admin.RetentionYearsMax { // SetMaxRetention refuses more
+					if err := g.confirm(weakening.MaxRetention(was, days)); err != nil {
+						return err
+					}
+				}
 				if err := a.SetMaxRetention(c.Context(), limit); err != nil {
 					return err
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 type bucketSetOptions struct {
@@ -36,10 +37,13 @@ A change of --retention does not affect existing objects.
 A bucket policy never restricts this command. If a policy locks out all S3
 clients, replace it with --policy-file or delete it with --remove-policy.
 
+A change that weakens a restriction needs --force. Examples are public access,
+a shorter retention, and a policy that lacks a Deny statement of the present one.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar bucket set photos --versioning enabled --public-read=false
   ashlar bucket set backups --retention governance:90d
-  ashlar bucket set photos --remove-policy`,
+  ashlar bucket set photos --remove-policy --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeBuckets,
 		RunE: func(c *cobra.Command, names []string) error {
 			o.hasObjectLock, o.hasPublicRead = c.Flags().Changed("object-lock"), c.Flags().Changed("public-read")
@@ -121,16 +125,11 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 	if err := cmp.Or(err, o.access.checkBlock(b.Bucket, o.publicRead, policyText)); err != nil {
 		return err
 	}
-	if change != (admin.BucketChange{}) {
-		if _, err := a.UpdateBucket(ctx, &b.Bucket, change); err != nil {
-			return err
-		}
-	}
 	keys, _, err := admin.ReadS3Keys(ctx, a)
 	if err != nil {
 		return err
 	}
-	_, err = admin.ChangeBucket(ctx, a, &b.Bucket, func(b *admin.Bucket) {
+	edit := func(b *admin.Bucket) {
 		if o.hasPublicRead {
 			b.PublicRead = o.publicRead
 		}
@@ -138,8 +137,20 @@ func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o 
 			b.SetPolicy(policyText, false, keys)
 		}
 		o.access.apply(b)
-	})
-	if err != nil {
+	}
+	now := *b
+	if edit(&now.Bucket); change.Lock != nil {
+		now.Retention = *change.Lock
+	}
+	if err := g.confirm(weakening.Bucket(b, &now).WithoutGrants()); err != nil {
+		return err
+	}
+	if change != (admin.BucketChange{}) {
+		if _, err := a.UpdateBucket(ctx, &b.Bucket, change); err != nil {
+			return err
+		}
+	}
+	if _, err = admin.ChangeBucket(ctx, a, &b.Bucket, edit); err != nil {
 		return err
 	}
 	if o.hasPublicRead || o.removePolicy || policyText != "" || o.access != (accessFlags{}) {

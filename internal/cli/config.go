@@ -98,6 +98,9 @@ func (g *global) printChange(c siteconfig.Change) {
 	for _, d := range c.Settings {
 		line("  %s: %s -> %s", d.Key, cmp.Or(d.Cluster, "(default)"), cmp.Or(d.File, "(default)"))
 	}
+	for _, effect := range c.NeedsForce {
+		line("  needs --force: %s", effect)
+	}
 	for _, note := range c.Notes {
 		line("  %s", note)
 	}
@@ -124,6 +127,7 @@ func newConfigDiffCmd(g *global) *cobra.Command {
 			}
 			return g.session(c.Context(), func(s *client.Client) error {
 				changes, err := siteconfig.Diff(c.Context(), s, f)
+				changes = siteconfig.ForcedFirst(changes)
 				if err == nil && g.json {
 					err = printJSON(g.Out, configResult{slices.ContainsFunc(changes, isApplicable), changes})
 				}
@@ -140,7 +144,7 @@ func newConfigDiffCmd(g *global) *cobra.Command {
 }
 
 func newConfigApplyCmd(g *global) *cobra.Command {
-	o := siteconfig.Options{Progress: g.printChange, Warn: g.warnOfConfig}
+	o := siteconfig.Options{Planned: g.printForced, Progress: g.printChange, Warn: g.warnOfConfig}
 	var stages, known []string
 	for _, stage := range siteconfig.Stages {
 		known = append(known, string(stage))
@@ -149,6 +153,9 @@ func newConfigApplyCmd(g *global) *cobra.Command {
 		Use: "apply FILE", Short: "create and update the items of a file",
 		Long: `Validates FILE, and then creates and updates its items. Other items stay
 unchanged. Use - for standard input.
+
+Most settings that an item omits return to their defaults. A change that weakens
+a restriction or endangers data needs --force, and is listed first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar config apply site.toml --dry-run
@@ -167,7 +174,7 @@ unchanged. Use - for standard input.
 			}
 			return g.session(c.Context(), func(s *client.Client) error {
 				changes, err := siteconfig.Apply(c.Context(), s, f, o)
-				return cmp.Or(err, g.printApplied(changes, o.DryRun, err == nil))
+				return cmp.Or(err, g.printApplied(siteconfig.ForcedFirst(changes), o.DryRun, err == nil))
 			})
 		},
 	}
@@ -181,6 +188,17 @@ unchanged. Use - for standard input.
 	return c
 }
 
+// printForced lists the dangerous effects of the changes that are about to be made.
+func (g *global) printForced(changes []siteconfig.Change) {
+	for _, c := range changes {
+		for _, effect := range c.NeedsForce {
+			if c.Applicable() && !g.json {
+				fmt.Fprintln(g.Out, ashlar.Escaped("allowed by --force: "+c.Item()+": "+effect))
+			}
+		}
+	}
+}
+
 // printApplied prints the changes that Options.Progress and the error have not reported, and a summary.
 func (g *global) printApplied(changes []siteconfig.Change, dryRun, succeeded bool) error {
 	changed := 0
@@ -188,7 +206,8 @@ func (g *global) printApplied(changes []siteconfig.Change, dryRun, succeeded boo
 		if c.Applied || dryRun && c.Applicable() {
 			changed++
 		}
-		if c.Action == siteconfig.Manual || dryRun && c.Applicable() {
+		if c.Action == siteconfig.Manual || dryRun && (c.Applicable() || len(c.NeedsForce) > 0) {
+			c.Error = "" // the command's error has it
 			g.printChange(c)
 		}
 	}

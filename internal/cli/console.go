@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newConsoleCmd(g *global) *cobra.Command {
@@ -31,7 +32,7 @@ cannot lose data, such as drain, scrub, move and snapshot. An admin can run all
 console actions.`,
 		`  ashlar console login
   ashlar console user add alice --role admin`,
-		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
+		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), g.weakens(newConsoleReadOnlyCmd(g)), newConsoleUserCmd(g))
 }
 
 var consoleRoles = []string{string(access.Viewer), string(access.Operator), string(access.Admin)}
@@ -174,17 +175,24 @@ func newConsoleReadOnlyCmd(g *global) *cobra.Command {
 		Use: "read-only on|off", Short: "block or allow changes through the console",
 		Long: `Turns read-only mode on or off for the web console on all nodes. In read-only mode, users
 can view the cluster but cannot change anything, whatever their role. Only the
-command line turns it off. A node's read_only setting still applies.
+command line turns it off, with --force. A node's read_only setting still applies.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console read-only on
-  ashlar console read-only off`,
+  ashlar console read-only off --force`,
 		Args: args(1, 1), ValidArgs: []string{"on", "off"},
 		RunE: func(c *cobra.Command, a []string) error {
 			if !slices.Contains(c.ValidArgs, a[0]) {
 				return usagef("invalid argument %q: use on or off", a[0])
 			}
 			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
+				was, err := access.Read(ctx, s)
+				if err != nil {
+					return "", err
+				}
+				if err := g.confirm(weakening.ConsoleReadOnly(was.ReadOnly, a[0] == "on")); err != nil {
+					return "", err
+				}
 				return "read-only is " + a[0], access.SetReadOnly(ctx, s, a[0] == "on")
 			})
 		},

@@ -47,8 +47,8 @@ var sourcesByName = map[string]choiceSource{
 var sourcesByCommand = map[string]choiceSource{
 	"address pool": orOther(addressPoolChoices), "address home": gatewayChoices, "address failback": fixedChoices("auto", "never"),
 
-	"dns at": addressChoices, "dns pool": addressPoolChoices, "dns add policy": fixedChoices("connections", "round-robin"),
-	"dns remove NAME": completed((*global).completeZones),
+	"dns at": addressChoices, "dns pool": addressPoolChoices, "dns policy": fixedChoices("connections", "round-robin"),
+	"dns remove NAME": completed((*global).completeZones), "dns set NAME": completed((*global).completeZones),
 
 	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert format": fixedChoices(alert.Formats...),
 	"alert edit NAME": alertChoices(receiverNames), "alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
@@ -58,7 +58,7 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"bucket proxy ADDRESS": nil, "bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
 
-	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": orOther(consoleUserChoices),
+	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": nil,
 	"console user role": fixedChoices(consoleRoles...),
 
 	"events kind": fixedChoices(admin.EventKinds()...),
@@ -83,6 +83,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"quota PATH": either(completed((*global).completeQuotas), pathChoices),
 
 	"share mode": fixedChoices("shared-locks", "durable-handles"), "share add NAME": nil, "share NAME": smbChoices(shareNames), "smb user remove NAME": smbChoices(smbUserNames),
+	"smb user set NAME":        smbChoices(smbUserNames),
 	"smb privilege grant NAME": orOther(smbChoices(smbUserNames)), "smb privilege revoke NAME": smbChoices(smbGrantNames),
 	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
 

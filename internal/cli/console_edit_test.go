@@ -53,7 +53,7 @@ func (m *madeUp) Tasks() []*console.Task {
 }
 
 func TestEveryCommandThatChangesSettingsShowsTheCurrentOnes(t *testing.T) {
-	onlySecrets := []string{"export keytab set", "target account set"}
+	onlySecrets := []string{"export keytab set", "smb user set", "target account set"}
 	for name, c := range offered() {
 		if strings.HasSuffix(name, " set") && !c.Edits && !slices.Contains(onlySecrets, name) {
 			t.Errorf("%q needs an entry in editors", name)

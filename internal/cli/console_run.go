@@ -62,7 +62,7 @@ func shownBy(c *console.Command, all map[string]*console.Command) string {
 		return ""
 	case len(c.Args) > 0 && c.Args[0].Name == "TARGET":
 		return "target info"
-	case c.Name == "share add" || c.Name == "export add": // they replace what exists
+	case c.Name == "export add": // it can add a rule to an export
 	case verb == "add" || list == nil || len(list.Args) > 0 && list.Args[0].Required:
 		return ""
 	}
@@ -91,7 +91,7 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 	_, f.Help = pflag.UnquoteUsage(flag)
 	_, f.List = flag.Value.(pflag.SliceValue)
 	switch set := c.Name() == "set" || c.Name() == "edit"; { // which leaves as it is what it is not told
-	case flag.Value.Type() == "bool" && (set || flag.DefValue == "true"):
+	case flag.Value.Type() == "bool" && (set && flag.Name != "force" || flag.DefValue == "true"):
 		f.Choices = []string{"true", "false"}
 	case flag.Value.Type() == "bool":
 		f.Switch = true

@@ -1,15 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 const consolePasswordEnv = "ASHLAR_CONSOLE_PASSWORD"
@@ -19,15 +23,15 @@ func newConsoleUserCmd(g *global) *cobra.Command {
 		"Manages the users of the web console. Each account is valid on all nodes,\nboth for the console and for scraping metrics.",
 		`  ashlar console user add alice --role admin
   ashlar console user list`,
-		newConsoleUserAddCmd(g), newConsoleUserSetCmd(g), newConsoleUserListCmd(g), newConsoleUserRemoveCmd(g))
+		newConsoleUserAddCmd(g), g.weakens(newConsoleUserSetCmd(g)), newConsoleUserListCmd(g), newConsoleUserRemoveCmd(g))
 }
 
 func newConsoleUserAddCmd(g *global) *cobra.Command {
 	var role, file string
 	c := &cobra.Command{
-		Use: "add NAME", Short: "add a console user, or change a user's password",
-		Long: fmt.Sprintf(`Adds a user of the web console. If the user exists, the command changes the password and
-signs the user out. A password needs at least %d characters and can have up to %d bytes.
+		Use: "add NAME", Short: "add a console user",
+		Long: fmt.Sprintf(`Adds a user of the web console. To change an existing user, use "ashlar console
+user set". A password needs at least %d characters and can have up to %d bytes.
 
 The password is read from --password-file, from the environment variable
 %s, or from the terminal or standard input.
@@ -46,38 +50,72 @@ The password is read from --password-file, from the environment variable
 				return err
 			}
 			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
-				r, err := access.PutUser(ctx, s, a[0], r, string(password))
+				r, err := access.AddUser(ctx, s, a[0], r, string(password))
+				if errors.Is(err, ashlar.Exist) {
+					err = errTaken("console user "+a[0], nil, "console user set "+a[0])
+				}
 				return fmt.Sprintf("%s may sign in as %s", a[0], r), err
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin (default: the user's current role, or viewer for a new user)")
+	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin (default: viewer)")
 	c.Flags().StringVar(&file, "password-file", "", "read the password from this file")
 	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 func newConsoleUserSetCmd(g *global) *cobra.Command {
-	var role string
+	var role, file string
 	c := &cobra.Command{
-		Use: "set NAME --role ROLE", Short: "change a console user's role",
-		Long: "Changes the role of a console user. It also applies to current logins.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar console user set alice --role operator
-  ashlar console user set bob --role viewer`,
+		Use: "set NAME", Short: "change a console user's role or password",
+		Long: `With --role, changes the role of a console user, also for current logins. A
+higher role needs --force.
+
+Without --role, or with --password-file, changes the password and signs the user
+out. The password is read as for "ashlar console user add".
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar console user set alice --role operator --force
+  ashlar console user set bob      # asks for the new password`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
-		RunE: func(c *cobra.Command, a []string) error {
-			r, err := access.ParseRole(role)
-			if err != nil {
-				return hintf(err, "specify the role with --role")
-			}
-			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
-				return fmt.Sprintf("%s has the role %s", a[0], r), access.SetRole(ctx, s, a[0], r)
-			})
-		},
+		RunE: func(c *cobra.Command, a []string) error { return runConsoleUserSet(c.Context(), g, a[0], role, file) },
 	}
 	c.Flags().StringVar(&role, "role", "", "the new role: viewer, operator or admin")
+	c.Flags().StringVar(&file, "password-file", "", "read the new password from this file")
 	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
 	return c
+}
+
+func runConsoleUserSet(ctx context.Context, g *global, name, roleName, passwordFile string) (err error) {
+	var role access.Role
+	prompt := "new password of " + name
+	if roleName != "" {
+		if role, err = access.ParseRole(roleName); err != nil {
+			return err
+		}
+		prompt = ""
+	}
+	password, err := g.readSecret(passwordFile, consolePasswordEnv, prompt)
+	if err != nil {
+		return err
+	}
+	var login access.User
+	if len(password) > 0 || role == "" || passwordFile != "" {
+		if login, err = access.NewUser(name, string(password)); err != nil {
+			return err
+		}
+	}
+	return g.changeAccess(ctx, func(ctx context.Context, s access.Store) (done string, _ error) {
+		err := access.ChangeUser(ctx, s, name, func(u *access.User) error {
+			was := u.Role
+			u.Role = cmp.Or(role, was)
+			if done = fmt.Sprintf("%s has the role %s", name, u.Role); login.Hash != nil {
+				u.Salt, u.Hash, done = login.Salt, login.Hash, done+" and a new password"
+			}
+			return g.confirm(weakening.ConsoleRole(name, was, u.Role))
+		})
+		return done, err
+	})
 }
 
 func newConsoleUserListCmd(g *global) *cobra.Command {

@@ -28,20 +28,17 @@ then acts as the name server. It answers an A or AAAA query for the name with at
 most one floating address, and prefers healthy gateways.`,
 		`  ashlar dns add nas.example.com
   ashlar dns test nas.example.com`,
-		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
+		newDNSAddCmd(g), newDNSSetCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
 }
 
 func newDNSAddCmd(g *global) *cobra.Command {
-	var z admin.Zone
-	var at []string
-	policies := []string{string(admin.ZoneConnections), string(admin.ZoneRoundRobin)}
-	c := &cobra.Command{
-		Use: "add NAME", Short: "add a DNS name, or change its settings",
+	return withZone(g, false, &cobra.Command{
+		Use: "add NAME", Short: "add a DNS name",
 		Long: `Makes the gateways answer DNS queries for NAME, on port 53 of a floating
 address. The command prints the records that you must add to your own DNS to
 delegate the name.
 
-If the name already exists, only the settings that you give are changed.
+To change the settings of an existing name, use "ashlar dns set".
 
 With the policy "connections", a client gets the healthy gateway with the fewest
 connections, weighted by CPU load. With "round-robin", clients get the healthy
@@ -50,24 +47,45 @@ gateways' addresses in turn.
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dns add nas.example.com
   ashlar dns add lab.example.com --pool lab --at 192.0.2.53 --policy round-robin`,
-		Args: args(1, 1), ValidArgsFunction: g.completeZones,
-		RunE: func(c *cobra.Command, a []string) (err error) {
-			if z.Name, err = dns.ParseName(a[0]); err != nil {
-				return exitError{exitUsage, err}
-			}
-			if z.Servers, err = parseAddrs(at); err != nil {
-				return err
-			}
-			switch {
-			case !slices.Contains(policies, string(z.Policy)):
-				return usagef("invalid --policy %q: must be %s", z.Policy, strings.Join(policies, " or "))
-			case z.TTL > admin.ZoneTTLMax:
-				return usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, admin.ZoneTTLMax)
-			case len(z.Servers) > admin.ZoneServersMax:
-				return usagef("too many addresses in --at: the limit is %d", admin.ZoneServersMax)
-			}
-			return g.admin(func(s *admin.Conn) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
-		},
+	})
+}
+
+func newDNSSetCmd(g *global) *cobra.Command {
+	c := withZone(g, true, &cobra.Command{
+		Use: "set NAME", Short: "change the settings of a DNS name",
+		Long: `Changes the given settings of a DNS name, and keeps all others. "ashlar dns add
+--help" explains the settings.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar dns set nas.example.com --ttl 1m
+  ashlar dns set lab.example.com --at 192.0.2.54`,
+	})
+	hideDefaults(c)
+	return c
+}
+
+// withZone completes a command that stores a new zone, or with change an existing zone.
+func withZone(g *global, change bool, c *cobra.Command) *cobra.Command {
+	var z admin.Zone
+	var at []string
+	policies := []string{string(admin.ZoneConnections), string(admin.ZoneRoundRobin)}
+	c.Args, c.ValidArgsFunction = args(1, 1), g.completeZones
+	c.RunE = func(c *cobra.Command, a []string) (err error) {
+		if z.Name, err = dns.ParseName(a[0]); err != nil {
+			return exitError{exitUsage, err}
+		}
+		if z.Servers, err = parseAddrs(at); err != nil {
+			return err
+		}
+		switch {
+		case !slices.Contains(policies, string(z.Policy)):
+			return usagef("invalid --policy %q: must be %s", z.Policy, strings.Join(policies, " or "))
+		case z.TTL > admin.ZoneTTLMax:
+			return usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, admin.ZoneTTLMax)
+		case len(z.Servers) > admin.ZoneServersMax:
+			return usagef("too many addresses in --at: the limit is %d", admin.ZoneServersMax)
+		}
+		return g.admin(func(s *admin.Conn) error { return putZone(c.Context(), g, s, z, change, c.Flags().Changed) })
 	}
 	f := c.Flags()
 	f.StringSliceVar(&at, "at", nil, "floating address on which to answer queries; may be repeated (default: the first active address of the pool)")
@@ -80,7 +98,7 @@ gateways' addresses in turn.
 	return c
 }
 
-func runDNSAdd(ctx context.Context, g *global, s *admin.Conn, z admin.Zone, given func(flag string) bool) error {
+func putZone(ctx context.Context, g *global, s *admin.Conn, z admin.Zone, change bool, given func(flag string) bool) error {
 	if was, err := findZone(ctx, s, z.Name); err == nil {
 		if !given("at") {
 			z.Servers = was.Servers
@@ -94,7 +112,10 @@ func runDNSAdd(ctx context.Context, g *global, s *admin.Conn, z admin.Zone, give
 		if !given("ttl") {
 			z.TTL = was.TTL
 		}
-	} else if !errors.Is(err, ashlar.NotExist) {
+		if !change && (!slices.Equal(z.Servers, was.Servers) || z.Pool != was.Pool || z.Policy != was.Policy || z.TTL != was.TTL) {
+			return errTaken("the DNS name "+z.Name, nil, "dns set "+z.Name)
+		}
+	} else if change || !errors.Is(err, ashlar.NotExist) {
 		return err
 	}
 	if err := placeZone(ctx, s, &z); err != nil {
@@ -156,7 +177,7 @@ func notAsked(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) 
 	for _, z := range all {
 		if slices.Contains(z.Servers, addr) {
 			return hintf(failf(ashlar.Busy, "cannot remove %s: %s uses this address for its name server", addr, z.Name),
-				"choose another address with `ashlar dns add %s --at ADDRESS`, or remove the name with `ashlar dns remove %[1]s`", z.Name)
+				"choose another address with `ashlar dns set %s --at ADDRESS`, or remove the name with `ashlar dns remove %[1]s`", z.Name)
 		}
 	}
 	return err

@@ -10,6 +10,8 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 func newEncryptionCmd(g *global) *cobra.Command {
@@ -17,7 +19,7 @@ func newEncryptionCmd(g *global) *cobra.Command {
 		`Ashlar detects LUKS under its storage, and can require it. You format and unlock
 the devices with cryptsetup and clevis.`,
 		"  ashlar encryption status\n  ashlar encryption require",
-		newEncryptionStatusCmd(g), newEncryptionRequireCmd(g), newRecoveryKeyCmd(g))
+		newEncryptionStatusCmd(g), g.weakens(newEncryptionRequireCmd(g)), g.weakens(newRecoveryKeyCmd(g)))
 }
 
 // showEncryption prints the state of encryption at rest. It first makes the change, unless that is nil.
@@ -40,6 +42,14 @@ func showEncryption(ctx context.Context, g *global, change func(*admin.Conn) err
 		}
 		return printEncryption(g, e)
 	})
+}
+
+// confirmEncryption refuses a change that weakens encryption at rest, unless it is forced.
+func (g *global) confirmEncryption(ctx context.Context, a *admin.Conn, change func(*weakening.Encryption)) error {
+	was, err := state.ReadEncryption(ctx, a)
+	now := was
+	change(&now)
+	return cmp.Or(err, g.confirm(weakening.EncryptionAtRest(was, now)))
 }
 
 func printEncryption(g *global, e *admin.Encryption) error {
@@ -90,10 +100,10 @@ func newEncryptionRequireCmd(g *global) *cobra.Command {
 		Long: `Fails unless all nodes are running on encrypted storage.
 Afterwards, a node opens only encrypted disks, and waits at its start while its
 data directory, secret file or swap space is not encrypted. S3 accepts and
-reports AES256. "off" undoes this.
+reports AES256. "off" undoes this, and needs --force.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar encryption require\n  ashlar encryption require off",
+		Example: "  ashlar encryption require\n  ashlar encryption require off --force",
 		Args:    args(0, 1), ValidArgs: []string{"on", "off"},
 		RunE: func(c *cobra.Command, a []string) error {
 			word := "on"
@@ -103,7 +113,12 @@ reports AES256. "off" undoes this.
 			if !slices.Contains(c.ValidArgs, word) {
 				return usagef("invalid argument %q: must be on or off", a[0])
 			}
-			return showEncryption(c.Context(), g, func(a *admin.Conn) error { return a.RequireEncryption(c.Context(), word == "on") })
+			return showEncryption(c.Context(), g, func(a *admin.Conn) error {
+				if err := g.confirmEncryption(c.Context(), a, func(e *weakening.Encryption) { e.Required = word == "on" }); err != nil {
+					return err
+				}
+				return a.RequireEncryption(c.Context(), word == "on")
+			})
 		},
 	}
 }
@@ -113,16 +128,21 @@ func newRecoveryKeyCmd(g *global) *cobra.Command {
 		Use: "recovery-key PUBLIC-KEY...", Short: "encrypt the metadata backups that leave the cluster",
 		Long: `Sets the keys for new copies in the extra directory and from "ashlar metadata
 fetch". Create a key with "ashlar backup keygen". The word none removes all
-keys. Older copies still need their old key.
+keys, and needs --force. Older copies still need their old key.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar encryption recovery-key age1...\n  ashlar encryption recovery-key none",
+		Example: "  ashlar encryption recovery-key age1...\n  ashlar encryption recovery-key none --force",
 		Args:    args(1, -1),
 		RunE: func(c *cobra.Command, keys []string) error {
 			if len(keys) == 1 && strings.EqualFold(strings.TrimSpace(keys[0]), "none") {
 				keys = nil
 			}
-			return showEncryption(c.Context(), g, func(a *admin.Conn) error { return a.SetRecoveryKeys(c.Context(), keys) })
+			return showEncryption(c.Context(), g, func(a *admin.Conn) error {
+				if err := g.confirmEncryption(c.Context(), a, func(e *weakening.Encryption) { e.RecoveryKeys = keys }); err != nil {
+					return err
+				}
+				return a.SetRecoveryKeys(c.Context(), keys)
+			})
 		},
 	}
 }

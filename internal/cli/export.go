@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,9 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 const exportUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted volume"
@@ -33,7 +36,7 @@ all files in it.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
   mount -t nfs -o vers=4.2,nosuid,nodev 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
-		newExportAddCmd(g), newExportSetCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
+		g.weakens(newExportAddCmd(g)), g.weakens(newExportSetCmd(g)), newExportListCmd(g), g.weakens(newExportRemoveCmd(g)), g.weakens(newExportImportCmd(g)),
 		newExportClientsCmd(g), newExportEvictCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
 }
 
@@ -49,14 +52,15 @@ type exportOptions struct {
 func newExportAddCmd(g *global) *cobra.Command {
 	var o exportOptions
 	c := &cobra.Command{
-		Use: "add PATH --to CLIENTS", Short: "export a directory, or add or replace a rule of an export",
+		Use: "add PATH --to CLIENTS", Short: "export a directory, or add a rule to an export",
 		Long: `Exports a directory, including all its subdirectories, over NFS. PATH is
 VOLUME:/PATH or a path on a mounted volume. CLIENTS is an IP address, a network
 such as 10.0.0.0/24, or ALL.
 
-An existing rule for the same clients is replaced, and the command lists the
-changed settings. Other rules remain. To keep the other settings of a rule, use
-"ashlar export set".
+The command fails if the export has a different rule for the same clients. To
+change a rule, use "ashlar export set". A new rule needs --force if it gives
+clients more access than their present rule, contains the addresses of another
+rule, or lets more clients reach an export inside this one.
 
 The change applies immediately, even to existing mounts. Nested exports are an
 exception: if you give the inner and the outer export different rules, mount the
@@ -87,8 +91,8 @@ These clients must unmount the export before you turn the option on or off.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export add main:/projects --to 10.0.0.0/24
-  ashlar export add main:/projects --to 10.0.0.9 --squash none
-  ashlar export add main:/projects --to 10.0.0.0/24 --manage-gids
+  ashlar export add main:/projects --to 10.0.0.9 --squash none --force
+  ashlar export add main:/research --to 10.0.0.0/24 --manage-gids
   ashlar export add homes:/ --to ALL --sec krb5p:krb5i
   ashlar export add main:/web --to 10.0.0.0/8 --xprtsec mtls
   ashlar export add /mnt/main/pub --to ALL --read-only --squash all --mount /pub`,
@@ -142,18 +146,17 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		e.Rules = append(e.Rules, rule)
 	}
 	e.AnonymousRoot = true // the flags default to nobody, so zero is the user's choice
-	return g.files(ctx, func(f *files) error {
+	return g.withExports(ctx, func(f *files) error {
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
-		before, _, err := admin.ReadExports(ctx, f.c)
+		err := admin.AddExports(ctx, checked(f.c, readExports, func(was, now []admin.Export) error {
+			return cmp.Or(checkRulesKept(was, now), g.confirm(weakening.Exports(was, now).WithoutGrants()))
+		}), e)
 		if err != nil {
 			return err
 		}
-		if err := admin.AddExports(ctx, f.c, e); err != nil {
-			return err
-		}
-		if err := f.c.Admin().AwaitExports(ctx); err != nil {
+		if err := cmp.Or(f.c.Admin().AwaitExports(ctx), follow.ExportsOf(ctx, f.c)); err != nil {
 			return err
 		}
 		all, _, err := admin.ReadExports(ctx, f.c)
@@ -167,13 +170,22 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 				if fixed {
 					g.sayf("this address does not fail over; for high availability, mount a floating address from `ashlar address add`")
 				}
-				g.warnOfReplacedRules(before, &now)
 				g.warnOfNesting(all, &now)
 			}
 		}
 		g.warnOfNoKeytab(ctx, f, e)
 		g.warnOfNoGateway(ctx, f.c, "NFS")
 		return nil
+	})
+}
+
+// withExports runs fn in a session in which the exports have the present paths of their directories.
+func (g *global) withExports(ctx context.Context, fn func(*files) error) error {
+	return g.files(ctx, func(f *files) error {
+		if err := follow.ExportsOf(ctx, f.c); err != nil {
+			return err
+		}
+		return fn(f)
 	})
 }
 
@@ -257,15 +269,16 @@ func newExportListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the NFS exports and their rules",
 		Long: `Lists the NFS exports, with one line for each rule. MOUNTED AS is the path that
-clients use to mount the export, and TO shows the allowed clients.
+clients use to mount the export, and TO shows the allowed clients. An export
+inside another export follows its directory through renames.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar export list
   ashlar export list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin.Conn) error {
-				all, _, err := admin.ReadExports(c.Context(), a)
+			return g.withExports(c.Context(), func(f *files) error {
+				all, _, err := admin.ReadExports(c.Context(), f.c)
 				if err != nil {
 					return err
 				}
@@ -314,7 +327,8 @@ func newExportRemoveCmd(g *global) *cobra.Command {
 		Use: "remove PATH", Short: "remove an NFS export, or some of its rules",
 		Long: `Removes an NFS export, or some of its rules. Unless another rule or export
 admits them, affected clients get "Stale file handle", or "Permission denied" if
-the export remains. No files are deleted.
+the export remains. No files are deleted. The command needs --force if another
+rule or an outer export would then give the clients more access.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export remove main:/projects
@@ -329,8 +343,9 @@ the export remains. No files are deleted.
 			if err != nil {
 				return err
 			}
-			return g.admin(func(s *admin.Conn) error {
-				err := admin.RemoveExport(c.Context(), s, r.volume, r.name, to...)
+			return g.withExports(c.Context(), func(f *files) error {
+				s := f.c.Admin()
+				err := admin.RemoveExport(c.Context(), g.confirmedExports(s), r.volume, r.name, to...)
 				if err == nil {
 					err = s.AwaitExports(c.Context())
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 type exportImportOptions struct {
@@ -27,7 +28,8 @@ func newExportImportCmd(g *global) *cobra.Command {
 		Long: `Reads the exports(5) file of another NFS server, and exports the same
 directories to the same clients. Mount paths stay the same, except that fsid=0
 also applies to NFSv3. Either all exports are imported or none. Ignored options
-are listed, and unknown options fail the import.
+are listed, and unknown options fail the import. Changing an existing rule, or
+giving more access to a directory that is already exported, needs --force.
 
 Copy the data into a volume first. If a directory in the file is not on a
 mounted volume, use --map to give its new location.
@@ -92,7 +94,7 @@ func runExportImport(ctx context.Context, g *global, file string, o *exportImpor
 	if err := errors.Join(errs...); err != nil {
 		return hintf(exitError{exitUsage, err}, "copy the files into a volume, and give their location, as in --map /srv=main:/srv")
 	}
-	return g.files(ctx, func(f *files) error {
+	return g.withExports(ctx, func(f *files) error {
 		for _, r := range dirs {
 			errs = append(errs, exportable(ctx, f, r))
 		}
@@ -113,7 +115,13 @@ func runExportImport(ctx context.Context, g *global, file string, o *exportImpor
 		for i := range all {
 			all[i].AnonymousRoot = true // the default is nobody, so zero comes from anonuid=0 or anongid=0
 		}
-		if err := admin.AddExports(ctx, f.c, all...); err != nil {
+		err = admin.AddExports(ctx, checked(f.c, readExports, func(was, now []admin.Export) error {
+			if err := g.confirm(weakening.Exports(was, now)); err != nil || g.force {
+				return err
+			}
+			return hintf(checkRulesKept(was, now), "change it with `ashlar export set`, or add --force to replace its rules")
+		}), all...)
+		if err != nil {
 			return err
 		}
 		if err := f.c.Admin().AwaitExports(ctx); err != nil {

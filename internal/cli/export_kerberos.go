@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newKeytabCmd(g *global) *cobra.Command {
@@ -163,7 +164,7 @@ steps 2 and 3.`,
 		`  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44
   ashlar export principal list`,
 		&cobra.Command{
-			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "add or change the mapping of a principal",
+			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "add the mapping of a principal",
 			Long: `Maps a Kerberos principal to a user ID and one or more group IDs. The first GID
 is the primary group. The mapping applies immediately on all gateways. The
 --squash setting of an export applies to this user as to any other.
@@ -172,8 +173,18 @@ is the primary group. The mapping applies immediately on all gateways. The
 				exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 			Example: "  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44\n  ashlar export principal add host/backup.example.com@EXAMPLE.COM 0:0",
 			Args:    args(2, 2), ValidArgsFunction: g.completePrincipals,
-			RunE: func(c *cobra.Command, a []string) error { return runPrincipalAdd(c.Context(), g, a[0], a[1]) },
+			RunE: func(c *cobra.Command, a []string) error { return putPrincipal(c.Context(), g, a[0], a[1], false) },
 		},
+		g.weakens(&cobra.Command{
+			Use: "set PRINCIPAL UID:GID[,GID...]", Short: "change the mapping of a principal",
+			Long: `Replaces the IDs of a mapped principal. Another user ID or an additional group
+needs --force.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Example: "  ashlar export principal set alice@EXAMPLE.COM 2001:100\n  ashlar export principal set alice@EXAMPLE.COM 2001:100,27 --force",
+			Args:    args(2, 2), ValidArgsFunction: g.completePrincipals,
+			RunE: func(c *cobra.Command, a []string) error { return putPrincipal(c.Context(), g, a[0], a[1], true) },
+		}),
 		&cobra.Command{
 			Use: "list", Short: "list the mappings of principals",
 			Long: `Lists the explicit mappings of Kerberos principals.
@@ -209,7 +220,8 @@ slash, the gateways then search their own accounts.
 		})
 }
 
-func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
+// putPrincipal adds a mapping, or with change replaces one.
+func putPrincipal(ctx context.Context, g *global, name, who string, change bool) error {
 	uid, gids, _ := strings.Cut(who, ":")
 	var ids []uint32
 	for _, s := range append([]string{uid}, strings.Split(gids, ",")...) {
@@ -219,8 +231,20 @@ func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
 		}
 		ids = append(ids, uint32(n))
 	}
+	want := admin.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]}
+	check := func(was, _ []admin.Principal) error {
+		switch i := slices.IndexFunc(was, func(p admin.Principal) bool { return p.Name == name }); {
+		case i >= 0 && change:
+			return g.confirm(weakening.Principal(&was[i], &want))
+		case i >= 0:
+			return errTaken("principal "+name, nil, "export principal set "+shellQuoted(name))
+		case change:
+			return hintf(ashlar.E("principal", ashlar.NotExist, name, nil), "add the mapping with `ashlar export principal add`")
+		}
+		return nil
+	}
 	return g.admin(func(s *admin.Conn) error {
-		err := admin.PutPrincipal(ctx, s, admin.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
+		err := admin.PutPrincipal(ctx, checked(s, admin.ReadPrincipals, check), want)
 		if err == nil {
 			err = s.AwaitExports(ctx)
 		}

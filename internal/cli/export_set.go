@@ -2,14 +2,16 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 func newExportSetCmd(g *global) *cobra.Command {
@@ -19,13 +21,14 @@ func newExportSetCmd(g *global) *cobra.Command {
 		Long: `Changes the given settings of an export's rule, and keeps all others. If the
 export has several rules, select one or more with --to. To turn a setting off,
 write it as --read-only=false. "ashlar export add --help" explains the settings.
+A change that weakens a restriction needs --force.
 
 To change which clients have access, use "ashlar export add" and
 "ashlar export remove".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export set main:/projects --manage-gids
-  ashlar export set main:/projects --to 10.0.0.9 --read-only=false`,
+  ashlar export set main:/projects --to 10.0.0.9 --read-only=false --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeExports,
 		RunE: func(c *cobra.Command, a []string) error { return runExportSet(g, c, &o, a[0]) },
 	}
@@ -47,14 +50,14 @@ func runExportSet(g *global, c *cobra.Command, o *exportOptions, arg string) err
 		return err
 	}
 	ctx := c.Context()
-	return g.files(ctx, func(f *files) error {
+	return g.withExports(ctx, func(f *files) error {
 		all, _, err := admin.ReadExports(ctx, f.c)
 		if err != nil {
 			return err
 		}
 		var was settingValues
 		var now *admin.Export
-		if err := admin.ChangeExport(ctx, f.c, dir.volume, dir.name, func(e *admin.Export) error {
+		if err := admin.ChangeExport(ctx, g.confirmedExports(f.c), dir.volume, dir.name, func(e *admin.Export) error {
 			was, now = exportSettings(e), e
 			return o.apply(c, e)
 		}); err != nil {
@@ -114,21 +117,35 @@ func exportSettings(e *admin.Export) settingValues {
 	return v
 }
 
-// warnOfReplacedRules lists the changes of the rules that an export had before.
-func (g *global) warnOfReplacedRules(before []admin.Export, e *admin.Export) {
-	for _, old := range before {
-		if old.Source() == e.Source() {
-			for i := range old.Rules { // the new rule may spell its clients differently
-				if r := e.RuleFor(old.Rules[i].To); r != nil {
-					old.Rules[i].To = r.To
-				}
+func readExports(ctx context.Context, docs ashlar.DocumentReader) ([]admin.Export, error) {
+	all, _, err := admin.ReadExports(ctx, docs)
+	return all, err
+}
+
+// confirmedExports returns a store in which weakening an export needs --force.
+func (g *global) confirmedExports(docs ashlar.DocumentStore) ashlar.DocumentStore {
+	return checked(docs, readExports, func(was, now []admin.Export) error { return g.confirm(weakening.Exports(was, now)) })
+}
+
+// checkRulesKept fails if adding exports has changed a mount path, or a rule for the same clients.
+func checkRulesKept(was, now []admin.Export) error {
+	for _, old := range was {
+		i := slices.IndexFunc(now, func(e admin.Export) bool { return e.Source() == old.Source() })
+		if i < 0 {
+			continue
+		}
+		kept := admin.Export{Mount: now[i].Mount}
+		for _, r := range old.Rules {
+			if !slices.Contains(now[i].Rules, r) {
+				to := r.To // the new rule may spell its clients differently
+				r = *cmp.Or(now[i].RuleFor(to), &r)
+				r.To = to
 			}
-			was, now := exportSettings(&old), exportSettings(e)
-			maps.DeleteFunc(now, func(name, _ string) bool {
-				_, existed := was[name]
-				return !existed
-			})
-			g.warnOfReplacedSettings("export", e.Source(), was, now)
+			kept.Rules = append(kept.Rules, r)
+		}
+		if changes := changedSettings(exportSettings(&old), exportSettings(&kept)); len(changes) > 0 {
+			return errTaken("export "+old.Source(), changes, "export set "+shellQuoted(old.Source()))
 		}
 	}
+	return nil
 }

@@ -29,6 +29,7 @@ var emptyAllowed = map[string]string{
 	"dev up":                "console mount volume",
 	"disk set":              "labels",
 	"dns add":               "at pool",
+	"dns set":               "at pool",
 	"dns test":              "resolver",
 	"events":                "key kind since",
 	"export add":            "mount",

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // keyClearNames are the values of "key set --clear".
@@ -108,10 +108,11 @@ func (o *keySetFlags) applyDetails(c *cobra.Command, owner *string, expires *tim
 
 // confirm refuses a change with which a key gains something, unless it is forced.
 func (o *keySetFlags) confirm(name string, gains ...string) error {
-	if o.force || len(gains) == 0 {
-		return nil
+	var effects weakening.Effects
+	for _, gain := range gains {
+		effects.Addf("key %s: %s", name, gain)
 	}
-	return hintf(failf(ashlar.Conflict, "cannot change key %s without --force: %s", name, strings.Join(gains, ", and ")), "add --force if you intend that")
+	return effects.Confirm(o.force)
 }
 
 func (o *keySetFlags) setClientKey(g *global, c *cobra.Command, a *admin.Conn, was *admin.Key) error {

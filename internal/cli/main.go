@@ -51,6 +51,7 @@ type global struct {
 	stdio
 	cluster string   // --cluster
 	json    bool     // --json
+	force   bool     // --force of a command that can weaken a restriction
 	args    []string // the command line
 	command string   // as the event log is to have it
 }

@@ -373,9 +373,9 @@ var environmentVariables = []struct {
 	}},
 	{"Passwords and secrets", "These commands read a secret from a file if a flag names one. Otherwise they use the variable, or else the terminal or standard input.", []helpEntry{
 		{secretEnv, "The CHAP secret for ‹ashlar target account›, and for ‹tgtadm› with the password ‹-›."},
-		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb join› and ‹ashlar smb leave›."},
+		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb user set›, ‹ashlar smb join› and ‹ashlar smb leave›."},
 		{s3SecretEnv, "The secret access key for ‹ashlar key create --s3 --access-key›."},
-		{consolePasswordEnv, "The password for ‹ashlar console user add›."},
+		{consolePasswordEnv, "The password for ‹ashlar console user add› and ‹ashlar console user set›."},
 		{"ASHLAR_SMTP_PASSWORD", "The SMTP password for ‹ashlar alert add mail›."},
 		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add› and ‹edit›, if you give ‹-› instead."},
 	}},

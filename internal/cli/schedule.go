@@ -138,7 +138,17 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 					"`ashlar snapshot schedule list %s` shows the snapshots; add --force to confirm", name))
 			}
 		}
-		switch s, err = f.c.AddSchedule(ctx, s, o.replace); {
+		if s, err = f.c.AddSchedule(ctx, s, o.replace); errors.Is(err, ashlar.Exist) {
+			all, _, _ := admin.ReadSchedules(ctx, f.c) // on failure, the refusal stands
+			for _, old := range all {
+				if same := s; old.ImageUUID == s.ImageUUID {
+					if same.ScheduleState = old.ScheduleState; same == old {
+						s, err = old, nil
+					}
+				}
+			}
+		}
+		switch {
 		case errors.Is(err, ashlar.Exist):
 			return hintf(err, "choose another name, or use --replace to change the times of the existing schedule (its source cannot change)")
 		case errors.Is(err, ashlar.NotExist) && s.Image != "":

@@ -56,19 +56,6 @@ func (g *global) printChangedSettings(noun, name string, was, now settingValues)
 	return nil
 }
 
-// warnOfReplacedSettings lists the settings that an add command has replaced.
-func (g *global) warnOfReplacedSettings(noun, name string, was, now settingValues) {
-	changes := changedSettings(was, now)
-	if len(changes) == 0 {
-		return
-	}
-	fmt.Fprintf(g.Err, "ashlar: warning: replaced these settings of %s %s\n", noun, ashlar.Printable(name))
-	for _, c := range changes {
-		fmt.Fprintln(g.Err, "   ", c)
-	}
-	fmt.Fprintf(g.Err, "  next: to change one setting and keep the others, use `ashlar %s set`\n", noun)
-}
-
 // setIfGiven assigns the value of a flag if the command line has that flag.
 func setIfGiven[T any](c *cobra.Command, flag string, setting *T, value T) {
 	if c.Flags().Changed(flag) {
@@ -76,9 +63,11 @@ func setIfGiven[T any](c *cobra.Command, flag string, setting *T, value T) {
 	}
 }
 
-// givesFlag reports whether the command line has one of the command's own flags, apart from some.
+// givesFlag reports whether the command line has one of the command's own flags, apart from --force and some others.
 func givesFlag(c *cobra.Command, except ...string) (given bool) {
-	c.LocalFlags().VisitAll(func(f *pflag.Flag) { given = given || f.Changed && !slices.Contains(except, f.Name) })
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		given = given || f.Changed && f.Name != "force" && !slices.Contains(except, f.Name)
+	})
 	return given
 }
 

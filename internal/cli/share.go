@@ -23,7 +23,7 @@ func newShareCmd(g *global) *cobra.Command {
 service and to manage its users, see "ashlar smb".`,
 		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
-		newShareAddCmd(g), newShareSetCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
+		newShareAddCmd(g), g.weakens(newShareSetCmd(g)), newShareListCmd(g), newShareRemoveCmd(g), g.weakens(newShareImportCmd(g)))
 }
 
 // shareFlags are the flags of "share add" and "share set".
@@ -88,13 +88,13 @@ func (o *shareFlags) parseOptions() error {
 func newShareAddCmd(g *global) *cobra.Command {
 	var o shareFlags
 	c := &cobra.Command{
-		Use: "add NAME PATH", Short: "create or replace an SMB share",
+		Use: "add NAME PATH", Short: "create an SMB share",
 		Long: `Shares a directory, including all its subdirectories, over SMB. PATH is
 VOLUME:/PATH or a path on a mounted volume. File owners and permissions apply in
 addition to the restrictions of the share.
 
-If a share named NAME exists, it is replaced, and the command lists the changed
-settings. To keep the other settings, use "ashlar share set".
+If a share named NAME exists with other settings, the command fails. To change
+a share, use "ashlar share set".
 
 The share named homes serves home directories. Each user opens it under the
 user's own name, and gets the subdirectory of PATH with that name. Only that
@@ -169,22 +169,29 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
-		before, err := admin.ReadShares(ctx, f.c)
+		err := admin.AddShares(ctx, checkedShares(f.c, func(was, now *admin.Share) error {
+			return errTaken("share "+s.Name, changedSettings(shareSettings(was), shareSettings(now)), "share set "+shellQuoted(was.Name))
+		}), *s)
 		if err != nil {
 			return err
-		}
-		if err := admin.AddShares(ctx, f.c, *s); err != nil {
-			return err
-		}
-		for _, old := range before {
-			if old.HasName(s.Name) {
-				g.warnOfReplacedSettings("share", s.Name, shareSettings(&old), shareSettings(s))
-			}
 		}
 		g.sayf("%s is shared as %s", s.Source(), s.Name)
 		g.warnOfIdleCaching(s)
 		g.warnOfNoGateway(ctx, f.c, "SMB")
 		return g.smbInForce(ctx)
+	})
+}
+
+// checkedShares returns a store that calls check for each existing share that a write would change.
+func checkedShares(docs ashlar.DocumentStore, check func(was, now *admin.Share) error) ashlar.DocumentStore {
+	return checked(docs, admin.ReadShares, func(was, now []admin.Share) (err error) {
+		for i := range was {
+			k := slices.IndexFunc(now, func(s admin.Share) bool { return s.HasName(was[i].Name) })
+			if k >= 0 && len(changedSettings(shareSettings(&was[i]), shareSettings(&now[k]))) > 0 {
+				err = errors.Join(err, check(&was[i], &now[k]))
+			}
+		}
+		return err
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb/smbconf"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -22,7 +23,7 @@ func newShareImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Short: "import SMB shares from an smb.conf file",
 		Long: `Reads the smb.conf(5) of another Samba server, and shares the same directories
-with the same users. Existing shares with the same names are replaced. An
+with the same users. Replacing a share that has other settings needs --force. An
 invalid share other than [homes] stops the whole import. The cluster also adopts
 the server's NetBIOS name and workgroup, unless it has joined a domain.
 
@@ -107,7 +108,7 @@ func importShares(ctx context.Context, g *global, file string, conf smbconf.File
 		if err != nil {
 			return err
 		}
-		if err := admin.AddShares(ctx, f.c, all...); err != nil {
+		if err := admin.AddShares(ctx, checkedShares(f.c, g.confirmImportedShare), all...); err != nil {
 			return err
 		}
 		for _, s := range all {
@@ -122,6 +123,15 @@ func importShares(ctx context.Context, g *global, file string, conf smbconf.File
 		}
 		return printJSON(g.Out, all)
 	})
+}
+
+// confirmImportedShare lets an import replace a share only with --force.
+func (g *global) confirmImportedShare(was, now *admin.Share) error {
+	if err := g.confirm(weakening.Share(was, now)); err != nil || g.force {
+		return err
+	}
+	err := errTaken("share "+was.Name, changedSettings(shareSettings(was), shareSettings(now)), "share set")
+	return hintf(err, "change it with `ashlar share set`, or add --force to replace it")
 }
 
 // checkHomes returns the reason why the section [homes] cannot be imported. Most distributions ship the section

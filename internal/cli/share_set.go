@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 type shareSetFlags struct {
@@ -24,7 +25,8 @@ func newShareSetCmd(g *global) *cobra.Command {
 		Use: "set NAME", Short: "change some settings of an SMB share",
 		Long: `Changes the given settings of a share, and keeps all others. --users and --to
 replace the whole list. To turn a setting off, write it as --read-only=false.
-"ashlar share add --help" explains the settings.
+"ashlar share add --help" explains the settings. A change that weakens a
+restriction, or shares another directory, needs --force.
 
 Users who lose access are disconnected from the share, and their open files are
 closed. All users are disconnected if the share becomes read-only, stops
@@ -33,8 +35,8 @@ change. --to, --squash, --encrypt and --time-machine count as options.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share set payroll --comment Salaries
-  ashlar share set projects --read-only=false --to ALL
-  ashlar share set projects --clear users --clear 'veto files'`,
+  ashlar share set projects --read-only=false --to ALL --force
+  ashlar share set projects --clear users --clear 'veto files' --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeSMB(shareNames),
 		RunE: func(c *cobra.Command, a []string) error { return o.run(g, c, a[0]) },
 	}
@@ -68,8 +70,9 @@ func (o *shareSetFlags) run(g *global, c *cobra.Command, name string) error {
 	}
 	var was, now settingValues
 	var changed admin.Share
+	confirm := func(was, now *admin.Share) error { return g.confirm(weakening.Share(was, now)) }
 	err := g.admin(func(a *admin.Conn) error {
-		return admin.ChangeShare(ctx, a, name, func(s *admin.Share) error {
+		return admin.ChangeShare(ctx, checkedShares(a, confirm), name, func(s *admin.Share) error {
 			was = shareSettings(s)
 			err := o.apply(c, s)
 			now, changed = shareSettings(s), *s

@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"bytes"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -30,53 +33,78 @@ func newSMBUserCmd(g *global) *cobra.Command {
 The cluster stores their SMB passwords.`,
 		`  useradd --uid 2001 --shell /usr/sbin/nologin alice   # on each gateway
   ashlar smb user add alice`,
-		newSMBUserAddCmd(g), newSMBUserListCmd(g), newSMBUserRemoveCmd(g))
+		newSMBUserAddCmd(g), newSMBUserSetCmd(g), newSMBUserListCmd(g), newSMBUserRemoveCmd(g))
 }
 
 func newSMBUserAddCmd(g *global) *cobra.Command {
-	c := &cobra.Command{
-		Use: "add NAME", Short: "add an SMB user, or change a user's password",
-		Long: `Sets the SMB password of the user NAME, and adds the user if necessary. A Unix
-account with this name must exist on every gateway, with the same user ID and
-groups, unless you give --create-account.
+	return withSMBUser(g, false, &cobra.Command{
+		Use: "add NAME", Short: "add an SMB user",
+		Long: `Adds the user NAME with an SMB password. A Unix account with this name must
+exist on every gateway, with the same user ID and groups, unless you give
+--create-account. To change an existing user, use "ashlar smb user set".
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user add alice\n  ashlar smb user add alice --password-file /root/alice.password",
-		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
-	}
+	})
+}
+
+func newSMBUserSetCmd(g *global) *cobra.Command {
+	return withSMBUser(g, true, &cobra.Command{
+		Use: "set NAME", Short: "change the password of an SMB user",
+		Long:    "Replaces the SMB password of the user NAME.\n\n" + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar smb user set alice\n  ashlar smb user set alice --password-file /root/alice.password",
+	})
+}
+
+// withSMBUser completes a command that stores a new user, or with change an existing user.
+func withSMBUser(g *global, change bool, c *cobra.Command) *cobra.Command {
+	c.Args, c.ValidArgsFunction = args(1, 1), g.completeSMB(smbUserNames)
 	read := passwordFlag(g, c)
 	create := c.Flags().Bool("create-account", false, "let the gateways create the Unix account")
 	c.RunE = func(c *cobra.Command, a []string) error {
-		password, err := read(a[0])
+		ctx, name := c.Context(), a[0]
+		password, err := read(name)
+		if err != nil {
+			return err
+		}
+		hash, err := admin.HashSMBPassword(name, password)
 		if err != nil {
 			return err
 		}
 		return g.admin(func(s *admin.Conn) error {
-			secret, err := s.Secret(c.Context())
+			secret, err := s.Secret(ctx)
 			if err != nil {
 				return err
 			}
-			hash, err := admin.HashSMBPassword(a[0], password)
-			if err == nil && *create {
-				err = admin.PutSMBUserAccount(c.Context(), s, secret, a[0], hash, true)
-			} else if err == nil {
-				err = admin.PutSMBUserHash(c.Context(), s, secret, a[0], hash)
+			docs := checked(s, admin.ReadSMB, func(was, _ *admin.SMB) error { return checkSMBUser(was.Users, name, change, secret, hash, *create) })
+			if *create {
+				err = admin.PutSMBUserAccount(ctx, docs, secret, name, hash, true)
+			} else {
+				err = admin.PutSMBUserHash(ctx, docs, secret, name, hash)
 			}
 			if err != nil {
 				return err
 			}
-			g.sayf("set the SMB password of %s", a[0])
-			return g.smbInForce(c.Context())
+			g.sayf("set the SMB password of %s", name)
+			return g.smbInForce(ctx)
 		})
 	}
 	return c
 }
 
-func smbUserNames(all *admin.SMB) (names []string) {
-	for _, u := range all.Users {
-		names = append(names, u.Name)
+// checkSMBUser refuses to change a missing user, and to add a user who exists with other settings.
+func checkSMBUser(all []admin.SMBUser, name string, change bool, secret, hash []byte, create bool) error {
+	i := slices.IndexFunc(all, func(u admin.SMBUser) bool { return strings.EqualFold(u.Name, name) })
+	if i < 0 && change {
+		return hintf(ashlar.E("user", ashlar.NotExist, name, nil), "add the user with `ashlar smb user add`")
 	}
-	return names
+	if i < 0 || change {
+		return nil
+	}
+	if old, err := all[i].Hash(secret); err != nil || !bytes.Equal(old, hash) || all[i].Name != name || create && !all[i].CreateAccount {
+		return errTaken("SMB user "+name, nil, "smb user set "+all[i].Name)
+	}
+	return nil
 }
 
 func newSMBUserListCmd(g *global) *cobra.Command {
@@ -136,4 +164,11 @@ The user's files remain. So does the Unix account, unless the gateways created i
 			})
 		},
 	}
+}
+
+func smbUserNames(all *admin.SMB) (names []string) {
+	for _, u := range all.Users {
+		names = append(names, u.Name)
+	}
+	return names
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
@@ -34,7 +35,7 @@ TARGET is the target's iSCSI name (IQN) or its number.`,
   ashlar target info iqn.2026-01.com.example:disk1`,
 		newTargetCreateCmd(g), newTargetListCmd(g), newTargetClientConfigCmd(g), newTargetInfoCmd(g), newTargetSetCmd(g), newTargetDeleteCmd(g),
 		newTargetLUNCmd(g), newTargetACLCmd(g), newTargetAccountCmd(g), newTargetSessionCmd(g), newTargetPortalCmd(g),
-		newTargetDumpCmd(g), newTargetApplyCmd(g), newTargetImportCmd(g), newTargetPublishedCmd(g))
+		newTargetDumpCmd(g), g.weakens(newTargetApplyCmd(g)), g.weakens(newTargetImportCmd(g)), newTargetPublishedCmd(g))
 }
 
 // configured is the configuration of targets, with a session to look up their images.
@@ -42,20 +43,46 @@ type configured struct {
 	*admin.Conn
 	*admin.TargetStore
 	client *client.Client
+	// confirm can refuse a change that weakens a restriction. It is nil for tgtadm and tgt-admin, which must act like tgt.
+	confirm func(weakening.Effects) error
 }
 
 func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
 	conn := c.Admin()
 	store, err := conn.TargetStore(ctx)
-	return configured{conn, store, c}, err
+	return configured{Conn: conn, TargetStore: store, client: c}, err
 }
 
 // Change changes the configuration, and waits until no gateway serves the old one.
 func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error) error {
-	if err := c.TargetStore.Change(ctx, units.Guard(ctx, c.client, c.Conn, edit)); err != nil {
+	if err := c.TargetStore.Change(ctx, units.Guard(ctx, c.client, c.Conn, c.confirmed(edit))); err != nil {
 		return err
 	}
 	return c.await(ctx)
+}
+
+// confirmed returns an edit that passes its effects to c.confirm.
+func (c configured) confirmed(edit func(*admin.Targets) error) func(*admin.Targets) error {
+	if c.confirm == nil {
+		return edit
+	}
+	return func(all *admin.Targets) error {
+		effects := weakening.WatchTargets(all)
+		if err := edit(all); err != nil {
+			return err
+		}
+		if err := all.Check(); err != nil {
+			return err
+		}
+		return c.confirm(effects())
+	}
+}
+
+// granting returns c for a command whose only purpose is to grant access.
+func (c configured) granting() configured {
+	confirm := c.confirm
+	c.confirm = func(e weakening.Effects) error { return confirm(e.WithoutGrants()) }
+	return c
 }
 
 // await waits until no gateway serves an older configuration than the stored one.
@@ -100,6 +127,7 @@ func (g *global) onTargets(ctx context.Context, fn func(context.Context, configu
 		if err != nil {
 			return err
 		}
+		s.confirm = g.confirm
 		return targetHint(fn(ctx, s))
 	})
 }

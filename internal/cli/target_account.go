@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -37,10 +38,11 @@ initiators too, because they need it for their next login.`,
 			`Binds the CHAP account NAME to a target. Initiators must then authenticate with
 this account, or with another bound account, to log in.`,
 			(*admin.Targets).Bind),
-		newTargetAccountBindCmd(g, "unbind", "stop using a CHAP account for a target or for discovery",
+		g.weakens(newTargetAccountBindCmd(g, "unbind", "stop using a CHAP account for a target or for discovery",
 			`Unbinds the CHAP account NAME from a target. If you unbind the last incoming
-account, the target no longer requires CHAP authentication.`,
-			(*admin.Targets).Unbind),
+account, the target no longer requires CHAP authentication. That needs --force,
+and so does unbinding the outgoing account.`,
+			(*admin.Targets).Unbind)),
 		newTargetAccountDeleteCmd(g))
 }
 
@@ -65,6 +67,9 @@ some initiators do not accept a longer one.
 				fmt.Fprintf(g.Err, "ashlar: warning: a secret of fewer than %d characters can be guessed by an attacker who captures a login\n", admin.AccountSecretGood)
 			}
 			err = g.changeTargets(c.Context(), "saved account "+a[0], func(all *admin.Targets) error {
+				if old, err := all.Secret(a[0]); err == nil && bytes.Equal(old, secret) {
+					return nil
+				}
 				return all.AddAccount(a[0], secret, replace)
 			})
 			if errors.Is(err, ashlar.Exist) {
@@ -135,7 +140,7 @@ NAME is the account that the target uses to authenticate itself to initiators
 				done = fmt.Sprintf("unbound account %s from %s", a[0], where)
 			}
 			open, shared := false, ""
-			err := g.changeTargets(c.Context(), done, func(all *admin.Targets) error {
+			edit := func(all *admin.Targets) error {
 				var t *admin.Target
 				if len(a) > 1 {
 					var err error
@@ -146,7 +151,11 @@ NAME is the account that the target uses to authenticate itself to initiators
 				err := change(all, t, a[0], outgoing)
 				open, shared = t != nil && len(t.Accounts) == 0, all.SharedSecret(t)
 				return err
-			})
+			}
+			err := g.onTargets(c.Context(), func(ctx context.Context, s configured) error { return s.granting().Change(ctx, edit) })
+			if err == nil {
+				g.sayf("%s", done)
+			}
 			if err == nil && shared != "" {
 				fmt.Fprintf(g.Err, "ashlar: warning: the outgoing account of %s has the same secret as account %s, so logins with mutual CHAP will be rejected: use different secrets\n", where, shared)
 			}
@@ -168,7 +177,7 @@ discovery first, so that none loses its authentication by accident.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target account delete host1
-  ashlar target account unbind host1 1 && ashlar target account delete host1`,
+  ashlar target account unbind host1 1 --force && ashlar target account delete host1`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.changeTargets(c.Context(), "deleted account "+a[0], func(all *admin.Targets) error {

@@ -23,10 +23,11 @@ rule of each kind. This differs from tgt, which accepts an initiator that
 matches any rule.`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
-		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. The first name
-or address rule logs out initiators that do not match it.
+		g.weakens(newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. The first name
+or address rule logs out initiators that do not match it. A range that
+contains an existing rule, such as ALL, needs --force.
 See "ashlar target acl --help".`,
-			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) }),
+			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) })),
 		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
 			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each
 rule exactly as you added it. Initiators that the remaining rules do not allow
@@ -45,7 +46,7 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*adm
 		RunE: func(c *cobra.Command, a []string) error {
 			var now admin.ACL
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
-				err := s.Change(ctx, func(all *admin.Targets) error {
+				err := s.granting().Change(ctx, func(all *admin.Targets) error {
 					t, err := all.Find(a[0])
 					if err != nil {
 						return err

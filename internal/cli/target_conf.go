@@ -53,7 +53,8 @@ func newTargetApplyCmd(g *global) *cobra.Command {
 targets in it. Use - as FILE to read standard input. Targets that are not in the
 file stay unchanged, except for shared CHAP secrets. A target without
 initiator-address or initiator-name lines allows all initiators. Commands in the
-file are never executed.
+file are never executed. A change that weakens an ACL, CHAP or a read-only LUN
+needs --force.
 
 If the file has an error, the command changes nothing. An unknown option counts
 as an error. To ignore unknown options, as tgt does, use "ashlar tgt-admin"
@@ -61,7 +62,7 @@ instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target apply /etc/tgt/targets.conf
-  ashlar target dump | sed s/10.0.0.0/10.1.0.0/ | ashlar target apply -`,
+  ashlar target dump | sed s/10.0.0.0/10.1.0.0/ | ashlar target apply - --force`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			conf, err := g.readTargets(a[0])
@@ -141,7 +142,12 @@ gateway to another.`,
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
 		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway in service that has the IP
-address listens on it.`, (*admin.Targets).AddPortal),
+address listens on it.`, func(all *admin.Targets, addr string) error {
+			if err := all.AddPortal(addr); !errors.Is(err, ashlar.Exist) { // a portal has no settings that could differ
+				return err
+			}
+			return nil
+		}),
 		change("remove", "removed", "remove an iSCSI portal", `Removes a portal that you added with "ashlar target portal add". Initiators that
 are connected through it are asked to log out, and are disconnected after 10
 seconds. They stay connected if the gateway listens on that port of all

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"strconv"
 	"time"
 
@@ -23,7 +24,7 @@ Initiators are notified when a LUN is added, changed or removed. They must log
 in again when the target gains its first or loses its last LUN with --allow.`,
 		`  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk1
   ashlar target lun remove iqn.2026-01.com.example:disk1 1`,
-		newTargetLUNAddCmd(g), newTargetLUNSetCmd(g), newTargetLUNRemoveCmd(g))
+		g.weakens(newTargetLUNAddCmd(g)), g.weakens(newTargetLUNSetCmd(g)), newTargetLUNRemoveCmd(g))
 }
 
 // lunOptions are the values of a logical unit.
@@ -146,6 +147,9 @@ func runTargetLUNAdd(ctx context.Context, g *global, target string, l admin.LUN,
 					return err
 				}
 			}
+			if old := t.LUN(l.Number); old != nil && l.Check() == nil && reflect.DeepEqual(*old, l) {
+				return nil
+			}
 			return t.AddLUN(l)
 		})
 		if errors.Is(err, ashlar.Exist) {
@@ -172,7 +176,8 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set TARGET LUN", Short: "change the settings of a LUN",
 		Long: `Changes the settings of a LUN, such as its I/O limits. Settings that you do not
-give stay unchanged.
+give stay unchanged. Making the LUN writable, or showing it to more initiators,
+needs --force.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun set iqn.2026-01.com.example:disk1 1 --read-only

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // section is a kind of item, whatever its Go type.
@@ -60,11 +61,23 @@ type kind[T any] struct {
 	external func(*T) bool
 	// clean normalizes want before the comparison.
 	clean func(ctx context.Context, r *review, want, have *T) error
+	// weakens returns the restrictions that a change weakens.
+	weakens func(ctx context.Context, r *review, want, have *T) (weakening.Effects, error)
 	// check validates a change.
 	check func(ctx context.Context, r *review, want, have *T) error
 	put   func(ctx context.Context, c *cluster, want, have *T) error
 	// editTargets replaces put for a part of the iSCSI configuration. Its changes are rehearsed and applied in batches.
 	editTargets func(ctx context.Context, c *cluster, all *admin.Targets, want, have *T) error
+}
+
+// onUpdate makes kind.weakens of a comparison. A new item weakens nothing.
+func onUpdate[T any](compare func(was, now *T) weakening.Effects) func(context.Context, *review, *T, *T) (weakening.Effects, error) {
+	return func(_ context.Context, _ *review, want, have *T) (weakening.Effects, error) {
+		if have == nil {
+			return nil, nil
+		}
+		return compare(have, want), nil
+	}
 }
 
 func (k *kind[T]) single() bool { return k.nameOf == nil }
@@ -184,8 +197,20 @@ func (k *kind[T]) review(ctx context.Context, r *review, have *T) error {
 			}
 		}
 	}
+	if k.weakens != nil {
+		effects, err := k.weakens(ctx, r, want, have)
+		if err != nil {
+			return err
+		}
+		for _, e := range effects {
+			r.change.NeedsForce = append(r.change.NeedsForce, e.Text)
+		}
+	}
 	if k.check != nil {
 		err = k.check(ctx, r, want, have)
+	}
+	if err == nil {
+		err = r.confirm()
 	}
 	if err == nil && k.rehearsed {
 		err = k.put(ctx, r.rehearsal, want, have)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire/backupfile/agefile"
 )
@@ -36,18 +37,14 @@ var encryptionKind = &kind[encryptionSettings]{
 		}
 		return c.conn.RequireEncryption(ctx, want.Required)
 	},
+	weakens: onUpdate(func(was, now *encryptionSettings) weakening.Effects {
+		return weakening.EncryptionAtRest(weakening.Encryption(*was), weakening.Encryption(*now))
+	}),
 }
 
 func checkEncryption(ctx context.Context, r *review, want, have *encryptionSettings) error {
-	err := r.needUpgrade("encryption")
-	if err == nil && len(want.RecoveryKeys) == 0 && len(have.RecoveryKeys) > 0 {
-		err = r.risky("copies of metadata backups are no longer encrypted")
-	}
-	switch {
-	case err != nil || want.Required == have.Required:
+	if err := r.needUpgrade("encryption"); err != nil || have.Required || !want.Required {
 		return err
-	case have.Required:
-		return r.risky("the nodes accept unencrypted storage again")
 	}
 	return r.live.conn.CheckEncryption(ctx)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/units"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 // readTargets returns the items that list finds in the iSCSI configuration.
@@ -77,6 +78,10 @@ type discovery struct {
 	Outgoing string   `json:"outgoing"`
 }
 
+func (d *discovery) accounts() weakening.Accounts {
+	return weakening.Accounts{Incoming: d.Accounts, Outgoing: d.Outgoing}
+}
+
 var discoveryKind = &kind[discovery]{
 	kindInfo: kindInfo{name: "iscsi_discovery", stage: Services, await: awaitTargets},
 	blank:    func(d *discovery) bool { return len(d.Accounts) == 0 && d.Outgoing == "" },
@@ -87,6 +92,9 @@ var discoveryKind = &kind[discovery]{
 	editTargets: func(_ context.Context, _ *cluster, all *admin.Targets, want, _ *discovery) error {
 		return all.SetDiscoveryAccounts(want.Accounts, want.Outgoing)
 	},
+	weakens: onUpdate(func(was, now *discovery) weakening.Effects {
+		return weakening.CHAP(admin.Discovery, was.accounts(), now.accounts())
+	}),
 }
 
 var portalKind = &kind[admin.Portal]{
@@ -135,6 +143,7 @@ var targetKind = &kind[admin.Target]{
 		return nil
 	},
 	editTargets: putTarget,
+	weakens:     onUpdate(weakening.Target),
 }
 
 // sameUnit returns the unit of t that hosts know as the same disk or drive as l, or nil. t may be nil.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 )
 
 type consoleSettings struct {
@@ -26,6 +27,9 @@ var consoleKind = &kind[consoleSettings]{
 	put: func(ctx context.Context, c *cluster, want, _ *consoleSettings) error {
 		return access.SetReadOnly(ctx, c.docs, want.ReadOnly)
 	},
+	weakens: onUpdate(func(was, now *consoleSettings) weakening.Effects {
+		return weakening.ConsoleReadOnly(was.ReadOnly, now.ReadOnly)
+	}),
 }
 
 type consoleUser struct {
@@ -62,9 +66,11 @@ var consoleUserKind = &kind[consoleUser]{
 		return nil
 	},
 	put: func(ctx context.Context, c *cluster, want, _ *consoleUser) error {
-		_, err := access.StoreUser(ctx, c.docs, want.Name, want.Role, want.User)
-		return err
+		return access.StoreUser(ctx, c.docs, want.Name, want.User)
 	},
+	weakens: onUpdate(func(was, now *consoleUser) weakening.Effects {
+		return weakening.ConsoleRole(was.Name, was.Role, now.Role)
+	}),
 }
 
 var alertsKind = &kind[alert.Settings]{

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/cors"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -36,11 +37,6 @@ var s3Kind = &kind[s3Settings]{
 	check: func(ctx context.Context, r *review, want, have *s3Settings) error {
 		if len(want.TrustedProxies) > 0 && len(have.TrustedProxies) == 0 {
 			if err := r.needUpgrade("trusted_proxies"); err != nil {
-				return err
-			}
-		}
-		if slices.ContainsFunc(have.TrustedProxies, func(p netip.Prefix) bool { return !slices.Contains(want.TrustedProxies, p) }) {
-			if err := r.risky("clients behind a removed proxy would get that proxy's address in access rules"); err != nil {
 				return err
 			}
 		}
@@ -67,14 +63,13 @@ var s3Kind = &kind[s3Settings]{
 		}
 		return c.conn.SetMaxRetention(ctx, admin.Retention{Days: want.MaxRetentionDays})
 	},
+	weakens: func(ctx context.Context, r *review, want, have *s3Settings) (weakening.Effects, error) {
+		e, err := weakening.Proxies(ctx, r.live.docs, have.TrustedProxies, want.TrustedProxies)
+		return append(e, weakening.MaxRetention(have.MaxRetentionDays, want.MaxRetentionDays)...), err
+	},
 }
 
 func retentionDays(r admin.Retention) uint32 { return 365*r.Years + r.Days }
-
-// weakens reports whether a default retention is shorter than before, or leaves the compliance mode.
-func weakens(want, have admin.Retention) bool {
-	return retentionDays(want) < retentionDays(have) || have.Mode == admin.RetentionCompliance && want.Mode != have.Mode
-}
 
 type bucket struct{ admin.BucketInfo }
 
@@ -104,6 +99,9 @@ var bucketKind = &kind[bucket]{
 	},
 	check: checkBucket,
 	put:   putBucket,
+	weakens: onUpdate(func(was, now *bucket) weakening.Effects {
+		return weakening.Bucket(&was.BucketInfo, &now.BucketInfo)
+	}),
 }
 
 // Buckets returns the buckets of the file.
@@ -131,9 +129,6 @@ func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 			return err
 		}
 	}
-	if err := checkBucketAccess(r, want, have); err != nil {
-		return err
-	}
 	options := want.options()
 	limit, err := r.live.conn.MaxRetentionDays(ctx)
 	if err = cmp.Or(err, options.Check(want.Name), checkBucketRules(&want.Bucket)); err != nil {
@@ -141,11 +136,6 @@ func checkBucket(ctx context.Context, r *review, want, have *bucket) error {
 	}
 	if limit = cmp.Or(r.retentionDays, limit); retentionDays(want.Retention) > limit {
 		return fmt.Errorf("the retention exceeds the cluster's maximum of %d days", limit)
-	}
-	if have != nil && weakens(want.Retention, have.Retention) {
-		if err := r.risky(fmt.Sprintf("changing the default retention from %s to %s protects new objects less", have.Retention, want.Retention)); err != nil {
-			return err
-		}
 	}
 	if want.Lifecycle != "" && (have == nil || have.Lifecycle != want.Lifecycle) {
 		used, err := r.hasFiles(ctx, directory{want.Volume, want.Path})
@@ -210,18 +200,6 @@ func (r *review) claimBucketDirectory(ctx context.Context, b *bucket) error {
 		r.bucketDirs[b.Source()] = b.Name
 	}
 	return err
-}
-
-// checkBucketAccess asks for confirmation of the changes that may let more clients use a bucket.
-func checkBucketAccess(r *review, want, have *bucket) error {
-	switch {
-	case have == nil:
-	case have.PublicAccessBlock != nil && (want.PublicAccessBlock == nil || *want.PublicAccessBlock != *have.PublicAccessBlock):
-		return r.risky("changing the public access block may make objects public")
-	case want.PolicyByOwner && (!have.PolicyByOwner || want.Policy != have.Policy || want.Owner != have.Owner):
-		return r.risky("policy_by_owner would let anonymous clients act as the owner under a policy that the owner has not set")
-	}
-	return nil
 }
 
 func putBucket(ctx context.Context, c *cluster, want, have *bucket) error {

@@ -21,11 +21,8 @@ func TestPolicyByOwnerNeedsForceUnlessTheOwnerHasSetThePolicy(t *testing.T) {
 		"another policy": {with("app", "a", true), with("app", "b", true), true},
 		"another owner":  {with("app", "a", true), with("other", "a", true), true},
 	} {
-		for _, force := range []bool{false, true} {
-			r := &review{planner: &planner{options: Options{Force: force}}}
-			if err := checkBucketAccess(r, c.want, c.have); (err != nil) != (c.risky && !force) || (len(r.change.Notes) > 0) != (c.risky && force) {
-				t.Errorf("%s, force %t: got %v and the notes %q", name, force, err, r.change.Notes)
-			}
+		if effects, err := bucketKind.weakens(t.Context(), nil, c.want, c.have); err != nil || (len(effects) > 0) != c.risky {
+			t.Errorf("%s: got %v, %v", name, effects, err)
 		}
 	}
 }

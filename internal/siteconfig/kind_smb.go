@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
@@ -164,6 +165,7 @@ var smbPrivilegeKind = &kind[admin.SMBGrant]{
 		}
 		return admin.RevokeSMBPrivileges(ctx, c.docs, want.Name, revoked...)
 	},
+	weakens: onUpdate(weakening.SMBPrivileges),
 }
 
 var shareKind = &kind[admin.Share]{
@@ -179,4 +181,5 @@ var shareKind = &kind[admin.Share]{
 	put: func(ctx context.Context, c *cluster, want, _ *admin.Share) error {
 		return admin.AddShares(ctx, c.docs, *want)
 	},
+	weakens: onUpdate(weakening.Share),
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -53,6 +54,9 @@ var trustKind = &kind[trustSettings]{
 		}
 		return c.conn.SetDataEncryption(ctx, want.EncryptData)
 	},
+	weakens: onUpdate(func(was, now *trustSettings) weakening.Effects {
+		return weakening.DataEncryption(was.EncryptData, now.EncryptData)
+	}),
 }
 
 func (c *cluster) successorKeys(ctx context.Context) (keys []string, _ error) {

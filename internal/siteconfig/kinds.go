@@ -28,6 +28,7 @@ var kinds = []section{
 // stateFields lists the JSON fields of records that the cluster maintains, and that are therefore no settings.
 var stateFields = map[reflect.Type][]string{
 	reflect.TypeFor[admin.Address]():  {"group", "moving"},
+	reflect.TypeFor[admin.Export]():   {"directory"},
 	reflect.TypeFor[admin.Portal]():   {"made"},
 	reflect.TypeFor[admin.Schedule](): {"id", "changed", "last", "kept", "error", "failing_since", "image_uuid"},
 	reflect.TypeFor[bucket]():         {"id", "created", "versions", "uploads", "unmapped"},

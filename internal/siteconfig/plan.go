@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -38,6 +39,7 @@ type planner struct {
 	disks          []ashlar.DiskStatus // with their new labels
 	pools          map[string]*pool    // the new and changed pools
 	inodes         inodePlan
+	exports        exportPlan
 	hasPredecessor bool
 	retentionDays  uint32 // the new maximum retention, or 0
 }
@@ -58,7 +60,7 @@ func plan(ctx context.Context, c *client.Client, f *File, o Options, extras bool
 		disks: slices.Clone(live.status.Disks), pools: map[string]*pool{}, inodes: newInodePlan(),
 	}
 	rehearsal := *live
-	rehearsal.docs, rehearsal.sources = newOverlay(live.docs), plannedSources{c, p.images}
+	rehearsal.docs, rehearsal.sources = state.NewOverlay(live.docs), plannedSources{c, p.images}
 	p.rehearsal = &rehearsal
 	for _, k := range kinds {
 		info := k.info()
@@ -114,7 +116,7 @@ func (r *review) conclude(ctx context.Context, err error) error {
 		return nil
 	}
 	if err != nil && !errors.Is(err, errManual) && !errors.Is(err, errUnchanged) {
-		r.change.Error = errorText(err)
+		r.change.Error, r.change.unconfirmed = errorText(err), errors.As(err, new(unconfirmed))
 	}
 	if r.change.Applicable() {
 		for _, update := range r.ifValid {
@@ -157,11 +159,21 @@ func (r *review) manual(format string, a ...any) {
 
 // risky refuses a change with a dangerous effect, unless it is forced.
 func (r *review) risky(effect string) error {
-	if !r.options.Force {
-		return errors.New(effect + "; to allow that, add --force")
+	r.change.NeedsForce = append(r.change.NeedsForce, effect)
+	return r.confirm()
+}
+
+// unconfirmed refuses a change that is valid only with [Options.Force].
+type unconfirmed []string
+
+func (u unconfirmed) Error() string { return strings.Join(u, "; ") + "; to allow that, add --force" }
+
+// confirm fails if the change has a dangerous effect, and is not forced.
+func (r *review) confirm() error {
+	if r.options.Force || len(r.change.NeedsForce) == 0 {
+		return nil
 	}
-	r.change.Notes = append(r.change.Notes, effect)
-	return nil
+	return unconfirmed(r.change.NeedsForce)
 }
 
 // missingSecret is the error for a new item without its secret.

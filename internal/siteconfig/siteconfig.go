@@ -53,6 +53,8 @@ type Change struct {
 	Settings []Difference `json:"settings,omitempty"`
 	// Notes describe side effects, or the steps of a Manual change.
 	Notes []string `json:"notes,omitempty"`
+	// NeedsForce lists the effects that weaken a restriction or endanger data. They need Options.Force.
+	NeedsForce []string `json:"needs_force,omitempty"`
 	// Error says why the change is invalid or has failed.
 	Error   string `json:"error,omitempty"`
 	Applied bool   `json:"applied"`
@@ -60,6 +62,15 @@ type Change struct {
 	kind  *kindInfo
 	apply func(context.Context) error // nil unless the change is valid
 	edit  targetEdit                  // nil unless the change is to the iSCSI configuration
+
+	unconfirmed bool // Error asks for Options.Force
+}
+
+// ForcedFirst returns the changes that need Options.Force, followed by the others.
+func ForcedFirst(changes []Change) []Change {
+	changes = slices.Clone(changes)
+	slices.SortStableFunc(changes, func(a, b Change) int { return min(len(b.NeedsForce), 1) - min(len(a.NeedsForce), 1) })
+	return changes
 }
 
 // Item names the changed item, as in "pool fast".
@@ -162,7 +173,8 @@ type Options struct {
 }
 
 // Apply creates and updates the items of a file. It first validates all changes. If one is invalid, it
-// fails with [ashlar.Invalid] and changes nothing. It also returns the changes with an error.
+// fails with [ashlar.Invalid] and changes nothing. If changes only lack [Options.Force], the kind is
+// [ashlar.Conflict]. Apply also returns the changes with an error.
 // You can repeat an Apply that was interrupted.
 func Apply(ctx context.Context, c *client.Client, f *File, o Options) ([]Change, error) {
 	changes, err := plan(ctx, c, f, o, false)
@@ -170,7 +182,11 @@ func Apply(ctx context.Context, c *client.Client, f *File, o Options) ([]Change,
 		return nil, err
 	}
 	if failed := failures(changes); failed != "" && (o.DryRun || !o.KeepGoing) {
-		return changes, invalidError("cannot apply the configuration, so nothing was changed:" + failed)
+		refused := refusal{ashlar.Conflict, "cannot apply the configuration, so nothing was changed:" + failed}
+		if slices.ContainsFunc(changes, func(c Change) bool { return c.Error != "" && !c.unconfirmed }) {
+			refused.kind = ashlar.Invalid
+		}
+		return changes, refused
 	}
 	if o.DryRun {
 		return changes, nil
@@ -205,7 +221,7 @@ func Apply(ctx context.Context, c *client.Client, f *File, o Options) ([]Change,
 // failures returns a line for each change that has an error.
 func failures(changes []Change) string {
 	var b strings.Builder
-	for _, c := range changes {
+	for _, c := range ForcedFirst(changes) {
 		if c.Error != "" {
 			fmt.Fprintf(&b, "\n  %s: %s", c.Item(), c.Error)
 		}
@@ -226,8 +242,14 @@ func awaitGateways(ctx context.Context, c *client.Client, changes []Change, warn
 	}
 }
 
-// invalidError is a complete message of the kind [ashlar.Invalid].
-type invalidError string
+// invalidError returns a complete message of the kind [ashlar.Invalid].
+func invalidError(message string) error { return refusal{ashlar.Invalid, message} }
 
-func (e invalidError) Error() string { return string(e) }
-func (invalidError) Unwrap() error   { return ashlar.Invalid }
+// refusal is a complete message of some kind.
+type refusal struct {
+	kind    ashlar.Kind
+	message string
+}
+
+func (e refusal) Error() string { return e.message }
+func (e refusal) Unwrap() error { return e.kind }

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 type countingStore struct {
@@ -25,7 +26,7 @@ func planTargets(t *testing.T, count, invalid int) (*planner, *countingStore) {
 	t.Helper()
 	docs := &countingStore{DocumentStore: new(documenttest.Memory)}
 	p := &planner{live: &cluster{docs: docs, secret: []byte("s"), sources: plannedSources{}}, created: map[[2]string]bool{}}
-	p.rehearsal = &cluster{docs: newOverlay(docs), secret: p.live.secret, sources: p.live.sources}
+	p.rehearsal = &cluster{docs: state.NewOverlay(docs), secret: p.live.secret, sources: p.live.sources}
 	items := make([]rawItem, count)
 	for i := range items {
 		if items[i] = (rawItem{"name": fmt.Sprint("iqn.2026-01.com.example:t", i)}); i == invalid {

@@ -86,7 +86,7 @@ func Edit[T any](ctx context.Context, docs ashlar.DocumentStore, name string, ed
 		if d.Value, err = json.Marshal(v); err != nil || bytes.Equal(d.Value, was) {
 			return err
 		}
-		if err = docs.PutDocuments(ctx, d); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+		if err = docs.PutDocuments(ctx, d); !Raced(err) {
 			return err
 		}
 	}

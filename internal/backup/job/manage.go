@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -64,6 +65,9 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 	j.policyVersion = leftover.Version
 	err = j.put(ctx, c)
 	if errors.Is(err, ashlar.Exist) {
+		if old, err := Read(ctx, c, j.Name); err == nil && old.equals(ctx, c.Admin(), j, secretKey) {
+			return old, nil
+		}
 		err = cmderr.Hintf(ashlar.E("add backup job", ashlar.Exist, j.Name, nil), "choose another name, or change the job with `ashlar backup set %s`", j.Name)
 	}
 	return j, err
@@ -266,3 +270,19 @@ func (j *Job) deleteSnapshots(ctx context.Context, c *client.Client) error {
 
 // unlock releases a lock. If that fails, the end of the session releases it.
 func unlock(ctx context.Context, l *client.Lock) { _ = l.Unlock(ctx) }
+
+// equals reports whether j has the settings, the source and the secret key of a job that is being added.
+func (j *Job) equals(ctx context.Context, cluster secretSource, added *Job, secretKey string) bool {
+	if j.Removing || j.ImageUUID != added.ImageUUID || !reflect.DeepEqual(j.Settings, added.Settings) {
+		return false
+	}
+	if !j.IsS3() {
+		return true
+	}
+	secret, err := cluster.Secret(ctx)
+	if err != nil {
+		return false
+	}
+	key, err := state.Unseal(secret, sealLabel, j.sealName(), j.Sealed)
+	return err == nil && string(key) == secretKey
+}

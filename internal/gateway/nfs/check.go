@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 )
 
@@ -31,7 +32,7 @@ func (s *Server) checkVolumes(ctx context.Context) error {
 			continue
 		}
 		asked[x.volume] = true
-		if _, err := findRoot(ctx, x.fs, "/"); err != nil && !gone(err) {
+		if _, err := follow.Lookup(ctx, x.fs, "/"); err != nil && !follow.Gone(err) {
 			return fmt.Errorf("volume %s: %w", x.Volume, err)
 		}
 	}

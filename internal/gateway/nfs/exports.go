@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -73,7 +74,7 @@ func (t *exports) missing() status {
 func newExports(revision uint64, list []*export) *exports {
 	t := &exports{revision: revision, above: map[uint64]*above{}, roots: map[place]*export{}, all: list, byLastName: map[string][]*export{}}
 	t.top = t.directory(nil, "/")
-	for _, x := range list {
+	for _, x := range slices.Concat(list, vacatedPaths(list)) {
 		last := x.Path[strings.LastIndexByte(x.Path, '/')+1:]
 		t.byLastName[last] = append(t.byLastName[last], x)
 		if x.fs == nil {
@@ -296,17 +297,30 @@ func (n *node) squashRoot(uid, gid uint32) {
 	}
 }
 
-// findRoot returns the directory that an export is of. Symbolic links do not lead there.
-func findRoot(ctx context.Context, fs *file.FS, path string) (ashlar.Attr, error) {
-	admin := ashlar.Cred{Checked: true}
-	a, err := fs.GetAttr(ctx, admin, fs.Root())
-	for name := range strings.SplitSeq(strings.Trim(path, "/"), "/") {
-		if err == nil && name != "" {
-			a, err = fs.Lookup(ctx, admin, a.Inode, name)
+// findRoot returns the directory of an export. bound has the directories to which exports are bound.
+func findRoot(ctx context.Context, fs *file.FS, e *admin.Export, bound map[place]bool) (ashlar.Attr, error) {
+	if !follow.IsBound(e, fs) {
+		a, err := follow.Lookup(ctx, fs, e.Path)
+		if err == nil && bound[place{fs.Volume().ID, a.Inode}] {
+			err = ashlar.E("export", ashlar.NotExist, e.Path, errors.New("the directory of another export was moved to this path"))
 		}
+		return a, err
 	}
-	if err == nil && a.Type != ashlar.TypeDir {
-		err = ashlar.E("export", ashlar.NotDir, path, errors.New("only directories can be exported"))
+	a, err := fs.GetAttr(ctx, ashlar.Cred{Checked: true}, e.Directory.Inode)
+	if err == nil && a.Nlink == 0 {
+		err = ashlar.NotExist
 	}
 	return a, err
+}
+
+// vacatedPaths returns an export for each path from which an export has moved. It serves nothing. It restricts
+// a new directory at that path until the directory has its own export.
+func vacatedPaths(list []*export) (vacated []*export) {
+	for _, x := range list {
+		old := &export{Export: x.Export, root: x.root, broken: true}
+		if old.Path = x.Directory.MovedFrom; old.Path != "" && !slices.ContainsFunc(list, func(o *export) bool { return o.Source() == old.Source() }) {
+			vacated = append(vacated, old)
+		}
+	}
+	return vacated
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -40,7 +41,11 @@ func (c *request) covers(next *above, name string) bool {
 		return false
 	}
 	outer, inner := c.cur.export, next.export
-	return inner.volume != outer.volume || inner.Path != path.Join(outer.Path, name) || c.differs(outer, inner)
+	at := path.Join(outer.Path, name)
+	if inner.volume == outer.volume && inner.Directory.MovedFrom == at { // the name is free for another file
+		return false
+	}
+	return inner.volume != outer.volume || inner.Path != at || c.differs(outer, inner)
 }
 
 // joined tells whether names can be moved and linked between two nodes. The client must be the same user in both.
@@ -87,7 +92,7 @@ func (t *exports) containing(ctx context.Context, from netip.AddrPort, p place) 
 		return x, nil
 	}
 	x, err := t.findContaining(ctx, from, p)
-	if err != nil && !gone(err) && !masterconn.OldLeader(err) {
+	if err != nil && !follow.Gone(err) && !masterconn.OldLeader(err) {
 		return nil, err
 	}
 	cache.mu.Lock()

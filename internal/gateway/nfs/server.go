@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/idmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
@@ -113,6 +114,10 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 	var errs []error
 	partial := false
 	volumes := map[string]*file.FS{} // by the names that they have now
+	bound := map[place]bool{}
+	for _, e := range list {
+		bound[place{e.Directory.Volume, e.Directory.Inode}] = true
+	}
 	for _, e := range list {
 		fs, err := volumes[e.Volume], error(nil)
 		if fs == nil {
@@ -121,7 +126,7 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 		}
 		var a ashlar.Attr
 		if err == nil {
-			a, err = findRoot(ctx, fs, e.Path)
+			a, err = findRoot(ctx, fs, &e, bound)
 		}
 		var numbering file.Numbering
 		if err == nil {
@@ -129,10 +134,10 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 		}
 		if err != nil {
 			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
-			if old := was.find(e.Source()); old != nil && !gone(err) {
+			if old := was.find(e.Source()); old != nil && !follow.Gone(err) {
 				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen, numbering: old.numbering})
 			} else {
-				found, partial = append(found, &export{Export: e, broken: gone(err)}), partial || !gone(err)
+				found, partial = append(found, &export{Export: e, broken: follow.Gone(err)}), partial || !follow.Gone(err)
 			}
 			continue
 		}
@@ -148,11 +153,6 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// gone tells whether an error says that there is no such directory.
-func gone(err error) bool {
-	return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir) || errors.Is(err, ashlar.Stale)
 }
 
 // volume returns the volume that has a name now. Each is opened once.

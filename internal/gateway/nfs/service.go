@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	clusterstate "github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -107,7 +108,7 @@ func (r *service) load(ctx context.Context) (exports int, revision uint64, err e
 	if r.Lease != nil {
 		session = r.Lease.Session()
 	}
-	list, revision, err := admin.ReadExports(ctx, r.Documents)
+	list, revision, err := r.readExports(ctx)
 	if err == nil {
 		err = r.serve(ctx, list, revision)
 	}
@@ -118,6 +119,21 @@ func (r *service) load(ctx context.Context) (exports int, revision uint64, err e
 		r.Ready(r.check(len(list)))
 	}
 	return len(list), revision, err
+}
+
+// readExports returns the exports with the present paths of their directories.
+func (r *service) readExports(ctx context.Context) ([]admin.Export, uint64, error) {
+	list, revision, err := admin.ReadExports(ctx, r.Documents)
+	if err != nil || len(list) == 0 {
+		return list, revision, err
+	}
+	if err := r.open(ctx); err != nil {
+		return list, revision, err
+	}
+	if err := follow.Exports(ctx, r.Documents, r.server.volume); err != nil && ctx.Err() == nil {
+		r.server.log.Warn("nfs: cannot record where the exported directories are; their rules still apply", "err", err)
+	}
+	return admin.ReadExports(ctx, r.Documents)
 }
 
 // awaitChange waits until the configuration changes, the exported directories are due for a check, or ctx ends.
@@ -159,26 +175,8 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 		}
 		return nil
 	}
-	if r.server == nil {
-		c, done, err := r.Dial(ctx)
-		if err != nil {
-			return err
-		}
-		if r.server, err = NewServer(c, r.Secret, r.Logger); err != nil {
-			done()
-			return err
-		}
-		if r.Local != nil {
-			r.server.host.Local = r.Local
-		}
-		r.Network.At(ctx, func(_ context.Context, at netip.Addr) { r.server.host.FenceAddress(at) })
-		r.server.v3.off, r.server.tls = !r.Version3, r.TLS
-		r.server.meter, r.server.delegating.disabled = r.Meter, r.NoDelegations
-		if r.Meter != nil {
-			r.server.delegating.counts = &r.Meter.Delegations
-			r.Meter.Delegations.CountWith(r.server.heldDelegations)
-		}
-		r.server.awaitCurrent, r.done = r.awaitCurrent, done
+	if err := r.open(ctx); err != nil {
+		return err
 	}
 	amiss, err := r.readKerberos(ctx)
 	if err != nil {
@@ -189,6 +187,33 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 		err = errors.Join(err, r.listen(ctx, len(list)))
 	}
 	r.complain(err)
+	return nil
+}
+
+// open creates the server, unless it exists.
+func (r *service) open(ctx context.Context) error {
+	if r.server != nil {
+		return nil
+	}
+	c, done, err := r.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	if r.server, err = NewServer(c, r.Secret, r.Logger); err != nil {
+		done()
+		return err
+	}
+	if r.Local != nil {
+		r.server.host.Local = r.Local
+	}
+	r.Network.At(ctx, func(_ context.Context, at netip.Addr) { r.server.host.FenceAddress(at) })
+	r.server.v3.off, r.server.tls = !r.Version3, r.TLS
+	r.server.meter, r.server.delegating.disabled = r.Meter, r.NoDelegations
+	if r.Meter != nil {
+		r.server.delegating.counts = &r.Meter.Delegations
+		r.Meter.Delegations.CountWith(r.server.heldDelegations)
+	}
+	r.server.awaitCurrent, r.done = r.awaitCurrent, done
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/follow"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -28,7 +29,7 @@ func (t *exports) rootedAt(outer *export, ino ashlar.Inode) *export {
 	if x := t.roots[place{outer.volume, ino}]; x != nil || !wire.InSnapshot(ino) {
 		return x
 	}
-	if x := t.roots[place{outer.volume, outer.counterpart(ino)}]; x != nil && outer.Contains(&x.Export) {
+	if x := t.roots[place{outer.volume, outer.counterpart(ino)}]; x != nil && (outer.Contains(&x.Export) || x.Directory.MovedFrom != "") {
 		return x
 	}
 	return nil
@@ -80,7 +81,7 @@ func baseOf(ctx context.Context, fs *file.FS, ino ashlar.Inode, path string) (as
 			return 0
 		}
 		a, err := fs.Lookup(ctx, ashlar.Cred{Checked: true}, dir, name)
-		if err != nil && !gone(err) {
+		if err != nil && !follow.Gone(err) {
 			failure = err
 		}
 		return a.Inode

@@ -26,7 +26,7 @@ const (
 
 var (
 	errOtherACL = s3err.NotImplemented.New("Only the ACLs private and public-read are supported. Use a bucket policy.")
-	errNoACLs   = s3err.AccessControlListNotSupported.New("The bucket does not allow ACLs. An administrator can allow them with `ashlar bucket set NAME --acls`.")
+	errNoACLs   = s3err.AccessControlListNotSupported.New("The bucket does not allow ACLs. An administrator can allow them with `ashlar bucket set NAME --acls --force`.")
 )
 
 // checkCannedACL refuses the canned ACLs that are unknown or unsupported.

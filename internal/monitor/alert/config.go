@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -167,10 +168,19 @@ func encode(v any) []byte {
 
 // Add stores a new receiver, with its credentials sealed under the cluster's secret.
 func (c *Config) Add(ctx context.Context, s Store, secret []byte, r *Receiver, cred Credentials) error {
-	if _, err := c.Receiver(r.Name); err == nil {
-		return ashlar.E("receiver", ashlar.Exist, r.Name, nil)
+	if _, err := c.Receiver(r.Name); err != nil {
+		return c.Put(ctx, s, secret, r, cred)
 	}
-	return c.Put(ctx, s, secret, r, cred)
+	if err := c.LoadBundles(ctx, s); err != nil {
+		return err
+	}
+	old, _ := c.Receiver(r.Name)
+	if oldCred, err := old.Unseal(secret); err == nil && oldCred == cred && r.Prepare(secret, cred) == nil {
+		if r.ID, r.Bundle, r.Sealed = old.ID, old.Bundle, old.Sealed; reflect.DeepEqual(r, old) { // nothing would change
+			return nil
+		}
+	}
+	return ashlar.E("receiver", ashlar.Exist, r.Name, nil)
 }
 
 // Put is like Add, but replaces a receiver that has the same name.

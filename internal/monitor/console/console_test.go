@@ -23,7 +23,7 @@ import (
 
 func TestWhoIsLetIn(t *testing.T) {
 	docs := &documenttest.Memory{}
-	_, err := access.PutUser(t.Context(), docs, "prometheus", "", "correct horse")
+	_, err := access.AddUser(t.Context(), docs, "prometheus", "", "correct horse")
 	must(t, err)
 	gate := access.NewGate(docs, nil)
 	must(t, gate.Refresh(t.Context()))

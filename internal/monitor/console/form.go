@@ -29,7 +29,7 @@ func (v *visit) denial(c *Command) string {
 	case c.Effect != Reads && v.conf.ReadOnly:
 		return "This node's console is read-only, because read_only is set in its configuration file."
 	case c.Effect != Reads && v.readOnly():
-		return "The console is read-only. To allow changes, run: ashlar console read-only off"
+		return "The console is read-only. To allow changes, run: ashlar console read-only off --force"
 	}
 	return ""
 }

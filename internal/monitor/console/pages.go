@@ -203,7 +203,7 @@ var pages = []*page{
 		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable or edit", "smb enable"}, {"Disable", "smb disable"}}},
 		{
 			title: "SMB users", command: "smb user list", every: seldom, empty: "No SMB user yet. Domain users do not need to be added here.",
-			actions: []action{{"New user", "smb user add"}}, each: []action{{"Edit", "smb user add: {name}"}, {"Remove", "smb user remove: {name}"}},
+			actions: []action{{"New user", "smb user add"}}, each: []action{{"Edit", "smb user set: {name}"}, {"Remove", "smb user remove: {name}"}},
 		},
 		{
 			title: "SMB privileges", command: "smb privilege list", every: seldom, empty: "No user or group has Windows privileges. Tools such as robocopy need them to copy owners and audit lists.",
@@ -212,7 +212,7 @@ var pages = []*page{
 		{
 			title: "Kerberos principals", command: "export principal list", every: seldom, empty: "No principal is mapped to a user ID. Only NFS with Kerberos uses such mappings.",
 			actions: []action{{"New mapping", "export principal add"}, {"Set the keytab", "export keytab set"}},
-			each:    []action{{"Edit", "export principal add: {principal}"}, {"Remove", "export principal remove: {principal}"}},
+			each:    []action{{"Edit", "export principal set: {principal}"}, {"Remove", "export principal remove: {principal}"}},
 		},
 	}},
 	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"Create a bucket with a key", "/task/bucket"}, {"New bucket", "bucket create"}, {"Restore buckets", "bucket restore"}, {"New S3 key", "key create: --s3=true"}}, panels: []panel{
@@ -232,7 +232,7 @@ var pages = []*page{
 		},
 		{
 			title: "DNS names", command: "dns list", every: seldom, empty: "No DNS name yet. Gateways can answer DNS queries for a name with their floating addresses.",
-			actions: []action{{"New name", "dns add"}}, each: []action{{"Edit", "dns add: {name}"}, {"Remove", "dns remove: {name}"}},
+			actions: []action{{"New name", "dns add"}}, each: []action{{"Edit", "dns set: {name}"}, {"Remove", "dns remove: {name}"}},
 		},
 	}},
 	{Path: "/clients", Title: "Clients", panels: []panel{
@@ -257,7 +257,7 @@ var pages = []*page{
 		{
 			title: "Console users", command: "console user list", every: often, empty: "No console user yet. You can sign in only with a link from `ashlar console login`.",
 			actions: []action{{"Make the console read-only", "console read-only: on"}},
-			each:    []action{{"Edit", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
+			each:    []action{{"Edit", "console user set: {user}"}, {"Remove", "console user remove: {user}"}},
 		},
 		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
 		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Edit", "key set: {editable}"}, {"Revoke", "key revoke: {id}"}}},

@@ -45,7 +45,7 @@ func encryptionRisks(e *admin.Encryption, disks []wire.DiskStatus) (out []wire.R
 			risk.Kind, risk.Next = wire.RiskEncryptionLocked, "unlock and mount the device, and check its key server; a disk then rejoins automatically"
 		case l.State != ashlar.LocationEncrypted && l.Kind != ashlar.LocationNode && e.Required:
 			risk.Kind, risk.What = wire.RiskEncryptionMissing, "the cluster requires encryption at rest, but "+risk.What
-			risk.Next = encryptAdvice(l, disks) + "; to allow unencrypted storage: ashlar encryption require off"
+			risk.Next = encryptAdvice(l, disks) + "; to allow unencrypted storage: ashlar encryption require off --force"
 		default:
 			continue
 		}

@@ -64,7 +64,7 @@ func (g *Guard) AwaitRequirement(ctx context.Context, report func(error), ask fu
 			return nil
 		}
 		if err := g.machine.CheckKeyStorage(c.Data, c.SecretFile); err != nil {
-			return fmt.Errorf("%w; encrypt it, or run `ashlar encryption require off`;"+
+			return fmt.Errorf("%w; encrypt it, or run `ashlar encryption require off --force`;"+
 				" if no other master can start, delete %s and restart the node", err, settingsFile(c.Data))
 		}
 		return nil

@@ -55,7 +55,7 @@ func (g *Guard) Check(dir string) error {
 	case e.State == ashlar.LocationLocked:
 		return g.machine.lockedError(e)
 	case e.State != ashlar.LocationEncrypted && g.settings.Load().Required:
-		return fmt.Errorf("the cluster requires encryption at rest, but the state of %s is %s: %s; put it on LUKS, or run `ashlar encryption require off`",
+		return fmt.Errorf("the cluster requires encryption at rest, but the state of %s is %s: %s; put it on LUKS, or run `ashlar encryption require off --force`",
 			dir, e.State, e.Detail)
 	}
 	g.remember(e)

@@ -33,7 +33,7 @@ func judgeEncryption(f *Findings, all []ashlar.StorageLocation, required, rootIs
 		case l.State == ashlar.LocationLocked:
 			f.Addf(Error, encryption.UnlockAdvice, "%v", l)
 		case required:
-			f.Addf(Error, "put it on LUKS, or run `ashlar encryption require off`", "the cluster requires encryption at rest, but %v", l)
+			f.Addf(Error, "put it on LUKS, or run `ashlar encryption require off --force`", "the cluster requires encryption at rest, but %v", l)
 		default:
 			f.Addf(Warning, "to protect all of this node's data, put it on LUKS too", "%v", l)
 		}

@@ -102,7 +102,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	}
 	alice.send("/run/repair/pause", http.StatusForbidden, "requires the role operator")
 
-	c.Ashlar("console", "user", "set", "alice", "--role", "operator")
+	c.Ashlar("console", "user", "set", "alice", "--role", "operator", "--force")
 	alice.expect("/", "alice, operator")
 	alice.run("repair pause", "arg1", "default")
 	c.logged(`node:n2.* pool default .*\[console alice from 127.0.0.1 ashlar repair pause default\]`)

@@ -4,6 +4,7 @@ package console
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,7 +44,7 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		{"metadata", "metadata/set", "--keep", "6", "9", "metadata set --keep 9"},
 		{"alerts", "alert/set", "--name", "", "berlin", "alert set --name berlin"},
 		{"alerts", "alert/edit", "--program", "sms", "pager", "alert edit program --program pager"},
-		{"shares", "export/principal/add", "arg2", "2001:100,27", "2001:100", "export principal add alice@EXAMPLE.COM 2001:100"},
+		{"shares", "export/principal/set", "arg2", "2001:100,27", "2001:100", "export principal set alice@EXAMPLE.COM 2001:100"},
 		{"targets", "target/set", "--sessions", "", "4", "target set " + target + " --sessions 4"},
 		{"target?name=" + target, "target/lun/set", "--iops", "500", "600", "target lun set " + target + " 1 --iops 600"},
 		{"image?name=default/try", "image/resize", "arg2", "1GiB", "20GiB", "image resize default/try 20GiB"},
@@ -60,6 +61,9 @@ func TestEditButtonsShowTheCurrentValuesAndSaveOnlyChanges(t *testing.T) {
 		}
 		u.fill(field(x.field), x.typed)
 		u.Await(fmt.Sprintf(`document.querySelector("#text").textContent === %q`, "ashlar "+x.want))
+		if slices.Contains([]string{"export/set", "bucket/proxy/set", "key/set", "console/user/set"}, x.command) { // these weaken a restriction
+			u.Press("[name='--force']", " ")
+		}
 		if x.command == "share/set" {
 			u.inspect("form/edit")
 			c.Ashlar("share", "set", "team", "--read-only") // by somebody else, while the form is open

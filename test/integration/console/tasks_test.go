@@ -150,7 +150,7 @@ func TestTheTasksEndWithTextThatWorksOnAClient(t *testing.T) {
 	u.submit()
 	u.inspect("task/smb-new-user")
 	on(m.Client, "smbclient '"+u.text("Windows")+"' -U carol%twelve-letters -c 'put /etc/passwd file'")
-	on(m.Nodes[0], "echo another-password | ashlar smb user add carol; ashlar config export | grep 'create_account *= true'")
+	on(m.Nodes[0], "echo another-password | ashlar smb user set carol; ashlar config export | grep 'create_account *= true'")
 	for _, node := range m.Nodes {
 		on(m.Client, "smbclient //"+node.Addr.String()+"/notes -U carol%another-password -c 'get file /dev/null'")
 	}

@@ -149,7 +149,7 @@ func (s *nfsServer) export(dir, options string, flags ...string) {
 		s.Run("%s exportfs -i -o rw,no_subtree_check,%s %s0/24:%s", inKnfsd, options, network, path.Join(s.files, dir))
 		return
 	}
-	s.ashlar(append([]string{"export", "add", s.exportName(dir), "--to", network + "0/24"}, flags...)...)
+	s.ashlar(append([]string{"export", "add", s.exportName(dir), "--to", network + "0/24", "--force"}, flags...)...)
 }
 
 // unexport undoes export.

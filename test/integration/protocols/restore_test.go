@@ -37,7 +37,7 @@ func TestASiteThatUsesEveryProtocolIsRestoredFromItsBackup(t *testing.T) {
 		logins.accessKey, logins.secretKey = key.accessKey, key.secretKey
 		s.sh(`echo secret123456 | ashlar smb user add daemon
 			ashlar share set smb --guest=false --users daemon
-			ashlar config apply - <<-END
+			ashlar config apply --force - <<-END
 				chap_account = [{ name = "host", secret = "twelveletters" }]
 				quota = [{ volume = "main", path = "/nfs", bytes = "1GiB" }]
 				schedule = [{ name = "daily", image = "default/nbd", every = "1d", keep = "2d" }]

@@ -46,7 +46,7 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 	// A snapshot is readable in every file protocol, and is no part of a bucket.
 	s.sh(`
 		ashlar snapshot create main@first
-		ashlar export add main:/ --to ALL --any-port --squash none
+		ashlar export add main:/ --to ALL --any-port --squash none --force
 		ashlar bucket create whole main:/
 		echo changed >$FILES/mount`)
 	s.eventually("nfs-ls nfs://$ADDRESS/main/.snapshots/")

@@ -19,7 +19,7 @@ func homeDirectories(s *site) {
 
 	// A session that began before a change does not keep the old rules.
 	s.sh(python + `c = connect("N2", "alice"); c.list("")
-assert os.system("ashlar share add homes main:/locks --users bob") == 0
+assert os.system("ashlar share set homes --path main:/locks --users bob --force") == 0
 end = time.time() + 30
 try:
 	while time.time() < end: c.list("")
@@ -31,7 +31,7 @@ sys.exit("still connected")'`)
 // Without "valid users" anybody may ask for a user's share, but only that user creates the directory.
 func importedHomes(s *site) {
 	s.withMount("mkdir home")
-	s.sh(`printf '[homes]\npath = /gluster/home/%%D/%%S\nwritable = yes\n' >smb.conf; ashlar share import smb.conf --map /gluster=main:/
+	s.sh(`printf '[homes]\npath = /gluster/home/%%D/%%S\nwritable = yes\n' >smb.conf; ashlar share import smb.conf --force --map /gluster=main:/
 		! smbclient //$N1/bob -c ls`)
 	s.sh("smbclient //$N2/bob -U bob -c 'put f'")
 	s.has(s.withMount("stat -c '%n %U %a' home/* home/*/*"), "home/MYSERVER root 755", "home/MYSERVER/bob bob 700")

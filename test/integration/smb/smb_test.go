@@ -84,12 +84,13 @@ func whoMay(s *site) {
 
 func whoMayNoMore(s *site) {
 	s.withMount("mkdir -m 777 locks/narrow")
+	s.sh("ashlar share add narrow main:/locks/narrow")
 	for _, c := range [][2]string{
-		{"share add narrow main:/locks/narrow --users alice", "alice"},
-		{"share add narrow main:/locks/narrow --read-only", ""},
+		{"share set narrow --users alice", "alice"},
+		{"share set narrow --read-only", ""},
 		{"smb user remove bob", "alice"},
 	} {
-		s.sh("ashlar share add narrow main:/locks/narrow")
+		s.sh("ashlar share set narrow --clear users --read-only=false --force")
 		s.sh(python + fmt.Sprintf(`held = {}
 for name in "alice", "bob":
 	who.set_username(name); c = connect("N2", "narrow")

@@ -31,6 +31,14 @@ type making struct {
 // has reports whether the release has a command or a flag.
 func (c *making) has(command string) bool { return slices.Contains(c.offered, command) }
 
+// forced returns a command line with --force, if the release has that flag.
+func (c *making) forced(command, arguments string) string {
+	if c.has(command + " --force") {
+		command += " --force"
+	}
+	return command + " " + arguments
+}
+
 // commands runs ashlar commands, words separated by spaces.
 func (c *making) commands(ctx context.Context, lines ...string) error {
 	for _, l := range lines {

@@ -24,7 +24,7 @@ func (c *making) limits(ctx context.Context) error {
 		"pool assign limited:/accounts assigned",
 		"fs cp "+local+" limited:/accounts/file",
 		"bucket create guarded limited:/guarded --acls --block-public-access BlockPublicPolicy",
-		"bucket proxy set 192.0.2.0/28")
+		c.forced("bucket proxy set", "192.0.2.0/28"))
 }
 
 // provisioning stores a provisioning key and an image with limits, if the release has them.

@@ -275,6 +275,8 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.getAttr(m)
 	case *wire.FindHome:
 		reply, err = o.findHome(m)
+	case *wire.FindPath:
+		reply, err = o.findPath(m)
 	case *wire.Readlink:
 		reply, err = o.readlink(m)
 	case *wire.Readdir:

@@ -69,6 +69,21 @@ func (o *op) findHome(m *wire.FindHome) (wire.Message, error) {
 	return &wire.Entry{Attr: dir.Attr}, nil
 }
 
+// findPath evaluates wire.FindPath.
+func (o *op) findPath(m *wire.FindPath) (wire.Message, error) {
+	o.name = "find path"
+	if _, err := o.inode(m.Inode); err != nil {
+		return nil, err
+	}
+	switch path, fits := Path(o.tx, m.Inode); {
+	case path == "":
+		return nil, o.fail(ashlar.NotExist, "")
+	case fits:
+		return &wire.FoundPath{Path: path}, nil
+	}
+	return &wire.FoundPath{}, nil
+}
+
 // readlink evaluates wire.Readlink.
 func (o *op) readlink(m *wire.Readlink) (wire.Message, error) {
 	o.name = "readlink"

@@ -43,7 +43,7 @@ func must(t *testing.T, err error) {
 func withGates(t *testing.T, f func(t *testing.T, m *masters, a, b *Gate)) {
 	synctest.Test(t, func(t *testing.T) {
 		m, none := &masters{}, func(wire.KeyID) bool { return false }
-		_, err := PutUser(t.Context(), m, "alice", Operator, password)
+		_, err := AddUser(t.Context(), m, "alice", Operator, password)
 		must(t, err)
 		a, b := NewGate(m, none), NewGate(m, none)
 		go a.Run(t.Context())
@@ -70,10 +70,16 @@ func TestALoginHoldsAtEveryNodeUntilSomethingEndsIt(t *testing.T) {
 	withGates(t, func(t *testing.T, m *masters, a, b *Gate) {
 		ctx := t.Context()
 		for name, end := range map[string]func(token string){
-			"signing out":  func(token string) { b.SignOut(ctx, token) },
-			"logout":       func(string) { must(t, Logout(ctx, m, "alice")) },
-			"its time":     func(string) { <-time.After(LoginValid) },
-			"new password": func(string) { PutUser(ctx, m, "alice", "", password) },
+			"signing out": func(token string) { b.SignOut(ctx, token) },
+			"logout":      func(string) { must(t, Logout(ctx, m, "alice")) },
+			"its time":    func(string) { <-time.After(LoginValid) },
+			"new password": func(string) {
+				must(t, ChangeUser(ctx, m, "alice", func(u *User) (err error) {
+					*u, err = NewUser("alice", password)
+					u.Role = Operator
+					return err
+				}))
+			},
 			"newer logins": func(string) {
 				for range loginsMax {
 					<-time.After(time.Second)
@@ -145,7 +151,7 @@ func TestWrongPasswordsSlowDownTheirAddressAlone(t *testing.T) {
 
 func TestAPasswordCanBeTypedIntoABrowser(t *testing.T) {
 	for _, p := range []string{"", "äöüäöüä", strings.Repeat("x", PasswordMax+1), "one line\nanother", "\xff\xfep\x00a\x00s\x00s\x00"} {
-		if _, err := PutUser(t.Context(), &masters{}, "alice", "", p); ashlar.KindOf(err) != ashlar.Invalid {
+		if _, err := AddUser(t.Context(), &masters{}, "alice", "", p); ashlar.KindOf(err) != ashlar.Invalid {
 			t.Errorf("%q: %v", p, err)
 		}
 	}

@@ -4,6 +4,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/pbkdf2"
 	"crypto/rand"
@@ -192,57 +193,75 @@ func NewUser(name, password string) (u User, err error) {
 	return u, err
 }
 
-// PutUser makes a user, or gives one another password. Without a role a user keeps theirs, and a new one is a Viewer.
-func PutUser(ctx context.Context, store Store, name string, role Role, password string) (Role, error) {
+// AddUser adds a user, who is a Viewer unless role is given. If the name is taken, it fails with
+// [ashlar.Exist], unless the user has this password and role.
+func AddUser(ctx context.Context, store Store, name string, role Role, password string) (Role, error) {
 	u, err := NewUser(name, password)
 	if err != nil {
 		return "", err
 	}
-	return StoreUser(ctx, store, name, role, u)
+	if err := u.check(name); err != nil {
+		return "", err
+	}
+	u.Role = cmp.Or(role, Viewer)
+	return u.Role, change(ctx, store, func(s *State, e edits) error {
+		if old, taken := s.Users[name]; !taken {
+			e[userPrefix+name] = u
+		} else if old.Role != u.Role || !old.HasPassword(password) {
+			return ashlar.E("user", ashlar.Exist, name, nil)
+		}
+		return nil
+	})
 }
 
-// StoreUser is like PutUser, but takes the salt and the hash of the password from u.
-func StoreUser(ctx context.Context, store Store, name string, role Role, u User) (Role, error) {
+func (u User) check(name string) error {
 	if !config.ValidName(name) {
-		return "", ashlar.E("user", ashlar.Invalid, name, errors.New(config.NameRule))
+		return ashlar.E("user", ashlar.Invalid, name, errors.New(config.NameRule))
 	}
 	if u.Salt == "" || len(u.Hash) != sha256.Size {
-		return "", ashlar.E("user", ashlar.Invalid, name, errors.New("the salt or the hash of the password is incomplete"))
+		return ashlar.E("user", ashlar.Invalid, name, errors.New("the salt or the hash of the password is incomplete"))
 	}
-	err := change(ctx, store, func(s *State, e edits) error {
-		if role != "" {
-			u.Role = role
-		} else if old, ok := s.Users[name]; ok {
-			u.Role = old.Role
-		}
+	return nil
+}
+
+// StoreUser adds or replaces a user.
+func StoreUser(ctx context.Context, store Store, name string, u User) error {
+	if err := u.check(name); err != nil {
+		return err
+	}
+	return change(ctx, store, func(_ *State, e edits) error {
 		e[userPrefix+name] = u
 		return nil
 	})
-	return u.Role, err
 }
 
-// SetRole gives a user another role, also where they are signed in.
-func SetRole(ctx context.Context, store Store, name string, role Role) error {
-	return changeUser(ctx, store, name, func(u User) any {
-		u.Role = role
-		return u
-	})
-}
-
-// RemoveUser removes a user, who is signed out by that.
-func RemoveUser(ctx context.Context, store Store, name string) error {
-	return changeUser(ctx, store, name, func(User) any { return nil })
-}
-
-func changeUser(ctx context.Context, store Store, name string, to func(User) any) error {
+// ChangeUser edits an existing user. A new role applies to the user's logins, and a new password ends them.
+func ChangeUser(ctx context.Context, store Store, name string, edit func(*User) error) error {
 	return change(ctx, store, func(s *State, e edits) error {
-		u, ok := s.Users[name]
-		if !ok {
-			return ashlar.E("user", ashlar.NotExist, name, errors.New("the console has no user with this name"))
+		u, err := s.user(name)
+		if err == nil {
+			err = edit(&u)
 		}
-		e[userPrefix+name] = to(u)
-		return nil
+		e[userPrefix+name] = u
+		return err
 	})
+}
+
+// RemoveUser removes a user, and ends the user's logins.
+func RemoveUser(ctx context.Context, store Store, name string) error {
+	return change(ctx, store, func(s *State, e edits) error {
+		_, err := s.user(name)
+		e[userPrefix+name] = nil
+		return err
+	})
+}
+
+func (s *State) user(name string) (User, error) {
+	u, ok := s.Users[name]
+	if !ok {
+		return u, ashlar.E("user", ashlar.NotExist, name, errors.New("the console has no user with this name"))
+	}
+	return u, nil
 }
 
 // SetReadOnly says whether the consoles of all nodes refuse changes.

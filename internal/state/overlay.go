@@ -1,6 +1,7 @@
-package siteconfig
+package state
 
 import (
+	"errors"
 	"context"
 	"fmt"
 	"slices"
@@ -17,7 +18,8 @@ type overlay struct {
 	written map[string]ashlar.Document
 }
 
-func newOverlay(base ashlar.DocumentStore) *overlay {
+// NewOverlay returns a store in which to rehearse changes of base.
+func NewOverlay(base ashlar.DocumentStore) ashlar.DocumentStore {
 	return &overlay{base, map[string]ashlar.Document{}}
 }
 
@@ -51,4 +53,37 @@ func (o *overlay) PutDocuments(_ context.Context, docs ...ashlar.Document) error
 		o.written[d.Name] = d
 	}
 	return nil
+}
+
+// Guard returns a store that calls check before each write, with the records before and after that write.
+// An error of check refuses the write.
+func Guard(base ashlar.DocumentStore, check func(ctx context.Context, before, after ashlar.DocumentReader) error) ashlar.DocumentStore {
+	return guard{base, check}
+}
+
+type guard struct {
+	ashlar.DocumentStore
+	check func(ctx context.Context, before, after ashlar.DocumentReader) error
+}
+
+// PutDocuments implements ashlar.DocumentStore.
+func (g guard) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
+	after := NewOverlay(g.DocumentStore)
+	if err := after.PutDocuments(ctx, docs...); err != nil {
+		return ashlar.E("save the configuration", ashlar.TooBig, "", err)
+	}
+	if err := g.check(ctx, g.DocumentStore, after); err != nil {
+		return refusal{err}
+	}
+	return g.DocumentStore.PutDocuments(ctx, docs...)
+}
+
+// refusal marks the error of a guard, which a repeated write would get again.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
+
+// Raced reports whether a write has failed because another client changed a record first.
+func Raced(err error) bool {
+	return (errors.Is(err, ashlar.Conflict) || errors.Is(err, ashlar.Exist)) && !errors.As(err, new(refusal))
 }

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/siteconfig/weakening"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+// weakens gives --force to a command that can weaken a restriction. The command passes the effects to confirm.
+func (g *global) weakens(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolVar(&g.force, "force", false, "allow a change that weakens a restriction")
+	return c
+}
+
+// confirm refuses a change with effects, unless the command has --force.
+func (g *global) confirm(e weakening.Effects) error { return e.Confirm(g.force) }
+
+// errTaken is the error of an add command for an object that exists with other settings. setCommand changes the object.
+func errTaken(object string, changes []settingChange, setCommand string) error {
+	var names []string
+	for _, c := range changes {
+		names = append(names, c.Setting)
+	}
+	differences := ""
+	if len(names) > 0 {
+		differences = " (" + strings.Join(names, ", ") + ")"
+	}
+	return hintf(failf(ashlar.Exist, "cannot add %s: it already exists with other settings%s", object, differences), "to change it, use `ashlar %s`", setCommand)
+}
+
+// checked returns a store that lets check refuse each write. check gets the records that read finds before and
+// after the write.
+func checked[T any](docs ashlar.DocumentStore, read func(context.Context, ashlar.DocumentReader) (T, error), check func(was, now T) error) ashlar.DocumentStore {
+	return state.Guard(docs, func(ctx context.Context, before, after ashlar.DocumentReader) error {
+		was, err := read(ctx, before)
+		if err != nil {
+			return err
+		}
+		now, err := read(ctx, after)
+		if err != nil {
+			return err
+		}
+		return check(was, now)
+	})
+}

@@ -1,0 +1,44 @@
+package weakening
+
+import (
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ConsoleRole compares two roles of a console user.
+func ConsoleRole(name string, was, now access.Role) (e Effects) {
+	if !was.Includes(now) {
+		e.Addf("console user %s gets the role %s instead of %s", name, string(now), string(was))
+	}
+	return e
+}
+
+// ConsoleReadOnly compares two values of the console's read-only mode.
+func ConsoleReadOnly(was, now bool) (e Effects) {
+	if was && !now {
+		e.Addf("console users can change the cluster again")
+	}
+	return e
+}
+
+// Encryption has the settings for encryption at rest.
+type Encryption = wire.EncryptionSettings
+
+// EncryptionAtRest compares two versions of the settings for encryption at rest.
+func EncryptionAtRest(was, now Encryption) (e Effects) {
+	if len(was.RecoveryKeys) > 0 && len(now.RecoveryKeys) == 0 {
+		e.Addf("copies of metadata backups are no longer encrypted")
+	}
+	if was.Required && !now.Required {
+		e.Addf("the nodes accept unencrypted storage again")
+	}
+	return e
+}
+
+// DataEncryption compares two values of the setting that encrypts file data on the network.
+func DataEncryption(was, now bool) (e Effects) {
+	if was && !now {
+		e.Addf("file data travels unencrypted over the network")
+	}
+	return e
+}
