@@ -104,7 +104,7 @@ var cases = []struct {
 	alive bool // nobody may take the node's process for dead
 }{
 	{"kill-chunkserver", kill, false, killTime, 200 * time.Millisecond, false},
-	{"kill-leader", kill, true, killTime, 2 * time.Second, false},
+	{"kill-leader", kill, true, killTime, 200 * time.Millisecond, false},
 	{"stop-chunkserver", pause, false, silentTime, 7 * time.Second, true},
 	{"stop-leader", pause, true, silentTime, 7 * time.Second, true},
 	{"silent-chunkserver", silence, false, silentTime, 7 * time.Second, true},
